@@ -48,6 +48,7 @@ const programs = {
     { program: 'openssl', package: 'openssl' },
     { program: 'restic', package: 'restic' },
     { program: 'postgres', package: 'postgresql', isInstalled: hasPostgres },
+    { program: 'redis-server', package: 'redis-server' },
   ],
   forCertificates: [{ program: 'pebble', package: 'pebble' }],
   forProxyBench: [{ program: 'caddy', package: 'caddy' }],
@@ -316,7 +317,14 @@ function hasPostgres() {
  * @param {string} program
  */
 function stopPackagedService(prefix, program) {
-  const unit = { etcd: 'etcd', haproxy: 'haproxy', caddy: 'caddy', sshd: 'ssh', postgres: 'postgresql' }[program];
+  const unit = {
+    etcd: 'etcd',
+    haproxy: 'haproxy',
+    caddy: 'caddy',
+    sshd: 'ssh',
+    postgres: 'postgresql',
+    'redis-server': 'redis-server',
+  }[program];
   if (unit === undefined || !existsSync('/run/systemd/system')) return;
   logStep(`systemctl disable --now ${unit} (the service that the package just started; we run our own)`);
   tryRun([...prefix, 'systemctl', 'disable', '--now', unit, ...(unit === 'ssh' ? ['ssh.socket'] : [])]);

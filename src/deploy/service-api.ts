@@ -329,7 +329,7 @@ export interface ServiceView extends Gate {
    * With `data` or `database`: the nodes that have it. `pinned`: the leader keeps the service on them, because the manifest has no
    * `hosts`. `webHosts` are those of the process `web`. Older releases do not report it.
    */
-  data?: { hosts: string[]; pinned: boolean; database?: 'postgres'; webHosts?: Placement };
+  data?: { hosts: string[]; pinned: boolean; database?: 'postgres'; redis?: true; webHosts?: Placement };
   /** One for each domain. Empty without any, and absent in older releases. */
   urls?: string[];
   /** The names that redirect to the first of `urls`. Absent without any. */

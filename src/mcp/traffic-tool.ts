@@ -3,6 +3,7 @@ import type { CallToolResult, McpServer } from '@modelcontextprotocol/server';
 import { z } from 'zod';
 import type { Context } from '../client/context.ts';
 import { type Line, line } from '../client/render/text.ts';
+import { databaseMemoryOf } from '../client/services/traffic-text.ts';
 import { listText, versionText } from '../client/services/words.ts';
 import type { ServiceDetail } from '../deploy/service-api.ts';
 import { defaultErrorLimits, type Figures, type ReleaseTraffic, type TrafficView } from '../ports/traffic.ts';
@@ -42,6 +43,7 @@ const output = z.looseObject({
       ...periods,
       memoryBytes: z.number().nullable().describe('of all its processes on all hosts'),
       databaseMemoryBytes: z.number().optional().describe('of its PostgreSQL, in addition'),
+      redisMemoryBytes: z.number().optional(),
       silent: z.array(z.string()).describe('hosts that did not respond, so that the figures lack their part'),
       trend: z.array(tally.nullable()).optional().describe('the last hour in steps of 5 minutes, oldest first'),
       comparison: z
@@ -81,13 +83,16 @@ function resultOf(views: TrafficView[], detail: ServiceDetail | null): CallToolR
   const services = views.map(({ service, lastMinute, lastHour, memoryBytes, silent, series, releases, ...view }) => ({
     ...{ service, lastMinute, lastHour, memoryBytes, silent },
     ...(view.databaseMemoryBytes !== undefined && { databaseMemoryBytes: view.databaseMemoryBytes }),
+    ...(view.redisMemoryBytes !== undefined && { redisMemoryBytes: view.redisMemoryBytes }),
     ...(detail?.urls?.length ? { trend: trendOf(series), comparison: compare(detail, releases) } : {}),
   }));
-  const rows = services.flatMap(({ service, lastMinute, memoryBytes, databaseMemoryBytes, silent, comparison }) => [
+  const rows = services.flatMap(({ service, lastMinute, memoryBytes, silent, comparison, ...view }) => [
     line(
       `${service}, last minute: ${figuresText(lastMinute)}` +
         (memoryBytes === null ? '' : `; memory ${Math.round(memoryBytes / 2 ** 20)} MiB`) +
-        (databaseMemoryBytes ? `; database memory ${Math.round(databaseMemoryBytes / 2 ** 20)} MiB` : ''),
+        databaseMemoryOf(view)
+          .map(({ name, bytes }) => `; ${name} memory ${Math.round(bytes / 2 ** 20)} MiB`)
+          .join(''),
     ),
     ...(comparison
       ? comparisonLines(comparison)

@@ -17,7 +17,7 @@ export type ConditionCode =
   | 'certificate.ends-soon'
   | `node.${'away' | 'pending' | 'unhealthy' | 'clock' | 'disk-low' | 'old-release'}`
   | `service.${'unhealthy' | 'missing' | 'crash-loop' | 'guard-bypassed' | 'damaged' | 'unplaced' | 'proxy'}`
-  | `service.${'errors' | 'database-down' | 'out-of-memory' | 'old-release' | 'target-missing'}`
+  | `service.${'errors' | 'database-down' | 'redis-down' | 'out-of-memory' | 'old-release' | 'target-missing'}`
   | `service.${'quorum-lost' | 'member-missing' | 'singleton-unknown' | 'singleton-down'}`
   | `job.${'failed' | 'stalled'}`
   | `snapshot.${'failed' | 'late' | 'test-failed' | 'test-late'}`
@@ -53,7 +53,8 @@ export interface InstanceFindings {
   errors?: Tally;
   /** Why its database does not accept connections. */
   databaseDown?: string;
-  /** With it, on a host without systemd: the file with the database's output. */
+  redisDown?: string;
+  /** With either, on a host without systemd: the file with the database's output. */
   databaseLog?: string;
   /** The latest process that was killed for memory, until ten minutes have passed without another. */
   memoryKill?: { process: string; why: string };

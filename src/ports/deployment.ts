@@ -186,6 +186,7 @@ export type ReleaseSettings = ReleaseTiming &
     rehearse?: NonNullable<ServiceSpec['rehearse']>;
     workspace?: string;
     database?: 'postgres';
+    redis?: true;
     /** The SHA-256 of its `snapshots`. */
     snapshots?: string;
     static?: true;

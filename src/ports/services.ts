@@ -170,6 +170,7 @@ export interface ServiceSpec {
    */
   workspace?: string;
   database?: 'postgres';
+  redis?: true;
   /** `dump` runs before each snapshot. A path of `exclude` lies in a `data` directory, or else in the state directory. */
   snapshots?: { dump?: string[]; exclude?: string[] };
   /**
@@ -316,6 +317,9 @@ export interface InstanceSummary extends InstanceFindings {
   databasePort?: number;
   /** What must restart before all processes have the URL with that port. */
   urlAwaits?: 'database' | 'processes';
+  /** The same two for its Redis. */
+  redisPort?: number;
+  redisUrlAwaits?: 'database' | 'processes';
 }
 
 /** Why a process was killed for its memory: it reached its limit, the host had none left, or the host cannot tell. */

@@ -83,6 +83,8 @@ export interface Dumps {
   sqlite: string[];
   /** `bytes` is the size of the running database. */
   postgres?: { major: number; bytes: number };
+  /** `bytes` is the size of its RDB file. */
+  redis?: { bytes: number };
 }
 
 /** `instance.json` of a snapshot. It has no value of a secret. */

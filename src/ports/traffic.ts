@@ -83,6 +83,8 @@ export interface TrafficView {
   memoryBytes: number | null;
   /** Of its PostgreSQL, which is no part of `memoryBytes`. Absent unless one runs. */
   databaseMemoryBytes?: number;
+  /** The same for its Redis. */
+  redisMemoryBytes?: number;
   /** The last hour in equal steps, oldest first. A step that no host has observed is null. */
   series: { stepMs: number; points: ((Tally & { p95Ms: number | null }) | null)[] };
   /** The releases that had requests in the last hour, the latest first. */

@@ -235,6 +235,7 @@ const settings = {
     'Gives a service on one host its own PostgreSQL, and DATABASE_URL.',
     matching(/^postgres(ql)?$/, '`postgres`; an SQLite file needs only a directory in `data`'),
   ),
+  redis: described('Gives a service on one host its own Redis, and REDIS_URL. Default: false.', yesOrNo),
   snapshots: described(
     'What a snapshot contains. `claudecluster snapshots setup` turns them on.',
     orEmpty(
@@ -352,6 +353,8 @@ export const manifestFields = mapping(
       db: 'database',
       postgres: 'database',
       addons: 'database',
+      valkey: 'redis',
+      queue: 'redis',
       volumes: 'data',
       linked_dirs: 'data',
       release: 'releaseCommand',
@@ -413,6 +416,7 @@ export const fieldsNotWithUnit: Record<FieldWith<{ withUnit: false }>, string> =
   processes: 'give each process a unit of its own',
   schedule: 'use a systemd timer',
   database: 'keep the database that the unit has',
+  redis: 'keep the Redis that the unit has',
   rehearse: 'a unit may keep its data anywhere on the host, so no copy can be made',
   // A unit has its own path and its own Node.js, so the paths that a build writes would not hold.
   install: 'install first, and deploy the result',

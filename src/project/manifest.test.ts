@@ -334,3 +334,12 @@ it('an environment merges `errors`, and inherits it only with a domain', () => {
     [undefined, undefined],
   ]);
 });
+
+it('`redis` adds its package, and `redis: false` changes nothing', () => {
+  expect(parseManifest(`${least}redis: true`)).toMatchObject({ redis: true, packages: ['redis-server'] });
+  expect(parseManifest(`${least}redis: false`)).toEqual(parseManifest(least));
+});
+
+it.each(['env: {REDIS_URL: a}', 'uses: [redis]'])('`redis` is refused beside %s', (line) =>
+  expect(problemsOf(`${least}redis: true\n${line}`)).toContain('REDIS_URL'),
+);

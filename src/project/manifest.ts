@@ -10,8 +10,8 @@ import { ClusterError } from '../errors.ts';
 import type { ProcessSpec, ServiceSpec } from '../ports/services.ts';
 import { smokeVariable } from '../ports/smoke.ts';
 import { findNestedPath, specBytesMax } from '../release/service-spec.ts';
+import { enginesOf, fieldsFor, packagesOf, urlVariablesOf } from '../services/databases.ts';
 import { isWithin } from '../services/initial-data.ts';
-import { postgresPackage, urlVariable, urlVariables } from '../services/postgres.ts';
 import { hasPort } from '../services/spec.ts';
 import { type BuildSettings, resolveBuild } from './build-fields.ts';
 import { applyEnvironment, checkEnvironment, locateProblem, serviceIn } from './environments.ts';
@@ -263,7 +263,7 @@ function toManifest(
   const taken = [fields, ...Object.values(fields.processes ?? {})].flatMap((one) =>
     Object.keys({ ...one.env?.env, ...one.env?.expand }),
   );
-  if (fields.database) taken.push(...urlVariables);
+  taken.push(...urlVariablesOf(enginesOf(fields)));
   const parts = resolveParts(fields, value, at, { environment, taken });
   const provided = [...Object.keys(parts.uses ?? {}), ...(hasPort({ port, ...fields }) ? ['PORT'] : [])];
   // The order of the keys is part of the release's hash.
@@ -331,17 +331,21 @@ function resolveDomain(
 }
 
 function resolveDatabase(
-  { database, env, processes = {}, packages = [] }: ManifestFields,
+  fields: ManifestFields,
   written: Record<string, unknown>,
   at: Place,
-): Pick<Manifest, 'database' | 'packages'> {
-  if (database === undefined) return {};
+): Pick<Manifest, 'database' | 'redis' | 'packages'> {
+  const { env, processes = {}, packages = [] } = fields;
+  const wanted = enginesOf(fields);
+  if (wanted.length === 0) return {};
   const variables = [env, ...Object.values(processes).map((one) => one.env)];
-  if (variables.some((one) => urlVariable in { ...one?.env, ...one?.expand }))
-    refuse(database, inside(at, 'database'), `either this line or ${urlVariable} in \`env\`, because both set it`);
-  if ('quorum' in written)
-    refuse(database, inside(at, 'database'), 'no `quorum`; for several hosts, use Patroni or a managed database');
-  return { database: 'postgres', packages: [...new Set([...packages, postgresPackage])].sort() };
+  for (const { field, urlVariable, forSeveralHosts } of wanted) {
+    if (variables.some((one) => urlVariable in { ...one?.env, ...one?.expand }))
+      refuse(written[field], inside(at, field), `either this line or ${urlVariable} in \`env\`, because both set it`);
+    if ('quorum' in written)
+      refuse(written[field], inside(at, field), `no \`quorum\`; for several hosts, use ${forSeveralHosts}`);
+  }
+  return { ...fieldsFor(wanted), packages: [...new Set([...packages, ...packagesOf(wanted)])].sort() };
 }
 
 function resolveSchedules({ schedule = {}, processes = {} }: ManifestFields, place: Place): Pick<Manifest, 'schedule'> {

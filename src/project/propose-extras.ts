@@ -7,7 +7,7 @@ import { readScripts } from './package-scripts.ts';
 import { readPackageJson, readProjectFile } from './project.ts';
 import type { Framework } from './proposal-parts.ts';
 
-export type ExtraName = 'database' | 'data' | 'releaseCommand' | 'worker';
+export type ExtraName = 'database' | 'redis' | 'data' | 'releaseCommand' | 'worker';
 
 export interface Extra {
   name: ExtraName;
@@ -24,6 +24,8 @@ export interface Extra {
 /** These match the names of packages of Node.js, Python, Ruby and Go. */
 const postgresDriver =
   /^(pg|pg-promise|pg-boss|postgres|slonik|@prisma\/adapter-pg|@mikro-orm\/postgresql|psycopg2?(-binary)?|asyncpg|pg8000)$|\/(lib\/pq|jackc\/pgx|driver\/postgres|pgdriver)(\/v\d+)?$/;
+const redisClient =
+  /^((io|django-)?redis|@redis\/client|bull(mq)?|bee-queue|(django-|a)?rq|sidekiq|resque)$|\/((go-)?redis|redigo|asynq)(\/v\d+)?$/;
 const sqliteDriver = /^((better-|aio)?sqlite3?|libsql|@libsql\/client)$|[/-]sqlite3?$/;
 const postgresInCode = /\bprovider\s*=\s*"postgres(ql)?"/;
 const sqliteInCode =
@@ -155,6 +157,15 @@ export function findExtras(dir: string, known: Pick<Framework, 'migrate' | 'work
       reason: `The project uses PostgreSQL (${postgres}).`,
       purpose: 'give it a database on its host',
       advice: '`claudecluster setup` installs PostgreSQL, and the application must read DATABASE_URL.',
+    });
+  const redis = dependencies.find((name) => redisClient.test(name));
+  if (redis)
+    extras.push({
+      name: 'redis',
+      value: 'true',
+      reason: `The project uses Redis (${redis}).`,
+      purpose: 'give it a Redis server on its host',
+      advice: '`claudecluster setup` installs Redis, and the application must read REDIS_URL.',
     });
   if (sqlite)
     extras.push({

@@ -53,7 +53,7 @@ export interface ProposalOptions {
   domain?: string[] | undefined;
   /** Default: none. */
   accepted?: ExtraName[] | undefined;
-  /** Whether all hosts know `rehearse`. Default true. */
+  /** Whether all hosts know `rehearse` and `redis`. Default true. */
   canRehearse?: boolean | undefined;
 }
 
@@ -86,6 +86,7 @@ export function proposeManifest(dir: string, options: ProposalOptions = {}): Pro
   const release = resolveScripts(dir, releaseLine, build);
   const isSettled = {
     database: !servesFiles(options),
+    redis: !servesFiles(options) || options.canRehearse === false,
     data: false,
     releaseCommand: release.line !== '',
     worker: others.length > 0,
@@ -213,6 +214,7 @@ function offerExtras(
     const isLocal = extras.some(({ name }) => name === 'database') ? database : data;
     const fields = present({
       database,
+      redis: values.redis ? true : undefined,
       data: data && [data],
       releaseCommand: line && commandOf(dir, resolveScripts(dir, line, build).line, build),
       rehearse: canRehearse && isLocal && (line || hasRelease) ? true : undefined,

@@ -65,6 +65,7 @@ export const fieldTraits = {
   compress: { since: { compress: 5 }, inherited: 'with domain', changedBy: 'anyone', withUnit: true },
   rehearse: { since: { rehearse: 6 }, inherited: 'as list', changedBy: 'anyone', withUnit: false },
   initialData: { since: { initialData: 6 }, inherited: 'as list', changedBy: 'anyone', withUnit: false },
+  redis: { since: { redis: 6 }, inherited: 'always', changedBy: 'anyone', withUnit: false },
   internal: { since: { internal: 6 }, inherited: 'always', changedBy: 'anyone', withUnit: true },
   uses: { since: { uses: 6 }, inherited: 'as list', changedBy: 'anyone', withUnit: true },
   routes: { since: { routes: 6 }, inherited: 'with domain', changedBy: 'operator', withUnit: true },

@@ -9,12 +9,13 @@ import { readInstalled } from '../guard/trial/trial-view.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import { readSpec } from '../release/service-tree.ts';
 import { createData } from '../services/data.ts';
-import { withPassword } from '../services/database-access.ts';
+import { withPasswords } from '../services/database-access.ts';
+import { redis } from '../services/databases.ts';
 import { readEnvFile } from '../services/env-file.ts';
 import { defaultPath, memberVariables, serviceEnvironment } from '../services/environment.ts';
 import { expandArgv } from '../services/expand.ts';
 import { specOfProcess, startDirectory } from '../services/spec.ts';
-import { readCredential, readDatabaseCredential } from '../systemd/credentials.ts';
+import { readCredential, readDatabaseCredentials } from '../systemd/credentials.ts';
 import { readUnitStart } from '../systemd/events.ts';
 import type { HostPaths } from '../systemd/host-paths.ts';
 import { eventsOf, servicePaths } from '../systemd/service-paths.ts';
@@ -68,7 +69,7 @@ export function prepareLaunch(
   const envFile = join(credentials, 'env');
   // Of the package's programs, a service needs only Node.js, and only if the host has none.
   const fallback = join(host.package, 'bin');
-  const access = readDatabaseCredential(credentials);
+  const access = readDatabaseCredentials(credentials);
   const env = serviceEnvironment({
     spec,
     release: release ?? readInstalled(base) ?? '',
@@ -92,7 +93,7 @@ export function prepareLaunch(
   return {
     cwd: join(dir, startDirectory(spec)),
     spec,
-    secrets: withPassword(secrets, access),
+    secrets: withPasswords(secrets, access),
     env: { ...env, PATH: [...path, fallback].join(':') },
   };
 }
@@ -104,6 +105,9 @@ export function resolveCommand(command: string[], { cwd, spec, env }: Launch): s
   if (why !== '') throw new Error(`cannot run ${command[0]}: ${why}`);
   // The application itself would report only a missing socket.
   if (spec.database !== undefined) programsFor(env.STATE_DIRECTORY ?? '');
+  // Most clients would turn to port 6379, where another service's jobs may be.
+  if (spec.redis && !env[redis.urlVariable])
+    throw new Error(`Redis has no port yet; see journalctl -u claudecluster-start@${spec.name}:redis`);
   return argv;
 }
 

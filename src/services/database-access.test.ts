@@ -1,6 +1,7 @@
 import { expect, it, onTestFinished } from 'vitest';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
 import { openAccess } from './database-access.ts';
+import { postgres } from './databases.ts';
 import { claimPort, releasePort } from './port-claims.ts';
 import { storedValues } from './secrets/revisions.ts';
 
@@ -14,10 +15,10 @@ it('a database keeps its port and its masked password, until another program has
     hold: async (port: number) => !taken.includes(port),
     log() {},
   };
-  const first = await openAccess(base, holder);
-  expect(await openAccess(base, holder)).toEqual(first);
+  const first = await openAccess(postgres, base, holder);
+  expect(await openAccess(postgres, base, holder)).toEqual(first);
   taken.push(first.port);
-  const { port, password } = await openAccess(base, holder);
+  const { port, password } = await openAccess(postgres, base, holder);
   expect([port, password === first.password]).toEqual([first.port + 1, false]);
   expect(storedValues({ base, service: 'shop' })).toEqual([password]);
 });

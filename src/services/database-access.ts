@@ -4,22 +4,43 @@ import { join } from 'node:path';
 import { createDisk, readOrEmpty, removeDurable, writeTextAtomic } from '../base/files.ts';
 import { readFields } from '../base/strict-fields.ts';
 import { ClusterError } from '../errors.ts';
+import { byKind, type DatabaseKind, type Engine } from './databases.ts';
 
 export interface DatabaseAccess {
   port: number;
   password: string;
 }
 
+export type Accesses = { [Kind in DatabaseKind]?: DatabaseAccess | undefined };
+
+/** A database in its service manager. Repeating a call has no effect. The promises reject with ClusterError. */
+export interface DatabaseRunner {
+  /** Creates the database if there is none, and returns when it accepts connections. It restarts after a crash. */
+  start(): Promise<void>;
+  /** Returns when its processes have ended. The next process, job or run of the service starts it again. */
+  stop(): Promise<void>;
+  /** Known after a start, unless the database has only its Unix socket. */
+  access(): DatabaseAccess | undefined;
+}
+
+export type DatabaseRunners = Record<DatabaseKind, DatabaseRunner>;
+
+export const accessesOf = (runners: DatabaseRunners): Accesses => byKind(({ kind }) => runners[kind].access());
+
+export async function stopDatabases(runners: DatabaseRunners): Promise<void> {
+  for (const runner of Object.values(runners)) await runner.stop();
+}
+
 /** With `localhost`, clients would try ::1 first, where any program can listen. */
 export const databaseAddress = '127.0.0.1';
 
-const passwordFile = (base: string): string => join(base, 'database-password');
+const passwordFile = ({ field }: Engine, base: string): string => join(base, `${field}-password`);
 const isPassword = (value: unknown): value is string => typeof value === 'string' && /^[0-9a-f]{48}$/.test(value);
 export const newPassword = (): string => randomBytes(24).toString('hex');
 
 /** The password in a service's base directory, if this process may read it. Never throws. */
-export function storedPassword(base: string): string | undefined {
-  const text = readOrEmpty(passwordFile(base));
+export function storedPassword(engine: Engine, base: string): string | undefined {
+  const text = readOrEmpty(passwordFile(engine, base));
   return isPassword(text) ? text : undefined;
 }
 
@@ -30,10 +51,12 @@ export function readAccess(file: string): DatabaseAccess | undefined {
 }
 
 /** The values to mask in the output of a service's programs. */
-export const withPassword = (
-  secrets: Record<string, string>,
-  access: DatabaseAccess | undefined,
-): Record<string, string> => (access === undefined ? secrets : { ...secrets, 'database password': access.password });
+export function withPasswords(secrets: Record<string, string>, accesses: Accesses): Record<string, string> {
+  const passwords = Object.entries(accesses).flatMap(([kind, one]) =>
+    one ? [[`${kind} password`, one.password]] : [],
+  );
+  return { ...secrets, ...Object.fromEntries(passwords) };
+}
 
 interface PortHolder {
   /** Returns the same port until `release`. */
@@ -50,20 +73,22 @@ const portsTried = 5;
  * Returns only a port that is held, because a client would give its password and its data to any program that listens
  * there. Calls for one service must not overlap. Throws errno errors or ClusterError.
  */
-export async function openAccess(base: string, { claim, release, hold, log }: PortHolder): Promise<DatabaseAccess> {
+export async function openAccess(engine: Engine, base: string, holder: PortHolder): Promise<DatabaseAccess> {
+  const { claim, release, hold, log } = holder;
+  const file = passwordFile(engine, base);
   for (let tried = 0; tried < portsTried; tried += 1) {
     const port = claim();
-    if (await hold(port)) return { port, password: storedPassword(base) ?? createPassword(base) };
-    log(`another program has port ${port}, so the database gets a new port and a new password`);
-    removeDurable(passwordFile(base), createDisk());
+    if (await hold(port)) return { port, password: storedPassword(engine, base) ?? createPassword(file) };
+    log(`another program has port ${port}, so the ${engine.noun} gets a new port and a new password`);
+    removeDurable(file, createDisk());
     release(port);
   }
-  throw new ClusterError('unavailable', `the database cannot listen on ${databaseAddress}`);
+  throw new ClusterError('unavailable', `the ${engine.noun} cannot listen on ${databaseAddress}`);
 }
 
-function createPassword(base: string): string {
+function createPassword(file: string): string {
   const password = newPassword();
   // The guard's own disk makes files readable for the daemon.
-  writeTextAtomic(passwordFile(base), password, createDisk(), 0o600);
+  writeTextAtomic(file, password, createDisk(), 0o600);
   return password;
 }

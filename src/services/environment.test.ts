@@ -4,8 +4,9 @@ import { afterAll, expect, it } from 'vitest';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
 import { createDisk } from '../base/files.ts';
 import type { ServiceSpec } from '../ports/services.ts';
+import { keepDatabases, postgres } from './databases.ts';
 import { nodeVariables, pruneBytecode, serviceEnvironment } from './environment.ts';
-import { databaseUrl, keepDatabase, postgresRoot } from './postgres.ts';
+import { databaseUrl, postgresRoot } from './postgres.ts';
 
 const root = tempDir('environment');
 afterAll(() => removeDir(root));
@@ -43,7 +44,7 @@ it('a release without `database` gets a committed database, unless it has anothe
   };
   mkdirSync(postgresRoot(root));
   expect(variables({})).toEqual([undefined, undefined]);
-  keepDatabase(root, createDisk());
+  keepDatabases([postgres], { base: root, disk: createDisk() });
   expect(variables({})).toEqual([databaseUrl(root), 'app']);
   expect(variables({}, { DATABASE_URL: 'other' })).toEqual(['other', undefined]);
   expect(variables({ database: 'postgres' }, { DATABASE_URL: 'other' })).toEqual([databaseUrl(root), 'app']);
@@ -65,7 +66,7 @@ it("a database with a port gives ordinary URLs, and the user's own JDBC_DATABASE
     serviceEnvironment({
       ...input,
       spec: { database: 'postgres', env } as ServiceSpec,
-      access: { port: 12345, password: 'pw' },
+      access: { postgres: { port: 12345, password: 'pw' } },
     });
   expect(variables({})).toMatchObject({
     DATABASE_URL: 'postgresql://app:pw@127.0.0.1:12345/app',

@@ -11,9 +11,19 @@ import { readServiceVersion } from '../release/service-tree.ts';
 import { readMembers } from './assignment.ts';
 import { nodeDirectory } from './build-protocol.ts';
 import type { DatabaseAccess } from './database-access.ts';
+import { type Accesses, databaseAddress } from './database-access.ts';
+import {
+  byKind,
+  type DatabaseFields,
+  type DatabaseKind,
+  type DatabasePaths,
+  type Engine,
+  enginesOf,
+  usedEngines,
+} from './databases.ts';
 import { readEnvFile } from './env-file.ts';
 import { expandValues } from './expand.ts';
-import { databaseUrl, databaseVariables, urlVariable } from './postgres.ts';
+import { postgresVariables } from './postgres.ts';
 
 export type Variables = Record<string, string>;
 
@@ -30,8 +40,8 @@ export interface EnvironmentInput {
   envFile: string;
   port: number | null;
   secrets: Variables;
-  /** Without it, the URL of the database names its Unix socket. */
-  access?: DatabaseAccess | undefined;
+  /** Without its entry, the URL of PostgreSQL names its Unix socket, and Redis has none. */
+  access?: Accesses;
   /** What the host sets unless the service does: PATH, and the variables of `nodeVariables` and `memberVariables`. */
   host: Variables;
   /** Where the host's proxy listens for HTTP. Default: port 80. */
@@ -48,15 +58,17 @@ export function serviceEnvironment({
   envFile,
   port,
   secrets,
-  access,
+  access = {},
   host,
   proxyHttp,
 }: EnvironmentInput): Variables {
   const given = { ...readEnvFile(envFile).values, ...secrets };
-  const hasOtherDatabase = spec.database === undefined && urlVariable in { ...spec.env, ...spec.expand, ...given };
+  const own = { ...spec.env, ...spec.expand, ...given };
+  const used = usedEngines({ base, state }, spec).filter((one) => spec[one.field] || !(one.urlVariable in own));
+  const ofDatabases = databaseVariables(used, state, access);
   const defaults = {
     ...host,
-    ...(!hasOtherDatabase && databaseVariables({ base, state }, spec, access)),
+    ...ofDatabases,
     ...releaseVariables(spec, release, dir),
     LANG: 'C.UTF-8',
     HOME: state,
@@ -71,7 +83,7 @@ export function serviceEnvironment({
   const overrides = {
     ...given,
     // A later edit of the environment file must not split the processes between two databases.
-    ...(spec.database && { [urlVariable]: databaseUrl(state, access) }),
+    ...Object.fromEntries(enginesOf(spec).map(({ urlVariable }) => [urlVariable, ofDatabases[urlVariable] ?? ''])),
     ...targetVariables(spec, proxyHttp),
     STATE_DIRECTORY: state,
     ...(port === null ? {} : { PORT: String(port) }),
@@ -80,6 +92,22 @@ export function serviceEnvironment({
   if (dir === undefined || !spec.built?.node) return all;
   // Native modules were compiled for this Node.js, so it also precedes a PATH that the service sets.
   return { ...all, PATH: [join(dir, nodeDirectory, 'bin'), all.PATH].filter(Boolean).join(':') };
+}
+
+const variablesOf: Record<DatabaseKind, (state: string, access: DatabaseAccess | undefined) => Variables> = {
+  postgres: postgresVariables,
+  // With an empty user, redis-cli and some libraries fail to log in. Without a path, an application can append /1.
+  redis: (_, access) =>
+    access ? { REDIS_URL: `redis://default:${access.password}@${databaseAddress}:${access.port}` } : {},
+};
+
+const databaseVariables = (used: Engine[], state: string, access: Accesses): Variables =>
+  Object.assign({}, ...used.map(({ kind }) => variablesOf[kind](state, access[kind])));
+
+/** The variables of a release's databases with placeholders, for `requires`. The host checks it before they have ports. */
+export function promisedVariables(paths: DatabasePaths, spec: DatabaseFields): Variables {
+  const placeholders = byKind(() => ({ port: 0, password: '' }));
+  return databaseVariables(usedEngines(paths, spec), paths.state, placeholders);
 }
 
 /** The URLs of `uses`. They replace secrets of the same names, which staging may have copied from production. */

@@ -9,6 +9,7 @@ import type { Adoption, JobKind, SiteSummary, Slot } from '../ports/services.ts'
 import type { SmokeState } from '../ports/smoke.ts';
 import type { SnapshotTask, TaskStatus } from '../ports/snapshots.ts';
 import type { Outcomes, Tally, WaitingStreams } from '../ports/traffic.ts';
+import type { DatabaseKind } from './databases.ts';
 import type {
   HostFacts,
   InstanceCommands,
@@ -229,7 +230,7 @@ export interface HostProxy {
   followRequests(onEntry: (entry: RequestEntry) => void, signal: AbortSignal): void;
 }
 
-/** What the daemon sees of each service's PostgreSQL. No method throws, or starts a program. */
+/** What the daemon sees of the services' databases of one engine. No method throws, or starts a program. */
 export interface HostDatabases {
   /** On loopback. A database that 0.6.0 has started has none. */
   port(name: string): number | undefined;
@@ -261,7 +262,7 @@ export interface ServiceHost {
   /** The bytes that `web` and the other processes of each service use. Default: unknown. */
   memory?(): Promise<Map<string, number>>;
   /** Default: this host runs none. */
-  databases?: HostDatabases;
+  databases?: Record<DatabaseKind, HostDatabases>;
   /** The kernel's count of kills for memory, where the service manager reports them only as a SIGKILL. */
   unexplainedKills?: (() => number) | undefined;
   /** Default: this host has no proxy. */

@@ -5,7 +5,8 @@ import { dirname, join } from 'node:path';
 import { createDisk, readTextOrNull, writeJsonAtomic } from '../base/files.ts';
 import { fieldsOf } from '../base/strict-fields.ts';
 import type { ServiceGuardDeps } from '../guard/service/ports.ts';
-import { type DatabaseAccess, readAccess } from '../services/database-access.ts';
+import { type Accesses, type DatabaseAccess, readAccess } from '../services/database-access.ts';
+import { byKind, type Engine } from '../services/databases.ts';
 import { nodeVariables } from '../services/environment.ts';
 import { readProxyHttp } from '../services/proxy-settings.ts';
 import { storedValues } from '../services/secrets/revisions.ts';
@@ -44,17 +45,14 @@ export function writeCredential(guard: Writer, unit: string, credential: Credent
 /** The credential of this process's unit. A JSON error would quote it, so a damaged one reads as empty. */
 export const readCredential = (dir: string): Credential => fieldsOf(readTextOrNull(join(dir, 'secrets')) ?? '{}') ?? {};
 
-/** Names the database's credential, which all units of a service load, and also its guard and its port. */
-export const databasePart = 'database';
-
-/** Throws errno errors. */
-export function writeDatabaseCredential(guard: Writer, access: DatabaseAccess): void {
+/** All units of a service load this credential. Throws errno errors. */
+export function writeDatabaseCredential(guard: Writer, { field }: Engine, access: DatabaseAccess): void {
   writeMasks(guard);
-  writePrivate(credentialFile(guard.paths, databasePart), access, 0o600);
+  writePrivate(credentialFile(guard.paths, field), access, 0o600);
 }
 
 /** `dir` has the credentials of a unit, or root's files for a service. Never throws. */
-export const readDatabaseCredential = (dir: string): DatabaseAccess | undefined => readAccess(join(dir, databasePart));
+export const readDatabaseCredentials = (dir: string): Accesses => byKind(({ field }) => readAccess(join(dir, field)));
 
 /** Bounds the values that are kept after their revision is deleted. The journal may still have them. */
 const formerMasksMax = 200;

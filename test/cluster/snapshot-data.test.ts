@@ -61,6 +61,8 @@ function createService(fields: Partial<ServiceSpec> = {}, node = process.execPat
       Steps[Name]['result']
     >;
   }
+  const databases = () =>
+    fs.existsSync(postgresRoot(restored)) ? { postgres: { port: 20_001, password: 'secret' } } : {};
   return {
     ...{ dir, state, dumps, release, restored },
     async dump() {
@@ -73,7 +75,11 @@ function createService(fields: Partial<ServiceSpec> = {}, node = process.execPat
       step({ step: 'unpack', order: { service: 'shop', dumps, skipFailed }, dirs: { copy } }),
     start: (wrapper = inNamespace(), network = hostNetwork) =>
       step(
-        { step: 'start', order: { spec, env: envOf(restored), hostNetwork: network, domains: [] }, dirs: { copy } },
+        {
+          step: 'start',
+          order: { spec, env: envOf(restored), hostNetwork: network, domains: [], databases: databases() },
+          dirs: { copy },
+        },
         wrapper,
       ),
   };

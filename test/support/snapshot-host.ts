@@ -34,10 +34,11 @@ export async function createSnapshotHost(keys: RepositoryKeys, runStep: RunStep)
   const keyFile = deps.keyFile ?? '';
   const hostKey = ensureHostKey(keyFile);
   const database = { start: vi.fn(async () => {}), stop: vi.fn(async () => {}), access: () => undefined };
+  const redis = { ...database, start: vi.fn(async () => {}), stop: vi.fn(async () => {}) };
   const conductor: ConductorDeps = {
     ...deps,
     keyFile,
-    database,
+    databases: { postgres: database, redis },
     runStep,
     envFile: join(dir, 'shop.env'),
     proxy: { ...ownPaths(join(dir, '.proxy')), records: join(dir, '.records'), services: dir, keyFile },

@@ -6,7 +6,7 @@ import { longer } from '../../../test/support/longer.ts';
 import { freePorts } from '../../../test/support/proxy.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { waitFor } from '../../../test/support/wait.ts';
-import { startRelay } from '../../sandbox/postgres/relay.ts';
+import { startRelay } from '../../sandbox/databases/relay.ts';
 import { startServer } from '../../sandbox/postgres/server.ts';
 import { newPassword } from '../../services/database-access.ts';
 import { serverLock } from '../../services/postgres.ts';
@@ -23,7 +23,7 @@ it.each<[string, (socket: Socket) => unknown, number?]>([
   const server = createServer((socket) => socket.on('error', () => {}).once('data', () => answer(socket)));
   await once(server.listen(0, '127.0.0.1'), 'listening');
   onTestFinished(() => void server.close());
-  expect(await greet((server.address() as AddressInfo).port, timeoutMs)).toBe(problem);
+  expect(await greet('postgres', (server.address() as AddressInfo).port, timeoutMs)).toBe(problem);
 });
 
 longer('PostgreSQL logs no check, and its killed child is noticed', { timeout: 120_000 }, async () => {
@@ -39,8 +39,8 @@ longer('PostgreSQL logs no check, and its killed child is noticed', { timeout: 1
   const children = () => scanProcesses().filter(({ parent }) => parent === main);
   let kills = 0;
   const host = { port: () => port, processes: () => children().map(({ pid }) => pid), memoryKills: () => kills };
-  const probe = createDatabaseProbe(host, 'shop');
-  const withoutPort = createDatabaseProbe({ ...host, port: () => undefined }, 'shop');
+  const probe = createDatabaseProbe('postgres', host, 'shop');
+  const withoutPort = createDatabaseProbe('postgres', { ...host, port: () => undefined }, 'shop');
   const well = { problem: '', wasKilledForMemory: false };
   expect([await probe(), await withoutPort()]).toEqual([well, well]);
   expect(sharedUsageBytes(host.processes())).toBeLessThan(usageOf(children()).usedBytes);

@@ -5,6 +5,7 @@ import { createRandom } from '../../../sim/world/random.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { InstanceFindings } from '../../ports/conditions.ts';
+import { byKind } from '../../services/databases.ts';
 import type { HostDatabases, RequestEntry } from '../../services/service-host.ts';
 import { type Crashes, createFindings, type Observed } from './findings.ts';
 
@@ -24,7 +25,10 @@ function setUp(unexplainedKills?: () => number) {
   const spec = { health: { kind: 'http', path: '/up' }, database: 'postgres' };
   const instance = { state: 'healthy', onTrial: false, installed: 'a', secrets: '', site: {}, spec } as Observed;
   const start = () =>
-    createFindings({ host: { databases: {} as HostDatabases, unexplainedKills }, clock, findingsDir }, 'shop');
+    createFindings(
+      { host: { databases: byKind(() => ({}) as HostDatabases), unexplainedKills }, clock, findingsDir },
+      'shop',
+    );
   let findings = start();
   const [crashes, changes]: [Crashes, InstanceFindings[]] = [[], []];
   return {

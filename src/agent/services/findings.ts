@@ -10,6 +10,7 @@ import { parseOrNull } from '../../base/parse-as.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { InstanceFindings } from '../../ports/conditions.ts';
 import type { Tally } from '../../ports/traffic.ts';
+import { byKind, type Engine, engines } from '../../services/databases.ts';
 import { isTally } from '../../services/errors.ts';
 import { describeOutOfMemory, saysOutOfMemory } from '../../services/out-of-memory.ts';
 import type { RequestEntry, ServiceHost, ServiceProcess } from '../../services/service-host.ts';
@@ -46,6 +47,7 @@ const down = { failures: 4, forMs: 30_000, passes: 3 };
 const savedSchema = z.object({
   errors: z.custom<Tally>(isTally).optional(),
   databaseDown: z.string().optional(),
+  redisDown: z.string().optional(),
   kill: z.object({ process: z.string(), why: z.string(), wallMs: z.number() }).optional(),
 });
 
@@ -67,12 +69,12 @@ export function createFindings({ host, clock, findingsDir }: FindingsDeps, name:
     killedMs = atMs;
     kill = { process: process.slice(0, 40), why: why.slice(0, 120), wallMs: wallMs() - (clock.nowMs() - atMs) };
   };
-  const watchDatabase = (problem?: string): DatabaseWatch | undefined =>
+  const watchDatabase = ({ kind, noun }: Engine, problem?: string): DatabaseWatch | undefined =>
     databases &&
-    createDatabaseWatch(clock, createDatabaseProbe(databases, name), problem, () =>
-      noteExit('the database', describeOutOfMemory({ cause: 'host' }), clock.nowMs()),
+    createDatabaseWatch(clock, createDatabaseProbe(kind, databases[kind], name), problem, () =>
+      noteExit(`the ${noun}`, describeOutOfMemory({ cause: 'host' }), clock.nowMs()),
     );
-  let database = watchDatabase(saved.databaseDown);
+  const watches = byKind((engine) => watchDatabase(engine, saved[`${engine.field}Down`]));
 
   return {
     observe(instance, all) {
@@ -87,21 +89,27 @@ export function createFindings({ host, clock, findingsDir }: FindingsDeps, name:
       }
       requests.advance(nowMs);
 
-      if (isOff || (!onTrial && spec !== null && spec.database === undefined)) database = undefined;
-      else if (spec?.database && isSettled(instance)) {
-        database ??= watchDatabase();
-        database?.checkIfDue();
+      for (const engine of engines) {
+        const { kind, field } = engine;
+        if (isOff || (!onTrial && spec !== null && spec[field] === undefined)) watches[kind] = undefined;
+        else if (spec?.[field] && isSettled(instance)) {
+          watches[kind] ??= watchDatabase(engine);
+          watches[kind]?.checkIfDue();
+        }
       }
 
       for (const { process, crashes } of explain(all))
         if (crashes) noteExit(process, crashes.why, crashes.atMs.at(-1) ?? never);
       if (nowMs - killedMs >= killKeptMs) kill = undefined;
 
-      const [errors, databaseDown] = [requests.found, database?.problem()];
-      file.save({ errors, databaseDown, kill });
+      const [errors, databaseDown, redisDown] = [requests.found, watches.postgres?.problem(), watches.redis?.problem()];
+      const databaseLog = databaseDown ? databases?.postgres.log : redisDown && databases?.redis.log;
+      file.save({ errors, databaseDown, redisDown, kill });
       return {
         ...(errors && { errors }),
-        ...(databaseDown && { databaseDown, ...(databases?.log && { databaseLog: databases.log }) }),
+        ...(databaseDown && { databaseDown }),
+        ...(redisDown && { redisDown }),
+        ...(databaseLog && { databaseLog }),
         ...(kill && { memoryKill: { process: kill.process, why: kill.why } }),
       };
     },
@@ -179,13 +187,14 @@ function createDatabaseWatch(
 }
 
 type Saved = z.infer<typeof savedSchema>;
+const savedKeys = savedSchema.keyof().options;
 
 /** The file exists only while there is a finding. A write that fails, as on a full disk, is repeated at the next call. */
 function openFile(path: string | undefined): { saved: Saved; save(now: Saved): void } {
   if (path === undefined) return { saved: {}, save() {} };
   let last = orElse(() => parseOrNull(readFileSync(path, 'utf8'), savedSchema), null) ?? {};
   const write = (now: Saved): void => {
-    if (now.errors || now.databaseDown || now.kill) {
+    if (savedKeys.some((key) => now[key])) {
       mkdirSync(dirname(path), { recursive: true });
       writeFileSync(`${path}.new`, JSON.stringify(now));
       renameSync(`${path}.new`, path);
@@ -195,8 +204,7 @@ function openFile(path: string | undefined): { saved: Saved; save(now: Saved): v
   return {
     saved: last,
     save(now) {
-      if (now.errors !== last.errors || now.databaseDown !== last.databaseDown || now.kill !== last.kill)
-        quietly(() => write(now));
+      if (savedKeys.some((key) => now[key] !== last[key])) quietly(() => write(now));
     },
   };
 }

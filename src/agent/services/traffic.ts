@@ -17,6 +17,7 @@ import type { ReleaseRef } from '../../ports/release-info.ts';
 import type { InstanceSummary } from '../../ports/services.ts';
 import type { Outcomes, ServiceTotals } from '../../ports/traffic.ts';
 import { noCounts } from '../../services/counts.ts';
+import { byKind } from '../../services/databases.ts';
 import { noRequests } from '../../services/errors.ts';
 import type { HangBaseline } from '../../services/hangs.ts';
 import type { ServiceTraffic, TrafficQuery } from '../../services/messages/traffic.ts';
@@ -228,10 +229,11 @@ export function createTrafficRecorder(deps: RecorderDeps): TrafficRecorder {
       outcomesOf(records.get(service)?.hour ?? [], clock.nowMs() - hourMs, clock.nowMs() - withoutMs, release),
     report: ({ service }) =>
       eachService(service, (name) => {
-        const databaseMemoryBytes = sharedUsageBytes(host.databases?.processes(name) ?? []);
+        const bytes = byKind(({ kind }) => sharedUsageBytes(host.databases?.[kind].processes(name) ?? []));
         const none = { lastMinute: noCounts(), lastHour: noCounts(), minutes: [], releases: [] };
         return {
-          ...(databaseMemoryBytes > 0 && { databaseMemoryBytes }),
+          ...(bytes.postgres > 0 && { databaseMemoryBytes: bytes.postgres }),
+          ...(bytes.redis > 0 && { redisMemoryBytes: bytes.redis }),
           ...(records.get(name)?.report(clock.nowMs(), service !== undefined) ?? none),
         };
       }),

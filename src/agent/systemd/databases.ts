@@ -2,6 +2,7 @@
 import { existsSync } from 'node:fs';
 import { orElse } from '../../base/files.ts';
 import { summariseDatabase } from '../../guard/service/database-record.ts';
+import { type Engine, unitOf } from '../../services/databases.ts';
 import { countMemoryKills } from '../../services/process-tracking.ts';
 import type { HostDatabases } from '../../services/service-host.ts';
 import { readHostPackage } from '../../systemd/host-package.ts';
@@ -9,22 +10,22 @@ import type { HostPaths } from '../../systemd/host-paths.ts';
 import { servicePaths } from '../../systemd/service-paths.ts';
 import { processesOf } from '../../systemd/unit-processes.ts';
 
-/** systemd puts the instances of a template into this slice. Its counters outlast a restart of their units. */
-const slice = 'system.slice/system-claudecluster\\x2dpostgres.slice';
 /** An older package holds no port, even if a newer one has left its record. */
 const portContract = 5;
 
 /** Hosts with cgroup v1 lack it, and so do some containers. */
 export const hasMemoryController = (): boolean => existsSync('/sys/fs/cgroup/system.slice/memory.events');
 
-export function createHostDatabases(host: HostPaths, bootId: string): HostDatabases {
+export function createHostDatabases(engine: Engine, host: HostPaths, bootId: string): HostDatabases {
+  // systemd puts the instances of a template into this slice. Its counters outlast a restart of their units.
+  const slice = `system.slice/system-claudecluster\\x2d${engine.kind}.slice`;
   const countsByGroup = hasMemoryController();
   return {
     port: (name) =>
       (orElse(() => readHostPackage(host.package), null)?.contract ?? 0) < portContract
         ? undefined
-        : summariseDatabase({ ...servicePaths(host, name), bootId }).databasePort,
-    processes: (name) => processesOf(`${slice}/claudecluster-postgres@${name}.service`).map(Number),
+        : summariseDatabase({ ...servicePaths(host, name), bootId })[`${engine.field}Port`],
+    processes: (name) => processesOf(`${slice}/${unitOf(engine, name)}.service`).map(Number),
     memoryKills: () => countMemoryKills(countsByGroup ? `/sys/fs/cgroup/${slice}/memory.events` : undefined),
   };
 }

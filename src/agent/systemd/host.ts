@@ -32,6 +32,7 @@ import { discard, emptyTrash } from '../../release/trash.ts';
 import { reclaimableBytes } from '../../services/assets.ts';
 import { createServiceInbox } from '../../services/base-directory.ts';
 import { hasData } from '../../services/data.ts';
+import { byKind } from '../../services/databases.ts';
 import { deploymentJob } from '../../services/job.ts';
 import { clipped, tail } from '../../services/messages/fields.ts';
 import { memberReport } from '../../services/messages/reports.ts';
@@ -160,7 +161,7 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
       });
       return measureUnits(systemctl, new Map(adopted));
     },
-    databases: createHostDatabases(host, bootId),
+    databases: byKind((engine) => createHostDatabases(engine, host, bootId)),
     unexplainedKills: hasMemoryController() ? undefined : countMemoryKills,
     proxy: createHostProxy({
       host,

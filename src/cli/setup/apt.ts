@@ -1,5 +1,6 @@
 /** Installs Debian packages on a host, without the servers that would take the proxy's ports. */
 import { listText } from '../../client/services/words.ts';
+import { redis } from '../../services/databases.ts';
 import { webServers } from '../../services/proxy-settings.ts';
 import { outputOf, type RootShell } from './root-shell.ts';
 
@@ -60,11 +61,14 @@ exit $code`;
 /** Returns sentences about the units that came with the packages. Throws ClusterError. */
 export async function installWithApt(
   shell: RootShell,
-  step: { packages: string[]; forDatabase?: boolean },
+  step: { packages: string[]; forDatabase?: boolean; forRedis?: boolean },
 ): Promise<string[]> {
   if (step.forDatabase) outputOf(await shell(['sh', '-c', noClusterScript]), 'configuring PostgreSQL');
   const install = ['sh', '-c', aptScript, aptLog, ...step.packages];
-  const output = outputOf(await shell(['sh', '-c', unitsScript, webServers.join(' '), ...install]), 'apt-get install');
+  const held = [...webServers, ...(step.forRedis ? [redis.package] : [])];
+  const all = outputOf(await shell(['sh', '-c', unitsScript, held.join(' '), ...install]), 'apt-get install');
+  // Nobody has asked for Debian's own Redis, so it needs no remark.
+  const output = step.forRedis ? all.replace(`disabled ${redis.package}.service`, '') : all;
   const describe = (state: string, text: (units: string) => string): string[] => {
     const units = output.match(new RegExp(`(?<=^${state} )[!-~]+$`, 'gm'));
     return units === null ? [] : [text(listText(units))];

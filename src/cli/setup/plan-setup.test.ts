@@ -276,7 +276,9 @@ describe('the plan of setup for a running cluster', () => {
   it.each([true, false])(
     "leaves out Debian's own PostgreSQL cluster unless `packages` asks for it: %s",
     (keepsDefaults) => {
-      const needs = [{ hosts: { names: [], roles: [] }, packages: ['postgresql'], keepsDefaults }];
+      const needs = [
+        { hosts: { names: [], roles: [] }, packages: ['postgresql'], ofDatabases: keepsDefaults ? [] : ['postgresql'] },
+      ];
       expect(planOf({ ...running('voter'), needs }).steps.map((step) => 'forDatabase' in step)).toEqual([
         !keepsDefaults,
       ]);

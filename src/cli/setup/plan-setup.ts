@@ -7,8 +7,8 @@ import { hostAndPort } from '../../base/address.ts';
 import { releaseText } from '../../client/render/text.ts';
 import { listText } from '../../client/services/words.ts';
 import type { NodeRole } from '../../ports/membership.ts';
+import { type Engine, postgres, redis } from '../../services/databases.ts';
 import { assignedPorts } from '../../services/port-claims.ts';
-import { postgresPackage } from '../../services/postgres.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { hostOf } from '../host/host-check.ts';
 import { chooseAddresses, publicAddressesOf, type Reached } from './addresses.ts';
@@ -21,7 +21,7 @@ import type { NodeView, Problem, Survey } from './survey.ts';
 /** Each step can be repeated. `nodeId` names the host that runs it. */
 export type Step = { nodeId: string } & (
   | { do: 'install'; arch: string; replaces: string | null }
-  | { do: 'packages'; packages: string[]; forDatabase?: true }
+  | { do: 'packages'; packages: string[]; forDatabase?: true; forRedis?: true }
   | { do: 'init' | 'show-key' | 'start' | 'leave' | 'promote' | 'readvertise' | 'public-address' | 'join' }
   | { do: 'update'; acceptsDowntime: boolean }
   | { do: 'save'; newCertificate: boolean }
@@ -266,10 +266,19 @@ function packagesStep({ needs, cluster }: Survey, { nodeId, role, host }: Member
   const placed = needs.filter((need) => matchesPlacement(need.hosts, { nodeId, role, labels }));
   const wanted = placed.flatMap((need) => need.packages);
   const packages = [...new Set([...own, ...wanted])].filter((name) => !host.debianPackages.includes(name)).sort();
-  const forDatabase =
-    packages.includes(postgresPackage) &&
-    !placed.some((need) => need.keepsDefaults && need.packages.includes(postgresPackage));
-  return packages.length === 0 ? [] : [{ do: 'packages', nodeId, packages, ...(forDatabase && { forDatabase }) }];
+  const isOnlyFor = ({ package: name }: Engine): boolean =>
+    packages.includes(name) &&
+    placed.every((need) => need.ofDatabases?.includes(name) || !need.packages.includes(name));
+  if (packages.length === 0) return [];
+  return [
+    {
+      do: 'packages',
+      nodeId,
+      packages,
+      ...(isOnlyFor(postgres) && { forDatabase: true }),
+      ...(isOnlyFor(redis) && { forRedis: true }),
+    },
+  ];
 }
 
 /** What the operator's file says about the cluster's nodes. It keeps the destinations of hosts that were left out. */

@@ -36,7 +36,7 @@ export function planServices({ cluster, services = [] }: Survey, members: Member
         startsOn: [],
         leavesOut: idsOf(added.filter(({ change }) => change === 'join')),
         stopsOn: [],
-        ...(data.database && { database: true }),
+        ...((data.database || data.redis) && { database: true }),
       };
     return {
       name,

@@ -13,6 +13,7 @@ import type { Labels, Placement } from '../../ports/services.ts';
 import { findManifest, parseVariants, readManifestFile, type Variant } from '../../project/manifest.ts';
 import { proposeBuild } from '../../project/propose-build.ts';
 import { specPatterns } from '../../release/service-spec.ts';
+import { enginesOf, packagesOf } from '../../services/databases.ts';
 import { nodeIdOf } from '../host/host-check.ts';
 import type { HostFacts } from './host-facts.ts';
 import { concurrency } from './probe.ts';
@@ -48,7 +49,14 @@ const servicesSchema = z.object({
       release: z.object({}).nullable(),
       stopped: z.boolean(),
       urls: z.array(z.string()).default([]),
-      data: z.object({ hosts: z.array(z.string()), pinned: z.boolean(), database: z.string().optional() }).optional(),
+      data: z
+        .object({
+          hosts: z.array(z.string()),
+          pinned: z.boolean(),
+          database: z.string().optional(),
+          redis: z.boolean().optional(),
+        })
+        .optional(),
       nodes: z.array(
         z.object({ nodeId: z.string(), adopted: z.object({}).optional(), unplaced: z.object({}).optional() }),
       ),
@@ -64,8 +72,8 @@ const labelsSchema = z.object({ nodes: z.array(z.object({ nodeId: z.string(), la
 export interface Need {
   hosts: Placement;
   packages: string[];
-  /** It has no `database`, so postgresql in `packages` means Debian's own cluster. Default false. */
-  keepsDefaults?: boolean;
+  /** The packages that come from `database` and `redis`. Otherwise they mean Debian's own server. Default: none. */
+  ofDatabases?: string[];
 }
 
 export interface Problem {
@@ -151,13 +159,13 @@ export async function survey(
   // A saved host that the cluster has removed joins again only if it is named.
   const isMember = ({ node }: HostFacts): boolean =>
     cluster?.cluster.nodes.some((one) => one.nodeId === node?.nodeId) === true;
-  const ofServices = (cluster?.services ?? []).map((one) => ({ ...one, keepsDefaults: !one.data?.database }));
+  const ofServices = (cluster?.services ?? []).map((one) => ({ ...one, ofDatabases: packagesOf(enginesOf(one.data)) }));
   const needs = variants
     .filter((one) => (one.cluster ?? name) === name)
     .map(({ manifest }) => ({
       hosts: manifest.hosts,
       packages: manifest.packages ?? [],
-      keepsDefaults: !manifest.database,
+      ofDatabases: packagesOf(enginesOf(manifest)),
     }));
   return {
     name,

@@ -3,7 +3,7 @@ import { type Context, clientConfigFile, printRemark } from '../../client/contex
 import { loadClientConfig } from '../../config/client.ts';
 import { ClusterError } from '../../errors.ts';
 import { specPatterns } from '../../release/service-spec.ts';
-import { postgresPackage } from '../../services/postgres.ts';
+import { postgres, redis } from '../../services/databases.ts';
 import type { Scope } from './calls.ts';
 
 /** Returns the destination for ssh, if the configuration has one. */
@@ -25,7 +25,8 @@ export async function installPackages(ctx: Context, login: string, packages: str
   try {
     const remarks = await installWithApt((await logins.open(login)).shell, {
       packages,
-      forDatabase: packages.includes(postgresPackage),
+      forDatabase: packages.includes(postgres.package),
+      forRedis: packages.includes(redis.package),
     });
     for (const text of remarks) await printRemark(ctx, `${login}: ${text}`);
   } finally {

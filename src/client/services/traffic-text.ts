@@ -14,16 +14,24 @@ const errorStyle = ({ errorPercent }: Figures): Style => (errorPercent >= 5 ? 'b
 const timeText = (ms: number): string => (ms < 1 ? '<1ms' : formatDuration(ms));
 const missingText = ({ silent }: TrafficView): string => `no figures from ${listText(silent)}`;
 
+/** The databases that run, by the names that views give them. */
+export const databaseMemoryOf = (
+  view: Pick<TrafficView, 'databaseMemoryBytes' | 'redisMemoryBytes'>,
+): { name: string; bytes: number }[] =>
+  Object.entries({ database: view.databaseMemoryBytes, Redis: view.redisMemoryBytes }).flatMap(([name, bytes]) =>
+    bytes ? { name, bytes } : [],
+  );
+
 /** The last minute in one line, or nothing if there is nothing to show. */
 export function trafficLine(view: TrafficView): Line[] {
-  const { lastMinute, memoryBytes, databaseMemoryBytes, silent } = view;
+  const { lastMinute, memoryBytes, silent } = view;
   const { requests, responseMs } = lastMinute;
   const parts = [
     isCounted(view) && span(`${requests} ${requests === 1 ? 'request' : 'requests'}/min`),
     requests > 0 && span(`${percentOf(lastMinute)} errors`, errorStyle(lastMinute)),
     responseMs !== null && span(`median ${timeText(responseMs.median)}, p95 ${timeText(responseMs.p95)}`),
     memoryBytes !== null && span(`${formatBytes(memoryBytes)} memory`),
-    databaseMemoryBytes !== undefined && span(`${formatBytes(databaseMemoryBytes)} database memory`),
+    ...databaseMemoryOf(view).map(({ name, bytes }) => span(`${formatBytes(bytes)} ${name} memory`)),
   ].filter((part) => part !== false);
   if (parts.length === 0) return [];
   const missing = silent.length === 0 ? [] : [span(` (${missingText(view)})`, 'warn')];
@@ -32,8 +40,8 @@ export function trafficLine(view: TrafficView): Line[] {
 
 /** The last minute by host, and the last hour by release. */
 export function trafficTable(view: TrafficView): Line[] {
-  const { lastMinute, lastHour, memoryBytes, databaseMemoryBytes, hosts = [], releases, silent } = view;
-  if (!isCounted(view) && memoryBytes === null && !databaseMemoryBytes) return [];
+  const { lastMinute, lastHour, memoryBytes, hosts = [], releases, silent } = view;
+  if (!isCounted(view) && memoryBytes === null && databaseMemoryOf(view).length === 0) return [];
   const columns = isCounted(view) ? ['REQUESTS', 'ERRORS', 'MEDIAN', 'P95'] : [];
   const row = (name: string, figures: Figures, bytes: number | null = null): Line[] => {
     const { requests, responseMs } = figures;
@@ -50,9 +58,11 @@ export function trafficTable(view: TrafficView): Line[] {
     ...ofHosts.map((host) => row(`  ${host.nodeId}`, host.lastMinute, host.memoryBytes)),
     ...(isCounted(view) ? [row('last hour', lastHour)] : []),
     ...releases.map((release) => row(`  ${releaseText(release)}`, release.lastHour)),
-    ...(databaseMemoryBytes
-      ? [[line('database'), ...columns.map(() => line('')), line(formatBytes(databaseMemoryBytes))]]
-      : []),
+    ...databaseMemoryOf(view).map(({ name, bytes }) => [
+      line(name),
+      ...columns.map(() => line('')),
+      line(formatBytes(bytes)),
+    ]),
   ];
   return [
     ...table(['FIGURES', ...columns, 'MEMORY'], rows, '  '),

@@ -97,8 +97,11 @@ const summarySchema = z.object({
   floor: z.string().refine(isFloor).optional().catch(undefined),
   databasePort: z.int().min(1).max(65_535).optional().catch(undefined),
   urlAwaits: z.enum(['database', 'processes']).optional().catch(undefined),
+  redisPort: z.int().min(1).max(65_535).optional().catch(undefined),
+  redisUrlAwaits: z.enum(['database', 'processes']).optional().catch(undefined),
   errors: z.object({ requests: z.int().nonnegative(), failures: z.int().nonnegative() }).optional().catch(undefined),
   databaseDown: text(120).optional().catch(undefined),
+  redisDown: text(120).optional().catch(undefined),
   databaseLog: text(300).optional().catch(undefined),
   memoryKill: z
     .object({ process: text(40), why: text(120) })

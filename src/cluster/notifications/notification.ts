@@ -38,6 +38,8 @@ export const notificationTypes = [
   'service.errors-ended',
   'service.database-down',
   'service.database-down-ended',
+  'service.redis-down',
+  'service.redis-down-ended',
   'service.out-of-memory',
   'service.out-of-memory-ended',
   'service.old-release',

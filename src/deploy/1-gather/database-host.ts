@@ -1,7 +1,8 @@
-/** Keeps a service with `database` on the one host that has its database, in the way of data-hosts.ts. Pure. */
+/** Keeps a service with `database` or `redis` on the one host that has their files, in the way of data-hosts.ts. Pure. */
 
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { Placement } from '../../ports/services.ts';
+import { enginesOf } from '../../services/databases.ts';
 import { matchesAll, matchesPlacement } from '../../services/spec.ts';
 import { restoredHostOf } from '../snapshots/restore/state.ts';
 import { pinnedTo } from './data-hosts.ts';
@@ -24,7 +25,7 @@ export const boundHostOf = ({ definition }: DeployInput): string | undefined =>
 export function placementWithDatabase(input: DeployInput, hosts: Placement): Placement {
   const { request, target, definition, members } = input;
   const home = databaseHostOf(input);
-  if (target.settings.database === undefined) {
+  if (enginesOf(target.settings).length === 0) {
     // Without the line, the release still gets the database, so only `hosts` takes it elsewhere.
     const wasPinned = definition?.hosts.byData && definition.hosts.names.join() === home?.nodeId;
     return wasPinned && matchesAll(input.hosts) ? definition.hosts : hosts;

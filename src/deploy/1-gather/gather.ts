@@ -8,8 +8,8 @@ import { asClusterError, isTransient } from '../../errors.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { Labels } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
+import { enginesOf } from '../../services/databases.ts';
 import { type HostFacts, type JobStatus, maxCompared } from '../../services/messages.ts';
-import { urlVariable } from '../../services/postgres.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { protocolNeededBy } from '../2-preflight/format.ts';
 import { refuseOlderNodes } from '../2-preflight/refusals.ts';
@@ -302,9 +302,9 @@ async function askHosts(deps: GatherDeps, input: DeployInput): Promise<DeployInp
   const asked = online.filter((node) => isHost(node) || holders.includes(node) || node.nodeId === input.self);
   const { reports } = await pollReports(deps, service, asked);
   const requires = target.settings.requires.filter((name) => !input.secrets?.secrets.some((one) => one.name === name));
-  const { packages, database } = target.settings;
+  const { packages } = target.settings;
   // The answer shows whether the environment file sets it too.
-  if (database !== undefined) requires.push(urlVariable);
+  requires.push(...enginesOf(target.settings).map(({ urlVariable }) => urlVariable));
   const optional = {
     ...((input.domains ?? target.settings.uses) && { withProxy: true }),
     ...(packages && { packages }),

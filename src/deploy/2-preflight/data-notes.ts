@@ -3,10 +3,11 @@
 import { deployCommand } from '../../base/service-names.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import { webProcess } from '../../ports/services.ts';
+import { enginesOf, fieldsFor } from '../../services/databases.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { awaitsPin, currentHasData, dataHostsOf, stillMembers, withoutMark } from '../1-gather/data-hosts.ts';
 import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
-import { currentHasDatabase, type Definition, findRelease } from '../model/definition.ts';
+import { currentEngines, type Definition, findRelease } from '../model/definition.ts';
 import { selects } from '../model/processes.ts';
 import { nameSome } from '../model/task-rules.ts';
 import type { DeployPlan, PlannedHost, ServiceView } from '../service-api.ts';
@@ -39,7 +40,7 @@ export function dataViewOf(definition: Definition, members: NodeInfo[]): Service
   return {
     hosts: stillMembers(dataHostsOf(definition, members), members),
     pinned: hosts.byData === true || awaitsPin(definition),
-    ...(currentHasDatabase(definition) && { database: 'postgres' }),
+    ...fieldsFor(currentEngines(definition)),
     ...(webHosts && { webHosts }),
   };
 }
@@ -48,7 +49,7 @@ export function dataNotes(definition: Definition, members: NodeInfo[]): string[]
   const { name, current, hosts } = definition;
   if (current === null || !hosts.byData) return [];
   const names = stillMembers(hosts.names, members);
-  if (currentHasDatabase(definition))
+  if (currentEngines(definition).length > 0)
     return names.length === 0 ? [`${lostText(name, hosts.names)}; restore a snapshot on another node`] : [];
   if (names.length === 0)
     return [`${lostText(name, hosts.names)}; ${deployCommand(name)} starts it with empty data on the other nodes`];
@@ -83,7 +84,7 @@ export function dataPlanNotes(input: DeployInput, { service, action, order }: De
   const reinstalled = order.filter(({ nodeId, from, does }) => does === 'change' && from === null && kept.has(nodeId));
   if (definition?.current != null && reinstalled.length > 0)
     notes.push(`${service} is missing on ${nameSome(idsOf(reinstalled))}. On a reinstalled host, it starts empty`);
-  if (!hosts.byData || !isUsersDeploy(input) || target.settings.database) return notes;
+  if (!hosts.byData || !isUsersDeploy(input) || enginesOf(target.settings).length > 0) return notes;
   const isFirst = withData.length === 0 || definition?.hosts.byData !== true;
   return [
     ...notes,

@@ -9,7 +9,7 @@ const on = (...names: string[]): Partial<ServiceSpec> => ({ ...shop, hosts: { na
 const settled = (world: World): Promise<string> => world.clock.pass(25_000).then(world.runs);
 
 function join(world: World, nodeId: string): void {
-  world.host(nodeId).unset.add('DATABASE_URL');
+  world.host(nodeId).unset.add('DATABASE_URL').add('REDIS_URL');
   world.host(nodeId).facts.stateDirectory = '/state';
 }
 
@@ -149,5 +149,26 @@ describe('the port of a database', () => {
   ])('has a note with the restarts that are left after %j on a host with %j', async (summary, info, note) => {
     const [view] = await (await reporting(summary, info)).control.list();
     expect((view?.notes ?? []).filter((one) => one.includes('DATABASE_URL')).join()).toMatch(note);
+  });
+});
+
+describe('a service with Redis', () => {
+  const queue: Partial<ServiceSpec> = { v: 2, redis: true, requires: ['REDIS_URL'] };
+
+  it('stays on one host, and provides only its own URL', async () => {
+    const world = await grown(queue);
+    expect(await settled(world)).toBe('1 absent');
+    const moved = { ...queue, hosts: { names: ['h2'], roles: [] } };
+    expect(await refusals(world, world.upload('2', moved))).toContain('away from its Redis server on h1');
+    expect(await refusals(world, world.upload('2', plain))).toContain('DATABASE_URL');
+    world.host('h1').unset.delete('REDIS_URL');
+    expect(await refusals(world, world.upload('2', queue))).toContain('`redis: true` set REDIS_URL');
+  });
+
+  it('is told about each database that it gains, drops or leaves behind', async () => {
+    const world = await grown();
+    expect(await notes(world, world.upload('2', queue))).toMatch(/has no `database`.*gets its own Redis on h1/s);
+    await world.deploy('2', queue);
+    expect(await notes(world, { action: 'remove' })).toMatch(/-postgres on h1.*-redis on h1/s);
   });
 });

@@ -2,7 +2,7 @@
 
 import { type Refusal, refusal } from '../../base/refusal.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
-import { postgresPackage } from '../../services/postgres.ts';
+import { enginesOf, packagesOf } from '../../services/databases.ts';
 import { webServers } from '../../services/proxy-settings.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
@@ -39,10 +39,10 @@ function refuseArchitecture({ request, target, stragglers }: DeployInput, { node
 /** A host may answer with any names. */
 export function missingOn({ facts, target }: DeployInput, nodeId: string): string[] {
   const { missingPackages = [], assignsPorts } = facts.get(nodeId) ?? {};
-  const { packages = [], database } = target.settings;
-  // `dev up` takes PostgreSQL from any source.
-  const optional = database && assignsPorts ? postgresPackage : '';
-  return packages.filter((name) => name !== optional && missingPackages.includes(name));
+  const { packages = [] } = target.settings;
+  // `dev up` takes PostgreSQL and Redis from any source.
+  const optional = assignsPorts ? packagesOf(enginesOf(target.settings)) : [];
+  return packages.filter((name) => !optional.includes(name) && missingPackages.includes(name));
 }
 
 /**
@@ -57,12 +57,12 @@ function refusePackages(input: DeployInput, node: NodeInfo): Refusal[] {
     (name) => isNewHost || (isUsersDeploy(input) && !before.includes(name)),
   );
   if (missing.length === 0) return [];
-  // apt alone would also start Debian's own PostgreSQL, or a web server on the proxy's ports.
-  const isForDatabase = input.target.settings.database && missing.includes(postgresPackage);
-  const startsServer = isForDatabase || missing.some((name) => webServers.some((server) => name.includes(server)));
+  // apt alone would also start Debian's own PostgreSQL or Redis, or a web server on the proxy's ports.
+  const engine = enginesOf(input.target.settings).find((one) => missing.includes(one.package));
+  const startsServer = engine || missing.some((name) => webServers.some((server) => name.includes(server)));
   const byHand = startsServer ? '' : `, or on ${node.nodeId}: \`sudo apt install ${missing.join(' ')}\``;
   const next = `run \`claudecluster setup\` in the application's directory${byHand}`;
-  const wanted = isForDatabase ? 'the packages of `database` and `packages`' : 'every package in `packages`';
+  const wanted = engine ? `the packages of \`${engine.field}\` and \`packages\`` : 'every package in `packages`';
   const seen = `not installed: ${missing.join(', ')}`;
   return [refusal('missing-packages', node.nodeId, seen, wanted, next)];
 }

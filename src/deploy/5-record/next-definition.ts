@@ -4,10 +4,12 @@ import { generationOfEpoch } from '../../cluster/complete-recovery.ts';
 import { higherFloor } from '../../release/floor.ts';
 import { releaseFailureKinds } from '../../rollout/record.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
+import { enginesOf } from '../../services/databases.ts';
 import { namesDuring } from '../domains/move.ts';
 import { gateOf, namesOf, replaceNames, withNames } from '../domains/rules.ts';
 import {
   type Definition,
+  databasesOn,
   findRelease,
   maxAttempts,
   newDefinition,
@@ -109,7 +111,7 @@ function afterOutcome(before: Definition, record: DeploymentRecord): Definition 
     next.secrets = { revision: secrets?.revision ?? '', generation };
   if ((action === 'deploy' || action === 'rollback') && (before.localRollbacks ?? localRollbacks) !== undefined)
     next.localRollbacks = withRollbacks(before.localRollbacks, localRollbacks).map((one) => ({ ...one, ended: true }));
-  if (record.deployment.settings?.database && hosts.names[0] !== undefined) next.databaseOn = hosts.names[0];
+  Object.assign(next, databasesOn(hosts.names[0], enginesOf(record.deployment.settings), next));
   delete next.keepData;
   delete next.savedOn;
   Object.assign(next, keptDataOf(record.deployment));

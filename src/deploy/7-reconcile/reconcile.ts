@@ -6,6 +6,7 @@ import type { NodeInfo } from '../../ports/membership.ts';
 import type { Compare, Op } from '../../ports/store.ts';
 import { createFence } from '../../rollout/journal/fence.ts';
 import type { StepOutcome } from '../../rollout/record.ts';
+import { enginesOf } from '../../services/databases.ts';
 import { matchesAll, matchesPlacement } from '../../services/spec.ts';
 import { pinnedTo } from '../1-gather/data-hosts.ts';
 import { type GatherDeps, gather, inspectTimeoutMs } from '../1-gather/gather.ts';
@@ -16,6 +17,7 @@ import { hasInstance, isOnline, pollReports, readMembers, summaryOf } from '../h
 import {
   asKnownRelease,
   type Definition,
+  databasesOn,
   definitionOp,
   findRelease,
   maxAttempts,
@@ -209,11 +211,11 @@ async function followHosts(
     const staysPinned = hosts.byData && hasData && domain && matchesAll(found.spec.hosts);
     if (!staysPinned || !confirmed.some((node) => matchesPlacement(hosts, node))) hosts = found.spec.hosts;
   }
-  if (known.settings.database) hosts = pinnedTo([source.nodeId]);
+  if (enginesOf(known.settings).length > 0) hosts = pinnedTo([source.nodeId]);
   const unplaced = members.filter((node) => !hosts.byData && hasInstance(node, name) && !matchesPlacement(hosts, node));
   return {
     ...definition,
-    ...(known.settings.database && { databaseOn: source.nodeId }),
+    ...databasesOn(source.nodeId, enginesOf(known.settings)),
     current: release,
     previous: release === current ? previous : current,
     releases: releasesWith(definition, known),

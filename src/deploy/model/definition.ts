@@ -20,6 +20,7 @@ import { fieldsWith, keysAbove, keysOf } from '../../release/field-traits.ts';
 import { format2Needs } from '../../release/service-spec.ts';
 import { summarise } from '../../rollout/journal/history.ts';
 import { emptyReleaseRef } from '../../services/base-directory.ts';
+import { type Engine, engines, enginesOf } from '../../services/databases.ts';
 import type { ServiceRelease } from '../../services/messages.ts';
 import { overlaps } from '../../services/spec.ts';
 import type { DeploymentSummary, ServiceView } from '../service-api.ts';
@@ -78,8 +79,10 @@ export interface Definition extends Gate {
   installedOn?: string[];
   /** The nodes to which the leader last deployed a release with `data`. A removal that keeps the data keeps them. */
   dataOn?: string[];
-  /** The node that last committed a release with `database`. Its files outlive the line and the service. */
+  /** The node that last committed a release with `database` or `redis`. The files outlive the line and the service. */
   databaseOn?: string;
+  /** The kinds of database on that node. Default: only 'postgres'. */
+  databases?: string[];
   /** Failed attempts to bring a node up to date, as pairs of nodeId and count. */
   attempts: [string, number][];
   /** The cluster generation in which a deployment confirmed this definition. In any other one, the hosts know better. */
@@ -172,6 +175,7 @@ const schema = z.looseObject({
   installedOn: z.array(z.string()).optional(),
   dataOn: z.array(z.string()).optional(),
   databaseOn: z.string().optional(),
+  databases: z.array(z.string()).optional(),
   attempts: z.array(z.tuple([z.string(), z.number()])),
   generation: z.number().nullable(),
   running: z
@@ -216,6 +220,7 @@ export function newDefinition(name: string, createdBy: string, tombstone: Defini
     ...(tombstone?.dataOn && { dataOn: tombstone.dataOn }),
     ...(tombstone?.formerSnapshots && { formerSnapshots: tombstone.formerSnapshots }),
     ...(tombstone?.databaseOn && { databaseOn: tombstone.databaseOn }),
+    ...(tombstone?.databases && { databases: tombstone.databases }),
     ...(tombstone?.secrets === undefined ? {} : { secrets: tombstone.secrets }),
   };
 }
@@ -228,8 +233,21 @@ export function findRelease(definition: Definition | null, hash: string | null |
   return definition?.releases.find(({ version }) => version.buildHash === hash);
 }
 
-export const currentHasDatabase = (definition: Definition | null): boolean =>
-  findRelease(definition, definition?.current)?.settings.database !== undefined;
+export const currentEngines = (definition: Definition | null): Engine[] =>
+  enginesOf(findRelease(definition, definition?.current)?.settings);
+
+type DatabaseHome = Pick<Definition, 'databaseOn' | 'databases'>;
+
+/** The databases whose files are on `databaseOn`. */
+export const recordedEngines = (home: DatabaseHome | null): Engine[] =>
+  engines.filter(({ kind }) => home?.databaseOn !== undefined && (home.databases ?? ['postgres']).includes(kind));
+
+/** Returns the fields that record further databases on a node. */
+export function databasesOn(nodeId: string | undefined, added: Engine[], before: DatabaseHome = {}): DatabaseHome {
+  if (nodeId === undefined || added.length === 0) return {};
+  const all = new Set([...(before.databaseOn === nodeId ? recordedEngines(before) : []), ...added]);
+  return { databaseOn: nodeId, databases: [...all].map(({ kind }) => kind) };
+}
 
 export const refOf = ({ buildHash, version, gitCommit }: ReleaseRef): ReleaseRef => ({ buildHash, version, gitCommit });
 
@@ -272,6 +290,7 @@ export function asKnownRelease({ version, spec, sizeBytes }: ServiceRelease): Kn
     rehearse: spec.rehearse,
     workspace: spec.workspace,
     database: spec.database,
+    redis: spec.redis,
     snapshots: spec.snapshots && digestOf([spec.snapshots.dump, spec.snapshots.exclude?.toSorted()]),
     watchMs: spec.watchMs,
     oneWay: spec.oneWay,

@@ -5,10 +5,11 @@ import type { Condition } from '../../ports/conditions.ts';
 import type { ServiceView } from '../service-api.ts';
 import { isDeploying } from '../views/conditions.ts';
 
-/** The hosts have waited before they report the first three. A host that returns needs some time to catch up. */
+/** The hosts have waited before they report the first four. A host that returns needs some time to catch up. */
 const rules = [
   { code: 'service.errors', holds: 'found', end: 'requests no longer keep failing' },
   { code: 'service.database-down', holds: 'found', end: 'its database accepts connections again' },
+  { code: 'service.redis-down', holds: 'found', end: 'its Redis server accepts connections again' },
   { code: 'service.out-of-memory', holds: 'found', end: 'no process has been killed for memory for ten minutes' },
   { code: 'service.old-release', holds: 'behind', end: 'no host is left on another release' },
   { code: 'service.target-missing', holds: 'behind', end: 'it reaches the services of its `uses` and `routes` again' },

@@ -19,8 +19,8 @@ export async function viewSnapshots(
   return definitions.map((definition) => {
     const { name, current, snapshots: settings } = definition;
     if (settings === undefined) {
-      const { hasData, database } = findRelease(definition, current)?.settings ?? {};
-      return (hasData || database) && whyUnsupported(definition) === null ? { lacksSnapshots: true } : {};
+      const { hasData, database, redis } = findRelease(definition, current)?.settings ?? {};
+      return (hasData || database || redis) && whyUnsupported(definition) === null ? { lacksSnapshots: true } : {};
     }
     const { repository, at, keep, since } = settings;
     const hosts = snapshotHostsOf(definition, members).map((node) => {

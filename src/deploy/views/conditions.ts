@@ -6,6 +6,7 @@ import { type ConditionParts, clusterConditions, condition } from '../../cluster
 import type { ClusterStatus } from '../../cluster/control/status.ts';
 import { type Condition, type ConditionCode, type Severity, severities } from '../../ports/conditions.ts';
 import type { QuorumView } from '../../ports/quorum.ts';
+import { type Engine, engines, unitOf } from '../../services/databases.ts';
 import { percentOf } from '../../services/errors.ts';
 import { nameSome } from '../model/task-rules.ts';
 import type { InstanceView, ServiceView } from '../service-api.ts';
@@ -43,8 +44,8 @@ const show = ({ name }: ServiceView): string => `claudecluster services show ${n
 const logs = ({ name }: ServiceView, { nodeId }: InstanceView): string => `claudecluster logs ${name} --node ${nodeId}`;
 
 /** `claudecluster logs` and `restart` leave the database out. The supervisor of `dev up` restarts it by itself. */
-function repairDatabase({ name }: ServiceView, { nodeId, databaseLog }: InstanceView): string {
-  const unit = `claudecluster-postgres@${name}`;
+function repairDatabase(engine: Engine, { name }: ServiceView, { nodeId, databaseLog }: InstanceView): string {
+  const unit = unitOf(engine, name);
   return databaseLog
     ? `see ${databaseLog}`
     : `on ${nodeId}, read \`journalctl -u ${unit}\`, then run \`systemctl restart ${unit}\``;
@@ -99,17 +100,15 @@ const instanceRules: InstanceRule[] = [
         next: logs(view, node),
       },
   },
-  {
-    code: 'service.database-down',
-    severity: 'critical',
-    of: (node, view) =>
-      !view.stopped &&
-      node.databaseDown && {
-        what: 'its database accepts no connections',
-        detail: node.databaseDown,
-        next: repairDatabase(view, node),
-      },
-  },
+  ...engines.map((engine) => ({
+    code: `service.${engine.field}-down` as const,
+    severity: 'critical' as const,
+    of(node: InstanceView, view: ServiceView) {
+      const detail = node[`${engine.field}Down`];
+      if (view.stopped || !detail) return undefined;
+      return { what: `its ${engine.noun} accepts no connections`, detail, next: repairDatabase(engine, view, node) };
+    },
+  })),
   {
     code: 'service.errors',
     severity: 'critical',

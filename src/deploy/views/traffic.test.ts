@@ -12,7 +12,15 @@ function reportOf(requests: number, failures = 0, responses: number[] = [], serv
   const counts = { requests, failures, responses };
   const periods = { lastMinute: counts, lastHour: { ...counts, requests: 2 * requests } };
   const releases = [{ ...release, ...periods, idleMs: 0 }];
-  return { service, memoryBytes: 100, databaseMemoryBytes: 7, ...periods, minutes: [null, counts, counts], releases };
+  return {
+    service,
+    memoryBytes: 100,
+    databaseMemoryBytes: 7,
+    redisMemoryBytes: 7,
+    ...periods,
+    minutes: [null, counts, counts],
+    releases,
+  };
 }
 
 /** Every node claims both services in its heartbeat. "blog" is placed only on h1. */
@@ -55,6 +63,7 @@ it("a service's figures add up its hosts, and percentiles come from all their re
     lastHour: { requests: 200, perMinute: 100 },
     memoryBytes: 200,
     databaseMemoryBytes: 14,
+    redisMemoryBytes: 14,
     releases: [{ ...release, lastMinute }],
     hosts: [{ nodeId: 'h1' }, { nodeId: 'h2', lastMinute: { errorPercent: 50 } }],
     silent: [],

@@ -34,6 +34,7 @@ interface Sum extends Periods {
   releases: Map<string, Periods & { release: ReleaseRef; idleMs: number }>;
   hosts: HostTraffic[];
   databaseMemoryBytes: number;
+  redisMemoryBytes: number;
   lags: NonNullable<TrafficView['lags']>;
 }
 
@@ -79,6 +80,7 @@ async function askHosts(deps: TrafficDeps, service?: string): Promise<{ views: T
       releases: new Map(),
       hosts: [],
       databaseMemoryBytes: 0,
+      redisMemoryBytes: 0,
       lags: [],
     });
   }
@@ -116,6 +118,7 @@ function addHost(sum: Sum, nodeId: string, reported: ServiceTraffic): void {
   addPeriods(sum, reported);
   sum.hosts.push({ nodeId, lastMinute: figuresOf(reported.lastMinute, 1), memoryBytes: reported.memoryBytes });
   sum.databaseMemoryBytes += reported.databaseMemoryBytes ?? 0;
+  sum.redisMemoryBytes += reported.redisMemoryBytes ?? 0;
   if (reported.lag !== undefined) sum.lags.push({ nodeId, lag: reported.lag });
   // Its site only leads to its targets, so the proxy sees no requests for it.
   const isOnlyCaller = needsSite(sum.definition) && domainsOf(sum.definition).length === 0;
@@ -161,6 +164,7 @@ function viewOf(sum: Sum, at: string, withHosts: boolean): TrafficView {
     ...bothOf(sum),
     memoryBytes: memory.length === 0 ? null : memory.reduce((all, bytes) => all + bytes),
     ...(sum.databaseMemoryBytes > 0 && { databaseMemoryBytes: sum.databaseMemoryBytes }),
+    ...(sum.redisMemoryBytes > 0 && { redisMemoryBytes: sum.redisMemoryBytes }),
     series: {
       stepMs: minuteMs,
       points: sum.minutes.map(

@@ -239,6 +239,7 @@ function instanceOf(definition: Definition, node: NodeInfo): InstanceView {
     ...(summary.site?.problem && { proxyProblem: summary.site.problem }),
     ...(summary.errors && { errors: summary.errors }),
     ...(summary.databaseDown && { databaseDown: summary.databaseDown }),
+    ...(summary.redisDown && { redisDown: summary.redisDown }),
     ...(summary.databaseLog && { databaseLog: summary.databaseLog }),
     ...(summary.memoryKill && { memoryKill: summary.memoryKill }),
     ...(summary.exposed && { exposed: true }),

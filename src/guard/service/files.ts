@@ -66,7 +66,7 @@ const optionalTexts = [
 
 type RunFile =
   | `${'process' | 'last-rollback' | 'last-job' | 'restarts' | 'beside' | 'last-beside' | 'share' | 'counts'}.json`
-  | 'database.json'
+  | `${'database' | 'redis'}.json`
   | `replica-${string}.json`;
 
 /** Default: that of `web`. */

@@ -9,9 +9,9 @@ import { within } from '../../base/within.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { webProcess } from '../../ports/services.ts';
 import { createServiceBase, emptyRelease } from '../../services/base-directory.ts';
+import { enginesOf, keepDatabases } from '../../services/databases.ts';
 import { deploymentJob } from '../../services/job.ts';
 import type { Fenced } from '../../services/messages.ts';
-import { keepDatabase } from '../../services/postgres.ts';
 import { openRevision } from '../../services/secrets/revisions.ts';
 import type { HostRequest } from '../../services/service-host.ts';
 import { beginTrial } from '../commands/activate.ts';
@@ -305,7 +305,7 @@ async function commitRelease(
   }
   if (!isStopped(deps.base)) quietly(() => removeDurable(stopMark(deps.base), deps.disk));
   // Before the commit, a rollback must not hand a new, empty database to a release that never had one.
-  quietly(() => healthy && specOf(deps.base, healthy.release)?.database && keepDatabase(deps.base, deps.disk));
+  quietly(() => healthy && keepDatabases(enginesOf(specOf(deps.base, healthy.release)), deps));
   // Only a committed process can be the proxy's last resort.
   await tryRouting(deps);
   // A slot that ended during the commit waits for a rollback that will not come.

@@ -10,7 +10,7 @@ import { promisify } from 'node:util';
 import { makeDir, namesIn, readTextOrNull, renameDurable, writeTextAtomic } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
 import type { AsideOrder } from '../../ports/snapshots.ts';
-import { hasDatabase, keepDatabase } from '../../services/postgres.ts';
+import { enginesIn, keepDatabases } from '../../services/databases.ts';
 import type { ConductorDeps } from './ports.ts';
 
 /** Node.js lacks renameat2, and every Debian and Ubuntu has perl-base. -100 is AT_FDCWD, and 2 is RENAME_EXCHANGE. */
@@ -83,7 +83,7 @@ export async function swap(
   }
   if ((inodeOf(state) === restored) !== (to === 'restored')) {
     await beforeExchange();
-    if (hasDatabase(aside)) keepDatabase(deps.base, disk);
+    keepDatabases(enginesIn(aside), deps);
     await exchange(state, aside);
   }
   // An earlier attempt may have ended before this.

@@ -8,7 +8,16 @@ import type { ServiceSpec } from '../../ports/services.ts';
 import { emptyRelease, readSpec } from '../../release/service-tree.ts';
 import { releasePath } from '../../release/store.ts';
 import { linkData } from '../../services/data.ts';
-import { type DatabaseAccess, newPassword } from '../../services/database-access.ts';
+import { type Accesses, type DatabaseAccess, newPassword } from '../../services/database-access.ts';
+import {
+  byKind,
+  type DatabaseKind,
+  type Engine,
+  enginesIn,
+  enginesOf,
+  fieldsFor,
+  postgres,
+} from '../../services/databases.ts';
 import { readEnvFile } from '../../services/env-file.ts';
 import {
   type EnvironmentInput,
@@ -16,7 +25,7 @@ import {
   serviceEnvironment,
   type Variables,
 } from '../../services/environment.ts';
-import { hasDatabase, urlVariable } from '../../services/postgres.ts';
+import { hasDatabase } from '../../services/postgres.ts';
 import { openRevision } from '../../services/secrets/revisions.ts';
 import { isDumps } from '../../services/snapshots/format.ts';
 import type { RehearsedRelease } from '../../services/snapshots/steps.ts';
@@ -32,22 +41,28 @@ import { type Conductor, checked, isTexts, partOf, spareBytesOf, step, workDir }
 const copyPort = 20_000;
 const findingsBytesMax = 256 * 1024;
 
-export function accessToCopy(specs: ServiceSpec[]): DatabaseAccess {
-  let port = copyPort + 1;
-  while (specs.some((spec) => spec.port === port)) port += 1;
-  return { port, password: newPassword() };
+export function accessToCopy(specs: ServiceSpec[]): Record<DatabaseKind, DatabaseAccess> {
+  let port = copyPort;
+  return byKind(() => {
+    do port += 1;
+    while (specs.some((spec) => spec.port === port));
+    return { port, password: newPassword() };
+  });
 }
+
+export const accessOnly = (access: Accesses, wanted: Engine[]): Accesses =>
+  Object.fromEntries(wanted.map(({ kind }) => [kind, access[kind]]));
 
 /** `secrets` includes the environment file. Without `port`, it is the environment of `web`. */
 export function environmentOnCopy(
   { base, variables }: Conductor,
-  input: Omit<EnvironmentInput, 'envFile' | 'host' | 'port'> & { hasPostgres: boolean; port?: number | null },
+  input: Omit<EnvironmentInput, 'envFile' | 'host' | 'port'> & { present: Engine[]; port?: number | null },
 ): Variables {
-  const { spec, secrets, hasPostgres, port = hasPort(spec) ? (spec.port ?? copyPort) : null } = input;
-  // A release without `database` may use that of an earlier one.
-  const usesOurs = hasPostgres && !(urlVariable in { ...spec.env, ...spec.expand, ...secrets });
+  const { spec, secrets, present, port = hasPort(spec) ? (spec.port ?? copyPort) : null } = input;
+  // A release without the line may use the database of an earlier one.
+  const ours = present.filter(({ urlVariable }) => !(urlVariable in { ...spec.env, ...spec.expand, ...secrets }));
   const given = { envFile: '', host: { ...variables, ...memberVariables(base) }, port };
-  return serviceEnvironment({ ...input, ...given, spec: usesOurs ? { ...spec, database: 'postgres' } : spec });
+  return serviceEnvironment({ ...input, ...given, spec: { ...spec, ...fieldsFor(ours) } });
 }
 
 function specOf({ base, service }: Conductor, release: string): ServiceSpec {
@@ -56,7 +71,9 @@ function specOf({ base, service }: Conductor, release: string): ServiceSpec {
   throw new ClusterError('not-found', `this host does not have release ${release.slice(0, 12)} of ${service}`);
 }
 
-function refuseExternal({ env: { [urlVariable]: url = '' } }: RehearsedRelease, { password }: DatabaseAccess): void {
+function refuseExternal({ env }: RehearsedRelease, { password }: DatabaseAccess): void {
+  const { urlVariable } = postgres;
+  const url = env[urlVariable] ?? '';
   const scheme = /^([\w+:-]+):\/\//.exec(url)?.[1];
   if (scheme === undefined || /sqlite|spatialite|duckdb|file/i.test(scheme) || url.includes(password)) return;
   throw new ClusterError('refused', `${urlVariable} names an external database, which cannot be rehearsed`, {
@@ -78,21 +95,22 @@ export async function rehearse(run: Conductor, task: RehearsalOrder): Promise<Re
   const copy = workDir(run, run.id);
   const access = accessToCopy([oldSpec, spec]);
   createState(run);
+  const present = enginesIn(state);
   const prepare = (hash: string, own: ServiceSpec, revision: string, ofJob = {}): RehearsedRelease => {
     const secrets = openRevision(run, revision);
     run.hide(Object.values(secrets));
-    const where = { dir: releasePath(base, hash), state: join(copy, 'state'), hasPostgres: hasDatabase(state) };
+    const where = { dir: releasePath(base, hash), state: join(copy, 'state'), present };
     const given = { access, secrets: { ...readEnvFile(run.envFile).values, ...secrets }, ...ofJob };
     return { dir: where.dir, spec: own, env: environmentOnCopy(run, { spec: own, release: hash, ...where, ...given }) };
   };
   const running = prepare(from, specOfProcess(oldSpec), readRevisions(base).committed);
   const next = prepare(release, specOfProcess(spec), task.secrets);
   const migration = prepare(release, spec, task.secrets, { port: spec.port });
-  refuseExternal(migration, access);
+  refuseExternal(migration, access.postgres);
 
   if (spec.data !== undefined) linkData(base, state);
   for (const hash of [from, release]) await ensureCopy(base, hash, 'writable', copy);
-  if (hasDatabase(state)) await run.database.start();
+  if (hasDatabase(state)) await run.databases.postgres.start();
   // The manifest's command for dumps would write to the live data.
   const exclude = spec.snapshots?.exclude ?? [];
   const dumping = { ...oldSpec, data: [...(oldSpec.data ?? []), ...(spec.data ?? [])], snapshots: { exclude } };
@@ -101,7 +119,9 @@ export async function rehearse(run: Conductor, task: RehearsalOrder): Promise<Re
   renameSync(partOf(run, dirs.dumps, 'state'), join(copy, 'state'));
   const dumps = checked('dump', dumped.dumps, isDumps);
 
-  const order = { running, next, migration, dumps, domains, hostNetwork, database: access, liveState: state };
+  // The dump has left Redis out, so the copy gets an empty one.
+  const databases = accessOnly(access, [...present, ...enginesOf(oldSpec), ...enginesOf(spec)]);
+  const order = { running, next, migration, dumps, domains, hostNetwork, databases, liveState: state };
   const { findings, logs } = await step(run, 'rehearse', order, { copy });
   const output = checked('rehearse', logs, Array.isArray)
     .slice(0, 4)

@@ -9,8 +9,8 @@
 
 import type { Disk } from '../../base/files.ts';
 import type { Clock } from '../../ports/clock.ts';
+import type { DatabaseRunners } from '../../services/database-access.ts';
 import type { Variables } from '../../services/environment.ts';
-import type { DatabaseRunner } from '../../services/postgres.ts';
 import type { RunStep } from '../../services/snapshots/steps.ts';
 import type { ProxyPaths } from '../proxy/files.ts';
 import type { InstanceFiles } from '../service/ports.ts';
@@ -44,7 +44,7 @@ export interface ConductorDeps extends InstanceFiles {
   runStep: RunStep;
   /** Gives an unpacked state directory to the service's user, without following links. Default: it has that owner. */
   handOver?(dir: string): Promise<void>;
-  database: DatabaseRunner;
+  databases: DatabaseRunners;
   /** Keeps the output of a step that failed, which viewers must not see. Returns where to read it. */
   keepOutput?(lines: string[]): string;
   /** Adds output of a rehearsal to the service's log. Never throws. */

@@ -12,10 +12,11 @@ import { emptyRelease, readServiceVersion, readSpec } from '../../release/servic
 import { releasePath } from '../../release/store.ts';
 import { compareRelease, loadList } from '../../release/stored-list.ts';
 import { deleteTrees } from '../../release/trash.ts';
+import { accessesOf, stopDatabases, withPasswords } from '../../services/database-access.ts';
+import { dumpedEngines, enginesIn, enginesOf, restoredDumps } from '../../services/databases.ts';
 import { recordRepository } from '../../services/disks/layout.ts';
 import { readEnvFile } from '../../services/env-file.ts';
 import { serviceEnvironment } from '../../services/environment.ts';
-import { hasDatabase } from '../../services/postgres.ts';
 import { openRevision } from '../../services/secrets/revisions.ts';
 import { isDumps, isSnapshotInfo, listedSnapshotsMax } from '../../services/snapshots/format.ts';
 import { openRepositoryKeys } from '../../services/snapshots/open-keys.ts';
@@ -24,7 +25,7 @@ import { specOfProcess } from '../../services/spec.ts';
 import { readRevisions } from '../service/files.ts';
 import { openTrial, readInstalled } from '../trial/trial-view.ts';
 import { createState, discardAside, putAside, rehearseSwap, swap } from './aside.ts';
-import { accessToCopy, environmentOnCopy, rehearse } from './copy.ts';
+import { accessOnly, accessToCopy, environmentOnCopy, rehearse } from './copy.ts';
 import { checkRelease, importRelease, listOf } from './import-release.ts';
 import { readMark, writeMark } from './marks.ts';
 import { contentsOf, type MetaFiles, restoreSecrets, secretsOf, variablesOf, writeMeta } from './meta.ts';
@@ -110,13 +111,13 @@ async function save(run: Conductor, task: Task<'save'>): Promise<TaskResults['sa
   const release = spec && { version: readServiceVersion(dir), spec, ...(virtualenv && { virtualenv }) };
 
   createState(run);
-  if (hasDatabase(state)) await run.database.start();
-  const access = run.database.access();
-  if (access) run.hide([access.password]);
+  for (const { kind } of enginesIn(state)) await run.databases[kind].start();
+  const access = accessesOf(run.databases);
+  run.hide(Object.values(withPasswords({}, access)));
   const env =
     spec && serviceEnvironment({ ...run, spec, release: hash, dir, port: null, secrets, access, host: run.variables });
   const dirs = { state, release: dir, dumps: workDir(run, 'dumps') };
-  const dumped = await step(run, 'dump', { spec, env: env ?? run.variables }, dirs);
+  const dumped = await step(run, 'dump', { spec, env: env ?? run.variables, redis: access.redis }, dirs);
   const dumps = checked('dump', dumped.dumps, isDumps);
   const leaveOut = checked('dump', dumped.leaveOut, isTexts);
 
@@ -170,8 +171,9 @@ async function test(run: Conductor, task: Task<'test'>): Promise<TaskResults['te
   const [state, dir] = [partOf(run, copy, 'state'), partOf(run, copy, 'release')];
   if (release !== null) await checkRelease(run, dir, listOf(run, files, release.version.buildHash));
   const spec = release && specOfProcess(release.spec);
-  const database = accessToCopy(spec ? [spec] : []);
-  const given = { secrets: { ...variablesOf(files), ...secrets }, access: database, hasPostgres: 'postgres' in dumps };
+  const present = dumpedEngines(dumps);
+  const databases = accessOnly(accessToCopy(spec ? [spec] : []), [...present, ...enginesOf(spec)]);
+  const given = { secrets: { ...variablesOf(files), ...secrets }, access: databases, present };
   const env = spec && environmentOnCopy(run, { ...given, spec, release: release.version.buildHash, dir, state });
   const { damage } = await step(run, 'unpack', { service, dumps }, { copy });
   if (damage !== undefined)
@@ -180,7 +182,7 @@ async function test(run: Conductor, task: Task<'test'>): Promise<TaskResults['te
     });
   if (spec === null || env === null) return { snapshot, started: false, why: 'the snapshot has no release' };
   const domains = found.contents.settings?.domains ?? [];
-  const { started, why, output } = await step(run, 'start', { spec, env, hostNetwork, domains, database }, { copy });
+  const { started, why, output } = await step(run, 'start', { spec, env, hostNetwork, domains, databases }, { copy });
   return {
     snapshot,
     started: started === true,
@@ -195,7 +197,8 @@ async function fetch(run: Conductor, task: Task<'fetch'>): Promise<TaskResults['
     ...(task.release ? (['release.list'] as const) : []),
     ...(task.secrets ? (['secrets.json', 'environment', 'certificates.json'] as const) : []),
   ]);
-  const { release, dumps } = found.contents;
+  const { release } = found.contents;
+  const dumps = restoredDumps(found.contents.dumps, task.of);
   const files = task.release && release !== null ? listOf(run, found.files, release.version.buildHash) : null;
   const copy = await download(run, repository, found, 2 * (files?.totalBytes ?? 0));
   const damage: Pick<TaskResults['fetch'], 'releaseDamage'> = {};
@@ -247,7 +250,7 @@ const tasks: { [One in Does]: (run: Conductor, task: Task<One>) => Promise<TaskR
     const path = await swap(run, task, async () => {
       if (readMark(run, run.id)?.fields.isDown !== true)
         throw new ClusterError('refused', `${run.service} is not stopped on this host`);
-      await run.database.stop();
+      await stopDatabases(run.databases);
       run.signal.throwIfAborted();
     });
     return { path };

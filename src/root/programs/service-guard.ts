@@ -1,6 +1,6 @@
 /** `service-guard.js NAME[:PART]` runs as root before each start of a service's `web`, a replica or its database. */
 
-import { databasePart } from '../../systemd/credentials.ts';
+import { engines } from '../../services/databases.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
 import { portClaims } from '../../systemd/service-paths.ts';
 import { runBeforeStart } from '../service/before-start.ts';
@@ -8,6 +8,7 @@ import { prepareDatabaseStart } from '../service/database-port.ts';
 import { prepareInstanceStart, prepareReplicaStart } from '../service/replicas.ts';
 
 runBeforeStart((guard, log, part) => {
-  if (part === databasePart) return prepareDatabaseStart(guard, portClaims(hostPaths()), log);
+  const engine = engines.find(({ field }) => field === part);
+  if (engine) return prepareDatabaseStart(guard, engine, portClaims(hostPaths()), log);
   return part === undefined ? prepareInstanceStart(guard, log) : prepareReplicaStart(guard, part, log);
 });

@@ -8,6 +8,7 @@ import { conductTask } from '../../guard/snapshots/conduct.ts';
 import type { ConductorDeps } from '../../guard/snapshots/ports.ts';
 import { rehearsalJob } from '../../ports/rehearsal.ts';
 import { defaultPushBytesMax } from '../../release/disk-space.ts';
+import { byKind } from '../../services/databases.ts';
 import { defaultPath, nodeVariables } from '../../services/environment.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
 import { logIdentifier } from '../../systemd/journal.ts';
@@ -30,7 +31,6 @@ async function main([service = '', id = '']: string[]): Promise<number> {
   const { base, runDir, envFile, state } = paths;
   const read = (name: string): string => readFileSync(join(taskDirectory(paths, id), name), 'utf8');
   const units = { paths, disk: createHostDisk(), systemctl };
-  const database = createSystemdDatabase(units);
   const rules = readReleaseRules(host.nodeConfig);
   const deps: ConductorDeps = {
     service,
@@ -60,11 +60,12 @@ async function main([service = '', id = '']: string[]): Promise<number> {
       spawnSync('logger', ['--tag', logIdentifier(service, rehearsalJob)], options);
     },
     runStep: createStepRunner(units, id),
-    database: {
-      ...database,
+    databases: byKind((engine) => {
+      const database = createSystemdDatabase(units, engine);
       // An idle server of health checks would keep the replaced directory mounted. Its socket starts the next one.
-      stop: () => systemctl(['stop', `claudecluster-check*@${service}.service`]).then(database.stop),
-    },
+      const stop = () => systemctl(['stop', `claudecluster-check*@${service}.service`]).then(database.stop);
+      return { ...database, stop };
+    }),
   };
   await conductTask(deps, { id, task: JSON.parse(read('task.json')) }, stopped.signal);
   return 0;

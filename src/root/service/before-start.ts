@@ -1,19 +1,19 @@
 /** The frame of the programs that run before a start. They hash nothing, and load no library. */
 
 import { isReplicaName } from '../../guard/service/replicas.ts';
-import { databasePart } from '../../systemd/credentials.ts';
+import { engines } from '../../services/databases.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
 import { createRootLog, type RootLog, rootClock } from '../../systemd/program-ports.ts';
 import { servicePaths } from '../../systemd/service-paths.ts';
 import { createSystemdGuard, noReleaseWork, type SystemdGuard } from './unit.ts';
 
-/** The first argument of the process is SERVICE, SERVICE:REPLICA or SERVICE:database. A failure sets exit code 1. */
+/** The first argument is SERVICE, SERVICE:REPLICA, SERVICE:database or SERVICE:redis. A failure sets exit code 1. */
 export function runBeforeStart(prepare: (guard: SystemdGuard, log: RootLog, replica?: string) => Promise<void>): void {
   const host = hostPaths();
   const log = createRootLog(host.nodeConfig, rootClock.wallIso);
   const main = async (argument = ''): Promise<void> => {
     const [name = '', replica] = argument.split(':');
-    if (replica !== undefined && replica !== databasePart && !isReplicaName(replica))
+    if (replica !== undefined && !engines.some(({ field }) => field === replica) && !isReplicaName(replica))
       throw new Error('invalid name of a replica');
     // Drop root's supplementary groups, so that they do not apply while acting as the daemon's user.
     process.setgroups?.([]);

@@ -1,6 +1,6 @@
 /**
- * Runs before each start of a service's database: systemd holds its port, and the service's units get the credential
- * `database`. They load it after the database has started, so a process gets only a URL that works.
+ * Runs before each start of a service's database: systemd holds its port, and the service's units get its
+ * credential. They load it after the database has started, so a process gets only a URL that works.
  */
 
 import { rmSync } from 'node:fs';
@@ -14,14 +14,10 @@ import { specOf } from '../../guard/service/files.ts';
 import { recordedReplicas } from '../../guard/service/replicas.ts';
 import { recordedSlots } from '../../guard/service/slots.ts';
 import { databaseAddress, openAccess } from '../../services/database-access.ts';
+import type { Engine } from '../../services/databases.ts';
 import { claimedPort, claimPort, releasePort } from '../../services/port-claims.ts';
 import { listeningSockets } from '../../services/sockets.ts';
-import {
-  credentialFile,
-  databasePart,
-  readDatabaseCredential,
-  writeDatabaseCredential,
-} from '../../systemd/credentials.ts';
+import { credentialFile, readDatabaseCredentials, writeDatabaseCredential } from '../../systemd/credentials.ts';
 import { readUnitStart } from '../../systemd/events.ts';
 import { hostNet } from '../../systemd/listeners.ts';
 import type { RootLog } from '../../systemd/program-ports.ts';
@@ -32,43 +28,49 @@ import { databaseUnit } from './database.ts';
 import { unitFile } from './derived-unit.ts';
 import type { SystemdGuard } from './unit.ts';
 
-/** `claims` is the directory of the host's assigned ports. After a failure, the database starts without a port. */
-export async function prepareDatabaseStart(guard: SystemdGuard, claims: string, log: RootLog): Promise<void> {
+/** `claims` is the directory of the host's assigned ports. After a failure, the database has no port. */
+export async function prepareDatabaseStart(
+  guard: SystemdGuard,
+  engine: Engine,
+  claims: string,
+  log: RootLog,
+): Promise<void> {
   const { paths, service, clock } = guard;
-  const { MainPID: pid } = await showUnit(guard.systemctl, databaseUnit(paths), ['MainPID']);
+  const { MainPID: pid } = await showUnit(guard.systemctl, databaseUnit(engine, paths), ['MainPID']);
   // `systemctl start` and an upgrade of the package run this for a running database too. Only 0.6.0 makes PostgreSQL
   // the main process.
-  if (Number(pid) > 0) return readOrEmpty(`/proc/${pid}/comm`)?.trim() === 'postgres' ? withdraw(guard) : undefined;
-  const owner = `${service}:${databasePart}`;
+  if (Number(pid) > 0)
+    return readOrEmpty(`/proc/${pid}/comm`)?.trim() === 'postgres' ? withdraw(guard, engine) : undefined;
+  const owner = `${service}:${engine.field}`;
   try {
-    const access = await openAccess(paths.base, {
+    const access = await openAccess(engine, paths.base, {
       claim: () =>
         claimedPort(claims, owner) ?? claimPort(claims, owner, clock, hostNet, fixedPorts(dirname(paths.base))),
       release: (port) => releasePort(claims, port),
-      hold: (port) => hold(guard, port),
+      hold: (port) => hold(guard, engine, port),
       log,
     });
-    if (isDeepStrictEqual(access, readDatabaseCredential(paths.secrets))) return;
-    writeDatabaseCredential(guard, access);
-    recordDatabase(guard, { port: access.port, outdated: runningProcesses(guard) });
+    if (isDeepStrictEqual(access, readDatabaseCredentials(paths.secrets)[engine.kind])) return;
+    writeDatabaseCredential(guard, engine, access);
+    recordDatabase(guard, engine, { port: access.port, outdated: runningProcesses(guard) });
   } catch (thrown) {
-    log(`the database starts without its TCP port: ${String(thrown)}`);
-    withdraw(guard);
+    log(`the ${engine.noun} starts without its TCP port: ${String(thrown)}`);
+    withdraw(guard, engine);
   }
 }
 
-function withdraw(guard: SystemdGuard): void {
-  rmSync(credentialFile(guard.paths, databasePart), { force: true });
-  recordDatabase(guard, { port: null, outdated: {} });
+function withdraw(guard: SystemdGuard, engine: Engine): void {
+  rmSync(credentialFile(guard.paths, engine.field), { force: true });
+  recordDatabase(guard, engine, { port: null, outdated: {} });
 }
 
-async function hold({ paths, disk, systemctl }: SystemdGuard, port: number): Promise<boolean> {
-  const name = `claudecluster-postgres-port@${paths.name}`;
+async function hold({ paths, disk, systemctl }: SystemdGuard, engine: Engine, port: number): Promise<boolean> {
+  const name = `claudecluster-${engine.kind}-port@${paths.name}`;
   const socket = `${name}.socket`;
   const write = (unit: string, text: string, reload: () => Promise<unknown>): Promise<void> =>
     writeDropIn({ dropIns: unitFile(paths, `${unit}.d`), disk, reload }, text);
   // One reload serves both. In the template, this line would log an error for each service without a database.
-  await write(databaseUnit(paths), `[Service]\nSockets=${socket}\n${networkSetting()}`, async () => {});
+  await write(databaseUnit(engine, paths), `[Service]\nSockets=${socket}\n${networkSetting()}`, async () => {});
   await write(socket, `[Socket]\nListenStream=${databaseAddress}:${port}\n`, () => systemctl(['daemon-reload']));
   const stateOf = async (): Promise<string> => (await showUnit(systemctl, socket, ['ActiveState'])).ActiveState;
   // The unit stays active without its port if its address has changed, or if the package of 0.6.0 has removed its file.

@@ -1,9 +1,10 @@
-/** Runs the database of a service in claudecluster-postgres@NAME.service. */
+/** Runs the databases of a service in claudecluster-postgres@NAME.service and claudecluster-redis@NAME.service. */
 
 import { ClusterError } from '../../errors.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
-import { type DatabaseRunner, usesDatabase } from '../../services/postgres.ts';
-import { readDatabaseCredential } from '../../systemd/credentials.ts';
+import type { DatabaseRunner } from '../../services/database-access.ts';
+import { type Engine, unitOf, usedEngines } from '../../services/databases.ts';
+import { readDatabaseCredentials } from '../../systemd/credentials.ts';
 import type { ServicePaths } from '../../systemd/service-paths.ts';
 import { type Systemctl, showUnit } from '../../systemd/systemctl.ts';
 
@@ -12,23 +13,30 @@ interface DatabaseHost {
   systemctl: Systemctl;
 }
 
-export const databaseUnit = ({ name }: ServicePaths): string => `claudecluster-postgres@${name}.service`;
+export const databaseUnit = (engine: Engine, { name }: ServicePaths): string => `${unitOf(engine, name)}.service`;
 
-export function createSystemdDatabase({ paths, systemctl }: DatabaseHost): DatabaseRunner {
+export function createSystemdDatabase({ paths, systemctl }: DatabaseHost, engine: Engine): DatabaseRunner {
+  const unit = databaseUnit(engine, paths);
   const control = (verb: string) => async (): Promise<void> => {
-    await systemctl([verb, databaseUnit(paths)]).catch((cause: unknown) => {
-      const next = `see journalctl -u ${databaseUnit(paths)}`;
-      throw new ClusterError('service-manager', `the database of ${paths.name} did not ${verb}`, { next }, cause);
+    await systemctl([verb, unit]).catch((cause: unknown) => {
+      const next = `see journalctl -u ${unit}`;
+      throw new ClusterError('service-manager', `the ${engine.noun} of ${paths.name} did not ${verb}`, { next }, cause);
     });
   };
-  return { start: control('start'), stop: control('stop'), access: () => readDatabaseCredential(paths.secrets) };
+  return {
+    start: control('start'),
+    stop: control('stop'),
+    access: () => readDatabaseCredentials(paths.secrets)[engine.kind],
+  };
 }
 
-/** For a release that is about to run. systemd holds its units back until the database is ready. Never rejects. */
+/** For a release that is about to run. systemd holds its units back until its databases are ready. Never rejects. */
 export async function requestDatabase({ paths, systemctl }: DatabaseHost, spec: ServiceSpec): Promise<void> {
-  if (!usesDatabase(paths, spec)) return;
-  // A request for a running database would run its guard, and every start would wait for that.
-  const seen = await showUnit(systemctl, databaseUnit(paths), ['ActiveState', 'Job']).catch(() => null);
-  if (seen?.ActiveState === 'active' && seen.Job === '') return;
-  await systemctl(['start', '--no-block', databaseUnit(paths)]).catch(() => '');
+  for (const engine of usedEngines(paths, spec)) {
+    const unit = databaseUnit(engine, paths);
+    // A request for a running database would run its guard, and every start would wait for that.
+    const seen = await showUnit(systemctl, unit, ['ActiveState', 'Job']).catch(() => null);
+    if (seen?.ActiveState === 'active' && seen.Job === '') continue;
+    await systemctl(['start', '--no-block', unit]).catch(() => '');
+  }
 }

@@ -25,11 +25,11 @@ import { openTrial } from '../../guard/trial/trial-view.ts';
 import { type ServiceSpec, type Slot, webProcess } from '../../ports/services.ts';
 import { linkData } from '../../services/data.ts';
 import { envFacts } from '../../services/env-file.ts';
+import { promisedVariables } from '../../services/environment.ts';
 import { claimedPort, claimPort } from '../../services/port-claims.ts';
-import { promisedVariables } from '../../services/postgres.ts';
 import { childrenStopMs, hasPort } from '../../services/spec.ts';
 import { copyOf, ensureCopy } from '../../services/writable.ts';
-import { readDatabaseCredential, writeCredential } from '../../systemd/credentials.ts';
+import { readDatabaseCredentials, writeCredential } from '../../systemd/credentials.ts';
 import { eventFile, formatPlan, readHeldPort, readUnitStart } from '../../systemd/events.ts';
 import type { HostPaths } from '../../systemd/host-paths.ts';
 import { createJournalReader } from '../../systemd/journal.ts';
@@ -166,7 +166,7 @@ function holderOf(paths: ServicePaths, slot: Slot | undefined): Holder {
   const unit = slot === undefined ? serviceUnit(paths.name) : replicaUnit(paths.name, slot);
   const user = readUnitStart(eventsOf(paths, slot))?.uid;
   // Where the database has no network namespace, as in many containers, its socket is among them.
-  const database = readDatabaseCredential(paths.secrets);
+  const database = readDatabaseCredentials(paths.secrets).postgres;
   return {
     ownsSocket: ({ uid, port }) => uid === user && port !== database?.port,
     ownsProcess: (pid) => (readOrEmpty(`/proc/${pid}/cgroup`) ?? '').includes(`/${unit}`),

@@ -8,8 +8,8 @@ import { freePorts } from '../../../test/support/proxy.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { newPassword } from '../../services/database-access.ts';
 import { databaseUrl, postgresRoot, socketDirectory } from '../../services/postgres.ts';
+import { startRelay } from '../databases/relay.ts';
 import { programsFor } from './programs.ts';
-import { startRelay } from './relay.ts';
 import { startServer } from './server.ts';
 
 function stateWith(version?: string): string {

@@ -1,8 +1,7 @@
 /** Creates and starts the PostgreSQL in a state directory, as the user who owns that directory. */
 
-import { type ChildProcess, spawn } from 'node:child_process';
 import { appendFileSync, lstatSync, mkdirSync, rmSync, symlinkSync } from 'node:fs';
-import { basename, join } from 'node:path';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { quietly, readOrEmpty, renameDurable } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
@@ -16,31 +15,12 @@ import {
   socketDirectory,
   superuser,
 } from '../../services/postgres.ts';
-import { createMask } from '../../services/secrets/mask.ts';
-import { readLines } from '../read-lines.ts';
+import { type DatabaseServer, type ServerOptions, type Started, startProgram } from '../databases/program.ts';
+import type { TcpEndpoint } from '../databases/relay.ts';
 import { loginOptions, loginStatement, prepareLogin, randomLoopback } from './login.ts';
 import { type Programs, programsFor } from './programs.ts';
-import type { Endpoint } from './relay.ts';
 
-export interface ServerOptions {
-  /** Without it, the server has only its Unix socket. The caller relays that port to `endpoint`. */
-  access?: DatabaseAccess | undefined;
-  /** Settings for this start only. */
-  settings?: Record<string, string>;
-  /** Added to the environment of its processes. */
-  env?: Record<string, string>;
-  /** Gives up the start. */
-  signal?: AbortSignal;
-  onLines?(lines: string[]): void;
-}
-
-export interface Server extends Programs {
-  exited: Promise<unknown>;
-  /** Where it listens on TCP, while it runs. */
-  endpoint(): Endpoint | undefined;
-  /** Ends all sessions, and returns when everything is on the disk. Throws ClusterError 'unavailable' after a crash. */
-  stop(): Promise<void>;
-}
+export type Server = Programs & DatabaseServer<TcpEndpoint>;
 
 /** For a small server that the application shares. ALTER SYSTEM overrides them. */
 const defaults = `
@@ -51,43 +31,18 @@ jit = off
 log_checkpoints = off
 timezone = 'UTC'
 `;
-const lastOutputMs = 1_000;
 const defaultPort = 5432;
 const socketName = (port: number): string => `.s.PGSQL.${port}`;
 /** PostgreSQL refuses root. In a user namespace, root has another id and keeps its files. */
 const asAnotherUser = ['unshare', '--map-user=65534', '--map-group=65534', '--'];
 
-interface Started {
-  child: ChildProcess;
-  /** null for exit code 0. */
-  failure: Promise<ClusterError | null>;
-}
-
-function start(argv: string[], { access, env, onLines }: ServerOptions, input = ''): Started {
-  const [file = '', ...args] = process.getuid?.() === 0 ? [...asAnotherUser, ...argv] : argv;
-  const child = spawn(file, args, {
-    cwd: '/',
-    env: { PATH: process.env.PATH, ...env },
-    stdio: ['pipe', 'ignore', 'pipe'],
+const start = (argv: string[], options: ServerOptions, input = ''): Started =>
+  startProgram(argv, options, {
+    input,
+    prefix: process.getuid?.() === 0 ? asAnotherUser : [],
+    errors: /FATAL|PANIC|error:/,
+    advice: [[/\bunshare\b/, 'run `dev up` as another user than root']],
   });
-  child.stdin.on('error', () => {}).end(input);
-  let evidence: string[] = [];
-  const mask = createMask(access ? [access.password] : []);
-  const read = readLines(child.stderr, (raw) => {
-    const lines = raw.map(mask);
-    evidence = [...evidence, ...lines].slice(-10);
-    onLines?.(lines);
-  });
-  child.on('error', (error) => evidence.push(error.message));
-  const failure = new Promise((resolve) => child.once('close', resolve)).then(async (code) => {
-    await read;
-    if (code === 0) return null;
-    const why = evidence.find((line) => /FATAL|PANIC|error:/.test(line)) ?? evidence.at(-1) ?? 'it was killed';
-    const next = /\bunshare\b/.test(why) ? { next: 'run `dev up` as another user than root' } : {};
-    return new ClusterError('unavailable', `${basename(argv[0] ?? '')} failed: ${why}`, { evidence, ...next });
-  });
-  return { child, failure };
-}
 
 /** The directory gets its name only when it is complete, so one that exists is never initialised again. */
 async function create(root: string, { bin }: Programs, options: ServerOptions): Promise<void> {
@@ -125,7 +80,7 @@ function removeIfStale(lock: string): void {
 }
 
 /** Returns the settings that decide who reaches the server. Throws ClusterError or errno errors. */
-async function prepareReach(state: string, tcp: Endpoint | undefined, { onLines }: ServerOptions): Promise<object> {
+async function prepareReach(state: string, tcp: TcpEndpoint | undefined, { onLines }: ServerOptions): Promise<object> {
   const [root, sockets, port] = [postgresRoot(state), socketDirectory(state), tcp?.port ?? defaultPort];
   if (sockets !== root) {
     mkdirSync(sockets, { recursive: true, mode: 0o700 });
@@ -170,9 +125,7 @@ export async function startServer(state: string, options: ServerOptions = {}): P
   const settings = Object.entries({ ...options.settings, ...(await prepareReach(state, tcp, options)) });
   const argv = [join(programs.bin, 'postgres'), '-D', root, ...settings.map(([name, value]) => `--${name}=${value}`)];
   const { child, failure } = start(argv, options);
-  // After a crash, a busy session may keep the output open for long.
-  child.once('exit', () => setTimeout(() => child.stderr?.destroy(), lastOutputMs).unref());
-  const endpoint = (): Endpoint | undefined => ((child.exitCode ?? child.signalCode) === null ? tcp : undefined);
+  const endpoint = (): TcpEndpoint | undefined => ((child.exitCode ?? child.signalCode) === null ? tcp : undefined);
   const stop = async (): Promise<void> => {
     child.kill('SIGINT');
     const error = await failure;

@@ -61,6 +61,7 @@ const contents = z.object({
   variables: z.array(word).max(10_000),
   dumps: z.object({
     sqlite: z.array(clipped(4096)).max(sqliteFilesMax),
+    redis: z.object({ bytes: count }).exactOptional(),
     postgres: z.object({ major: count, bytes: count }).exactOptional(),
   }),
 });

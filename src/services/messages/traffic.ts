@@ -28,6 +28,7 @@ const serviceTraffic = z.object({
   service: serviceNameSchema,
   memoryBytes: amount.max(2 ** 50).nullable(),
   databaseMemoryBytes: amount.max(2 ** 50).exactOptional(),
+  redisMemoryBytes: amount.max(2 ** 50).exactOptional(),
   /** As in `MemberStatus`. */
   lag: amount.exactOptional(),
   lastMinute: counts,

@@ -7,6 +7,7 @@ import { nodePaths } from '../../base/paths.ts';
 import { ClusterError } from '../../errors.ts';
 import type { SealedSecret, SealedSecrets } from '../../ports/services.ts';
 import { storedPassword } from '../database-access.ts';
+import { engines } from '../databases.ts';
 import { listNumbered, pruneNumbered, readNumbered, writeNumbered } from '../numbered-files.ts';
 import { isRevision, isSealedSecrets } from './format.ts';
 import { readHostKey } from './host-key.ts';
@@ -90,11 +91,11 @@ export function openKnown(
   });
 }
 
-/** The values of all stored revisions, and the password of the database. Never throws. */
+/** The values of all stored revisions, and the passwords of the databases. Never throws. */
 export function storedValues(files: SecretFiles): string[] {
   const values = orElse(() => {
     const distinct = new Map(storedSecrets(files.base).map((secret) => [secret.box, secret]));
     return openKnown(files, [...distinct.values()]).map(({ value }) => value);
   }, []);
-  return values.concat(storedPassword(files.base) ?? []);
+  return values.concat(engines.flatMap((engine) => storedPassword(engine, files.base) ?? []));
 }

@@ -83,6 +83,7 @@ export const isDumps = (value: unknown): value is Dumps =>
   shaped({
     sqlite: listOf(sqliteFilesMax, (path) => isText(path, 4096)),
     postgres: absentOr(shaped({ major: isCount, bytes: isCount })),
+    redis: absentOr(shaped({ bytes: isCount })),
   })(value);
 
 const isRelease = shaped({

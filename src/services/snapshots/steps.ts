@@ -18,7 +18,7 @@ import type {
   TaskProgress,
   TestResult,
 } from '../../ports/snapshots.ts';
-import type { DatabaseAccess } from '../database-access.ts';
+import type { Accesses } from '../database-access.ts';
 import { copyOf } from '../writable.ts';
 
 /** The directories of a step, by their names in `Steps`. */
@@ -67,8 +67,8 @@ export interface Steps {
   download: { order: Repository & { snapshot: string }; dirs: 'copy'; result: object };
   /** Runs the manifest's command, and copies the databases into the empty `dumps`. It can only read `release`. */
   dump: {
-    /** With `copyUpToBytes`, it also copies the other files to `dumps/state`, if all fits once it is loaded. */
-    order: { spec: ServiceSpec | null; env: Record<string, string>; copyUpToBytes?: number };
+    /** With `copyUpToBytes`, it also copies the other files to `dumps/state`, if all fits once it is loaded. Redis is left out then. */
+    order: { spec: ServiceSpec | null; env: Record<string, string>; copyUpToBytes?: number; redis?: Accesses['redis'] };
     dirs: 'state' | 'dumps' | 'release';
     result: { dumps: Dumps; leaveOut: string[]; notes: string[]; bytes?: number };
   };
@@ -82,13 +82,13 @@ export interface Steps {
   };
   /** Starts `web` on an unpacked copy, if this process is not in `hostNetwork`, a link text of /proc/PID/ns/net. */
   start: {
-    /** `database` is what `env` says about the database of the copy. */
+    /** `databases` are those to run on the copy, as `env` names them. */
     order: {
       spec: ServiceSpec;
       env: Record<string, string>;
       hostNetwork: string;
       domains: string[];
-      database?: DatabaseAccess;
+      databases?: Accesses;
     };
     dirs: 'copy';
     /** `output` has the last lines of a `web` that failed. */

@@ -5,11 +5,12 @@ import { createQueue } from '../../base/queue.ts';
 import { asClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
-import { startRelay } from '../../sandbox/postgres/relay.ts';
-import { type Server, startServer } from '../../sandbox/postgres/server.ts';
-import { type DatabaseAccess, openAccess } from '../../services/database-access.ts';
+import type { DatabaseServer } from '../../sandbox/databases/program.ts';
+import { startRelay } from '../../sandbox/databases/relay.ts';
+import { startDatabase } from '../../sandbox/databases/start.ts';
+import { type DatabaseAccess, type DatabaseRunner, openAccess } from '../../services/database-access.ts';
+import { type Engine, hasFiles } from '../../services/databases.ts';
 import { claimPort, releasePort } from '../../services/port-claims.ts';
-import { type DatabaseRunner, hasDatabase } from '../../services/postgres.ts';
 import { markVariable } from '../../services/process-tracking.ts';
 import type { ServicePaths } from './layout.ts';
 import { claimOf } from './ports.ts';
@@ -25,15 +26,15 @@ interface DatabaseDeps {
 
 const restartMs = 2_000;
 
-export function createSupervisedDatabase(deps: DatabaseDeps): DatabaseRunner {
+export function createSupervisedDatabase(engine: Engine, deps: DatabaseDeps): DatabaseRunner {
   const { nodeBase, service, paths, clock, logger, env } = deps;
   const changes = createQueue();
-  let server: Server | null = null;
+  let server: DatabaseServer | null = null;
   let wanted = new AbortController();
   let access: DatabaseAccess | undefined;
   let freePort = (): void => {};
 
-  const [claims, owner] = claimOf(nodeBase, `${service}/database`);
+  const [claims, owner] = claimOf(nodeBase, `${service}/${engine.field}`);
   const holder = {
     claim: () => claimPort(claims, owner, clock),
     release: (port: number) => releasePort(claims, port),
@@ -54,12 +55,12 @@ export function createSupervisedDatabase(deps: DatabaseDeps): DatabaseRunner {
   const start = (signal: AbortSignal): Promise<void> =>
     changes.run(async () => {
       if (server !== null || signal.aborted) return;
-      access ??= await openAccess(paths.base, holder).catch(fail);
-      server = await startServer(paths.state, {
+      access ??= await openAccess(engine, paths.base, holder).catch(fail);
+      server = await startDatabase(engine, paths.state, {
         access,
         signal,
-        env: { ...env, [markVariable]: `${paths.base}/postgres` },
-        onLines: (lines) => logger.info({ lines }, 'PostgreSQL'),
+        env: { ...env, [markVariable]: `${paths.base}/${engine.kind}` },
+        onLines: (lines) => logger.info({ lines }, engine.product),
       }).catch(fail);
       void server?.exited.then(() => restart(signal));
     });
@@ -67,8 +68,10 @@ export function createSupervisedDatabase(deps: DatabaseDeps): DatabaseRunner {
     server = null;
     while (server === null && !signal.aborted) {
       await clock.sleep(restartMs, signal);
-      if (!hasDatabase(paths.state)) return;
-      await start(signal).catch((thrown: unknown) => logger.error({ seen: String(thrown) }, 'no database; retrying'));
+      if (!hasFiles(engine, paths.state)) return;
+      await start(signal).catch((thrown: unknown) =>
+        logger.error({ seen: String(thrown) }, `no ${engine.noun}; retrying`),
+      );
     }
   };
 

@@ -24,9 +24,9 @@ import { readDiskSpace } from '../../release/disk-space.ts';
 import { reclaimableBytes } from '../../services/assets.ts';
 import { createServiceBase } from '../../services/base-directory.ts';
 import { listData } from '../../services/data.ts';
+import { byKind, hasFiles, pidFileOf } from '../../services/databases.ts';
 import { envFacts } from '../../services/env-file.ts';
 import { claimedPort } from '../../services/port-claims.ts';
-import { hasDatabase, serverLock } from '../../services/postgres.ts';
 import { countMemoryKills, membersOf, scanProcesses, usageOf } from '../../services/process-tracking.ts';
 import { quorumLimitsMs, type ServiceHost } from '../../services/service-host.ts';
 import { readBuildEnd } from './builds.ts';
@@ -93,17 +93,17 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
       };
       return new Map(serviceNames(base).map((name) => [name, bytesOf(name)]));
     },
-    databases: {
-      port: (name) => claimedPort(...claimOf(base, `${name}/database`)) ?? undefined,
+    databases: byKind((engine) => ({
+      port: (name) => claimedPort(...claimOf(base, `${name}/${engine.field}`)) ?? undefined,
       processes(name) {
-        if (!orElse(() => hasDatabase(pathsOf(name).state), false)) return [];
-        // PostgreSQL may overwrite its environment, and with it the mark.
-        const pid = Number.parseInt(readOrEmpty(serverLock(pathsOf(name).state)) ?? '', 10);
+        if (!orElse(() => hasFiles(engine, pathsOf(name).state), false)) return [];
+        // A server may overwrite its environment, and with it the mark.
+        const pid = Number.parseInt(readOrEmpty(pidFileOf(engine, pathsOf(name).state)) ?? '', 10);
         return scanProcesses().flatMap((row) => (row.pid === pid || row.parent === pid ? row.pid : []));
       },
       memoryKills: countMemoryKills,
       log: supervisorPaths(base).log,
-    },
+    })),
     proxy: {
       settings: () => proxyAddresses(base) ?? defaultProxySettings,
       call: async (service, cmd, request) => JSON.parse(await ask({ cmd, service, request }, requestTimeoutMs)),

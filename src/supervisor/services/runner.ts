@@ -26,7 +26,8 @@ import { siteCommand } from '../../sandbox/files/command.ts';
 import { explain } from '../../sandbox/launch.ts';
 import { createQuorumRunner, noResult } from '../../sandbox/quorum-command.ts';
 import { createData, linkData } from '../../services/data.ts';
-import { withPassword } from '../../services/database-access.ts';
+import { accessesOf, type DatabaseRunners, withPasswords } from '../../services/database-access.ts';
+import { usedEngines } from '../../services/databases.ts';
 import {
   defaultPath,
   memberVariables,
@@ -35,7 +36,6 @@ import {
   serviceEnvironment,
 } from '../../services/environment.ts';
 import type { LogLine } from '../../services/messages.ts';
-import { type DatabaseRunner, usesDatabase } from '../../services/postgres.ts';
 import { type ExceededLimit, exceededLimit, membersOf, type ProcessRow } from '../../services/process-tracking.ts';
 import { createMask } from '../../services/secrets/mask.ts';
 import type { QuorumRequest, QuorumResult } from '../../services/service-host.ts';
@@ -51,7 +51,7 @@ export interface RunnerDeps {
   guard: ServiceGuardDeps;
   paths: ServicePaths;
   logger: Logger;
-  database: DatabaseRunner;
+  databases: DatabaseRunners;
   /** Added to the environment of every process. */
   env: Record<string, string>;
   fileServerArgv(): string[];
@@ -127,10 +127,10 @@ export class Runner {
     if (spec.data !== undefined) linkData(paths.base, relative(paths.base, paths.state));
     createData(paths.state, spec, dir);
     // A release without the line may not need it any more.
-    if (usesDatabase(paths, spec))
-      await this.deps.database.start().catch((thrown: unknown) => spec.database && Promise.reject(thrown));
-    const access = this.deps.database.access();
-    const mask = createMask(Object.values(withPassword(secrets, access)));
+    for (const { kind, field } of usedEngines(paths, spec))
+      await this.deps.databases[kind].start().catch((thrown: unknown) => spec[field] && Promise.reject(thrown));
+    const access = accessesOf(this.deps.databases);
+    const mask = createMask(Object.values(withPasswords(secrets, access)));
     const onLines = (lines: string[]): void => {
       const at = clock.wallIso();
       this.deps.writeLog(lines.map((line) => ({ at, release, version: spec.version, ...writer, text: mask(line) })));

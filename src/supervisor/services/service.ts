@@ -28,10 +28,12 @@ import { discard, emptyTrash } from '../../release/trash.ts';
 import { verifyRelease } from '../../release/verify.ts';
 import { assetsBeside, assetsOf } from '../../services/assets.ts';
 import { removeData } from '../../services/data.ts';
+import { stopDatabases } from '../../services/database-access.ts';
+import { byKind } from '../../services/databases.ts';
 import { envFacts } from '../../services/env-file.ts';
+import { promisedVariables } from '../../services/environment.ts';
 import { deploymentJob } from '../../services/job.ts';
 import type { SiteCommands } from '../../services/messages.ts';
-import { promisedVariables } from '../../services/postgres.ts';
 import { hasPort } from '../../services/spec.ts';
 import { copyOf, ensureCopy, pruneCopies } from '../../services/writable.ts';
 import type { AssetsServer } from './assets-server.ts';
@@ -97,7 +99,9 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
   };
   const prepareJob = (plan: Omit<Planned, 'port'> & { release: string }, writer = {}): Promise<LaunchOptions> =>
     runner.prepare(plan.release, { ...plan, port: ports.get(undefined) ?? null }, writer);
-  const database = createSupervisedDatabase({ nodeBase: deps.base, service, paths, clock, logger, env });
+  const databases = byKind((engine) =>
+    createSupervisedDatabase(engine, { nodeBase: deps.base, service, paths, clock, logger, env }),
+  );
   const jobs = createJobs({
     prepare: prepareJob,
     ended: (id, exit) => afterJob(guard, id, exit),
@@ -115,7 +119,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
     argv: () => [...childArgv(deps.base, deps.program), '--build'],
   });
   const snapshots = createSupervisedSnapshots({
-    ...{ service, clock, disk, env, database },
+    ...{ service, clock, disk, env, databases },
     nodeBase: deps.base,
     argv: () => [...childArgv(deps.base, deps.program), '--snapshot-step'],
     reserveBytes: () => reserveBytes,
@@ -175,7 +179,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
       prune: (protect) => prune(base, keep, protect).then(() => pruneCopies(base)),
       async removeAll(keepData) {
         await Promise.all([jobs.close(), builds.close()]);
-        await database.stop();
+        await stopDatabases(databases);
         await removeSite(proxy.host, service).finally(proxy.follow);
         await discard(base, assetsOf(assetsBeside(base), service));
         // The base directory goes last, so that the leader repeats an interrupted removal.
@@ -185,7 +189,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
     },
   };
   const fileServerArgv = (): string[] => [...childArgv(deps.base, deps.program), '--files'];
-  const shared = { guard, paths, env, database, fileServerArgv, writeLog: createLogWriter(paths.log) };
+  const shared = { guard, paths, env, databases, fileServerArgv, writeLog: createLogWriter(paths.log) };
   const runner = new Runner({ ...shared, logger });
   const runners = new Map<string | undefined, Runner>([[undefined, runner]]);
   const restartReplicas = (names: string[]): void => {
@@ -243,7 +247,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
         .drained()
         .then(() => Promise.all([jobs.close(), runs.close(), builds.close(), snapshots.close()]));
       await Promise.all([...[...runners.values()].map((one) => one.close()), commands, watchers.drained()]);
-      await database.stop();
+      await stopDatabases(databases);
     },
   };
 }

@@ -11,8 +11,8 @@ import { conductTask } from '../../guard/snapshots/conduct.ts';
 import type { ConductorDeps } from '../../guard/snapshots/ports.ts';
 import { defaultPushBytesMax } from '../../release/disk-space.ts';
 import { deleteTrees } from '../../release/trash.ts';
+import type { DatabaseRunners } from '../../services/database-access.ts';
 import { defaultPath, nodeVariables } from '../../services/environment.ts';
-import type { DatabaseRunner } from '../../services/postgres.ts';
 import {
   endFamily,
   exceededLimit,
@@ -28,7 +28,7 @@ import { proxyPaths, servicePaths, supervisorPaths } from './layout.ts';
 
 export interface SnapshotDeps extends Pick<ConductorDeps, 'service' | 'clock' | 'disk' | 'logRehearsal'> {
   nodeBase: string;
-  database: DatabaseRunner;
+  databases: DatabaseRunners;
   keepOutput: NonNullable<ConductorDeps['keepOutput']>;
   /** Returns the arguments that start the program of the steps. */
   argv(): string[];

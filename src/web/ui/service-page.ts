@@ -3,6 +3,7 @@ import { formatBytes } from '../../client/duration.ts';
 import { html } from '../../client/render/html.ts';
 import { userOf } from '../../client/render/report.ts';
 import type { Tree } from '../../client/render/tree.ts';
+import { databaseMemoryOf } from '../../client/services/traffic-text.ts';
 import { describeParts, versionText } from '../../client/services/words.ts';
 import type { DeploymentSummary } from '../../deploy/service-api.ts';
 import { percentOf } from '../../services/errors.ts';
@@ -77,8 +78,9 @@ function markOf(deployment: DeploymentSummary): PlotSpec['marks'][number] {
 function trafficCard({ service: { urls = [], deployments }, traffic }: ServiceReading): Tree {
   const [view] = traffic.views;
   if (view === undefined) return card('Traffic', gapsOf(traffic));
-  const { lastMinute, lastHour, memoryBytes, databaseMemoryBytes } = view;
-  const note = databaseMemoryBytes ? `database: ${formatBytes(databaseMemoryBytes)} more` : 'on all hosts';
+  const { lastMinute, lastHour, memoryBytes } = view;
+  const more = databaseMemoryOf(view).map(({ name, bytes }) => `${name}: ${formatBytes(bytes)} more`);
+  const note = more.join(', ') || 'on all hosts';
   const memory = ['Memory', memoryBytes === null ? '–' : formatBytes(memoryBytes), note] as const;
   if (urls.length === 0)
     return card(

@@ -28,6 +28,7 @@ export interface ServiceState {
 const labels: [ConditionCode, string][] = [
   ['service.quorum-lost', 'No quorum'],
   ['service.database-down', 'Database down'],
+  ['service.redis-down', 'Redis down'],
   ['service.crash-loop', 'Crash loop'],
   ['service.unhealthy', 'Degraded'],
   ['service.missing', 'Degraded'],

@@ -4,7 +4,7 @@ import { ClusterError } from '../../../errors.ts';
 import type { NodeInfo } from '../../../ports/membership.ts';
 import type { SnapshotInfo, TaskResults } from '../../../ports/snapshots.ts';
 import { protocol6Needs } from '../../../release/service-spec.ts';
-import { urlVariable, urlVariables } from '../../../services/postgres.ts';
+import { enginesOf, urlVariablesOf } from '../../../services/databases.ts';
 import { readMembers } from '../../hosts.ts';
 import { type Definition, readDefinition, unlessRemoved } from '../../model/definition.ts';
 import { readSecrets } from '../../secrets/sets.ts';
@@ -13,7 +13,7 @@ import { refuseOutdated, snapshotHostsOf, throwFirst, whyUnsupported } from '../
 import { snapshotsOf } from '../take.ts';
 import { listOnHost, runTask } from '../tasks.ts';
 import { type Cluster, chooseHost, chooseSnapshot, findPassedOver } from './choose.ts';
-import { additionsOf, type RestoreInput } from './input.ts';
+import { additionsOf, type RestoreInput, restoredEngines } from './input.ts';
 import { chooseRelease, planRestore, type ReleaseChoice } from './plan-restore.ts';
 import { onlineNode, type RestoreDeps, readOrderFor } from './restorer.ts';
 
@@ -92,9 +92,10 @@ export async function gatherPlan(
   const { contents } = described;
   const { secrets, variables, withheld } = additionsOf(input);
   if (withheld.some((name) => contents.variables.includes(name)))
-    throwFirst(refuseOutdated(involved, protocol6Needs, `restoring an environment file without its ${urlVariable}`));
-  const given = new Set([...input.secrets, ...secrets, ...variables]);
-  if (contents.dumps.postgres || choice.release?.settings.database) for (const name of urlVariables) given.add(name);
+    throwFirst(refuseOutdated(involved, protocol6Needs, `restoring an environment file without its ${withheld[0]}`));
+  if (contents.dumps.redis) throwFirst(refuseOutdated(involved, protocol6Needs, 'restoring a snapshot with Redis'));
+  const urls = urlVariablesOf([...restoredEngines(input), ...enginesOf(choice.release?.settings)]);
+  const given = new Set([...input.secrets, ...secrets, ...variables, ...urls]);
   const facts = await deps.agents(node).call(service, 'facts', {
     requires: choice.release?.settings.requires.filter((name) => !given.has(name)) ?? [],
     withData: false,

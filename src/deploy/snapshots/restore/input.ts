@@ -1,8 +1,8 @@
 /** The input of a restore's plan, and what the service gets beside data and release. Pure. */
 import type { NodeInfo } from '../../../ports/membership.ts';
 import type { SnapshotContents, SnapshotInfo, TaskResults } from '../../../ports/snapshots.ts';
-import { urlVariables } from '../../../services/postgres.ts';
-import { currentHasDatabase, type Definition } from '../../model/definition.ts';
+import { dumpedEngines, type Engine, restoredDumps, urlVariablesOf } from '../../../services/databases.ts';
+import { currentEngines, type Definition } from '../../model/definition.ts';
 import type { Cluster, PassedOver } from './choose.ts';
 
 export type RestoreInput = Cluster &
@@ -29,6 +29,9 @@ export type RestoreInput = Cluster &
 
 export const excludedOf = ({ release }: SnapshotContents): string[] => release?.spec.snapshots?.exclude ?? [];
 
+export const restoredEngines = ({ contents, copyOf }: RestoreInput): Engine[] =>
+  dumpedEngines(restoredDumps(contents.dumps, copyOf));
+
 interface Additions {
   /** Names from the snapshot's secrets, and from its environment file. */
   secrets: string[];
@@ -44,7 +47,7 @@ export function additionsOf(input: RestoreInput): Additions {
   const { secrets, variables } = contents;
   if (definition?.current == null) return { secrets, variables, withheld: [], setsUp: copyOf === undefined };
   if (copyOf !== undefined || !isFromFile) return { secrets: [], variables: [], withheld: [], setsUp: false };
-  const urls = currentHasDatabase(definition) ? urlVariables : [];
+  const urls = urlVariablesOf(currentEngines(definition));
   const isMissing = (name: string): boolean => !input.secrets.includes(name) && !urls.includes(name);
   return {
     secrets: input.hasUnconfirmedSecrets ? [] : secrets.filter(isMissing),

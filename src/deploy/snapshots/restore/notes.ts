@@ -1,8 +1,7 @@
-/** What the plan of a restore says about data, secrets and settings. Pure. */
-import { urlVariable } from '../../../services/postgres.ts';
+import { engines, postgres, redis } from '../../../services/databases.ts';
 import { matchesPlacement } from '../../../services/spec.ts';
 import { hostsLine } from '../../2-preflight/data-notes.ts';
-import { findRelease } from '../../model/definition.ts';
+import { findRelease, recordedEngines } from '../../model/definition.ts';
 import { nameSome } from '../../model/task-rules.ts';
 import { isEntitled } from '../rules.ts';
 import { candidatesOf, idsOf, snapshotText } from './choose.ts';
@@ -15,6 +14,7 @@ export function restorePlanNotes(input: RestoreInput): string[] {
   const isNew = input.definition?.current == null;
   return [
     ...dataNotes(input),
+    redisNote(input),
     ...(isNew ? [] : stopNotes(input)),
     ...(input.copyOf ? copyNotes(input) : isNew ? takeOverNotes(input) : additionNotes(input)),
   ].flatMap((note) => note || []);
@@ -38,6 +38,14 @@ function dataNotes({ service, definition, tombstone, contents, node, members, pa
   ];
 }
 
+function redisNote({ service, copyOf, contents, definition }: RestoreInput): string | undefined {
+  if (contents.dumps.redis === undefined) return undefined;
+  if (copyOf === undefined)
+    return 'Redis returns to the snapshot too: jobs that were queued then may run again, and later ones are dropped';
+  const own = recordedEngines(definition).includes(redis) ? `. The Redis of ${service} starts empty` : '';
+  return `the Redis of ${copyOf} is not copied, so ${service} runs none of its jobs${own}`;
+}
+
 function takeOverNotes({ service, contents, node, members }: RestoreInput): string[] {
   const { hosts = contents.settings.hosts } = contents.release?.spec ?? {};
   const isOutdated = !matchesPlacement(hosts, node) || hosts.names.some((name) => !idsOf(members).includes(name));
@@ -59,7 +67,10 @@ function additionNotes(input: RestoreInput): Notes {
   const { service, definition, isFromFile, hasUnconfirmedSecrets } = input;
   const { withheld, setsUp } = additionsOf(input);
   return [
-    withheld.length > 0 && `${service} has \`database\`, so it does not get the snapshot's ${withheld.join(' and ')}`,
+    ...engines.map(({ field, urlVariables }) => {
+      const names = withheld.filter((name) => urlVariables.includes(name)).join(' and ');
+      return names && `${service} has \`${field}\`, so it does not get the snapshot's ${names}`;
+    }),
     isFromFile &&
       hasUnconfirmedSecrets &&
       `no secret is added, because the recovered store may have older secrets than the host`,
@@ -74,7 +85,9 @@ function additionNotes(input: RestoreInput): Notes {
 function copyNotes({ service, copyOf, definition, others, contents, node, isFromFile }: RestoreInput): Notes {
   const other = isFromFile ? undefined : others.find(({ name }) => name === copyOf);
   const current = findRelease(definition, definition?.current);
-  const hasUrl = [...contents.secrets, ...contents.variables].includes(urlVariable);
+  const external = engines.filter(({ urlVariable }) =>
+    [...contents.secrets, ...contents.variables].includes(urlVariable),
+  );
   return [
     other?.stopped === false && `${copyOf} keeps running, and its writes after this snapshot are not copied`,
     other && !isEntitled(other, node) && `${node.nodeId} reads the repository of ${copyOf}, and so learns its keys`,
@@ -83,8 +96,10 @@ function copyNotes({ service, copyOf, definition, others, contents, node, isFrom
     current &&
       contents.dumps.postgres &&
       !current.settings.database &&
-      `${service} has no \`database\`. If it sets its own ${urlVariable}, it does not use the copied database`,
-    hasUrl &&
-      `the database at the ${urlVariable} of ${copyOf} is not copied${current ? '' : `. ${service} uses that same database until you change the secret`}`,
+      `${service} has no \`database\`. If it sets its own ${postgres.urlVariable}, it does not use the copied database`,
+    ...external.map(
+      ({ noun, urlVariable }) =>
+        `the ${noun} at the ${urlVariable} of ${copyOf} is not copied${current ? '' : `. ${service} uses that same ${noun} until you change the secret`}`,
+    ),
   ];
 }

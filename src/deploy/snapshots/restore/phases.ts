@@ -1,6 +1,8 @@
 /** How a restore goes from phase to phase: fetching, stopping, swapping, starting. Pure. */
 import { deployCommand } from '../../../base/service-names.ts';
+import { enginesOf } from '../../../services/databases.ts';
 import type { Definition } from '../../model/definition.ts';
+import { databasesOn } from '../../model/definition.ts';
 import { type Aside, hasReplacedData, type Restore, type Restores, undoCommand } from './state.ts';
 
 export type Restoring = Definition & { restore: Restores };
@@ -123,8 +125,11 @@ export const isAbandoned = (before: Restore, after: Restore): boolean =>
 /** A service gets its snapshots only with its data, so none of them is empty. */
 function withSettings(before: Restoring, { source, nodeId, startedAt, copyOf, snapshot }: Restore): Restoring {
   if (source === undefined) return before;
-  const { settings, access, hasDatabase } = source;
-  const definition = { ...before, ...(settings && { dataOn: [nodeId], ...(hasDatabase && { databaseOn: nodeId }) }) };
+  const { settings, access, hasDatabase: database, hasRedis: redis } = source;
+  const definition = {
+    ...before,
+    ...(settings && { dataOn: [nodeId], ...databasesOn(nodeId, enginesOf({ database, redis })) }),
+  };
   if (copyOf !== undefined) return definition;
   const isOlder = snapshot.at < (before.restore.dataFrom ?? '');
   const restore: Restores = { ...before.restore, ...(!isOlder && { dataFrom: snapshot.at }) };

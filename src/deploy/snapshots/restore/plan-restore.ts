@@ -6,8 +6,8 @@ import { webProcess } from '../../../ports/services.ts';
 import type { SnapshotContents } from '../../../ports/snapshots.ts';
 import { publicNames } from '../../../release/parts.ts';
 import { findNestedPath } from '../../../release/service-spec.ts';
+import { engines, enginesOf, packagesOf } from '../../../services/databases.ts';
 import type { HostFacts } from '../../../services/messages.ts';
-import { postgresPackage } from '../../../services/postgres.ts';
 import { isBelowFloor } from '../../2-preflight/one-way.ts';
 import { namesOf, ownerOf } from '../../domains/rules.ts';
 import { missingTargetNotes } from '../../domains/targets.ts';
@@ -15,7 +15,7 @@ import { asKnownRelease, type Definition, findRelease, type KnownRelease } from 
 import { hasWeb, selects } from '../../model/processes.ts';
 import type { RestorePlan } from '../api.ts';
 import { candidatesOf, snapshotText } from './choose.ts';
-import { additionsOf, excludedOf, type RestoreInput } from './input.ts';
+import { additionsOf, excludedOf, type RestoreInput, restoredEngines } from './input.ts';
 import { restorePlanNotes } from './notes.ts';
 import { refuseDuringRestore } from './state.ts';
 
@@ -75,10 +75,10 @@ export interface ReleaseChoice {
 export function chooseRelease(input: RestoreInput): ReleaseChoice {
   const { contents, definition, blocked, node } = input;
   const choice = (release: KnownRelease | null, from: ReleaseChoice['from'], why: string): ReleaseChoice => {
-    // The rebuild needs the packages too. `dev up` takes PostgreSQL from any source.
+    // The rebuild needs the packages too. `dev up` takes PostgreSQL and Redis from any source.
     const { packages = [] } = release?.settings ?? contents.release?.spec ?? {};
-    const all = new Set([...packages, ...(contents.dumps.postgres ? [postgresPackage] : [])]);
-    if (node.host === undefined) all.delete(postgresPackage);
+    const all = new Set([...packages, ...packagesOf(restoredEngines(input))]);
+    if (node.host === undefined) for (const name of packagesOf(engines)) all.delete(name);
     return { release, from, why, packages: [...all] };
   };
   const current = findRelease(definition, definition?.current);
@@ -182,8 +182,8 @@ function releaseNotes({ service, contents, node }: RestoreInput, { release, why,
       `the snapshot's release has no ${empty.join(', ')} in \`data\`, so ${version} may find no files there`,
     why && `${why}, so ${version} runs on the restored data, without a migration`,
     change && `${version} ran on ${change}. It fails if it contains compiled programs`,
-    release.settings.database &&
-      !contents.dumps.postgres &&
-      `the snapshot has no database, so ${version} gets an empty one`,
+    ...enginesOf(release.settings).map(
+      ({ kind, noun }) => !contents.dumps[kind] && `the snapshot has no ${noun}, so ${version} gets an empty one`,
+    ),
   ].flatMap((note) => note || []);
 }

@@ -14,6 +14,7 @@ import { generationOfEpoch } from '../../../cluster/complete-recovery.ts';
 import { asClusterError, ClusterError } from '../../../errors.ts';
 import { webProcess } from '../../../ports/services.ts';
 import { createStallLogger } from '../../../rollout/stalls.ts';
+import { postgres, redis } from '../../../services/databases.ts';
 import { amendDefinition } from '../../5-record/amend-definition.ts';
 import { ownEpoch } from '../../builds/builds.ts';
 import { namesOf } from '../../domains/rules.ts';
@@ -29,7 +30,7 @@ import { processesOf } from '../../model/processes.ts';
 import type { RestoreView, SnapshotCalls, SnapshotRequest } from '../api.ts';
 import { throwFirst } from '../rules.ts';
 import { type Described, existing, type Gathered, gatherPlan } from './gather.ts';
-import { additionsOf } from './input.ts';
+import { additionsOf, restoredEngines } from './input.ts';
 import type { Restoring } from './phases.ts';
 import { refuseBusy } from './plan-restore.ts';
 import { discard, listReplaced, planUndo } from './replaced.ts';
@@ -143,9 +144,15 @@ async function beginRestore(
 }
 
 function sourceOf({ plan: { release, isNew, copyOf }, input, access, staged }: Gathered): Source {
-  const { dumps, settings } = input.contents;
+  const { settings } = input.contents;
+  const restored = restoredEngines(input);
   const withRelease = release?.from === 'snapshot' && !staged.includes(release.buildHash);
-  const source = { access, withRelease, hasDatabase: dumps.postgres !== undefined };
+  const source = {
+    access,
+    withRelease,
+    hasDatabase: restored.includes(postgres),
+    ...(restored.includes(redis) && { hasRedis: true }),
+  };
   // The minimum version belongs to the data, so a copy gets it too.
   if (isNew)
     return { ...source, settings: { ...settings, ...(copyOf && { domains: [], blocked: [], pausedSchedules: [] }) } };

@@ -43,6 +43,7 @@ export interface Source {
   access: RepositoryAccess;
   withRelease: boolean;
   hasDatabase: boolean;
+  hasRedis?: boolean;
   skipFailed?: true;
   /** Only for a new service. */
   settings?: ServiceSettings;

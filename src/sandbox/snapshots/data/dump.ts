@@ -6,7 +6,8 @@ import { withSignals } from '../../../base/signals.ts';
 import { ClusterError } from '../../../errors.ts';
 import type { ServiceSpec } from '../../../ports/services.ts';
 import { createData, dataRoot } from '../../../services/data.ts';
-import { hasDatabase, postgresDirectory } from '../../../services/postgres.ts';
+import { engines, rootOf } from '../../../services/databases.ts';
+import { hasDatabase, postgresRoot } from '../../../services/postgres.ts';
 import { sqliteFilesMax } from '../../../services/snapshots/format.ts';
 import type { Step, StepInput } from '../../../services/snapshots/steps.ts';
 import { startDirectory } from '../../../services/spec.ts';
@@ -14,13 +15,19 @@ import { createClient } from '../../postgres/load/client.ts';
 import { copyFiles, measureFiles } from './files.ts';
 import { databaseSizes, dumpPostgres } from './postgres.ts';
 import { type Application, runCommand } from './programs.ts';
+import { dumpRedis } from './redis.ts';
 import { checkPages } from './sqlite-check.ts';
 import { copyDatabase, regularFile } from './sqlite-copy.ts';
 import { companions, findDatabases } from './sqlite-files.ts';
 
 const hourMs = 3_600_000;
 const bytecode = '.claudecluster-bytecode';
-const ownFiles = [postgresDirectory, `${postgresDirectory}.partial`, bytecode, '.claudecluster-job.json'];
+const ownFiles = [
+  ...engines.map((engine) => rootOf(engine, '')),
+  `${postgresRoot('')}.partial`,
+  bytecode,
+  '.claudecluster-job.json',
+];
 const ownCopyAdvice = 'write a copy with `snapshots.dump`, and list the original under `snapshots.exclude`';
 
 const isDirectory = (path: string): boolean => orElse(() => lstatSync(path).isDirectory(), false);
@@ -113,6 +120,8 @@ export const dump: Step<'dump'> = async (input, { signal, onProgress }) => {
   );
   const leftOut = new Set([...ownFiles, ...excluded]);
   const bytes = copyUpToBytes === undefined ? null : await requireRoom(state, [...leftOut], copyUpToBytes, signal);
+  // The queue comes first. A job that ends between the two copies then runs again after a restore, and is not lost.
+  const redis = bytes === null && (await dumpRedis(state, dumps, input.order.redis, signal));
   const postgres = hasDatabase(state) && (await dumpPostgres(state, join(dumps, 'postgres'), signal));
   const [sqlite, notes]: [string[], string[]] = [[], []];
   for await (const { path, isOpaque } of findDatabases(state, leftOut)) {
@@ -133,7 +142,11 @@ export const dump: Step<'dump'> = async (input, { signal, onProgress }) => {
     notes.push(...more);
     for (const one of withCompanions(path)) if (!isDirectory(join(state, one))) leftOut.add(one);
   }
-  const result = { dumps: { sqlite, ...(postgres && { postgres }) }, leaveOut: [...leftOut], notes };
+  const result = {
+    dumps: { sqlite, ...(postgres && { postgres }), ...(redis && { redis }) },
+    leaveOut: [...leftOut],
+    notes,
+  };
   if (bytes === null) return result;
   onProgress({ step: 'copying files' });
   // Otherwise Python would compile all its modules again.

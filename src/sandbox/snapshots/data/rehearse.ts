@@ -10,13 +10,12 @@ import { type Findings, healthCheck, type RehearsedCheck } from '../../../ports/
 import type { ServiceSpec } from '../../../ports/services.ts';
 import { smokeVariable } from '../../../ports/smoke.ts';
 import { describeResponse } from '../../../services/page-results.ts';
-import { hasDatabase } from '../../../services/postgres.ts';
 import { notIsolated, type RehearsedRelease, type Step, type Steps } from '../../../services/snapshots/steps.ts';
 import { hasPort, hasWeb } from '../../../services/spec.ts';
 import { createClient } from '../../postgres/load/client.ts';
 import { loadPostgres } from './postgres.ts';
 import { runCommand } from './programs.ts';
-import { enterRelease, isIsolated, networkErrorIn, type WebTrial, withDatabase, withWeb } from './start.ts';
+import { enterRelease, isIsolated, networkErrorIn, type WebTrial, withDatabases, withWeb } from './start.ts';
 import { compareTables, readTables } from './tables.ts';
 import { placeSqlite } from './unpack.ts';
 
@@ -97,7 +96,6 @@ export const rehearse: Step<'rehearse'> = async ({ order, dirs: { copy } }, { si
     );
   // A migration that rewrites a table needs this room. The conductor deletes what remains.
   void rm(dumped, { recursive: true }).catch(() => {});
-  const hasPostgres = hasDatabase(state) || next.spec.database !== undefined;
   const logs: Steps['rehearse']['result']['logs'] = [];
   const start = (release: RehearsedRelease, pages: string[], givesUp: WebTrial['givesUp']): Promise<Round> => {
     onProgress({ step: `starting ${release.spec.version}` });
@@ -108,7 +106,7 @@ export const rehearse: Step<'rehearse'> = async ({ order, dirs: { copy } }, { si
     const oldPages = skipsPages(next.spec) ? [] : [...pagesOf(running.spec), ...pagesOf(next.spec)];
     const before = await start(running, oldPages, undefined);
     logs.push({ release: 'running', failed: false, lines: before.output });
-    const server = hasPostgres ? createClient(state, signal) : null;
+    const server = order.databases.postgres ? createClient(state, signal) : null;
     const tables = await readTables(state, dumps.sqlite, server);
 
     onProgress({ step: 'running releaseCommand' });
@@ -139,6 +137,6 @@ export const rehearse: Step<'rehearse'> = async ({ order, dirs: { copy } }, { si
     }
     return findings;
   };
-  const findings = await (hasPostgres ? withDatabase(state, { access: order.database, signal }, run) : run());
+  const findings = await withDatabases(state, order.databases, signal, run);
   return { findings, logs };
 };

@@ -17,11 +17,12 @@ import type { ServiceSpec } from '../../../ports/services.ts';
 import { sharedLink } from '../../../release/tree-hash.js';
 import { buildPath } from '../../../services/build-protocol.ts';
 import { createData, dataRoot } from '../../../services/data.ts';
-import { hasDatabase } from '../../../services/postgres.ts';
+import type { Accesses } from '../../../services/database-access.ts';
+import { engines } from '../../../services/databases.ts';
 import type { RehearsedRelease, Step } from '../../../services/snapshots/steps.ts';
 import { hasPort, hasWeb, startDirectory } from '../../../services/spec.ts';
-import { startRelay } from '../../postgres/relay.ts';
-import { type ServerOptions, startServer } from '../../postgres/server.ts';
+import { startRelay } from '../../databases/relay.ts';
+import { startDatabase } from '../../databases/start.ts';
 import { temporarySettings } from './postgres.ts';
 import { type Application, type Ending, runCommand, runTool } from './programs.ts';
 import { directoryIn } from './unpack.ts';
@@ -129,13 +130,21 @@ export async function withWeb(
   return output;
 }
 
-/** Runs the PostgreSQL of a copy during `work`. */
-export async function withDatabase<T>(state: string, options: ServerOptions, work: () => Promise<T>): Promise<T> {
-  const database = await startServer(state, { ...options, settings: temporarySettings });
+/** Runs these databases of a copy during `work`. */
+export async function withDatabases<T>(
+  state: string,
+  databases: Accesses,
+  signal: AbortSignal,
+  work: () => Promise<T>,
+): Promise<T> {
+  const engine = engines.find(({ kind }) => databases[kind]);
+  const access = engine && databases[engine.kind];
+  if (!engine || !access) return work();
+  const database = await startDatabase(engine, state, { access, signal, settings: temporarySettings });
   let freePort = (): void => {};
   try {
-    if (options.access) freePort = await startRelay({ port: options.access.port }, async () => database.endpoint());
-    return await work();
+    freePort = await startRelay({ port: access.port }, async () => database.endpoint());
+    return await withDatabases(state, { ...databases, [engine.kind]: undefined }, signal, work);
   } finally {
     freePort();
     await database.stop();
@@ -143,7 +152,7 @@ export async function withDatabase<T>(state: string, options: ServerOptions, wor
 }
 
 export const start: Step<'start'> = async ({ order, dirs: { copy } }, { signal }) => {
-  const { spec, env, hostNetwork, domains, database: access } = order;
+  const { spec, env, hostNetwork, domains, databases = {} } = order;
   if (!hasWeb(spec)) return { started: false, why: 'the service has no process `web`' };
   if (spec.static) return { started: false, why: 'a static site does not read its data' };
   if (!isIsolated(hostNetwork))
@@ -152,7 +161,7 @@ export const start: Step<'start'> = async ({ order, dirs: { copy } }, { signal }
   const web = enterRelease(copy, { dir: await layOut(copy, state, spec, signal), spec, env });
   let failure = '';
   const run = () => withWeb(web, { domains, signal }, (why) => (failure = why));
-  const output = await (hasDatabase(state) ? withDatabase(state, { access, signal }, run) : run());
+  const output = await withDatabases(state, databases, signal, run);
   if (failure === '') return { started: true, why: '' };
   const error = networkErrorIn(output);
   const why = error ? `web needs the network (${error}): it ${failure}` : `without a network, web ${failure}`;

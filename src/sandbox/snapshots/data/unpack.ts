@@ -4,11 +4,13 @@ import { dirname, join } from 'node:path';
 import { quietly } from '../../../base/files.ts';
 import { ClusterError } from '../../../errors.ts';
 import { removeTree } from '../../../release/tree.ts';
-import { applicationName, postgresRoot } from '../../../services/postgres.ts';
+import { engines, rootOf } from '../../../services/databases.ts';
+import { applicationName } from '../../../services/postgres.ts';
 import type { Step } from '../../../services/snapshots/steps.ts';
 import { shownPath } from './dump.ts';
 import { loadPostgres } from './postgres.ts';
 import { runTool } from './programs.ts';
+import { loadRedis, redisDump } from './redis.ts';
 import { checkDatabase } from './sqlite-check.ts';
 import { regularFile } from './sqlite-copy.ts';
 import { companions } from './sqlite-files.ts';
@@ -64,7 +66,8 @@ export const unpack: Step<'unpack'> = async (
     else if (found) damaged.push(`${name} is damaged (${found.seen})`);
   }
   // Only a dump becomes a database.
-  await removeTree(postgresRoot(state));
+  for (const engine of engines) await removeTree(rootOf(engine, state));
+  if (dumps.redis) notes.push(...(await loadRedis(state, fileIn(copy, `dumps/${redisDump}`), { signal, skipFailed })));
   if (dumps.postgres) {
     onProgress({ step: 'loading the database' });
     const dir = directoryIn(copy, 'dumps/postgres');

@@ -1,13 +1,14 @@
 /**
- * `service-postgres.js` runs the PostgreSQL of its unit's state directory, and relays the port that systemd holds for it.
+ * `service-database.js postgres|redis` runs that server on its unit's state directory, and relays its held port.
  * Exit code 1: it cannot start, or has crashed.
  */
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
-import { readDatabaseCredential } from '../../systemd/credentials.ts';
+import { engines } from '../../services/databases.ts';
+import { readDatabaseCredentials } from '../../systemd/credentials.ts';
+import { startRelay } from '../databases/relay.ts';
+import { startDatabase } from '../databases/start.ts';
 import { explain } from '../launch.ts';
-import { startRelay } from '../postgres/relay.ts';
-import { startServer } from '../postgres/server.ts';
 
 const { STATE_DIRECTORY = '/nonexistent', CREDENTIALS_DIRECTORY = '/nonexistent', LISTEN_FDS } = process.env;
 const stopped = new AbortController();
@@ -16,8 +17,10 @@ const onLines = (lines: string[]): void => void process.stderr.write(lines.map((
 async function run(): Promise<void> {
   const { signal } = stopped;
   const isStopped = new Promise((resolve) => signal.addEventListener('abort', resolve));
-  const access = readDatabaseCredential(CREDENTIALS_DIRECTORY);
-  const starting = startServer(STATE_DIRECTORY, { access, signal, onLines });
+  const engine = engines.find(({ kind }) => kind === process.argv[2]);
+  if (engine === undefined) throw new Error('the argument must be postgres or redis');
+  const access = readDatabaseCredentials(CREDENTIALS_DIRECTORY)[engine.kind];
+  const starting = startDatabase(engine, STATE_DIRECTORY, { access, signal, onLines });
   const relay = LISTEN_FDS && startRelay({ fd: 3 }, async () => (await starting).endpoint());
   const [server] = await Promise.all([starting, relay]);
   // It gives up waiting for a busy systemd, which gets the message anyway.
@@ -27,7 +30,7 @@ async function run(): Promise<void> {
 }
 
 for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => stopped.abort());
-// Neither a signal that is meant for PostgreSQL nor a failure of the journal ends the database.
+// Neither a signal that is meant for the server nor a failure of the journal ends the database.
 process.on('SIGHUP', () => {});
 process.stderr.on('error', () => {});
 run().then(

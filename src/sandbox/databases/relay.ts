@@ -3,10 +3,8 @@ import { once } from 'node:events';
 import { connect, createServer, type Socket } from 'node:net';
 import { databaseAddress } from '../../services/database-access.ts';
 
-export interface Endpoint {
-  host: string;
-  port: number;
-}
+export type TcpEndpoint = { host: string; port: number };
+export type Endpoint = TcpEndpoint | { path: string };
 
 /**
  * Returns a function that frees the port. Throws errno errors.

@@ -1,0 +1,72 @@
+/** Starts the Redis in a state directory, as the user who owns that directory. */
+import { mkdirSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { createDisk } from '../../base/files.ts';
+import { ClusterError } from '../../errors.ts';
+import { redis, rootOf } from '../../services/databases.ts';
+import { programExists } from '../launch.ts';
+import { type DatabaseServer, type ServerOptions, startProgram } from './program.ts';
+
+/** In its directory, whose whole path may be too long for a socket. */
+export const redisSocket = 'redis.sock';
+
+/** A job is on the disk before its client gets the answer, and nothing evicts it. A snapshot reads like a replica. */
+const settings = `port 0
+unixsocket ${redisSocket}
+unixsocketperm 700
+pidfile ${redis.pidFile}
+appendonly yes
+appendfsync always
+save ""
+maxmemory-policy noeviction
+repl-diskless-sync yes
+repl-diskless-sync-delay 0
+`;
+
+/** Redis does not lock its files. So it ends with its parent, and the next one waits for that. */
+const alone = ['setpriv', '--pdeathsig', 'TERM', 'flock', '--no-fork', '.'];
+
+/** Throws ClusterError 'operator-needed'. */
+export function requireRedis(): void {
+  if (programExists('redis-server', '/', process.env.PATH)) return;
+  const next = `run \`claudecluster setup\` for this host; for \`dev up\`, install the package ${redis.package}`;
+  throw new ClusterError('operator-needed', 'Redis is not installed', { next });
+}
+
+/** Returns when the server has loaded its data. Throws ClusterError or errno errors. */
+export async function startRedis(state: string, options: ServerOptions): Promise<DatabaseServer> {
+  const { access, signal } = options;
+  if (access === undefined) throw new ClusterError('unavailable', 'Redis has no port and no password yet');
+  requireRedis();
+  const root = rootOf(redis, state);
+  if (mkdirSync(root, { recursive: true, mode: 0o700 })) createDisk().fsyncDir(state);
+  let isReady = false;
+  const onLines = (lines: string[]): void => {
+    isReady ||= lines.some((line) => /ready to accept connections/i.test(line));
+    options.onLines?.(lines);
+  };
+  const { child, failure } = startProgram(
+    ['redis-server', '-'],
+    { ...options, onLines },
+    {
+      // Every user of the host can read arguments.
+      input: `${settings}requirepass ${access.password}\n`,
+      prefix: alone,
+      cwd: root,
+      logsToStdout: true,
+      errors: /Bad file format|Can't handle|No space left/,
+      advice: [[/Bad file format|Can't handle/, `restore a snapshot, or delete ${root} to start empty`]],
+    },
+  );
+  const path = `/proc/${child.pid}/cwd/${redisSocket}`;
+  const endpoint = () => ((child.exitCode ?? child.signalCode) === null ? { path } : undefined);
+  const stop = async (): Promise<void> => {
+    child.kill('SIGTERM');
+    const error = await failure;
+    if (error !== null) throw error;
+  };
+  while (!signal?.aborted && (await Promise.race([failure, sleep(20)])) === undefined)
+    if (isReady) return { exited: failure, endpoint, stop };
+  await stop();
+  throw new ClusterError('unavailable', 'Redis was stopped during its start');
+}

@@ -1,0 +1,80 @@
+/** `redis: true` in `dev up`. Each test continues from the one before. */
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect } from 'vitest';
+import { readOrEmpty } from '../../src/base/files.ts';
+import { type Application, application, type Client, clientOf, eventually } from '../support/applications.ts';
+import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
+import { longer } from '../support/longer.ts';
+import { tempDir } from '../support/temp.ts';
+
+let cluster: DevCluster;
+let client: Client;
+
+beforeAll(async () => {
+  cluster = await startDevCluster({ nodes: 1 });
+  client = clientOf(cluster);
+});
+afterAll(() => cluster?.stop());
+
+const cli = 'redis-cli --no-auth-warning -u "$REDIS_URL"';
+const fields = {
+  redis: true,
+  requires: ['REDIS_URL'],
+  releaseCommand: ['sh', '-c', `printenv REDIS_URL && ${cli} RPUSH jobs one`],
+};
+const shop = (version: string, manifest = {}): Application => application('node', version, { manifest });
+const shell = async (script: string, service = 'shop'): Promise<string> =>
+  (await client.run(['run', service, '--', 'sh', '-c', script])).stdout.trim();
+const jobs = (service?: string): Promise<string> => shell(`${cli} LLEN jobs`, service);
+const files = (): string => join(cluster.nodes[0]?.base ?? '', 'service-state/shop/.claudecluster-redis');
+const serverPid = (): number => Number(readOrEmpty(join(files(), 'redis.pid')));
+
+async function confirm(...words: string[]): Promise<string> {
+  const { stdout, stderr } = await client.run([...words, '--yes']);
+  return (stdout + stderr).replace(/\s+/g, ' ');
+}
+
+longer('Redis precedes the migration, and outlasts a rollback to a release without the line', async () => {
+  await client.deploy(shop('1.0.0'));
+  expect(await confirm('deploy', shop('2.0.0', fields).path)).toContain('gets its own Redis');
+  const pid = serverPid();
+  expect((await client.run(['logs', 'shop'])).stdout).toContain('redis://default:***@127.0.0.1');
+  expect((await client.run(['services'])).stdout).toContain('Redis memory');
+  expect(await confirm('rollback', 'shop')).toContain('The Redis server keeps running');
+  expect([await jobs(), await shell('echo $DATABASE_URL'), serverPid()]).toEqual(['1', '', pid]);
+});
+
+longer('Redis restarts after a crash, with its jobs and its URL', async () => {
+  const [url, pid] = [await shell('echo $REDIS_URL'), serverPid()];
+  expect(pid).toBeGreaterThan(1);
+  process.kill(pid, 'SIGKILL');
+  await eventually('another server', () => serverPid() > 0 && serverPid() !== pid);
+  expect([await shell('echo $REDIS_URL'), await jobs()]).toEqual([url, '1']);
+});
+
+longer('a rehearsal gets an empty Redis', async () => {
+  const releaseCommand = ['sh', '-c', `echo "length $(${cli} RPUSH jobs two)"`];
+  await client.deploy(shop('3.0.0', { ...fields, releaseCommand, rehearse: true }));
+  expect((await client.run(['logs', 'shop'])).stdout.match(/length \d/g)).toEqual(['length 1', 'length 2']);
+});
+
+longer('a restore brings the jobs back, and a copy gets none', { timeout: 300_000 }, async () => {
+  const dir = tempDir('snapshots');
+  await confirm('snapshots', 'setup', 'shop', '--repository', join(dir, 'all'), '--restore-file', join(dir, 'file'));
+  await shell(`${cli} LPOP jobs`);
+  expect(await confirm('snapshots', 'restore', 'shop')).toContain('may run again');
+  expect(await jobs()).toBe('2');
+  await client.deploy(shop('3.0.0', { ...fields, name: 'copy' }));
+  expect(await confirm('snapshots', 'restore', 'copy', '--copy-of', 'shop')).toContain('Redis of shop is not copied');
+  expect(await jobs('copy')).toBe('0');
+});
+
+longer('a removal stops Redis and keeps its files', async () => {
+  const pid = serverPid();
+  const plan = await confirm('services', 'remove', 'shop');
+  expect([plan.includes(files()), plan.includes('postgres')]).toEqual([true, false]);
+  await eventually('its end', () => !existsSync(`/proc/${pid}`));
+  await client.deploy(shop('4.0.0', { redis: true }));
+  expect(await jobs()).toBe('2');
+});
