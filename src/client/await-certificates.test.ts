@@ -36,3 +36,9 @@ it('a deployment prints the missing DNS records without waiting', async () => {
 it('a deployment does not fail if the certificates cannot be read', async () => {
   expect(await wait(0, () => Promise.reject(new Error()))).toEqual([expect.stringContaining('Cannot read'), 0]);
 });
+
+it('a change waits for a proxy with earlier rules, and then names its host', async () => {
+  const domains = [{ domain: 'shop.test', service: 'shop', certificate: null, outdatedOn: ['h2'] }];
+  const result = await wait(0, async () => ({ ...fakeDomainsView(), domains }));
+  expect(result).toEqual([expect.stringContaining('shop.test does not have its new rules on h2 yet'), 20_000]);
+});

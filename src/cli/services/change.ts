@@ -97,7 +97,8 @@ export async function changeService(ctx: Context, change: ServiceChange, options
         return target && planDeployment(session, { ...target, action, by: ctx.user, ...flags }, extras);
       },
       async afterCommit({ services }) {
-        if (action !== 'deploy' || attempt.plan?.urls === undefined) return;
+        const changesProxies = action === 'deploy' || (action === 'secrets' && attempt.plan?.access?.password);
+        if (!changesProxies || attempt.plan?.urls === undefined) return;
         const waiting = { clock: ctx.clock, signal: ctx.interrupts(), meter };
         const lines = await awaitCertificates(services, attempt.plan.service, waiting);
         // The last line of standard output stays the JSON report.

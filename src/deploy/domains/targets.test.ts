@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { fakeServices, intercept, type World } from '../../../test/support/fake-services.ts';
+import { ClusterError } from '../../errors.ts';
 import type { Site } from '../../ports/proxy.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { internalName } from '../../release/parts.ts';
@@ -76,6 +77,17 @@ describe('access', () => {
     await world.deploy('4', site);
     expect(new Set(calls)).toEqual(new Set(['stage private', 'commit private']));
     expect((await world.control.show('shop')).access).toBeUndefined();
+  });
+
+  it('names the hosts that have not got a change yet', async () => {
+    const world = fakeServices();
+    await world.deploy('1', { ...site, access });
+    intercept(world, 'h2', 'site', (request) => {
+      if (!(request as { site: Site }).site.access) throw new ClusterError('disk', 'full');
+    });
+    await world.deploy('2', site);
+    await world.clock.pass(10_000);
+    expect((await world.control.domains()).domains).toMatchObject([{ outdatedOn: ['h2'] }]);
   });
 
   it('needs its secret, and a name under .internal is no substitute', async () => {

@@ -30,11 +30,16 @@ export function viewDomains(
     const isPlain = hosts.length > 0 && !hosts.some(servesHttps);
     const [redirectsTo = ''] = domainsOf(definition);
     const redirects = redirectsOf(definition);
+    // A proxy with a problem has a condition, and waiting does not help it.
+    const outdatedOn = hostsBehind(definition, definition.running ? [] : hosts)
+      .filter((node) => isOnline(node) && !summaryOf(node, service)?.site?.problem)
+      .map(({ nodeId }) => nodeId);
     return publicNames(domainsOf(definition)).map((domain) => ({
       domain,
       service,
       ...(redirects.includes(domain) && { redirectsTo }),
       ...moving(domain),
+      ...(outdatedOn.length > 0 && { outdatedOn }),
       certificate: isPlain ? null : of(service, domain),
     }));
   });

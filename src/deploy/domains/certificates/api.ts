@@ -42,6 +42,8 @@ export interface DomainsView extends CertificatesView {
     redirectsTo?: string;
     /** After `--take-domain`: the online hosts that have not reported the move yet. */
     movingOn?: string[];
+    /** The online hosts whose proxy still has earlier names, `routes` or `access`, or an earlier password. */
+    outdatedOn?: string[];
     certificate: CertificateView | null;
   }[];
 }
