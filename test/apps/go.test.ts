@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { beforeAll, expect, it } from 'vitest';
 import { useHosts } from '../hosts/support/cluster.ts';
 import { zipOf } from '../support/zip.ts';
-import { type ProposedProject, proposedProject } from './support/proposed.ts';
+import { type ProposedProject, proposedProject } from './support/proposed-project.ts';
 
 const { at } = useHosts(1, { also: ['haproxy', 'golang-go', 'postgresql', 'golang-github-lib-pq-dev'] });
 const [driver, version, proxy] = ['github.com/lib/pq', 'v1.10.0', '/usr/local/share/modules'];

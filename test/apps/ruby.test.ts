@@ -1,7 +1,7 @@
 /** Rails and Sinatra from Debian's gems, with the manifests that `deploy` proposes. */
 import { expect, it } from 'vitest';
 import { useHosts } from '../hosts/support/cluster.ts';
-import { proposedProject } from './support/proposed.ts';
+import { proposedProject } from './support/proposed-project.ts';
 
 const { at } = useHosts(1, {
   // Debian 12 has no Propshaft.
@@ -22,11 +22,7 @@ it('a new Rails application goes from the proposal through a change to a rollbac
     bin/rails generate scaffold note title:string`);
   await project.acceptProposal();
   // The proposal's notes ask for both.
-  project.replace(
-    'config/database.yml',
-    /# database: .*/,
-    'database: storage/production.sqlite3',
-  );
+  project.replace('config/database.yml', /# database: .*/, 'database: storage/production.sqlite3');
   await project.sh('claudecluster secrets set notes RAILS_MASTER_KEY --yes < config/master.key');
   await project.cli('deploy --yes');
   const cookies = ['-b', '/root/cookies', '-c', '/root/cookies'];

@@ -21,7 +21,8 @@ export async function proposedProject(host: Host, name: string): Promise<Propose
     ...project,
     cli,
     async acceptProposal() {
-      const [first = ''] = (await cli(`deploy --domain ${name}.test --json`, 3)).split('\n');
+      // No plan has this hash. The proposal comes first, and is not saved without --yes.
+      const [first = ''] = (await cli(`deploy --domain ${name}.test --json --plan 0000000000`, 3)).split('\n');
       project.write('claudecluster.yaml', JSON.parse(first).proposal.text.replace(/^# (?!health)(?= *\w+:)/gm, ''));
     },
     visit: async (path, ...flags) => fetchFrom(host, await localSite(host, `${name}.test`), path, ...flags),
