@@ -12,7 +12,8 @@ export function zipOf(...entries: ZipEntry[]): Buffer {
   let [files, directory] = [Buffer.alloc(0), Buffer.alloc(0)];
   for (const { text = '', mode = 0, ...entry } of entries) {
     const name = Buffer.from(entry.name);
-    const common = Buffer.concat([Buffer.alloc(10), words(crc32(text), text.length, text.length, name.length)]);
+    const size = Buffer.byteLength(text);
+    const common = Buffer.concat([Buffer.alloc(10), words(crc32(text), size, size, name.length)]);
     const place = Buffer.concat([Buffer.alloc(6), words(mode << 16, files.length)]);
     directory = Buffer.concat([directory, Buffer.from('PK\x01\x02\0\0'), common, place, name]);
     files = Buffer.concat([files, Buffer.from('PK\x03\x04'), common, name, Buffer.from(text)]);
