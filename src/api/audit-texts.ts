@@ -15,6 +15,7 @@ import {
   renewRequestSchema,
 } from '../cluster/members/node-requests.ts';
 import { notificationRequestSchema } from '../cluster/notifications/request.ts';
+import { rebootRequestSchema } from '../cluster/reboot/api.ts';
 import { finishedBuildSchema } from '../deploy/builds/api.ts';
 import { describeDomainsChange, domainsChangeSchema } from '../deploy/domains/certificates/api.ts';
 import { maintenanceRequestSchema } from '../deploy/domains/maintenance-api.ts';
@@ -107,6 +108,16 @@ export function memberChange({ json }: DocumentMessage): AuditText | null {
     case 'create-token':
       return { what: `create a token for ${asked.uses} ${asked.role}, ${asked.node ?? 'any name'}, ${asked.ttlMs} ms` };
   }
+}
+
+export function reboot({ json }: DocumentMessage): AuditText | null {
+  const parsed = parseAs(json, rebootRequestSchema);
+  if ('problem' in parsed) return { what: 'invalid reboot request' };
+  const { does, nodes, at, ifNeeded, acceptDowntime } = parsed.value;
+  if (does === 'unschedule') return { what: 'end the schedule of reboots', stopsOrRollsBack: true };
+  if (does !== 'start') return null;
+  const how = `${at === undefined ? '' : ` at "${at}"`}${ifNeeded ? ' if needed' : ''}${acceptDowntime ? ' with downtime' : ''}`;
+  return { what: `reboot${how}: ${nodes.join(' ') || 'all nodes'}` };
 }
 
 /** Omits the address and the secret, because either may grant access to another system. */

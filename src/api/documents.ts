@@ -11,6 +11,7 @@ import type { Endpoints, StatusEndpoints } from '../cluster/control/endpoints.ts
 import type { ClusterStatus } from '../cluster/control/status.ts';
 import { platformSchema } from '../cluster/members/records.ts';
 import { type ClusterNotification, notificationSchema } from '../cluster/notifications/notification.ts';
+import type { RebootResult } from '../cluster/reboot/api.ts';
 import type { UpdateEvent, UpdateRecord } from '../cluster/update/record.ts';
 import type { UpdatePlan } from '../cluster/update/request.ts';
 import type { DomainsView } from '../deploy/domains/certificates/api.ts';
@@ -208,6 +209,14 @@ export const readNodeHealth: Reader<NodeHealth> = reader(nodeHealth, "a node's h
 export const readClusterStatus: Reader<ClusterStatus> = reader(clusterStatus, "the cluster's status");
 export const readUpdatePlan: Reader<UpdatePlan> = reader(updatePlan, 'a plan');
 export const readUpdateRecord: Reader<UpdateRecord> = reader(updateRecord, "an update's record");
+export const readRebootResult: Reader<RebootResult> = reader(
+  z.looseObject({
+    plan: z.looseObject({ planHash: z.string(), refusals: updatePlan.shape.refusals }).optional(),
+    record: updateRecord.optional(),
+    schedule: z.looseObject({ at: z.string(), nextAt: z.string() }).nullable(),
+  }),
+  'an answer about reboots',
+);
 export const readUpdateEvent: Reader<UpdateEvent> = reader(updateEvent, 'an event');
 export const readUpdateSummaries: Reader<UpdateSummary[]> = reader(updateSummaries, 'a list of updates');
 export const readNotifications: Reader<ClusterNotification[]> = reader(

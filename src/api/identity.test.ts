@@ -225,6 +225,7 @@ describe('authorise', () => {
         'SetQuarantine',
         'ApproveNode',
         'ChangeMembers',
+        'ManageReboots',
         'ListNotices',
         'ChangeNotices',
         'OpenSession',

@@ -8,6 +8,7 @@ import {
   verdictSchema,
 } from '../cluster/members/client-requests.ts';
 import { notificationRequestSchema } from '../cluster/notifications/request.ts';
+import { rebootRequestSchema } from '../cluster/reboot/api.ts';
 import type { ServiceControl } from '../deploy/service-api.ts';
 import type { Survey } from '../deploy/views/survey.ts';
 import { type DiskUsage, measureMs } from '../ports/disks.ts';
@@ -230,8 +231,8 @@ export const clusterMethods = {
       checkUpdateId(updateId);
       requests.checkReason(why);
       const action = requests.actionOf(text);
-      await needControl(control, services, caller, updateId, action);
-      return control.controlUpdate(updateId, action, requests.recordedBy(caller, by), why);
+      const id = await needControl(control, services, caller, updateId, action);
+      return control.controlUpdate(id, action, requests.recordedBy(caller, by), why);
     },
     reply: documents.readUpdateRecord,
   },
@@ -281,6 +282,21 @@ export const clusterMethods = {
     serve: ({ json }, { control, caller }) =>
       control.changeMembers(parseRequest(json, memberRequestSchema, 'membership'), requests.recordedBy(caller, '')),
     reply: (json) => JSON.parse(json),
+  },
+  ManageReboots: {
+    port: 'manageReboots',
+    roles: operators,
+    audit: describe.reboot,
+    timeoutMs: preflightMs,
+    delivery: 'once',
+    since: '0.7.0',
+    ifLost: () => 'check `claudecluster status` and `claudecluster updates list` before you try again',
+    send: asJson,
+    serve({ json }, { control, caller }) {
+      const request = parseRequest(json, rebootRequestSchema, 'reboot', 256 * 1024);
+      return control.manageReboots(request, requests.recordedBy(caller, ''));
+    },
+    reply: documents.readRebootResult,
   },
   ListNotices: {
     port: 'listNotices',

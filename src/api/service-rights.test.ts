@@ -77,6 +77,7 @@ const table: Row[] = [
     [method, { updateId: own }, 'ci worker'],
     ...[other, 'u-1', ''].map((updateId): Row => [method, { updateId }, 'worker']),
   ]),
+  ['ManageReboots', json({ does: 'show' }), ''],
   ['ControlUpdate', { updateId: own, action: 'abort' }, 'ci'],
   ...[other, ofSecrets, 'u-1', ''].map((updateId): Row => ['ControlUpdate', { updateId, action: 'abort' }, '']),
   ...['pause', 'resume', 'revert'].map((action): Row => ['ControlUpdate', { updateId: own, action }, '']),

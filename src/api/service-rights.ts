@@ -91,23 +91,30 @@ export async function needChange(
   throw new ClusterError('denied', `${caller.role} ${caller.name} may not change ${service}`, detail);
 }
 
-/** Checks the right to pause, resume, abort or revert. */
+/** Checks the right to pause, resume, abort or revert. Returns the id of the record that it has checked. */
 export async function needControl(
   control: Pick<Control, 'getUpdate'>,
   services: Pick<ServiceControl, 'show'>,
   caller: Identity,
   id: string,
   action: ControlAction,
-): Promise<void> {
+): Promise<string> {
   needRecord(caller, id);
   const service = serviceOfId(id);
-  if (service === null) return;
+  if (service === null) {
+    if (caller.role === 'operator') return id;
+    const record = await control.getUpdate(id);
+    // By the time of the request, '' might name a reboot.
+    if (record.kind !== 'reboot') return record.id;
+    const detail = { wanted: 'the role operator', next: 'ask an operator' };
+    throw new ClusterError('denied', `${caller.role} ${caller.name} may not ${action} a reboot`, detail);
+  }
   await needChange(services, caller, service);
-  if (caller.role !== 'app-deployer') return;
+  if (caller.role !== 'app-deployer') return id;
   // It only aborts what it could have started. So it cannot block a change of secrets, or end a pause.
   if (action === 'abort') {
     const { kind, deployment } = await control.getUpdate(id);
-    if (kind === 'update' && deployment && actionRoles[deployment.action].includes(caller.role)) return;
+    if (kind === 'update' && deployment && actionRoles[deployment.action].includes(caller.role)) return id;
   }
   throw outOfScope(caller, `${action} ${id}`);
 }

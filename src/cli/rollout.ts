@@ -2,6 +2,7 @@
 import { type Context, jsonLine, printLines, printResult, withSession } from '../client/context.ts';
 import { type ExitCode, exit, exitOfError, exitOfPlan } from '../client/exit-codes.ts';
 import { line } from '../client/render/text.ts';
+import { reportOf } from '../client/report.ts';
 import { type Planned, type RolloutPlan, runRollout } from '../client/rollout-flow.ts';
 import { type BuildReport, deployReportOf } from '../client/services/result.ts';
 import type { Session } from '../client/session.ts';
@@ -11,7 +12,7 @@ import { asClusterError, type ClusterError } from '../errors.ts';
 import { type ConsentOptions, isConfirmed } from './consent.ts';
 
 export interface RolloutOptions extends ConsentOptions, Record<string, unknown> {
-  /** Only for a deployment. */
+  /** Only for a deployment or a reboot. */
   detach?: boolean;
   verbose?: boolean;
 }
@@ -113,7 +114,7 @@ function follow(
   const { startedMs, pushedBytes, build } = attempt;
   if (detach) {
     const next = watchCommand(record);
-    const report = deployReportOf(record, pushedBytes, ctx.clock.nowMs() - startedMs);
+    const report = (record.deployment ? deployReportOf : reportOf)(record, pushedBytes, ctx.clock.nowMs() - startedMs);
     const document = { ...report, commandMs: ctx.commandMs(), build, next };
     return printResult(ctx, options, document, [line(`Started. Watch it: ${next}`)]);
   }

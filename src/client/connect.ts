@@ -65,8 +65,13 @@ export async function connectSession(file: string, deps: SessionDeps, via?: stri
     survey: control.survey,
     serviceLogs: (node, query) => askNode(node, (connection) => connection.serviceLogs(query)),
     diskUsage: (node) => askNode(node, (connection) => connection.diskUsage()),
-    watch: (updateId, after, signal, onReconnect) =>
-      watchResilient(control, updateId, signal, { clock, after, onLost: ({ message }) => onReconnect(message) }),
+    watch: (updateId, after, signal, onReconnect, patienceMs) =>
+      watchResilient(control, updateId, signal, {
+        clock,
+        after,
+        ...(patienceMs && { patienceMs }),
+        onLost: ({ message }) => onReconnect(message),
+      }),
     push: async (node, dir, hash) =>
       pushRelease({
         transfer,

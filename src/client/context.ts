@@ -75,7 +75,7 @@ export interface Context {
   /** @param via nodeId of a voter through which the others are reached */
   connect(configFile: string, via?: string): Promise<Session>;
   /** Serves the MCP tools until interrupted, over stdio or at the address in `http`. */
-  serveMcp(configFile: string, http?: McpListening): Promise<void>;
+  serveMcp(configFile: string, http?: McpListening, local?: McpRelease): Promise<void>;
   /** Serves the page on 127.0.0.1 until interrupted. `show` receives each login URL. */
   serveUi(configFile: string, port: number, show: (url: string) => Promise<void>): Promise<void>;
   /** Verifies a release on this disk, a directory or an archive of one. Throws ClusterError 'release-invalid'. */
@@ -90,6 +90,12 @@ export interface McpListening {
   key?: string;
   /** Receives the server's URL. */
   show(url: string): Promise<void>;
+}
+
+/** `mcp --release DIR --yes`. Each call reads the directory again. */
+export interface McpRelease {
+  dir: string;
+  isConfirmed: boolean;
 }
 
 /** Options that every command has. */

@@ -26,7 +26,7 @@ export type Followed =
 export async function followUpdate(
   ctx: Pick<Context, 'clock'>,
   session: Session,
-  updateId: string,
+  { id: updateId, reboot }: Pick<UpdateRecord, 'id' | 'reboot'>,
   after: number,
   signal: AbortSignal,
   observer: Observer,
@@ -34,8 +34,10 @@ export async function followUpdate(
   let lastEvent = after;
   let id = updateId;
   let ended = false;
+  // The host that reboots may be the only one that this client reaches.
+  const patienceMs = reboot && reboot.bootTimeoutMs + 60_000;
   try {
-    for await (const event of session.watch(updateId, after, signal, (why) => observer.reconnecting(why))) {
+    for await (const event of session.watch(updateId, after, signal, (why) => observer.reconnecting(why), patienceMs)) {
       if (signal.aborted) break;
       // A resumed stream may repeat events.
       if (event.number <= lastEvent && event.updateId === id) continue;

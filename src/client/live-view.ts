@@ -7,6 +7,7 @@ import type { ClusterStatus } from '../cluster/control/status.ts';
 import type { StepKind, UpdateEvent, UpdateRecord } from '../cluster/update/record.ts';
 import { inFlightPhases, type TaskPhase, type Waiting } from '../rollout/record.ts';
 import { formatDuration } from './duration.ts';
+import { rebootPhaseLabel } from './render/reboot.ts';
 import { clusterLine } from './render/status.ts';
 import { type Line, line, releaseText, type Style, span } from './render/text.ts';
 import { describeWait, waitCode } from './waits.ts';
@@ -210,7 +211,8 @@ function headLines(view: View, nowMs: number): Line[] {
   }
   if (record?.requested) summary.push(span(`, ${record.requested} requested`, 'warn'));
   summary.push(span(`, ${wholeSeconds(nowMs - view.startedMs)} elapsed`));
-  summary.push(span(`   update ${view.updateId}${record ? ` to ${releaseText(record.target)}` : ''}`, 'dim'));
+  const to = record ? ` to ${releaseText(record.target)}` : '';
+  summary.push(span(record?.reboot ? `   reboot ${view.updateId}` : `   update ${view.updateId}${to}`, 'dim'));
   if (disconnected && nowMs - disconnected.sinceMs >= disconnectWarningMs) {
     const since = wholeSeconds(nowMs - disconnected.sinceMs);
     return [summary, [span(`no response from the cluster for ${since}: `, 'warn'), span(disconnected.why)]];
@@ -219,7 +221,8 @@ function headLines(view: View, nowMs: number): Line[] {
 }
 
 function nodeLine(view: View, node: NodeView, nameWidth: number, nowMs: number): Line {
-  const { mark, label, style } = styleOf(node);
+  const { mark, label: ofUpdate, style } = styleOf(node);
+  const label = view.record?.reboot ? rebootPhaseLabel(node.phase) : ofUpdate;
   const waiting = view.waiting?.what.nodeId === node.nodeId ? view.waiting : null;
   // A view that attaches late has missed the start of the phase, but the leader reports how long it has waited.
   const waitedMs = waiting ? waiting.what.waitedMs + nowMs - waiting.atMs : 0;

@@ -44,6 +44,8 @@ export function createProgressLog(record: UpdateRecord | null, after: number): (
     const progress = count(event);
     const text = eventText(event);
     if (waiting) return isNewWait(waiting) ? text : null;
+    // The client may lose its connection with this step, for minutes.
+    if (step?.kind === 'activate' && record?.reboot) return text;
     if (step) return step.kind === 'rollback' ? text : null;
     // An operator's request or the start of a revert: the same waits may now occur again.
     if (kind === 'step') printedWaits.clear();

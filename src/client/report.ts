@@ -17,6 +17,8 @@ interface NodeReport {
 }
 
 export interface UpdateReport {
+  /** Absent for an update. */
+  kind?: 'reboot';
   /** Null if the update is still running, or the command detached from it. */
   outcome: Outcome | null;
   updateId: string | null;
@@ -47,7 +49,7 @@ export function reportOf(record: UpdateRecord, pushedBytes: number, elapsedMs: n
     // A node whose rollback timed out is also `failed`, but its release is unknown.
     const unconfirmed = task.phase === 'failed' && task.failure?.phase === 'rolling-back';
     const untouched = task.phase === 'pending' || task.phase === 'staged' || (task.phase === 'failed' && !unconfirmed);
-    const to = task.to === target.buildHash ? target : namedAs(task.to, earlier?.before ?? null);
+    const to = task.to === target.buildHash ? target : namedAs(task.to, earlier?.before ?? task.from);
     // A revert appends a second task, so the node's first task has the release from before the update.
     nodes.set(task.nodeId, {
       nodeId: task.nodeId,
@@ -60,6 +62,7 @@ export function reportOf(record: UpdateRecord, pushedBytes: number, elapsedMs: n
   }
   const rows = [...nodes.values()];
   return {
+    ...(record.kind === 'reboot' && { kind: record.kind }),
     outcome: record.outcome,
     updateId: record.id,
     target,

@@ -47,13 +47,14 @@ export interface Session {
   /**
    * Streams the events of an update ('' = the running or latest one) after number `after`, across leader changes and
    * reconnects. Ends after the 'ended' event, or when `signal` aborts. `onReconnect` receives the reason for each
-   * reconnect. Throws ClusterError 'unavailable' if no node responds for longer than a leader change takes.
+   * reconnect. Throws ClusterError 'unavailable' if no node responds for `patienceMs` (default: a minute).
    */
   watch(
     updateId: string,
     after: number,
     signal: AbortSignal,
     onReconnect: (why: string) => void,
+    patienceMs?: number,
   ): AsyncIterable<UpdateEvent>;
   /**
    * Uploads a verified release directory, or a Node.js runtime named by its SHA-256, to the node. Throws ClusterError

@@ -115,17 +115,17 @@ async function reportDetached(
   }
   const [subject, abort] = deployment
     ? [`deployment of ${record.service}`, `deployments abort ${id}`]
-    : ['update', 'updates abort'];
+    : [record.reboot ? 'reboot' : 'update', 'updates abort'];
   await printRemark(ctx, `${why}: the ${subject} continues in the cluster.`);
   await printRemark(ctx, `  watch it:  ${next}`);
-  await printRemark(ctx, `  stop it:   claudecluster ${abort}   (or pause, revert)`);
+  await printRemark(ctx, `  stop it:   claudecluster ${abort}   (or pause${record.reboot ? '' : ', revert'})`);
   return exit.detached;
 }
 
 type Show = (ctx: Context, session: Session, request: FollowRequest, signal: AbortSignal) => Promise<Followed>;
 
 const showJson: Show = (ctx, session, { record, after }, signal) =>
-  followUpdate(ctx, session, record.id, after, signal, {
+  followUpdate(ctx, session, record, after, signal, {
     event: (event) => jsonLine(ctx, { event }),
     reconnecting: () => undefined,
   });
@@ -138,7 +138,7 @@ const showLog: Show = (ctx, session, { after, record, startedMs, verbose }, sign
     return printLines(ctx, [line(`${elapsed}  ${text}`)]);
   };
   let isReconnecting = false;
-  return followUpdate(ctx, session, record.id, after, signal, {
+  return followUpdate(ctx, session, record, after, signal, {
     event: async (event) => {
       isReconnecting = false;
       if (event.job) await ctx.stdout.write(paintAll(outputLines(event.job.lines, event.job.omitted), false));
@@ -150,7 +150,8 @@ const showLog: Show = (ctx, session, { after, record, startedMs, verbose }, sign
     reconnecting: (why) => {
       if (isReconnecting) return;
       isReconnecting = true;
-      const warn = (): Promise<void> => printRemark(ctx, `looking for the leader: ${why}`);
+      const doing = record.reboot ? 'waiting for the cluster to respond again' : 'looking for the leader';
+      const warn = (): Promise<void> => printRemark(ctx, `${doing}: ${why}`);
       omitted.drop();
       if (verbose) void warn();
       else omitted.hold(warn);
@@ -189,7 +190,7 @@ const showLive: Show = async (ctx, session, request, signal) => {
   };
   const painting = repaint();
   const refreshing = refresh();
-  const followed = await followUpdate(ctx, session, request.record.id, request.after, signal, observer);
+  const followed = await followUpdate(ctx, session, request.record, request.after, signal, observer);
   ended.abort();
   await painting;
   // The last status call may hang on a lost connection. Its deadline ends it, so it is not awaited.

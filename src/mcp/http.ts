@@ -14,7 +14,7 @@ import { isUnknownCall } from '../api/errors.ts';
 import { identityOfAltName } from '../api/identity.ts';
 import type { Tls } from '../api/tls.ts';
 import { hostAndPort, isLoopback, listenAt } from '../base/address.ts';
-import { type Context, withSession } from '../client/context.ts';
+import { type Context, type McpRelease, withSession } from '../client/context.ts';
 import { asClusterError } from '../errors.ts';
 import { createMcpServer } from './server.ts';
 import { notifyResourceChanges } from './subscriptions.ts';
@@ -29,6 +29,7 @@ export interface McpHttpOptions {
    */
   shows?: () => { cert: string; key: string };
   version: string;
+  local?: McpRelease | undefined;
 }
 
 export interface McpHttp {
@@ -48,10 +49,13 @@ export async function serveMcpHttp(ctx: Context, config: string, options: McpHtt
   const { host } = hostAndPort(listen);
   const bus = new InMemoryServerEventBus();
   const onerror = (error: Error): void => void ctx.stderr.write(`claudecluster mcp: ${error.message}\n`);
-  const handler = createMcpHandler(({ era }) => createMcpServer(ctx, config, version, era === 'modern'), {
-    bus,
-    onerror,
-  });
+  const handler = createMcpHandler(
+    ({ era }) => createMcpServer(ctx, config, version, era === 'modern', options.local),
+    {
+      bus,
+      onerror,
+    },
+  );
   const answer = toNodeHandler(handler);
   const checkCertificate = createCertificateCheck(ctx, config);
   const serve = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {

@@ -81,7 +81,7 @@ export async function followWithProgress(
   let view: View = startView(record.id, record, ctx.clock.nowMs());
   progress.whenQuiet(() => waitingText(view, ctx.clock.nowMs()) || `${nameOf(record)} is running`);
   const metered = progress.meter === undefined ? session : withStaging(session, record, progress.meter);
-  const followed = await followUpdate(ctx, metered, record.id, after, signal, {
+  const followed = await followUpdate(ctx, metered, record, after, signal, {
     event: async (event) => {
       view = applyEvent(view, event, ctx.clock.nowMs());
       await progress.send(eventText(event));

@@ -26,11 +26,11 @@ export function registerResources(server: McpServer, ctx: Context, config: strin
   );
   const list = async () => {
     const updates = await withSession(ctx, { config }, ({ control }) => control.listUpdates(listed));
-    const resources = updates.map(({ id, outcome, state, target }) => ({
+    const resources = updates.map(({ id, kind, outcome, state, target }) => ({
       uri: updateUri(id),
       name: id,
       // The version is left out: a release chooses it freely, and a description cannot mark it as data.
-      description: `to ${target.buildHash.slice(0, 12)}: ${outcome ?? state}`,
+      description: `${kind === 'reboot' ? kind : `to ${target.buildHash.slice(0, 12)}`}: ${outcome ?? state}`,
       ...json,
     }));
     return { resources };

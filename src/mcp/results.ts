@@ -14,8 +14,8 @@ function textOf(rows: Line[]): string {
   return paintAll(rows, false).trimEnd();
 }
 
-export const nameOf = ({ id, deployment }: UpdateRecord): string =>
-  `${deployment === undefined ? 'update' : 'deployment'} ${id}`;
+export const nameOf = ({ id, deployment, reboot }: UpdateRecord): string =>
+  `${deployment ? 'deployment' : reboot ? 'reboot' : 'update'} ${id}`;
 
 /** The report of an update or a deployment, running or ended. */
 export function recordLines(record: UpdateRecord): Line[] {

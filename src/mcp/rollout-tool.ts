@@ -22,6 +22,8 @@ export interface ToolCall {
   ctx: Context;
   session: Session;
   request: ServerContext;
+  /** `mcp --yes` covers this call, so it needs no `plan`. */
+  isConfirmed?: boolean;
 }
 
 /** What differs between the tools. */
@@ -50,7 +52,7 @@ export async function runRolloutTool(
     const { plan } = planned;
     return await runRollout(planned, input.dryRun === true, {
       async confirm() {
-        if (input.plan === undefined) return 'none';
+        if (input.plan === undefined && !call.isConfirmed) return 'none';
         if (request.mcpReq.signal.aborted)
           throw new ClusterError('usage', 'the call was cancelled: nothing was started');
         return 'in-advance';

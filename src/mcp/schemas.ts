@@ -2,6 +2,7 @@
 import { z } from 'zod';
 import { isHashPrefix } from '../base/build-hash.ts';
 import { releaseRefSchema } from '../base/release-ref.ts';
+import type { McpRelease } from '../client/context.ts';
 import { defaultWaitSeconds, maxWaitSeconds } from './wait-tool.ts';
 
 export const release = releaseRefSchema.describe('a build: buildHash is the SHA-256 of its tree');
@@ -51,28 +52,29 @@ const nodeReport = z.looseObject({
   durationsMs: z.record(z.string(), z.number()),
 });
 
-export const updateInput = z.strictObject({
-  dryRun: z
-    .boolean()
-    .optional()
-    .describe(
-      'true: preflight only; returns the plan, or the refusals. It may upload `release`, but updates no node. Default false',
-    ),
-  release: z
-    .string()
-    .optional()
-    .describe(
-      "a build directory on this machine, or the buildHash of a release on the leader (the first 8 digits are enough). Default: the leader's installed release",
-    ),
-  plan: z
-    .string()
-    .refine(isHashPrefix, '8 to 64 lower-case hexadecimal digits')
-    .optional()
-    .describe(
-      'planHash returned by an earlier call. The update starts only if the plan is unchanged. ' +
-        'Without it the call returns the plan and starts nothing',
-    ),
-});
+export const updateInput = (local?: McpRelease) =>
+  z.strictObject({
+    dryRun: z
+      .boolean()
+      .optional()
+      .describe(
+        'true: preflight only; returns the plan, or the refusals. It may upload `release`, but updates no node. Default false',
+      ),
+    release: z
+      .string()
+      .optional()
+      .describe(
+        `a build directory on this machine, or the buildHash of a release on the leader (the first 8 digits are enough). Default: ${local?.dir ?? "the leader's installed release"}`,
+      ),
+    plan: z
+      .string()
+      .refine(isHashPrefix, '8 to 64 lower-case hexadecimal digits')
+      .optional()
+      .describe(
+        'planHash returned by an earlier call. The update starts only if the plan is unchanged. ' +
+          `Without it ${local?.isConfirmed ? 'a call with `release`' : 'the call'} returns the plan and starts nothing`,
+      ),
+  });
 
 export const updateOutput = z.looseObject({
   dryRun: z.boolean().describe('true: only a plan was made, nothing was started'),

@@ -6,7 +6,7 @@ import type { Readable, Writable } from 'node:stream';
 import { type McpRequestContext, McpServer } from '@modelcontextprotocol/server';
 import { StdioServerTransport, serveStdio } from '@modelcontextprotocol/server/stdio';
 import { z } from 'zod';
-import type { Context } from '../client/context.ts';
+import type { Context, McpRelease } from '../client/context.ts';
 import { ownVersion } from '../client/own-version.ts';
 import { registerApprovalTool } from './approval-tool.ts';
 import { registerJobTools } from './job-tools.ts';
@@ -32,7 +32,13 @@ const instructions =
  * Creates a server with all tools. `version` is the version of the running build.
  * @param subscribe whether the client can receive change notifications. Default true.
  */
-export function createMcpServer(ctx: Context, config: string, version: string, subscribe = true): McpServer {
+export function createMcpServer(
+  ctx: Context,
+  config: string,
+  version: string,
+  subscribe = true,
+  local?: McpRelease,
+): McpServer {
   const server = new McpServer(
     { name: 'claudecluster', title: 'claudecluster', version },
     {
@@ -45,7 +51,7 @@ export function createMcpServer(ctx: Context, config: string, version: string, s
       instructions,
     },
   );
-  registerTools(server, ctx, config);
+  registerTools(server, ctx, config, local);
   registerServiceTools(server, ctx, config);
   registerTrafficTool(server, ctx, config);
   registerJobTools(server, ctx, config);
@@ -63,6 +69,7 @@ export async function serveMcp(
   config: string,
   stop: AbortSignal,
   io: { stdin: Readable; stdout: Writable } = process,
+  local?: McpRelease,
 ): Promise<void> {
   const version = (await ownVersion(ctx.bundle))?.version ?? 'source';
   const gone = new Promise<void>((done) => {
@@ -71,7 +78,8 @@ export async function serveMcp(
     if (stop.aborted) done();
   });
   const subscribers = createSubscribers();
-  const make = ({ era }: McpRequestContext): McpServer => subscribers.add(createMcpServer(ctx, config, version), era);
+  const make = ({ era }: McpRequestContext): McpServer =>
+    subscribers.add(createMcpServer(ctx, config, version, true, local), era);
   const handle = serveStdio(make, {
     transport: new StdioServerTransport(io.stdin.pipe(subscribers.watchInput()), io.stdout),
     onerror: (error) => void ctx.stderr.write(`claudecluster mcp: ${error.message}\n`),

@@ -29,8 +29,8 @@ const planned = {
     .boolean()
     .optional()
     .describe('true: members stop even if the service loses its quorum. Only if the user accepts that. Default false'),
-  dryRun: updateInput.shape.dryRun,
-  plan: updateInput.shape.plan,
+  dryRun: updateInput().shape.dryRun,
+  plan: updateInput().shape.plan,
 };
 
 export const deployInput = z.strictObject({

@@ -1,6 +1,7 @@
 import { Client } from '@modelcontextprotocol/client';
 import { InMemoryTransport } from '@modelcontextprotocol/server';
 import { afterEach, describe, expect, it } from 'vitest';
+import type { McpRelease } from '../client/context.ts';
 import type { Session } from '../client/session.ts';
 import {
   fakeEvent,
@@ -22,9 +23,9 @@ afterEach(async () => {
   for (const each of open.splice(0)) await each.close();
 });
 
-async function connected(session: Session | (() => Promise<Session>) = fakeSession()) {
+async function connected(session: Session | (() => Promise<Session>) = fakeSession(), local?: McpRelease) {
   const world = fakeWorld(session);
-  const server = createMcpServer(world.ctx, '/etc/claudecluster.yaml', '0.1.0');
+  const server = createMcpServer(world.ctx, '/etc/claudecluster.yaml', '0.1.0', true, local);
   const client = new Client({ name: 'test', version: '1' });
   const [one, other] = InMemoryTransport.createLinkedPair();
   await server.connect(one);
@@ -111,6 +112,25 @@ describe('initiate_rolling_update', () => {
     expect(pushed.structuredContent).toMatchObject({
       next: `initiate_rolling_update {"release":"${newVersion.buildHash}","plan":"${planHash}"}`,
     });
+  });
+
+  it.each([
+    [{}, true, true],
+    [{}, false, false],
+    [{ plan: planHash }, false, true],
+    [{ dryRun: true }, true, false],
+    [{ release: '/tmp' }, true, false],
+    [{ release: '' }, true, false],
+  ])('%j after `mcp --release`, with --yes %s, starts an update: %s', async (input, isConfirmed, starts) => {
+    const started: unknown[] = [];
+    const start = async ({ buildHash }: StartRequest) => {
+      started.push(buildHash);
+      return fakeRecord({ state: 'running', outcome: null });
+    };
+    const { client } = await connected(fakeSession({ start }), { dir: '/tmp', isConfirmed });
+    const result = await client.callTool({ name: 'initiate_rolling_update', arguments: input });
+    expect(result.structuredContent).toMatchObject({ outcome: starts ? 'committed' : null });
+    expect(started).toEqual(starts ? [newVersion.buildHash] : []);
   });
 
   it('runs to its end with progress per step per node, and returns the outcome', async () => {

@@ -1,6 +1,6 @@
 /** The tools that AI agents see: initiate_rolling_update and its siblings. */
 import type { CallToolResult, McpServer } from '@modelcontextprotocol/server';
-import { type Context, withSession } from '../client/context.ts';
+import { type Context, type McpRelease, withSession } from '../client/context.ts';
 import { readWithUsage } from '../client/disk-usage.ts';
 import { overviewLines, readOverview } from '../client/overview.ts';
 import { usageLines } from '../client/render/disk-usage.ts';
@@ -36,29 +36,33 @@ export function inSession(
 }
 
 /** Registers the tools for updates on the server. `config` names the client's configuration file. */
-export function registerTools(server: McpServer, ctx: Context, config: string): void {
-  registerUpdate(server, ctx, config);
+export function registerTools(server: McpServer, ctx: Context, config: string, local?: McpRelease): void {
+  registerUpdate(server, ctx, config, local);
   registerReaders(server, ctx, config);
   for (const action of Object.keys(controls) as ControlAction[]) registerControl(server, ctx, config, action);
 }
 
-function registerUpdate(server: McpServer, ctx: Context, config: string): void {
+function registerUpdate(server: McpServer, ctx: Context, config: string, local?: McpRelease): void {
+  const onlyPlans = local?.isConfirmed
+    ? 'A call without arguments starts the update to the local build at once. With dryRun: true, or with `release` but without `plan`'
+    : 'With dryRun: true, or without `plan`';
   server.registerTool(
     'initiate_rolling_update',
     {
       title: 'Rolling update of the cluster',
       description:
         'Rolls out a release to the cluster, one voter at a time, while keeping the Raft quorum. Services keep running, also on a single server. Each node passes its ' +
-        'health checks on the new release or rolls back automatically. With dryRun: true, or without `plan`, the call only ' +
+        `health checks on the new release or rolls back automatically. ${onlyPlans}, the call only ` +
         'runs preflight (quorum, versions, health, disk, timing) and returns the plan. Pass the returned planHash as `plan` ' +
         'to run exactly that plan. That call lasts until the update ends (minutes) and reports each step of each node. ' +
         'If it is cancelled or times out, the update continues: follow it with wait_update (which finds the running ' +
         'update without an id), or read its record with get_update.',
-      inputSchema: updateInput,
+      inputSchema: updateInput(local),
       outputSchema: updateOutput,
       annotations: changing,
     },
-    (input, request) => inSession(ctx, config, (session) => initiateRollingUpdate({ ctx, session, request }, input)),
+    (input, request) =>
+      inSession(ctx, config, (session) => initiateRollingUpdate({ ctx, session, request }, input, local)),
   );
 }
 

@@ -1,6 +1,7 @@
 /** initiate_rolling_update: plan, start and follow an update, with progress per step per node. */
 import type { CallToolResult } from '@modelcontextprotocol/server';
 import type { z } from 'zod';
+import type { McpRelease } from '../client/context.ts';
 import { ensureReleaseOnLeader } from '../client/push.ts';
 import { refusedReport } from '../client/report.ts';
 import { planUpdate } from '../client/rollout-flow.ts';
@@ -9,17 +10,24 @@ import { asClusterError, ClusterError } from '../errors.ts';
 import { runRolloutTool, type ToolCall } from './rollout-tool.ts';
 import type { updateInput } from './schemas.ts';
 
-export function initiateRollingUpdate(call: ToolCall, input: z.infer<typeof updateInput>): Promise<CallToolResult> {
+export function initiateRollingUpdate(
+  call: ToolCall,
+  input: z.infer<ReturnType<typeof updateInput>>,
+  local?: McpRelease,
+): Promise<CallToolResult> {
   const { ctx, session } = call;
-  return runRolloutTool(call, input, async (progress) => {
-    const { buildHash, bytesTransferred } = await ensureReleaseOnLeader(ctx, session, input.release, progress.send);
+  const release = input.release ?? local?.dir;
+  // The operator has confirmed one directory, and no release that the agent names.
+  const isConfirmed = input.release === undefined && local?.isConfirmed === true;
+  return runRolloutTool({ ...call, isConfirmed }, input, async (progress) => {
+    const { buildHash, bytesTransferred } = await ensureReleaseOnLeader(ctx, session, release, progress.send);
     const request: StartRequest = { by: `mcp:${ctx.user}` };
     if (buildHash) request.buildHash = buildHash;
     if (input.plan) request.planHash = input.plan;
     const planned = await planUpdate(session, request);
     const { target, planHash } = planned.plan;
     // Name the release by its hash, so that the second call does not push it again.
-    const confirmed = { ...(input.release ? { release: target.buildHash } : {}), plan: planHash };
+    const confirmed = { ...(release ? { release: target.buildHash } : local && { release }), plan: planHash };
     return {
       planned: { ...planned, start: (only) => planned.start(only).catch(withAdvice) },
       noun: 'an update',

@@ -62,7 +62,8 @@ export function endedWaits(timers: Timers, step: AnyStep, nowMs: number): Record
   const interrupted = timers.has(`stable:${nodeId}`) ? 'stable' : 'health';
   const parts: Record<string, string> = {
     trial: 'health',
-    commit: 'stable',
+    // A reboot has one timer from its command until the host is healthy again.
+    commit: timers.has(`boot:${nodeId}`) ? 'boot' : 'stable',
     rolledBack: 'rollback',
     rollback: interrupted,
   };

@@ -107,6 +107,7 @@ function fakeControl(parts: Partial<Control> = {}): Control {
     listReleases: no,
     setQuarantine: no,
     approveNode: no,
+    manageReboots: no,
     changeMembers: no,
     listNotices: no,
     changeNotices: no,

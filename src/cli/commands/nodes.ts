@@ -7,12 +7,13 @@ import { asClusterError, ClusterError } from '../../errors.ts';
 import { type Register, refuseUnknownSubcommand, withGlobals, withVia } from '../register.ts';
 import { confirmRemoval } from '../services/removal-warning.ts';
 import { labelNode, listNodes } from './node-labels.ts';
+import { registerReboot } from './reboot.ts';
 import { deliverToken } from './token.ts';
 
 const yesHelp = 'move its singletons without confirmation (default: warn, and ask on a terminal)';
 
 export const register: Register = (program) => {
-  const nodes = program.command('nodes').description('list, label, approve, remove and replace nodes');
+  const nodes = program.command('nodes').description('list, label, reboot, approve, remove and replace nodes');
   refuseUnknownSubcommand(nodes);
   withVia(withGlobals(nodes.command('list', { isDefault: true })))
     .description('list the nodes with their roles and labels (the default)')
@@ -24,6 +25,7 @@ export const register: Register = (program) => {
     .argument('<LABEL...>', 'KEY=VALUE sets a label, and KEY- removes it')
     .examples('claudecluster nodes label host4 zone=b tier=web', 'claudecluster nodes label host4 zone-')
     .runs(labelNode);
+  registerReboot(nodes);
   withGlobals(nodes.command('approve'))
     .description('admit a node that is waiting for approval (pending_approval)')
     .argument('<NODE>', 'node name, as shown by `status`')

@@ -5,13 +5,13 @@ import { loadTls } from '../../api/tls.ts';
 import { errno } from '../../base/files.ts';
 import { whenAborted } from '../../base/signals.ts';
 import { readPemFile } from '../../base/user-text.ts';
-import type { Context, McpListening } from '../../client/context.ts';
+import type { Context, McpListening, McpRelease } from '../../client/context.ts';
 import { ownVersion } from '../../client/own-version.ts';
 import { loadClientConfig } from '../../config/client.ts';
 import { ClusterError } from '../../errors.ts';
 import { serveMcpHttp } from '../../mcp/http.ts';
 
-export async function serveMcpHere(ctx: Context, file: string, http: McpListening): Promise<void> {
+export async function serveMcpHere(ctx: Context, file: string, http: McpListening, local?: McpRelease): Promise<void> {
   const stop = ctx.interrupts();
   const read = (path: string): string => {
     try {
@@ -28,6 +28,7 @@ export async function serveMcpHere(ctx: Context, file: string, http: McpListenin
   if (identity.role === 'app-deployer') throw outOfScope(identity, 'serve MCP over HTTP');
   const served = await serveMcpHttp(ctx, file, {
     listen,
+    local,
     tls: () => loadTls(loadClientConfig(file).tls),
     ...(cert !== undefined && key !== undefined ? { shows: () => ({ cert: read(cert), key: read(key) }) } : {}),
     version: (await ownVersion(ctx.bundle))?.version ?? 'source',

@@ -79,10 +79,10 @@ export function systemContext(process: NodeJS.Process, exitProcess: (code: numbe
       const deps = { env, clock: systemClock, transfer: rsync, warn, ssh };
       return connectSession(file, deps, via);
     },
-    async serveMcp(file, http) {
-      if (http !== undefined) return (await import('./serve-mcp.ts')).serveMcpHere(this, file, http);
+    async serveMcp(file, http, local) {
+      if (http !== undefined) return (await import('./serve-mcp.ts')).serveMcpHere(this, file, http, local);
       const { serveMcp } = await import('../../mcp/server.ts');
-      await serveMcp(this, file, this.interrupts());
+      await serveMcp(this, file, this.interrupts(), process, local);
     },
     async serveUi(file, port, show) {
       const { serveUiHere } = await import('./serve-ui.ts');

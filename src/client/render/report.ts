@@ -6,6 +6,7 @@ import type { Failure, Outcome } from '../../rollout/record.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { formatBytes, formatDuration } from '../duration.ts';
 import { durationMs, type UpdateReport } from '../report.ts';
+import { hostCount, rebootPhaseLabel } from './reboot.ts';
 import { fit, type Line, line, releaseText, type Style, short, span, table } from './text.ts';
 
 const outcomeText: Record<Outcome, { text: string; style: Style }> = {
@@ -19,12 +20,29 @@ const outcomeText: Record<Outcome, { text: string; style: Style }> = {
 /** An outcome that only a newer build knows is shown unchanged. */
 const unknownOutcome = (outcome: string): { text: string; style: Style } => ({ text: outcome, style: 'warn' });
 
-export function reportLines(report: UpdateReport): Line[] {
+function rebootSummary({ updateId, outcome, nodes, updateMs }: UpdateReport): Line[] {
+  const done = nodes.filter(({ phase }) => phase === 'committed').length;
+  const [text, style]: [string, Style] =
+    outcome === null ? ['still in progress', 'warn'] : outcome === 'committed' ? ['done', 'good'] : [outcome, 'bad'];
+  const took = updateMs === null ? '' : ` in ${formatDuration(updateMs)}`;
+  const rows = nodes.map(({ nodeId, phase, durationsMs: { boot } }) => [
+    line(nodeId, 'bold'),
+    line(rebootPhaseLabel(phase)),
+    line(boot === undefined ? '-' : formatDuration(boot)),
+  ]);
+  return [
+    [span(`reboot ${updateId} `), span(text, style), span(`: ${done} of ${hostCount(nodes.length)} rebooted${took}`)],
+    [],
+    ...table(['NODE', 'PHASE', 'HEALTHY AFTER'], rows, '  '),
+  ];
+}
+
+function updateSummary(report: UpdateReport): Line[] {
   const outcomeLabel = report.outcome
     ? (outcomeText[report.outcome] ?? unknownOutcome(report.outcome))
     : { text: 'still in progress', style: 'warn' as const };
   const allRan = ranBefore(report.nodes);
-  const rows: Line[] = [
+  return [
     [span(`update ${report.updateId ?? '(none)'} `), span(outcomeLabel.text, outcomeLabel.style)],
     line(
       `took ${formatDuration(report.updateMs ?? report.elapsedMs)}, transferred ${formatBytes(report.bytesTransferred)}, ` +
@@ -33,6 +51,10 @@ export function reportLines(report: UpdateReport): Line[] {
     [],
     ...nodesTable(report.nodes),
   ];
+}
+
+export function reportLines(report: UpdateReport): Line[] {
+  const rows = report.kind === 'reboot' ? rebootSummary(report) : updateSummary(report);
   if (report.failure) rows.push([], ...failureLines(report.failure));
   if (report.operatorMust) rows.push([], [span('Action required: ', 'bad'), span(report.operatorMust)]);
   if (report.updateId) {
@@ -94,6 +116,10 @@ export const userOf = (by: string): string => {
   return identity.replace(/^(operator|deployer|app-deployer|viewer)\//, '');
 };
 
+/** The target of a reboot is only the release that its leader ran. */
+export const targetText = ({ kind, target }: Pick<UpdateSummary, 'kind' | 'target'>): string =>
+  kind === 'reboot' ? 'reboot' : releaseText(target);
+
 export function updatesTable(updates: UpdateSummary[]): Line[] {
   if (updates.length === 0) return [line('No updates recorded.')];
   return table(
@@ -101,7 +127,7 @@ export function updatesTable(updates: UpdateSummary[]): Line[] {
     updates.map((update) => [
       line(update.id, 'bold'),
       outcomeCell(update),
-      line(releaseText(update.target)),
+      line(targetText(update)),
       line(String(update.nodes)),
       fit(line(userOf(update.startedBy) || '-'), maxUserWidth),
       line(minuteOf(update.startedAt)),
@@ -125,16 +151,19 @@ const namesText = (names: string[]): string =>
   names.length > maxNames ? `${names.length} nodes` : names.join(',') || '-';
 
 export function recordHead(record: UpdateRecord): Line[] {
-  const { deployment, service } = record;
+  const { deployment, service, reboot } = record;
+  const noun = reboot ? 'reboot' : 'update';
   const target =
     deployment?.action === 'remove' || record.target.buildHash === emptyRelease ? 'none' : releaseText(record.target);
   const rows: Line[] = [
     [
-      span(deployment ? `${deployment.action} ${service}: ` : 'update '),
+      span(deployment ? `${deployment.action} ${service}: ` : `${noun} `),
       span(record.id, 'bold'),
       span(` ${record.state}`),
     ],
-    line(`target ${target}, plan ${short(record.planHash)}`),
+    line(
+      `${reboot ? `boot timeout ${formatDuration(reboot.bootTimeoutMs)}` : `target ${target}`}, plan ${short(record.planHash)}`,
+    ),
     line(
       `by ${record.startedBy || '-'}, started ${record.startedAt || '-'}` +
         (record.endedAt ? `, ended ${record.endedAt}` : ''),
@@ -146,7 +175,7 @@ export function recordHead(record: UpdateRecord): Line[] {
     rows.push(line(`longest gap between store writes: ${formatDuration(ms)}, seen by ${nodeId}`));
   }
   if (record.requested) rows.push(line(`${record.requested} requested`, 'warn'));
-  if (record.reservation) rows.push(line(`out of service for this update: ${record.reservation}`, 'warn'));
+  if (record.reservation) rows.push(line(`out of service for this ${noun}: ${record.reservation}`, 'warn'));
   return rows;
 }
 

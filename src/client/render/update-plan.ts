@@ -24,7 +24,11 @@ export function planLines(plan: UpdatePlan, { showHash = true } = {}): Line[] {
   ];
   if (plan.leaderMoves.length > 0) rows.push([], line('Leader changes', 'bold'), ...bullets(plan.leaderMoves));
   if (plan.notes.length > 0) rows.push([], line('Notes', 'bold'), ...bullets(plan.notes));
-  rows.push([]);
+  return [...rows, [], ...verdictLines(plan, showHash)];
+}
+
+export function verdictLines(plan: Pick<UpdatePlan, 'planHash' | 'refusals'>, showHash: boolean): Line[] {
+  const rows: Line[] = [];
   if (showHash) rows.push([span('Plan hash: '), span(plan.planHash, 'bold')]);
   if (plan.refusals.length === 0) rows.push(line('Preflight passed.'));
   else rows.push(line('Refused', 'bad'), ...plan.refusals.flatMap(refusalLines));

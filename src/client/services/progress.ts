@@ -186,7 +186,7 @@ async function showHosts(
   // The last read may hang on a lost connection. Its deadline ends it, so it is not awaited.
   void refresh();
   if (record.deployment?.canaryShare !== undefined) void readFigures();
-  const followed = await followUpdate(ctx, session, record.id, request.after, signal, {
+  const followed = await followUpdate(ctx, session, record, request.after, signal, {
     event: async (event) => {
       lost = null;
       lastEvent = event.number;

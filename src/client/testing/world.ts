@@ -26,6 +26,7 @@ function fakeControl(change: Partial<Control> = {}): Control {
     setQuarantine: async () => undefined,
     approveNode: async () => undefined,
     changeMembers: async () => ({}),
+    manageReboots: async () => ({ schedule: null }),
     listNotices: async () => [],
     changeNotices: async () => ({}),
     openSession: async () => ({ certificate: '' }),

@@ -7,6 +7,7 @@ import type { Failure } from '../../rollout/record.ts';
 import { formatBytes, formatDuration } from '../duration.ts';
 import { eventText } from '../live-view.ts';
 import { documentOf, html, styleElement } from '../render/html.ts';
+import { rebootPhaseLabel } from '../render/reboot.ts';
 import { stepsText } from '../render/report.ts';
 import { paint, paintAll, releaseText } from '../render/text.ts';
 import type { Tree } from '../render/tree.ts';
@@ -31,8 +32,8 @@ export interface ReportInput {
   report: UpdateReport;
 }
 
-export function reportTitle({ id, service, deployment }: UpdateRecord): string {
-  return deployment ? `Deployment ${id} (${deployment.action} ${service})` : `Update ${id}`;
+export function reportTitle({ id, service, deployment, reboot }: UpdateRecord): string {
+  return deployment ? `Deployment ${id} (${deployment.action} ${service})` : `${reboot ? 'Reboot' : 'Update'} ${id}`;
 }
 
 /** The page's Content-Security-Policy forbids all scripts and requests. */
@@ -42,11 +43,11 @@ export function reportPage({ record, events, timeline, report }: ReportInput): s
   const noRelease = record.deployment ? '-' : 'unknown';
   const rows = report.nodes.map(
     (node) =>
-      html`<tr><th scope="row">${node.nodeId}</th><td>${releaseText(node.before)}</td><td>${node.after === null ? noRelease : releaseText(node.after)}</td><td>${node.phase}</td><td>${stepsText(node.durationsMs) || '-'}</td></tr>`,
+      html`<tr><th scope="row">${node.nodeId}</th><td>${releaseText(node.before)}</td><td>${node.after === null ? noRelease : releaseText(node.after)}</td><td>${record.reboot ? rebootPhaseLabel(node.phase) : node.phase}</td><td>${stepsText(node.durationsMs) || '-'}</td></tr>`,
   );
   return documentOf(html`<html lang="en"><head><meta charset="utf-8" /><meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'unsafe-inline'" /><meta name="viewport" content="width=device-width" /><title>${title}</title>${style}</head>
 <body><main><h1>${title}</h1>
-<p>${record.deployment?.action === 'remove' ? 'Removal' : `To ${releaseText(record.target)}`}, by ${record.startedBy || 'unknown'}, ${record.startedAt.slice(0, 19).replace('T', ' ')} UTC, ${formatDuration(timeline.totalMs)}. ${formatBytes(report.bytesTransferred)} transferred; leader changes: ${record.leaderMoves}.${record.writeGap === undefined ? '' : ` Longest gap between store writes: ${formatDuration(record.writeGap.ms)}.`}</p>
+<p>${record.deployment?.action === 'remove' ? 'Removal' : record.reboot ? 'Rolling reboot' : `To ${releaseText(record.target)}`}, by ${record.startedBy || 'unknown'}, ${record.startedAt.slice(0, 19).replace('T', ' ')} UTC, ${formatDuration(timeline.totalMs)}. ${formatBytes(report.bytesTransferred)} transferred; leader changes: ${record.leaderMoves}.${record.writeGap === undefined ? '' : ` Longest gap between store writes: ${formatDuration(record.writeGap.ms)}.`}</p>
 ${record.operatorMust === null ? null : html`<p><strong>Action required:</strong> ${record.operatorMust}</p>`}
 <div class="scroll" tabindex="0">${timelineChart(timeline, `Timeline of ${record.id} by node`)}</div>
 ${record.failure === null ? null : failureOf(record.failure)}${jobsSection(record)}

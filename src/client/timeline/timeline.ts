@@ -116,6 +116,8 @@ export function timelineOf(record: UpdateRecord, events: readonly UpdateEvent[])
     if (nodeId === null || !lanes.has(nodeId)) continue;
     const part = event.step === undefined ? undefined : beginsWith[event.step.kind];
     if (part !== undefined) begin(nodeId, part, lastMs);
+    // A reboot has no event for the step that begins this phase.
+    if (record.reboot && event.phase === 'trial') begin(nodeId, 'stability', lastMs);
     if (event.phase !== undefined && idlePhases.includes(event.phase)) end(nodeId, lastMs);
     if (event.waiting === undefined) continue;
     if (open.get(nodeId)?.part === 'activate') begin(nodeId, 'health', lastMs);

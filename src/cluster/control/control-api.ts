@@ -11,6 +11,7 @@ import type {
 } from '../members/client-requests.ts';
 import type { ClusterNotification } from '../notifications/notification.ts';
 import type { NotificationRequest, NotificationResponse } from '../notifications/request.ts';
+import type { RebootRequest, RebootResult } from '../reboot/api.ts';
 import type { RequestedOptions } from '../update/options.ts';
 import type { UpdateEvent, UpdateRecord } from '../update/record.ts';
 import type { UpdatePlan } from '../update/request.ts';
@@ -73,6 +74,8 @@ export interface Control {
   approveNode(nodeId: string): Promise<void>;
   /** `by` is the caller, for the record. */
   changeMembers(request: MemberRequest, by: string): Promise<MemberAnswer>;
+  /** Plans, starts or schedules a rolling reboot. A start throws like `start`. `by` is the caller, for the record. */
+  manageReboots(request: RebootRequest, by: string): Promise<RebootResult>;
   /** Recent notifications, newest first. */
   listNotices(limit: number): Promise<ClusterNotification[]>;
   /** Lists or changes the receivers of notifications. `by` is the caller, for the record. */

@@ -16,6 +16,7 @@ import type { EventDraft, Rollout } from '../../rollout/record.ts';
 import type { Change } from '../../rollout/strategy.ts';
 import type { Journal } from '../journal/journal.ts';
 import { lastNotifications } from '../notifications/outbox.ts';
+import type { RebootResult } from '../reboot/api.ts';
 import type { UpdateRecord } from '../update/record.ts';
 import type { UpdatePlan } from '../update/request.ts';
 import type { RollingUpdater } from '../updater.ts';
@@ -104,6 +105,13 @@ export function createControl(deps: ControlDeps): Control {
     },
     approveNode: (nodeId) => deps.approveMember(nodeId),
     changeMembers: (request, by) => deps.changeMembers(request, by),
+    manageReboots(request, by) {
+      const serve = (): Promise<RebootResult> => {
+        if (updater.reboots === undefined) throw new ClusterError('refused', 'this cluster cannot reboot its hosts');
+        return updater.reboots.serve(request, by);
+      };
+      return atLeader({ ...deps, controlAt: null }, serve, serve);
+    },
     listNotices: (limit) => lastNotifications(deps.store, limit),
     changeNotices: (request, by) => deps.changeNotices(request, by),
     openSession: (request, opener) => deps.openSession(request, opener),

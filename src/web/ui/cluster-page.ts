@@ -4,6 +4,7 @@ import { z } from 'zod';
 import { formatBytes, formatDuration } from '../../client/duration.ts';
 import type { LastChanges } from '../../client/last-changes.ts';
 import { html } from '../../client/render/html.ts';
+import { targetText } from '../../client/render/report.ts';
 import { votersText } from '../../client/render/status.ts';
 import { releaseText, short } from '../../client/render/text.ts';
 import type { Tree } from '../../client/render/tree.ts';
@@ -37,7 +38,12 @@ export function clusterParts(snapshot: PageSnapshot, access: Access | null): Par
   return {
     now: () => statusSection(status, record),
     update: () =>
-      record && card('Update of claudecluster', updateSection(record), controlButtons(record, access?.token ?? null)),
+      record &&
+      card(
+        record.reboot ? 'Reboot of hosts' : 'Update of claudecluster',
+        updateSection(record),
+        controlButtons(record, access?.token ?? null),
+      ),
     story: () => record && timeline && card('Timeline', timelineSection(record, timeline)),
     history: () =>
       card('History', historySection(updates, notifications), access && html`<a href="/changes">Audit log</a>`),
@@ -49,7 +55,7 @@ export function clusterParts(snapshot: PageSnapshot, access: Access | null): Par
 function requiredActions({ update }: ClusterStatus, last: UpdateRecord | null, conditions: Condition[]): string[] {
   const isOpen = conditions.some(({ code }) => ['node.away', 'node.unhealthy', 'node.old-release'].includes(code));
   return update === null && last?.operatorMust && isOpen
-    ? [`Update ${last.id} requires action: ${last.operatorMust}`]
+    ? [`${last.reboot ? 'Reboot' : 'Update'} ${last.id} requires action: ${last.operatorMust}`]
     : [];
 }
 
@@ -62,6 +68,7 @@ export function clusterLine(status: ClusterStatus, last: UpdateRecord | null): T
   ];
   const link = html`<a href="/cluster">${others.length === 0 ? 'Details' : `${others.length} more`}</a>`;
   if (first !== undefined) return notice('bad', html`<strong>Cluster:</strong> ${first} ${link}`);
+  if (status.update?.reboot) return notice('busy', html`Hosts are rebooting, one at a time. ${link}`);
   return (
     status.update && notice('busy', html`claudecluster is updating itself to ${status.update.target.version}. ${link}`)
   );
@@ -119,7 +126,7 @@ function nodeRow(node: NodeStatusView, leader: string | null): Tree {
 
 export function updateSection(record: UpdateRecord): Tree {
   const { id, state, outcome, target, requested } = record;
-  return html`<p data-event="${record.lastEvent}"><strong>${id}</strong> to ${releaseText(target)}: ${outcome ?? state}${requested === null ? '' : `, ${requested} requested`}</p>${waitOf(record)}${requiredAction(record)}${failureOf(record)}`;
+  return html`<p data-event="${record.lastEvent}"><strong>${id}</strong>${record.reboot ? '' : ` to ${releaseText(target)}`}: ${outcome ?? state}${requested === null ? '' : `, ${requested} requested`}</p>${waitOf(record)}${requiredAction(record)}${failureOf(record)}`;
 }
 
 function historySection(updates: readonly UpdateSummary[], notifications: readonly ClusterNotification[]): Tree {
@@ -138,11 +145,11 @@ function outcomeOf(outcome: UpdateSummary['outcome']): Tree | null {
 function updatesTable(updates: readonly UpdateSummary[]): Tree {
   if (updates.length === 0) return html`<p>No updates yet.</p>`;
   const row = (update: UpdateSummary): Tree => {
-    const { id, outcome, state, target, startedBy, startedAt, endedAt, writeGapMs } = update;
+    const { id, outcome, state, startedBy, startedAt, endedAt, writeGapMs } = update;
     const [took, gap] = [endedAt === '' ? undefined : durationMs(update), writeGapMs].map((ms) =>
       ms === undefined ? '-' : formatDuration(ms),
     );
-    return html`<tr><th scope="row"><a href="/updates/${id}">${id}</a></th><td>${outcomeOf(outcome) ?? state}</td><td>${releaseText(target)}</td><td>${startedBy || '-'}</td><td>${whenOf(startedAt)}</td><td>${took}</td><td>${gap}</td></tr>`;
+    return html`<tr><th scope="row"><a href="/updates/${id}">${id}</a></th><td>${outcomeOf(outcome) ?? state}</td><td>${targetText(update)}</td><td>${startedBy || '-'}</td><td>${whenOf(startedAt)}</td><td>${took}</td><td>${gap}</td></tr>`;
   };
   return html`${table(['Update', 'Outcome', 'Release', 'By', 'Started', 'Duration', 'Write gap'], updates.map(row))}${plotOf(updates)}`;
 }
@@ -152,7 +159,9 @@ const minPlotPoints = 3;
 
 /** The data of the table as a chart, which the browser draws (in-browser/components.ts). */
 function plotOf(updates: readonly UpdateSummary[]): Tree {
-  const ended = updates.filter(({ startedAt, endedAt }) => startedAt !== '' && endedAt !== '').toReversed();
+  const ended = updates
+    .filter(({ kind, startedAt, endedAt }) => kind !== 'reboot' && startedAt !== '' && endedAt !== '')
+    .toReversed();
   if (ended.length < minPlotPoints) return null;
   const caption = 'Duration of each update and its longest gap between store writes';
   const durations = ended.map((update) => durationMs(update) / 1_000);

@@ -113,6 +113,7 @@ const controls: Record<ControlAction, { label: string; question: string; applies
     question: 'Return the changed hosts to their previous releases',
     applies: ({ requested, revertBegun, deployment, kind, tasks }) =>
       requested !== 'revert' &&
+      kind !== 'reboot' &&
       !revertBegun &&
       (deployment === undefined ||
         (kind === 'update' && allowsRevert(deployment.action) && !crossesFloor({ tasks, deployment }))),
@@ -127,10 +128,10 @@ export function controlButtons(record: UpdateRecord, token: string | null): Tree
   const subject = record.deployment === undefined ? '' : `${record.service}: `;
   const buttons = Object.entries(controls)
     .filter(([, { applies }]) => applies(record))
-    .map(
-      ([action, { label, question }]) =>
-        html`<button key="${action}" name="action" value="${action}" title="${question}" data-ask="${subject}${question}?">${label}</button>`,
-    );
+    .map(([action, { label, question: usual }]) => {
+      const question = record.reboot && action === 'abort' ? 'Reboot no further host' : usual;
+      return html`<button key="${action}" name="action" value="${action}" title="${question}" data-ask="${subject}${question}?">${label}</button>`;
+    });
   return form('/steer', { token, update: record.id }, buttons);
 }
 
