@@ -4,7 +4,7 @@
  */
 
 import { redactCommand } from '../agent/audit/secrets.ts';
-import { parseAs } from '../base/parse-as.ts';
+import { parseAs, parseOrNull } from '../base/parse-as.ts';
 import { isNodeCommand } from '../base/tasks/request.ts';
 import { memberRequestSchema, sessionRequestSchema } from '../cluster/members/client-requests.ts';
 import {
@@ -26,6 +26,7 @@ import type { PeerCertificate, Site } from '../ports/proxy.ts';
 import type { SealedSecret, SealedSecrets } from '../ports/services.ts';
 import type { SnapshotTask } from '../ports/snapshots.ts';
 import { publicNames } from '../release/parts.ts';
+import { rebootCommandSchema } from '../services/messages/reboots.ts';
 import { buildRequestSchema, instanceCommands } from '../services/messages.ts';
 import type {
   BuildInputMessage,
@@ -243,4 +244,12 @@ export function instanceCommand(message: InstanceRequestMessage): AuditText | nu
     // The handler refuses it, and the outcome has the reason.
     return { what: `service ${message.service}: invalid command` };
   }
+}
+
+export function rebootCommand({ json }: DocumentMessage): AuditText | null {
+  const command = parseOrNull(json, rebootCommandSchema);
+  if (command === null) return { what: 'reboot: invalid command' };
+  if (command.does === 'inspect') return null;
+  const what = { hold: 'drain for a reboot', release: 'end drain for a reboot', reboot: 'reboot this host' };
+  return { what: `${what[command.does]}, update ${command.updateId}, epoch ${command.epoch}` };
 }

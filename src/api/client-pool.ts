@@ -4,9 +4,10 @@ import { createTail } from '../base/process-output.ts';
 import { defaultTaskTimeoutMs } from '../base/tasks/request.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import type { AgentClient, ClientPool, NodeHealth, Task, TaskResult } from '../ports/agent.ts';
+import type { RebootPorts } from '../ports/reboots.ts';
 import { instanceCommands, type ServiceAgents } from '../services/messages.ts';
 import { type Channel, type ChannelSettings, createChannel } from './channel.ts';
-import { readInstanceResult, readNodeHealth, readNodeTraffic } from './documents.ts';
+import { readInstanceResult, readNodeHealth, readNodeTraffic, readRebootFacts } from './documents.ts';
 import { fromStatus, isUnknownCall, olderNodesError } from './errors.ts';
 import { asJson, queryMs } from './method-row.ts';
 import { type AgentPorts, agentMethods, agentPorts } from './methods.ts';
@@ -155,6 +156,12 @@ export class GrpcClientPool implements ClientPool {
       return readNodeTraffic((await call).json, address);
     },
   });
+
+  readonly commandReboot: RebootPorts['ask'] = async ({ nodeId, address }, command) => {
+    const limits = { timeoutMs: this.#timeoutMs(agentMethods.CommandReboot) };
+    const call = this.#serviceChannel(address, nodeId).unary(this.#proto.agent.CommandReboot, asJson(command), limits);
+    return readRebootFacts((await explainOlder(call, nodeId, '0.7.0')).json, address);
+  };
 
   /** Fails the active calls to this address with 'unavailable' and closes the connection. */
   closeConnection(address: string): void {

@@ -36,10 +36,12 @@ import { ClusterError } from '../errors.ts';
 import type { NodeHealth } from '../ports/agent.ts';
 import type { BuildAdmission } from '../ports/builds.ts';
 import type { DiskUsage } from '../ports/disks.ts';
+import type { RebootFacts } from '../ports/reboots.ts';
 import type { Labels } from '../ports/services.ts';
 import type { TrafficView } from '../ports/traffic.ts';
 import type { TargetNode } from '../project/pack.ts';
 import { diskUsageSchema } from '../services/messages/disks.ts';
+import { rebootFactsSchema } from '../services/messages/reboots.ts';
 import { nodeTrafficSchema, type ServiceTraffic } from '../services/messages/traffic.ts';
 import {
   type InstanceCommand,
@@ -328,6 +330,9 @@ export const readLogPage = (json: string, address: string): LogPage =>
 
 export const readDiskUsage = (json: string, address: string): DiskUsage[] =>
   parseDocument(diskUsageSchema, 'the usage of disks', json, address).checked;
+
+export const readRebootFacts = (json: string, address: string): RebootFacts =>
+  parseDocument(rebootFactsSchema, 'the facts for a reboot', json, address).checked;
 
 export const readNodeTraffic = (json: string, address: string): ServiceTraffic[] =>
   parseDocument(nodeTrafficSchema, "a node's figures", json, address).checked;

@@ -209,6 +209,7 @@ describe('authorise', () => {
       `${agent}/ReportInstance`,
       `${agent}/ReportTraffic`,
       `${agent}/CommandInstance`,
+      `${agent}/CommandReboot`,
       `${cluster}/ListEndpoints`,
       `${worker}/Attach`,
       `${worker}/Ask`,

@@ -12,6 +12,7 @@ import { rebootRequestSchema } from '../cluster/reboot/api.ts';
 import type { ServiceControl } from '../deploy/service-api.ts';
 import type { Survey } from '../deploy/views/survey.ts';
 import { type DiskUsage, measureMs } from '../ports/disks.ts';
+import { rebootCommandSchema } from '../services/messages/reboots.ts';
 import { trafficQuerySchema } from '../services/messages/traffic.ts';
 import { type LogPage, type LogQuery, logQuerySchema } from '../services/messages.ts';
 import * as describe from './audit-texts.ts';
@@ -112,6 +113,15 @@ export const agentMethods = {
       const { command, request } = requests.parseCommand(message);
       return services.agent.call(service, command, request);
     },
+    unredacted: true,
+  },
+  CommandReboot: {
+    roles: nodes,
+    nodes: { only: 'leader', mustBeKnown: true },
+    audit: describe.rebootCommand,
+    // A hold waits for the proxy's open requests.
+    timeoutMs: changeMs + queryMs,
+    serve: ({ json }, { services }) => services.reboot(parseRequest(json, rebootCommandSchema, 'reboot')),
     unredacted: true,
   },
   ReadServiceLog: {

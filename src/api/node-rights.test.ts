@@ -70,6 +70,7 @@ describe('node permissions', () => {
       ExecuteTask: 'yes',
       Drain: 'yes',
       CommandInstance: 'yes',
+      CommandReboot: 'yes',
       ReportInstance: 'yes',
       ReportTraffic: 'yes',
     };
@@ -81,6 +82,7 @@ describe('node permissions', () => {
       ExecuteTask: 'stale-epoch',
       Drain: 'stale-epoch',
       CommandInstance: 'stale-epoch',
+      CommandReboot: 'stale-epoch',
       ReportInstance: 'yes',
       ReportTraffic: 'yes',
     };
@@ -92,6 +94,7 @@ describe('node permissions', () => {
       ExecuteTask: 'denied',
       Drain: 'denied',
       CommandInstance: 'denied',
+      CommandReboot: 'denied',
       ReportInstance: 'denied',
       ReportTraffic: 'denied',
     };
@@ -232,11 +235,17 @@ describe('a node without a store', () => {
   it('answers health checks before its first membership read, and checks commands against the store', async () => {
     const { store } = memoryStore(cluster);
     const callers = callersFromStore({ store, membership: { member: () => null }, lastLeader: () => null });
-    const { HealthCheck, ExecuteTask, Drain, CommandInstance, ...others } = await allowed('n1', {
+    const { HealthCheck, ExecuteTask, Drain, CommandInstance, CommandReboot, ...others } = await allowed('n1', {
       callers,
       olderBuilds: false,
     });
-    expect([HealthCheck, ExecuteTask, Drain, CommandInstance]).toEqual(['yes', 'yes', 'yes', 'yes']);
+    expect([HealthCheck, ExecuteTask, Drain, CommandInstance, CommandReboot]).toEqual([
+      'yes',
+      'yes',
+      'yes',
+      'yes',
+      'yes',
+    ]);
     expect(new Set(Object.values(others))).toEqual(new Set(['unavailable', 'denied']));
   });
 
@@ -253,6 +262,7 @@ describe('a node without a store', () => {
     const callers = { member: async () => null, now: async () => null };
     const refused = {
       CommandInstance: 'unavailable',
+      CommandReboot: 'unavailable',
       ReportInstance: 'unavailable',
       ReportTraffic: 'unavailable',
       TransferService: 'unavailable',

@@ -1,6 +1,7 @@
 /** What AgentService needs from the services on this node, and who may transfer their releases. */
 import { ClusterError } from '../errors.ts';
 import type { DiskUsage } from '../ports/disks.ts';
+import type { RebootCommand, RebootFacts } from '../ports/reboots.ts';
 import type { Direction, ServeRequest } from '../ports/transfer.ts';
 import type { RunBuild } from '../services/build-protocol.ts';
 import type { LogPage, LogQuery, ServiceAgent } from '../services/messages.ts';
@@ -16,6 +17,7 @@ export interface NodeServices {
   agent: ServiceAgent;
   logs(query: LogQuery): Promise<LogPage>;
   diskUsage(): Promise<DiskUsage[]>;
+  reboot(command: RebootCommand): Promise<RebootFacts>;
   run: RunOneOff;
   build: RunBuild;
   /** Whether an operator has created the service. */

@@ -34,6 +34,7 @@ const nodeServices: NodeServices = {
   agent: { call: (async (_, command) => (command === 'report' ? fakeReport : null)) as ServiceAgent['call'] },
   logs: async () => ({ lines: [], cursor: '', more: false }),
   diskUsage: async () => [],
+  reboot: async () => ({ bootId: '' }),
   run: async () => 0,
   build: () => expect.unreachable(),
   exists: async (service) => service === 'shop',

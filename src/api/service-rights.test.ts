@@ -48,7 +48,10 @@ type Row = [method: string, request: object, allowed: '' | 'ci' | 'worker' | 'ci
 const each = (names: string, allowed: Row[2]): Row[] => names.split(' ').map((name) => [name, {}, allowed]);
 
 const table: Row[] = [
-  ...each('ExecuteTask Drain ListChanges ReportInstance CommandInstance PlanUpdate StartUpdate SetQuarantine', ''),
+  ...each(
+    'ExecuteTask Drain ListChanges ReportInstance CommandInstance CommandReboot PlanUpdate StartUpdate SetQuarantine',
+    '',
+  ),
   ...each('ApproveNode ChangeMembers ListNotices ChangeNotices CheckCertificate CreateService ApproveDeployment', ''),
   ...each('ListSecrets ListRecipients ListLabels ChangeLabels ChangeDomains ChangeSchedule RunCommand', ''),
   ...each('HealthCheck GetStatus ListUpdates ListReleases Attach Ask', 'worker'),

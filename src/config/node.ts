@@ -143,6 +143,8 @@ const nodeConfigSchema = z.strictObject({
   probationMs: ms.default(600_000),
   /** Allow `claudecluster exec` on this node. Default: true, except on installed hosts. */
   exec: z.boolean().optional(),
+  /** Allow `claudecluster nodes reboot` for this host. Only root's program reads it. Default: true. */
+  reboot: z.boolean().optional(),
   /** Size and number of the audit log's files. */
   audit: z
     .strictObject({

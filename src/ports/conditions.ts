@@ -15,7 +15,7 @@ export type ConditionCode =
   | 'update.unreadable'
   | 'backup.failed'
   | 'certificate.ends-soon'
-  | `node.${'away' | 'pending' | 'unhealthy' | 'clock' | 'disk-low' | 'old-release'}`
+  | `node.${'away' | 'pending' | 'unhealthy' | 'clock' | 'disk-low' | 'reboot-needed' | 'old-release'}`
   | `service.${'unhealthy' | 'missing' | 'crash-loop' | 'guard-bypassed' | 'damaged' | 'unplaced' | 'proxy'}`
   | `service.${'errors' | 'database-down' | 'redis-down' | 'out-of-memory' | 'old-release' | 'target-missing'}`
   | `service.${'quorum-lost' | 'member-missing' | 'singleton-unknown' | 'singleton-down'}`

@@ -87,6 +87,8 @@ export interface NodeInfo {
   clockAheadMs?: number;
   /** Absent without any, if it is offline, and in older releases. */
   lowDisks?: LowDisk[];
+  /** Why its host needs a reboot, if it does. */
+  rebootNeed?: string;
   /** Its instances, by service. Absent if it has none or is offline, and in older releases. */
   services?: Record<string, InstanceSummary>;
   /** The IP addresses for the DNS records of domains, from its configuration. Also known while it is offline. */

@@ -48,6 +48,8 @@ export const helperUnit = 'claudecluster-helper.path';
 export const requestsOf = (own: string): string => join(own, 'requests');
 /** The directory of the root helper's answers. */
 export const answersOf = (run: string): string => join(run, 'answers');
+/** It exists once root has accepted a reboot. */
+export const rebootMarkOf = (run: string): string => join(run, 'rebooting');
 
 /** The sandbox units: for operators' commands, for self-tests, and for rsync sending or receiving a release. */
 export type Sandbox = 'task' | 'self-test' | 'send' | 'receive';

@@ -3,12 +3,14 @@ import { createServer } from 'node:net';
 import { answerLine, exchangeLine } from '../base/line-socket.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 
-const idleMs = 60_000;
 const connectionMs = 600_000;
 const responseLengthMax = 2 << 20;
 
-/** Serves the socket that systemd passed. Without `stay`, it lets the process exit after a minute without a request. */
-export function serveOnDemand(handle: (request: unknown) => Promise<object>, { stay = false } = {}): void {
+/** Serves the socket that systemd passed. Without `stay`, it lets the process exit after `idleMs` without a request. */
+export function serveOnDemand(
+  handle: (request: unknown) => Promise<object>,
+  { stay = false, idleMs = 60_000 } = {},
+): void {
   const respond = async (line: string): Promise<string> => {
     try {
       return JSON.stringify({ answer: await handle(JSON.parse(line)) });

@@ -180,6 +180,7 @@ export async function createFixture(): Promise<Fixture> {
           agent: { call: no },
           logs: no,
           diskUsage: no,
+          reboot: no,
           run: no,
           build: no,
           exists: no,

@@ -61,9 +61,9 @@ export function createBuilds(deps: BuildDeps): BuildOrders & { run: RunBuild } {
     entries.delete(entry.order.id);
   };
   /** Oldest first. */
-  const entriesOf = (service: string): Entry[] => {
+  const entriesOf = (service?: string): Entry[] => {
     for (const entry of entries.values()) if (clock.nowMs() >= entry.untilMs) forget(entry);
-    return [...entries.values()].filter((entry) => entry.service === service);
+    return [...entries.values()].filter((entry) => service === undefined || entry.service === service);
   };
   const find = (service: string, id: string): Entry | undefined =>
     entriesOf(service).find(({ order }) => order.id === id);

@@ -34,8 +34,8 @@ export interface BuildOrders {
   prepare(service: string, order: BuildOrder, secrets: string): Promise<void>;
   /** Returns the result of a build that has succeeded. Throws ClusterError 'not-found'. */
   result(service: string, id: string): BuildResult;
-  /** Whether a build of the service is about to start, waits or runs. */
-  isActive(service: string): boolean;
+  /** Whether a build of the service is about to start, waits or runs. Default: of any service. */
+  isActive(service?: string): boolean;
 }
 
 export interface CommandDeps {

@@ -115,8 +115,11 @@ export function createHostHold(deps: HostHoldDeps): HostHold {
 const isSame = (one: Holder | null, two: Holder): boolean =>
   one?.service === two.service && one.updateId === two.updateId;
 
-export function heldError(nodeId: string, { service, updateId }: Holder): ClusterError {
-  const what = service === 'claudecluster' ? 'an update of claudecluster' : `a deployment of ${service}`;
+export const describeHolder = ({ service }: Holder): string =>
+  service === 'claudecluster' ? 'an update of claudecluster' : `a deployment of ${service}`;
+
+export function heldError(nodeId: string, holder: Holder): ClusterError {
+  const [{ updateId }, what] = [holder, describeHolder(holder)];
   return new ClusterError('unavailable', `${nodeId} is busy with ${what}`, {
     nodeId,
     seen: updateId || what,

@@ -28,6 +28,7 @@ import type { QuorumResult, ServiceHost } from '../../services/service-host.ts';
 import { addServiceRelease, writeServiceTree } from '../../services/testing/service-tree.ts';
 import { createServiceNode } from './node.ts';
 import type { CheckOutcome, Probe } from './probe.ts';
+import type { RebootHost } from './reboot.ts';
 import { createServiceTransfers } from './transfers.ts';
 import type { WatchFiles } from './watch-files.ts';
 
@@ -102,7 +103,14 @@ function setUp() {
     requireSupport() {},
   });
   const files = { dir: base, askedFile: join(base, 'asked'), bootId };
+  const isRequested = vi.fn(() => false);
   const deps = {
+    rebootHost: {
+      inspect: vi.fn<RebootHost['inspect']>(async () => ({})),
+      quorumCheck: vi.fn(nothing),
+      request: vi.fn(async () => void isRequested.mockReturnValue(true)),
+      isRequested,
+    },
     rotationFiles: createRotationFiles(files),
     watch: vi.fn<WatchFiles>(() => null),
     nodeId: 'n1',
@@ -844,5 +852,71 @@ describe('a member of a quorum', () => {
   it('gives no answer on a node without the service', async () => {
     const answer = await setUp().node.call('shop', 'member', {});
     expect(answer).toMatchObject({ status: null, problem: 'not deployed on this node' });
+  });
+});
+
+describe('a reboot of the host', () => {
+  const order = { updateId: 'u-1', epoch: 2, bootId: readBootId() };
+  const [take, release] = [
+    { does: 'hold', ...order },
+    { does: 'release', ...order },
+  ] as const;
+  const reboot = { does: 'reboot', ...order, acceptDowntime: false } as const;
+  const run = { epoch: 2, id: '0'.repeat(16), schedule: 'report', timeoutMs: 1_000 };
+
+  it('drains the instances and keeps other work out, until its leader falls silent', async () => {
+    const { deploy, node, report, hold, clock } = setUp();
+    await deploy();
+    await node.reboot.ask(take);
+    await clock.pass(40_000);
+    expect((await node.reboot.ask(take)).held).toEqual({ updateId: 'u-1', forMs: 40_000 });
+    expect(await report()).toMatchObject({ rebooting: true, rotation: { state: 'draining' } });
+    await fails(hold('shop'), 'unavailable');
+    await fails(node.call('shop', 'startRun', run), 'unavailable');
+    await clock.pass(60_000);
+    expect((await report()).rotation?.state).toBe('in');
+    expect(await node.reboot.ask(reboot)).toEqual({ bootId: order.bootId });
+  });
+
+  it('waits for a trial, for work that is starting, and for dpkg', async () => {
+    const { activate, commit, node, clock, rebootHost } = setUp();
+    const busyWith = (busy: string) => ({ bootId: order.bootId, busy });
+    await activate();
+    expect(await node.reboot.ask(take)).toEqual(busyWith('a deployment of shop'));
+    await clock.pass(3_000);
+    await commit();
+    expect(await node.reboot.admit(() => node.reboot.ask(take))).toEqual(busyWith('the start of a command'));
+    await node.reboot.ask(take);
+    rebootHost.inspect.mockResolvedValue({ busy: 'dpkg' });
+    await node.reboot.ask(reboot);
+    expect(await node.reboot.ask(release)).toEqual(busyWith('dpkg'));
+  });
+
+  it('is not requested for another boot or update, by a former leader, or without a quorum', async () => {
+    const { node, rebootHost } = setUp();
+    await node.reboot.ask(take);
+    await node.reboot.ask({ ...reboot, bootId: 'earlier' });
+    await node.reboot.ask({ ...reboot, updateId: 'u-0' });
+    await fails(node.reboot.ask({ ...reboot, epoch: 1 }), 'stale-epoch');
+    rebootHost.quorumCheck.mockRejectedValue(new Error('no quorum'));
+    await expect(node.reboot.ask(reboot)).rejects.toThrow('no quorum');
+    expect(rebootHost.request).not.toHaveBeenCalled();
+  });
+
+  it('is requested once, and then holds the host through a release and a restart of the daemon', async () => {
+    const { deploy, node, deps, clock, rebootHost } = setUp();
+    await deploy();
+    await Promise.all([take, reboot, reboot, release].map(node.reboot.ask));
+    expect(rebootHost.request).toHaveBeenCalledOnce();
+    await clock.pass(120_000);
+    for (const daemon of [node, createServiceNode(deps)]) {
+      expect(await daemon.call('shop', 'report', {})).toMatchObject({ rotation: { state: 'draining' } });
+      expect(await daemon.reboot.ask(release)).toMatchObject({ requested: true });
+    }
+  });
+
+  it('is forbidden without the package', async () => {
+    const node = createServiceNode({ ...setUp().deps, rebootHost: undefined });
+    expect(await node.reboot.ask(take)).toEqual({ bootId: order.bootId, forbidden: expect.anything() });
   });
 });

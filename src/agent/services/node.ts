@@ -3,6 +3,7 @@
  * - commands.ts: the leader's commands that change an instance
  * - unheld-commands.ts: its other commands, such as those for jobs, secrets and the proxy
  * - hold.ts: one disruption at a time
+ * - reboot.ts: the leader's commands that drain and reboot the whole host
  * - monitor.ts, disk-facts.ts, instance-status.ts, checks.ts, probe.ts, watch-files.ts: the health of each instance
  * - beside-monitor.ts: that of the process beside `web`
  * - smoke.ts, smoke-page.ts, page-request.ts: the pages that a new process must answer first
@@ -50,12 +51,13 @@ import type { InstanceCommand, InstanceReport, ServiceAgent } from '../../servic
 import { digestsOf } from '../../services/secrets/revisions.ts';
 import type { HostRequest } from '../../services/service-host.ts';
 import { createAnnouncer } from './announce.ts';
-import { type CommandDeps, createChangeCommands, type Handlers } from './commands.ts';
+import { createChangeCommands, type Handlers } from './commands.ts';
 import { findMissingPackages } from './debian-packages.ts';
 import { createHostHold, type Holder, openTrialOf, ownUpdateOf } from './hold.ts';
 import { type InstanceStatus, intervals } from './instance-status.ts';
 import { createMonitor, filesOf, type Monitor, type MonitorDeps } from './monitor.ts';
 import type { RequestPage } from './page-request.ts';
+import { createHostReboot, type HostReboot, type RebootDeps } from './reboot.ts';
 import { describeRotation } from './rotation.ts';
 import { createPagesCommand, noPages } from './serving-pages.ts';
 import { createSmokeTests } from './smoke.ts';
@@ -63,7 +65,7 @@ import { createTrafficRecorder, type RecorderDeps, type TrafficRecorder } from '
 import { createUnheldCommands, type SnapshotSupport } from './unheld-commands.ts';
 
 export interface ServiceNodeDeps
-  extends CommandDeps,
+  extends RebootDeps,
     SnapshotSupport,
     Omit<MonitorDeps, 'onChange'>,
     Pick<RecorderDeps, 'trafficFile' | 'onRequest'> {
@@ -87,6 +89,7 @@ export interface ServiceNode extends ServiceAgent, Pick<TrafficRecorder, 'totals
   summaries(): Record<string, InstanceSummary>;
   /** The deployment that holds the host. Never throws. */
   heldBy(): Holder | null;
+  reboot: HostReboot;
   /** Finds the services that were added or removed without a command, as by a push or an adoption. Never throws. */
   rescan(): void;
 }
@@ -103,6 +106,8 @@ const reportWaitMs = 300;
 const needFreshCounts: InstanceCommand[] = ['hold', 'activate', 'share', 'requests'];
 /** These take effect after their answer, and a heartbeat then wakes the leader. */
 const awaitedCommands: InstanceCommand[] = ['startBeside', 'activate', 'stopBeside', 'rollback', 'operate'];
+/** These start work that needs no hold, and that a reboot would interrupt. */
+const startingCommands: InstanceCommand[] = ['startJob', 'startRun', 'startSnapshotTask', 'prepareBuild'];
 
 export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
   const traffic: TrafficRecorder = createTrafficRecorder({
@@ -120,8 +125,15 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
   const deps = { traffic, smoke: requestPage && createSmokeTests({ ...given, requestPage }), ...given };
   const { nodeId, host, clock, releases } = deps;
   const announcer = createAnnouncer(clock, deps.touch);
+  const reboot: HostReboot = createHostReboot(deps, {
+    otherHolder: () => hold.deployment() ?? ownUpdateOf(deps),
+    onChange() {
+      for (const service of monitors.names()) monitorOf(service)?.status();
+    },
+  });
   const monitors = createMonitors({
     ...deps,
+    isRebooting: () => reboot.holder() !== null,
     onChange() {
       announcer.changed();
       traffic.wake();
@@ -133,7 +145,7 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
   const hold = createHostHold({
     nodeId,
     clock,
-    ownUpdate: () => ownUpdateOf(deps),
+    ownUpdate: () => reboot.holder() ?? ownUpdateOf(deps),
     serviceOnTrial() {
       for (const service of monitors.names()) {
         const updateId = openTrialOf(host.baseOf(service));
@@ -178,11 +190,11 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
       // Only a check proves the soak, and the next regular one may be half a second away.
       else if (monitor && soakLeftMs(before, clock) === 0) await within(clock, reportWaitMs, monitor.check(0));
       const staging = releases.progress?.(service);
-      const heldBy = hold.deployment() ?? ownUpdateOf(deps);
+      const heldBy = hold.deployment() ?? reboot.holder() ?? ownUpdateOf(deps);
       const report = { ...readReport(deps, service, monitor), heldBy, ...(staging && { staging }) };
       // The end of a deployment follows such a report, and `claudecluster services` may follow that at once.
       if (report.trial === null) await announcer.flush();
-      return report;
+      return reboot.holder() === null ? report : { ...report, rebooting: true };
     },
     async facts(service, { requires, withData = true, withProxy, packages = [] }) {
       const secrets = digestsOf(host.baseOf(service), readRevisions(host.baseOf(service)).committed);
@@ -218,7 +230,8 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
         if (deployed) deployingUntilMs.set(deployed, clock.nowMs() + deployingMs);
         if (awaitedCommands.includes(command)) announcer.expectChange();
         if (needFreshCounts.includes(command) && monitorOf(service)?.summary().site) await traffic.refresh();
-        return await handlers[command](service, asked, limits?.signal);
+        const handle = () => handlers[command](service, asked, limits?.signal);
+        return await (startingCommands.includes(command) ? reboot.admit(handle) : handle());
       } catch (thrown) {
         const isSystemError = thrown instanceof Error && 'syscall' in thrown;
         const { code, message, detail } = asClusterError(thrown, isSystemError ? 'disk' : 'internal');
@@ -232,6 +245,7 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
     totals: traffic.totals,
     summaries: monitors.summaries,
     heldBy: hold.deployment,
+    reboot,
     rescan,
   };
 }

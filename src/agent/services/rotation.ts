@@ -12,6 +12,8 @@ export interface RotationDeps {
   logger: Logger;
   /** Absent without `services.listen`. */
   rotationFiles?: RotationFiles | undefined;
+  /** A reboot holds the host, which drains all its instances. Default: none does. */
+  isRebooting?(): boolean;
 }
 
 /** The part of the monitor's status that decides the rotation. */
@@ -88,7 +90,7 @@ export class InstanceRotation {
     // A daemon that has just started must not take a running service out of rotation before it has checked it.
     const wasIn = isUnchecked && recorded?.incarnation === incarnation && recorded.state === 'in';
     const byHealth = health === 'healthy' || wasIn ? 'in' : 'out';
-    const state = this.drain === null ? byHealth : 'draining';
+    const state = this.drain === null && !this.deps.isRebooting?.() ? byHealth : 'draining';
     if (!isUnchecked || state === 'draining' || this.lastResort)
       this.record({ incarnation, state, ...(beside?.state === 'healthy' && { beside: beside.incarnation }) }, isOff);
     this.advance(this.lastResort ? 'in' : state, incarnation);

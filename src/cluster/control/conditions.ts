@@ -115,6 +115,10 @@ function* ofHost(node: NodeStatusView, { update, release: committed }: ClusterSt
   const { nodeId, status, release, trial, certificate, clockAheadMs, lowDisks = [] } = node;
   const nodeIds = [nodeId];
   for (const disk of lowDisks) yield ofDisk(nodeId, disk);
+  if (node.rebootNeed !== undefined) {
+    const [next, parts] = ['claudecluster nodes reboot --if-needed', { nodeIds, detail: node.rebootNeed }];
+    yield condition('node.reboot-needed', 'warning', `${nodeId} needs a reboot`, next, parts);
+  }
   if (certificate !== undefined && certificate.daysLeft < certificateWarningDays) {
     const { until } = certificate;
     const summary = `the certificate of ${nodeId} expires at ${until} and has not been renewed`;

@@ -125,6 +125,7 @@ function viewOf(info: NodeInfo, nowMs: number): NodeStatusView {
     ...expiryOf(info, nowMs),
     ...(clockAheadMs === undefined ? {} : { clockAheadMs }),
     ...(info.lowDisks && { lowDisks: info.lowDisks }),
+    ...(info.rebootNeed && { rebootNeed: info.rebootNeed }),
     trial: null,
     healthy: info.healthy === true,
     reasons: [],

@@ -31,6 +31,8 @@ export interface NodeStatusView {
   lag?: number;
   /** Absent without any. */
   lowDisks?: LowDisk[];
+  /** Why its host needs a reboot, if it does. */
+  rebootNeed?: string;
   healthy: boolean;
   reasons: string[];
   /** Problems on its host that do not make the node unhealthy. */

@@ -30,6 +30,7 @@ export type HeartbeatFields = Pick<
   | 'ingress'
   | 'certificate'
   | 'lowDisks'
+  | 'rebootNeed'
   | 'services'
   | 'protocol'
   | 'memberId'

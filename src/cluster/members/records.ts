@@ -91,6 +91,7 @@ export const nodeRecordSchema = z.looseObject({
   clockAheadMs: z.number().optional(),
   /** Absent without any, and for older builds. */
   lowDisks: lowDisksSchema.optional().catch(undefined),
+  rebootNeed: z.string().max(300).optional().catch(undefined),
   /** Its instances, by service. Absent if it has none, and for older builds. */
   services: instancesSchema.optional(),
   protocol,

@@ -108,20 +108,6 @@ export function composeCluster(context: NodeContext, deps: ClusterDeps): Cluster
     ...(usesExternalEtcd(config) ? { everyMs: 0 } : {}),
     save: (why, timeoutMs) => saveBackup(saveDeps(context, stores), why, timeoutMs),
   });
-  const updater = new RollingUpdater({
-    membership,
-    raft,
-    clientPool,
-    logger,
-    selfNodeId: nodeId,
-    journal,
-    releases: localReleases(config.base, admitReleases(config)),
-    clock,
-    service: config.service,
-    heartbeatMs,
-    stragglers: config.stragglers,
-    ...(usesExternalEtcd(config) ? {} : { backups }),
-  });
   const pinger = createPinger({
     ...{ store, clock, logger, heartbeatMs },
     send: createPingSender(),
@@ -140,6 +126,21 @@ export function composeCluster(context: NodeContext, deps: ClusterDeps): Cluster
     selfNodeId: nodeId,
     heartbeatMs,
     certificatePorts: composeCertificatePorts(context, store),
+  });
+  const updater = new RollingUpdater({
+    membership,
+    raft,
+    clientPool,
+    logger,
+    selfNodeId: nodeId,
+    journal,
+    releases: localReleases(config.base, admitReleases(config)),
+    clock,
+    service: config.service,
+    heartbeatMs,
+    reboots: { store, ask: clientPool.commandReboot, ...deployments.reboots },
+    stragglers: config.stragglers,
+    ...(usesExternalEtcd(config) ? {} : { backups }),
   });
   const knownNodes = (): KnownAddress[] => lastKnownNodes(context, membership);
   const outages: OutageDeps = {

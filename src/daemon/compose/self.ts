@@ -44,7 +44,7 @@ export interface SelfStatusDeps {
   draining(): boolean;
   written: HeartbeatLoop['written'];
   /** The node's instances and low disks. They never affect its health. */
-  instances(): Pick<HeartbeatFields, 'services' | 'lowDisks'>;
+  instances(): Pick<HeartbeatFields, 'services' | 'lowDisks' | 'rebootNeed'>;
 }
 
 export function composeSelfStatus(

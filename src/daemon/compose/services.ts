@@ -14,6 +14,7 @@ import { createRequestLog } from '../../agent/services/request-log.ts';
 import { createServiceTransfers, type ServiceTransfersDeps } from '../../agent/services/transfers.ts';
 import { watchDirectories } from '../../agent/services/watch-files.ts';
 import { createSystemdHost } from '../../agent/systemd/host.ts';
+import { createInstalledRebootHost } from '../../agent/systemd/reboot-host.ts';
 import { sandboxedListJobs } from '../../agent/systemd/sandboxed-lists.ts';
 import type { NodeServices } from '../../api/node-services.ts';
 import { transfersWith } from '../../api/transfer-client.ts';
@@ -50,7 +51,7 @@ export interface LocalServicesDeps {
 
 export interface LocalServices extends Pick<ServiceNode, 'run' | 'summaries' | 'heldBy' | 'totals'> {
   /** Its part of a node's record of at most `recordBytes`. */
-  heartbeatFields(recordBytes: number): Pick<HeartbeatFields, 'services' | 'lowDisks'>;
+  heartbeatFields(recordBytes: number): Pick<HeartbeatFields, 'services' | 'lowDisks' | 'rebootNeed'>;
   /** What other nodes and clients call. */
   served: NodeServices;
   /** Makes `node activate` wait for a deployment that holds the host. */
@@ -100,6 +101,7 @@ export function composeServices(
   const { storeEpoch, updateEnded } = queries;
   const cluster = { storeEpoch, updateEnded, draining, touch };
   const requestLog = createRequestLog(clock);
+  const rebootHost = isInstalled(config) ? createInstalledRebootHost(hostPaths(), clock) : undefined;
   const node = createServiceNode({
     ...shared,
     ...cluster,
@@ -109,6 +111,7 @@ export function composeServices(
     releases,
     builds,
     requireSnapshots: () => requireContract(config, snapshotsContract, 'snapshots'),
+    rebootHost: rebootHost && { ...rebootHost, quorumCheck: queries.quorumCheck },
     probe: probeLoopback,
     isPortOpen,
     requestPage: requestLoopbackPage,
@@ -122,7 +125,11 @@ export function composeServices(
   });
   // Results pass through the node, which notes a kill for memory.
   const run: ServiceHost['run'] = (service, id) => node.call(service, 'run', { id });
-  const runOneOff = createOneOffs({ nodeId, host: { ...host, run }, clock });
+  const request: ServiceHost['request'] = (service, asked) =>
+    asked.verb === 'start-one-off'
+      ? node.reboot.admit(() => host.request(service, asked))
+      : host.request(service, asked);
+  const runOneOff = createOneOffs({ nodeId, host: { ...host, run, request }, clock });
   const mayFetch: NodeServices['mayFetch'] = (caller, service) =>
     queries.mayFetch({ nodeId: caller, service, release: '', revoked: false });
   /** A build may leave a service that was never deployed. The leader removes one with data, because it decides about that. */
@@ -144,9 +151,9 @@ export function composeServices(
   return {
     summaries,
     heartbeatFields(recordBytes) {
-      const lowDisks = diskWatch.lowDisks();
-      if (lowDisks.length === 0) return servicesField(summaries(), recordBytes);
-      return { lowDisks, ...servicesField(summaries(), recordBytes - Buffer.byteLength(JSON.stringify(lowDisks))) };
+      const [lowDisks, rebootNeed] = [diskWatch.lowDisks(), rebootHost?.need()];
+      const ofHost = { ...(lowDisks.length > 0 && { lowDisks }), ...(rebootNeed && { rebootNeed }) };
+      return { ...ofHost, ...servicesField(summaries(), recordBytes - Buffer.byteLength(JSON.stringify(ofHost))) };
     },
     heldBy: node.heldBy,
     totals: node.totals,
@@ -172,6 +179,7 @@ export function composeServices(
         return runOneOff(request, io);
       },
       build: builds.run,
+      reboot: node.reboot.ask,
       diskUsage: shareMeasurements(disks, clock),
       exists: exists ?? (async () => false),
       mayFetch,
@@ -181,7 +189,7 @@ export function composeServices(
     withHostHold: (inner) => ({
       ...inner,
       quorumCheck: async (query) => {
-        const holder = node.heldBy();
+        const holder = node.heldBy() ?? node.reboot.holder();
         if (holder !== null) throw heldError(nodeId, holder);
         await inner.quorumCheck(query);
       },

@@ -1,5 +1,6 @@
 /** Assembles what a voter serves: the node socket, the gRPC services, metrics and the page. */
 
+import type { ClusterQueries } from '../../agent/node/cluster-queries.ts';
 import { createGrpcServer, type GrpcServer } from '../../api/server.ts';
 import { createWorkerService } from '../../api/worker-service.ts';
 import type { Attached } from '../../cluster/members/attached.ts';
@@ -17,13 +18,16 @@ import type { WriteProbe } from '../write-probe.ts';
 import { composeAgent, type LocalWork } from './agent.ts';
 import type { VoterCore } from './cluster.ts';
 import type { StoreContext } from './context.ts';
-import { type FindEtcd, watchNextEtcd, withEtcdCheck } from './etcd-binary.ts';
+import type { watchNextEtcd } from './etcd-binary.ts';
 import { serveMetrics } from './metrics.ts';
 import { serveVoterPage } from './page.ts';
 import type { LocalServices } from './services.ts';
 
 export interface VoterServiceParts {
-  findEtcd: FindEtcd | null;
+  /** Undefined with an external etcd. */
+  nextEtcd: ReturnType<typeof watchNextEtcd> | undefined;
+  /** This voter's own. */
+  queries: ClusterQueries;
   work: LocalWork;
   local: LocalServices;
   attached: Attached;
@@ -42,7 +46,7 @@ export interface VoterServices {
 export function composeVoterServices(
   context: StoreContext,
   core: VoterCore,
-  { findEtcd, work, local, attached, probe, renew }: VoterServiceParts,
+  { nextEtcd, queries, work, local, attached, probe, renew }: VoterServiceParts,
 ): VoterServices {
   const { config, managed, clock, logger, tls, audit, revoked } = context;
   const { nodeId, own, listen } = config;
@@ -51,16 +55,13 @@ export function composeVoterServices(
   const { store, admin } = core.stores;
   const { membership } = presence;
   const { tasks, verifier } = work;
-  const nextEtcd = findEtcd === null ? undefined : watchNextEtcd(findEtcd, clock);
   const nodeSocket = createNodeSocket({
     base: own,
     renew,
     nodeId,
     clock,
     logger,
-    queries: local.withHostHold(
-      nextEtcd === undefined ? answers(nodeId) : withEtcdCheck(answers(nodeId), { nodeId, nextEtcd, raft }),
-    ),
+    queries: local.withHostHold(queries),
     warm: () => Promise.allSettled([raft.getPeers(), readClusterEpoch(store)]),
     draining: presence.isDraining,
   });
@@ -71,7 +72,7 @@ export function composeVoterServices(
     verifier,
     tasks,
     nodeSocket,
-    queries: answers(nodeId),
+    queries,
     services: local,
     waitsFor: () => core.updater.waitsFor(),
     ...(nextEtcd === undefined ? {} : { nextEtcd }),

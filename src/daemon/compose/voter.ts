@@ -27,7 +27,7 @@ import type { LocalWork } from './agent.ts';
 import { composeCluster, composeNotifications, composePresence, type VoterCore } from './cluster.ts';
 import type { StoreContext } from './context.ts';
 import { composeMember, composeStores } from './etcd.ts';
-import { type FindEtcd, requireEtcd } from './etcd-binary.ts';
+import { type FindEtcd, requireEtcd, watchNextEtcd, withEtcdCheck } from './etcd-binary.ts';
 import { composeServices, type LocalServices } from './services.ts';
 import { runAdmission } from './voter-admission.ts';
 import { composeVoterCertificates } from './voter-certificates.ts';
@@ -59,7 +59,9 @@ export function composeVoter(context: StoreContext, work: LocalWork, { findEtcd,
   const control = redirect ?? ownControl;
   const { raft, journal } = cluster;
   const deployments = { ...cluster.deployments, control: redirect ?? cluster.deployments.control };
-  const queries = cluster.answers(nodeId);
+  const nextEtcd = findEtcd === null ? undefined : watchNextEtcd(findEtcd, clock);
+  const answers = cluster.answers(nodeId);
+  const queries = nextEtcd === undefined ? answers : withEtcdCheck(answers, { nodeId, nextEtcd, raft });
   const local: LocalServices = composeServices(context, {
     queries,
     touch: presence.heartbeat.touch,
@@ -74,7 +76,8 @@ export function composeVoter(context: StoreContext, work: LocalWork, { findEtcd,
   const running = async (): Promise<string | null> => (await journal.current())?.id ?? null;
   const probe = everyMs === 0 ? null : createWriteProbe({ store, clock, nodeId, everyMs, running });
   const services = composeVoterServices(context, core, {
-    findEtcd,
+    nextEtcd,
+    queries,
     work,
     local,
     attached,

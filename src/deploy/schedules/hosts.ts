@@ -60,7 +60,7 @@ export async function findHost(
     (state === 'healthy' || web === 'healthy') && releases.includes(trial?.knownGood ?? installed);
   for (const { node } of order.slice(0, maxAsked)) {
     const report = (await pollReports(deps, service, [node])).reports.get(node.nodeId);
-    if (report !== undefined && isFit(report)) return node.nodeId;
+    if (report !== undefined && !report.rebooting && isFit(report)) return node.nodeId;
   }
   return null;
 }

@@ -105,11 +105,13 @@ export function healthCheck(
   };
 }
 
+/** Each check is a TLS handshake, so a host sends only about five a second, however many services it has. */
+export const peerCheckMs = (sites: ServedService['site'][]): number =>
+  2_000 * Math.ceil(sites.reduce((sum, { forwardTo }) => sum + forwardTo.length, 0) / 10);
+
 export function peerBackends(input: ProxyInput, { name, site }: ServedService): string[] {
   if (site.forwardTo.length === 0) return [];
-  // Each check is a TLS handshake, so a host sends only about five a second, however many services it has.
-  const all = input.services.reduce((sum, service) => sum + service.site.forwardTo.length, 0);
-  const everyMs = 2_000 * Math.ceil(all / 10);
+  const everyMs = peerCheckMs(input.services.map((service) => service.site));
   const check = [
     'option httpchk',
     `http-check send meth OPTIONS uri / ver HTTP/1.1 hdr host ${name}`,

@@ -21,7 +21,7 @@ import {
 } from './files.ts';
 import { isCertificateFile, type ProxyMap, parseBackend, type ServedService } from './maps.ts';
 import { digestOf, type Rendered, render } from './render.ts';
-import { waitScript } from './wait-script.ts';
+import { leavingMark, waitScript } from './wait-script.ts';
 
 export interface SyncOptions {
   /** 'retry' also tries a configuration that HAProxy has refused before. Default: only if the text is new. */
@@ -199,6 +199,7 @@ function mapChanges(file: string, has: ProxyMap, wanted: ProxyMap): string[] {
 
 async function applyAtRuntime(host: ProxyHost, rendered: Rendered): Promise<boolean> {
   const has = await showMap(host, 'routes.map');
+  has.delete(leavingMark);
   const routes = new Map(rendered.routes);
   const steps = { [sitesMark]: () => applySites(host, rendered), [peerMark]: () => applyPeerCertificate(host) };
   let isDone = true;

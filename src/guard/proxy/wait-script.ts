@@ -10,6 +10,9 @@ const repeatAfterMs = 200;
 /** What a proxy answers to the check of another one. Older proxies take `lastResort` for `down`. */
 export const standings = { healthy: 200, starting: 404, lastResort: 409, down: 503 };
 
+/** Its entry in routes.map has the time until which other hosts should avoid this one (leave.ts). */
+export const leavingMark = ':leaving';
+
 export const waitScript = `${healthScript}
 local sites = Map.new("sites.map", Map._str)
 
@@ -47,7 +50,9 @@ end
 core.register_action("pause", { "http-req" }, function() core.msleep(${repeatAfterMs}) end)
 
 core.register_action("standing", { "http-req" }, function(txn)
-  txn:set_var("txn.standing", standingHere(txn, txn:get_var("txn.route")))
+  local here = standingHere(txn, txn:get_var("txn.route"))
+  if here == ${standings.healthy} and nowMs() < tonumber(routes:lookup("${leavingMark}") or 0) then here = ${standings.lastResort} end
+  txn:set_var("txn.standing", here)
 end)
 
 core.register_action("wait", { "http-req" }, function(txn)

@@ -1,0 +1,54 @@
+/** Finds out why a host needs a reboot. `root` is the root directory, which tests replace. */
+import { readdirSync, readFileSync, statSync } from 'node:fs';
+import { basename, join } from 'node:path';
+import { orElse } from '../../base/files.ts';
+import { hostPaths } from '../../systemd/host-paths.ts';
+
+const read = (...path: string[]): string => orElse(() => readFileSync(join(...path), 'utf8'), '');
+const list = (...path: string[]): string[] => orElse(() => readdirSync(join(...path)), []);
+const byVersion = (one: string, two: string): number => one.localeCompare(two, 'en', { numeric: true });
+/** Viewers read these names. */
+const plain = (name: string): string => name.replace(/[^\w.+~-]/g, '?').slice(0, 40);
+
+/** Returns '' if it needs none. @param bootedAtMs by the wall clock */
+export function findNeed(root: string, bootedAtMs: number): string {
+  const files = replacedFiles(root);
+  const more = files.length > 2 ? ` and ${files.length - 2} more` : '';
+  const ofFiles = files.length > 0 && `processes still use the old ${files.slice(0, 2).join(', ')}${more}`;
+  return [newerKernel(root, bootedAtMs), ofFiles].filter(Boolean).join('; ');
+}
+
+/** A kernel that the last boot has passed over does not count, as in a container, or if an operator chose the old one. */
+function newerKernel(root: string, bootedAtMs: number): string {
+  const running = read(root, 'proc/sys/kernel/osrelease').trim();
+  const newest = list(root, 'boot')
+    .filter((name) => /^vmlinu[xz]-\d(?!.*\.dpkg-)/.test(name))
+    // dpkg keeps the time of modification that a file has in its package.
+    .filter((name) => orElse(() => statSync(join(root, 'boot', name)).ctimeMs, 0) > bootedAtMs)
+    .map((name) => name.slice('vmlinuz-'.length))
+    .sort(byVersion)
+    .at(-1);
+  if (newest === undefined || byVersion(newest, running) < 0) return '';
+  return newest === running
+    ? `kernel ${plain(running)} was updated after the boot`
+    : `kernel ${plain(newest)} is installed, and ${plain(running)} runs`;
+}
+
+/** Only the system's code counts: no pruned release, temporary file or shared memory. */
+const replacedCode = /^\S+ ..x. \S+ \S+ \d+ +(\/(?:usr|opt|s?bin|lib\w*)\/.*?)(?:\.dpkg-\w+)? \(deleted\)$/gm;
+const ourUnit = /\/claudecluster[^/\n]*\.service$/m;
+
+function replacedFiles(root: string): string[] {
+  const ownNode = join(hostPaths().package, 'node');
+  const sizeOf = (...path: string[]): number => orElse(() => statSync(join(root, ...path)).size, -1);
+  const names = new Set<string>();
+  for (const pid of list(root, 'proc')) {
+    if (!/^\d+$/.test(pid) || !ourUnit.test(read(root, 'proc', pid, 'cgroup'))) continue;
+    for (const [, path = ''] of read(root, 'proc', pid, 'maps').matchAll(replacedCode)) {
+      // Every upgrade of our package writes its Node.js again, mostly in the same version.
+      const isSame = path === ownNode && [-1, sizeOf(path)].includes(sizeOf('proc', pid, 'exe'));
+      if (!isSame) names.add(plain(basename(path)));
+    }
+  }
+  return [...names].sort();
+}
