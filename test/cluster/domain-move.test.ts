@@ -84,7 +84,9 @@ longer('a service that has lost its domain rolls back, and takes the domain back
 longer('a built front end takes a protected domain, and routes a path to the old service without a gap', async () => {
   const access = { allow: ['127.0.0.1'] };
   await client.deploy(release('shop', '3.0.0', { manifest: { access } }));
-  const front = release('front', '1.0.0', { manifest: { access, routes: { '/api': 'shop' }, build: 'echo built' } });
+  const front = release('front', '1.0.0', {
+    manifest: { access, routes: { '/api': 'shop' }, build: 'echo built', runtime: 'none' },
+  });
   await expectServedBy('shop', () => client.deploy(front, 0, take), '/api');
   await expectServedBy('front', () => client.run(['services', 'remove', 'shop', '--yes']));
 });

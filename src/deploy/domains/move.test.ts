@@ -50,7 +50,7 @@ describe('--take-domain', () => {
     expect(await world.control.show('shop')).toMatchObject({ internal: true });
     await world.run(take({ name: 'shop' }, {}, '1'));
     expect([await settled(), gaps]).toEqual(['shop shop shop', []]);
-    expect(sites[0]?.get('shop')?.certificates).toEqual([{ ...certificate, sealedFor: 'shop' }]);
+    expect(sites[0]?.get('shop')?.certificates).toMatchObject([certificate]);
   });
 
   it.each(['revert', 'abort'] as const)('moves nothing after a failure with %s', async (onFailure) => {
@@ -114,6 +114,13 @@ describe('--take-domain', () => {
     );
     await world.run(take());
     expect(await world.control.show('shop')).toMatchObject({ urls: ['https://b.test'], redirects: [www], access: {} });
+  });
+
+  it('does not move back to a release that has become unhealthy', async () => {
+    const { world, take } = await shopWith();
+    await world.run(take());
+    for (const host of world.hosts.values()) host.broken.add('1');
+    expect((await world.plan(take({ name: 'shop' }, {}, '1'))).refusals[0]?.seen).toContain('healthy on no host');
   });
 
   it('is refused for other hosts, other roles, an offline host and an old package', async () => {

@@ -12,6 +12,7 @@ import { domainsMax, protocol6Needs } from '../../release/service-spec.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
 import type { Definition } from '../model/definition.ts';
+import { reportedWeb } from '../model/processes.ts';
 import { nameSome } from '../model/task-rules.ts';
 import { hostsOf } from './plan-sites.ts';
 import { domainsOf, type Names, namesOf, ownerOf, replaceNames, servedNames, withNames } from './rules.ts';
@@ -92,7 +93,13 @@ export function refuseMoves(input: DeployInput): Refusal[] {
     found.push(refusal('domain', null, seen, 'the same hosts, because DNS leads to them', next));
   }
   // A move back needs no commit, and may be the way out of an outage.
-  const offline = definition?.current === target.version.buildHash ? [] : own.filter((id) => !input.reports.has(id));
+  const isCommitted = definition?.current === target.version.buildHash && !definition.stopped;
+  if (isCommitted && ![...input.reports.values()].some((report) => reportedWeb(report) === 'healthy')) {
+    const seen = `${request.service} already has this release, and is healthy on no host`;
+    const next = `run \`claudecluster restart ${request.service}\` first, or deploy a fixed release`;
+    found.push(refusal('domain', null, seen, 'a service that answers', next));
+  }
+  const offline = isCommitted ? [] : own.filter((id) => !input.reports.has(id));
   if (offline.length > 0) {
     const seen = `${request.service} cannot commit on ${nameSome(offline)}: no response`;
     const next = 'start the daemon there, or run `claudecluster nodes remove`';
