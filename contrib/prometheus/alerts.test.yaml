@@ -15,6 +15,16 @@ tests:
       - { eval_time: 10m, alertname: ClaudeclusterNoLeader, exp_alerts: [] }
       - { eval_time: 10m, alertname: ClaudeclusterNoMargin, exp_alerts: [] }
       - { eval_time: 10m, alertname: ClaudeclusterUpdateFailed, exp_alerts: [] }
+  - name: a slow planned reboot fires no alert
+    interval: 1m
+    input_series:
+      - { series: 'claudecluster_nodes_rebooting{instance="n1"}', values: "1x15" }
+      - { series: 'claudecluster_quorum_margin{instance="n1"}', values: "0x15" }
+      - { series: 'claudecluster_voters{instance="n1"}', values: "3x15" }
+      - { series: 'claudecluster_nodes{instance="n1",status="offline"}', values: "1x15" }
+    alert_rule_test:
+      - { eval_time: 14m, alertname: ClaudeclusterNoMargin, exp_alerts: [] }
+      - { eval_time: 14m, alertname: ClaudeclusterNodeAway, exp_alerts: [] }
   - name: a voter that stays offline fires NoMargin and NodeAway
     interval: 1m
     input_series:

@@ -21,14 +21,19 @@ groups:
           runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#no-writes'
       - alert: ClaudeclusterNoMargin
         # One voter alone, or two, have no margin to lose.
-        expr: max without (instance) (claudecluster_quorum_margin) < 1 and max without (instance) (claudecluster_voters) > 2
+        expr: >-
+          max without (instance) (claudecluster_quorum_margin) < 1 and max without (instance) (claudecluster_voters) > 2
+          unless max without (instance) (claudecluster_nodes_rebooting) == 1
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: The cluster loses quorum if one more voter fails.
           runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#no-quorum-margin'
       - alert: ClaudeclusterNodeAway
-        expr: max without (instance) (claudecluster_nodes{status="offline"}) > 0
+        expr: >-
+          max without (instance) (claudecluster_nodes{status="offline"}) > 0
+          unless ignoring (status)
+          max without (instance, status) (claudecluster_nodes{status="offline"}) <= max without (instance) (claudecluster_nodes_rebooting)
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -103,6 +108,7 @@ groups:
           and max without (instance, state) (claudecluster_service_instances{state="healthy"}) > 0
           and max without (instance) (claudecluster_service_enabled) == 1
           and max without (instance) (claudecluster_service_deployment_running) == 0
+          unless ignoring (service) max without (instance) (claudecluster_nodes_rebooting) == 1
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -153,6 +159,7 @@ groups:
         expr: >-
           max without (instance, state) (claudecluster_service_singleton_state{state="healthy"}) == 0
           and ignoring (process) max without (instance) (claudecluster_service_enabled) == 1
+          unless ignoring (service, process) max without (instance) (claudecluster_nodes_rebooting) == 1
         for: 5m
         labels: { severity: critical }
         annotations:
@@ -173,6 +180,7 @@ groups:
           max without (instance) (claudecluster_service_members_up) < max without (instance) (claudecluster_service_members)
           and max without (instance) (claudecluster_service_enabled) == 1
           and max without (instance) (claudecluster_service_deployment_running) == 0
+          unless ignoring (service) max without (instance) (claudecluster_nodes_rebooting) == 1
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -252,7 +260,7 @@ groups:
       - alert: ClaudeclusterCondition
         expr: >-
           max without (instance)
-          (claudecluster_condition{code=~"node.disk-low|service.(errors|database-down|redis-down|out-of-memory)"}) > 0
+          (claudecluster_condition{severity!="info",code=~"node.disk-low|service.(errors|database-down|redis-down|out-of-memory)"}) > 0
         annotations:
           summary: "{{ $labels.subject }} has the condition {{ $labels.code }}."
           runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#condition'

@@ -74,8 +74,9 @@ async function endUpdate({ journal, logger }: CompleteRecoveryDeps): Promise<voi
   try {
     const running = await journal.current();
     if (running === null) return;
-    const requiredAction =
-      "the cluster was recovered during this update: check each node's release with `claudecluster status`, then update again";
+    const requiredAction = running.reboot
+      ? 'the cluster was recovered during this reboot: check `claudecluster status`'
+      : "the cluster was recovered during this update: check each node's release with `claudecluster status`, then update again";
     await journal.request(running.id, (record) => finish(record, 'failed', requiredAction));
   } catch (thrown) {
     const error = asClusterError(thrown);

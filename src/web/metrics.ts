@@ -2,6 +2,7 @@
 
 import { Counter, collectDefaultMetrics, Gauge, Histogram, type OpenMetricsContentType, Registry } from 'prom-client';
 import type { ClusterStatus } from '../cluster/control/status.ts';
+import { rebootingNode } from '../cluster/reboot/expected.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import type { ServiceView } from '../deploy/service-api.ts';
 import { conditionsOf } from '../deploy/views/conditions.ts';
@@ -90,7 +91,8 @@ export function createMetrics(deps: MetricsDeps): Metrics {
     margin: gauge('quorum_margin', 'How many more voters may fail before the quorum is lost.'),
     ill: gauge('nodes_unhealthy', 'Nodes that are online but unhealthy.'),
     stragglers: gauge('stragglers', "Nodes that do not run the cluster's release; 0 during an update."),
-    running: gauge('update_running', 'Whether an update is running.'),
+    running: gauge('update_running', 'Whether an update or a rolling reboot is running.'),
+    rebooting: gauge('nodes_rebooting', '1 from the planned reboot of a host until it is healthy again or times out.'),
     waited: gauge('update_wait_seconds', "Duration of the update's current wait."),
     limit: gauge('update_wait_limit_seconds', "Timeout of the update's current wait; 0 means no timeout."),
     quarantined: gauge('quarantined_releases', 'Number of quarantined releases.'),
@@ -177,7 +179,8 @@ export function createMetrics(deps: MetricsDeps): Metrics {
     const online = status.nodes.filter(({ status: is }) => is === 'active' || is === 'draining');
     cluster.ill.set(online.filter(({ healthy }) => !healthy).length);
     const behind = online.filter(({ release }) => status.release !== null && release?.buildHash !== status.release);
-    cluster.stragglers.set(status.update === null ? behind.length : 0);
+    cluster.stragglers.set(status.update === null || status.update.reboot ? behind.length : 0);
+    cluster.rebooting.set(Number(rebootingNode(status.update) !== undefined));
     // A reverted node has a second task, and the later one counts.
     const now = [...new Map(status.update?.tasks.map(({ nodeId, phase }) => [nodeId, phase])).values()];
     for (const phase of taskPhases) phases.set({ phase }, now.filter((one) => one === phase).length);
@@ -192,7 +195,9 @@ export function createMetrics(deps: MetricsDeps): Metrics {
     if (status.backup?.last) cluster.backup.set(seconds(status.backup.last.at));
     cluster.backupFailed.set(Number(Boolean(status.backup?.problem)));
   };
-  const recordEnded = ({ outcome, tasks }: UpdateRecord): void => {
+  const recordEnded = ({ outcome, tasks, reboot }: UpdateRecord): void => {
+    // These series judge releases.
+    if (reboot) return;
     if (outcome !== null) updates.inc({ outcome });
     for (const { failure, durations } of tasks) {
       if (failure !== null) failures.inc({ kind: failure.kind });

@@ -190,6 +190,29 @@ describe('an MCP client', () => {
     expect((await cluster.status()).release).toBe(build.version.buildHash);
   });
 
+  longer('updates to the local build in one call after `mcp --release DIR --yes`', { timeout: 240_000 }, async () => {
+    const { dir, version } = await makeBuild({ to: join(work, 'local'), note: 'local' });
+    const args = [join(dist, 'index.js'), 'mcp', '--config', cluster.config, '--release', dir, '--yes'];
+    const agent = new Client({ name: 'agent', version: '1' });
+    await agent.connect(new StdioClientTransport({ command: process.execPath, args }));
+    const messages: unknown[] = [];
+    const update = (input: Record<string, unknown>) =>
+      agent.callTool(
+        { name: 'initiate_rolling_update', arguments: input },
+        { onprogress: ({ message }) => void messages.push(message), resetTimeoutOnProgress: true },
+      );
+    try {
+      for (const input of [{ dryRun: true }, { release: dir }])
+        expect(structured(await update(input))).toMatchObject({ updateId: null, plan: { refusals: [] } });
+      expect(structured(await update({}))).toMatchObject({ outcome: 'committed' });
+      expect(messages.join('\n').match(/n\d: stable, committed/g)).toHaveLength(3);
+      expect((await cluster.status()).release).toBe(version.buildHash);
+      expect(textOf(await update({}))).toContain('already-at-target');
+    } finally {
+      await agent.close();
+    }
+  });
+
   it('the server exits when its client disconnects', async () => {
     const other = new StdioClientTransport({
       command: process.execPath,

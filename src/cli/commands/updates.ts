@@ -74,7 +74,9 @@ export function withWatchFlags(command: CliCommand): CliCommand {
 }
 
 export const register: Register = (program) => {
-  const updates = program.command('updates').description('list, inspect, watch and control updates and deployments');
+  const updates = program
+    .command('updates')
+    .description('list, inspect, watch and control updates, reboots and deployments');
   withService(updates.command('list'))
     .description('list updates, newest first')
     .option('--limit <count>', 'maximum number of updates (default 20)')

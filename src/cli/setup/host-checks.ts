@@ -96,8 +96,9 @@ export function gapProblems(gaps: Gap[], destinationOf: (nodeId: string) => stri
 }
 
 export function hostNotes(members: Member[]): string[] {
-  const note = (applies: (host: HostFacts) => boolean, text: (names: string) => string): string[] => {
-    const names = members.filter(({ host }) => host.node === null && applies(host)).map(({ nodeId }) => nodeId);
+  const added = members.filter(({ host }) => host.node === null);
+  const note = (applies: (host: HostFacts) => boolean, text: (names: string) => string, among = added): string[] => {
+    const names = among.filter(({ host }) => applies(host)).map(({ nodeId }) => nodeId);
     return names.length === 0 ? [] : [text(listText(names))];
   };
   const archs = [...new Set(members.map(({ host }) => host.arch))];
@@ -113,6 +114,18 @@ export function hostNotes(members: Member[]): string[] {
     ...note(
       ({ clockAheadMs }) => Math.abs(clockAheadMs) > clockSpreadMs,
       (names) => `This computer's clock differs from that of ${names} by more than a minute.`,
+    ),
+    ...note(
+      ({ unattendedUpgrades }) => unattendedUpgrades === 'off',
+      (names) =>
+        `unattended-upgrades is off on ${names}. For security updates, run there:\napt-get install unattended-upgrades && dpkg-reconfigure -plow unattended-upgrades`,
+      members,
+    ),
+    ...note(
+      ({ unattendedUpgrades }) => unattendedUpgrades === 'reboots',
+      (names) =>
+        `unattended-upgrades reboots ${names} on its own, without a drain or a quorum check.\nTurn its Automatic-Reboot off, and run: claudecluster nodes reboot --if-needed --at "0 4 * * 0"`,
+      members,
     ),
     ...(archs.length > 1
       ? [`The hosts are ${listText(archs)}. A service that is built runs on only one of these.`]

@@ -1,6 +1,8 @@
 import { expect, it } from 'vitest';
 import { fakeClock } from '../testing/fakes.ts';
+import { hostNotes } from './host-checks.ts';
 import { readHostFacts } from './host-facts.ts';
+import type { Member } from './roles.ts';
 
 function factsOf(sections: Record<string, string>) {
   const stdout = Object.entries(sections).map(([name, text]) => `\n@@${name}\n${text}`);
@@ -35,4 +37,21 @@ it('the survey reads lasting addresses, provided packages, free space, ports and
 it('the survey takes a killed init for no node, and refuses a damaged node instead of replacing it', async () => {
   expect(await factsOf({ founding: '', config: 'nodeId: a' })).toMatchObject({ node: null, hasInterruptedInit: true });
   await expect(factsOf({ config: 'nodeId: [' })).rejects.toThrow('cannot read the node on root@server');
+});
+
+it.each([
+  [{}, undefined],
+  [{ upgrades: '' }, 'is off'],
+  [{ upgrades: "enable='0'\nevery='1'" }, 'is off'],
+  [{ upgradeTimer: 'masked' }, 'is off'],
+  [{ upgrades: "every='always'\nreboot='true'" }, 'reboots'],
+])('with %j, setup says about unattended-upgrades: %s', async (change, note) => {
+  const host = await factsOf({
+    upgrader: '',
+    upgradeTimer: 'enabled',
+    upgrades: "every='1'\nreboot='false'",
+    ...change,
+  });
+  const notes = hostNotes([{ nodeId: 'host1', host } as Member]).join();
+  expect(/unattended-upgrades (is off|reboots)/.exec(notes)?.[1]).toBe(note);
 });

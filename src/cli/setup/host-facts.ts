@@ -59,6 +59,8 @@ export interface HostFacts {
   runsDebianEtcd: boolean;
   /** Installed packages, and the names that they provide. */
   debianPackages: string[];
+  /** 'reboots': it is on, with Automatic-Reboot. */
+  unattendedUpgrades: 'off' | 'on' | 'reboots';
   /** Null unless the installation is complete. */
   package: (Build & { id: string }) | null;
   isFromTarball: boolean;
@@ -88,6 +90,9 @@ show interfaces ip -o address show up scope global || show addresses hostname -I
 show etcd etcd --version
 show debianEtcd systemctl is-active etcd.service
 show packages dpkg-query --show --showformat='\${db:Status-Status} \${Package}, \${Provides}\\n'
+has upgrader /usr/bin/unattended-upgrade
+show upgradeTimer systemctl is-enabled apt-daily-upgrade.timer
+show upgrades apt-config shell enable APT::Periodic::Enable every APT::Periodic::Unattended-Upgrade reboot Unattended-Upgrade::Automatic-Reboot/b
 show package cat /usr/lib/claudecluster/release/version.json
 has tarball /usr/lib/claudecluster/tarball/files
 [ ! -s ${keyFile} ] || show key true
@@ -127,6 +132,9 @@ function parseFacts(destination: string, output: string, nowMs: number): HostFac
   const system = (key: string): string => all('system', new RegExp(`^${key}=["']?(.*?)["']?$`, 'gm'))[0] ?? '';
   const build = parseOrNull(text('package'), buildSchema);
   const isNode = sections.has('config') && !sections.has('founding');
+  const apt = (name: string): string | undefined => all('upgrades', new RegExp(`^${name}='(.*)'$`, 'gm'))[0];
+  const isDue = text('upgradeTimer') === 'enabled' && apt('enable') !== '0' && (apt('every') || '0') !== '0';
+  const upgrades = sections.has('upgrader') && isDue;
   return {
     destination,
     machine: text('machine'),
@@ -143,6 +151,7 @@ function parseFacts(destination: string, output: string, nowMs: number): HostFac
     etcdVersion: all('etcd', /^etcd Version: (\S+)/g)[0] ?? null,
     runsDebianEtcd: ['active', 'activating'].includes(text('debianEtcd')),
     debianPackages: all('packages', /^installed (.*)/gm).flatMap((names) => names.match(/(?<=^|, )[^\s,]+/g) ?? []),
+    unattendedUpgrades: upgrades ? (apt('reboot') === 'true' ? 'reboots' : 'on') : 'off',
     package: build && { ...build, id: '' },
     isFromTarball: sections.has('tarball'),
     isBusy: sections.has('busy'),

@@ -182,8 +182,13 @@ function versionProblems({ survey, own }: PlanInput, members: Member[], newer: s
   if (newer !== null && members.some(({ change }) => change === 'init' || change === 'join'))
     problems.push({ host: null, seen: newer, next: 'install the newer client on this computer' });
   // Any other one is not that of an interrupted setup.
-  if (update !== null && (update.target.buildHash !== own.buildHash || update.state !== 'running')) {
-    const seen = `the update ${update.id} to ${releaseText(update.target)} is ${update.state}`;
+  if (
+    update !== null &&
+    (update.kind === 'reboot' || update.target.buildHash !== own.buildHash || update.state !== 'running')
+  ) {
+    const what =
+      update.kind === 'reboot' ? `reboot ${update.id}` : `update ${update.id} to ${releaseText(update.target)}`;
+    const seen = `the ${what} is ${update.state}`;
     problems.push({ host: null, seen, next: 'wait for it, or resume or abort it: claudecluster updates --help' });
   }
   return problems;

@@ -37,7 +37,7 @@ export const statusSchema = z.object({
       reasons: z.array(z.string()),
     }),
   ),
-  update: z.object({ id: z.string(), state: z.string(), target: release }).nullable(),
+  update: z.object({ id: z.string(), kind: z.string().optional(), state: z.string(), target: release }).nullable(),
 });
 export type StatusView = z.infer<typeof statusSchema>;
 export type NodeView = StatusView['nodes'][number];

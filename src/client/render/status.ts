@@ -3,6 +3,7 @@ import type { ClusterStatus, NodeStatusView } from '../../cluster/control/status
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import { formatDuration } from '../duration.ts';
 import { describeWait } from '../waits.ts';
+import { scheduleText } from './reboot.ts';
 import { type Line, line, releaseText, type Span, short, span, table } from './text.ts';
 
 /** Uses at most `maxRows` lines if possible. If not all nodes fit, those that need attention come first. */
@@ -11,6 +12,7 @@ export function statusLines(status: ClusterStatus, maxRows = Number.POSITIVE_INF
     clusterLine(status),
     [span('release '), span(status.release === null ? 'as installed (no update yet)' : short(status.release))],
   ];
+  if (status.rebootSchedule) rows.push(line(`reboots ${scheduleText(status.rebootSchedule)}`));
   if (status.update) rows.push(...updateLines(status.update));
   rows.push([]);
   // Two lines are reserved for the table header and the count of hidden nodes.
@@ -62,15 +64,16 @@ export function clusterLine({ cluster }: ClusterStatus): Line {
 
 function updateLines(update: UpdateRecord): Line[] {
   const done = update.tasks.filter(({ phase }) => phase === 'committed' || phase === 'skipped').length;
+  const [noun, to] = update.reboot ? ['reboot', ''] : ['update', ` to ${releaseText(update.target)}`];
   const row: Line = [
-    span('update  '),
+    span(`${noun}  `),
     span(update.id, 'bold'),
-    span(` ${update.state} to ${releaseText(update.target)}, ${done} of ${update.tasks.length} nodes done`),
+    span(` ${update.state}${to}, ${done} of ${update.tasks.length} nodes done`),
   ];
   if (update.requested) row.push(span(`, ${update.requested} requested`, 'warn'));
   // These get their own lines, so that a narrow terminal does not cut them off.
   const rows = [row];
-  if (update.reservation) rows.push(line(`        out of service for this update: ${update.reservation}`, 'warn'));
+  if (update.reservation) rows.push(line(`        out of service for this ${noun}: ${update.reservation}`, 'warn'));
   if (update.waiting) rows.push(line(`waiting for ${describeWait(update.waiting)}: ${update.waiting.seen}`));
   return rows;
 }

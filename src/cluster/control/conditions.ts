@@ -68,7 +68,7 @@ function* ofQuorum({ cluster, update, nodes }: ClusterStatus): Generator<Conditi
 function* ofOperations({ update, updateProblem, byHand, backup }: ClusterStatus): Generator<Condition> {
   if (update?.waiting && waitCode(update.waiting) === 'operator') {
     const { nodeId, what, seen } = update.waiting;
-    const summary = `update ${update.id} is waiting for ${describeWait(update.waiting)}`;
+    const summary = `${update.reboot ? 'reboot' : 'update'} ${update.id} is waiting for ${describeWait(update.waiting)}`;
     const parts = { detail: seen, values: { updateId: update.id, nodeId, what, seen } };
     yield condition('update.action-required', 'warning', summary, `claudecluster updates show ${update.id}`, parts);
   }
@@ -111,13 +111,20 @@ function* ofHealth(node: NodeStatusView, { update }: ClusterStatus): Generator<C
   else if (!healthy) yield condition('node.unhealthy', severity, `${nodeId} is not healthy`, journalOn(nodeId), parts);
 }
 
-function* ofHost(node: NodeStatusView, { update, release: committed }: ClusterStatus): Generator<Condition> {
+function* ofHost(node: NodeStatusView, cluster: ClusterStatus): Generator<Condition> {
+  const { update, release: committed } = cluster;
   const { nodeId, status, release, trial, certificate, clockAheadMs, lowDisks = [] } = node;
   const nodeIds = [nodeId];
   for (const disk of lowDisks) yield ofDisk(nodeId, disk);
   if (node.rebootNeed !== undefined) {
     const [next, parts] = ['claudecluster nodes reboot --if-needed', { nodeIds, detail: node.rebootNeed }];
-    yield condition('node.reboot-needed', 'warning', `${nodeId} needs a reboot`, next, parts);
+    yield condition(
+      'node.reboot-needed',
+      willReboot(cluster, nodeId) ? 'info' : 'warning',
+      `${nodeId} needs a reboot`,
+      next,
+      parts,
+    );
   }
   if (certificate !== undefined && certificate.daysLeft < certificateWarningDays) {
     const { until } = certificate;
@@ -135,7 +142,7 @@ function* ofHost(node: NodeStatusView, { update, release: committed }: ClusterSt
     yield condition('node.clock', 'warning', summary, next, { nodeIds, values: { clockAheadMs } });
   }
   const isSettled =
-    (update === null || update.kind === 'straggler') &&
+    (update === null || update.kind === 'straggler' || update.kind === 'reboot') &&
     trial === null &&
     (status === 'active' || status === 'draining');
   if (isSettled && release && committed !== null && release.buildHash !== committed) {
@@ -144,6 +151,12 @@ function* ofHost(node: NodeStatusView, { update, release: committed }: ClusterSt
     const parts = { nodeIds, detail: `the cluster has ${committed.slice(0, 10)}`, values: { version, buildHash } };
     yield condition('node.old-release', update ? 'info' : 'warning', summary, 'claudecluster updates list', parts);
   }
+}
+
+/** A schedule that cannot keep its time notifies. */
+function willReboot({ update, rebootSchedule: schedule }: ClusterStatus, nodeId: string): boolean {
+  if (update?.reboot && update.tasks.some((task) => task.nodeId === nodeId)) return true;
+  return schedule !== undefined && (schedule.nodes.length === 0 || schedule.nodes.includes(nodeId));
 }
 
 function ofDisk(nodeId: string, { critical, ...values }: LowDisk): Condition {

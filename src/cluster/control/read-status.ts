@@ -16,6 +16,7 @@ import type { Journal } from '../journal/journal.ts';
 import { readCaProgress } from '../members/ca-steps.ts';
 import { readAudience } from '../notifications/audience.ts';
 import { lagOf } from '../observe.ts';
+import { readRebootSchedule } from '../reboot/reboots.ts';
 import { quorumWithout } from '../update/observation.ts';
 import type { UpdateRecord } from '../update/record.ts';
 import { etcdWarnings } from '../voters/etcd-versions.ts';
@@ -39,7 +40,7 @@ export async function readStatus(deps: StatusDeps): Promise<ClusterStatus> {
     const infos = await deps.membership.getAllNodes();
     return { infos, checks: await checkNodesHealth(deps.clientPool, infos.filter(needsHealthCheck)) };
   };
-  const [{ infos, checks }, peers, term, leadership, update, release, voterHold, backup, cas, audience] =
+  const [{ infos, checks }, peers, term, leadership, update, release, voterHold, backup, cas, audience, schedule] =
     await Promise.all([
       readNodes(),
       deps.raft.getPeers(),
@@ -54,6 +55,7 @@ export async function readStatus(deps: StatusDeps): Promise<ClusterStatus> {
       readBackupStatus(deps.store),
       readCaProgress(deps.store),
       readAudience(deps.store),
+      readRebootSchedule(deps.store),
     ]);
   const nowMs = Date.parse(deps.clock.wallIso());
   const nodes = infos.map((info): NodeStatusView => {
@@ -97,6 +99,7 @@ export async function readStatus(deps: StatusDeps): Promise<ClusterStatus> {
       ? {}
       : { byHand: { nodeId: voterHold.nodeId, updateId: voterHold.updateId, at: voterHold.at } }),
     ...(cas === null ? {} : { cas }),
+    ...(schedule && { rebootSchedule: schedule }),
     ...(backup.last === null && backup.problem === null ? {} : { backup }),
     notified: audience(leader?.hasNotificationHook),
     release: release?.buildHash ?? null,

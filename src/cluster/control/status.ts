@@ -6,6 +6,7 @@ import type { HostPackage, NodeRole, NodeStatus } from '../../ports/membership.t
 import type { ReleaseRef } from '../../ports/release-info.ts';
 import type { BackupStatus } from '../backups.ts';
 import type { CaProgress } from '../members/ca-steps.ts';
+import type { RebootSchedule } from '../reboot/api.ts';
 import type { UpdateRecord } from '../update/record.ts';
 
 export interface NodeStatusView {
@@ -66,6 +67,8 @@ export interface ClusterStatus {
   nodes: NodeStatusView[];
   /** The running update; null: none. */
   update: UpdateRecord | null;
+  /** The schedule of `nodes reboot --at`, if any. */
+  rebootSchedule?: RebootSchedule;
   /** The voter hold, if any: the voter, the trial or purpose, and when it was acquired. */
   byHand?: { nodeId: string; updateId: string; at: string };
   /** The CA rotation in progress, if any: `claudecluster ca status`. */

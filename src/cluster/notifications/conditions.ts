@@ -2,6 +2,7 @@
 import { type Condition, describeCondition } from '../../ports/conditions.ts';
 import { clusterConditions } from '../control/conditions.ts';
 import type { ClusterStatus } from '../control/status.ts';
+import { isDueToReboot, rebootingNode } from '../reboot/expected.ts';
 import { describeWait, waitCode } from '../update/waits.ts';
 import type { NotificationDraft, NotificationType } from './notification.ts';
 
@@ -34,7 +35,8 @@ export function notifiablesOf(status: ClusterStatus, waits: readonly number[] = 
 }
 
 function ofWait({ update }: ClusterStatus, waits: readonly number[]): Notifiable[] {
-  if (update === null || update.waiting === null || waitCode(update.waiting) === 'operator') return [];
+  // A boot has its own timeout, which notifies.
+  if (!update?.waiting || ['operator', 'boot', 'return'].includes(waitCode(update.waiting))) return [];
   const { id, waiting } = update;
   const { what, seen, waitedMs, nodeId } = waiting;
   const about = { subject: id };
@@ -43,7 +45,7 @@ function ofWait({ update }: ClusterStatus, waits: readonly number[]): Notifiable
     .toSorted((one, two) => one - two)
     .filter((minutes) => waitedMs >= minutes * minuteMs)
     .map((minutes) => {
-      const text = `update ${id} has been waiting ${minutes} min for ${describeWait(waiting)}: ${seen}`;
+      const text = `${update.reboot ? 'reboot' : 'update'} ${id} has been waiting ${minutes} min for ${describeWait(waiting)}: ${seen}`;
       const begins: NotificationDraft = { ...about, type: 'update.waits', text, data: { ...data, minutes } };
       return { key: `waits ${id} ${what} ${minutes}`, holdsMs: 0, begins, ends: null };
     });
@@ -64,6 +66,7 @@ export function conditionBegan(type: NotificationType, subject: string, conditio
 
 /** Returns null for a condition that only the views show. */
 function ofCondition(condition: Condition, { cluster, update }: ClusterStatus): Notifiable | null {
+  if (isDueToReboot(condition, update)) return null;
   const { code, summary, detail, values: data } = condition;
   const [nodeId = ''] = condition.nodeIds;
   const { id: subject, voters, quorum } = cluster;
@@ -84,6 +87,8 @@ function ofCondition(condition: Condition, { cluster, update }: ClusterStatus): 
       const back = 'the cluster can tolerate a voter failure again';
       // One or two voters have no margin to lose.
       if (voters < 3) return null;
+      if (update?.reservation && update.reservation === rebootingNode(update) && cluster.healthyVoters === voters - 1)
+        return null;
       return {
         ...once('margin', { type: 'quorum.margin-lost', subject, text, data }, marginMs[update ? 'inUpdate' : 'idle']),
         ends: { type: 'quorum.margin-back', subject, text: back, data: { voters, quorum } },
@@ -103,6 +108,10 @@ function ofCondition(condition: Condition, { cluster, update }: ClusterStatus): 
       };
     case 'node.disk-low':
       return once(`${code} ${nodeId} ${data.path}`, conditionBegan(code, nodeId, condition));
+    case 'node.reboot-needed':
+      return condition.severity === 'info'
+        ? null
+        : once(`${code} ${nodeId}`, conditionBegan(code, nodeId, condition), behindMs);
     case 'node.old-release':
       return once(`${code} ${nodeId}`, conditionBegan(code, nodeId, condition), behindMs);
     default:
@@ -116,10 +125,15 @@ function ofCondition(condition: Condition, { cluster, update }: ClusterStatus): 
  */
 export function unstoredEnd(key: string, { nodes, update }: ClusterStatus): NotificationDraft | 'unknown' | null {
   const [code, nodeId = '', ...words] = key.split(' ');
-  if (code !== 'node.disk-low' && code !== 'node.old-release') return null;
+  if (code !== 'node.disk-low' && code !== 'node.old-release' && code !== 'node.reboot-needed') return null;
   const [node, path] = [nodes.find((one) => one.nodeId === nodeId), words.join(' ')];
   if (node?.status === 'offline' || (code === 'node.old-release' && (update || node?.trial))) return 'unknown';
-  const back = path ? `the disk ${path} of ${nodeId} has room again` : `${nodeId} runs the cluster's release again`;
+  if (code === 'node.reboot-needed' && (node?.rebootNeed || update)) return 'unknown';
+  const back = {
+    'node.disk-low': `the disk ${path} of ${nodeId} has room again`,
+    'node.old-release': `${nodeId} runs the cluster's release again`,
+    'node.reboot-needed': `${nodeId} no longer needs a reboot`,
+  }[code];
   const text = node === undefined ? `${nodeId} has left, which ends ${code}` : back;
   return { type: `${code}-ended`, subject: nodeId, text, data: { nodeId, ...(path && { path }) } };
 }

@@ -85,7 +85,8 @@ function lead(
   everyMs = 1_000,
 ): () => void {
   const ending = new AbortController();
-  const journal: Pick<Journal, 'list' | 'current' | 'events'> = {
+  const journal: Pick<Journal, 'list' | 'current' | 'get' | 'events'> = {
+    get: async () => null,
     current: async () => (running === null ? null : ({ id: running } as never)),
     list: async () =>
       Object.keys(timelines)

@@ -18,7 +18,7 @@ import { listReceivers } from './receivers.ts';
 
 export interface GatherDeps {
   store: Pick<Store, 'get' | 'list' | 'txn'>;
-  journal: Pick<Journal, 'list' | 'current' | 'events'>;
+  journal: Pick<Journal, 'list' | 'current' | 'get' | 'events'>;
   clock: Clock;
   logger: Pick<Logger, 'info'>;
   /** Throws ClusterError. */
@@ -110,7 +110,9 @@ export function createGatherer(deps: GatherDeps): () => Promise<void> {
       const events = await eventsAfter(found.at);
       if (events === null) found.at = { ...found.at, ended: true };
       for (const event of events ?? []) {
-        found.drafts.push(...notificationsOf(event));
+        const isEdge = event.kind === 'started' || event.kind === 'ended';
+        const record = isEdge ? await journal.get(event.updateId).catch(() => null) : null;
+        found.drafts.push(...notificationsOf(event, record?.kind === 'reboot' ? 'reboot' : 'update'));
         if (event.nodeId !== null) found.nodeIds.push(event.nodeId);
         found.at = { id: found.at.id, after: event.number, ended: event.kind === 'ended' };
         if (found.drafts.length >= maxDrafts) break;
@@ -220,19 +222,19 @@ export function createGatherer(deps: GatherDeps): () => Promise<void> {
 }
 
 /** The notifications that an event of an update causes. Pure. */
-function notificationsOf(event: UpdateEvent): NotificationDraft[] {
+function notificationsOf(event: UpdateEvent, noun: 'update' | 'reboot'): NotificationDraft[] {
   const { kind, updateId, nodeId, phase, text, outcome, operatorMust: requiredAction, by } = event;
-  const about = { subject: updateId, data: { updateId } };
+  const about = { subject: updateId, data: { updateId, ...(noun === 'reboot' && { kind: noun }) } };
   if (kind === 'started') return [{ ...about, type: 'update.started', text }];
   if (kind === 'phase' && phase === 'rolled-back') {
     return [{ ...about, type: 'update.node-went-back', text, data: { updateId, nodeId } }];
   }
   if (kind === 'ended') {
-    const data = { updateId, outcome: outcome ?? null, by };
-    const ended: NotificationDraft = { ...about, type: 'update.ended', text: `update ${updateId}: ${text}`, data };
+    const data = { ...about.data, outcome: outcome ?? null, by };
+    const ended: NotificationDraft = { ...about, type: 'update.ended', text: `${noun} ${updateId}: ${text}`, data };
     if (requiredAction === undefined) return [ended];
     // A separate notification, for receivers that subscribe only to required actions.
-    return [ended, { ...about, type: 'update.needs-somebody', text: `update ${updateId}: ${requiredAction}`, data }];
+    return [ended, { ...about, type: 'update.needs-somebody', text: `${noun} ${updateId}: ${requiredAction}`, data }];
   }
   return [];
 }

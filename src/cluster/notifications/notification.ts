@@ -19,6 +19,8 @@ export const notificationTypes = [
   'node.back',
   'node.disk-low',
   'node.disk-low-ended',
+  'node.reboot-needed',
+  'node.reboot-needed-ended',
   'node.old-release',
   'node.old-release-ended',
   'certificate.ends-soon',

@@ -5,6 +5,7 @@ import { ClusterError } from '../../errors.ts';
 import type { NodeHealth, RollbackView } from '../../ports/agent.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
+import type { RolloutSummary } from '../../rollout/journal/history.ts';
 import { createJournal } from '../journal/journal.ts';
 import { memoryStore } from '../testing/memory-store.ts';
 import type { UpdateRequest } from '../update/request.ts';
@@ -71,6 +72,13 @@ function cluster(stragglers: Record<string, RollbackView | 'none' | null>, polic
   };
   return { memory, journal, look: reconcileOnce, started, output: warnedNodes, stragglers };
 }
+
+it('a node that failed its trial is not tried again when reboots have pushed the update out of the history', async () => {
+  const { journal, look, started } = cluster({ n2: rollback({ cause: 'boots' }) });
+  journal.list = async () => [{ id: 'u-9', kind: 'reboot' } as RolloutSummary];
+  for (let round = 0; round < 4; round += 1) await look();
+  expect(started).toEqual([]);
+});
 
 describe('a probation rollback', () => {
   it('quarantines the release once; after the quarantine is lifted, the node is updated', async () => {

@@ -142,18 +142,15 @@ async function triedBefore(
   target: string,
 ): Promise<boolean> {
   const before = await journal.list(historyDepth);
+  // This node rolled back while the others committed, as `maxFailedWorkers` allows. Another failure would quarantine
+  // the release that the whole cluster runs. Rollbacks after a commit do not count: a probation rollback has been
+  // handled by now, and a damaged release can be repaired.
+  if (last?.release === target && !['probation', 'damaged'].includes(last.cause)) {
+    const update = before.find(({ id }) => id === last.updateId);
+    // Scheduled reboots push that update out of the history.
+    if (update ? update.outcome === 'committed' : before.some(({ kind }) => kind === 'reboot')) return true;
+  }
   for (const one of before) {
-    // This node rolled back while the others committed, as `maxFailedWorkers` allows. Another failure would quarantine
-    // the release that the whole cluster runs. Rollbacks after a commit do not count: a probation rollback has been
-    // handled by now, and a damaged release can be repaired.
-    if (
-      last?.release === target &&
-      !['probation', 'damaged'].includes(last.cause) &&
-      one.id === last.updateId &&
-      one.outcome === 'committed'
-    ) {
-      return true;
-    }
     if (one.kind !== 'straggler' || one.target.buildHash !== target || one.outcome === 'committed') continue;
     // An unreadable record may concern this node. An operator can make up for a skipped attempt, but not for a retry
     // loop.

@@ -27,7 +27,7 @@ export function refuseCluster(input: PreflightInput, target: Pick<VersionInfo, '
     found.push(refusal('not-leader', observation.self, seen, `${observation.self} to be the leader`, next));
   }
   if (running !== null) {
-    const seen = `${running.id}, started by ${running.startedBy} at ${running.startedAt}`;
+    const seen = `${running.kind === 'reboot' ? 'the reboot ' : ''}${running.id}, started by ${running.startedBy} at ${running.startedAt}`;
     const next = `\`claudecluster updates watch ${running.id}\`, or abort it`;
     found.push(refusal('update-running', null, seen, 'no other update', next));
   }

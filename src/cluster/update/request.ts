@@ -60,7 +60,7 @@ export interface PreflightInput {
   /** The target as just verified on the leader's disk, or the reason why it is invalid. */
   release: { version: VersionInfo; sizeBytes: number; inodes?: number } | { invalid: string; next: string };
   /** The running update, if any. */
-  running: { id: string; startedBy: string; startedAt: string } | null;
+  running: { id: string; kind?: UpdateRecord['kind']; startedBy: string; startedAt: string } | null;
   quarantine: { buildHash: string; why: string } | null;
   /** The voter hold. Only one voter may be out of service at a time (P1). Default: none. */
   voterHold?: { nodeId: string; seen: string; next: string } | null;

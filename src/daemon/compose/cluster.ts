@@ -307,7 +307,7 @@ export function composeNotifications(
         clock,
         logger,
         leads,
-        createServiceGatherer: () => createServiceGatherer({ store, deployments, clock, logger }),
+        createServiceGatherer: () => createServiceGatherer({ store, journal, deployments, clock, logger }),
         status: () => control.status(),
         knownNodes: () => membership.lastView().nodes,
         send: createNotificationSender(clusterId),

@@ -42,7 +42,9 @@ async function setUp() {
       };
     },
   };
-  const newLeader = () => createServiceGatherer({ store, deployments, clock, logger: { info: () => undefined } });
+  const journal = { current: async (): Promise<UpdateRecord | null> => null };
+  const newLeader = () =>
+    createServiceGatherer({ store, journal, deployments, clock, logger: { info: () => undefined } });
   const leadFor = async (ms: number): Promise<void> => {
     const poll = newLeader();
     await poll();
@@ -50,7 +52,16 @@ async function setUp() {
     await poll();
   };
   const sent = async () => (await lastNotifications(store, 500)).toReversed();
-  return { shop, held, calls, newLeader, leadFor, sent, types: async () => (await sent()).map(({ type }) => type) };
+  return {
+    shop,
+    journal,
+    held,
+    calls,
+    newLeader,
+    leadFor,
+    sent,
+    types: async () => (await sent()).map(({ type }) => type),
+  };
 }
 
 it('a failed deployment is notified once across leaders, without output of the application', async () => {
@@ -65,6 +76,21 @@ it('a failed deployment is notified once across leaders, without output of the a
   expect(await types()).toEqual(['deployment.started', 'deployment.ended', 'deployment.failed', 'deployment.blocked']);
   expect(JSON.stringify(await sent())).not.toContain('SECRET');
   expect(JSON.parse(held[keys.notices.state] ?? ''), 'what 0.4.0 reads').toEqual({ ...outboxState, next: 5 });
+});
+
+it('an instance whose host reboots is reported only after the end of the reboot, and any other one as usual', async () => {
+  const { shop, journal, leadFor, sent } = await setUp();
+  shop.nodes = instances(2, 'starting').map((one, at) => ({ ...one, ...(at === 0 && { databaseDown: 'stopped' }) }));
+  journal.current = async () =>
+    recordOf('u-1', { reboot: { accepted: [] }, tasks: [{ nodeId: 'w0', phase: 'trial' }] });
+  await leadFor(600_000);
+  journal.current = async () => null;
+  await leadFor(600_000);
+  expect((await sent()).map(({ type, data }) => `${type} ${data.nodeIds}`)).toEqual([
+    'service.unhealthy w1',
+    'service.database-down w0',
+    'service.unhealthy w0',
+  ]);
 });
 
 it('deployments between two polls are notified, and an idle poll reads no journal and writes nothing', async () => {

@@ -8,9 +8,12 @@ import { createHash } from 'node:crypto';
 import { z } from 'zod';
 import { parseOrNull } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
+import type { Journal } from '../../cluster/journal/journal.ts';
 import { behindMs } from '../../cluster/notifications/conditions.ts';
 import type { NotificationDraft } from '../../cluster/notifications/notification.ts';
 import { append, readState } from '../../cluster/notifications/outbox.ts';
+import { isDueToReboot, rebootingNode } from '../../cluster/reboot/expected.ts';
+import type { UpdateRecord } from '../../cluster/update/record.ts';
 import { asClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Condition, ConditionCode } from '../../ports/conditions.ts';
@@ -39,6 +42,8 @@ import { readSnapshots } from './snapshots.ts';
 export interface ServiceGatherDeps {
   store: Pick<Store, 'get' | 'list' | 'txn'>;
   deployments: { control: Pick<ServiceControl, 'list'>; journalOf(name: string): Pick<ServiceJournal, 'list' | 'get'> };
+  /** That of claudecluster's own updates, for a running reboot. */
+  journal: Pick<Journal, 'current'>;
   clock: Clock;
   logger: Pick<Logger, 'info'>;
 }
@@ -155,7 +160,10 @@ async function readDeployments(journal: Pick<ServiceJournal, 'list' | 'get'>, be
  * Returns a poll function, which throws ClusterError 'unavailable'. While nothing changes, a poll reads a few lists and
  * the running deployments, and writes nothing.
  */
-export function createServiceGatherer({ store, deployments, clock, logger }: ServiceGatherDeps): () => Promise<void> {
+export function createServiceGatherer(deps: ServiceGatherDeps): () => Promise<void> {
+  const { store, deployments, clock, logger } = deps;
+  /** As of this poll. */
+  let update: UpdateRecord | null = null;
   /** When each unreported change of health began, by service and then by node or singleton, and direction. */
   const since = new Map<string, Map<string, number>>();
   /** Removed services whose last deployment this leader has reported. */
@@ -171,13 +179,26 @@ export function createServiceGatherer({ store, deployments, clock, logger }: Ser
       timers.set(`${name} ${change}`, fromMs);
       return nowMs - fromMs >= holdsMs[change];
     };
+    const expected = conditions.filter((one) => isDueToReboot(one, update, view.nodes));
+    const isExpected = (code: string, process?: string): boolean =>
+      expected.some((one) => one.code === code && one.values.process === process);
     const known = view.nodes.filter(({ nodeId }) => reported.has(nodeId));
     const failing = instancesWith(view, conditions, 'service.unhealthy').filter(
-      ({ nodeId }) => !reported.has(nodeId) && hasLasted('unhealthy', nodeId),
+      ({ nodeId }) => !reported.has(nodeId) && nodeId !== rebootingNode(update) && hasLasted('unhealthy', nodeId),
     );
     const recovered = new Set(known.filter((node) => node.healthy && hasLasted('recovered', node.nodeId)));
-    const singletons = readSingletons(view, conditions, before.unknown, (name) => hasLasted('unknown', name));
-    const quorum = readQuorum(view, conditions, before.quorumLost, (state) => hasLasted(state, ''));
+    const singletons = readSingletons(
+      view,
+      conditions,
+      before.unknown,
+      (name) => !isExpected('service.singleton-unknown', name) && hasLasted('unknown', name),
+    );
+    const quorum = readQuorum(
+      view,
+      conditions,
+      before.quorumLost,
+      (state) => !isExpected('service.quorum-lost') && hasLasted(state, ''),
+    );
     const wallMs = Date.parse(clock.wallIso());
     const former = readFormerHosts(
       view,
@@ -187,7 +208,12 @@ export function createServiceGatherer({ store, deployments, clock, logger }: Ser
       (nodeId) => hasLasted('unplaced', nodeId),
     );
     const snapshots = readSnapshots(view, conditions, before.snapshots, (type) => hasLasted('recovered', `/${type}`));
-    const others = readConditions(view, conditions, before.conditions, (change, code) => hasLasted(change, `/${code}`));
+    const others = readConditions(
+      view,
+      conditions,
+      before.conditions,
+      (change, code) => !isExpected(code) && hasLasted(change, `/${code}`),
+    );
     return {
       conditions: others.reported,
       snapshots: snapshots.reported,
@@ -272,7 +298,12 @@ export function createServiceGatherer({ store, deployments, clock, logger }: Ser
   };
 
   return async () => {
-    const [views, values] = await Promise.all([deployments.control.list(), store.list(keys.notices.services)]);
+    const [views, values, running] = await Promise.all([
+      deployments.control.list(),
+      store.list(keys.notices.services),
+      deps.journal.current().catch(() => null),
+    ]);
+    update = running;
     const stored = new Map(values.map((value) => [value.key.slice(keys.notices.services.length), value]));
     for (const view of views) {
       await pollService(view, stored.get(view.name));

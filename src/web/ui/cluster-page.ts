@@ -4,6 +4,7 @@ import { z } from 'zod';
 import { formatBytes, formatDuration } from '../../client/duration.ts';
 import type { LastChanges } from '../../client/last-changes.ts';
 import { html } from '../../client/render/html.ts';
+import { scheduleText } from '../../client/render/reboot.ts';
 import { targetText } from '../../client/render/report.ts';
 import { votersText } from '../../client/render/status.ts';
 import { releaseText, short } from '../../client/render/text.ts';
@@ -90,6 +91,7 @@ export function statusSection(status: ClusterStatus, last: UpdateRecord | null):
     ['Leader', cluster.leader ?? 'none'],
     ['Raft leader', `${cluster.raftLeader ?? 'none'}, term ${cluster.term}`],
     ['Release', release === null ? 'as installed (no update yet)' : short(release)],
+    ['Reboots', status.rebootSchedule ? scheduleText(status.rebootSchedule) : 'not scheduled'],
   ]);
   const rows = table(
     ['Node', 'Role', 'Status', 'Health', 'Release', 'Trial', 'Raft lag', 'Certificate', 'Last seen'],

@@ -21,6 +21,7 @@ export const bareHost = (number: number, change: Partial<HostFacts> = {}): HostF
   etcdVersion: null,
   runsDebianEtcd: false,
   debianPackages: ['restic'],
+  unattendedUpgrades: 'on',
   package: null,
   isFromTarball: false,
   isBusy: false,
