@@ -62,6 +62,7 @@ longer('a rehearsal gets an empty Redis', async () => {
 longer('a restore brings the jobs back, and a copy gets none', { timeout: 300_000 }, async () => {
   const dir = tempDir('snapshots');
   await confirm('snapshots', 'setup', 'shop', '--repository', join(dir, 'all'), '--restore-file', join(dir, 'file'));
+  await confirm('snapshots', 'save', 'shop');
   await shell(`${cli} LPOP jobs`);
   expect(await confirm('snapshots', 'restore', 'shop')).toContain('may run again');
   expect(await jobs()).toBe('2');

@@ -85,6 +85,7 @@ longer('a rehearsal gets an empty Redis, and no deployment restarts the real one
 
 longer('a snapshot has the jobs, and a copy gets none', { timeout: timeoutMs }, async () => {
   await run('snapshots setup shop --repository /srv/snapshots --restore-file ../shop.restore --yes');
+  await run('snapshots save shop --yes');
   expect(await run('snapshots test shop --json')).toMatch(/"started": ?true/);
   await ask('LPOP jobs');
   expect(await run('snapshots restore shop --yes')).toContain('may run again');

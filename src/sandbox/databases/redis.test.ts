@@ -1,5 +1,5 @@
 import { execFile } from 'node:child_process';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, it, onTestFinished } from 'vitest';
@@ -32,7 +32,7 @@ async function serve(state: string) {
   return { ...server, access, ask, pid: Number(readFileSync(pidFileOf(redis, state), 'utf8')) };
 }
 
-it('Redis demands its password, locks its files, and keeps a job when it is killed', async () => {
+it('Redis demands its password, locks its files, and keeps a job through a power cut', async () => {
   const state = join(newDir(), 'too long for a socket '.repeat(6));
   const { ask, pid, exited, access } = await serve(state);
   let kills = 0;
@@ -48,6 +48,7 @@ it('Redis demands its password, locks its files, and keeps a job when it is kill
   kills += 1;
   await exited;
   expect(await probe()).toEqual({ problem: 'it is not running', wasKilledForMemory: true });
+  appendFileSync(join(rootOf(redis, state), 'appendonlydir/appendonly.aof.1.incr.aof'), Buffer.alloc(4096));
   expect(await (await serve(state)).ask('LPOP jobs')).toBe('one');
 });
 

@@ -1,7 +1,8 @@
 /** Starts the Redis in a state directory, as the user who owns that directory. */
-import { mkdirSync } from 'node:fs';
+import { closeSync, fstatSync, ftruncateSync, mkdirSync, openSync, readSync } from 'node:fs';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { createDisk } from '../../base/files.ts';
+import { createDisk, namesIn } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
 import { redis, rootOf } from '../../services/databases.ts';
 import { programExists } from '../launch.ts';
@@ -33,6 +34,29 @@ export function requireRedis(): void {
   throw new ClusterError('operator-needed', 'Redis is not installed', { next });
 }
 
+/**
+ * After a power cut, a file system may show an unfinished write as zeros. Redis refuses those, although it drops half a
+ * command by itself. A whole command ends with a line break, so this loses none. Returns whether it has cut any.
+ */
+function cutTrailingZeros(file: string): boolean {
+  const fd = openSync(file, 'r+');
+  try {
+    const { size } = fstatSync(fd);
+    const tail = Buffer.alloc(Math.min(size, 16 * 1024 ** 2));
+    const start = size - tail.length;
+    if (readSync(fd, tail, 0, tail.length, start) !== tail.length || tail.at(-1) !== 0) return false;
+    ftruncateSync(fd, start + tail.findLastIndex((byte) => byte !== 0) + 1);
+    return true;
+  } finally {
+    closeSync(fd);
+  }
+}
+
+function repairLogs(root: string): boolean {
+  const dir = join(root, 'appendonlydir');
+  return namesIn(dir).some((name) => name.endsWith('.incr.aof') && cutTrailingZeros(join(dir, name)));
+}
+
 /** Returns when the server has loaded its data. Throws ClusterError or errno errors. */
 export async function startRedis(state: string, options: ServerOptions): Promise<DatabaseServer> {
   const { access, signal } = options;
@@ -55,7 +79,7 @@ export async function startRedis(state: string, options: ServerOptions): Promise
       cwd: root,
       logsToStdout: true,
       errors: /Bad file format|Can't handle|No space left/,
-      advice: [[/Bad file format|Can't handle/, `restore a snapshot, or delete ${root} to start empty`]],
+      advice: [[/Bad file format/, `repair the file in ${root}, or restore a snapshot`]],
     },
   );
   const path = `/proc/${child.pid}/cwd/${redisSocket}`;
@@ -67,6 +91,8 @@ export async function startRedis(state: string, options: ServerOptions): Promise
   };
   while (!signal?.aborted && (await Promise.race([failure, sleep(20)])) === undefined)
     if (isReady) return { exited: failure, endpoint, stop };
+  if (!signal?.aborted && (await failure)?.message.includes('Bad file format') && repairLogs(root))
+    return startRedis(state, options);
   await stop();
   throw new ClusterError('unavailable', 'Redis was stopped during its start');
 }
