@@ -54,6 +54,7 @@ const rootFolders = ['root', 'systemd', 'guard', 'services', 'release', 'base', 
  */
 const rootLibraries = {
   'helper.ts': ['yaml', 'semver', 'zod'],
+  'host-reboot.ts': ['yaml'],
   'service-helper.ts': ['yaml', 'semver'],
   'service-proxy.ts': ['yaml'],
   'service-snapshot.ts': ['yaml', 'semver'],
