@@ -3,6 +3,7 @@ import { reboot as auditText } from '../../api/audit-texts.ts';
 import { needControl } from '../../api/service-rights.ts';
 import { watchResilient } from '../../api/watch-resilient.ts';
 import { refusal } from '../../base/refusal.ts';
+import { fakeServiceView } from '../../client/testing/services.ts';
 import { unavailable } from '../../client/testing/world.ts';
 import { type RebootPlan, type RebootRequest, rebootRequestSchema } from '../../cluster/reboot/api.ts';
 import { summarise } from '../../rollout/journal/history.ts';
@@ -54,6 +55,14 @@ describe('nodes reboot', () => {
       [cluster({ refusals }), ['--yes'], 3],
     ] as const)
       expect([(await reboot(...words, ...flags)).code, changes]).toEqual([code, []]);
+  });
+
+  it('notes the singletons of its hosts', async () => {
+    const { reboot, session } = cluster();
+    const singletons = ['n1', 'n2'].map((nodeId) => ({ name: `clock-${nodeId}`, nodeId, state: 'healthy' as const }));
+    session.services.list = async () => [fakeServiceView({ singletons })];
+    const { out } = await reboot('--dry-run');
+    expect(out()).toContain('Notes\n  - the singleton clock-n1 of shop pauses while n1 reboots\n\n');
   });
 
   it('succeeds if no host needs it', async () => {

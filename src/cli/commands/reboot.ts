@@ -23,7 +23,7 @@ interface RebootOptions extends RolloutOptions {
 
 type Request = Omit<RebootRequest, 'does'>;
 /** `unchanged`: no host needs a reboot. */
-type ShownPlan = RebootPlan & { unchanged?: true };
+type ShownPlan = RebootPlan & { notes: string[]; unchanged?: true };
 
 export function registerReboot(nodes: CliCommand): void {
   withVia(withGlobals(nodes.command('reboot')))
@@ -68,14 +68,22 @@ async function reboot(ctx: Context, nodes: string[], options: RebootOptions): Pr
   return (at === undefined ? rebootNow : schedule)(ctx, { ...request, at, planHash }, options);
 }
 
-async function planReboot({ control }: Session, request: Request, by: string): Promise<ShownPlan> {
+async function planReboot({ control, services }: Session, request: Request, by: string): Promise<ShownPlan> {
   const { plan } = await control.manageReboots({ ...request, does: 'plan' }, by);
   if (plan === undefined) throw new ClusterError('internal', 'the leader sent no plan for the reboot');
-  return plan.order.length + plan.refusals.length === 0 ? { ...plan, unchanged: true } : plan;
+  if (plan.order.length + plan.refusals.length === 0) return { ...plan, notes: [], unchanged: true };
+  const notes = (await services.list()).flatMap(({ name: service, stopped, singletons = [] }) =>
+    singletons
+      .filter(({ nodeId }) => !stopped && plan.order.some((host) => host.nodeId === nodeId))
+      .map(({ name, nodeId }) => `the singleton ${name} of ${service} pauses while ${nodeId} reboots`),
+  );
+  return { ...plan, notes };
 }
 
 const planLines = (plan: ShownPlan, showHash = false): Line[] =>
-  plan.unchanged ? [line('No host needs a reboot.')] : [...rebootLines(plan), ...verdictLines(plan, showHash)];
+  plan.unchanged
+    ? [line('No host needs a reboot.')]
+    : [...rebootLines(plan, plan.notes), ...verdictLines(plan, showHash)];
 
 function rebootNow(ctx: Context, request: Request, options: RebootOptions): Promise<ExitCode> {
   const attempt = startAttempt<ShownPlan>(ctx);

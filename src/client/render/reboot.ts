@@ -21,7 +21,7 @@ export function scheduleText({ nodes, ifNeeded, at, nextAt }: RebootSchedule): s
 }
 
 /** The hosts and the downtime of a plan. */
-export function rebootLines({ order, downtime, nextAt }: RebootPlan): Line[] {
+export function rebootLines({ order, downtime, nextAt }: RebootPlan, notes: string[]): Line[] {
   if (order.length === 0) return [];
   const hosts = `${hostCount(order.length)}${order.length > 1 ? ', one at a time' : ''}`;
   const rows = order.map(({ nodeId, role, need = '-' }, index) => [
@@ -37,5 +37,6 @@ export function rebootLines({ order, downtime, nextAt }: RebootPlan): Line[] {
     ...table(['#', 'NODE', 'ROLE', 'NEEDED BECAUSE'], rows, '  '),
     [],
     ...(unreachable.length > 0 ? [line('Unreachable', 'warn'), ...unreachable, []] : []),
+    ...(notes.length > 0 ? [line('Notes', 'bold'), ...notes.map((note) => line(`  - ${note}`)), []] : []),
   ];
 }
