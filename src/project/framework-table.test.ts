@@ -1,3 +1,4 @@
+import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 import { parse } from 'yaml';
 import generated from '../../test/support/generated-packages.json' with { type: 'json' };
@@ -74,8 +75,8 @@ it.each<[string, Files, object]>([
     npm(generated.vitepress),
     {
       build: 'npm run docs:build',
-      static: 'docs/.vitepress/dist',
-      assets: { '/assets': 'docs/.vitepress/dist/assets' },
+      static: join('docs', '.vitepress/dist'),
+      assets: { '/assets': join('docs', '.vitepress/dist/assets') },
     },
   ],
   ['Angular', angular({}), spa('dist/admin/browser')],

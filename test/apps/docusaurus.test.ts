@@ -38,7 +38,7 @@ it('a generated Docusaurus site is served over HTTPS with the proposed manifest'
   expect(project.read('claudecluster.yaml')).not.toContain('run:');
   firstScript = /\/assets\/js\/main\.\w+\.js/.exec(await visit('/'))?.[0] ?? '/no-script';
   expect(await visit(firstScript)).toMatch(ok);
-  expect(await visit('/docs/intro/')).toContain('Tutorial Intro');
+  expect(await visit(join('/docs', 'intro/'))).toContain('Tutorial Intro');
   expect(await visit('/package.json')).toMatch(missing);
 });
 

@@ -243,7 +243,7 @@ function rules(redirects: string, headers = ''): Files {
 }
 
 describe("a site's rules", () => {
-  const pages = { 'index.html': 'home', 'a.html': 'a', 'docs/index.html': 'docs', 'a.js': script };
+  const pages = { 'index.html': 'home', 'a.html': 'a', 'help/index.html': 'help', 'a.js': script };
 
   it.each([
     ['/old /new', '/old/?q=$&', '301 /new?q=$&'],
@@ -260,12 +260,12 @@ describe("a site's rules", () => {
     ['/café(1) /thé', '/caf%C3%A9(1)', '301 /th%C3%A9'],
     ['/a /new', '/a', '200 a'],
     ['/a /new 301!', '/a', '301 /new'],
-    ['/docs /docs/ 301!', '/docs/', '200 docs'],
+    ['/help /help/ 301!', '/help/', '200 help'],
     ['/* /index.html 200', '/cart/1', '200 home'],
-    ['/* /index.html 200', '/docs', '301 /docs/'],
+    ['/* /index.html 200', '/help', '301 /help/'],
     ['/* /index.html 200', '/lost.js', '404 Not Found'],
     ['/* /index.html 200', '/_redirects', '404 Not Found'],
-    ['/v1/* /:splat 200', '/v1/docs', '200 docs'],
+    ['/v1/* /:splat 200', '/v1/help', '200 help'],
     ['/v1/* /:splat 200', `/v1/${rulesFile}`, '404 Not Found'],
     ['/de/* /a.html 404', '/de/x', '404 a'],
     ['/a.html /none 410!', '/a', '410 Gone'],
