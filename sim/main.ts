@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { bundle } from './bundle.ts';
 import { bundleMixed } from './mixed/bundle.ts';
 import { readOptions } from './options.ts';
+import { bundleReboots } from './reboots/bundle.ts';
 import type { Sum } from './seeds.ts';
 import { bundleServices } from './services/bundle.ts';
 import { featureNames } from './services/features.ts';
@@ -18,6 +19,7 @@ const help = `npm run sim -- [options]
   --services  deploy services instead of updating claudecluster; not with --mixed
   --with F    with --services: only the seeds that use this feature: ${featureNames.join(', ')}
   --without F with --services: only the seeds that do not use it
+  --reboots   reboot the hosts instead; not with --services or --mixed
   --mixed     run this version and released versions in one cluster
   --before V  with --mixed: only with the versions whose name has V in it (default: all)
   --trace     print the trace of one seed
@@ -29,12 +31,16 @@ Exit code 0: no promise was broken, and every repeated seed had the same trace; 
 const options = readOptions(help, {
   numbers: { seeds: 1_000, seed: 1, times: 1, jobs: availableParallelism() },
   texts: { before: '', with: '', without: '' },
-  flags: ['trace', 'mixed', 'services'],
+  flags: ['trace', 'mixed', 'services', 'reboots'],
 });
 
 async function main(): Promise<number> {
   if (options.services && options.mixed) {
     process.stderr.write('--services cannot be combined with --mixed: the mixed simulation has no services\n');
+    return 2;
+  }
+  if (options.reboots && (options.services || options.mixed)) {
+    process.stderr.write('--reboots has services of its own and one version: omit --services and --mixed\n');
     return 2;
   }
   for (const option of ['with', 'without'] as const) {
@@ -60,6 +66,7 @@ async function main(): Promise<number> {
   try {
     const file = join(dir, 'sim.cjs');
     if (options.services) await bundleServices(file);
+    else if (options.reboots) await bundleReboots(file);
     else await (options.mixed ? bundleMixed(file, [], { before: options.before }) : bundle(file));
     const seeds = options.trace ? 1 : options.seeds;
     const jobs = Math.min(seeds, options.trace ? 1 : options.jobs);

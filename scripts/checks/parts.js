@@ -32,6 +32,7 @@ const simulations = [
   { name: 'sim/services', flags: ['--services'], inCi: 500, fresh: 5000 },
   { name: 'sim/updates', flags: [], inCi: 300, fresh: 5000 },
   { name: 'sim/mixed', flags: ['--mixed'], inCi: 200, fresh: 2500 },
+  { name: 'sim/reboots', flags: ['--reboots'], inCi: 40, fresh: 1500 },
   { name: 'sim/services-twice', flags: ['--services', '--times', '2'], inCi: 0, fresh: 200 },
   { name: 'sim/updates-twice', flags: ['--times', '2'], inCi: 0, fresh: 500 },
   { name: 'sim/mixed-twice', flags: ['--mixed', '--times', '2'], inCi: 0, fresh: 200 },

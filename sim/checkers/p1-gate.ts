@@ -32,7 +32,9 @@ export function checkGate(world: World): Checker {
     const words = `${record.id} takes ${nodeId} out of service`;
     const others = world.voters.filter((id) => id !== nodeId);
     const possible = others.filter((id) => !(held(`away ${id}`) && away(id))).length;
-    if (possible < world.group.quorum) world.violate('P1', `${words} with ${possible} other voters left`);
+    const mayLoseQuorum = record.options.acceptDowntime && world.voters.length < 3;
+    if (possible < world.group.quorum && !mayLoseQuorum)
+      world.violate('P1', `${words} with ${possible} other voters left`);
     const behind = others.find(
       (id) => held(`behind ${id}`) && !away(id) && world.group.lag(id) > world.options.maxLagEntries + 5_000,
     );

@@ -57,6 +57,7 @@ export function checkQuorum(world: World): Checker {
         return world.violate('P1', `${words}, the reservation is held by ${holds}`);
       }
       if (now - lastHitMs < tooLateMs || run.proc.slowMs > 0) return;
+      if (lastRecord?.record.options.acceptDowntime && world.voters.length < 3) return;
       const serving = othersServe(host.id);
       if (serving < world.group.quorum) {
         world.violate('P1', `${words} with ${serving} other voters, quorum ${world.group.quorum}`);

@@ -39,7 +39,7 @@ export function checkQuarantine(world: World): Checker {
         // If the record blames the release, it must be quarantined.
         const stands = record.outcome !== 'committed'; // Otherwise it was one of the workers that may fail.
         const blamed = stands && task.direction === 'forward' && buildsFault.includes(failure.kind);
-        if (blamed) atEnd.push({ id: record.id, hash: record.target.buildHash });
+        if (blamed && record.kind !== 'reboot') atEnd.push({ id: record.id, hash: record.target.buildHash });
       }
     },
     tick() {

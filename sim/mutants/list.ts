@@ -11,6 +11,8 @@ export interface Mutant {
   mixed?: true;
   /** It runs in the simulation of services (sim/services/). */
   services?: true;
+  /** It runs in the simulation of reboots (sim/reboots/). */
+  reboots?: true;
   /** A search skips the seeds without this feature. */
   feature?: keyof Features;
 }

@@ -3,13 +3,25 @@ import { join } from 'node:path';
 import pMap from 'p-map';
 import { bundle } from '../bundle.ts';
 import { bundleMixed } from '../mixed/bundle.ts';
+import { bundleReboots } from '../reboots/bundle.ts';
 import { bundleServices } from '../services/bundle.ts';
 import { compatibility } from './compatibility.ts';
 import { type Mutant, mutants as updateMutants } from './list.ts';
 import { membershipMutants } from './members.ts';
+import { rebootMutants } from './reboots.ts';
 import { serviceMutants } from './services.ts';
 
-export const allMutants: Mutant[] = [...updateMutants, ...membershipMutants, ...compatibility, ...serviceMutants];
+export const allMutants: Mutant[] = [
+  ...updateMutants,
+  ...membershipMutants,
+  ...compatibility,
+  ...serviceMutants,
+  ...rebootMutants,
+];
+
+const bundlers = { updates: bundle, services: bundleServices, reboots: bundleReboots, mixed: bundleMixed };
+const worldOf = (mutant: Mutant): keyof typeof bundlers =>
+  (['mixed', 'services', 'reboots'] as const).find((name) => mutant[name]) ?? 'updates';
 
 export interface Made {
   mutant: Mutant;
@@ -25,25 +37,16 @@ export interface Made {
  * because they take longest.
  */
 export async function makeAll(dir: string, mutants: Mutant[], jobs: number): Promise<Made[]> {
-  const sound = join(dir, 'sound.cjs');
-  const soundMixed = join(dir, 'sound-mixed.cjs');
-  const soundServices = join(dir, 'sound-services.cjs');
+  const soundOf = (world: string): string => join(dir, `sound-${world}.cjs`);
   const mixed = mutants.filter((mutant) => mutant.mixed === true);
   const alone = mutants.filter((mutant) => mutant.mixed !== true);
-  if (alone.some(({ services }) => !services)) await bundle(sound);
-  if (alone.some(({ services }) => services)) await bundleServices(soundServices);
-  if (mixed.length > 0) await bundleMixed(soundMixed);
+  for (const world of new Set(mutants.map(worldOf))) await bundlers[world](soundOf(world));
   const make = async (mutant: Mutant, at: number): Promise<Made> => {
     const file = join(dir, `mutant-${at}.cjs`);
-    const made = {
-      mutant,
-      file,
-      sound: mutant.mixed === true ? soundMixed : mutant.services ? soundServices : sound,
-      error: '',
-    };
+    const made = { mutant, file, sound: soundOf(worldOf(mutant)), error: '' };
     try {
-      if (mutant.mixed === true) await bundleMixed(file, mutant.changes, { beside: soundMixed });
-      else await (mutant.services ? bundleServices : bundle)(file, mutant.changes);
+      if (mutant.mixed === true) await bundleMixed(file, mutant.changes, { beside: made.sound });
+      else await bundlers[worldOf(mutant)](file, mutant.changes);
     } catch (thrown) {
       made.error = `cannot be made: ${thrown instanceof Error ? thrown.message : thrown}`;
     }

@@ -6,7 +6,7 @@ import { askEveryMs } from './balancer.ts';
 import type { App, Instance, RotationChecker, World } from './types.ts';
 
 /** The documented defaults, and the longest wait of the last host in rotation for another one. */
-const defaults = { drainMs: 5_000, settleMs: 10_000 };
+export const defaults = { drainMs: 5_000, settleMs: 10_000 };
 const reliefMs = 20_000;
 /** The leader may act on a view of this age: a lease, and a call that times out. */
 const staleMs = 6_000;
@@ -66,6 +66,11 @@ export class SimRotationChecker implements RotationChecker {
     } else if (served) backend.lostAtMs = nowMs;
     backend.servesSinceMs = Infinity;
     if (cannotReturn(instance)) backend.takenOutAtMs = -Infinity;
+  }
+
+  timesOf(instance: Instance): { outMs: number; servesMs: number } {
+    const { inAtMs, servesSinceMs } = this.backendOf(instance);
+    return { outMs: this.nowMs - inAtMs, servesMs: this.nowMs - servesSinceMs };
   }
 
   gotCopy(instance: Instance): void {

@@ -22,6 +22,7 @@ import { unavailable } from '../world/network.ts';
 import { clockOf } from '../world/ports.ts';
 import { isInternalErrorLog } from '../world/product-messages.ts';
 import type { Proc } from '../world/scheduler.ts';
+import { readBack } from '../world/texts.ts';
 import { rotationPathsOf } from './balancer.ts';
 import { instanceAt, serviceHostOf, unitAt } from './service-host.ts';
 import type { App, Daemon, Host, Instance, World } from './types.ts';
@@ -89,8 +90,11 @@ export class SimDaemon implements Daemon {
       draining: () => host.ownUpdate === 'drain',
       touch: () => sched.later(this.proc, 3, () => this.beat()),
       storeEpoch: () => read(() => world.epoch),
+      rebootHost: world.rebootHostOf?.(host, this.proc),
       updateEnded: async (updateId) => {
-        const record = await this.deployments.journalOf(serviceOfId(updateId) ?? '').get(updateId);
+        const service = serviceOfId(updateId);
+        if (service === null) return (await store.get(keys.updateRecord(updateId))) !== null;
+        const record = await this.deployments.journalOf(service).get(updateId);
         return record === null || isEnded(record);
       },
     });
@@ -140,7 +144,7 @@ export class SimDaemon implements Daemon {
     for (const call of this.calls) call.hang();
   }
 
-  private static describe({ id, role, announced, world }: Host): NodeInfo {
+  static describe({ id, role, announced, world }: Host): NodeInfo {
     const heartbeat = announced?.hasLease() ? announced.heartbeat : null;
     return {
       nodeId: id,
@@ -176,7 +180,7 @@ export class SimDaemon implements Daemon {
             world.rotation.gotCopy(to.instance(service));
           const call = { refuse, hang };
           const serve = async (): Promise<void> => {
-            const isLate = 'updateId' in request && !world.checker.isRunning(service, String(request.updateId));
+            const isLate = 'updateId' in request && !isRunning(world, service, String(request.updateId));
             if (world.features.snapshots) world.snapshots.receives(to.instance(service), command, request);
             try {
               const result =
@@ -283,6 +287,12 @@ export class SimDaemon implements Daemon {
   }
 }
 
+/** A reboot commands instances too. */
+function isRunning({ checker, store }: World, service: string, id: string): boolean {
+  const reboot = store.get(keys.update);
+  return checker.isRunning(service, id) || (reboot !== null && (readBack(reboot.value) as { id: string }).id === id);
+}
+
 /** Adds how far the clock in each voter's heartbeat is from the median. */
 function withSkews(world: World, nodes: NodeInfo[]): NodeInfo[] {
   if (world.clockErrorMs === 0) return nodes;
@@ -297,7 +307,7 @@ function withSkews(world: World, nodes: NodeInfo[]): NodeInfo[] {
   });
 }
 
-function loggerOf(world: World, proc: Proc): Logger {
+export function loggerOf(world: World, proc: Proc): Logger {
   const info = (fields: object, message: string): void => world.secrets.scan('the log', [fields, message]);
   const warn = (fields: object, message: string): void => {
     if (proc.dead) return;

@@ -197,6 +197,8 @@ const furtherFaults: Record<string, Fault> = {
   },
 };
 
+export const faultNamed = (name: string): Fault => required(faults[name] ?? furtherFaults[name], name);
+
 const frequent = ['power cut between writes', 'late call'];
 const choices = Object.keys(faults).flatMap((one) => (frequent.includes(one) ? [one, one] : [one]));
 const aims: Moment[][] = [
@@ -368,7 +370,7 @@ export function planFaults(world: World): void {
   if ((features.domains || features.quorum > 0) && random.chance(features.domains ? 0.25 : 0.15)) return;
   for (let left = random.pick(hasParts ? [0, 1, 2, 2, 3, 3] : [0, 1, 1, 1, 2, 2, 2]); left > 0; left -= 1) {
     const { name, aim, skips } = pickFault(world);
-    const begin = required(faults[name] ?? furtherFaults[name], name);
+    const begin = faultNamed(name);
     let skipped = skips;
     // A few faults outlast the deadlines of the trial and of the leader.
     const isLong = random.chance(

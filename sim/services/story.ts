@@ -136,7 +136,7 @@ function placeFlaw({ random }: World, { spec }: ReleaseFiles, flaw: Flaw | null)
   return { flaw: exits ? flaw : 'crashes', flawIn };
 }
 
-function newRelease(world: World, name: string, label: string, hosts: Placement, flaw: Flaw | null): Release {
+export function newRelease(world: World, name: string, label: string, hosts: Placement, flaw: Flaw | null): Release {
   const { random, features } = world;
   const jobs = features.jobs && {
     ...(random.chance(0.9) && { releaseCommand: ['migrate'] }),
@@ -327,7 +327,7 @@ async function sealChange(
   return { set: [sealSecret(service, 'PASSWORD', password, publicKeys.slice(0, 2))], remove: [] };
 }
 
-function send(world: World, picked: UserRequest): Promise<void> {
+export function send(world: World, picked: UserRequest): Promise<void> {
   const asked = pickMemberOptions(world, picked);
   const { password, ...request } = { ...asked, by: `user ${world.checker.requests.size}` };
   world.checker.requests.set(request.by, asked);

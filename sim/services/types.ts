@@ -2,6 +2,7 @@
 
 import type { ServiceNode } from '../../src/agent/services/node.ts';
 import type { PageResponse } from '../../src/agent/services/page-request.ts';
+import type { RebootHost } from '../../src/agent/services/reboot.ts';
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
 import type { Deployments } from '../../src/deploy/deployments.ts';
 import type { Definition } from '../../src/deploy/model/definition.ts';
@@ -129,7 +130,10 @@ export interface World {
   violate(promise: string, text: string): void;
   /** Runs once a second. */
   tick(): void;
-  elect(): void;
+  /** By default, any voter may win. */
+  elect(candidates?: Host[]): void;
+  /** Only in sim/reboots/. */
+  rebootHostOf?(host: Host, proc: Proc): RebootHost;
 }
 
 export interface Host {
@@ -424,6 +428,8 @@ export interface RotationChecker {
   /** A command that restarts the instance has reached another daemon than the one that it was sent to. */
   gotCopy(instance: Instance): void;
   heard(instance: Instance, state: Rotation['state']): void;
+  /** For how long it has been out of rotation, and for how long it has served in it. */
+  timesOf(instance: Instance): { outMs: number; servesMs: number };
   /** The leader has the process stopped. */
   plannedStop(instance: Instance): void;
   /** Returns how the rotation differs from the health of the instances, or ''. */

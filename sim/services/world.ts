@@ -102,8 +102,8 @@ export class SimWorld implements World {
   private readonly allHosts: Host[];
   private readonly mounts = new Map<string, Mount>();
 
-  /** @param fixed replaces what the seed would choose, for a measurement with one service */
-  constructor(seed: number, keepLines: boolean, fixed?: { hosts: number; features: Features }) {
+  /** @param fixed replaces what the seed would choose; the default is one service */
+  constructor(seed: number, keepLines: boolean, fixed?: { hosts: number; services?: number; features: Features }) {
     const random = createRandom(seed, 'services');
     const trace = createTrace(keepLines, () => this.sched.now());
     const sched = createScheduler(trace);
@@ -128,7 +128,10 @@ export class SimWorld implements World {
     this.checker = new SimClusterChecker(this);
     this.install();
     // Most stories are small, because the cost grows with hosts times services.
-    this.services = serviceNames.slice(0, !fixed && random.chance(0.15) ? random.pick([2, 2, 2, 3]) : 1);
+    this.services = serviceNames.slice(
+      0,
+      !fixed && random.chance(0.15) ? random.pick([2, 2, 2, 3]) : (fixed?.services ?? 1),
+    );
     const { balancer, labels, processes, schedules, domains, quorum, oneWay } = this.features;
     const fewest = balancer !== null || labels || processes ? 2 : 1;
     const length =
@@ -215,8 +218,8 @@ export class SimWorld implements World {
     if (this.leader === null) this.elect();
   }
 
-  elect(): void {
-    const able = this.hosts.flatMap(({ role, daemon }) => (role === 'voter' && daemon?.isConnected() ? [daemon] : []));
+  elect(candidates = this.hosts): void {
+    const able = candidates.flatMap(({ role, daemon }) => (role === 'voter' && daemon?.isConnected() ? [daemon] : []));
     if (able.length === 0) return;
     this.leader = this.random.pick(able);
     this.epoch += 1;

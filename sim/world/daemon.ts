@@ -171,6 +171,7 @@ function compose(world: World, daemon: Daemon): void {
     service: 'claudecluster',
     heartbeatMs,
     stragglers: world.seed % 2 === 0 ? 'update' : 'leave',
+    ...(world.rebootPorts && { reboots: world.rebootPorts(daemon) }),
   });
   daemon.control = createControl({
     clusterId: 'c',

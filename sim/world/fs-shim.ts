@@ -371,3 +371,9 @@ export function rmSync(path: string, options: { force?: boolean } = {}): void {
 }
 
 export const accessSync = (path: string): void => void follow(resolved(path));
+
+function notSimulated(): never {
+  throw new Error('data directories are not simulated');
+}
+
+export { notSimulated as cpSync, notSimulated as mkdtempSync, notSimulated as rmdirSync };

@@ -101,12 +101,12 @@ function startSupervisor(world: World, host: Host, inMs: number): void {
   });
 }
 
-/** Power cut: every process ends, and what was not synced may be gone. */
-export function powerCut(world: World, host: Host): void {
+/** Power cut: every process ends, and what was not synced may be gone. The checkers excuse nothing after a planned one. */
+export function powerCut(world: World, host: Host, { isPlanned = false } = {}): void {
   if (!host.up) return;
   world.trace.line(`${host.id}: power cut`);
   host.up = false;
-  world.checkers.faultHit(host.id);
+  if (!isPlanned) world.checkers.faultHit(host.id);
   endProc(host.supervisor);
   for (const proc of [...host.procs.values()]) endProc(proc);
   host.daemon = null;

@@ -5,6 +5,7 @@ import type { ControlAction } from '../../src/cluster/control/control-api.ts';
 import type { Journal } from '../../src/cluster/journal/journal.ts';
 import type { LeadershipHandle } from '../../src/cluster/leadership/leadership.ts';
 import type { Attached, Attachment } from '../../src/cluster/members/attached.ts';
+import type { RebootsDeps } from '../../src/cluster/reboot/reboots.ts';
 import type { UpdateOptions } from '../../src/cluster/update/options.ts';
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
 import type { RollingUpdater } from '../../src/cluster/updater.ts';
@@ -244,6 +245,8 @@ export interface World {
   /** Every fault has ended by then. */
   faultsEndMs: number;
   violate(promise: string, text: string): void;
+  /** Only in sim/reboots/. */
+  rebootPorts?(daemon: Daemon): RebootsDeps['reboots'];
   /** Makes an operator request the action if an update is running. */
   ask(action: ControlAction): void;
   /** Returns the version that a build belongs to. */
