@@ -51,6 +51,7 @@ export function openNodes(seed: number, keepLines: boolean, machines: Machines):
     hostIds: world.hosts.map(({ id }) => id),
     outcomes: {},
     faults: fitting.map(([name, begin]): [string, Fault] => [name, (id) => begin(world, random, world.host(id))]),
+    lastVote: ['reboot', (id) => faults.quorumLostOnTheWay?.(world, random, world.host(id))],
     violation: () => world.violations[0] ?? null,
     leader() {
       const daemon = world.hosts.find((host) => host.daemon?.leadership?.isLeader())?.daemon;

@@ -54,6 +54,7 @@ export function openServices(seed: number, keepLines: boolean, machines: Machine
     faults: [...hostFaults, 'process killed', ...(features.quorum > 0 ? memberFaults : [])].map(
       (name): [string, Fault] => [name, (id, ms) => faultNamed(name)(random.pick(world.host(id).instances), ms)],
     ),
+    lastVote: ['hold', (id, ms) => takeOthersAway(random.pick(world.host(id).instances), ms)],
     violation: () => world.violation,
     leader: () => (world.leader && leaders.get(world.leader)) ?? null,
     bootIdOf: (id) => (world.host(id).isUp ? world.host(id).bootId : null),
@@ -94,6 +95,16 @@ export function openServices(seed: number, keepLines: boolean, machines: Machine
       if (leader !== null && !leaders.has(leader)) leaders.set(leader, startUpdater(leader, machines));
     },
     findPending: () => findPending(world),
+  };
+}
+
+function takeOthersAway(instance: Instance, ms: number): () => void {
+  const { world, service } = instance;
+  const others = world.instancesOf(service).filter((one) => one !== instance);
+  const begin = faultNamed(world.random.pick(['host off', 'host off', 'member lags', 'status fails']));
+  const ends = others.slice(others.length / 2).map((one) => begin(one, ms));
+  return () => {
+    for (const end of ends) end?.();
   };
 }
 

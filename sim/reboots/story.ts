@@ -33,6 +33,7 @@ export class Story {
     const { hostIds } = cluster;
     this.planFaults();
     this.planWork();
+    this.planCloseCall();
     await this.sleep(2_500);
     await this.reboot(hostIds.length > 3 && random.chance(0.6) ? hostIds.filter(() => random.chance(0.5)) : []);
     machines.mayLoseHost = false;
@@ -98,10 +99,25 @@ export class Story {
       });
   }
 
+  /** Chance alone rarely hits the short time between the gates and the reboot. */
+  private planCloseCall(): void {
+    const [at, begin] = this.cluster.lastVote;
+    const share = this.random.fork('close call').next();
+    if (share < 0.15)
+      this.aim(async (hostId) => {
+        const ms = this.random.pick([12_000, 12_000, 70_000]);
+        this.machines.isCalm = false;
+        this.cluster.world.trace.line(`fault: a quorum depends on ${hostId} for ${ms} ms`);
+        const end = begin(hostId, ms);
+        await this.sleep(ms);
+        end?.();
+      }, at);
+    else if (share < 0.25) this.aim(() => this.control('pause').then(() => this.sleep(8_000)), 'hold');
+  }
+
   /** Runs `disturb` at one moment of the first record. */
-  private aim(disturb: (hostId: string) => Promise<void>): void {
+  private aim(disturb: (hostId: string) => Promise<void>, wanted = this.random.pick(moments)): void {
     const { random } = this;
-    const wanted = random.pick(moments);
     let skips = random.chance(0.4) ? 0 : random.int(0, Math.min(2, this.cluster.hostIds.length - 1));
     this.machines.onMoment.push(async (moment, hostId) => {
       if (moment !== wanted || skips-- !== 0 || this.checker.ended.length > 0) return;

@@ -24,6 +24,8 @@ export interface Cluster {
   hostIds: string[];
   outcomes: Record<string, number>;
   faults: [name: string, begin: Fault][];
+  /** Takes so many of the others away that a quorum depends on the host, at the last moment that can be noticed. */
+  lastVote: [at: Moment, begin: Fault];
   violation(): Violation | null;
   leader(): Leader | null;
   /** Null while the host is off. */
