@@ -40,5 +40,6 @@ export const rebootMutants: Mutant[] = [
     [plan, "requested !== 'pause'", "requested !== 'pause' || phase !== 'staged'"],
     ['cluster/reboot/strategy.ts', ' || isPaused', ''],
   ),
+  mutant('a delayed command drains a host again', 'minimum in rotation', [host, 'event < released.event', 'false']),
   mutant('a missing host is forgotten', 'missing host', ['cluster/reboot/preflight.ts', 'missing !== null', 'false']),
 ];

@@ -114,6 +114,8 @@ function planDeployment(world: World, machines: Machines): void {
   let skips = random.int(0, world.hosts.length - 1);
   machines.onMoment.push((moment) => {
     if (moment !== wanted || skips-- !== 0) return;
+    // A new quorum of two would be downtime that the operator has not accepted, and so end the reboot.
+    if (world.features.quorum === 2 && !world.release(world.definition(service)?.current ?? '').spec.quorum) return;
     const { hash: release } = newRelease(world, service, 'v3', everywhere, random.chance(0.2) ? 'crashes' : null);
     world.unfinished += 1;
     world.after(random.pick([0, 0, 700]), async () => {

@@ -8,6 +8,8 @@ interface Order {
   epoch: number;
   /** In any other boot, the host does nothing. So no repeated or delayed command reboots it twice. */
   bootId: string;
+  /** The record's `lastEvent`. The host ignores a delayed command that is older than its last 'release'. Default: 0. */
+  event?: number;
 }
 
 /** A host runs these one after another, and answers each with its facts afterwards. */

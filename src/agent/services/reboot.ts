@@ -49,6 +49,7 @@ export function createHostReboot(deps: RebootDeps, { otherHolder, onChange }: Re
   const { fence } = createFences(deps);
   const turns = createQueue();
   let grant: { updateId: string; sinceMs: number; untilMs: number } | null = null;
+  let released = { updateId: '', event: 0 };
   /** The starts that root may not have seen yet. */
   let starting = 0;
   /** Only then does `holder` ask the host, because every check of an instance calls it. */
@@ -94,6 +95,9 @@ export function createHostReboot(deps: RebootDeps, { otherHolder, onChange }: Re
     mayBeRequested ||= host.isRequested();
     if (order === null || isRequested()) return found;
     refuseStaleEpoch(own, order.epoch, nodeId);
+    const { updateId, event = 0 } = order;
+    if (updateId === released.updateId && event < released.event) return found;
+    if (order.does === 'release') released = { updateId, event };
     const isOurs = held()?.updateId === order.updateId;
     if (order.does === 'release' && isOurs) {
       grant = null;

@@ -129,7 +129,7 @@ async function executeStep(deps: Deps, step: UpdateStep, record: UpdateRecord): 
   if (nodeId === null || step.kind === 'trial' || step.kind === 'commit') return execute(step, record, deps);
   const task = currentTask(record, nodeId);
   const fenced = { updateId: record.id, epoch: record.epoch };
-  const order = { ...fenced, bootId: task.reboot?.bootBefore ?? '' };
+  const order = { ...fenced, bootId: task.reboot?.bootBefore ?? '', event: record.lastEvent };
   const demand = async (command: RebootCommand, effect: 'held' | 'requested'): Promise<void> => {
     const facts = await deps.reboots.ask(task, command);
     if (facts[effect] || facts.bootId !== order.bootId) return;

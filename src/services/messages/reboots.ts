@@ -4,7 +4,12 @@ import { isIdentifier } from '../../base/strict-fields.ts';
 import type { RebootCommand, RebootFacts } from '../../ports/reboots.ts';
 import { amount, count, sentence, word } from './fields.ts';
 
-const order = { updateId: z.string().refine(isIdentifier), epoch: count, bootId: z.string().max(200) };
+const order = {
+  updateId: z.string().refine(isIdentifier),
+  epoch: count,
+  bootId: z.string().max(200),
+  event: count.exactOptional(),
+};
 
 export const rebootCommandSchema: z.ZodType<RebootCommand> = z.discriminatedUnion('does', [
   z.object({ does: z.literal('inspect'), withNeed: z.literal(true).exactOptional() }),
