@@ -84,7 +84,8 @@ export async function refuseServiceFormats(store: Store, target: VersionInfo, no
     if (found === undefined && kept !== undefined) {
       const what = kept === 'redirect' ? `redirects ${definition.redirects?.join(', ')}` : `applies \`${kept}\``;
       const seen = `the service ${name} ${what}, which claudecluster ${target.version} cannot do`;
-      const next = `remove \`${kept}\` from the manifest of ${name} and run ${deployCommand(name)}; then update again`;
+      const edit = kept === 'internal' ? 'put a free `domain` into' : `remove \`${kept}\` from`;
+      const next = `${edit} the manifest of ${name} and run ${deployCommand(name)}; then update again`;
       return refusal('format', null, seen, `no service with \`${kept}\``, next);
     }
     if (found === undefined) return [];
