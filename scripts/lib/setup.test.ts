@@ -39,6 +39,7 @@ const everything = {
   openssl: '',
   restic: '',
   postgres: '',
+  'redis-server': '',
   python3: '',
   etcd: '',
   rsync: '',

@@ -53,9 +53,9 @@ longer('Redis restarts after a crash, with its jobs and its URL', async () => {
   expect([await shell('echo $REDIS_URL'), await jobs()]).toEqual([url, '1']);
 });
 
-longer('a rehearsal gets an empty Redis', async () => {
+longer('a rehearsal gets an empty Redis, also beside PostgreSQL', async () => {
   const releaseCommand = ['sh', '-c', `echo "length $(${cli} RPUSH jobs two)"`];
-  await client.deploy(shop('3.0.0', { ...fields, releaseCommand, rehearse: true }));
+  await client.deploy(shop('3.0.0', { ...fields, releaseCommand, rehearse: true, database: 'postgres' }));
   expect((await client.run(['logs', 'shop'])).stdout.match(/length \d/g)).toEqual(['length 1', 'length 2']);
 });
 
@@ -63,6 +63,7 @@ longer('a restore brings the jobs back, and a copy gets none', { timeout: 300_00
   const dir = tempDir('snapshots');
   await confirm('snapshots', 'setup', 'shop', '--repository', join(dir, 'all'), '--restore-file', join(dir, 'file'));
   await confirm('snapshots', 'save', 'shop');
+  expect((await client.run(['snapshots', 'test', 'shop'])).stdout).toContain('data verified');
   await shell(`${cli} LPOP jobs`);
   expect(await confirm('snapshots', 'restore', 'shop')).toContain('may run again');
   expect(await jobs()).toBe('2');
@@ -73,8 +74,7 @@ longer('a restore brings the jobs back, and a copy gets none', { timeout: 300_00
 
 longer('a removal stops Redis and keeps its files', async () => {
   const pid = serverPid();
-  const plan = await confirm('services', 'remove', 'shop');
-  expect([plan.includes(files()), plan.includes('postgres')]).toEqual([true, false]);
+  expect(await confirm('services', 'remove', 'shop')).toContain(files());
   await eventually('its end', () => !existsSync(`/proc/${pid}`));
   await client.deploy(shop('4.0.0', { redis: true }));
   expect(await jobs()).toBe('2');

@@ -78,8 +78,8 @@ longer("`setup` installs Redis without starting Debian's server", { timeout: 2 *
 longer('a rehearsal gets an empty Redis, and no deployment restarts the real one', async () => {
   const before = await property(host, unit, 'InvocationID');
   await writeShop({ rehearse: true });
-  await run('deploy --yes');
-  expect((await run('logs shop')).match(/length \d/g)).toEqual(['length 1', 'length 1', 'length 2']);
+  expect(await run('deploy --yes')).toContain('| length 2');
+  expect(await run('logs shop')).toContain('rehearsal | length 1');
   expect(await property(host, unit, 'InvocationID')).toBe(before);
 });
 

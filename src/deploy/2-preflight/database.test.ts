@@ -158,6 +158,7 @@ describe('a service with Redis', () => {
   it('stays on one host, and provides only its own URL', async () => {
     const world = await grown(queue);
     expect(await settled(world)).toBe('1 absent');
+    expect(await notes(world, { action: 'remove' })).not.toContain('postgres');
     const moved = { ...queue, hosts: { names: ['h2'], roles: [] } };
     expect(await refusals(world, world.upload('2', moved))).toContain('away from its Redis server on h1');
     expect(await refusals(world, world.upload('2', plain))).toContain('DATABASE_URL');

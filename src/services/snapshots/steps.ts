@@ -67,7 +67,7 @@ export interface Steps {
   download: { order: Repository & { snapshot: string }; dirs: 'copy'; result: object };
   /** Runs the manifest's command, and copies the databases into the empty `dumps`. It can only read `release`. */
   dump: {
-    /** With `copyUpToBytes`, it also copies the other files to `dumps/state`, if all fits once it is loaded. Redis is left out then. */
+    /** With `copyUpToBytes`, it skips Redis, and copies the other files to `dumps/state` if all fits once loaded. */
     order: { spec: ServiceSpec | null; env: Record<string, string>; copyUpToBytes?: number; redis?: Accesses['redis'] };
     dirs: 'state' | 'dumps' | 'release';
     result: { dumps: Dumps; leaveOut: string[]; notes: string[]; bytes?: number };
