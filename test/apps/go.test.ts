@@ -6,7 +6,10 @@ import { useHosts } from '../hosts/support/cluster.ts';
 import { zipOf } from '../support/zip.ts';
 import { type ProposedProject, proposedProject } from './support/proposed-project.ts';
 
-const { at } = useHosts(1, { also: ['haproxy', 'golang-go', 'postgresql', 'golang-github-lib-pq-dev'] });
+const { at } = useHosts(1, {
+  privateNetworks: true,
+  also: ['haproxy', 'golang-go', 'postgresql', 'golang-github-lib-pq-dev'],
+});
 const [driver, version, proxy] = ['github.com/lib/pq', 'v1.10.0', '/usr/local/share/modules'];
 let project: ProposedProject;
 

@@ -4,6 +4,7 @@ import { useHosts } from '../hosts/support/cluster.ts';
 import { proposedProject } from './support/proposed-project.ts';
 
 const { at } = useHosts(1, {
+  privateNetworks: true,
   // Debian 12 has no Propshaft.
   debians: ['13'],
   also: [
