@@ -4,6 +4,8 @@ build: npm run build
 run: node dist/server.js
 releaseCommand: node dist/migrate.js
 health: /api/health
+smoke: [/api/orders]
+env: { NODE_ENV: production }
 internal: true
 database: postgres
 redis: true
