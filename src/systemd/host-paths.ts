@@ -50,6 +50,8 @@ export const requestsOf = (own: string): string => join(own, 'requests');
 export const answersOf = (run: string): string => join(run, 'answers');
 /** It exists once root has accepted a reboot. */
 export const rebootMarkOf = (run: string): string => join(run, 'rebooting');
+/** Why the host needed a reboot at root's last scan. A restart of the daemon must not end that condition. */
+export const rebootNeedOf = (run: string): string => join(run, 'reboot-need');
 
 /** The sandbox units: for operators' commands, for self-tests, and for rsync sending or receiving a release. */
 export type Sandbox = 'task' | 'self-test' | 'send' | 'receive';

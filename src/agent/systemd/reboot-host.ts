@@ -2,10 +2,10 @@
 import { existsSync, statSync } from 'node:fs';
 import { machine } from 'node:os';
 import { join } from 'node:path';
-import { orElse } from '../../base/files.ts';
+import { orElse, readOrEmpty } from '../../base/files.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { RebootFacts } from '../../ports/reboots.ts';
-import { type HostPaths, rebootMarkOf } from '../../systemd/host-paths.ts';
+import { type HostPaths, rebootMarkOf, rebootNeedOf } from '../../systemd/host-paths.ts';
 import { callOnDemand } from '../../systemd/on-demand.ts';
 import type { RebootHost } from '../services/reboot.ts';
 import { readAnswer } from './helper-client.ts';
@@ -28,7 +28,7 @@ export function createInstalledRebootHost(paths: HostPaths, clock: Pick<Clock, '
   const ask = async <T>(verb: string): Promise<T> =>
     readAnswer<T>(await callOnDemand(join(paths.run, 'reboot.sock'), 'claudecluster-reboot', { verb }, answerMs));
   const readStamp = (): string => changedByUpgrades.map((path) => orElse(() => statSync(path).ctimeMs, 0)).join();
-  let last = { need: '', stamp: '', untilMs: 0 };
+  let last = { need: readOrEmpty(rebootNeedOf(paths.run)) ?? '', stamp: '', untilMs: 0 };
   let comparedMs = clock.nowMs();
   const scan = async (): Promise<string> => {
     const stamp = readStamp();

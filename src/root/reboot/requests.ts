@@ -2,13 +2,13 @@
 import { existsSync, readdirSync, readFileSync, readlinkSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parse } from 'yaml';
-import { orElse } from '../../base/files.ts';
+import { orElse, quietly } from '../../base/files.ts';
 import { isRecord } from '../../base/strict-fields.ts';
 import { readUserTextOrNull } from '../../base/user-text.ts';
 import { ClusterError } from '../../errors.ts';
 import { drainProxy } from '../../guard/proxy/leave.ts';
 import { type RebootFacts, rebootHoldMs } from '../../ports/reboots.ts';
-import { hostPaths, rebootMarkOf } from '../../systemd/host-paths.ts';
+import { hostPaths, rebootMarkOf, rebootNeedOf } from '../../systemd/host-paths.ts';
 import { installedProxy } from '../../systemd/proxy.ts';
 import type { Systemctl } from '../../systemd/systemctl.ts';
 import { findNeed } from './need.ts';
@@ -24,12 +24,18 @@ export interface RebootRequestDeps {
 /** Throws ClusterError and errno errors. */
 export async function answerRebootRequest(deps: RebootRequestDeps, request: unknown): Promise<object> {
   const verb = isRecord(request) && Object.keys(request).length === 1 && request.verb;
-  if (verb === 'need') return { need: findNeed(deps.root, deps.bootedAtMs()) };
+  if (verb === 'need') return scan(deps);
   if (verb === 'inspect') return inspect(deps);
   if (verb === 'drain') await drainProxy(installedProxy(hostPaths(deps.root)), rebootHoldMs);
   else if (verb === 'reboot') await reboot(deps);
   else throw new ClusterError('usage', 'invalid request about a reboot');
   return {};
+}
+
+function scan({ root, bootedAtMs }: RebootRequestDeps): { need: string } {
+  const need = findNeed(root, bootedAtMs());
+  quietly(() => writeFileSync(rebootNeedOf(hostPaths(root).run), need));
+  return { need };
 }
 
 async function reboot(deps: RebootRequestDeps): Promise<void> {
