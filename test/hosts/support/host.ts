@@ -1,5 +1,6 @@
 /** A test host with its own systemd, network and file system, booted by systemd-nspawn. */
 import { type ChildProcess, execFile, execFileSync, spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
 import { existsSync, mkdirSync, openSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { patience } from '../../support/patience.ts';
@@ -47,6 +48,8 @@ export interface Host {
   /** Kills all processes of the host at once, as a power cut does. */
   cutPower(): Promise<void>;
   boot(): Promise<void>;
+  /** Resolves when the host has shut down by itself. Even after a reboot, only `boot` starts it again. */
+  whenDown(): Promise<void>;
   /** Reboots cleanly with systemctl. */
   reboot(): Promise<void>;
   /** Limits the host's total memory until its next boot; null removes the limit. */
@@ -111,6 +114,12 @@ export function createHost(options: HostOptions): Host {
         stdio: ['ignore', log, log],
       });
       const { pid } = nspawn;
+      // Its pid may soon belong to another process.
+      nspawn.once('exit', () => {
+        bootedHosts.delete(host);
+        nspawn = null;
+        init = 0;
+      });
       await waitFor(
         `${name} to boot`,
         async () => {
@@ -155,13 +164,14 @@ export function createHost(options: HostOptions): Host {
       // Kill the host's init, which would survive the death of systemd-nspawn.
       if (init > 1) process.kill(init, 'SIGKILL');
       await gone;
-      nspawn = null;
-      init = 0;
     },
     limitMemory: (mebibytes) => setLimit(machine, 'memory', mebibytes === null ? null : mebibytes * 2 ** 20),
     limitTasks: (count) => setLimit(machine, 'pids', count),
+    async whenDown() {
+      if (nspawn !== null) await once(nspawn, 'exit');
+    },
     async reboot() {
-      const ended = new Promise((resolve) => nspawn?.once('exit', resolve));
+      const ended = host.whenDown();
       await host.run(['systemctl', 'reboot']);
       await ended;
       await host.boot();
