@@ -26,7 +26,8 @@
  *   journal/committed-release.ts, journal/agreed-protocol.ts, journal/service-formats.ts,
  *   journal/probation-rollbacks.ts, leadership/leader-state.ts
  *
- * Other subsystems are only consulted (voter-hold.ts, backups.ts, members/, voters/) or run between updates (reconcilers/).
+ * Other subsystems are only consulted (voter-hold.ts, backups.ts, members/, voters/), run between updates (reconcilers/),
+ * or reuse the cycle (reboot/).
  */
 
 import { refusedBy } from '../base/refusal.ts';
