@@ -61,5 +61,8 @@ longer('a schedule reboots once for a kernel that never boots, and probation cou
   await sh('claudecluster update /packages/good-1.tar.gz --accept-downtime --yes');
   writeFileSync(join(at(0).root, 'boot/vmlinuz-99.0.0'), '');
   await expectOneReboot(() => sh('claudecluster nodes reboot --if-needed --at "* * * * *" --accept-downtime --yes'));
-  expect(JSON.parse(await sh('cat /var/lib/claudecluster/probation.progress.json'))).toMatchObject({ starts: 0, runs: 0 });
+  expect(JSON.parse(await sh('cat /var/lib/claudecluster/probation.progress.json'))).toMatchObject({
+    starts: 0,
+    runs: 0,
+  });
 });
