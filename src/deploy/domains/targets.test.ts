@@ -61,7 +61,11 @@ describe('access', () => {
     const calls: string[] = [];
     const known = new Map<string, unknown>();
     for (const nodeId of world.hosts.keys()) {
-      intercept(world, nodeId, 'site', (request) => known.set(nodeId, (request as { site: Site }).site.access));
+      intercept(world, nodeId, 'site', async (request) => {
+        // The leader also sends sites in the background, which must not be what wins the race.
+        await world.clock.sleep(1_000);
+        known.set(nodeId, (request as { site: Site }).site.access);
+      });
       for (const command of ['stage', 'commit'] as const)
         intercept(world, nodeId, command, () => calls.push(`${command} ${known.get(nodeId) ? 'private' : 'public'}`));
     }
