@@ -20,6 +20,8 @@ export interface Guest {
   /** Runs a script as root, and returns its trimmed output. Throws at the first command that fails. */
   sh(script: string): Promise<string>;
   boot(): Promise<void>;
+  /** Resolves when it has shut down by itself. Even after a reboot, only `boot` starts it again. */
+  whenDown(): Promise<void>;
   /** The guest loses all writes that are still in its page cache. */
   cutPower(): Promise<void>;
 }
@@ -60,6 +62,9 @@ export async function createGuest(arch: Architecture, dir: string): Promise<Gues
       await waitFor('the boot', state, { timeoutMs: 300_000, everyMs: 1_000 }).catch((cause) => {
         throw new Error(`the guest did not boot:\n${readFileSync(at('console'), 'utf8').slice(-5_000)}`, { cause });
       });
+    },
+    async whenDown() {
+      if (qemu?.exitCode === null) await once(qemu, 'exit');
     },
     async cutPower() {
       if (qemu?.kill('SIGKILL')) await once(qemu, 'exit');
