@@ -62,7 +62,12 @@ describe('the journey of a shop', { timeout: 600_000 * patience }, () => {
   });
 
   step("the README's second command builds an application with a native module, and serves it over HTTPS", async () => {
-    const answers = { 'Domain for HTTPS': domain, 'Save it as claudecluster.yaml?': 'y', 'Deploy? [y/N]': 'y' };
+    const answers = {
+      'Domain for HTTPS': domain,
+      'Add `releaseCommand`': 'n',
+      'Save it as claudecluster.yaml?': 'y',
+      'Deploy? [y/N]': 'y',
+    };
     expect(await typeOnTerminal(readmeDeploy, answers)).toContain(`https://${domain}`);
     writeFileSync(join(laptop.home, 'ca.pem'), await claudecluster('domains export-ca'));
     expect(await visit(host1, '/')).toMatch(
