@@ -229,6 +229,8 @@ export class SimErrorChecker implements ErrorChecker {
     if (crashes)
       world.finishAfter(500, () => {
         release.flaw = 'crashes';
+        // With the flaw in another process, `web` would crash only once.
+        release.flawIn = 'web';
         world.checker.suspects.add(release.hash);
         for (const { host, web } of instances) if ((onlyOn ?? host.id) === host.id) web.crash();
       });
