@@ -78,7 +78,7 @@ describe('--help', () => {
   it('groups the commands under headings, but not the subcommands', async () => {
     const headings = async (...words: string[]) => (await run(words)).out().match(/^[A-Z].*:$/gm);
     const top = await headings('--help');
-    expect(top).toEqual(expect.arrayContaining(['Common commands:', 'Security:', 'Other commands:']));
+    expect(top).toEqual(expect.arrayContaining(['Common commands:', 'Applications:', 'Other commands:']));
     expect(top).not.toContain('Commands:');
     expect(await headings('help', 'token')).toEqual(['Options:', 'Commands:']);
   });
@@ -95,11 +95,25 @@ describe('--help', () => {
     expect(help).not.toContain(`\n  ${former} `);
   });
 
-  it('begins with the commands for applications, and its first example is deploy', async () => {
+  it('begins with setup and deploy, in its commands and in its examples', async () => {
     const [commandList, examples] = (await run(['--help'])).out().split('Examples:');
-    expect(commandList).toMatch(/--help .*\n\nDeploy and run applications:\n {2}setup .*\n(?: {3}.*\n)* {2}deploy /);
-    expect(examples).toMatch(/^\s*claudecluster deploy /);
-    expect(examples).toMatch(/claudecluster setup .*\n\s*claudecluster init .*\n\s*claudecluster join /);
+    expect(commandList).toMatch(/--help .*\n\nCommon commands:\n {2}setup .*\n(?: {3}.*\n)* {2}deploy /);
+    expect(examples).toMatch(/^\s*claudecluster setup .*\n\s*claudecluster deploy /);
+  });
+
+  it.each([
+    ['releases', 'deployments'],
+    ['certs', 'domains'],
+    ['backup', 'snapshots'],
+    ['exec', 'run'],
+  ])('says that %s concerns the cluster, and names %s for applications', async (name, other) => {
+    expect((await run(['--help'])).out()).toMatch(new RegExp(`^  ${name} .*cluster.*\`${other}\``, 'm'));
+  });
+
+  it('offers --host and --node together, except where --node names a new node', async () => {
+    const sections = (await run(['manual'])).out().replaceAll('\\', '').split('.SS "claudecluster ');
+    const withOne = sections.filter((text) => /^\.B --(host|node) /m.test(text));
+    expect(withOne.map((text) => text.split(' [')[0])).toEqual(['init', 'token create', 'join']);
   });
 
   it('is printed as a usage error when no command is given', async () => {

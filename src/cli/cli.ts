@@ -9,56 +9,61 @@ import { CliCommand, type Invocation, type Register, withGlobals } from './regis
 
 type Loader = () => Promise<{ register: Register }>;
 
-/** The commands under their headings, in the order of `--help`. A call loads only its own, so node commands start fast. */
+/**
+ * The commands under the headings of `--help`, in the order in which a user of one server needs them. A call loads only
+ * its own, so node commands start fast.
+ */
 const groups: Record<string, Record<string, Loader>> = {
-  'Deploy and run applications:': {
+  'Common commands:': {
     setup: () => import('./commands/setup.ts'),
     deploy: () => import('./commands/deploy.ts'),
-    rollback: () => import('./commands/rollback.ts'),
+    status: () => import('./commands/status.ts'),
     logs: () => import('./commands/logs.ts'),
+    rollback: () => import('./commands/rollback.ts'),
     run: () => import('./commands/run.ts'),
+    secrets: () => import('./commands/secrets.ts'),
+    ui: () => import('./commands/ui.ts'),
+  },
+  'Applications:': {
     services: () => import('./commands/services.ts'),
     deployments: () => import('./commands/deployments.ts'),
-    jobs: () => import('./commands/jobs.ts'),
-    secrets: () => import('./commands/secrets.ts'),
+    domains: () => import('./commands/domains.ts'),
     snapshots: () => import('./commands/snapshots.ts'),
     database: () => import('./commands/database.ts'),
-    domains: () => import('./commands/domains.ts'),
-    maintenance: () => import('./commands/maintenance.ts'),
-    clusters: () => import('./commands/clusters.ts'),
+    jobs: () => import('./commands/jobs.ts'),
     restart: async () => (await import('./commands/operate.ts')).operation('restart'),
     stop: async () => (await import('./commands/operate.ts')).operation('stop'),
     start: async () => (await import('./commands/operate.ts')).operation('start'),
+    maintenance: () => import('./commands/maintenance.ts'),
   },
-  'Common commands:': {
-    init: () => import('./commands/init.ts'),
-    join: () => import('./commands/join.ts'),
-    status: () => import('./commands/status.ts'),
-    ui: () => import('./commands/ui.ts'),
+  'Notifications and access:': {
+    notify: () => import('./commands/notify.ts'),
+    operator: () => import('./commands/operator.ts'),
+    clusters: () => import('./commands/clusters.ts'),
+    mcp: () => import('./commands/mcp.ts'),
+    audit: () => import('./commands/audit.ts'),
+  },
+  'Servers and claudecluster itself:': {
+    nodes: () => import('./commands/nodes.ts'),
+    exec: () => import('./commands/exec.ts'),
     update: () => import('./commands/update.ts'),
     updates: () => import('./commands/updates.ts'),
     releases: () => import('./commands/releases.ts'),
-    dev: () => import('./commands/dev.ts'),
+    'support-bundle': () => import('./commands/support-bundle.ts'),
   },
-  'Nodes:': {
-    nodes: () => import('./commands/nodes.ts'),
-    token: () => import('./commands/token.ts'),
-    leave: () => import('./commands/leave.ts'),
-    exec: () => import('./commands/exec.ts'),
-  },
-  'Security:': {
-    operator: () => import('./commands/operator.ts'),
+  "The cluster's own data and keys:": {
+    backup: () => import('./commands/backup.ts'),
+    recover: () => import('./commands/recover.ts'),
+    store: () => import('./commands/store.ts'),
     certs: () => import('./commands/certs.ts'),
     ca: () => import('./commands/ca.ts'),
     keys: () => import('./commands/keys.ts'),
-    audit: () => import('./commands/audit.ts'),
   },
-  'Maintenance:': {
-    notify: () => import('./commands/notify.ts'),
-    backup: () => import('./commands/backup.ts'),
-    store: () => import('./commands/store.ts'),
-    recover: () => import('./commands/recover.ts'),
-    'support-bundle': () => import('./commands/support-bundle.ts'),
+  'Build a cluster by hand, without `setup`:': {
+    init: () => import('./commands/init.ts'),
+    token: () => import('./commands/token.ts'),
+    join: () => import('./commands/join.ts'),
+    leave: () => import('./commands/leave.ts'),
   },
   'Low-level commands:': {
     node: () => import('./commands/node.ts'),
@@ -68,7 +73,7 @@ const groups: Record<string, Record<string, Loader>> = {
     'self-test': () => import('./commands/self-test.ts'),
   },
   'Other commands:': {
-    mcp: () => import('./commands/mcp.ts'),
+    dev: () => import('./commands/dev.ts'),
     version: () => import('./commands/version.ts'),
     completion: () => import('./commands/completion.ts'),
   },
@@ -164,17 +169,14 @@ function createProgram(invocation: Invocation): CliCommand {
     })
     .showSuggestionAfterError(true)
     .examples(
+      'claudecluster setup root@my-server            prepare or upgrade one server, or several, over ssh',
       'claudecluster deploy                          deploy the application in this directory',
       'claudecluster logs shop -f                    follow its log on all hosts',
       'claudecluster deployments list shop           see what was deployed, when and by whom',
       'claudecluster rollback shop                   return to the previous release',
-      'claudecluster setup root@my-server            prepare one server, or several, over ssh',
-      'claudecluster init --advertise 10.0.0.1       or create a cluster by hand, on a host',
-      'claudecluster join 10.0.0.1 --token-file -    join it from another host',
-      'claudecluster dev up --nodes 3 --detach       or start a local development cluster',
+      'claudecluster dev up --nodes 3 --detach       try it without a server, on a local cluster',
       'export CLAUDECLUSTER_CONFIG=$PWD/.claudecluster-dev/config.yaml',
       'claudecluster status --watch',
-      'claudecluster update dist                     update claudecluster itself to the build in ./dist',
     )
     .addHelpText('after', exitCodesHelp);
 }

@@ -29,7 +29,7 @@ async function unknownWords(line: string): Promise<string[]> {
     path.push(isCommand ? word : 'list');
     help = await readHelp();
   }
-  return words.filter((word) => /^--[a-z-]+$/.test(word) && !help.includes(` ${word} `));
+  return words.filter((word) => /^--[a-z-]+$/.test(word) && !new RegExp(` ${word}( |, --)`).test(help));
 }
 
 const pages = allPages();

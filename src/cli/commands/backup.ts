@@ -15,7 +15,9 @@ interface DecryptOptions extends GlobalOptions {
 }
 
 export const register: Register = (program) => {
-  const backup = program.command('backup').description("manage backups of the cluster's store on this host");
+  const backup = program
+    .command('backup')
+    .description("back up the cluster's store on this host (for a service: `snapshots`)");
   withGlobals(backup.command('save'))
     .description("take a backup now from this voter's etcd member")
     .examples('claudecluster backup save')

@@ -18,7 +18,9 @@ import { asClusterError, ClusterError } from '../../errors.ts';
 import { type Register, withGlobals } from '../register.ts';
 
 export const register: Register = (program) => {
-  const certs = program.command('certs').description('inspect, renew and revoke certificates');
+  const certs = program
+    .command('certs')
+    .description("manage the cluster's internal certificates (for HTTPS: `domains`)");
   withGlobals(certs.command('status'))
     .description("show when each node's certificate expires; nodes renew them automatically")
     .examples('claudecluster certs status', 'claudecluster certs status --json')

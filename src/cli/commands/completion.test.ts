@@ -26,6 +26,7 @@ describe('shell completion and man page', () => {
     expect(offered('depl')).toEqual(['deploy', 'deployments']);
     expect(offered('deployments', 'res')).toEqual(['resume']);
     expect(offered('deployments', 'watch', 'shop', '--f')).toEqual(['--from']);
+    expect([offered('logs', '--ho'), offered('logs', '--no')]).toEqual([['--host'], ['--node']]);
     expect(offered('rel')).toEqual(['releases']);
     expect(offered('releases', 's')).toEqual(['sign']);
     expect(offered('node', 'cl')).toEqual(['clear-hold']);

@@ -38,7 +38,7 @@ export interface CommandInfo {
   usage: string;
   description: string;
   args: { name: string; description: string }[];
-  options: { long: string; flags: string; description: string }[];
+  options: { flags: string; description: string }[];
   /** Names of the subcommands. */
   below: string[];
 }
@@ -57,7 +57,7 @@ export function describeCommands(command: Command, path: string[] = []): Command
     options: command
       .createHelp()
       .visibleOptions(command)
-      .map((option) => ({ long: option.long ?? option.flags, flags: option.flags, description: describe(option) })),
+      .map((option) => ({ flags: option.flags, description: describe(option) })),
     below: below.map((one) => one.name()),
   };
   return [own, ...below.flatMap((one) => describeCommands(one, [...path, one.name()]))];
@@ -75,8 +75,9 @@ export function completionFor(shell: Shell, commands: CommandInfo[]): string {
   return { bash, zsh, fish }[shell](commands);
 }
 
-const wordsAfter = ({ below, options }: CommandInfo): string =>
-  [...below, ...options.map(({ long }) => long)].join(' ');
+/** An option may have two long names, such as `--host, --node`. */
+const longNames = ({ flags }: { flags: string }): string[] => flags.match(/--[\w-]+/g) ?? [];
+const wordsAfter = ({ below, options }: CommandInfo): string => [...below, ...options.flatMap(longNames)].join(' ');
 const pathOf = ({ path }: CommandInfo): string => quoted(path.join(' '));
 
 /** Shell code for both bash and zsh. It sets `typed` to the command so far and `words` to the candidates. */
@@ -131,11 +132,11 @@ function fish(commands: CommandInfo[]): string {
       commands.find((each) => each.path.join(' ') === [...path, name].join(' '))?.description ?? '';
     return [
       ...below.map((name) => `complete -c claudecluster -f${condition} -a ${name} -d ${quoted(descriptionOf(name))}`),
-      ...options
-        .filter(({ long }) => long.startsWith('--'))
-        .map(({ long, description }) => {
-          return `complete -c claudecluster${condition} -l ${long.slice(2)} -d ${quoted(description)}`;
-        }),
+      ...options.flatMap((option) =>
+        longNames(option).map(
+          (name) => `complete -c claudecluster${condition} -l ${name.slice(2)} -d ${quoted(option.description)}`,
+        ),
+      ),
     ];
   });
   return `# fish completion for claudecluster\n${lines.join('\n')}\n`;

@@ -21,7 +21,7 @@ const interruptedExit = 130;
 
 export const register: Register = (program) => {
   withVia(withGlobals(program.command('exec')))
-    .description('run a command on a node and stream its output')
+    .description('run a command on a node of the cluster (in a service: `run`)')
     .argument('<NODE>', 'node name, as shown by `status`')
     .argument('<CMD...>', 'program and arguments, after --; no shell interprets them')
     .option('--timeout <duration>', "kill the command's process group after this time (default: 10m)")

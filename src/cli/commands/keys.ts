@@ -27,7 +27,7 @@ import type { CliCommand } from '../register.ts';
 import { type Register, withGlobals } from '../register.ts';
 
 export const register: Register = (program) => {
-  const keys = program.command('keys').description('manage the keys that sign releases');
+  const keys = program.command('keys').description("manage the keys that sign claudecluster's own releases");
   withThreshold(withKeys(keys.command('init'), false))
     .description('create a private key for each signer, and keys.json with the public keys; run outside the cluster')
     .argument('<NAME...>', 'signer names; each key is written to NAME.key beside keys.json')

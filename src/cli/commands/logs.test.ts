@@ -56,6 +56,12 @@ describe('logs', () => {
     expect(read.mock.lastCall?.[1]).toMatchObject({ cursor: 'e', limit: 3 });
   });
 
+  it('reads the hosts of both --host and --node', async () => {
+    const read = vi.fn<Session['serviceLogs']>(async () => page(1));
+    await run(['logs', 'shop', '--host=n1', '--node', 'n3'], worldOf(read));
+    expect(read.mock.calls.map(([{ nodeId }]) => nodeId)).toEqual(['n1', 'n3']);
+  });
+
   it('warns if a host has too many pages', async () => {
     const { err } = await run(
       ['logs', 'shop'],

@@ -33,7 +33,7 @@ export const register: Register = (program) => {
     .description("show a service's log from all hosts, merged by time")
     .option('-f, --follow', 'print new lines until Ctrl-C, across restarts (default: print once)')
     .option(
-      '--node <node>',
+      '--host, --node <node>',
       'only this host; may be repeated (default: all hosts of the service)',
       (name: string, earlier: string[] | undefined) => [...(earlier ?? []), name],
     )

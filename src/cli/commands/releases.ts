@@ -27,7 +27,9 @@ interface QuarantineOptions extends GlobalOptions {
 }
 
 export const register: Register = (program) => {
-  const releases = program.command('releases').description('list, quarantine and sign releases');
+  const releases = program
+    .command('releases')
+    .description("manage claudecluster's own releases (for a service: `deployments`)");
   withGlobals(releases.command('list'))
     .description('list all releases, the nodes that have or run them, and their quarantine status')
     .examples('claudecluster releases list', 'claudecluster releases list --json')

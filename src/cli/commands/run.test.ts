@@ -44,6 +44,7 @@ it.each([
   ['-- ls', "missing required argument 'NAME'"],
   ['shop --json -- ls', '--json needs --detach'],
   ['shop --node n9 -- ls', 'unknown node'],
+  ['shop --host n9 -- ls', 'unknown node'],
   [`shop --stop ${id}`, '--stop takes'],
 ])('run %s is a usage error', async (words, message) => {
   const { remote, world } = worldOf();

@@ -26,7 +26,7 @@ export const register: Register = (program) => {
     .description("run a command on one host, in a service's release and with its secrets")
     .argument('[CMD...]', 'program and arguments, after --; no shell interprets them')
     .usage('[options] [NAME] -- CMD...')
-    .option('--node <node>', 'the host (default: the first healthy one)')
+    .option('--host, --node <node>', 'the host (default: the first healthy one)')
     .option('--detach', 'keep it running, with its output in `logs` (default: it ends with this command)')
     .option('--stop <id>', 'end a detached command on the host of --node (default: start a command)')
     .examples(

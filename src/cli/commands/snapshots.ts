@@ -47,7 +47,7 @@ export const register: Register = (program) => {
     ['test', 'restore the newest snapshot aside and check it; the service is not touched'],
   ] as const)
     add(verb, description, neverAsks)
-      .option('--host <node>', 'only on this host (default: on all hosts of the service)')
+      .option('--node, --host <node>', 'only on this host (default: on all hosts of the service)')
       .examples(example(verb))
       .runs(
         scoped((scope) => runTasks(scope, verb)),
@@ -55,7 +55,7 @@ export const register: Register = (program) => {
       );
   add('list', 'list the complete snapshots of all hosts, newest first', neverAsks)
     .option('--from <file>', fromHelp)
-    .option('--host <node>', 'the host that reads the repository (default: any host of the service)')
+    .option('--node, --host <node>', 'the host that reads the repository (default: any host of the service)')
     .examples(example('list'), `${example('list')} --from ~/shop.restore`)
     .runs(scoped(list), '');
   add('status', 'show the last snapshot, test and restore, list replaced data, and follow a running restore', neverAsks)
@@ -74,7 +74,7 @@ export const register: Register = (program) => {
     )
     .option('--skip-failed', 'leave out the objects that PostgreSQL cannot restore, and name them (default: fail)')
     .option('--from <file>', fromHelp)
-    .option('--host <node>', 'the host that gets the data (default: the only one, or ask)')
+    .option('--node, --host <node>', 'the host that gets the data (default: the only one, or ask)')
     .option('--undo', 'swap back to the replaced data, or cancel a download (default: restore)')
     .option('--dry-run', 'only print the plan (default: apply it)')
     .option('--sudo-password-file <file>', 'file with the password for sudo, to install packages (default: ask)')
