@@ -30,8 +30,8 @@ function readLines(draft: Draft, path: string): Line[] {
   const login = lines.find(protectionIn);
   if (login === undefined) return lines;
   throw new ClusterError('release-invalid', `static: line ${login.number} of ${path} uses ${protectionIn(login)}`, {
-    seen: 'a static site has no login, so the protected pages would be public',
-    next: 'remove that line and the private pages, or `run` a server that checks the login',
+    seen: 'hosts do not apply that rule, so the protected pages would be public',
+    next: 'remove that line, and either protect the site with `access` in the manifest or remove the private pages',
   });
 }
 
