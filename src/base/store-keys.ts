@@ -1,5 +1,5 @@
 /**
- * Every key in the store; docs/internals/storage.md describes the values. A key added after 0.1.0 must not be below a
+ * Every key in the store; docs/internals/storage.md has the main values. A key added after 0.1.0 must not be below a
  * prefix that older releases list, because they parse everything that they find there.
  */
 const root = '/claudecluster';

@@ -1,4 +1,4 @@
-/** The table of docs/internals/safeguards.md: rows collected while the cases run, one section per test file. */
+/** The results of the cases, one section per test file. A run prints all rows, and safeguards.md has their summary. */
 import { appendFileSync, readFileSync } from 'node:fs';
 
 export interface Row {
@@ -53,18 +53,25 @@ export function sectionText(section: string, rows: Row[]): string {
 
 const gapText = (ms: number): string => (ms < 1000 ? `${Math.round(ms)} ms` : `${(ms / 1000).toFixed(1)} s`);
 
-/** Replaces the sections that ran, and keeps the others. */
+const summaryHead = ['| faults | cases | longest time to healthy | longest write gap |', '|---|---|---|---|'];
+
+function summaryOf(section: string, rows: Row[]): string {
+  const longest = (figure: 'healthyMs' | 'gapMs'): string => gapText(Math.max(...rows.map((row) => row[figure])));
+  return `| ${section} | ${rows.length} | ${longest('healthyMs')} | ${longest('gapMs')} |`;
+}
+
+/** Replaces the summaries of the sections that ran, and keeps the others. */
 export function withSections(page: string, sections: Map<string, Row[]>): string {
   const from = page.indexOf(begin);
   const to = page.indexOf(end);
   if (from < 0 || to < from) throw new Error(`docs/internals/safeguards.md lacks the markers ${begin} and ${end}`);
   const old = page
     .slice(from + begin.length, to)
-    .split(/^(?=### )/m)
-    .map((text) => text.trim())
-    .filter(Boolean);
-  const texts = new Map(old.map((text) => [/^### (.*)$/m.exec(text)?.[1] ?? '', text]));
-  for (const [section, rows] of sections) texts.set(section, sectionText(section, rows).trim());
+    .trim()
+    .split('\n')
+    .slice(summaryHead.length);
+  const texts = new Map(old.map((line) => [line.split('|')[1]?.trim() ?? '', line]));
+  for (const [section, rows] of sections) texts.set(section, summaryOf(section, rows));
   const all = [...texts.keys()].sort().map((name) => texts.get(name));
-  return `${page.slice(0, from)}${begin}\n\n${all.join('\n\n')}\n\n${page.slice(to)}`;
+  return `${page.slice(0, from)}${begin}\n\n${[...summaryHead, ...all].join('\n')}\n\n${page.slice(to)}`;
 }
