@@ -7,6 +7,7 @@ const longerFiles = [
   'conditions',
   'disks',
   'install',
+  'last-release',
   'members',
   // The journey and test/cluster show the main cases of these without a fleet for each.
   'service-process',

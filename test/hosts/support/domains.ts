@@ -83,7 +83,7 @@ export async function renewCertificate(hosts: Host[], domain: string): Promise<v
 /** Runs `work` while a client that never retries sends requests to these hosts, and expects that none fails. */
 export async function expectNoFailure(
   fleet: Fleet,
-  traffic: { hosts: Host[]; tls: Site } & Pick<Traffic, 'atLeast' | 'webSocket' | 'perSecond'>,
+  traffic: { hosts: Host[]; tls: Site } & Pick<Traffic, 'atLeast' | 'webSocket' | 'perSecond' | 'files'>,
   work: () => Promise<unknown>,
 ): Promise<Tally> {
   const { hosts, ...options } = traffic;

@@ -13,6 +13,7 @@ const {
   address,
   ports,
   slowMs,
+  files,
   atLeast = 0,
   perSecond = 50,
   tls,
@@ -101,9 +102,9 @@ async function openWebSocket(host) {
 async function send(port, tally) {
   const number = ++tally.sent;
   // These periods and the number of hosts share no factor, so every combination reaches every host.
-  const [isPost, isNew, isSlow] = [number % 2 === 0, number % 7 === 0, number % 25 === 0];
+  const [isPost, isNew, isSlow] = [!files && number % 2 === 0, number % 7 === 0, number % 25 === 0];
   const [method, body] = isPost ? ['POST', `order ${number}`] : ['GET', ''];
-  const path = `/echo/${isSlow ? slowMs : 0}`;
+  const path = files?.[number % files.length] ?? `/echo/${isSlow ? slowMs : 0}`;
   const began = performance.now();
   const host = addresses[number % addresses.length];
   const client = manyClients ? { 'x-forwarded-for': `198.51.100.${number % 101}` } : {};

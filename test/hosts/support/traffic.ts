@@ -32,6 +32,8 @@ export interface Traffic {
   /** Each gets `perSecond` requests a second. Every 2nd is a POST, every 7th has a new connection, every 25th is slow. */
   ports: number[];
   slowMs: number;
+  /** For a static site: GET requests for these files of one line, in turn. Default: the requests of `echoRoute`. */
+  files?: string[];
   /** A multiple of 10. Default 50. */
   perSecond?: number;
   /** Uses HTTPS for this name, and trusts only `ca`. Default: plain HTTP. */
