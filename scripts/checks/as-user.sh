@@ -2,7 +2,7 @@
 # Root can write to read-only directories, which hides mistakes. So an unprivileged user runs the demo on a clean clone,
 # and then the unit tests that handle files, on the newer Node.js. The arguments go to vitest.
 set -eu
-scratch=$(mktemp -d "${TMPDIR:-/tmp}/claudecluster-user-XXXXXX")
+scratch=$(mktemp -d "${TMPDIR:-/tmp}/user-XXXXXX")
 trap 'chmod -R u+w "$scratch"; rm -rf "$scratch"' EXIT
 trap 'exit 130' INT TERM
 git clone --quiet --no-hardlinks . "$scratch/clone"

@@ -1,7 +1,8 @@
-import { execFileSync } from 'node:child_process';
-import { appendFileSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
-import { beforeEach, describe, expect, it } from 'vitest';
+import { execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { appendFileSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { alive } from '../../test/support/processes.ts';
 import { tempDir } from '../../test/support/temp.ts';
 import { waitFor } from '../../test/support/wait.ts';
@@ -64,12 +65,34 @@ describe('a part', () => {
     expect(problem).toContain('took longer than');
   });
 
-  it('ends its detached processes after an interruption', async () => {
-    const script = `cd "$0"; setsid sh -c 'echo $$ > pid; : > hanging; exec sleep 60' & wait`;
-    await interrupted('cluster', () => run({ name: 'cluster', argv: ['sh', '-c', script, dir] }));
-    const pid = Number(readFileSync(join(dir, 'pid'), 'utf8'));
-    await waitFor('its end', () => !alive(pid), { timeoutMs: 10_000 });
-  });
+  it.each(['SIGINT', 'SIGTERM', 'SIGKILL'] as const)(
+    'keeps its processes and files beside another run, and leaves none after %s to its runner',
+    async (signal) => {
+      vi.stubEnv('TMPDIR', dir);
+      onTestFinished(() => void vi.unstubAllEnvs());
+      const node = (module: string, code: string): string[] => [
+        '-e',
+        `import('${new URL(module, import.meta.url)}').then((its) => ${code})`,
+      ];
+      // The last process is detached, and has none of the part's variables.
+      const script = `cd "$0"; "$@"; : > outside; mktemp > inside
+        setsid sh -c 'env -i sleep 60 & echo $! > pid; : > hanging; wait' & wait`;
+      const record = node('leftovers.js', `its.undoAfterPart('rm', '${dir}/outside')`);
+      const untidy = JSON.stringify({ name: 'untidy', argv: ['sh', '-c', script, dir, process.execPath, ...record] });
+      const start = `its.runPart(${untidy}, { log: '${dir}/untidy.log', signal: its.interruption() })`;
+      const runner = spawn(process.execPath, node('run-part.js', start), { stdio: 'inherit' });
+      await waitFor('the part to hang', () => existsSync(join(dir, 'hanging')), { timeoutMs: 30_000 });
+      const noted = (name: string): string => readFileSync(join(dir, name), 'utf8').trim();
+      const left = () => [alive(Number(noted('pid'))), existsSync(noted('inside')), existsSync(join(dir, 'outside'))];
+
+      await run(setup);
+      expect(left()).toEqual([true, true, true]);
+      runner.kill(signal);
+      await once(runner, 'exit');
+      if (signal === 'SIGKILL') await run(setup);
+      expect(left()).toEqual([false, false, false]);
+    },
+  );
 });
 
 describe('CI', () => {
@@ -147,6 +170,39 @@ describe('the release proof', () => {
     expect(text).toMatch(new RegExp(`^lint +passed +${first} +0m\\d\\ds.*\nhosts/a +passed +${fix} `, 'm'));
     expect(await prove('--list')).toMatchObject({ code: 1, ran: [], text: expect.stringMatching(/lint +outdated/) });
     await expect(prove('--since', 'nothing')).rejects.toThrow('nothing is no commit in the history');
+  });
+
+  it.each([
+    ['README.md', []],
+    ['docs/guides/demo.svg', []],
+    ['src/index.ts', ['hosts/a']],
+    ['contrib/examples/site/index.md', ['hosts/a']],
+  ])('after a change of %s, repeats %j of the core despite --since', async (file, ran) => {
+    parts = [part('hosts/a', { isCore: true }), part('hosts/b')];
+    const first = commit();
+    await prove();
+    mkdirSync(dirname(join(repo, file)), { recursive: true });
+    writeFileSync(join(repo, file), 'changed');
+    git('add', file);
+    commit();
+    const isProven = ran.length === 0;
+    const listed = await prove('--since', first, '--list', '--json');
+    expect(JSON.parse(listed.text)).toMatchObject({ isProven, isCoreProven: isProven });
+    expect(await prove('--since', first)).toMatchObject({ code: 0, ran });
+  });
+
+  it('runs only the core with --core', async () => {
+    parts.push(part('apps/a', { isCore: true }));
+    const { code, ran, text } = await prove('--core');
+    expect({ code, ran }).toEqual({ code: 0, ran: ['apps/a'] });
+    expect(text).toMatch(/ core\n\n1 of 1 .* The core has passed on this code. The proof is not complete.$/);
+  });
+
+  it('outdates the core when code is committed during the run', async () => {
+    const script =
+      'cd "$0"; : > fix.ts; git add .; git -c user.name=Ann -c user.email=ann@example.com commit -qm. "$1"';
+    parts = [part('apps/a', { isCore: true }), { name: 'fix', argv: ['sh', '-ec', script, repo, '--no-gpg-sign'] }];
+    expect(await prove()).toMatchObject({ code: 1, text: expect.stringMatching(/apps\/a +outdated/) });
   });
 
   it('takes no result of uncommitted changes for a commit, nor the other way round', async () => {

@@ -1,7 +1,7 @@
 // What CI and the release proof run.
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { root } from './run-part.js';
+import { root, select } from './run-part.js';
 
 /** @typedef {import('./run-part.js').Part} Part */
 
@@ -87,11 +87,51 @@ const eachFile = (suite) =>
     .sort()
     .map((file) => oneFile(suite, file.slice(0, -'.test.ts'.length)));
 
+/** @type {(file: string, suffix: string, pattern: string) => Part} */
+const oneApp = (file, suffix, pattern) => ({
+  ...longList('apps', `${file}-${suffix}`, `test/apps/${file}.test.ts`, '--testNamePattern', pattern),
+  cases: 'some',
+});
+
+/** The core must fit into two hours on two cores. It omits what CI runs on every commit, such as the journey. */
+const core = [
+  // The upgrade from the last release, and the installation of the client.
+  'hosts/last-release',
+  'cluster/npm-install',
+  // These have found bugs in the product that CI had missed.
+  'sim/services',
+  'sim/mixed',
+  'cluster/deploy-build-leader',
+  'hosts/domains-hosts',
+  'hosts/deployments',
+  'hosts/one-way',
+  'guests/overload',
+  // One real application for each feature.
+  'apps/lost-server-django', // database, snapshots
+  'apps/rehearsal-django', // migrations
+  'apps/parts', // Redis, routes, access
+  'apps/celery', // workers, schedules, `run`, secrets, environments
+  'apps/node-red-errors', // rollback on errors
+  'apps/docusaurus', // static sites, assets
+  'apps/go', // proposals, builds
+  'apps/ruby',
+  'hosts/reboots-single',
+];
+
+/**
+ * The core comes first. Throws an Error if it names a part that does not exist.
+ * @returns {Part[]}
+ */
+export function releaseParts() {
+  const parts = allParts();
+  return [...select(parts, core, []).map((part) => ({ ...part, isCore: true })), ...select(parts, [], core)];
+}
+
 /**
  * A new test file becomes a part by itself.
  * @returns {Part[]}
  */
-export function releaseParts() {
+function allParts() {
   /** @type {{ name: string }[]} */
   const releases = JSON.parse(readFileSync(join(root, 'test/versions/releases.json'), 'utf8'));
   return [
@@ -111,6 +151,8 @@ export function releaseParts() {
     ...eachFile('hosts'),
     variant(oneFile('hosts', 'journey'), 'debian-12', { HOSTS_DEBIAN: '12' }),
     ...eachFile('apps'),
+    oneApp('lost-server', 'django', 'Django.*from.Debian.12'),
+    oneApp('rehearsal', 'django', 'Django'),
     ...eachFile('guests'),
   ];
 }

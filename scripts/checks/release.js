@@ -28,7 +28,8 @@ const help = `Usage: npm run test:release -- [PART…] [options]
 Runs every part that has not passed on this commit, so the same command continues after an interruption. It needs root
 on Debian, and several hours. PART is a suite such as "hosts", or one part such as "hosts/journey", which always runs.
 
-  --since COMMIT    also accepts the results of COMMIT and the commits after it. Repeat the parts that these touch
+  --core            only the core, which takes up to two hours. Its results count until more than documents change
+  --since COMMIT    outside the core, also accepts the results of COMMIT and later ones. Repeat the parts that these touch
   --again           also runs the parts that have passed
   --without PART,…  leaves parts out
   --list            runs nothing, and prints the table
@@ -51,15 +52,19 @@ export async function proveRelease(args, context) {
     options: {
       since: { type: 'string', default: 'HEAD' },
       without: { type: 'string', multiple: true, default: [] },
-      ...{ again: flag, list: flag, json: flag, help: flag },
+      ...{ core: flag, again: flag, list: flag, json: flag, help: flag },
     },
   });
   if (values.help) {
     print(help);
     return 0;
   }
-  const chosen = select(parts, positionals, values.without);
+  const core = parts.filter(({ isCore }) => isCore);
+  const offered = values.core ? core : parts;
+  const chosen = select(offered, positionals, values.without);
   const accepted = commitsSince(repo, values.since);
+  /** @type {(part: Part, result: Result) => boolean} */
+  const isRecent = ({ isCore }, { commit }) => (isCore ? hasSameCode(repo, commit) : accepted.includes(commit));
   const isModified = treeOf(repo).isModified;
   if (isModified)
     progress('The tree has uncommitted changes, so earlier results do not count, and new ones count only in this run.');
@@ -68,12 +73,14 @@ export async function proveRelease(args, context) {
   /** @param {Part} part */
   const rowOf = (part) => {
     const results = resultsOf(dir, part);
-    const counted = results.filter((one) => !isModified && !one.isModified && accepted.includes(one.commit));
-    const valid = ranNow.get(part) ?? counted.at(-1);
+    const counted = results.filter((one) => !isModified && !one.isModified && isRecent(part, one));
+    const now = ranNow.get(part);
+    // A commit during this run can outdate a part of the core that has just passed.
+    const valid = now && (!part.isCore || isRecent(part, now)) ? now : counted.at(-1);
     const shown = valid ?? results.at(-1);
     const state = valid ? (valid.problem ? 'failed' : 'passed') : shown ? 'outdated' : 'not run';
     const isFlaky = state === 'passed' && counted.some((one) => one.problem && one.commit === valid?.commit);
-    return { ...shown, name: part.name, seeds: part.seeds, state, isFlaky };
+    return { ...shown, name: part.name, isCore: part.isCore === true, seeds: part.seeds, state, isFlaky };
   };
 
   /** @param {Part} part */
@@ -87,9 +94,11 @@ export async function proveRelease(args, context) {
     if (result !== null) ranNow.set(part, result);
   }
 
-  const rows = (positionals.length === 0 ? parts : chosen).map(rowOf);
-  const isProven = parts.every((part) => rowOf(part).state === 'passed' && !rowOf(part).isModified);
-  print(values.json ? JSON.stringify({ isProven, parts: rows }) : summary(rows, isProven));
+  const rows = (positionals.length === 0 ? offered : chosen).map(rowOf);
+  /** @param {Part[]} some */
+  const areProven = (some) => some.map(rowOf).every((row) => row.state === 'passed' && !row.isModified);
+  const verdict = { isProven: areProven(parts), isCoreProven: areProven(core) };
+  print(values.json ? JSON.stringify({ ...verdict, parts: rows }) : summary(rows, verdict));
   return ranNow.size === due.length && chosen.every((part) => rowOf(part).state === 'passed') ? 0 : 1;
 }
 
@@ -143,18 +152,19 @@ function resultsOf(dir, { name }) {
 }
 
 /**
- * @param {(Partial<Result> & { name: string, seeds: number | undefined, state: string, isFlaky: boolean })[]} rows
- * @param {boolean} isProven
+ * @param {(Partial<Result> & { name: string, isCore: boolean, seeds: number | undefined, state: string, isFlaky: boolean })[]} rows
+ * @param {{ isProven: boolean, isCoreProven: boolean }} verdict
  */
-function summary(rows, isProven) {
+function summary(rows, { isProven, isCoreProven }) {
   const lines = rows.map(
-    ({ name, state, commit = '', isModified, tookMs, passed, seed, seeds = 0, problem, log, isFlaky }) => [
+    ({ name, isCore, state, commit = '', isModified, tookMs, passed, seed, seeds = 0, problem, log, isFlaky }) => [
       name,
       state === 'failed' ? 'FAILED' : state,
       commit.slice(0, 8) + (isModified ? '+changes' : ''),
       tookMs === undefined ? '' : duration(tookMs),
       String(passed ?? ''),
       [
+        isCore && 'core',
         seed && `seeds ${seed} to ${seed + seeds - 1}`,
         problem && `${problem}: ${log}`,
         isFlaky && 'FLAKY: it has also failed on this commit',
@@ -165,7 +175,11 @@ function summary(rows, isProven) {
   );
   const passed = rows.filter(({ state }) => state === 'passed');
   const took = duration(passed.reduce((sum, { tookMs = 0 }) => sum + tookMs, 0));
-  const verdict = `${passed.length} of ${rows.length} parts have passed, in ${took}. The proof is ${isProven ? '' : 'not '}complete.`;
+  const verdict = [
+    `${passed.length} of ${rows.length} parts have passed, in ${took}.`,
+    `The core has ${isCoreProven ? '' : 'not '}passed on this code.`,
+    `The proof is ${isProven ? '' : 'not '}complete.`,
+  ].join(' ');
   return `\n${table([['PART', 'RESULT', 'COMMIT', 'TIME', 'TESTS'], ...lines])}\n\n${verdict}`;
 }
 
@@ -180,6 +194,13 @@ const treeOf = (repo) => ({
   commit: git(repo, 'rev-parse', 'HEAD') ?? '',
   isModified: git(repo, 'status', '--porcelain') !== '',
 });
+
+/** Markdown files elsewhere can be part of an example or a test. */
+const documents = ['docs/**', '*.md', 'sim/README.md'];
+
+/** @type {(repo: string, commit: string) => boolean} */
+const hasSameCode = (repo, commit) =>
+  git(repo, 'diff', '--quiet', commit, 'HEAD', '--', ...documents.map((one) => `:(exclude,glob)${one}`)) !== null;
 
 /** @type {(repo: string, since: string) => string[]} */
 function commitsSince(repo, since) {

@@ -1,23 +1,11 @@
 // Runs one part of CI or of the release proof. Import only Node.js builtins here: this runs before node_modules exists.
 import { spawn } from 'node:child_process';
-import { randomUUID } from 'node:crypto';
-import {
-  chmodSync,
-  closeSync,
-  mkdirSync,
-  mkdtempSync,
-  openSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
-import { tmpdir } from 'node:os';
+import { closeSync, mkdirSync, openSync, readFileSync } from 'node:fs';
 import { delimiter, dirname, join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { stripVTControlCharacters } from 'node:util';
 import { simulationNode } from '../lib/setup.js';
+import { cleanUp, cleanUpAbandoned, makePartDir } from './leftovers.js';
 
 /**
  * @typedef {object} Part
@@ -27,6 +15,7 @@ import { simulationNode } from '../lib/setup.js';
  * @property {'all' | 'some'} [cases] Set if the command ends in vitest. With 'all', a skipped test fails the part.
  * @property {boolean} [onOwnNode] Uses the caller's Node.js. Default: the newer one of setup, as installed hosts do.
  * @property {number} [seeds] How many fresh seeds the command runs. It gets `--seed` and `--seeds`.
+ * @property {boolean} [isCore] It must pass on the code of the release itself.
  * @property {number} [limitMs] Default: 30 minutes.
  */
 
@@ -55,14 +44,11 @@ export function interruption() {
  * @returns {Promise<Outcome>}
  */
 export async function runPart(part, { log, signal }) {
+  await cleanUpAbandoned();
   const beganMs = performance.now();
-  const scratch = mkdtempSync(join(tmpdir(), 'claudecluster-part-'));
+  const scratch = makePartDir();
   try {
     const report = join(scratch, 'report.json');
-    // One part runs as another user.
-    writeFileSync(report, '');
-    chmodSync(report, 0o666);
-    chmodSync(scratch, 0o711);
     const reporters = ['--reporter=verbose', '--reporter=json', `--outputFile.json=${report}`];
     const newer = {
       PATH: [dirname(simulationNode()), process.env.PATH].join(delimiter),
@@ -70,7 +56,8 @@ export async function runPart(part, { log, signal }) {
     };
     // The caller's variables must not narrow down what a part proves.
     const { HOSTS_DEBIAN, HOSTS_DEB_ONLY, VERSIONS, CLUSTER_ETCD, MODE, ...inherited } = process.env;
-    const env = { ...inherited, CI: 'true', NO_COLOR: '1', ...(part.onOwnNode ? {} : newer), ...part.env };
+    const own = { CI: 'true', NO_COLOR: '1', TEST_PART: scratch, TMPDIR: scratch };
+    const env = { ...inherited, ...own, ...(part.onOwnNode ? {} : newer), ...part.env };
     const argv = [...part.argv, ...(part.cases ? reporters : [])];
     let problem = await execute(argv, { env, log, signal, limitMs: part.limitMs ?? 1_800_000 });
     const { passed, failed, skipped } = part.cases
@@ -82,7 +69,7 @@ export async function runPart(part, { log, signal }) {
     const tookMs = Math.round(performance.now() - beganMs);
     return { name: part.name, tookMs, passed, failed: problem ? Math.max(failed, 1) : 0, problem, log };
   } finally {
-    rmSync(scratch, { recursive: true, force: true, maxRetries: 5 });
+    await cleanUp(scratch);
   }
 }
 
@@ -95,13 +82,7 @@ export async function runPart(part, { log, signal }) {
 async function execute([command = '', ...args], { env, log, signal, limitMs }) {
   mkdirSync(dirname(log), { recursive: true });
   const output = openSync(log, 'w');
-  const mark = randomUUID();
-  const child = spawn(command, args, {
-    cwd: root,
-    env: { ...env, TEST_PART: mark },
-    detached: true,
-    stdio: ['ignore', output, output],
-  });
+  const child = spawn(command, args, { cwd: root, env, detached: true, stdio: ['ignore', output, output] });
   closeSync(output);
   /** @param {NodeJS.Signals} name */
   const send = (name) => {
@@ -121,36 +102,17 @@ async function execute([command = '', ...args], { env, log, signal, limitMs }) {
   const timers = [setTimeout(() => stop(`took longer than ${duration(limitMs)}`), limitMs)];
   const interrupt = () => stop('interrupted');
   signal.addEventListener('abort', interrupt);
+  if (signal.aborted) interrupt();
   const ended = await new Promise((resolve) => {
     child.on('error', ({ message }) => resolve(`cannot run: ${message}`));
     child.on('exit', (code, name) => resolve(code === 0 ? '' : (name ?? `exit code ${code}`)));
   });
   signal.removeEventListener('abort', interrupt);
   for (const timer of timers) clearTimeout(timer);
-  if (reason || ended) await endDescendants(`TEST_PART=${mark}`);
   return reason || ended;
 }
 
-/**
- * vitest runs no hook after a signal, so detached clusters would keep running beside the next part.
- * @param {string} variable Only the processes of the part have inherited it.
- */
-async function endDescendants(variable) {
-  /** @param {NodeJS.Signals | 0} name */
-  const send = (name) =>
-    readdirSync('/proc').filter((pid) => {
-      try {
-        return readFileSync(`/proc/${pid}/environ`, 'utf8').includes(variable) && process.kill(Number(pid), name);
-      } catch {
-        return false;
-      }
-    }).length;
-  const until = performance.now() + 30_000;
-  for (let left = send('SIGTERM'); left > 0 && performance.now() < until; left = send(0)) await sleep(200);
-  send('SIGKILL');
-}
-
-/** @param {string} report vitest's JSON, which is empty if vitest did not finish. */
+/** @param {string} report vitest's JSON, which is missing if vitest did not finish. */
 function countsIn(report) {
   try {
     const { numPassedTests: passed, numFailedTests: failed, numTotalTests } = JSON.parse(readFileSync(report, 'utf8'));

@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
+import { undoAfterPart } from '../../scripts/checks/leftovers.js';
 import { assignedPorts } from '../../src/services/port-claims.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 
@@ -29,6 +30,7 @@ function closedPorts(space: string, address: string): number[] {
 
 it("the documented firewall rule closes the slots' ports to other machines, and nothing else", async () => {
   for (const space of [host, visitor]) {
+    undoAfterPart('ip', 'netns', 'delete', space);
     ip(`netns add ${space}`);
     onTestFinished(() => void ip(`netns delete ${space}`));
   }

@@ -9,13 +9,14 @@ import { removeDir } from './temp.ts';
 
 export default function setup(): () => void {
   const before = process.env.TMPDIR;
-  const dir = mkdtempSync(join(tmpdir(), 'cct-'));
+  // A part of CI or of the release proof has such a directory already.
+  const dir = process.env.TEST_PART ?? mkdtempSync(join(tmpdir(), 'cct-'));
   process.env.TMPDIR = dir;
   // Packing keeps a cache, which would otherwise be in the user's home directory.
   process.env.XDG_CACHE_HOME = join(dir, 'cache');
   return () => {
     if (before === undefined) delete process.env.TMPDIR;
     else process.env.TMPDIR = before;
-    removeDir(dir);
+    if (dir !== process.env.TEST_PART) removeDir(dir);
   };
 }

@@ -5,6 +5,7 @@ import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync 
 import { basename, delimiter, dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, inject } from 'vitest';
+import { undoAfterPart } from '../../../scripts/checks/leftovers.js';
 import { nodeFor } from '../../../scripts/lib/runtime.js';
 import type { Host } from '../../hosts/support/host.ts';
 import { architecture } from '../../hosts/support/packages.ts';
@@ -76,6 +77,7 @@ export async function generateOnce(generate: string): Promise<string> {
   const cached = join(cache, name);
   if (!existsSync(cached)) {
     const fresh = join(cache, `${name}.${process.pid}`);
+    undoAfterPart('rm', '-rf', '--one-file-system', fresh);
     try {
       mkdirSync(join(fresh, 'project'), { recursive: true });
       await shellWithHostsNode(join(fresh, 'project'), generate);

@@ -6,6 +6,7 @@ import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { chmodSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { undoAfterPart } from '../../../scripts/checks/leftovers.js';
 import { loadNodeConfig } from '../../../src/config/node.ts';
 import type { DevCluster, DevNode } from '../../support/dev-cluster.ts';
 import { removeDir, tempDir } from '../../support/temp.ts';
@@ -32,6 +33,7 @@ export function createNetwork(): Network {
   const dir = tempDir('network');
   const inside = (...argv: string[]): unknown =>
     execFileSync('ip', ['netns', 'exec', name, ...argv], { stdio: 'pipe' });
+  undoAfterPart('ip', 'netns', 'delete', name);
   execFileSync('ip', ['netns', 'add', name]);
   execFileSync('ip', ['-n', name, 'link', 'set', 'lo', 'up']);
   inside('nft', 'add table inet faults');

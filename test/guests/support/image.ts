@@ -5,6 +5,7 @@ import { once } from 'node:events';
 import { cpSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { undoAfterPart } from '../../../scripts/checks/leftovers.js';
 import { cache, hostTree } from '../../hosts/support/tree.ts';
 import { type Architecture, startQemu } from './qemu.ts';
 
@@ -37,6 +38,7 @@ export async function guestImage(arch: Architecture): Promise<string> {
   const image = join(cache, `guest-${arch}-${hash.slice(0, 12)}`);
   if (existsSync(image)) return image;
   const fresh = `${image}.${process.pid}`;
+  undoAfterPart('rm', '-rf', '--one-file-system', fresh);
   const at = (name: string): string => join(fresh, name);
   const [work, tree] = [at('work'), at('work/tree')];
   mkdirSync(work, { recursive: true });

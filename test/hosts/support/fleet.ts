@@ -8,6 +8,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { undoAfterPart } from '../../../scripts/checks/leftovers.js';
 import { groupsToSweep } from './control-groups.ts';
 import { createHost, type Host } from './host.ts';
 import { hostTree } from './tree.ts';
@@ -68,6 +69,7 @@ export async function startFleet(
   const lan = `${id}-lan`;
   // Clean up the fleet however this process exits.
   const sweep = fileURLToPath(new URL('sweep.sh', import.meta.url));
+  undoAfterPart(sweep, id, dir, ...groupsToSweep);
   const keeper = spawn(sweep, [id, dir, ...groupsToSweep], { detached: true, stdio: ['pipe', 'ignore', 'ignore'] });
   const hosts: Host[] = [];
   const others: Host[] = [];

@@ -14,6 +14,7 @@ import {
 } from 'node:fs';
 import { basename, join } from 'node:path';
 import { promisify } from 'node:util';
+import { undoAfterPart } from '../../../scripts/checks/leftovers.js';
 import { cache, hostTree } from './tree.ts';
 
 const run = promisify(execFile);
@@ -24,6 +25,7 @@ const npmVersion = '11.21.3';
 async function inFreshDirectory(work: (dir: string) => Promise<void>): Promise<void> {
   mkdirSync(root, { recursive: true });
   const dir = mkdtempSync(join(root, 'fresh-'));
+  undoAfterPart('rm', '-rf', '--one-file-system', dir);
   await work(dir).finally(() => rmSync(dir, { recursive: true, force: true }));
 }
 

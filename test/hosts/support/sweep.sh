@@ -1,6 +1,8 @@
 #!/bin/sh
 # sweep.sh ID DIRECTORY GROUP…: waits until standard input closes, which happens when the test process exits for any reason.
 # Then removes the fleet's remaining hosts, mounts, namespaces, cgroups and files.
+# The runner of an interrupted part sends SIGTERM to all its processes.
+trap '' TERM
 cat > /dev/null
 id=$1 dir=$2
 shift 2
@@ -9,6 +11,10 @@ for nspawn in $(pgrep -f -- "^systemd-nspawn .*--machine=$id-"); do
   # Kill the host's init, which would survive the death of systemd-nspawn.
   init=$(cut -d ' ' -f 1 "/proc/$nspawn/task/$nspawn/children")
   [ "${init:-0}" -gt 1 ] && kill -KILL "$init"
+done
+# This finds a host whose systemd-nspawn was killed.
+for parent; do
+  for switch in "$parent/$id"-*/cgroup.kill; do [ -e "$switch" ] && echo 1 > "$switch"; done
 done
 sleep 1
 for host in "$dir"/host[0-9]* "$dir"/laptop; do

@@ -13,6 +13,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { undoAfterPart } from '../../../scripts/checks/leftovers.js';
 
 const run = promisify(execFile);
 
@@ -66,6 +67,7 @@ export async function hostTree(more: string[] = [], debian = process.env.HOSTS_D
   if (existsSync(tree)) return tree;
   mkdirSync(cache, { recursive: true });
   const fresh = `${tree}.${process.pid}`;
+  undoAfterPart('rm', '-rf', '--one-file-system', fresh);
   try {
     if (more.length === 0) {
       await bootstrap(fresh, suite);
