@@ -72,11 +72,7 @@ const deploymentMutants: Mutant[] = [
     'await set(chosen, true);',
     ';',
   ]),
-  mutant('a repeated command starts a job again', 'job once', [
-    jobs,
-    'if (readNumbered(dirOf(deps.base), id) !== null) return;',
-    '',
-  ]),
+  mutant('a repeated command starts a job again', 'job once', [jobs, 'if (marks.read(deps, id) !== null) return;', '']),
   mutant('an unknown result needs no answer', 'job once', [
     'deploy/2-preflight/refusals.ts',
     '...refuseUnanswered(input),',
@@ -189,7 +185,7 @@ const runs = 'guard/service/runs.ts';
 const scheduleMutants: Mutant[] = [
   mutant('a repeated command starts a run again', 'at most once', [
     runs,
-    'if (readMark(deps, id) !== null) return;',
+    'if (marks.read(deps, id) !== null) return;',
     '',
   ]),
   mutant('a run starts before it is recorded', 'at most once', [

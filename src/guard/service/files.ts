@@ -73,11 +73,11 @@ type RunFile =
 export const processFile = (replica?: string): RunFile =>
   replica === undefined ? 'process.json' : `replica-${replica}.json`;
 
-export const runFile = ({ base, runDir }: InstanceFiles, name: RunFile): string =>
-  join(runDir ?? nodePaths(base).run, name);
+export const runFile = (files: InstanceFiles, name: RunFile): string => join(runDirOf(files), name);
+export const runDirOf = ({ base, runDir }: InstanceFiles): string => runDir ?? nodePaths(base).run;
 
 /** Never throws. A full disk has no room for a second copy, so the file is then overwritten in place. */
-export function writeRunFile(deps: ServiceGuardDeps, name: RunFile, value: object): void {
+export function writeRunFile(deps: InstanceFiles & Pick<ServiceGuardDeps, 'disk'>, name: RunFile, value: object): void {
   try {
     writeJsonAtomic(runFile(deps, name), value, deps.disk);
   } catch {

@@ -11,27 +11,27 @@ import { isCount, isRevision, isText, readFields } from '../../base/strict-field
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Job } from '../../services/job.ts';
 import type { JobStatus } from '../../services/messages.ts';
-import {
-  listNumbered,
-  type NumberedFile,
-  pruneNumbered,
-  readNumbered,
-  writeNumbered,
-} from '../../services/numbered-files.ts';
+import type { NumberedFile } from '../../services/numbered-files.ts';
 import { openRevision } from '../../services/secrets/revisions.ts';
 import { requireBuildHash } from '../commands/context.ts';
 import { environmentCause } from './external-cause.ts';
 import { runFile, specOf, writeRunFile } from './files.ts';
 import { requireNotBarred } from './floor.ts';
+import { createMarkStore } from './marks.ts';
 import type { InstanceFiles, JobPlan, JobRunner, ServiceGuardDeps } from './ports.ts';
 import { factsOf, maskedTail } from './run.ts';
 import { describeExit, type ServiceExit } from './start.ts';
 
-const keptJobs = 40;
 const keptLines = 50;
 const noOutput = { lines: [], lineCount: 0 };
 
-const dirOf = (base: string): string => join(nodePaths(base).data, 'jobs');
+const marks = createMarkStore({
+  kept: { job: 40 },
+  dirOf: ({ base }) => join(nodePaths(base).data, 'jobs'),
+  hasResult: (mark, files) => resultOf(files, mark) !== null,
+  // The job itself may have filled the disk.
+  spare: (deps, id, fields) => writeRunFile(deps, 'last-job.json', { ...fields, id }),
+});
 
 /** The release that a job runs in, and the revision of its secrets. */
 export type JobInput = { release: string; secrets: string };
@@ -46,11 +46,11 @@ function runnerOf({ unit, service }: ServiceGuardDeps): JobRunner {
 export async function startJob(deps: ServiceGuardDeps, job: Job, { release, secrets }: JobInput): Promise<void> {
   const runner = runnerOf(deps);
   const { id } = job;
-  if (readNumbered(dirOf(deps.base), id) !== null) return;
+  if (marks.read(deps, id) !== null) return;
   await requireNoJob(deps);
   const plan = await planJob(deps, job, { release, secrets }).catch((thrown: unknown) => asClusterError(thrown));
   if (plan instanceof ClusterError) return markNotStarted(deps, job, plan.message);
-  writeMark(deps, id, { ...job.origin, release, secrets, bootId: deps.bootId });
+  marks.write(deps, 'job', id, { ...job.origin, release, secrets, bootId: deps.bootId });
   await runner.start(plan);
 }
 
@@ -73,35 +73,24 @@ export function prepareCommand(deps: ServiceGuardDeps, release: string, revision
   return { release, dir: join(nodePaths(deps.base).releases, release), secrets };
 }
 
-function writeMark(deps: ServiceGuardDeps, id: string, fields: object): void {
-  writeNumbered(dirOf(deps.base), id, fields, deps.disk);
-  pruneNumbered(dirOf(deps.base), keptJobs, [unfinishedJob(deps)?.id ?? id], deps.disk);
-}
-
 function markNotStarted(deps: ServiceGuardDeps, { id, origin }: Job, why: string): void {
   const result: JobStatus = { state: 'failed', why: `not started: ${why}`.slice(0, 500), ...noOutput };
-  writeMark(deps, id, { ...origin, ...result });
+  marks.write(deps, 'job', id, { ...origin, ...result });
 }
 
 /** Ends a running job. One that has not started gets its mark, so that a late request cannot start it. */
 export async function stopJob(deps: ServiceGuardDeps, job: Job): Promise<void> {
   const { id } = job;
-  const mark = readNumbered(dirOf(deps.base), id);
+  const mark = marks.read(deps, id);
   if (mark === null) markNotStarted(deps, job, 'the deployment was stopped');
   else if (resultOf(deps, mark) === null && (await runnerOf(deps).isRunning(id))) await runnerOf(deps).stop(id);
 }
 
 /** Records how a job ended. Only the first call has an effect. Never throws. */
 export function afterJob(deps: ServiceGuardDeps, id: string, exit: ServiceExit): void {
-  const mark = readNumbered(dirOf(deps.base), id);
+  const mark = marks.read(deps, id);
   if (mark === null || resultOf(deps, mark) !== null) return;
-  const ended = { ...mark.fields, ...outcomeOf(exit), ...outputOf(deps, id) };
-  try {
-    writeNumbered(dirOf(deps.base), id, ended, deps.disk);
-  } catch {
-    // The job itself may have filled the disk.
-    writeRunFile(deps, 'last-job.json', { ...ended, id });
-  }
+  marks.finish(deps, 'job', id, { ...mark.fields, ...outcomeOf(exit), ...outputOf(deps, id) });
 }
 
 /** A job that was told to stop may exit with code 0 before its work is done. */
@@ -137,12 +126,12 @@ function resultOf(files: InstanceFiles, { id, fields }: NumberedFile): JobStatus
 
 /** Runs in the service's request queue, so it never sees a job between its mark and its start. Throws ClusterError. */
 export async function jobStatus(deps: ServiceGuardDeps, { id }: Job): Promise<JobStatus> {
-  const mark = readNumbered(dirOf(deps.base), id);
+  const mark = marks.read(deps, id);
   if (mark === null) return { state: 'none', why: '', ...noOutput };
   if (resultOf(deps, mark) === null && (await runnerOf(deps).isRunning(id)))
     return { state: 'running', why: '', ...outputOf(deps, id) };
   // The job may have ended since the mark was read.
-  const result = resultOf(deps, readNumbered(dirOf(deps.base), id) ?? mark);
+  const result = resultOf(deps, marks.read(deps, id) ?? mark);
   return result ?? { ...lostResult(deps, mark), ...outputOf(deps, id) };
 }
 
@@ -155,7 +144,7 @@ interface StartedJob {
 
 /** The job that started last in this boot, unless it has a result. Its release and secrets must stay. */
 export function unfinishedJob(files: InstanceFiles): StartedJob | null {
-  const mark = listNumbered(dirOf(files.base)).find(({ fields }) => fields.bootId === files.bootId);
+  const mark = marks.list(files).find(({ fields }) => fields.bootId === files.bootId);
   if (mark === undefined || resultOf(files, mark) !== null) return null;
   const { updateId, release, secrets } = mark.fields;
   return isText(updateId) && isBuildHash(release) && isRevision(secrets)
@@ -164,8 +153,8 @@ export function unfinishedJob(files: InstanceFiles): StartedJob | null {
 }
 
 /** The fields of the newest mark with a release. Throws errno errors. */
-export const lastJobFields = (base: string): NumberedFile['fields'] =>
-  listNumbered(dirOf(base)).find(({ fields }) => isBuildHash(fields.release))?.fields ?? {};
+export const lastJobFields = (files: InstanceFiles): NumberedFile['fields'] =>
+  marks.list(files).find(({ fields }) => isBuildHash(fields.release))?.fields ?? {};
 
 /** Throws ClusterError 'unavailable' while a job of the service runs on this host. */
 export async function requireNoJob(deps: ServiceGuardDeps): Promise<void> {

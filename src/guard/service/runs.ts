@@ -7,61 +7,38 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
-import { quietly } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { isCount, isRevision, isText, readFields } from '../../base/strict-fields.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { oneOffJob } from '../../services/log-sources.ts';
 import type { RunStatus } from '../../services/messages.ts';
-import {
-  listNumbered,
-  type NumberedFile,
-  pruneNumbered,
-  readNumbered,
-  writeNumbered,
-} from '../../services/numbered-files.ts';
+import type { NumberedFile } from '../../services/numbered-files.ts';
 import { isOutOfMemory } from '../../services/out-of-memory.ts';
 import type { RunRequest } from '../../services/service-host.ts';
 import { endedTrialFile } from '../trial/trial-file.ts';
 import { openTrial, readInstalled } from '../trial/trial-view.ts';
-import { isStopped, readRevisions, specOf } from './files.ts';
+import { isStopped, readRevisions, runDirOf, specOf } from './files.ts';
 import { type JobInput, lastJobFields, lostResult, outcomeOf, prepareCommand } from './jobs.ts';
+import { createMarkStore, type Mark } from './marks.ts';
 import type { InstanceFiles, RunPlan, RunRunner, ServiceGuardDeps } from './ports.ts';
 import type { ServiceExit } from './start.ts';
 
 /** The time from SIGTERM to SIGKILL when a run is stopped or times out. */
 export const runStopMs = 10_000;
 
-/** Each kind of mark has its own directory and bound, so that one-off commands never displace the mark of a schedule. */
-const kept = { scheduled: 500, spare: 500, oneOff: 50 };
-type Kind = keyof typeof kept;
+type Kind = 'spare' | 'scheduled' | 'oneOff';
 
-/**
- * Only the mark of a schedule must survive a reboot. So a one-off command also starts on a full disk, and 'spare' holds
- * the results that such a disk has refused.
- */
-function dirOf({ base, runDir = nodePaths(base).run }: InstanceFiles, kind: Kind): string {
-  return kind === 'scheduled' ? join(nodePaths(base).data, 'runs') : join(runDir, `${kind}-runs`);
-}
-
-type Mark = NumberedFile & { kind: Kind };
-
-function readMark(files: InstanceFiles, id: string): Mark | null {
-  for (const kind of ['spare', 'scheduled', 'oneOff'] as const) {
-    const file = readNumbered(dirOf(files, kind), id);
-    if (file !== null) return { ...file, kind };
-  }
-  return null;
-}
-
-/** The mark becomes the newest one, so the result of a long run stays as long as any other. Throws errno errors. */
-function writeMark(deps: ServiceGuardDeps, kind: Kind, id: string, fields: object): void {
-  const dir = dirOf(deps, kind);
-  writeNumbered(dir, id, fields, deps.disk);
-  const unfinished = unfinishedMarks(deps).map((mark) => mark.id);
-  pruneNumbered(dir, kept[kind], unfinished, deps.disk);
-}
+const marks = createMarkStore<Kind>({
+  // Each kind has its own bound, so that one-off commands never displace the mark of a schedule.
+  kept: { spare: 500, scheduled: 500, oneOff: 50 },
+  // Only the mark of a schedule must survive a reboot. So a one-off command also starts on a full disk.
+  dirOf: (files, kind) =>
+    kind === 'scheduled' ? join(nodePaths(files.base).data, 'runs') : join(runDirOf(files), `${kind}-runs`),
+  hasResult: (mark) => resultOf(mark) !== null,
+  outlastsBoot: true,
+  spare: 'spare',
+});
 
 function resultOf({ fields: { state, why, durationMs, notStarted, outOfMemory } }: NumberedFile): RunStatus | null {
   if ((state !== 'succeeded' && state !== 'failed' && state !== 'unknown') || !isText(why, 500)) return null;
@@ -74,22 +51,18 @@ function resultOf({ fields: { state, why, durationMs, notStarted, outOfMemory } 
   };
 }
 
-function unfinishedMarks(files: InstanceFiles): Mark[] {
-  return (['scheduled', 'oneOff'] as const)
-    .flatMap((kind) => listNumbered(dirOf(files, kind)).map((file) => ({ ...file, kind })))
-    .filter((mark) => resultOf(mark) === null && readRunStatus(files, mark.id) === null);
-}
-
 /** The releases and the revisions of secrets that must stay, because a run may use them. Throws errno errors. */
 export function unfinishedRuns(files: InstanceFiles): { release: string; secrets: string }[] {
-  return unfinishedMarks(files).flatMap(({ fields: { bootId, release, secrets } }) =>
-    bootId === files.bootId && isBuildHash(release) && isRevision(secrets) ? { release, secrets } : [],
-  );
+  return marks
+    .unfinished(files)
+    .flatMap(({ fields: { bootId, release, secrets } }) =>
+      bootId === files.bootId && isBuildHash(release) && isRevision(secrets) ? { release, secrets } : [],
+    );
 }
 
 /** Returns null for a run that has a mark and no result. Never throws. */
 export function readRunStatus(files: InstanceFiles, id: string): RunStatus | null {
-  const mark = readMark(files, id);
+  const mark = marks.read(files, id);
   return mark === null ? { state: 'none', why: '' } : resultOf(mark);
 }
 
@@ -102,23 +75,20 @@ function runnerOf({ unit, service }: ServiceGuardDeps): RunRunner {
 export async function runStatus(deps: ServiceGuardDeps, id: string): Promise<RunStatus> {
   if (readRunStatus(deps, id) === null && (await runnerOf(deps).isRunning(id))) return { state: 'running', why: '' };
   // The run may have ended since the mark was read.
-  const mark = readMark(deps, id);
+  const mark = marks.read(deps, id);
   if (mark === null) return { state: 'none', why: '' };
   return resultOf(mark) ?? recordResult(deps, mark, lostResult(deps, mark));
 }
 
-function recordResult(deps: ServiceGuardDeps, { kind, id }: Mark, result: RunStatus): RunStatus {
-  try {
-    writeMark(deps, kind, id, result);
-  } catch {
-    quietly(() => writeMark(deps, 'spare', id, result));
-  }
+/** The mark becomes the newest one, so the result of a long run stays as long as any other. */
+function recordResult(deps: ServiceGuardDeps, { kind, id }: Mark<Kind>, result: RunStatus): RunStatus {
+  marks.finish(deps, kind, id, result);
   return result;
 }
 
 /** Records how a run ended. Only the first call has an effect. Never throws. */
 export function afterRun(deps: ServiceGuardDeps, id: string, exit: ServiceExit): void {
-  const mark = readMark(deps, id);
+  const mark = marks.read(deps, id);
   if (mark === null || resultOf(mark) !== null) return;
   const { startedAtMs } = mark.fields;
   const duration = isCount(startedAtMs) && { durationMs: Math.max(0, Math.round(deps.clock.nowMs() - startedAtMs)) };
@@ -143,10 +113,10 @@ export async function applyRunRequest(deps: ServiceGuardDeps, request: RunReques
   if (verb === 'stop-run') return stopRun(deps, id);
   if (!existsSync(deps.base)) throw notDeployed(deps);
   const runner = runnerOf(deps);
-  if (readMark(deps, id) !== null) return;
+  if (marks.read(deps, id) !== null) return;
   // A mark without a result is never pruned, and nobody may ask about one of an earlier boot any more.
-  for (const mark of unfinishedMarks(deps)) if (mark.fields.bootId !== deps.bootId) await runStatus(deps, mark.id);
-  const { release, secrets } = chooseRelease(deps.base, verb);
+  for (const mark of marks.unfinished(deps)) if (mark.fields.bootId !== deps.bootId) await runStatus(deps, mark.id);
+  const { release, secrets } = chooseRelease(deps, verb);
   let plan: RunPlan;
   try {
     plan = planRun(deps, request, release, secrets);
@@ -155,16 +125,17 @@ export async function applyRunRequest(deps: ServiceGuardDeps, request: RunReques
     return markNotStarted(deps, id, asClusterError(thrown).message);
   }
   const mark = { release, secrets, bootId: deps.bootId, startedAtMs: Math.round(deps.clock.nowMs()) };
-  writeMark(deps, verb === 'start-run' ? 'scheduled' : 'oneOff', id, mark);
+  marks.write(deps, verb === 'start-run' ? 'scheduled' : 'oneOff', id, mark);
   await runner.start(plan);
 }
 
 /** The database of a failed first deployment may need a superuser's command before any release can be committed. */
-function chooseRelease(base: string, verb: RunRequest['verb']): JobInput {
+function chooseRelease(files: InstanceFiles, verb: RunRequest['verb']): JobInput {
+  const { base } = files;
   // A rollback switches `dist` before it ends its trial, so the trial is read first.
   const committed = openTrial(base)?.knownGood ?? readInstalled(base) ?? emptyRelease;
   if (committed === emptyRelease && verb === 'start-one-off') {
-    for (const { release, secrets = '' } of [lastJobFields(base), readFields(join(base, endedTrialFile))])
+    for (const { release, secrets = '' } of [lastJobFields(files), readFields(join(base, endedTrialFile))])
       if (isBuildHash(release) && isRevision(secrets) && specOf(base, release)?.database) return { release, secrets };
   }
   return { release: committed, secrets: readRevisions(base).committed };
@@ -193,7 +164,7 @@ function planRun(deps: ServiceGuardDeps, request: RunRequest, release: string, r
 }
 
 function markNotStarted(deps: ServiceGuardDeps, id: string, why: string): void {
-  writeMark(deps, 'scheduled', id, { state: 'failed', why: `not started: ${why}`.slice(0, 500), notStarted: true });
+  marks.write(deps, 'scheduled', id, { state: 'failed', why: `not started: ${why}`.slice(0, 500), notStarted: true });
 }
 
 /** A run that has not started gets its mark, so that a late request cannot start it. */
@@ -207,13 +178,13 @@ async function stopRun(deps: ServiceGuardDeps, id: string): Promise<void> {
 /** Tells the runs of schedules to end if the service is stopped. One-off commands continue. Throws ClusterError. */
 export async function stopScheduledRuns(deps: ServiceGuardDeps): Promise<void> {
   if (!isStopped(deps.base)) return;
-  for (const { id, kind } of unfinishedMarks(deps)) if (kind === 'scheduled') await stopRun(deps, id);
+  for (const { id, kind } of marks.unfinished(deps)) if (kind === 'scheduled') await stopRun(deps, id);
 }
 
 /** Ends all runs, and waits for them. Throws ClusterError 'unavailable' if one stays. */
 export async function endAllRuns(deps: ServiceGuardDeps): Promise<void> {
   const { clock, service } = deps;
-  const ids = unfinishedMarks(deps).map(({ id }) => id);
+  const ids = marks.unfinished(deps).map(({ id }) => id);
   for (const id of ids) await stopRun(deps, id);
   const untilMs = clock.nowMs() + 2 * runStopMs;
   for (const id of ids) {

@@ -8,8 +8,9 @@ import type { SnapshotTask, TaskProgress, TaskStatus } from '../../ports/snapsho
 import { readDiskSpace } from '../../release/disk-space.ts';
 import { deleteTrees } from '../../release/trash.ts';
 import { createMask } from '../../services/secrets/mask.ts';
+import { runDirOf } from '../service/files.ts';
 import type { SnapshotPlan } from '../service/ports.ts';
-import { afterTask, failureOf, readMark, runDirOf, writeProgress } from './marks.ts';
+import { afterTask, failureOf, readMark, writeProgress } from './marks.ts';
 import type { ConductorDeps } from './ports.ts';
 import type { Conductor } from './step.ts';
 import { lackOfSpace, runTask } from './tasks.ts';

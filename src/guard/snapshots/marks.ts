@@ -11,59 +11,44 @@ import { isCount, isRecord, readFields } from '../../base/strict-fields.ts';
 import { asClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { TaskProgress, TaskStatus } from '../../ports/snapshots.ts';
-import {
-  listNumbered,
-  type NumberedFile,
-  pruneNumbered,
-  readNumbered,
-  writeNumbered,
-} from '../../services/numbered-files.ts';
+import { runDirOf } from '../service/files.ts';
+import { createMarkStore } from '../service/marks.ts';
 import type { InstanceFiles } from '../service/ports.ts';
 
 type Writer = InstanceFiles & { disk: Disk; clock: Clock };
 
-const kept = { durable: 100, spare: 30 };
-type Kind = keyof typeof kept;
+type Kind = 'spare' | 'durable';
 /** A second run of these does no harm, so they also work on a full disk. Their large results displace no other mark. */
 const repeatable: unknown[] = ['open', 'list', 'describe', 'discard', 'rehearse'];
 /** The conductor reports twice a second. After this silence, only its runner knows whether it still runs. */
 const silenceMs = 10_000;
 
-export const runDirOf = ({ base, runDir }: InstanceFiles): string => runDir ?? nodePaths(base).run;
 const dirOf = (files: InstanceFiles, kind: Kind): string =>
   join(kind === 'durable' ? nodePaths(files.base).data : runDirOf(files), 'snapshot-tasks');
 const progressFile = (files: InstanceFiles, id: string): string => join(dirOf(files, 'spare'), `${id}.progress`);
 
-export const readMark = (files: InstanceFiles, id: string): NumberedFile | null =>
-  readNumbered(dirOf(files, 'spare'), id) ?? readNumbered(dirOf(files, 'durable'), id);
+const marks = createMarkStore<Kind>({
+  kept: { spare: 30, durable: 100 },
+  dirOf,
+  hasResult: ({ fields }) => Boolean(fields.status),
+  spare: 'spare',
+});
 
-/** The marks of this boot without a result. Throws errno errors. */
-export function unfinishedTasks(files: InstanceFiles): NumberedFile[] {
-  return [...listNumbered(dirOf(files, 'spare')), ...listNumbered(dirOf(files, 'durable'))].filter(
-    ({ id, fields }) => fields.bootId === files.bootId && !fields.status && !readMark(files, id)?.fields.status,
-  );
-}
+export const { read: readMark, unfinished: unfinishedTasks } = marks;
 
 /** The releases that must stay, because a task reads or imports them. Throws errno errors. */
 export const releasesOfTasks = (files: InstanceFiles): string[] =>
   unfinishedTasks(files).flatMap(({ fields: { release } }) => (isBuildHash(release) ? release : []));
 
 /** Adds fields to a mark, which becomes the newest one. Throws errno errors. */
-export function writeMark(deps: Writer, id: string, added: Record<string, unknown>, into?: Kind): void {
+export function writeMark(deps: Writer, id: string, added: Record<string, unknown>, write = marks.write): void {
   const { serial: _serial, ...fields } = { ...readMark(deps, id)?.fields, ...added };
-  const kind = into ?? (repeatable.includes(fields.does) ? 'spare' : 'durable');
-  writeNumbered(dirOf(deps, kind), id, fields, deps.disk);
-  const unfinished = unfinishedTasks(deps).map((mark) => mark.id);
-  pruneNumbered(dirOf(deps, kind), kept[kind], unfinished, deps.disk);
+  write(deps, repeatable.includes(fields.does) ? 'spare' : 'durable', id, fields);
 }
 
 /** Records how a task ended. Only the first call has an effect. Never throws. */
 export function afterTask(deps: Writer, id: string, status: TaskStatus): void {
-  try {
-    if (!readMark(deps, id)?.fields.status) writeMark(deps, id, { status });
-  } catch {
-    quietly(() => writeMark(deps, id, { status }, 'spare'));
-  }
+  if (!readMark(deps, id)?.fields.status) writeMark(deps, id, { status }, marks.finish);
   quietly(() => rmSync(progressFile(deps, id)));
 }
 
