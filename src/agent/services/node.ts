@@ -19,16 +19,22 @@
  * - transfers.ts, compare-releases.ts: fetching, receiving and serving releases
  * - one-off.ts; builds.ts, build-relay.ts, build-messages.ts: a client's one-off command; its build
  *
- * On an installed host, a deployment continues through these files, in this order:
- *   1. transfers.ts                          fetches the release into the inbox
- *   2. ../systemd/host.ts                    writes each request into root's queue; systemd starts the helper
- *   3. ../../root/programs/service-helper.ts    serves the queue as root, with ../../guard/service/requests.ts
- *   4. ../../release/assemble.ts             builds the release
- *   5. commands.ts                           takes the host hold, and requests the switch
- *   6. ../../guard/commands/activate.ts       begins the trial and switches; ../../root/service/unit.ts restarts the service
- *   7. ../../guard/service/start.ts                     runs before each start, from a unit of its own, and counts it
- *   8. monitor.ts                            checks the new process, while ../../guard/service/watch.ts watches the deadlines
- *   9. ../../guard/commands/commit.ts         ends the trial
+ * On an installed host, a deployment continues through these files of src/. Usually the service has a domain, so the
+ * new process starts in the free one of two slots, and the proxy moves the requests:
+ *    1. agent/services/transfers.ts       fetches the release into the inbox
+ *    2. agent/systemd/host.ts             writes each request into root's queue; systemd starts the helper
+ *    3. root/programs/service-helper.ts   serves the queue as root, with guard/service/requests.ts
+ *    4. release/assemble.ts               builds the release
+ *    5. guard/service/slot-requests.ts    orders the process beside; root/service/queue-guard.ts starts its slot
+ *    6. agent/services/beside-monitor.ts  checks it before it gets traffic, with smoke.ts
+ *    7. agent/services/commands.ts        takes the host hold, and requests the switch
+ *    8. guard/commands/activate.ts        begins the trial, and switches the installed release
+ *    9. guard/service/start.ts            counts the start; slots.ts selects the slot that runs the release already
+ *   10. guard/service/traffic.ts          derives the route, which guard/proxy/route.ts gives to HAProxy
+ *   11. agent/services/monitor.ts         checks the process; guard/service/watch.ts watches deadlines and requests
+ *   12. guard/commands/commit.ts          ends the trial
+ *   13. guard/service/slot-requests.ts    drains and stops the old process
+ * A service that restarts in place skips 5, 6 and 13, and root/service/unit.ts restarts its process after 8.
  */
 
 import { checkServiceName } from '../../base/service-names.ts';
