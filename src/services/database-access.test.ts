@@ -10,7 +10,7 @@ it('a database keeps its port and its masked password, until another program has
   onTestFinished(() => removeDir(base));
   const taken: number[] = [];
   const holder = {
-    claim: () => claimPort(base, 'shop', { randomId: () => '0' }, base, taken),
+    claim: () => claimPort(base, 'shop', { randomId: () => '0' }, base, (port) => !taken.includes(port)),
     release: (port: number) => releasePort(base, port),
     hold: async (port: number) => !taken.includes(port),
     log() {},

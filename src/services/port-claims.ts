@@ -30,16 +30,16 @@ export function claimPort(
   owner: string,
   clock: Pick<Clock, 'randomId'>,
   net?: string,
-  avoided: number[] = [],
+  mayUse: (port: number) => boolean = () => true,
 ): number {
   const claimed = claimedPort(dir, owner);
   if (claimed !== null) return claimed;
   makeDir(dir);
-  const used = new Set([...avoided, ...listeningSockets(net).map((one) => one.port)]);
+  const used = new Set(listeningSockets(net).map((one) => one.port));
   const offset = Number.parseInt(clock.randomId(4), 16);
   for (let step = 0; step < portCount; step += 1) {
     const port = firstPort + ((offset + step) % portCount);
-    if (used.has(port)) continue;
+    if (used.has(port) || !mayUse(port)) continue;
     try {
       symlinkSync(owner, join(dir, String(port)));
       return claimedPort(dir, owner) ?? port;

@@ -23,7 +23,7 @@ afterEach(async () => {
 }, 60_000);
 
 describe('dev up', () => {
-  it('that fails leaves no process and no directory behind, and reports why', async () => {
+  it('that fails leaves no process and no directory behind, reports why, and keeps the logs', async () => {
     const { dir: build } = await makeBuild({ to: join(work, 'crash'), behaviour: 'crash' });
     const top = join(work, 'top');
     const args = [
@@ -42,6 +42,8 @@ describe('dev up', () => {
     const { code, stderr } = await cli(args);
     expect([code, existsSync(top), processesUsing(top)]).toEqual([1, false, []]);
     expect(stderr).toContain('not every node was healthy within 4.0s');
+    const [, kept = ''] = /the full logs are in (\S+)\/\*\/log/.exec(stderr) ?? [];
+    expect(readdirSync(join(kept, 'n1', 'log'))).toContain('supervisor.log');
   });
 
   itWithOwnEtcd('and supervise, without etcd on the host, say at once what is missing', async () => {

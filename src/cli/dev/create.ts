@@ -9,11 +9,14 @@ import { z } from 'zod';
 import { type Ca, createCa, crossSignCa, issueCert } from '../../api/ca.ts';
 import { loadCa, writeCa, writeIdentity } from '../../api/pem-files.ts';
 import { hasTrust, writeIssuingKeys, writeTrust } from '../../api/trust.ts';
+import { namesIn } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { shellWord } from '../../base/shell.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { VersionInfo } from '../../ports/release-info.ts';
+import { dropReservations, reservePort } from '../../supervisor/services/port-reservations.ts';
+import { claimsIn } from '../../supervisor/services/ports.ts';
 import { refuseForeignDirectory } from './directory.ts';
 import {
   bootstrapOf,
@@ -98,7 +101,8 @@ export async function createDevCluster(deps: CreateDeps, request: CreateRequest)
   refuseForeignDirectory(dir);
   mkdirSync(dir, { recursive: true, mode: 0o700 });
   writeFileSync(paths.making, '');
-  const ports = await freePorts(portsNeeded(voters, workers), deps.clock);
+  dropReservations(dir);
+  const ports = await freePorts(portsNeeded(voters, workers), deps.clock, (port) => reservePort(dir, port));
   const clusterId = `dev-${deps.clock.randomId(4)}`;
   const laidOut = layOut(dir, { clusterId, voters, workers, heartbeatMs, ports });
   const cluster = certificateLifeMs === undefined ? laidOut : { ...laidOut, certificateLifeMs };
@@ -134,7 +138,11 @@ const firstPort = 20_000;
 const portLimit = 32_000;
 
 /** Finds `count` distinct free ports, keeping each bound until all are found. Throws ClusterError 'unavailable'. */
-export async function freePorts(count: number, clock: Clock): Promise<number[]> {
+export async function freePorts(
+  count: number,
+  clock: Clock,
+  mayUse: (port: number) => boolean = () => true,
+): Promise<number[]> {
   const held = new Map<number, Server>();
   try {
     for (let tries = 0; held.size < count; tries++) {
@@ -144,13 +152,21 @@ export async function freePorts(count: number, clock: Clock): Promise<number[]> 
         });
       }
       const port = firstPort + (Number.parseInt(clock.randomId(4), 16) % (portLimit - firstPort));
-      const server = held.has(port) ? null : await bind(port);
+      const server = held.has(port) || !mayUse(port) ? null : await bind(port);
       if (server) held.set(port, server);
     }
     return [...held.keys()];
   } finally {
     await Promise.all([...held.values()].map((server) => new Promise((done) => server.close(done))));
   }
+}
+
+/** Reserves the ports that a cluster has already. It may have moved, or come from a release without reservations. */
+export function renewReservations({ nodes }: DevCluster, dir: string): void {
+  const addresses = nodes.flatMap(({ address, etcd }) => (etcd ? [address, etcd.client, etcd.peer] : address));
+  dropReservations();
+  for (const port of [...addresses.map((one) => one.split(':').at(-1)), ...namesIn(claimsIn(dir))])
+    reservePort(dir, Number(port));
 }
 
 function bind(port: number): Promise<Server | null> {

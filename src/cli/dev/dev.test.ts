@@ -7,6 +7,7 @@ import {
   readdirSync,
   readFileSync,
   readlinkSync,
+  renameSync,
   rmSync,
   statSync,
   symlinkSync,
@@ -21,8 +22,9 @@ import { systemClock } from '../../adapters/system-clock.ts';
 import { bootstrapSchema } from '../../cluster/members/bootstrap-files.ts';
 import { loadClientConfig } from '../../config/client.ts';
 import { loadNodeConfig } from '../../config/node.ts';
+import { assignPort } from '../../supervisor/services/ports.ts';
 import { fakeClock, fakeSession, fakeStatus, fakeWorld, newVersion, run } from '../testing/fakes.ts';
-import { type CreateRequest, createDevCluster, freePorts, readDevCluster } from './create.ts';
+import { type CreateRequest, createDevCluster, freePorts, readDevCluster, renewReservations } from './create.ts';
 import { claimDirectory, removeCluster } from './directory.ts';
 import { bootstrapOf, layOut, nodeConfigText, portsNeeded, wrapperText } from './layout.ts';
 import { followLogs, logTails } from './logs.ts';
@@ -124,7 +126,34 @@ describe('the ports of a local cluster', () => {
   });
 });
 
-function creating(dir: string): { request: CreateRequest; create: () => ReturnType<typeof createDevCluster> } {
+describe('two local clusters that draw the same random numbers', () => {
+  /** Creates a cluster, starts nothing, and returns its ports. */
+  async function portsOf(dir: string, first: number): Promise<string[]> {
+    let drawn = first;
+    const clock = { ...systemClock, randomId: () => (drawn++).toString(16) };
+    const { nodes } = await creating(dir, clock).create();
+    drawn = first;
+    return nodes.flatMap(({ address, base }) => [address, String(assignPort(base, 'shop', clock))]);
+  }
+
+  it('share no port, although neither listens yet', async () => {
+    const ports = await Promise.all([portsOf(temp(), 1000), portsOf(temp(), 1000)]);
+    expect(new Set([...ports.flat(), ...(await portsOf(temp(), 1000))]).size).toBe(18);
+  });
+
+  it('share no port after one has moved and started again', async () => {
+    const [from, to] = [temp(), temp()];
+    const ports = await portsOf(from, 2000);
+    renameSync(from, to);
+    renewReservations(readDevCluster(to) ?? layout(), to);
+    expect(new Set([...ports, ...(await portsOf(temp(), 2000))]).size).toBe(12);
+  });
+});
+
+function creating(
+  dir: string,
+  clock = systemClock,
+): { request: CreateRequest; create: () => ReturnType<typeof createDevCluster> } {
   const request = { dir, voters: 2, workers: 1, heartbeatMs: 1000, release: '/build', version: newVersion };
   const importRelease = async (base: string) => {
     const release = join(base, 'releases', newVersion.buildHash);
@@ -132,7 +161,7 @@ function creating(dir: string): { request: CreateRequest; create: () => ReturnTy
     writeFileSync(join(release, 'index.js'), '');
   };
   const deps = {
-    clock: systemClock,
+    clock,
     execPath: process.execPath,
     importRelease,
     issueCertificates: async () => undefined,

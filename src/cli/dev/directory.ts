@@ -6,6 +6,7 @@ import { errno, quietly } from '../../base/files.ts';
 import type { Context } from '../../client/context.ts';
 import { ClusterError } from '../../errors.ts';
 import { removeTree } from '../../release/tree.ts';
+import { dropReservations } from '../../supervisor/services/port-reservations.ts';
 import { devPaths } from './layout.ts';
 import { canonical } from './processes.ts';
 
@@ -87,6 +88,7 @@ async function removeParts(dir: string, remove: typeof removeTree): Promise<void
   const { marker, making } = devPaths(dir);
   const paths = (await readdir(dir)).map((name) => join(dir, name));
   for (const path of paths) if (path !== marker && path !== making) await remove(path);
+  dropReservations(dir);
 }
 
 export function devDir(ctx: Pick<Context, 'cwd'>, given: string | undefined): string {

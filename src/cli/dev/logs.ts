@@ -1,5 +1,5 @@
 /** Reads the node logs of a local cluster: the last lines after an error, or continuously for a terminal. */
-import { closeSync, existsSync, fstatSync, openSync, readdirSync, readSync } from 'node:fs';
+import { closeSync, cpSync, existsSync, fstatSync, mkdtempSync, openSync, readdirSync, readSync } from 'node:fs';
 import { join } from 'node:path';
 import { StringDecoder } from 'node:string_decoder';
 import { nodePaths } from '../../base/paths.ts';
@@ -18,6 +18,13 @@ export function logTails(nodes: DevNode[], lines: number): string {
       return names.map((name) => `--- ${node.nodeId} ${name}\n${tail(join(log, name), lines)}`);
     })
     .join('\n');
+}
+
+/** Copies the logs of the nodes into a new private directory in `parent`, and returns it. Throws errno errors. */
+export function copyLogs(nodes: DevNode[], parent: string): string {
+  const dir = mkdtempSync(join(parent, 'claudecluster-dev-logs-'));
+  for (const { nodeId, base } of nodes) cpSync(nodePaths(base).log, join(dir, nodeId, 'log'), { recursive: true });
+  return dir;
 }
 
 function tail(file: string, lines: number): string {

@@ -1,7 +1,8 @@
 /** `dev up`: creates a local cluster if necessary, starts it, and waits until every node is healthy. */
 import { existsSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
-import { quietly } from '../../base/files.ts';
+import { orElse, quietly } from '../../base/files.ts';
 import { shellWord } from '../../base/shell.ts';
 import { type Context, withSession } from '../../client/context.ts';
 import { formatDuration } from '../../client/duration.ts';
@@ -20,10 +21,11 @@ import {
   createDevCluster,
   issueCertificates,
   readDevCluster,
+  renewReservations,
 } from './create.ts';
 import { claimDirectory, refuseForeignDirectory } from './directory.ts';
 import { type DevCluster, devPaths } from './layout.ts';
-import { logTails } from './logs.ts';
+import { copyLogs, logTails } from './logs.ts';
 import { isSupervised, type Supervised, startSupervisor, stopNodes } from './processes.ts';
 
 export interface UpRequest extends HealthyWait {
@@ -40,7 +42,7 @@ export interface UpRequest extends HealthyWait {
 
 /**
  * Creates the cluster if necessary, starts it, and returns when every node is healthy. On failure it stops the nodes
- * that it started, prints the last log lines, and removes what it created.
+ * that it started, prints the last log lines, and removes what it created, except for a copy of the logs.
  */
 export async function devUp(ctx: Context, request: UpRequest): Promise<DevCluster> {
   refuseForeignDirectory(request.dir);
@@ -54,18 +56,26 @@ export async function devUp(ctx: Context, request: UpRequest): Promise<DevCluste
       await ctx.stderr.write(`the cluster in ${request.dir} already exists: ignoring ${unused.join(' and ')}\n`);
     }
     await completeCertificates(known, request.dir);
-    return start(ctx, known, request);
+    renewReservations(known, request.dir);
+    return start(ctx, known, request, () => request.dir);
   }
   const undo = claimDirectory(request.dir);
   try {
-    return await start(ctx, await createFromRelease(ctx, request), request);
+    const cluster = await createFromRelease(ctx, request);
+    return await start(ctx, cluster, request, () => copyLogs(cluster.nodes, tmpdir()));
   } catch (thrown) {
     await undo();
     throw thrown;
   }
 }
 
-async function start(ctx: Context, cluster: DevCluster, request: UpRequest): Promise<DevCluster> {
+/** @param keepLogs returns a directory in which the logs outlast a failure */
+async function start(
+  ctx: Context,
+  cluster: DevCluster,
+  request: UpRequest,
+  keepLogs: () => string,
+): Promise<DevCluster> {
   const running = await Promise.all(cluster.nodes.map(isSupervised));
   const env = withoutConfigVariable(ctx.env);
   const execPath = ctx.program[0] ?? process.execPath;
@@ -84,8 +94,11 @@ async function start(ctx: Context, cluster: DevCluster, request: UpRequest): Pro
     const logs = logTails(cluster.nodes, 15);
     // Stop only the nodes that this call started.
     await stopNodes(ours, ctx.clock);
-    if (!request.signal.aborted) await ctx.stderr.write(`${logs}\n`);
-    throw error;
+    if (request.signal.aborted) throw error;
+    await ctx.stderr.write(`${logs}\n`);
+    const kept = orElse(() => `the full logs are in ${shellWord(keepLogs())}/*/log`, '');
+    const next = [error.detail.next, kept].filter(Boolean).join('; ');
+    throw new ClusterError(error.code, error.message, { ...error.detail, next }, thrown);
   }
 }
 

@@ -15,7 +15,7 @@ import { recordedReplicas } from '../../guard/service/replicas.ts';
 import { recordedSlots } from '../../guard/service/slots.ts';
 import { databaseAddress, openAccess } from '../../services/database-access.ts';
 import type { Engine } from '../../services/databases.ts';
-import { claimedPort, claimPort, releasePort } from '../../services/port-claims.ts';
+import { claimPort, releasePort } from '../../services/port-claims.ts';
 import { listeningSockets } from '../../services/sockets.ts';
 import { credentialFile, readDatabaseCredentials, writeDatabaseCredential } from '../../systemd/credentials.ts';
 import { readUnitStart } from '../../systemd/events.ts';
@@ -44,8 +44,7 @@ export async function prepareDatabaseStart(
   const owner = `${service}:${engine.field}`;
   try {
     const access = await openAccess(engine, paths.base, {
-      claim: () =>
-        claimedPort(claims, owner) ?? claimPort(claims, owner, clock, hostNet, fixedPorts(dirname(paths.base))),
+      claim: () => claimPort(claims, owner, clock, hostNet, (port) => !fixedPorts(dirname(paths.base)).includes(port)),
       release: (port) => releasePort(claims, port),
       hold: (port) => hold(guard, engine, port),
       log,

@@ -10,10 +10,10 @@ import { startRelay } from '../../sandbox/databases/relay.ts';
 import { startDatabase } from '../../sandbox/databases/start.ts';
 import { type DatabaseAccess, type DatabaseRunner, openAccess } from '../../services/database-access.ts';
 import { type Engine, hasFiles } from '../../services/databases.ts';
-import { claimPort, releasePort } from '../../services/port-claims.ts';
+import { releasePort } from '../../services/port-claims.ts';
 import { markVariable } from '../../services/process-tracking.ts';
 import type { ServicePaths } from './layout.ts';
-import { claimOf } from './ports.ts';
+import { assignPort, claimOf } from './ports.ts';
 
 interface DatabaseDeps {
   nodeBase: string;
@@ -34,9 +34,10 @@ export function createSupervisedDatabase(engine: Engine, deps: DatabaseDeps): Da
   let access: DatabaseAccess | undefined;
   let freePort = (): void => {};
 
-  const [claims, owner] = claimOf(nodeBase, `${service}/${engine.field}`);
+  const name = `${service}/${engine.field}`;
+  const [claims] = claimOf(nodeBase, name);
   const holder = {
-    claim: () => claimPort(claims, owner, clock),
+    claim: () => assignPort(nodeBase, name, clock),
     release: (port: number) => releasePort(claims, port),
     log: (text: string) => logger.warn({}, text),
     async hold(port: number): Promise<boolean> {

@@ -1,28 +1,36 @@
 /** The TCP ports of instances that share one machine. */
 import { existsSync, readlinkSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
-import { isSameProcess } from '../../base/boot.ts';
+import { isSameProcess, statFields } from '../../base/boot.ts';
 import { namesIn, orElse, readOrEmpty } from '../../base/files.ts';
 import type { Holder } from '../../guard/service/holdings.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { ProxySettings } from '../../ports/proxy.ts';
 import { claimedPort, claimPort } from '../../services/port-claims.ts';
-import { membersOf, scanProcesses } from '../../services/process-tracking.ts';
+import { type Family, membersOf, scanProcesses } from '../../services/process-tracking.ts';
 import type { ServiceHost } from '../../services/service-host.ts';
 import { listeningSockets } from '../../services/sockets.ts';
 import { recordedFamily, type ServicePaths } from './layout.ts';
+import { reservePort } from './port-reservations.ts';
 
 /**
  * Returns the port of an instance, of one of its slots (NAME/SLOT) or of the node itself, and claims one at first use.
  * The nodes of a local cluster share their claims, so a stopped instance keeps its port. Throws errno errors or
  * ClusterError 'unavailable'.
  */
-export const assignPort = (nodeBase: string, name: string, clock: Clock): number =>
-  claimPort(...claimOf(nodeBase, name), clock);
+export function assignPort(nodeBase: string, name: string, clock: Clock): number {
+  const [dir, owner] = claimOf(nodeBase, name);
+  const isOwn = (port: number): boolean => !isInLocalCluster(nodeBase) || reservePort(dirname(nodeBase), port);
+  return claimPort(dir, owner, clock, undefined, isOwn);
+}
+
+const isInLocalCluster = (nodeBase: string): boolean => existsSync(join(dirname(nodeBase), 'dev.json'));
+
+/** The claims of a local cluster, or of a node outside one. */
+export const claimsIn = (dir: string): string => join(dir, 'service-ports');
 
 export function claimOf(nodeBase: string, name: string): [dir: string, owner: string] {
-  const shared = existsSync(join(dirname(nodeBase), 'dev.json'));
-  return [join(shared ? dirname(nodeBase) : nodeBase, 'service-ports'), `${basename(nodeBase)}:${name}`];
+  return [claimsIn(isInLocalCluster(nodeBase) ? dirname(nodeBase) : nodeBase), `${basename(nodeBase)}:${name}`];
 }
 
 /** No service has these names. The ports are not in config.yaml, where 0.1.0 would refuse them. */
@@ -64,10 +72,22 @@ export function findListener(
   const own = isClear ? ofMain : socketsOf(membersOf(family, scanProcesses()));
   const ownPorts = [...new Set(own.map((one) => one.port))];
   const foreign = onPort.filter((one) => !own.includes(one));
-  // The socket of a service that exited during the scan is not that of another program.
-  if (foreign.some(({ inode }) => listeningSockets().some((one) => one.inode === inode)))
+  // The socket of a service that is exiting, or has exited during the scan, is not that of another program.
+  if (foreign.some(({ inode }) => !isExiting(family) && listeningSockets().some((one) => one.inode === inode)))
     return { owner: 'other', ownPorts };
   return { owner: ownPorts.includes(port) ? 'service' : 'nobody', ownPorts };
+}
+
+/** PF_EXITING in the flags of /proc/PID/stat. */
+const exitingFlag = 4;
+
+/** /proc shows no files of a process whose first thread has exited, but its sockets stay open until the last one has. */
+function isExiting({ main }: Family): boolean {
+  return namesIn('/proc').some((pid) => {
+    const { 0: state, 3: session, 6: flags, 17: threads } = statFields(Number(pid)) ?? [];
+    const isOver = state === 'Z' && Number(threads) <= 1;
+    return Number(session) === main?.pid && (Number(flags) & exitingFlag) !== 0 && !isOver;
+  });
 }
 
 /** Of `web` in place, or of a slot. */
