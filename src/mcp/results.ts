@@ -1,11 +1,15 @@
 /** Tool results: readable text together with structured content, and errors that say what to do next. */
 import type { CallToolResult } from '@modelcontextprotocol/server';
+import { awaitCertificates } from '../client/await-certificates.ts';
+import type { Context } from '../client/context.ts';
+import { noMeter } from '../client/meter.ts';
 import { errorLines } from '../client/render/error.ts';
 import { reportLines } from '../client/render/report.ts';
 import { type Line, line, paintAll, span } from '../client/render/text.ts';
 import { durationMs, reportOf } from '../client/report.ts';
 import { jobStateLine, outputLines } from '../client/services/job-text.ts';
 import { deployResultLines } from '../client/services/result-text.ts';
+import type { Session } from '../client/session.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import { recordedJobs } from '../deploy/model/jobs.ts';
 import { asClusterError, type ClusterError } from '../errors.ts';
@@ -69,6 +73,19 @@ export function toolResult(rows: Line[], structured: object, isError = false): C
     structuredContent: JSON.parse(json) as Record<string, unknown>,
     ...(isError ? { isError } : {}),
   };
+}
+
+/** After a committed deployment, waits for its proxies like the command, and adds what they still lack. Never rejects. */
+export async function afterProxies(
+  { ctx, session }: { ctx: Context; session: Session },
+  { service, deployment, outcome }: UpdateRecord,
+  result: CallToolResult,
+  signal: AbortSignal,
+  meter = noMeter,
+): Promise<CallToolResult> {
+  if (deployment?.action !== 'deploy' || outcome !== 'committed') return result;
+  const rows = await awaitCertificates(session.services, service, { clock: ctx.clock, signal, meter });
+  return rows.length === 0 ? result : { ...result, content: [...result.content, { type: 'text', text: textOf(rows) }] };
 }
 
 /** An error as a result: the agent reads what was seen, what was wanted, and what to do next. */

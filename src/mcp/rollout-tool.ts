@@ -15,7 +15,7 @@ import type { Session } from '../client/session.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import { ClusterError } from '../errors.ts';
 import { createProgress, followWithProgress, type Progress } from './progress.ts';
-import { nameOf, toolResult } from './results.ts';
+import { afterProxies, nameOf, toolResult } from './results.ts';
 import { acceptsTasks, asTask } from './tasks.ts';
 
 export interface ToolCall {
@@ -74,7 +74,10 @@ export async function runRolloutTool(
               : reportOf(record, 0, elapsedMs());
             return { ...outputOf(report, plan, build), outcome: null, running: true };
           },
-          ended: (ended) => endedResult(ended, plan, pushedBytes, elapsedMs(), build),
+          async ended(ended) {
+            const result = endedResult(ended, plan, pushedBytes, elapsedMs(), build);
+            return 'urls' in plan ? afterProxies(call, ended, result, request.mcpReq.signal, progress.meter) : result;
+          },
         }),
     });
   } finally {
@@ -87,7 +90,7 @@ async function follow(
   { ctx, session, request }: ToolCall,
   progress: Progress,
   record: UpdateRecord,
-  results: { running(): object; ended(record: UpdateRecord): CallToolResult },
+  results: { running(): object; ended(record: UpdateRecord): Promise<CallToolResult> },
 ): Promise<CallToolResult> {
   const tools = `wait_update {"updateId":"${record.id}"} or get_update`;
   // This message lets a client find the record again if the call is interrupted.

@@ -89,6 +89,18 @@ it('the rollback tool starts nothing without a plan, after a refusal, or for a v
   expect(start).not.toHaveBeenCalled();
 });
 
+it.each([
+  ['deploy', confirmed],
+  ['wait_update', { updateId: fakeDeployment().id }],
+])('%s names a proxy that still lacks the new rules after the wait', async (tool, input) => {
+  const { session, call } = await connect();
+  session.services.plan = async () => fakeDeployPlan({ urls: ['http://shop.test'] });
+  const domains = [{ domain: 'shop.test', service: 'shop', certificate: null, outdatedOn: ['n2'] }];
+  session.services.domains = async () => ({ ...fakeDomainsView(), domains });
+  const text = expect.stringContaining('shop.test does not have its new rules on n2');
+  expect(await call(tool, input)).toMatchObject({ isError: false, text });
+});
+
 it('a reverted deployment is an error of its tool call and of its task', async () => {
   const record = fakeDeployment({ outcome: 'reverted' });
   const { call } = await connect(record);

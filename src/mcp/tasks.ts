@@ -16,6 +16,7 @@ import { type Context, withSession } from '../client/context.ts';
 import { describeWait } from '../client/waits.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import { asClusterError } from '../errors.ts';
+import { afterProxies } from './results.ts';
 
 export const tasksExtension = 'io.modelcontextprotocol/tasks';
 
@@ -80,7 +81,11 @@ export function registerTasks(
   server.setRequestHandler('tasks/get', { params: taskId }, async ({ taskId: id }, context) => {
     const record = await readRecord(id, context);
     const task = taskOf(record, ctx.clock.wallIso());
-    return record.endedAt === '' ? task : { ...task, result: { ...resultOf(record), resultType: 'complete' } };
+    if (record.endedAt === '') return task;
+    const result = await withSession(ctx, { config }, (session) =>
+      afterProxies({ ctx, session }, record, resultOf(record), context.mcpReq.signal),
+    );
+    return { ...task, result: { ...result, resultType: 'complete' } };
   });
   // Like a cancelled call, tasks/cancel only stops watching: stopping an update requires one of the dedicated tools. An
   // update never requests input, so the responses in tasks/update are accepted and ignored.

@@ -13,7 +13,7 @@ import { waitCode } from '../client/waits.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import { awaitsApproval } from '../deploy/4-plan/plan-one-way.ts';
 import { createProgress, followWithProgress } from './progress.ts';
-import { recordLines, toolResult } from './results.ts';
+import { afterProxies, recordLines, toolResult } from './results.ts';
 
 /** By default, clients time out after 60 s. The wait and the final read together stay below that. */
 export const defaultWaitSeconds = 45;
@@ -32,13 +32,17 @@ export async function waitUpdate(
   const over = new AbortController();
   const timeOver = ctx.clock.sleep(atMostSeconds * 1000, over.signal).then(() => over.abort());
   const progress = createProgress(ctx.clock, request);
+  const ended = async (record: UpdateRecord): Promise<CallToolResult> =>
+    withSignals([request.mcpReq.signal, over.signal], (signal) =>
+      afterProxies({ ctx, session }, record, endedResult(record), signal),
+    );
   try {
     const record = await session.control.getUpdate(updateId);
-    if (record.outcome !== null) return endedResult(record);
+    if (record.outcome !== null) return await ended(record);
     const { followed, view } = await withSignals([request.mcpReq.signal, over.signal], (signal) =>
       followWithProgress(ctx, session, record, record.lastEvent, signal, progress),
     );
-    if (followed.kind === 'ended') return endedResult(followed.record);
+    if (followed.kind === 'ended') return await ended(followed.record);
     const why = followed.kind === 'lost' ? followed.why.message : null;
     const current = await within(ctx.clock, finalReadMs, session.control.getUpdate(record.id)).catch(() => null);
     return runningResult(current ?? record, view, ctx.clock.nowMs(), why);
