@@ -13,6 +13,7 @@ import type { InstanceFindings } from '../ports/conditions.ts';
 import type { Deployment, FirstAttempt, HostSnapshot, RotationTiming } from '../ports/deployment.ts';
 import type { Gate } from '../ports/proxy.ts';
 import type { MemberStatus, MemberView, OneWay, QuorumView } from '../ports/quorum.ts';
+import type { PlannedAbsence } from '../ports/reboots.ts';
 import type { ReleaseRef } from '../ports/release-info.ts';
 import type {
   Adoption,
@@ -339,6 +340,8 @@ export interface ServiceView extends Gate {
   /** The services that the committed release calls, by the variable that has their URL. */
   uses?: Record<string, string>;
   missingTargets?: MissingTarget[];
+  /** The conditions that it explains need no action. */
+  reboot?: PlannedAbsence | undefined;
   /** Absent if it has no domain with HTTPS. */
   certificates?: (CertificateView & { domain: string })[];
   /** The Debian packages that the committed release needs on its hosts. Absent without any. */

@@ -103,3 +103,10 @@ export interface RebootNotes {
   /** The services whose `stepDown` has been tried. */
   steppedDown?: string[];
 }
+
+/** A host that is away for a planned reboot. */
+export interface PlannedAbsence {
+  nodeId: string;
+  /** The service loses its quorum meanwhile, and the user has accepted that. */
+  losesQuorum: boolean;
+}

@@ -57,6 +57,7 @@ export function createChanges<R extends Rollout, O extends RolloutObservation, S
   rules: ChangeRules<R, O, S>,
 ): Changes<R, O, S> {
   const { words, complete } = rules;
+  const nounOf = ({ kind }: R): string => (kind === 'reboot' ? kind : words.noun);
   return {
     recordIntent(record, step, observation) {
       const own = rules.beforeStep({ ...record, intent: step, waiting: null }, step, observation);
@@ -94,12 +95,12 @@ export function createChanges<R extends Rollout, O extends RolloutObservation, S
       return complete(record, { record: { ...record, waiting }, events, quarantine: null });
     },
     noteLeader(record, leader, epoch) {
-      const text = `${leader} is now the leader (epoch ${epoch}) and continues the ${words.noun}`;
+      const text = `${leader} is now the leader (epoch ${epoch}) and continues the ${nounOf(record)}`;
       const next = { ...record, leader, epoch, leaderMoves: record.leaderMoves + 1, waiting: null };
       return complete(record, { record: next, events: [{ kind: 'leader', nodeId: leader, text }], quarantine: null });
     },
     recordInternalError: (record, seen, evidence) =>
-      complete(record, endWithInternalError(words.noun, record, seen, evidence)),
+      complete(record, endWithInternalError(nounOf(record), record, seen, evidence)),
     finish: (record, outcome, action) => complete(record, end(record, outcome, action)),
   };
 }

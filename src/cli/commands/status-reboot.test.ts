@@ -1,8 +1,9 @@
 import { expect, it } from 'vitest';
-import { fakeServiceView } from '../../client/testing/services.ts';
+import { fakeServiceDetail, fakeServices, fakeServiceView } from '../../client/testing/services.ts';
 import type { ClusterStatus } from '../../cluster/control/status.ts';
 import { notifiablesOf, unstoredEnd } from '../../cluster/notifications/conditions.ts';
 import { waitReason } from '../../cluster/update/waits.ts';
+import { explainReboots } from '../../deploy/views/planned-reboot.ts';
 import { fakeRecord, fakeSession, fakeStatus, fakeWorld, run } from '../testing/fakes.ts';
 
 const update = fakeRecord({
@@ -32,6 +33,21 @@ it('a host that is away for its planned reboot alarms nobody', async () => {
 it('a reboot hides no other host, and none after its end', async () => {
   expect(await check({ update }, ['n2', 'n3'])).toMatchObject({ code: 5, keys: ['margin', 'away n3'] });
   expect(await check({}, ['n2'])).toMatchObject({ code: 5, keys: ['margin', 'away n2'] });
+});
+
+it.each([['services'], ['services show shop']])('%s calls no host missing for its planned reboot', async (words) => {
+  const shown = async (running: typeof update | null, ...offline: string[]): Promise<string> => {
+    const shop = fakeServiceDetail();
+    for (const node of shop.nodes.filter(({ nodeId }) => offline.includes(nodeId)))
+      Object.assign(node, { state: 'offline', healthy: false });
+    const stored = fakeServices({ list: async () => [shop], show: async () => shop });
+    const services = explainReboots(stored, async () => running);
+    return (await run(words.split(' '), fakeWorld(fakeSession({}, { services })))).out();
+  };
+  expect(await shown(update, 'n2')).toMatch(/n2 .*offline .*planned reboot/);
+  expect(await shown(update, 'n2')).not.toContain('missing');
+  expect(await shown(update, 'n2', 'n3')).toMatch(/missing on .*n3/);
+  expect(await shown(null, 'n2')).toContain('missing on n2');
 });
 
 it('a host that needs a reboot is reported unless the schedule covers it', async () => {

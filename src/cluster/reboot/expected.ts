@@ -1,6 +1,6 @@
 /** Which problems a planned reboot explains. They alarm nobody until its record ends, as it does at the boot timeout. Pure. */
 import type { Condition, ConditionCode } from '../../ports/conditions.ts';
-import { downtimeKey } from '../../ports/reboots.ts';
+import { downtimeKey, type PlannedAbsence } from '../../ports/reboots.ts';
 import type { UpdateRecord } from '../update/record.ts';
 
 /** The host between its command to reboot and its full return. */
@@ -20,15 +20,24 @@ const ofAbsence: readonly ConditionCode[] = [
   'service.target-missing',
 ];
 
-/** @param hosts those of the condition's service */
-export function isDueToReboot(
-  { code, nodeIds, service = '' }: Condition,
+type Hosts = readonly { nodeId: string }[];
+
+/** @param hosts those of the service */
+export function plannedAbsence(
   running: UpdateRecord | null,
-  hosts: readonly { nodeId: string }[] = [],
-): boolean {
-  const away = rebootingNode(running);
-  if (away === undefined || !ofAbsence.includes(code)) return false;
-  if (nodeIds.length > 0) return nodeIds.every((nodeId) => nodeId === away);
+  service = '',
+  hosts: Hosts = [],
+): PlannedAbsence | undefined {
+  const nodeId = rebootingNode(running);
+  if (nodeId === undefined) return undefined;
   const isAccepted = running?.reboot?.accepted.includes(downtimeKey({ kind: 'quorum', service })) === true;
-  return isAccepted && hosts.length < 3 && hosts.some(({ nodeId }) => nodeId === away);
+  return { nodeId, losesQuorum: isAccepted && hosts.length < 3 && hosts.some((host) => host.nodeId === nodeId) };
 }
+
+export function isDueToAbsence({ code, nodeIds }: Condition, absence: PlannedAbsence | undefined): boolean {
+  if (absence === undefined || !ofAbsence.includes(code)) return false;
+  return nodeIds.length > 0 ? nodeIds.every((nodeId) => nodeId === absence.nodeId) : absence.losesQuorum;
+}
+
+export const isDueToReboot = (condition: Condition, running: UpdateRecord | null, hosts?: Hosts): boolean =>
+  isDueToAbsence(condition, plannedAbsence(running, condition.service, hosts));

@@ -3,9 +3,11 @@ import { createNode, observe } from '../../../test/scenarios/world.ts';
 import { steppedClock } from '../../../test/support/stepped-clock.ts';
 import { keys } from '../../base/store-keys.ts';
 import type { Downtime, RebootFacts, RebootInstance } from '../../ports/reboots.ts';
+import { createChanges } from '../../rollout/change.ts';
 import { recordRequest } from '../control/control.ts';
 import { append, lastNotifications } from '../notifications/outbox.ts';
 import { memoryStore } from '../testing/memory-store.ts';
+import { updateChangeRules } from '../update/change.ts';
 import type { UpdateRecord } from '../update/record.ts';
 import { type RebootRequest, rebootRequestSchema } from './api.ts';
 import { lastRebootOps } from './last.ts';
@@ -64,6 +66,12 @@ async function cluster(names = ['n1', 'n2', 'n3']) {
 }
 
 describe('a reboot', () => {
+  it('is called a reboot when another leader continues it', async () => {
+    const { record } = await (await cluster()).ask({ does: 'start' });
+    const { events } = createChanges(updateChangeRules).noteLeader(record as UpdateRecord, 'n2', 2);
+    expect(events).toMatchObject([{ text: 'n2 is now the leader (epoch 2) and continues the reboot' }]);
+  });
+
   it('takes the hosts that need it, the leader last, and cannot be reverted', async () => {
     const { ask, facts, started } = await cluster();
     expect(await ask({ does: 'start', ifNeeded: true })).toMatchObject({ plan: { order: [], refusals: [] } });

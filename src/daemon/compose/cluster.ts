@@ -34,6 +34,7 @@ import { RollingUpdater } from '../../cluster/updater.ts';
 import { certificateLifeMs, isInstalled, type NodeConfig } from '../../config/node.ts';
 import { createDeployments, type Deployments } from '../../deploy/deployments.ts';
 import { createServiceGatherer } from '../../deploy/notifications/gather-services.ts';
+import { explainReboots } from '../../deploy/views/planned-reboot.ts';
 import { type KnownAddress, type Survey, surveyHosts } from '../../deploy/views/survey.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Store } from '../../ports/store.ts';
@@ -157,12 +158,13 @@ export function composeCluster(context: NodeContext, deps: ClusterDeps): Cluster
   const { checkCertificate, ...stored } = deployments.route(
     composeControl(context, deps, { raft, journal, updater, pinger }),
   );
+  const services = explainReboots(deployments.control, () => journal.current());
   const answers = (caller: string): ClusterQueries =>
     withDeployments(answerClusterQueries({ store, raft, clock, journal }, caller), deployments);
   return {
     ...{ leadership, raft, journal, updater, backups, pinger, answers, knownNodes },
     control: { ...explainOutages(outages, stored), checkCertificate },
-    deployments: { ...deployments, control: explainOutages(outages, deployments.control) },
+    deployments: { ...deployments, control: explainOutages(outages, services) },
     survey: () => surveyHosts({ clientPool, clock, knownNodes }),
   };
 }

@@ -4,7 +4,7 @@
  */
 import { type ConditionParts, clusterConditions, condition } from '../../cluster/control/conditions.ts';
 import type { ClusterStatus } from '../../cluster/control/status.ts';
-import { isDueToReboot } from '../../cluster/reboot/expected.ts';
+import { isDueToAbsence, isDueToReboot } from '../../cluster/reboot/expected.ts';
 import { type Condition, type ConditionCode, type Severity, severities } from '../../ports/conditions.ts';
 import type { QuorumView } from '../../ports/quorum.ts';
 import { type Engine, engines, unitOf } from '../../services/databases.ts';
@@ -20,7 +20,8 @@ export function conditionsOf(status: ClusterStatus | null, services: readonly Se
     for (const part of [ofQuorum, ofHealth, ofDomains, ofTargets, ofInstances, ofProcesses, ofSnapshots])
       for (const own of part(view)) {
         const one = { ...own, service: view.name };
-        found.push(isDueToReboot(one, status?.update ?? null, view.nodes) ? { ...one, severity: 'info' } : one);
+        const isPlanned = status ? isDueToReboot(one, status.update, view.nodes) : isDueToAbsence(one, view.reboot);
+        found.push(isPlanned ? { ...one, severity: 'info' } : one);
       }
   return found.sort((one, two) => severities.indexOf(one.severity) - severities.indexOf(two.severity));
 }

@@ -52,7 +52,7 @@ export function stateOf(service: ServiceView, running?: UpdateRecord): ServiceSt
     if (!hasCode(service)) return deployment === null ? ['idle', 'Not deployed'] : ['warn', 'Not running'];
     if (stopped) return ['idle', 'Stopped'];
     if (maintenance) return ['warn', 'Maintenance'];
-    return healthy === nodes.length ? ['good', 'Healthy'] : ['busy', 'Starting'];
+    return healthy === nodes.length ? ['good', 'Healthy'] : ['busy', service.reboot ? 'Rebooting' : 'Starting'];
   };
   const [tone, label] = headline();
   const share = running && liveShareOf(running);
