@@ -81,3 +81,6 @@ function pathsBelow(base: string): NodePaths {
     daemonLog: `${log}/daemon.log`,
   };
 }
+
+/** Whether a file's or a URL's path is `top` or lies below it, by whole segments. `top` has no trailing slash. */
+export const isWithin = (path: string, top: string): boolean => `${path}/`.startsWith(`${top}/`);

@@ -1,11 +1,12 @@
 /** Prepares the directories of a release that a service may change: those of `data` and `writable`. */
 import { type Dirent, lstatSync, readdirSync } from 'node:fs';
 import { join, posix } from 'node:path';
+import { isWithin } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import { dataDirectoriesMax, isDataPath } from '../release/service-spec.ts';
 import { dataLinkTarget } from '../release/tree-hash.js';
-import { isAccessRule, isWithin } from '../services/initial-data.ts';
+import { isAccessRule } from '../services/initial-data.ts';
 import { addEntry, type Draft, parentsOf } from './draft.ts';
 import { namesText, visible } from './field-types.ts';
 import { type IsIgnored, ignoreFile } from './ignore-rules.ts';

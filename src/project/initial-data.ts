@@ -1,7 +1,8 @@
 /** Decides which files inside `data` are packed: only those that `initialData` names. */
 import { posix } from 'node:path';
+import { isWithin } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
-import { initialDataDir, isAccessRule, isWithin } from '../services/initial-data.ts';
+import { initialDataDir, isAccessRule } from '../services/initial-data.ts';
 import { findAccessRules } from './data-directories.ts';
 import { addEntry, type Draft, isFile } from './draft.ts';
 import { namesText, visible } from './field-types.ts';

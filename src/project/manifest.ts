@@ -3,6 +3,7 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { type Document, isMap, isNode, isScalar, isSeq, LineCounter, parseDocument, visit } from 'yaml';
+import { isWithin } from '../base/paths.ts';
 import { isServiceName } from '../base/service-names.ts';
 import { isRecord } from '../base/strict-fields.ts';
 import { decodeText, findPasteArtifact } from '../base/user-text.ts';
@@ -11,7 +12,6 @@ import type { ProcessSpec, ServiceSpec } from '../ports/services.ts';
 import { smokeVariable } from '../ports/smoke.ts';
 import { findNestedPath, specBytesMax } from '../release/service-spec.ts';
 import { enginesOf, fieldsFor, packagesOf, urlVariablesOf } from '../services/databases.ts';
-import { isWithin } from '../services/initial-data.ts';
 import { hasPort } from '../services/spec.ts';
 import { type BuildSettings, resolveBuild } from './build-fields.ts';
 import { applyEnvironment, checkEnvironment, locateProblem, serviceIn } from './environments.ts';

@@ -1,10 +1,11 @@
 /** The fields of a manifest that connect the services of one application, and that keep strangers out. */
 import { isNetwork } from '../base/address.ts';
+import { isWithin } from '../base/paths.ts';
 import { isServiceName } from '../base/service-names.ts';
 import { isRecord } from '../base/strict-fields.ts';
 import type { Access } from '../ports/proxy.ts';
 import type { ServiceSpec } from '../ports/services.ts';
-import { internalName, isBelowPrefix, isInternalName } from '../release/parts.ts';
+import { internalName, isInternalName } from '../release/parts.ts';
 import { networksMax, specPatterns, targetsMax } from '../release/service-spec.ts';
 import {
   described,
@@ -154,7 +155,7 @@ export function resolveParts(
   const routed = Object.entries(fields.routes ?? {}).map(([path, name]) => [path, serviceOf(name, 'routes')] as const);
   for (const [field, paths] of Object.entries({ smoke: fields.smoke || [], assets: Object.keys(fields.assets ?? {}) }))
     for (const path of paths)
-      if (routed.some(([top]) => isBelowPrefix(path.replace(/\?.*/, ''), top)))
+      if (routed.some(([top]) => isWithin(path.replace(/\?.*/, ''), top)))
         refuse(path, inside(at, field), 'a path outside `routes`; list this one in the service that answers it');
   const used = (fields.uses ?? []).map((name) => {
     const variable = `${name.toUpperCase().replaceAll('-', '_')}_URL`;

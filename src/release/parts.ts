@@ -37,6 +37,3 @@ export function loopbackUrlOf(service: string, http = ':80'): string {
   const port = loopbackPortOf(http);
   return `http://${loopbackAddressOf(service)}${port === 80 ? '' : `:${port}`}`;
 }
-
-/** By whole segments. */
-export const isBelowPrefix = (path: string, prefix: string): boolean => `${path}/`.startsWith(`${prefix}/`);

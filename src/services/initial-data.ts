@@ -29,7 +29,6 @@ export const initialDataDir = `${metadataDir}/initial-data`;
 /** Beside the data directories, so that its marks are saved, restored and removed with them. */
 export const initialMarksDir = '.claudecluster-initial';
 
-export const isWithin = (path: string, top: string): boolean => `${path}/`.startsWith(`${top}/`);
 export const isAccessRule = (path: string): boolean => /(^|\/)(\.htaccess|web\.config)$/i.test(path);
 
 /**

@@ -63,30 +63,34 @@ export async function recordIssued(
   await putUntil(store, clock, keys.certificate(fingerprint(pem)), { name, until, of: '', ...from });
   // A later revocation of the parent finds this record, and this check finds an earlier one.
   const other = from.of ?? from.renews ?? '';
-  if (other === '' || !(await isRevoked(store, name, other))) return;
+  if (other === '' || !(await readIsRevoked(store, name, other))) return;
   const next = `ask for another one: claudecluster operator create ${name}`;
   throw new ClusterError('denied', `the certificate of ${name} used for this request was revoked`, { next });
 }
 
+type Written = { modRevision: number } | null | undefined;
+
+/** Takes the revocations of a certificate and of its name. That of a name affects only certificates issued before. */
+const isRevoked = (issued: Written, own: Written, ofName: Written): boolean =>
+  Boolean(own || (issued && ofName && ofName.modRevision > issued.modRevision));
+
 /** Reads the store directly, because nodes learn of a revocation slightly later. */
-async function isRevoked(store: Pick<Store, 'get'>, name: string, certFingerprint: string): Promise<boolean> {
+async function readIsRevoked(store: Pick<Store, 'get'>, name: string, certFingerprint: string): Promise<boolean> {
   const asked = [keys.revocation(certFingerprint), keyOfPerson(name), keys.certificate(certFingerprint)].map((key) =>
     store.get(key),
   );
-  const [one, all, noted] = await Promise.all(asked);
-  // Revoking a name affects only certificates that were issued before.
-  return Boolean(one) || (Boolean(all && noted) && (all?.modRevision ?? 0) > (noted?.modRevision ?? 0));
+  const [own, ofName, issued] = await Promise.all(asked);
+  return isRevoked(issued, own, ofName);
 }
 
 /** The sorted names of users and programs with a recorded, valid certificate. Throws ClusterError 'unavailable'. */
 export async function listPeople(store: Pick<Store, 'list'>): Promise<string[]> {
   const [issued, revocations] = await Promise.all([readIssued(store), store.list(keys.revocations)]);
-  const revoked = new Map(revocations.map(({ key, modRevision }) => [key, modRevision]));
+  const revoked = new Map(revocations.map((one) => [one.key, one]));
   const valid = issued.filter(
     (one) =>
       one.of === '' &&
-      !revoked.has(keys.revocation(one.fingerprint)) &&
-      (revoked.get(keyOfPerson(one.name)) ?? 0) <= one.modRevision,
+      !isRevoked(one, revoked.get(keys.revocation(one.fingerprint)), revoked.get(keyOfPerson(one.name))),
   );
   return [...new Set(valid.map(({ name }) => name))].sort();
 }

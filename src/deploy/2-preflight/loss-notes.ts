@@ -1,8 +1,8 @@
 /** Names the directories and the domains that a service has before a change, but not after it. Pure. */
 
+import { isWithin } from '../../base/paths.ts';
 import { publicNames } from '../../release/parts.ts';
 import { dataRoot } from '../../services/data.ts';
-import { isWithin } from '../../services/initial-data.ts';
 import type { DeployInput } from '../1-gather/input.ts';
 
 export const lossNotes = (input: DeployInput): string[] => [...directoryNotes(input), ...domainNotes(input)];

@@ -1,9 +1,10 @@
 /** Who may visit a service while its `access` changes, and what a plan says about that. Pure. */
 import { BlockList, isIPv4 } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
+import { isWithin } from '../../base/paths.ts';
 import { type Refusal, refusal } from '../../base/refusal.ts';
 import type { Access } from '../../ports/proxy.ts';
-import { isBelowPrefix, publicNames } from '../../release/parts.ts';
+import { publicNames } from '../../release/parts.ts';
 import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
 import { nameSome } from '../model/task-rules.ts';
 
@@ -27,7 +28,7 @@ function common(isInside: (inner: string, outer: string) => boolean, one: string
 export function strictestOf(before: Access | undefined, after: Access | undefined): Access | undefined {
   if (before === undefined || after === undefined || isDeepStrictEqual(before, after)) return before ?? after;
   const allow = common(isSubnet, before.allow, after.allow);
-  const except = common(isBelowPrefix, before.except, after.except);
+  const except = common(isWithin, before.except, after.except);
   return {
     ...(before.password && after.password && { password: after.password }),
     ...(allow.length > 0 && { allow }),
