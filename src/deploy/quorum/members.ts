@@ -12,6 +12,8 @@ import { reportedWeb } from '../model/processes.ts';
 
 /** A member that fails for less than this may only be in an election, ms. */
 const electionMs = 30_000;
+/** The slowest health check confirms a failure after this long: two runs of `exec` that time out, ms. */
+const confirmMs = 50_000;
 
 export interface Member extends Vote {
   /**
@@ -29,6 +31,8 @@ export interface Member extends Vote {
   goesEarly: boolean;
   /** Absent if its host gave no report. */
   caughtUpForMs?: number;
+  /** Its `status` has only just stopped answering, so its health check may be about to fail too. */
+  mayBeFailing?: boolean;
 }
 
 /** Returns the members by name. A named host counts even if it is no node of the cluster. */
@@ -66,6 +70,7 @@ export function judgeMembers(
       leads: leader,
       objects: mayStop === false,
       caughtUpForMs: report.member?.caughtUpForMs ?? 0,
+      mayBeFailing: state === 'unknown' && (report.member?.behindForMs ?? 0) < confirmMs,
       goesEarly: isChanging || reportedWeb(report) === 'unhealthy',
     };
   });

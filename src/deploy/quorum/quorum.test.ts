@@ -495,6 +495,35 @@ describe('without a quorum', () => {
     expect([(await deploy('2.0.0')).outcome, world.runs()]).toEqual(['committed', '2.0.0 2.0.0 2.0.0']);
   });
 
+  it('--accept-downtime changes members together whose health checks notice the outage after their status', async () => {
+    const { world, raft, upload } = await running();
+    raft.lagging.add('1.0.0');
+    for (const nodeId of names) {
+      raft.says.set(nodeId, null);
+      intercept(world, nodeId, 'activate', () => raft.says.delete(nodeId));
+    }
+    const started = await world.control.start({ ...upload('2.0.0'), options: { acceptDowntime: true } });
+    await world.clock.pass(12_000);
+    for (const nodeId of names) world.host(nodeId).broken.add('1.0.0');
+    await world.clock.pass(3_000);
+    expect(raft.log).toEqual(names);
+    expect(await world.until(started)).toMatchObject(committed);
+  });
+
+  it('--accept-downtime does not wait for healthy members whose status has long been broken', async () => {
+    const { world, raft, upload } = await running();
+    for (const nodeId of names) {
+      raft.says.set(nodeId, null);
+      intercept(world, nodeId, 'activate', () => raft.says.delete(nodeId));
+    }
+    world.runs();
+    await world.clock.pass(50_000);
+    const started = await world.control.start({ ...upload('2.0.0'), options: { acceptDowntime: true } });
+    await world.clock.pass(3_000);
+    expect(raft.log).toContain('h1');
+    expect([(await world.until(started)).outcome, raft.losses]).toEqual(['committed', []]);
+  });
+
   it("stop ends with the service's leader, and start begins with all members", async () => {
     const { world, raft } = await running();
     expect(await world.run({ action: 'stop' })).toMatchObject(committed);

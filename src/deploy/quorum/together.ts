@@ -93,10 +93,18 @@ export function waitForGroup(
   return renews ? drainStep(observation, record, task) : waitOn(missing.nodeId);
 }
 
+/** Whether only the next health checks can tell an outage from a broken `status` command. */
+const awaitsHealthChecks = (members: Member[]): boolean =>
+  members.length > 1 &&
+  preventQuorum(members, ['unknown']) &&
+  members.every(({ state }) => state !== 'up') &&
+  members.some(({ mayBeFailing }) => mayBeFailing);
+
 /** Whether the member could not catch up without others that may soon turn out to be down too. */
 export function holdsUpOutage(members: Member[], record: DeploymentRecord, task: HostTask): boolean {
-  if (record.deployment.quorum?.acceptDowntime || !isOpen(task) || findMember(members, task.nodeId)?.state !== 'down')
-    return false;
+  if (record.deployment.quorum?.acceptDowntime) return !hasBegun(task) && awaitsHealthChecks(members);
+  if (!isOpen(task) || findMember(members, task.nodeId)?.state !== 'down') return false;
+  if (awaitsHealthChecks(members)) return true;
   const changes = ({ nodeId }: Member): boolean =>
     record.tasks.some((one) => one.nodeId === nodeId && isOpen(one) && !retires(one));
   return preventQuorum(members, ['failing']) && members.some((one) => one.state === 'failing' && changes(one));
