@@ -160,8 +160,9 @@ export interface ServiceUnit {
   /**
    * Stops the service if it runs, then calls `beforeStart` and follows its plan, which may be to run nothing. Returns
    * when the request is accepted. A request during the stop joins it. Throws ClusterError 'service-manager'.
+   * @param isDone a manager that has had to wait asks it last, and restarts nothing if it returns true
    */
-  restart(): Promise<void>;
+  restart(isDone?: () => boolean): Promise<void>;
   /**
    * Like `restart` for each of these replicas, with `beforeReplicaStart`. That runs only when all processes of the
    * replica have ended, also before a restart after a crash. A `Slot` is such a name too, and `followSlot` follows each

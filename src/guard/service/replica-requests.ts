@@ -11,7 +11,7 @@ import { readServiceRollback } from './instance.ts';
 import type { ServiceGuardDeps } from './ports.ts';
 import { hasWebMoved, isCurrent, readInstanceStart, readSelection, recordedReplicas } from './replicas.ts';
 import { outdatedSlots, unwantedSlots } from './slot-requests.ts';
-import { isOutgoing } from './slots.ts';
+import { chooseSlot, isOutgoing, isSameVersion, readTarget } from './slots.ts';
 import { drainMs, restartInstance, tryRouting } from './traffic.ts';
 
 async function restart({ unit }: ServiceGuardDeps, names: string[]): Promise<void> {
@@ -60,7 +60,19 @@ export function isKept(deps: ServiceGuardDeps): boolean {
 export async function restartAfterTrial(deps: ServiceGuardDeps): Promise<void> {
   const web = readInstanceStart(deps);
   const stays = isKept(deps) && web?.state === 'running' && !web.isLeaving && !isOutgoing(deps, readProcess(deps));
-  await (stays ? followWeb(deps) : restartInstance(deps, drainMs.rollback));
+  await (stays ? followWeb(deps) : restartInstance(deps, drainMs.rollback, () => hasReturned(deps)));
+}
+
+/**
+ * Whether the rollback target has started. The watcher, a start and the leader's request can all take part in one
+ * rollback, and each must assume that the others have died before their restart.
+ */
+function hasReturned(deps: ServiceGuardDeps): boolean {
+  const [web, target] = [readProcess(deps), readTarget(deps)];
+  if (web === null || web.trialId !== '' || openTrial(deps.base) !== null) return false;
+  if (web.isLeaving || isOutgoing(deps, web) || !isSameVersion(web, target)) return false;
+  const slotStarts = web.slot !== undefined && readProcess(deps, web.slot)?.series !== web.slotSeries;
+  return (web.state === 'running' || slotStarts) && chooseSlot(deps, target)?.slot === web.slot;
 }
 
 /** Stores the assignment unless the stored one is newer, and starts and stops what it changes. Throws errno errors too. */

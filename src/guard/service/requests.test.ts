@@ -136,6 +136,30 @@ it('a repeated restart leaves the new process alone if the old one ends while th
   expect(host.answer()).toBe('a');
 });
 
+it("the leader's request for a rollback repeats a restart that the host's own rollback has lost", async () => {
+  const host = await onTrial();
+  await watchTrial(host.deps);
+  await host.ask('rollback');
+  expect(host.restart).toHaveBeenCalledTimes(2);
+});
+
+it.each(['the leader', 'the watcher'])(
+  'the old release starts once if %s joins a rollback while the failed process ends',
+  async (second) => {
+    const host = await onTrial();
+    const actors = [() => host.ask('rollback'), () => watchTrial(host.deps)];
+    if (second === 'the leader') actors.reverse();
+    await actors[0]?.();
+    let starts = 0;
+    host.deps.unit.restart = async (isDone) => {
+      host.start();
+      starts += isDone?.() ? 1 : 2;
+    };
+    await actors[1]?.();
+    expect(starts).toBe(1);
+  },
+);
+
 it('the leader can roll a service back when neither a lock nor evidence can be written', async () => {
   const host = await onTrial();
   host.world.full = true;

@@ -134,7 +134,7 @@ export async function applyRequest(deps: ServiceGuardDeps, request: HostRequest)
     if (request.verb !== 'activate' && !existsSync(deps.base)) return;
     await deps.unit.refresh?.().catch(() => {});
     if (request.verb === 'commit') await countRequests(deps);
-    await withCommands(deps, request.verb === 'rollback' ? drainMs.rollback : drainMs.request, (commands) => {
+    await withCommands(deps, request.verb === 'rollback', (commands) => {
       if (request.verb === 'activate') return activateRelease(deps, commands, request);
       if (request.verb === 'commit') return commitRelease(deps, commands, request);
       if (request.verb === 'rollback') return rollBack(deps, commands, request);
@@ -160,13 +160,10 @@ async function prune(deps: ServiceGuardDeps, ...protect: string[]): Promise<unkn
   return deps.releases.prune([emptyRelease, ...protect, ...inUse, ...releasesOfTasks(deps)]);
 }
 
-/**
- * Adapts the node commands. Any of them may find an expired trial, and every rollback ends with a start.
- * @param waitMs as in `restartInstance`
- */
+/** Adapts the node commands. Any of them may find an expired trial, and every rollback ends with a start. */
 async function withCommands(
   deps: ServiceGuardDeps,
-  waitMs: number,
+  isRollback: boolean,
   work: (commands: TrialCommandDeps) => Promise<void>,
 ): Promise<void> {
   const { base, service, clock, disk, bootId, unit } = deps;
@@ -191,7 +188,7 @@ async function withCommands(
       // The watcher ends when it finds no trial.
       disarmTrial: async () => {},
       async requestRestart() {
-        await (restartDue ? restartAfterTrial(deps) : restartInstance(deps, waitMs));
+        await (restartDue || isRollback ? restartAfterTrial(deps) : restartInstance(deps, drainMs.request));
         restartDue = false;
       },
     },
@@ -343,11 +340,12 @@ async function rollBack(
     guard(commands, byLeader);
     if (openTrial(deps.base) !== null) throw thrown;
   }
+  if (trial !== null) return;
+  if (undoRestart(deps, updateId)) return restartInstance(deps, drainMs.rollback);
   // An earlier attempt may have died between its switch and its restart.
   const latest = readProcess(deps);
   const isCurrent = latest?.release === readInstalled(deps.base) && hasInstalledSecrets(deps.base, latest);
-  if (trial === null && (undoRestart(deps, updateId) || !isCurrent || isOutgoing(deps, latest)))
-    await restartInstance(deps, drainMs.rollback);
+  if (!isCurrent || isOutgoing(deps, latest)) await restartAfterTrial(deps);
 }
 
 async function operate(

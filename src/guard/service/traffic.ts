@@ -156,11 +156,13 @@ export const markOutgoing = (deps: ServiceGuardDeps, incarnation: string): void 
 /**
  * The guard's `unit.restart`. It first moves the traffic, and lets a process that the restart stops finish its requests
  * for at most `waitMs`. Throws ClusterError 'service-manager'.
- * @param isDone whether an earlier request has done the work meanwhile
+ * @param isDone whether an earlier request or another guard has done the work meanwhile
  */
 export async function restartInstance(deps: ServiceGuardDeps, waitMs: number, isDone?: () => boolean): Promise<void> {
-  if (deps.unit.proxy === undefined || !isBehindProxy(deps)) return deps.unit.restart();
+  // The record is read first, so that a start in between is not marked as outgoing.
   const web = readProcess(deps);
+  if (isDone?.()) return tryRouting(deps);
+  if (deps.unit.proxy === undefined || !isBehindProxy(deps)) return deps.unit.restart(isDone);
   if (web?.state === 'running' && web.slot === undefined) markOutgoing(deps, web.incarnation);
   await tryRouting(deps);
   const stays = web?.slot !== undefined && typeof chooseSlot(deps, readTarget(deps))?.series === 'string';
@@ -168,7 +170,7 @@ export async function restartInstance(deps: ServiceGuardDeps, waitMs: number, is
     await drain(deps, web.slot ?? 'web', Math.min(waitMs, specOf(deps.base, web.release)?.stopMs ?? 0));
   if (isDone?.()) return tryRouting(deps);
   try {
-    await deps.unit.restart();
+    await deps.unit.restart(isDone);
   } catch (thrown) {
     markOutgoing(deps, '');
     await tryRouting(deps);

@@ -63,11 +63,11 @@ export function withAdoption(packaged: SystemdGuard): SystemdGuard {
     },
     unit: {
       ...unit,
-      async restart() {
+      async restart(isDone) {
         // An earlier crash must not be recorded as the stop that we request now.
         await followUnit(guard).catch(() => null);
         await openSockets(guard, record);
-        await restart(guard);
+        await restart(guard, isDone);
       },
       refresh: () => refreshAdopted(guard, record),
       facts: (spec) => withUnitVariables(paths, unit.facts(spec)),

@@ -29,36 +29,38 @@ export function withQueueGuard(guard: SystemdGuard, log: RootLog): SystemdGuard 
     ...guard,
     unit: {
       ...unit,
-      async restart() {
-        if (!usesSlots(guard) || !(await restartHere(guard, log))) await unit.restart();
+      async restart(isDone) {
+        const result = usesSlots(guard) ? await restartHere(guard, log) : 'declined';
+        // A failed attempt may have recorded a start that never happened.
+        if (result !== 'done') await unit.restart(result === 'declined' ? isDone : undefined);
       },
       async restartReplicas(names) {
         const [name] = names;
-        if (names.length > 1 || !isSlot(name) || !(await restartHere(guard, log, name)))
+        if (names.length > 1 || !isSlot(name) || (await restartHere(guard, log, name)) !== 'done')
           await unit.restartReplicas?.(names);
       },
     },
   };
 }
 
-/** Restarts a slot, or else the instance. Returns false if an ordinary restart must follow. */
-async function restartHere(guard: SystemdGuard, log: RootLog, slot?: Slot): Promise<boolean> {
+/** Restarts a slot, or else the instance. Unless that is 'done', an ordinary restart must follow. */
+async function restartHere(guard: SystemdGuard, log: RootLog, slot?: Slot): Promise<'done' | 'declined' | 'failed'> {
   const { paths, service, disk, systemctl, clock } = guard;
   const unit = slot === undefined ? serviceUnit(service) : replicaUnit(service, slot);
   const planFile = eventFile(eventsOf(paths, slot), 'plan');
   try {
     // The mark comes first, so that no guard begins after the check.
     writeTextAtomic(decidingMark(paths, slot), '', disk);
-    if (!(await becomesIdle(guard, unit, slot))) return false;
+    if (!(await becomesIdle(guard, unit, slot))) return 'declined';
     rmSync(planFile, { force: true });
     await (slot === undefined ? prepareInstanceStart(guard, log) : prepareReplicaStart(guard, slot, log));
     const plan = readTextOrNull(planFile);
-    if (plan === null) return false;
+    if (plan === null) return 'failed';
     // The checks of replicas are part of the instance's unit, so it restarts for them even if it runs nothing.
     const hasChecks = slot === undefined && readProcess(guard)?.series !== undefined;
     if (!hasChecks && plan.split(/\s/)[1] === 'none') {
       rmSync(planFile);
-      return true;
+      return 'done';
     }
     // An operator may have added a start limit. The command fails for a unit that is not loaded.
     await systemctl(['reset-failed', unit]).catch(() => '');
@@ -66,10 +68,10 @@ async function restartHere(guard: SystemdGuard, log: RootLog, slot?: Slot): Prom
     // If systemd gets to the guard's unit only after the mark is gone, that guard decides again.
     const untilMs = clock.nowMs() + waitMs;
     while (clock.nowMs() < untilMs && (await hasJob(guard, startUnit(service, slot)))) await clock.sleep(10);
-    return true;
+    return 'done';
   } catch (thrown) {
     log(`leaving the start to ${startUnit(service, slot)}: ${String(thrown)}`);
-    return false;
+    return 'failed';
   } finally {
     rmSync(decidingMark(paths, slot), { force: true });
   }

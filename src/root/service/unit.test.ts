@@ -20,6 +20,7 @@ import { hostPaths } from '../../systemd/host-paths.ts';
 import { findListener } from '../../systemd/listeners.ts';
 import { servicePaths } from '../../systemd/service-paths.ts';
 import { readJobOutput } from './jobs.ts';
+import { withQueueGuard } from './queue-guard.ts';
 import { createSystemdGuard, formatLimits, prepareStart, withBoundedRefresh } from './unit.ts';
 
 const root = tempDir('systemd-service');
@@ -34,7 +35,7 @@ async function started(name: string, spec: Partial<ServiceSpec> = {}) {
   const release = addServiceRelease(paths.base, { name, ...spec });
   switchLink(join(paths.base, 'dist'), `releases/${release}`);
   const calls: string[] = [];
-  const unit = { properties: '' };
+  const unit = { properties: '', onCall: async (_verb: string) => {} };
   const done = async (): Promise<void> => {};
   const guard = createSystemdGuard(
     host,
@@ -42,6 +43,7 @@ async function started(name: string, spec: Partial<ServiceSpec> = {}) {
     { verify: done, hash: done, import: done, prune: done, removeAll: done },
     async ([verb = '']) => {
       calls.push(verb);
+      await unit.onCall(verb);
       return `MainPID=42 ActiveState=inactive ${unit.properties}`.replaceAll(' ', '\n');
     },
   );
@@ -104,6 +106,23 @@ it('a rollback before a start clears the start limit for the rollback target', a
   calls.length = 0;
   await prepare();
   expect([latest()?.release, calls]).toEqual([good, ['reset-failed']]);
+});
+
+it("the leader's rollback does not restart a rollback target that systemd has started meanwhile", async () => {
+  const { guard, unit, write, prepare, calls, latest, release: good } = await started('overlaps');
+  const release = addServiceRelease(guard.base, { name: 'overlaps', version: '2.0.0' });
+  const ids = { updateId: 'd-overlaps-1', epoch: 1 };
+  const limits = { trialMs: 600_000, healthTimeoutMs: 300_000, bootsMax: 1 };
+  await applyRequest(guard, { verb: 'activate', release, ...ids, ...limits });
+  write('ended', 'inv requested success exited 0');
+  await prepare();
+  write('started', `next ${latest()?.incarnation} ${release} 7`);
+  write('ended', 'next itself exit-code exited 1');
+  calls.length = 0;
+  unit.onCall = async (verb) => (verb === 'show' && latest()?.release === release ? prepare() : undefined);
+  const queue = withQueueGuard(guard, () => {});
+  await applyRequest(queue, { verb: 'rollback', ...ids });
+  expect([latest()?.release, calls.includes('restart')]).toEqual([good, false]);
 });
 
 const overLimit = 'oom-kill killed KILL memory=4096';

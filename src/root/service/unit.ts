@@ -114,7 +114,7 @@ export function createSystemdGuard(
     systemctl: run,
     units: { service: serviceUnit(service), start: startUnit(service) },
     unit: {
-      restart: () => restart(guard),
+      restart: (isDone) => restart(guard, isDone),
       watch: async () => void (await run(['start', watchUnit(service)])),
       refresh: () => refresh(guard),
       logTail(release, process = webProcess) {
@@ -185,7 +185,7 @@ export const decidingMark = ({ name, runDir }: ServicePaths, replica?: string): 
   join(dirname(runDir), `${name}${replica === undefined ? '' : `:${replica}`}.deciding`);
 
 /** See `ServiceUnit.restart`. */
-export async function restart(guard: SystemdGuard): Promise<void> {
+export async function restart(guard: SystemdGuard, isDone?: () => boolean): Promise<void> {
   const { units, clock, paths, disk } = guard;
   // A restart would join a running guard, which may have read the state before our change.
   const until = clock.nowMs() + guardTimeoutMs;
@@ -193,8 +193,10 @@ export async function restart(guard: SystemdGuard): Promise<void> {
     existsSync(decidingMark(paths)) || (await stateOf(guard, units.start)).endsWith('activating');
   while ((await isDeciding()) && clock.nowMs() < until) await clock.sleep(50);
   // A queue that hangs must not keep the guard from running (P3).
-  if (clock.nowMs() >= until) rmSync(decidingMark(paths), { force: true });
+  const hangs = clock.nowMs() >= until;
+  if (hangs) rmSync(decidingMark(paths), { force: true });
   await clearStartLimit(guard);
+  if (!hangs && isDone?.()) return;
   quietly(() => writeTextAtomic(eventFile(paths.events, 'requested'), '', disk));
   await guard.systemctl(['restart', '--no-block', units.service]);
 }
