@@ -3,6 +3,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { availableParallelism, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { bundle } from './bundle.ts';
+import { splitOutcomes } from './exemptions.ts';
 import { bundleMixed } from './mixed/bundle.ts';
 import { readOptions } from './options.ts';
 import { bundleReboots } from './reboots/bundle.ts';
@@ -91,7 +92,9 @@ async function main(): Promise<number> {
     await rm(dir, { recursive: true, force: true });
   }
   const seconds = Math.round((Date.now() - startMs) / 100) / 10;
-  process.stdout.write(`${JSON.stringify({ ...total, times: options.times, seconds })}\n`);
+  process.stdout.write(
+    `${JSON.stringify({ ...total, ...splitOutcomes(total.outcomes), times: options.times, seconds })}\n`,
+  );
   const idle = ['changed over', 'led by both'].find((what) => total.outcomes[what] === undefined);
   if (options.mixed && total.seeds >= 100 && idle !== undefined) {
     process.stderr.write(`no seed had the outcome "${idle}", so this run did not test mixed versions`);

@@ -4,7 +4,9 @@
  */
 import { keys } from '../../src/base/store-keys.ts';
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
+import { noteExemption } from '../exemptions.ts';
 import type { Checker, Host, World } from '../world/types.ts';
+import { acceptedDowntime } from './p1-quorum.ts';
 import { recordOf } from './parse.ts';
 
 /** Longer than a health check and a record write take, including one call that times out. */
@@ -33,8 +35,10 @@ export function checkGate(world: World): Checker {
     const others = world.voters.filter((id) => id !== nodeId);
     const possible = others.filter((id) => !(held(`away ${id}`) && away(id))).length;
     const mayLoseQuorum = record.options.acceptDowntime && world.voters.length < 3;
-    if (possible < world.group.quorum && !mayLoseQuorum)
-      world.violate('P1', `${words} with ${possible} other voters left`);
+    if (possible < world.group.quorum) {
+      if (mayLoseQuorum) noteExemption(world.stats.outcomes, 'P1', acceptedDowntime);
+      else world.violate('P1', `${words} with ${possible} other voters left`);
+    }
     const behind = others.find(
       (id) => held(`behind ${id}`) && !away(id) && world.group.lag(id) > world.options.maxLagEntries + 5_000,
     );

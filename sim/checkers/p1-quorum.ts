@@ -2,12 +2,15 @@
 import { keys } from '../../src/base/store-keys.ts';
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
 import { parseVoterHold } from '../../src/cluster/voter-hold.ts';
+import { noteExemption } from '../exemptions.ts';
 import { manualTrialPrefix } from '../world/manual-trials.ts';
 import type { Checker, World } from '../world/types.ts';
 import { recordOf } from './parse.ts';
 
 /** A fault this close to the stop cannot be detected: the last reads may take 500 ms (quorum-check.ts). */
 const tooLateMs = 600;
+
+export const acceptedDowntime = 'fewer than three voters, with accepted downtime';
 
 export function checkQuorum(world: World): Checker {
   const down = new Map<string, number>();
@@ -56,12 +59,12 @@ export function checkQuorum(world: World): Checker {
           lastRecord === null ? 'no update' : `${lastRecord.record.id} for ${lastRecord.record.reservation}`;
         return world.violate('P1', `${words}, the reservation is held by ${holds}`);
       }
-      if (now - lastHitMs < tooLateMs || run.proc.slowMs > 0) return;
-      if (lastRecord?.record.options.acceptDowntime && world.voters.length < 3) return;
       const serving = othersServe(host.id);
-      if (serving < world.group.quorum) {
-        world.violate('P1', `${words} with ${serving} other voters, quorum ${world.group.quorum}`);
-      }
+      if (serving >= world.group.quorum) return;
+      const exempt = (reason: string): void => noteExemption(world.stats.outcomes, 'P1', reason);
+      if (lastRecord?.record.options.acceptDowntime && world.voters.length < 3) return exempt(acceptedDowntime);
+      if (now - lastHitMs < tooLateMs || run.proc.slowMs > 0) return exempt('a fault after the last check');
+      world.violate('P1', `${words} with ${serving} other voters, quorum ${world.group.quorum}`);
     },
     // An unrequested exit counts as a fault now, whenever it was planned.
     daemonEnded(daemon) {

@@ -49,7 +49,7 @@ export function openNodes(seed: number, keepLines: boolean, machines: Machines):
   return {
     world,
     hostIds: world.hosts.map(({ id }) => id),
-    outcomes: {},
+    outcomes: world.stats.outcomes,
     faults: fitting.map(([name, begin]): [string, Fault] => [name, (id) => begin(world, random, world.host(id))]),
     lastVote: ['reboot', (id) => faults.quorumLostOnTheWay?.(world, random, world.host(id))],
     violation: () => world.violations[0] ?? null,

@@ -68,8 +68,8 @@ export type Parts = Partial<Pick<ServiceSpec, 'v' | 'run' | 'port' | 'health' | 
 /** The fields of a manifest that decide how requests reach `web`. */
 export type Access = Partial<Pick<ServiceSpec, 'v' | 'domain' | 'port' | 'overlap' | 'atOnceGiven'>>;
 
-export function pickAccess(random: Random, service: string): Access {
-  if (random.chance(0.07)) return {};
+export function pickAccess(random: Random, service: string, { oneServer }: Features): Access {
+  if (!oneServer && random.chance(0.07)) return {};
   const domain = [`${service}.test`, ...(random.chance(0.15) ? [`www.${service}.test`] : [])];
   const way: Access = random.chance(0.75) ? { port: null } : random.pick([{}, { port: null, overlap: false }]);
   return { v: 2, domain, ...way, ...(random.chance(0.25) && { atOnceGiven: true }) };

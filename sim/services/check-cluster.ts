@@ -98,11 +98,10 @@ export class SimClusterChecker implements ClusterChecker {
     // Only a release that overlaps switches without an interruption. A revert to one moves all traffic at once.
     const isSmooth = isOverlapping(target) && (release === emptyRelease || isOverlapping(world.release(release)));
     if (
-      world.hasNoFaults &&
       !world.quorums.has(service) &&
       open > (isSmooth && (record?.revertBegun || !target?.spec.atOnceGiven) ? Infinity : (target?.spec.atOnce ?? 1))
     ) {
-      world.violate('atOnce', `${service} is on trial on ${open} hosts`);
+      world.violateIfCalm('atOnce', `${service} is on trial on ${open} hosts`);
     }
   }
 
@@ -174,7 +173,7 @@ export class SimClusterChecker implements ClusterChecker {
       for (const hash of this.blocked.keys()) if (world.release(hash).spec.name === service) this.blocked.delete(hash);
     }
     // The rest of the transaction follows the record.
-    if (world.hasNoFaults && kind === 'update') world.after(0, () => this.checkCalmOutcome(record));
+    if (kind === 'update') world.after(0, () => this.checkCalmOutcome(record));
   }
 
   /** Without faults, a good release is committed even during an outage of the old one, and a bad one is blocked. */
@@ -190,7 +189,7 @@ export class SimClusterChecker implements ClusterChecker {
         ({ updateId, kind, result }) => updateId === id && kind === 'releaseCommand' && result === 'failed',
       );
     if (isGood && !hasCause && outcome !== 'committed')
-      world.violate('progress', `${id} ends ${outcome} without a fault: ${failure?.seen}`);
+      world.violateIfCalm('progress', `${id} ends ${outcome} without a fault: ${failure?.seen}`);
     // A host cannot tell a previous release that has just begun to fail from a dependency that is down.
     const looksLikeOutage = tasks.some(
       ({ from, failure: own }) => own?.errors === 'dependency' && world.errors.mayFail(from?.buildHash ?? ''),
@@ -199,12 +198,12 @@ export class SimClusterChecker implements ClusterChecker {
       ({ nodeId, phase, stateBefore, webBefore = stateBefore }) =>
         phase === 'rolled-back' && webBefore === 'starting' && this.justListening.has(`${id} ${nodeId}`),
     );
-    if (
-      this.mustBlock.has(id) &&
-      !world.smoke.brokeBoth(id) &&
-      (outcome === 'committed' || !(wasUnchecked || looksLikeOutage || this.blocked.has(target.buildHash)))
-    ) {
-      world.violate('P10', `${id} failed on a healthy host, but its release is not blocked`);
+    if (!this.mustBlock.has(id) || world.smoke.brokeBoth(id)) return;
+    if (outcome !== 'committed') {
+      if (this.blocked.has(target.buildHash)) return;
+      if (wasUnchecked) return void world.exempt('P10', 'the old process had passed no check yet');
+      if (looksLikeOutage) return void world.exempt('P10', 'the previous release fails requests too');
     }
+    world.violateIfCalm('P10', `${id} failed on a healthy host, but its release is not blocked`);
   }
 }

@@ -155,10 +155,10 @@ export class SimErrorChecker implements ErrorChecker {
     // A node that has lost its label may still serve, but only a host of the placement can cause a rollback.
     const { hosts, watch } = world.definition(service) ?? {};
     const hasHost = world.instancesOf(service).some(({ host }) => hosts && matchesPlacement(hosts, host.asMember()));
-    if (!watched.mustRollBack || !hasHost || !world.hasNoFaults) return '';
+    if (!watched.mustRollBack || !hasHost) return '';
     const failed = `${watched.record.id} has failed throughout its watch`;
-    if (!world.oneWay.forbidsRollback(service)) world.violate('watch', `${failed}, but is not rolled back`);
-    else if (watch?.note === undefined) world.violate('watch', `${failed}, but the operator is not told`);
+    if (!world.oneWay.forbidsRollback(service)) world.violateIfCalm('watch', `${failed}, but is not rolled back`);
+    else if (watch?.note === undefined) world.violateIfCalm('watch', `${failed}, but the operator is not told`);
     return '';
   }
 
@@ -259,6 +259,11 @@ export class SimErrorChecker implements ErrorChecker {
     if (world.checker.requestOf(updateId)?.options?.ignoreErrors) violate('despite --ignore-errors');
     if (world.jobs.runs.some((run) => run.updateId === updateId && run.kind === 'afterCommand'))
       violate('after its afterCommand');
-    if (!this.failed.has(release?.hash ?? '') && !release?.flaw && !world.hadFault) violate('although it works');
+    if (!this.failed.has(release?.hash ?? '') && !release?.flaw)
+      world.violate(
+        'watch',
+        `${updateId} is rolled back although it works`,
+        world.hadFault && 'a fault looks like a crash',
+      );
   }
 }

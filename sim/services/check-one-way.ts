@@ -59,7 +59,7 @@ export class SimOneWayChecker implements OneWayChecker {
     if (!isOld(release)) {
       if (missed === null && this.changesData(instance, release, what)) this.pass(service, start);
     } else if (this.told.has(instance)) world.violate('never back', `${start} after it has confirmed the floor`);
-    else if (missed?.has(host)) world.count('old release on a host that missed the floor');
+    else if (missed?.has(host)) world.exempt('never back', 'a returning host has missed the floor');
     else if (missed !== null) world.violate('never back', `${start} after the point of no return`);
   }
 

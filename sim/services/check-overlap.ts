@@ -6,8 +6,10 @@ import type { HostRequest } from '../../src/services/service-host.ts';
 import { matchesPlacement } from '../../src/services/spec.ts';
 import type { Release } from './applications.ts';
 import { assignedProcesses } from './check-processes.ts';
-import { moveMs } from './check-traffic.ts';
 import type { App, Daemon, Instance, OverlapChecker, World } from './types.ts';
+
+/** From a switch or a rollback until the traffic has moved. */
+export const moveMs = 1_000;
 
 /** It repeats the product's rule on purpose. */
 export const isOverlapping = (release: Release | undefined): boolean =>
@@ -86,8 +88,8 @@ export class SimOverlapChecker implements OverlapChecker {
     if (request.verb !== 'start-beside') return;
     world.count('started beside');
     progress.asked.add(instance);
-    if (world.hasNoFaults && progress.switched.size === 0 && host.daemon?.node.heldBy()?.updateId === progress.id)
-      world.violate('no hold', `${name} is held while it starts beside`);
+    if (progress.switched.size === 0 && host.daemon?.node.heldBy()?.updateId === progress.id)
+      world.violateIfCalm('no hold', `${name} is held while it starts beside`);
   }
 
   passed(instance: Instance, app: App): void {
@@ -115,11 +117,12 @@ export class SimOverlapChecker implements OverlapChecker {
     const { app, proxy, name, service } = instance;
     const progress = this.running.get(service);
     if (progress?.id === updateId) progress.committed.add(instance);
-    if (progress?.id === updateId && progress.isUrgent && this.world.hasNoFaults) {
+    if (progress?.id === updateId && progress.isUrgent) {
       const hasBegun = (one: Instance): boolean =>
         progress.switched.has(one) || progress.held.has(one) || Boolean(one.host.daemon?.node.heldBy());
       const left = [...progress.proven].find((one) => progress.steady.has(one) && !hasBegun(one));
-      if (left !== undefined) this.world.violate('urgent rollback', `${name} commits while ${left.name} still waits`);
+      if (left !== undefined)
+        this.world.violateIfCalm('urgent rollback', `${name} commits while ${left.name} still waits`);
     }
     if (isOverlapping(app?.release) && proxy.route?.serves !== app?.unit)
       this.world.violate('P4', `${name} commits a process that has not had the traffic`);
@@ -136,11 +139,15 @@ export class SimOverlapChecker implements OverlapChecker {
     if (!progress.asked.has(instance) || world.checker.running.get(instance.service)?.revertBegun) return;
     const { changedAtMs } = instance.checker;
     world.after(moveMs, () => {
-      if (!world.hasNoFaults || instance.checker.changedAtMs !== changedAtMs) return;
+      if (instance.checker.changedAtMs !== changedAtMs) return;
       if (world.checker.ended.some(({ id }) => id === updateId) && world.checker.running.has(instance.service)) return;
       world.count('traffic moved back');
       if (instance.web.apps.get(old.unit) !== old || instance.proxy.route?.serves !== old.unit)
-        world.violate('old process', `${instance.name} has not moved the traffic back to the old process`);
+        world.violate(
+          'old process',
+          `${instance.name} has not moved the traffic back to the old process`,
+          world.traffic.whyAffected(instance),
+        );
     });
   }
 
@@ -150,8 +157,12 @@ export class SimOverlapChecker implements OverlapChecker {
     if (app.unit === 'web' || app.unit === web.current || !isOverlapping(instance.app?.release)) return;
     const what = `${name} stops ${app.release.spec.version} in ${app.unit}`;
     const sinceMs = this.nowMs - (this.routedAtMs.get(app) ?? -Infinity);
-    if (world.hasNoFaults && app.flaw === null && proxy.openRequests(app) > 0 && sinceMs < app.release.spec.stopMs)
-      world.violate('requests finish', `${what} with open requests, ${sinceMs} ms after it had the traffic`);
+    if (app.flaw === null && proxy.openRequests(app) > 0 && sinceMs < app.release.spec.stopMs)
+      world.violate(
+        'requests finish',
+        `${what} with open requests, ${sinceMs} ms after it had the traffic`,
+        world.traffic.whyAffected(instance),
+      );
     const progress = this.running.get(service);
     const record = world.checker.running.get(service);
     if (progress?.old.get(instance) !== app || record?.state !== 'running' || record.revertBegun) return;
@@ -159,8 +170,13 @@ export class SimOverlapChecker implements OverlapChecker {
     const open = [...progress.asked].find((one) => !progress.committed.has(one) && progress.steady.has(one));
     // A restart has no commit.
     const isDone = open === undefined || (record.deployment?.action === 'restart' && progress.switched.has(open));
-    if (!isDone && (world.hasNoFaults || (isInReach(open) && !progress.switched.has(open))))
-      world.violate('old process', `${what} before ${open.name} has committed`);
+    if (isDone) return;
+    const mayBeLost = !world.hasNoFaults && (!isInReach(open) || progress.switched.has(open));
+    world.violate(
+      'old process',
+      `${what} before ${open.name} has committed`,
+      mayBeLost && 'the other host may be lost',
+    );
   }
 
   afterCommandStarts({ name, service }: Instance, release: string): void {

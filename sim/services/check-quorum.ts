@@ -63,13 +63,10 @@ export class SimQuorumChecker implements QuorumChecker {
     const member = quorum?.memberOf(instance);
     if (quorum === undefined || member === undefined) return;
     quorum.update();
-    if (
-      quorum.exists() &&
-      quorum.counts(member) &&
-      !this.isExempt(quorum, instance, app) &&
-      !this.caughtUpLate(member, app)
-    )
-      this.requirePermission(quorum, member);
+    if (quorum.exists() && quorum.counts(member)) {
+      const late = this.caughtUpLate(member, app) && 'the member was down at the last check';
+      this.requirePermission(quorum, member, this.whyExempt(quorum, instance, app) || late);
+    }
     member.fitAtMs = -Infinity;
   }
 
@@ -97,11 +94,11 @@ export class SimQuorumChecker implements QuorumChecker {
     const before = this.changesBefore.get(id);
     if (failure?.kind === 'quorum') world.count('gate stayed closed');
     if (quorum === undefined || before === undefined || deployment?.quorum === undefined) return;
-    if (!world.hasNoFaults || outcome !== 'committed' || world.releases.get(target.buildHash)?.flaw) return;
+    if (outcome !== 'committed' || world.releases.get(target.buildHash)?.flaw) return;
     const changes = quorum.changes - before;
     if (quorum.members.length < 3 || changes === 0) return;
-    world.count('leader changed once');
-    if (changes > 1) world.violate('one change of leader', `${id} changes the leader of ${service} ${changes} times`);
+    if (changes === 1) world.count('leader changed once');
+    else world.violateIfCalm('one change of leader', `${id} changes the leader of ${service} ${changes} times`);
   }
 
   isAllowedToStay(instance: Instance): boolean {
@@ -114,20 +111,22 @@ export class SimQuorumChecker implements QuorumChecker {
     return others.length > 0 && (instance.app.flaw === 'no status' || others.filter(isSound).length < quorum.majority);
   }
 
-  private isExempt(quorum: Quorum, instance: Instance, app: App): boolean {
+  private whyExempt(quorum: Quorum, instance: Instance, app: App): string | false {
     const { world } = this;
     const record = world.checker.running.get(instance.service);
     const order = this.orders.get(instance);
     const { action, options } = world.checker.requestOf(order?.updateId ?? '') ?? {};
     // The rollback of a trial needs no permission. A release that the floor has kept is no longer on trial.
-    if (this.onTrial.has(app) && instance.checker.request?.verb !== 'activate' && order?.app !== app) return true;
-    if (quorum.members.length === 1 || options?.acceptDowntime || action === 'stop' || action === 'remove') return true;
+    if (this.onTrial.has(app) && instance.checker.request?.verb !== 'activate' && order?.app !== app)
+      return 'the rollback of a trial';
+    if (quorum.members.length === 1 || options?.acceptDowntime) return 'one member, or accepted downtime';
+    if (action === 'stop' || action === 'remove') return 'the service ends';
     // A service that was never deployed, or has been stopped or removed, has no quorum to keep.
     const definition = world.definition(instance.service);
     if (definition?.stopped || (definition?.current == null && (record?.revertBegun || record?.kind !== 'update')))
-      return true;
+      return 'the service ends';
     const releases = [world.releases.get(record?.target.buildHash ?? ''), app.release];
-    return releases.every((release) => release?.spec.quorum === undefined);
+    return releases.every((release) => release?.spec.quorum === undefined) && 'neither release has `quorum`';
   }
 
   /** A process that first caught up after the leader's last check was down then, so its stop needed no permission. */
@@ -138,7 +137,7 @@ export class SimQuorumChecker implements QuorumChecker {
   }
 
   /** A member that has failed since the leader's last check still counts, unless we have stopped it. */
-  private requirePermission(quorum: Quorum, member: Member): void {
+  private requirePermission(quorum: Quorum, member: Member, exemption: string | false): void {
     const { world } = this;
     const { instance } = member;
     const { name, service } = instance;
@@ -147,14 +146,18 @@ export class SimQuorumChecker implements QuorumChecker {
     const fit = others.filter(({ fitAtMs }) => fitAtMs > knownUntilMs).length;
     world.count('member stopped');
     if (fit < quorum.majority)
-      world.violate('quorum', `${name} is stopped while ${fit} of the other ${others.length} members are up`);
+      world.violate(
+        'quorum',
+        `${name} is stopped while ${fit} of the other ${others.length} members are up`,
+        exemption,
+      );
     if (member.willingAtMs <= knownUntilMs)
-      world.violate('quorum', `${name} is stopped although its status objects or gives no answer`);
-    if (!world.hasNoFaults || !this.changesBefore.has(world.checker.running.get(service)?.id ?? '')) return;
+      world.violate('quorum', `${name} is stopped although its status objects or gives no answer`, exemption);
+    if (exemption || !this.changesBefore.has(world.checker.running.get(service)?.id ?? '')) return;
     const changing = others.find((one) => one.instance.checker.trial !== null);
-    if (changing !== undefined) world.violate('atOnce', `${name} is stopped during the trial of another member`);
+    if (changing !== undefined) world.violateIfCalm('atOnce', `${name} is stopped during the trial of another member`);
     const hasSuccessor = others.every(({ app }) => app?.flaw === null);
     if (quorum.leader === member && quorum.stepDown === 'works' && hasSuccessor)
-      world.violate('hand-over', `${name} is stopped while it leads its service`);
+      world.violateIfCalm('hand-over', `${name} is stopped while it leads its service`);
   }
 }

@@ -25,6 +25,8 @@ interface Backend {
   lostAtMs: number;
   /** When the leader last had no way to know its state. */
   hiddenAtMs: number;
+  /** When the balancer first asked after a reboot. */
+  rebootedAtMs?: number;
   /** The boot of its host when the balancer last asked. Nobody asks a host that is off. */
   bootId?: string;
 }
@@ -32,7 +34,6 @@ interface Backend {
 export class SimRotationChecker implements RotationChecker {
   private readonly world: World;
   private readonly backends = new Map<Instance, Backend>();
-  private readonly copiedAtMs = new Map<Instance, number>();
 
   constructor(world: World) {
     this.world = world;
@@ -52,7 +53,8 @@ export class SimRotationChecker implements RotationChecker {
       backend.inApp = instance.app;
     }
     const { bootId } = instance.host;
-    if (!isVisible(instance) || (backend.bootId ?? bootId) !== bootId) backend.hiddenAtMs = nowMs;
+    if ((backend.bootId ?? bootId) !== bootId) backend.rebootedAtMs = nowMs;
+    if (!isVisible(instance) || backend.rebootedAtMs === nowMs) backend.hiddenAtMs = nowMs;
     backend.bootId = bootId;
     if (this.serves(instance)) {
       backend.servesSinceMs = Math.min(backend.servesSinceMs, nowMs);
@@ -73,10 +75,6 @@ export class SimRotationChecker implements RotationChecker {
     return { outMs: this.nowMs - inAtMs, servesMs: this.nowMs - servesSinceMs };
   }
 
-  gotCopy(instance: Instance): void {
-    this.copiedAtMs.set(instance, this.nowMs);
-  }
-
   plannedStop(instance: Instance): void {
     const { world, nowMs } = this;
     const { app, name, service } = instance;
@@ -88,26 +86,14 @@ export class SimRotationChecker implements RotationChecker {
     if (backend.state === 'draining') world.count('drained');
     // Without faults the leader's view is current.
     const sinceMs = world.hadFault ? nowMs - staleMs : nowMs - askEveryMs;
-    const relief = this.othersOf(instance).find((other) => {
-      const { servesSinceMs, hiddenAtMs, inApp } = this.backendOf(other);
-      // Since the balancer last asked, the daemon may have stopped or the process restarted.
-      const isUnchanged = isVisible(other) && inApp === other.app;
-      const isSteady = servesSinceMs <= Math.max(askEveryMs, sinceMs) && hiddenAtMs < sinceMs && isUnchanged;
-      return isSteady && this.serves(other) && other.host.daemon?.node.heldBy()?.service !== service;
-    });
-    const isKnown = backend.lostAtMs < sinceMs && world.checker.running.get(service)?.deployment?.isFirst === false;
-    // A rollback that was ordered for an instance out of rotation does not wait if it arrives late (P3). Neither does
-    // the restart of one that was still starting after its host had returned.
-    const isLate =
-      (instance.checker.request?.verb === 'rollback' || backend.hiddenAtMs >= sinceMs) &&
-      world.hadFault &&
-      backend.servesSinceMs > sinceMs &&
-      this.serves(instance);
-    // The model can deliver a copy of a command to the host's next daemon, which drains again. No TLS connection can.
-    const hasCopy = (this.copiedAtMs.get(instance) ?? -Infinity) >= sinceMs;
-    const isCopy = hasCopy && backend.hiddenAtMs >= sinceMs && backend.state === 'draining';
-    if (outMs < drainMs && relief !== undefined && isKnown && !isLate && !isCopy)
-      world.violate('drain', `${name} is stopped ${outMs} ms after it was in rotation, although ${relief.name} serves`);
+    const serving = this.othersOf(instance).filter(
+      (other) => this.serves(other) && other.host.daemon?.node.heldBy()?.service !== service,
+    );
+    const relief = serving.find((other) => !this.whyUnsteady(other, sinceMs)) ?? serving[0];
+    if (outMs < drainMs && relief !== undefined) {
+      const text = `${name} is stopped ${outMs} ms after it was in rotation, although ${relief.name} serves`;
+      world.violate('drain', text, this.whyUndrained(instance, sinceMs) || this.whyUnsteady(relief, sinceMs));
+    }
     if (this.serves(instance)) this.takeOut(instance);
   }
 
@@ -123,6 +109,32 @@ export class SimRotationChecker implements RotationChecker {
         : `${wrong.name} is ${this.backendOf(wrong).state}: ${wrong.illness() || 'healthy'}`;
     }
     return all.filter(({ app }) => app !== null).length < 2 || all.some(isIn) ? '' : `${service} has no last resort`;
+  }
+
+  /** Returns why a leader with a view from `sinceMs` may not know that the instance can take the requests. */
+  private whyUnsteady(instance: Instance, sinceMs: number): string | false {
+    const { servesSinceMs, hiddenAtMs, rebootedAtMs = -Infinity, inApp } = this.backendOf(instance);
+    if (rebootedAtMs >= sinceMs) return 'the other host has just rebooted';
+    // Since the balancer last asked, the daemon may have stopped or the process restarted.
+    if (hiddenAtMs >= sinceMs || !isVisible(instance)) return 'the other host was out of reach';
+    return (
+      (servesSinceMs > Math.max(askEveryMs, sinceMs) || inApp !== instance.app) && 'the other host has just started'
+    );
+  }
+
+  /** Returns why a leader with a view from `sinceMs` may stop the instance without a drain. */
+  private whyUndrained(instance: Instance, sinceMs: number): string | false {
+    const { world } = this;
+    const { servesSinceMs, hiddenAtMs, rebootedAtMs = -Infinity, lostAtMs } = this.backendOf(instance);
+    if (world.checker.running.get(instance.service)?.deployment?.isFirst !== false)
+      return 'a first or ended deployment';
+    // A command that was ordered for an instance out of rotation does not wait if it arrives late.
+    if (world.hadFault && servesSinceMs > sinceMs && this.serves(instance)) {
+      if (rebootedAtMs >= sinceMs) return 'the host has just rebooted';
+      if (hiddenAtMs >= sinceMs) return 'the host was out of reach';
+      if (instance.checker.request?.verb === 'rollback') return 'a late rollback';
+    }
+    return lostAtMs >= sinceMs && 'the instance has just been down';
   }
 
   private takeOut(instance: Instance): void {
@@ -156,13 +168,13 @@ export class SimRotationChecker implements RotationChecker {
   private requireSettled(instance: Instance): void {
     const { world, nowMs } = this;
     const record = world.checker.running.get(instance.service);
-    if (!world.hasNoFaults || world.releases.get(record?.target.buildHash ?? '')?.spec.atOnce !== 1) return;
+    if (world.releases.get(record?.target.buildHash ?? '')?.spec.atOnce !== 1) return;
     const { settleMs = defaults.settleMs } = world.features.balancer ?? {};
     for (const other of this.othersOf(instance)) {
       const { takenOutBy, servesSinceMs } = this.backendOf(other);
       const inMs = nowMs - servesSinceMs;
       if (takenOutBy === record?.id && other.app?.flaw === null && inMs >= 0 && inMs < settleMs - askEveryMs)
-        world.violate('settle', `${instance.name} drains ${inMs} ms after ${other.name} has returned`);
+        world.violateIfCalm('settle', `${instance.name} drains ${inMs} ms after ${other.name} has returned`);
     }
   }
 

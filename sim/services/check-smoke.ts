@@ -33,8 +33,8 @@ export class SimSmokeChecker implements SmokeChecker {
     const isFailing = app !== undefined && failsPage(instance, app);
     const isDue = (action === 'deploy' || action === 'secrets') && !options?.ignoreErrors;
     const isNew = app?.release.hash !== checker.committed;
-    if (world.hasNoFaults && id !== undefined && !isDue && isNew && !isFailing)
-      world.violate('smoke', `${name} requests a page in ${id}, which is exempt`);
+    if (id !== undefined && !isDue && isNew && !isFailing)
+      world.violateIfCalm('smoke', `${name} requests a page in ${id}, which is exempt`);
     if (app === undefined) return { status: null, end: 'cut' };
     const migration = world.jobs.runs.find(({ updateId, kind }) => updateId === id && kind === 'releaseCommand');
     if (migration?.result === 'succeeded' && isHarmful(world, migration.release)) {
@@ -57,8 +57,8 @@ export class SimSmokeChecker implements SmokeChecker {
     const { world } = this.broken.get(id) ?? {};
     world?.count('broken by migration');
     const isTold = operatorMust?.includes('failing since the migration');
-    if (world?.hasNoFaults && (outcome === 'committed' || deployment?.blocked || !isTold))
-      world.violate('smoke', `${id} ends ${outcome}, and does not blame the migration that broke both releases`);
+    if (outcome === 'committed' || deployment?.blocked || !isTold)
+      world?.violateIfCalm('smoke', `${id} ends ${outcome}, and does not blame the migration that broke both releases`);
   }
 
   brokeBoth(id: string): boolean {
@@ -74,7 +74,11 @@ export class SimSmokeChecker implements SmokeChecker {
     const { id, target } = world.checker.running.get(service) ?? {};
     const isNew = app.release.hash === target?.buildHash && app.release.hash !== checker.committed;
     // In place, visitors do not wait for a daemon that is away.
-    if (isNew && world.hasNoFaults && this.answeredIn.get(instance) === id && failsPage(instance, app))
-      world.violate('smoke', `${name} sends a visitor to ${app.release.spec.version}, whose / has begun to fail`);
+    if (isNew && this.answeredIn.get(instance) === id && failsPage(instance, app))
+      world.violate(
+        'smoke',
+        `${name} sends a visitor to ${app.release.spec.version}, whose / has begun to fail`,
+        world.traffic.whyAffected(instance),
+      );
   }
 }

@@ -4,14 +4,15 @@ import { emptyRelease } from '../../src/services/base-directory.ts';
 import type { Upstream } from '../../src/services/service-host.ts';
 import { matchesPlacement } from '../../src/services/spec.ts';
 import { createRandom, type Random } from '../world/random.ts';
+import { isInReach, moveMs } from './check-overlap.ts';
 import { assignedProcesses } from './check-processes.ts';
-import { isWrongPassword } from './check-secrets.ts';
-import type { App, Instance, TrafficChecker, World } from './types.ts';
+import { whyDown } from './convergence.ts';
+import type { App, Host, Instance, TrafficChecker, World } from './types.ts';
 
 /** A proxy lets a request wait this long for a healthy process. */
 const waitMs = 30_000;
-/** From a switch or a rollback until the traffic has moved. */
-export const moveMs = 1_000;
+/** After a fault, a host has recovered when its processes have had time to stop and to start. */
+const recoverMs = 10_000;
 const durationsMs = [0, 0, 0, 0, 20, 20, 20, 300, 300, 1_200];
 
 export class SimTrafficChecker implements TrafficChecker {
@@ -22,6 +23,7 @@ export class SimTrafficChecker implements TrafficChecker {
   private readonly healthyReleases = new Set<string>();
   /** Since when the oldest request of each host waits. */
   private readonly waitsSinceMs = new Map<Instance, number>();
+  private readonly affectedAtMs = new Map<Host, number>();
 
   constructor(world: World, seed: number) {
     this.world = world;
@@ -32,6 +34,7 @@ export class SimTrafficChecker implements TrafficChecker {
     const { world, random } = this;
     for (const host of world.hosts)
       for (const instance of host.instances) {
+        if (!isInReach(instance)) this.hit(host);
         this.send(instance);
         if (world.features.errors) world.errors.tick(instance);
       }
@@ -48,6 +51,15 @@ export class SimTrafficChecker implements TrafficChecker {
 
   hasPassed(app: App): boolean {
     return this.healthy.has(app);
+  }
+
+  hit(host: Host): void {
+    this.affectedAtMs.set(host, this.world.sched.now());
+  }
+
+  whyAffected(instance: Instance): string | false {
+    const agoMs = this.world.sched.now() - (this.affectedAtMs.get(instance.host) ?? -Infinity);
+    return (agoMs < recoverMs || !isInReach(instance)) && 'a fault on this host';
   }
 
   routed(instance: Instance): void {
@@ -75,6 +87,7 @@ export class SimTrafficChecker implements TrafficChecker {
     const domains = definition?.removedAt === null ? (definition.domains ?? []) : [];
     for (const instance of world.instancesOf(service)) {
       const { name, proxy, web, checker, host, app } = instance;
+      if (this.waitsSinceMs.has(instance)) return `a request to ${name} still waits`;
       const beside = [...web.apps.values()].find((one) => one !== app);
       if (beside !== undefined) return `${name} still runs ${beside.release.spec.version} beside`;
       if (proxy.route?.share !== undefined) return `${name} still has a share`;
@@ -110,6 +123,11 @@ export class SimTrafficChecker implements TrafficChecker {
       proxy.site !== null &&
       [instance, ...peers.filter(accepts)].some((one) => one.host.isUp && this.deliver(one, lastsMs, one !== instance));
     if (isServed || !expectsAnswer(instance)) return void this.waitsSinceMs.delete(instance);
+    const exemption = whyUnanswered(instance);
+    if (exemption) {
+      world.exempt('no failed request', exemption);
+      return void this.waitsSinceMs.delete(instance);
+    }
     if (proxy.site === null) world.violate('no failed request', `${name} does not know its domain`);
     const sinceMs = this.waitsSinceMs.get(instance) ?? nowMs;
     this.waitsSinceMs.set(instance, sinceMs);
@@ -135,30 +153,53 @@ export class SimTrafficChecker implements TrafficChecker {
     if (!isInstalled && !isLeaving)
       world.violate('traffic follows', `${what}, which is neither committed nor on trial`);
     const illness = instance.illness(app.unit);
-    if (illness !== '' && world.hasNoFaults && app.flaw !== 'healthy, then failing')
-      world.violate('no failed request', `${what}: ${illness}`);
+    const exemption = app.flaw === 'healthy, then failing' ? 'the process has turned unhealthy' : whyHindered(instance);
+    if (illness !== '') world.violate('no failed request', `${what}: ${illness}`, exemption);
     return true;
   }
 }
 
 const keyOf = ({ name }: Instance, { release, password }: App): string => `${name} ${release.hash} ${password}`;
 
-/** Without faults, each host of a service answers for its domain while a host has a committed release that works. */
-function expectsAnswer({ world, service, checker, host }: Instance): boolean {
-  if (!world.hasNoFaults) return false;
+const hasDomain = ({ world, checker }: Instance): boolean =>
+  world.releases.get(checker.committed)?.spec.domain !== undefined;
+
+/** Returns the fault that keeps `web` from serving on this host right now. It needs no daemon, leader or store. */
+function whyHindered({ world, host, service, portWanted, stoppedManually }: Instance): string | false {
+  if (!host.isUp) return 'the host is off';
+  if (world.outages.has(service)) return 'the database is down';
+  return (portWanted && 'the port is taken') || (stoppedManually && 'stopped by hand');
+}
+
+/** Returns why neither this host nor one that it can forward to is able to answer right now. */
+function whyUnanswered(instance: Instance): string | false {
+  const { world, host, service } = instance;
+  const whyNot = (one: Instance): string | false =>
+    hasDomain(one) && assignedProcesses(one, one.checker.committed).web
+      ? whyHindered(one) || whyDown(one, 'web')
+      : 'no host with `web` is available';
+  // Forwarding needs the sites and certificates that the leader sends to both hosts.
+  const isLinked = (one: Instance): boolean =>
+    world.leader?.isConnected() === true &&
+    one.host.daemon?.isConnected() === true &&
+    world.net.loss === 0 &&
+    !one.disk.full;
+  const hosts = world.definition(service)?.hosts;
+  const helps = (one: Instance): boolean =>
+    !whyNot(one) && isLinked(one) && hosts !== undefined && matchesPlacement(hosts, one.host.asMember());
+  if (!host.isUp) return whyHindered(instance);
+  return !(isLinked(instance) && world.instancesOf(service).some(helps)) && whyNot(instance);
+}
+
+/** Each host of a running service answers for its domain. */
+function expectsAnswer(instance: Instance): boolean {
+  const { world, service, host } = instance;
   const definition = world.definition(service);
   const action = world.checker.running.get(service)?.deployment?.action;
   if (definition?.domains === undefined || definition.stopped || action === 'stop' || action === 'remove') return false;
-  const hasDomain = (hash: string): boolean => world.releases.get(hash)?.spec.domain !== undefined;
-  const works = (one: Instance): boolean =>
-    hasDomain(one.checker.committed) &&
-    assignedProcesses(one, one.checker.committed).web &&
-    !world.release(one.checker.committed).flaw;
   return (
     definition.removedAt === null &&
     [definition, definition.running ?? definition].every(({ hosts }) => matchesPlacement(hosts, host.asMember())) &&
-    hasDomain(checker.committed) &&
-    !isWrongPassword(world.secrets.committed(service)) &&
-    world.instancesOf(service).some(works)
+    hasDomain(instance)
   );
 }

@@ -175,9 +175,8 @@ export class SimDaemon implements Daemon {
         const addressee = to.daemon;
         const arrive: Parameters<typeof net.call>[3] = (answer, refuse, hang) => {
           const { daemon } = to;
-          if (daemon === null) return to.isUp ? refuse() : hang();
-          if (daemon !== addressee && ['activate', 'operate', 'rollback'].includes(command))
-            world.rotation.gotCopy(to.instance(service));
+          // A connection ends with its daemon, so neither a late command nor a copy reaches the next one.
+          if (daemon === null || daemon !== addressee) return to.isUp ? refuse() : hang();
           const call = { refuse, hang };
           const serve = async (): Promise<void> => {
             const isLate = 'updateId' in request && !isRunning(world, service, String(request.updateId));

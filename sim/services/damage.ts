@@ -42,13 +42,8 @@ export function planDamage(world: World): void {
   }
 }
 
-const hasIntactCopy = ({ world, service }: Instance, hash: string): boolean =>
+export const hasIntactCopy = ({ world, service }: Instance, hash: string): boolean =>
   world.instancesOf(service).some(({ copies }) => copies.isIntact(hash));
-
-/** Whether a release is damaged on every host that has it. Only a user can help then. */
-export const hasLostRelease = (world: World, service: string): boolean =>
-  world.copies !== 'intact' &&
-  world.instancesOf(service).some((one) => one.copies.all().some((hash) => !hasIntactCopy(one, hash)));
 
 /** Returns what the cluster still has to do about the damage on this host, or ''. */
 export function findUnrepaired(instance: Instance): string {

@@ -366,7 +366,7 @@ export function planFaults(world: World): void {
   if (features.schedules) announceDueTimes(world);
   const hasParts = features.processes || features.schedules;
   if (hasParts) world.after(999, () => announceRest(world));
-  // Many promises about requests and members hold only without faults.
+  // Many promises about deployments and members hold only without faults.
   if ((features.domains || features.quorum > 0) && random.chance(features.domains ? 0.25 : 0.15)) return;
   for (let left = random.pick(hasParts ? [0, 1, 2, 2, 3, 3] : [0, 1, 1, 1, 2, 2, 2]); left > 0; left -= 1) {
     const { name, aim, skips } = pickFault(world);
@@ -385,6 +385,7 @@ export function planFaults(world: World): void {
       world.hadFault = true;
       world.count(`fault: ${name}`);
       world.trace.line(`fault: ${name} at ${instance.name} for ${ms} ms`);
+      world.traffic.hit((name.startsWith('leader') && world.leader?.host) || instance.host);
       const end = begin(instance, ms);
       if (end !== undefined || name.endsWith('frozen')) world.finishAfter(ms, end);
     };

@@ -1,4 +1,4 @@
-/** The optional features that a seed uses. Most seeds use none, because each makes a story longer. */
+/** The optional features that a seed uses. Most seeds use few, because each makes a story longer. */
 import type { ServiceSpec } from '../../src/ports/services.ts';
 import { createRandom, type Random } from '../world/random.ts';
 
@@ -13,6 +13,8 @@ export interface Features {
   processes: boolean;
   schedules: boolean;
   domains: boolean;
+  /** Only with `domains`: the cluster has one host, and every release has a domain. */
+  oneServer: boolean;
   /** Only with `domains`: the proxies have a load, and releases fail requests. */
   errors: boolean;
   /** Only with `domains`: the story begins with a rollback, which is often urgent. */
@@ -35,6 +37,7 @@ export const featureNames = [
   'processes',
   'schedules',
   'domains',
+  'oneServer',
   'errors',
   'rollback',
   'assets',
@@ -52,6 +55,7 @@ export const noFeatures: Features = {
   processes: false,
   schedules: false,
   domains: false,
+  oneServer: false,
   errors: false,
   rollback: false,
   assets: false,
@@ -62,6 +66,9 @@ export const noFeatures: Features = {
 
 export function featuresOf(seed: number): Features {
   const random = createRandom(seed, 'services');
+  // With this name, each older mutant keeps a seed in sim/mutants/caught-by.json.
+  const oneServer = random.fork('one server 866750');
+  if (oneServer.chance(1 / 3)) return pickForOneServer(oneServer);
   // With this name, it changes no seed in sim/mutants/caught-by.json that an older mutant needs.
   const stateful = random.fork('stateful 1520');
   const busy = random.fork('busy 6');
@@ -78,6 +85,25 @@ export function featuresOf(seed: number): Features {
   const features = { ...noFeatures, ...pickOrdinary(random), oneWay: share < 0.11 };
   // With this name, no seed of an older mutant has snapshots.
   return { ...features, snapshots: features.jobs && random.fork('snapshots 490').chance(0.2) };
+}
+
+/** Most users have this setup. */
+function pickForOneServer(random: Random): Features {
+  const [errors, jobs, processes] = [random.chance(0.3), random.chance(0.35), random.chance(0.2)];
+  return {
+    ...noFeatures,
+    oneServer: true,
+    domains: true,
+    errors,
+    jobs,
+    processes,
+    rollback: !errors && random.chance(0.1),
+    snapshots: jobs && random.chance(0.3),
+    secrets: random.chance(0.2),
+    assets: random.chance(0.15),
+    schedules: !errors && random.chance(0.04),
+    oneWay: random.chance(0.04),
+  };
 }
 
 function pickWithQuorum(random: Random): Features {

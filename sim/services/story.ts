@@ -124,7 +124,7 @@ function nextParts({ random, features, releases }: World, name: string): Parts {
 function nextAccess({ random, features, releases }: World, name: string): Access {
   if (!features.domains) return {};
   const before = [...releases.values()].findLast(({ spec }) => spec.name === name);
-  return before === undefined || random.chance(0.2) ? pickAccess(random, name) : before.access;
+  return before === undefined || random.chance(0.2) ? pickAccess(random, name, features) : before.access;
 }
 
 /** Only a check finds a replica that fails without an exit. */

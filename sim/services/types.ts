@@ -127,7 +127,11 @@ export interface World {
   finishAfter(ms: number, act?: () => void): void;
   reach(moment: Moment, instance: Instance): void;
   count(outcome: string): void;
-  violate(promise: string, text: string): void;
+  /** With an exemption, it only counts that. */
+  violate(promise: string, text: string, exemption?: string | false): void;
+  /** For a promise about a whole deployment, which holds only while `hasNoFaults`. */
+  violateIfCalm(promise: string, text: string): void;
+  exempt(promise: string, reason: string): void;
   /** Runs once a second. */
   tick(): void;
   /** By default, any voter may win. */
@@ -425,8 +429,6 @@ export interface ClusterChecker {
 }
 
 export interface RotationChecker {
-  /** A command that restarts the instance has reached another daemon than the one that it was sent to. */
-  gotCopy(instance: Instance): void;
   heard(instance: Instance, state: Rotation['state']): void;
   /** For how long it has been out of rotation, and for how long it has served in it. */
   timesOf(instance: Instance): { outMs: number; servesMs: number };
@@ -494,6 +496,10 @@ export interface TrafficChecker {
   /** The process has passed a check of the daemon or of the proxy. */
   passed(instance: Instance, app: App): void;
   hasPassed(app: App): boolean;
+  /** A fault begins on the host. */
+  hit(host: Host): void;
+  /** Returns an exemption while a fault affects the host, and until the host has had time to recover. */
+  whyAffected(instance: Instance): string | false;
   routed(instance: Instance): void;
   shared(instance: Instance, upstream: Upstream): void;
   /** Returns what still runs beside, or how a site or a route differs from the definition, or ''. */

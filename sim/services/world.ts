@@ -2,6 +2,7 @@
 
 import { keys } from '../../src/base/store-keys.ts';
 import type { Definition } from '../../src/deploy/model/definition.ts';
+import { noteExemption } from '../exemptions.ts';
 import { createSimDisk, type SimDisk } from '../world/disk.ts';
 import { createGroup } from '../world/group.ts';
 import { createNetwork, type Network } from '../world/network.ts';
@@ -135,7 +136,7 @@ export class SimWorld implements World {
     const { balancer, labels, processes, schedules, domains, quorum, oneWay } = this.features;
     const fewest = balancer !== null || labels || processes ? 2 : 1;
     const length =
-      fixed?.hosts ??
+      (this.features.oneServer ? 1 : fixed?.hosts) ??
       (quorum > 0
         ? quorum + Number(quorum < 5 && random.chance(0.1))
         : random.pick(random.chance(schedules || domains || oneWay ? 0.35 : 0.18) ? [3, 3, 4] : [fewest, 2]));
@@ -201,7 +202,16 @@ export class SimWorld implements World {
     this.outcomes[outcome] = (this.outcomes[outcome] ?? 0) + 1;
   }
 
-  violate(promise: string, text: string): void {
+  exempt(promise: string, reason: string): void {
+    noteExemption(this.outcomes, promise, reason);
+  }
+
+  violateIfCalm(promise: string, text: string): void {
+    this.violate(promise, text, !this.hasNoFaults && 'after a fault or an abort');
+  }
+
+  violate(promise: string, text: string, exemption?: string | false): void {
+    if (exemption) return void this.exempt(promise, exemption);
     if (this.violation !== null) return;
     this.violation = { promise, text, atMs: this.sched.now() };
     this.trace.line(`VIOLATION ${promise}: ${text}`);
