@@ -142,8 +142,17 @@ export class SimClusterChecker implements ClusterChecker {
   private block(service: string, release: string): void {
     const { world } = this;
     world.count('blocked');
+    const crashes = ({ checker, copies, portWanted }: Instance): boolean =>
+      checker.committed === release && (portWanted || copies.everDamaged.has(release));
+    const isWatched = world.definition(service)?.watch?.release === release;
+    const exemption =
+      isWatched && world.instancesOf(service).some(crashes) && '`watch` counts crashes that the host causes';
     if (!this.suspects.has(release))
-      world.violate('blame', `${service} ${world.label(release)} is blocked, but it never failed by its own fault`);
+      world.violate(
+        'blame',
+        `${service} ${world.label(release)} is blocked, but it never failed by its own fault`,
+        exemption,
+      );
     // The leader lifts this block when the rollback target recovers from the outage.
     if (world.outages.has(service)) this.forgiven.add(release);
     this.blocked.set(release, (this.running.get(service) ?? this.ended.at(-1))?.id ?? '');

@@ -102,10 +102,16 @@ const whyLeftAlone = (instance: Instance, { attempts }: Definition): string | fa
   failuresOf(instance).length > 0 &&
   'an abort or repeated failures leave a host to the operator';
 
-const whyStopped = (instance: Instance): string | false =>
-  processesOf(instance).length === 0 &&
-  failuresOf(instance).some(({ deployment }) => deployment?.action === 'stop') &&
-  'an incomplete stop is not undone';
+function whyStopped(instance: Instance): string | false {
+  const { world, service } = instance;
+  if (processesOf(instance).length > 0) return false;
+  if (failuresOf(instance).some(({ deployment }) => deployment?.action === 'stop'))
+    return 'an incomplete stop is not undone';
+  // A stopped host returns to that state when its trial fails.
+  const definition = world.definition(service);
+  const wasStopped = recordsOf(instance).some(({ deployment }) => deployment?.action === 'stop');
+  return wasStopped && definition !== null && whyLeftAlone(instance, definition);
+}
 
 /** Returns why the leader cannot bring the host to the definition's release and secrets. */
 function whyUnchanged(instance: Instance, definition: Definition): string | false {
