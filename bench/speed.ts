@@ -1,4 +1,4 @@
-/** Alternates updates in a cluster of the last release and in one of this build, and prints a process trace of each. */
+/** Alternates updates in a cluster of an earlier release and in one of this build, and prints a process trace of each. */
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { makeBuild } from '../test/support/builds.ts';
@@ -12,7 +12,8 @@ import type { BenchContext, Benchmark } from './harness.ts';
 import { formatTrace, type TracedProcess, traceProcesses } from './process-trace.ts';
 import { timesOf } from './updates.ts';
 
-const baseline = { version: '0.4.0', commit: '8e8ad94' };
+/** The first release with services. */
+const baseline = '5aa8a9fa';
 /** A node verifies its release within 15 s of its start. */
 const warmUpMs = 16_000;
 /** An error in the idle rate counts for the whole update. */
@@ -26,7 +27,7 @@ interface Side {
 
 export const speed: Benchmark = {
   name: 'speed',
-  title: `alternating updates of three nodes on release ${baseline.version} and on this build, with a heartbeat of 1 s`,
+  title: `alternating updates of three nodes on release ${baseline} and on this build, with a heartbeat of 1 s`,
   runs: 7,
   figures: {
     took: {
@@ -34,18 +35,18 @@ export const speed: Benchmark = {
       published: true,
       unit: 's',
     },
-    tookRatio: { what: `the same, as a multiple of release ${baseline.version}`, unit: 'x' },
+    tookRatio: { what: `the same, as a multiple of release ${baseline}`, published: true, unit: 'x' },
     staging: { what: 'its staging', unit: 's' },
-    stagingRatio: { what: `the same, as a multiple of release ${baseline.version}`, unit: 'x' },
+    stagingRatio: { what: `the same, as a multiple of release ${baseline}`, unit: 'x' },
     cpu: { what: 'CPU time per node: all processes with etcd and the command, above idle', unit: 's' },
-    cpuRatio: { what: `the same, as a multiple of release ${baseline.version}`, unit: 'x' },
+    cpuRatio: { what: `the same, as a multiple of release ${baseline}`, unit: 'x' },
     starts: { what: 'starts of Node.js per node', unit: 'starts' },
-    startsRatio: { what: `the same, as a multiple of release ${baseline.version}`, unit: 'x' },
+    startsRatio: { what: `the same, as a multiple of release ${baseline}`, unit: 'x' },
   },
   async open(bench) {
-    const release = allReleases().find(({ commit }) => commit.startsWith(baseline.commit));
-    if (release === undefined) throw new Error(`test/versions/releases.json lacks ${baseline.commit}`);
-    const before = await startSide(bench, baseline.version, (await buildOf(release)).dir);
+    const release = allReleases().find(({ commit }) => commit.startsWith(baseline));
+    if (release === undefined) throw new Error(`test/versions/releases.json lacks ${baseline}`);
+    const before = await startSide(bench, baseline, (await buildOf(release)).dir);
     const now = await startSide(bench, 'this-build', dist);
     await sleep(warmUpMs, undefined, { signal: bench.signal });
     return async (n) => {

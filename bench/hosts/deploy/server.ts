@@ -11,9 +11,10 @@ import { waitFor } from '../../../test/support/wait.ts';
 import type { Choice, Tables } from './compare.ts';
 import { type Costs, deploy, measureCosts, type Run } from './costs.ts';
 import { buildingScript, claudecluster, script, withApp } from './methods.ts';
-import { costRows, markdownTable } from './rows.ts';
+import { costRows, markdownTable, withRatio } from './rows.ts';
 import { type Site, sourceOf, writeVersion } from './site.ts';
 import { type Source, sources } from './sources.ts';
+import { measureThroughSsh, type SshCosts } from './through-ssh.ts';
 
 /** The time after a deployment at which the server counts as idle. */
 const idleMs = 30_000;
@@ -59,9 +60,26 @@ async function measureMemory(run: Run): Promise<string> {
   return `${peak.pssMb.toFixed(0)} MB, ${idle.pssMb.toFixed(0)} MB`;
 }
 
+function sshRows({ change, status, bareLogin }: SshCosts, base: Costs | undefined): (string | undefined)[][] {
+  return [
+    [
+      'one changed file, through ssh',
+      withRatio(change, 's', base?.change.seconds),
+      withRatio(base?.change.seconds, 's'),
+    ],
+    [
+      '`status` through ssh, against `ssh HOST true`',
+      withRatio(1_000 * status, 'ms', 1_000 * bareLogin),
+      withRatio(1_000 * bareLogin, 'ms'),
+    ],
+  ];
+}
+
 export async function compareOnServer(site: Site, choice: Choice): Promise<Tables> {
   const apps = Object.entries(sources).flatMap(([part, app]) => (choice.parts.includes(part) ? [app] : []));
-  const results: { app: Source; base?: Costs; ours?: Costs; memory?: string }[] = apps.map((app) => ({ app }));
+  const results: { app: Source; base?: Costs; ours?: Costs; memory?: string; ssh?: SshCosts }[] = apps.map((app) => ({
+    app,
+  }));
   const mirror = await startMirror({ fleet: site.fleet });
   try {
     await prepareBuilds(site, mirror, apps);
@@ -77,6 +95,7 @@ export async function compareOnServer(site: Site, choice: Choice): Promise<Table
         await withApp({ ...choice, site, method: claudecluster, app: one.app }, async (run) => {
           one.ours = await measureCosts(run);
           one.memory = await measureMemory(run);
+          if (one === results[0]) one.ssh = await measureThroughSsh(run, run.runs + 2);
         });
       }
     }
@@ -84,9 +103,10 @@ export async function compareOnServer(site: Site, choice: Choice): Promise<Table
     await mirror.stop();
   }
   const head = ['', claudecluster.name, script.name];
-  const groups = results.map(({ app, ours, base, memory }) => [
+  const groups = results.map(({ app, ours, base, memory, ssh }) => [
     ...costRows(`**${app.title}**: one changed file`, ours, base),
     ["claudecluster's memory on the server: peak, idle", memory, ''],
+    ...(ssh ? sshRows(ssh, base) : []),
   ]);
   const headlines = groups.flatMap((rows) => rows.slice(0, 1));
   return { figures: markdownTable(head, groups.flat()), readme: markdownTable(head, headlines) };
