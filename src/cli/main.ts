@@ -1,4 +1,6 @@
 /** The entry point of `claudecluster`. No other file exits the process. */
+
+import { cacheCompiledCode } from '../base/user-cache.ts';
 import { runCli } from './cli.ts';
 import { systemContext } from './compose/system-context.ts';
 
@@ -7,6 +9,7 @@ async function main(): Promise<void> {
   // it.
   process.noDeprecation = true;
   const ctx = systemContext(process, (code) => process.exit(code));
+  cacheCompiledCode(ctx.bundle, ctx.env);
   const code = await runCli(process.argv.slice(2), ctx);
   // Flush the output before exiting.
   await ctx.stdout.write('');

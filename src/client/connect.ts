@@ -8,7 +8,7 @@ import { loadProto } from '../api/proto.ts';
 import { loadTls } from '../api/tls.ts';
 import { transfersWith } from '../api/transfer-client.ts';
 import { watchResilient } from '../api/watch-resilient.ts';
-import { loadClientConfig } from '../config/client.ts';
+import { type ClientConfig, loadClientConfig } from '../config/client.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Transfer } from '../ports/transfer.ts';
 import { pushRelease } from '../release/transfer.ts';
@@ -39,8 +39,8 @@ export interface SessionDeps {
  * Creates a session, which connects on the first request. Throws ClusterError 'config' for an unusable file.
  * @param via nodeId of a voter to tunnel through. It is resolved immediately, which may throw 'not-found'.
  */
-export async function connectSession(file: string, deps: SessionDeps, via?: string): Promise<Session> {
-  const config = loadClientConfig(file);
+export async function connectSession(file: string | ClientConfig, deps: SessionDeps, via?: string): Promise<Session> {
+  const config = typeof file === 'string' ? loadClientConfig(file) : file;
   config.warnings.forEach(deps.warn);
   const { clock, transfer, env, warn } = deps;
   const tls = loadTls(config.tls);

@@ -72,8 +72,11 @@ export interface Context {
   interrupts(second?: 'leave' | 'ignore'): AbortSignal;
   /** Set if the command runs inside the daemon, where no signal ends it. Aborts when its caller stops waiting. */
   cancelled?: AbortSignal;
-  /** @param via nodeId of a voter through which the others are reached */
-  connect(configFile: string, via?: string): Promise<Session>;
+  /**
+   * @param via nodeId of a voter through which the others are reached
+   * @param callsAtOnce the command asks its user nothing before its first call, so a login may start at once
+   */
+  connect(configFile: string, via?: string, callsAtOnce?: boolean): Promise<Session>;
   /** Serves the MCP tools until interrupted, over stdio or at the address in `http`. */
   serveMcp(configFile: string, http?: McpListening, local?: McpRelease): Promise<void>;
   /** Serves the page on 127.0.0.1 until interrupted. `show` receives each login URL. */
@@ -100,6 +103,8 @@ export interface McpRelease {
 
 /** Options that every command has. */
 export interface GlobalOptions {
+  /** No flag: see `Context.connect`. */
+  callsAtOnce?: boolean;
   config?: string;
   json?: boolean;
   /** The voter to tunnel through. Only for commands that contact the leader or another node. */
@@ -178,7 +183,7 @@ export async function withSession<T>(
   options: GlobalOptions,
   body: (session: Session) => Promise<T>,
 ): Promise<T> {
-  const session = await ctx.connect(await clientConfigFile(ctx, options), options.via);
+  const session = await ctx.connect(await clientConfigFile(ctx, options), options.via, options.callsAtOnce);
   try {
     return await body(session);
   } finally {

@@ -2,7 +2,7 @@
 import { mkdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { quietly, readOrEmpty, writeTextAtomic } from '../base/files.ts';
-import { cacheDirectory } from '../project/digest-cache.ts';
+import { userCache } from '../base/user-cache.ts';
 
 export interface FirstVoter {
   /** In the order in which to try them. */
@@ -13,9 +13,9 @@ export interface FirstVoter {
 
 /** Without a cache directory in `env`, the order stays as it is. */
 export function firstVoter(env: NodeJS.ProcessEnv, clusterId: string, configured: string[]): FirstVoter {
-  const digests = cacheDirectory(env);
-  if (digests === null) return { addresses: configured, remember() {} };
-  const file = join(dirname(digests), 'voters', clusterId);
+  const cache = userCache(env);
+  if (cache === null) return { addresses: configured, remember() {} };
+  const file = join(cache, 'voters', clusterId);
   const last = readOrEmpty(file);
   const addresses = configured.toSorted((one, other) => Number(other === last) - Number(one === last));
   const remember = (address: string): void =>

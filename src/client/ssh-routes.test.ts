@@ -12,6 +12,7 @@ import { createCa } from '../api/ca.ts';
 import { whenAborted } from '../base/signals.ts';
 import type { Transfer } from '../ports/transfer.ts';
 import { connectSession } from './connect.ts';
+import { logInEarly } from './early-login.ts';
 import { sshOptions } from './ssh-forward.ts';
 import { createSshRoutes, pauseAfterFailureMs } from './ssh-routes.ts';
 import { fakeStatus } from './testing/documents.ts';
@@ -57,17 +58,23 @@ async function world() {
   const { ca, cert, key } = await tlsFor(fixture.ca, 'operator', 'ann');
   const tls = { ca: String(ca), cert: String(cert), key: String(key) };
   /** Makes one call in a session of its own. */
-  const ask = async (routes: Record<string, string>, settings = {}) => {
+  const ask = async (routes: Record<string, string>, settings = {}, through = ssh) => {
     const file = join(fixture.base, 'ann.yaml');
     writeFileSync(file, stringify({ addresses: Object.keys(routes), ssh: routes, ...settings, tls }));
-    const session = await connectSession(file, { env, clock: jumpingClock(), transfer: {} as Transfer, warn, ssh });
+    const session = await connectSession(file, {
+      env,
+      clock: jumpingClock(),
+      transfer: {} as Transfer,
+      warn,
+      ssh: through,
+    });
     return session.endpoints().finally(session.close);
   };
   const rows = (): string[][] =>
     (existsSync(env.LOGINS) ? readFileSync(env.LOGINS, 'utf8').trim().split('\n') : []).map((row) => row.split(' '));
   const logins = (): unknown[] => rows().map(([, destination]) => destination);
   const pids = (): number[] => rows().map(([pid]) => Number(pid));
-  return { fixture, control, voter, env, time, ssh, ask, logins, pids, warnings };
+  return { clock, warn, fixture, control, voter, env, time, ssh, ask, logins, pids, warnings };
 }
 
 it('a client with an open port starts no ssh, also when the daemon then stops', async () => {
@@ -181,4 +188,22 @@ it.each([
       .filter((word) => word !== '-o')
       .join(' '),
   ).toBe(added);
+});
+
+it('a command logs in early only after a login has worked, and until one fails', async () => {
+  const { voter, env, time, clock, warn, ask, logins } = await world();
+  const address = remote(voter.address);
+  const routes = { [address]: 'one' };
+  /** Returns whether it has logged in early. */
+  const command = async (): Promise<boolean> => {
+    const early = await logInEarly({ addresses: [address], ssh: routes }, { env, hasTerminal: false });
+    const ssh = createSshRoutes({ env, clock, hasTerminal: false, warn, early });
+    await ask(routes, {}, ssh).finally(ssh.close);
+    return early !== undefined;
+  };
+  time.isFiltered = true;
+  expect([await command(), await command(), logins()]).toEqual([false, true, ['one', 'one']]);
+  time.isFiltered = false;
+  env.VOTER = '127.0.0.1:1';
+  expect([await command(), await command(), logins().length]).toEqual([true, false, 3]);
 });

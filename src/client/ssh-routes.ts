@@ -1,7 +1,7 @@
 /**
  * The connections of this process to voters that have a destination for ssh: direct if the port is open, and otherwise
- * through ssh. All sessions share them, because the MCP server opens a session for each call. Only a call starts a
- * login, and failed logins are spaced out, so that fail2ban or a firewall's rate limit does not lock the user out.
+ * through ssh. All sessions share them, because the MCP server opens a session for each call. Only a call or
+ * early-login.ts starts a login, and failed ones are spaced out, so that fail2ban or a rate limit locks nobody out.
  */
 
 import { createHash } from 'node:crypto';
@@ -24,12 +24,15 @@ import { sshDestination } from '../base/ssh.ts';
 import { within } from '../base/within.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
+import { type EarlyLogin, noteNeedsSsh } from './early-login.ts';
 import { forwardThroughSsh, type SshForward, type SshSettings } from './ssh-forward.ts';
 
 export interface SshRoutesDeps extends SshSettings {
   clock: Pick<Clock, 'nowMs' | 'sleep'>;
   /** Receives what ssh prints during a slow login, such as the URL of a second factor. */
   warn(text: string): void;
+  /** The first connection to its address uses it. */
+  early?: EarlyLogin | undefined;
 }
 
 export interface SshVoter {
@@ -69,12 +72,14 @@ export function pauseAfterFailureMs(failures: number, message: string): number {
 export function createSshRoutes(deps: SshRoutesDeps): SshRoutes {
   const routes = new Map<string, { route: Route; sessions: number; idle?: NodeJS.Timeout }>();
   const pauses = new Map<string, Pause>();
+  let { early } = deps;
   return {
     open(voter, onAttempt) {
       const { address, destination, tls, settings } = voter;
       const certificates = createHash('sha256').update(tls.ca).update(tls.cert).digest('hex');
       const key = JSON.stringify([address, destination, settings.nodes, certificates]);
-      const shared = routes.get(key) ?? { route: createRoute(voter, deps, pauses), sessions: 0 };
+      const shared = routes.get(key) ?? { route: createRoute(voter, { ...deps, early }, pauses), sessions: 0 };
+      early = undefined;
       routes.set(key, shared);
       shared.sessions += 1;
       clearTimeout(shared.idle);
@@ -158,6 +163,7 @@ function createRoute(
   let wasDirect = false;
   let failures = 0;
   let pause: Pause | undefined;
+  const unused = deps.early?.address === address ? [deps.early.forward] : [];
 
   const disconnect = async (): Promise<void> => {
     const { channel, forward } = current;
@@ -191,13 +197,14 @@ function createRoute(
     });
     const established = channel.establish().then(() => channel, asClusterError);
     const result = (await within(clock, waitMs, established)) ?? (isAccepted ? await established : 'silent');
-    if (result === channel) wasDirect = true;
+    wasDirect ||= result === channel;
+    if (result === channel) noteNeedsSsh(deps.env, address, destination, false);
     else channel.close();
     return result;
   };
 
-  const logIn = async (): Promise<OwnChannel> => {
-    const forward = await forwardThroughSsh(destination, address, deps);
+  const logIn = async (early?: SshForward): Promise<OwnChannel> => {
+    const forward = early ?? (await forwardThroughSsh(destination, address, deps));
     current.forward = forward;
     const channel = use({ address: forward.address, way }, deps.hasTerminal ? loginMs.withTerminal : loginMs.without);
     try {
@@ -206,8 +213,10 @@ function createRoute(
         deps.warn(`ssh ${destination}: ${forward.output()}`);
       await established;
       current.sinceMs = clock.nowMs();
+      if (early === undefined) noteNeedsSsh(deps.env, address, destination, true);
       return channel;
     } catch (thrown) {
+      noteNeedsSsh(deps.env, address, destination, false);
       channel.close();
       const reason = await forward.close();
       throw forward.hasAnswered() || reason === '' ? thrown : sshError(address, destination, reason);
@@ -222,15 +231,20 @@ function createRoute(
       pause = { untilMs: clock.nowMs() + pauseAfterFailureMs(failures, ''), error };
     }
     await disconnect();
+    const early = unused.pop();
     // On this computer, a loopback address is not the voter.
-    const direct = isLoopback(hostAndPort(address).host) ? null : await tryDirectly(wasDirect ? 2000 : headStartMs);
+    const direct = isLoopback(hostAndPort(address).host)
+      ? null
+      : early
+        ? 'silent'
+        : await tryDirectly(wasDirect ? 2000 : headStartMs);
     if (direct instanceof ClusterError) {
       // The port is open, so the daemon is down, and ssh would find the same.
       if (wasDirect && isConnectionRefused(direct)) throw direct;
     } else if (direct !== null && direct !== 'silent') return direct;
     for (const one of [pause, pauses.get(destination)]) if (one && clock.nowMs() < one.untilMs) throw one.error;
     try {
-      return await logIn();
+      return await logIn(early);
     } catch (thrown) {
       const error = asClusterError(thrown);
       failures += 1;

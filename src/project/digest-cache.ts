@@ -16,8 +16,9 @@ import {
   utimesSync,
   writeFileSync,
 } from 'node:fs';
-import { basename, dirname, isAbsolute, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { quietly } from '../base/files.ts';
+import { userCache } from '../base/user-cache.ts';
 import { type Draft, isListed, type ListedFile } from './draft.ts';
 import { pathBelow } from './project.ts';
 
@@ -41,16 +42,14 @@ export interface DigestCache {
    * file system's clock. Any other file can change again and keep its times, so its digest must not be saved.
    */
   readClock(listed: ListedFile[]): (file: ListedFile) => boolean;
-  /** Replaces the content with the recalled files and the hashed ones, if that changes it. */
+  /** Replaces the content with the recalled files and the hashed ones, if that changes much of it. */
   save(recalled: ListedFile[], hashed: ListedFile[]): void;
 }
 
 /** Returns null if the environment names no place for caches. */
 export function cacheDirectory(env: NodeJS.ProcessEnv, platform = process.platform): string | null {
-  const inHome = env.HOME && join(env.HOME, platform === 'darwin' ? 'Library/Caches' : '.cache');
-  const places = [env.XDG_CACHE_HOME, platform === 'win32' ? env.LOCALAPPDATA : inHome];
-  const place = places.find((one) => one !== undefined && isAbsolute(one));
-  return place === undefined ? null : join(place, 'claudecluster', 'digests');
+  const dir = userCache(env, platform);
+  return dir && join(dir, 'digests');
 }
 
 /** Like `realpath`, for a path whose end may not exist yet. */
@@ -172,7 +171,9 @@ export function openDigestCache(root: string, dir: string | null): DigestCache {
     },
     save: (recalled, hashed) =>
       onFile((path) => {
-        if (hashed.length === 0 && recalled.length === rowCount) {
+        // Hashing a few small files again costs less than writing all rows.
+        const changedRows = hashed.reduce((sum, one) => sum + 1 + one.sizeBytes / 16_384, rowCount - recalled.length);
+        if (changedRows <= rowCount / 100) {
           // The time says when the cache was last used.
           utimesSync(path, new Date(), new Date());
           return;

@@ -85,7 +85,7 @@ export const register: Register = (program) => {
     // Without these flags, the command in the advice would be about another service.
     const { env, manifest } = options;
     const args = [path, ...(manifest ? ['--manifest', manifest] : []), ...(env ? ['--env', env] : [])];
-    return changeService(ctx, { action: 'deploy', args, prepare }, options);
+    return changeService(ctx, { action: 'deploy', args, prepare }, { ...options, callsAtOnce: true });
   });
 };
 

@@ -58,7 +58,7 @@ export const register: Register = (program) => {
 
 export async function status(ctx: Context, options: StatusOptions): Promise<ExitCode> {
   const everyMs = parseDuration(options.every ?? '1s', '--every');
-  return withSession(ctx, options, async (session) => {
+  return withSession(ctx, { ...options, callsAtOnce: true }, async (session) => {
     if (options.watch || options.every !== undefined) return watchStatus(ctx, session, options.json === true, everyMs);
     if (options.disk) return showDisks(ctx, session, options.json === true, options.disk === true ? [] : options.disk);
     const overview = await readOverview(session);

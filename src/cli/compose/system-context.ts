@@ -65,19 +65,24 @@ export function systemContext(process: NodeJS.Process, exitProcess: (code: numbe
       }
       return controller.signal;
     },
-    async connect(file, via) {
+    async connect(file, via, callsAtOnce) {
+      const { env } = this;
+      // ssh prompts on the terminal itself, also if the output goes to a pipe.
+      const hasTerminal = Boolean(process.stdin.isTTY || process.stderr.isTTY);
+      const config = (await import('../../config/client.ts')).loadClientConfig(file);
+      const mayLogIn = callsAtOnce && ssh === undefined && config.ssh !== undefined;
+      const early = mayLogIn
+        ? await (await import('../../client/early-login.ts')).logInEarly(config, { env, hasTerminal })
+        : undefined;
       const [{ connectSession }, { createSshRoutes }, { rsync }] = await Promise.all([
         import('../../client/connect.ts'),
         import('../../client/ssh-routes.ts'),
         import('../../adapters/rsync/index.ts'),
       ]);
       const warn = (text: string): void => void this.stderr.write(`${text}\n`);
-      const { env } = this;
-      // ssh prompts on the terminal itself, also if the output goes to a pipe.
-      const hasTerminal = Boolean(process.stdin.isTTY || process.stderr.isTTY);
-      ssh ??= createSshRoutes({ env, clock: systemClock, hasTerminal, warn });
+      ssh ??= createSshRoutes({ env, clock: systemClock, hasTerminal, warn, early });
       const deps = { env, clock: systemClock, transfer: rsync, warn, ssh };
-      return connectSession(file, deps, via);
+      return connectSession(config, deps, via);
     },
     async serveMcp(file, http, local) {
       if (http !== undefined) return (await import('./serve-mcp.ts')).serveMcpHere(this, file, http, local);
