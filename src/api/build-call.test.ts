@@ -2,10 +2,13 @@
 import { randomBytes } from 'node:crypto';
 import {
   chmodSync,
+  existsSync,
   mkdirSync,
   mkdtempSync,
+  openSync,
   readdirSync,
   readFileSync,
+  rmSync,
   statSync,
   symlinkSync,
   utimesSync,
@@ -29,6 +32,7 @@ import { markDamaged } from '../guard/trial/release-integrity.ts';
 import type { BuildOrder, BuildRecipe } from '../ports/builds.ts';
 import type { InstanceSummary } from '../ports/services.ts';
 import { sendRelease } from '../release/exchange.ts';
+import { incomingFiles } from '../release/incoming.ts';
 import { pathIn, type ReleaseSource } from '../release/list.ts';
 import { runListJob } from '../release/list-transfer.ts';
 import { readSpec } from '../release/service-tree.ts';
@@ -39,6 +43,7 @@ import { changedDuringUpload } from '../release/upload.ts';
 import { serveBuild } from '../sandbox/build/serve.ts';
 import { createServiceBase, createServiceInbox, emptyRelease } from '../services/base-directory.ts';
 import type { BuildWatch } from '../services/build-protocol.ts';
+import { spoolName } from '../services/build-protocol.ts';
 import { readFrames, writeFrame } from '../services/one-off-protocol.ts';
 import type { BuildEnd, HostRequest, ServiceHost } from '../services/service-host.ts';
 import { writeServiceTree } from '../services/testing/service-tree.ts';
@@ -82,9 +87,14 @@ async function createHost(program?: Program) {
   const root = mkdtempSync(join(fixture.base, 'host-'));
   const [base, inbox] = [join(root, 'store', 'shop'), join(root, 'inbox', 'shop')];
   for (const dir of ['store', 'inbox']) mkdirSync(join(root, dir));
-  const state = { laterMs: 0, end: null as BuildEnd | null, requests: [] as HostRequest[] };
+  const state = {
+    laterMs: 0,
+    end: null as BuildEnd | null,
+    requests: [] as HostRequest[],
+    onSpool(_file: string): void {},
+  };
   const clock = { ...systemClock, nowMs: () => systemClock.nowMs() + state.laterMs };
-  const dirs = { workDir: join(root, 'work'), cacheDir: join(root, 'cache') };
+  const dirs = { workDir: join(root, 'work'), cacheDir: join(root, 'cache'), spoolDir: root };
   const real: Program = (socket) =>
     serveBuild(socket, { ...dirs, secrets: { TOKEN: 'hunter2hunter2' }, env: { PATH: '/usr/bin:/bin' } });
   let running: unknown;
@@ -92,8 +102,13 @@ async function createHost(program?: Program) {
   const request: ServiceHost['request'] = async (name, change) => {
     state.requests.push(change);
     if (change.verb === 'stop-build' && program === undefined) await running;
-    if (change.verb === 'import' && change.release !== emptyRelease)
-      await importList({ base, inbox, hash: change.release, share: true, bytesMax: 2 ** 30, reserveBytes: 0 });
+    if (change.verb === 'import' && change.release !== emptyRelease) {
+      const file = join(root, spoolName(change.release));
+      const isSpooled = !existsSync(incomingFiles(inbox, change.release).contents);
+      if (isSpooled) state.onSpool(file);
+      const spool = isSpooled ? { open: () => openSync(file, 'r'), remove: () => rmSync(file) } : undefined;
+      await importList({ base, inbox, hash: change.release, share: true, spool, bytesMax: 2 ** 30, reserveBytes: 0 });
+    }
     if (change.verb !== 'start-build') return;
     createServiceBase(base);
     const server = createServer((socket) => {
@@ -217,6 +232,15 @@ describe('a build with the real program', () => {
     markDamaged(host.base, { release, why: '', at: '' });
     const next = await (await host.prepare('touch new', source)).run();
     expect(readFileSync(join(releasePath(host.base, next.release), 'library.js'), 'utf8')).toBe('intact');
+  });
+
+  it('stores nothing if the contents that it has left for root differ from its list', async () => {
+    const host = await createHost();
+    host.state.onSpool = (file) => writeFileSync(file, readFileSync(file, 'utf8').replace('honest', 'forged'));
+    await expect((await host.prepare('true', pack({ 'a.js': 'honest' }))).run()).rejects.toThrow(
+      'a.js changed after the build',
+    );
+    expect([host.stored(), host.count('stop-build')]).toEqual([[], 1]);
   });
 
   it('names a file that changes during the upload', async () => {

@@ -26,15 +26,25 @@ import { errno, orElse, quietly } from '../base/files.ts';
 import { ClusterError } from '../errors.ts';
 import { bytesOfEntries, diskError, requireDiskSpace } from './disk-space.ts';
 import { readList } from './hash.ts';
-import { admitList, blockBytes, decodeWanted, incomingFiles, listBytesMax, wantedBytesMax } from './incoming.ts';
+import {
+  admitList,
+  blockBytes,
+  changedAfterBuild,
+  decodeWanted,
+  incomingFiles,
+  listBytesMax,
+  wantedBytesMax,
+} from './incoming.ts';
 import { findIntactRelease, placeRelease } from './install.ts';
 import { type ListEntry, listPath, pathIn, type ReleaseList, readListed, shownPath, treeOf } from './list.ts';
+import { takePreparedTree } from './prepared-tree.ts';
 import { checkServiceTree, readSpec, serviceOfBase } from './service-tree.ts';
 import { isDirectory, partialPath, releaseHashes, releasePath } from './store.ts';
 import { earlierLists, isIntact, looksIntact, matchesList } from './stored-list.ts';
 import { discard } from './trash.ts';
 import { syncDirectory, syncFile } from './tree.ts';
 import { inSlices, serviceStampFile, toRead } from './tree-hash.js';
+import type { VerifiedRelease } from './verify.ts';
 
 export interface AssembleOptions {
   /** The service's base directory, and the one that received the release. */
@@ -52,6 +62,8 @@ export interface AssembleOptions {
   isCache?: boolean;
   /** Opens a received file for reading. Default: as this user. */
   open?(path: string): number;
+  /** The contents that a build on this host has written for root. Default: the receiver has written them. */
+  spool?: { open(): number; remove(): void } | undefined;
 }
 
 /** One release under construction. */
@@ -89,14 +101,18 @@ export async function assembleRelease(options: AssembleOptions): Promise<void> {
       offsets.set(entry.content, at);
       at += entry.size;
     }
-    contents = open(paths.contents);
+    contents = options.spool?.open() ?? open(paths.contents);
     const buffer = Buffer.allocUnsafe(blockBytes / 4);
     // A release that arrives again is a repair.
     const trustsLstat = options.trustsLstat === true && !(await isDirectory(releasePath(base, hash)));
-    await assemble(
-      { ...options, trustsLstat },
-      { base, dir, list, pending: new Map(), contents, offsets, damaged: new Map(), buffer },
-    );
+    const build: Build = { base, dir, list, pending: new Map(), contents, offsets, damaged: new Map(), buffer };
+    const assembled = await assemble({ ...options, trustsLstat }, build);
+    contents = undefined;
+    closeSync(build.contents);
+    // Otherwise the sync of the release would write them to the disk too.
+    options.spool?.remove();
+    await placeRelease(base, assembled, list, options.isCache);
+    if (build.damaged.size > 0) await repairSharedFiles(build);
   } catch (thrown) {
     await discard(base, dir).catch(() => {});
     if (thrown instanceof ClusterError || (thrown instanceof Error && 'syscall' in thrown))
@@ -117,7 +133,7 @@ function readAtMost(fd: number, bytesMax: number): Buffer {
   }
 }
 
-async function assemble(options: AssembleOptions, build: Build): Promise<void> {
+async function assemble(options: AssembleOptions, build: Build): Promise<VerifiedRelease> {
   const { share, reserveBytes, trustsLstat = false } = options;
   const { base, dir, list, pending, offsets } = build;
   const requireSpace = (entries: ListEntry[]): Promise<void> =>
@@ -125,13 +141,19 @@ async function assemble(options: AssembleOptions, build: Build): Promise<void> {
   const isReceived = ({ size, content }: ListEntry): boolean => size === 0 || offsets.has(content);
   await requireSpace(list.entries.filter(({ kind }) => kind !== 'file'));
   await discard(base, dir);
-  await inSlices(createSkeleton(build));
-  for await (const earlier of share ? earlierLists(base, [list.hash]) : []) {
+  const hasAll = (): boolean => [...pending.values()].every(isReceived);
+  const taken = share && trustsLstat ? await inSlices(takePreparedTree(base, dir, list, offsets)) : null;
+  if (taken === null) mkdirSync(dir, { mode: 0o700 });
+  await inSlices(createSkeleton(build, taken?.present));
+  if (taken !== null) await inSlices(linkUnchanged(build, taken.earlier, trustsLstat));
+  for await (const earlier of share && !(taken && hasAll()) ? earlierLists(base, [list.hash]) : []) {
     await inSlices(linkUnchanged(build, earlier, trustsLstat));
-    if ([...pending.values()].every(isReceived)) break;
+    if (hasAll()) break;
   }
   await requireSpace([...pending.values()]);
   await inSlices(writeReceived(build, [...pending.values()].filter(isReceived)));
+  const changed = options.spool && [...pending.values()].find(isReceived);
+  if (changed) throw changedAfterBuild(changed, 'it has other content');
   for await (const earlier of pending.size > 0 ? earlierLists(base, [list.hash], { hashAll: true }) : []) {
     await inSlices(copyEqualContents(build, earlier));
     if (pending.size === 0) break;
@@ -149,19 +171,13 @@ async function assemble(options: AssembleOptions, build: Build): Promise<void> {
   if (trustsLstat && (build.damaged.size > 0 || !(await inSlices(hasIntactWritable(build)))))
     return assemble({ ...options, trustsLstat: false }, build);
   const { hash, totalBytes } = list;
-  await placeRelease(
-    base,
-    { hash, path: dir, version, totalBytes, inodes: list.entries.length + 2, tree },
-    list,
-    options.isCache,
-  );
-  if (build.damaged.size > 0) await repairSharedFiles(build);
+  return { hash, path: dir, version, totalBytes, inodes: list.entries.length + 2, tree };
 }
 
 /** The tree stays private until it is complete. The list has no entry below a link, so no link is ever followed. */
-function* createSkeleton({ dir, list, pending }: Build): Generator<unknown, void> {
-  mkdirSync(dir, { mode: 0o700 });
+function* createSkeleton({ dir, list, pending }: Build, present?: Set<ListEntry>): Generator<unknown, void> {
   for (const entry of list.entries) {
+    if (present?.has(entry)) continue;
     if (entry.kind === 'file') pending.set(entry.path, entry);
     else if (entry.kind === 'dir') yield mkdirSync(pathIn(dir, entry.path), { mode: 0o755 });
     else yield symlinkSync(Buffer.from(entry.content, 'hex'), pathIn(dir, entry.path));

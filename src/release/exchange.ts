@@ -88,8 +88,8 @@ async function sendBlock({ output, signal }: TransferIo, block: Buffer, codec = 
   await nextTurn();
 }
 
-export async function sendMessage(io: TransferIo, bytes: Buffer): Promise<void> {
-  for (let at = 0; at < bytes.length; at += blockBytes) await sendBlock(io, bytes.subarray(at, at + blockBytes));
+export async function sendMessage(io: TransferIo, bytes: Buffer, codec = 0): Promise<void> {
+  for (let at = 0; at < bytes.length; at += blockBytes) await sendBlock(io, bytes.subarray(at, at + blockBytes), codec);
   await sendBlock(io, Buffer.alloc(0));
 }
 
@@ -173,12 +173,20 @@ export function* contentOf(
   throw differs(entry, why);
 }
 
-/** Sends the release and ends `output`. Throws ClusterError 'transfer-failed', or the error of `differs`. */
-export async function sendRelease(source: ReleaseSource, io: TransferIo, differs: Differs): Promise<void> {
+/**
+ * Sends the release and ends `output`. Throws ClusterError 'transfer-failed', the error of `differs`, or errno errors.
+ * @param spool writes the contents elsewhere, for a receiver on this host that has `isSpooled`
+ */
+export async function sendRelease(
+  source: ReleaseSource,
+  io: TransferIo,
+  differs: Differs,
+  spool?: (files: ListEntry[]) => Promise<void>,
+): Promise<void> {
   const { entries } = source.list;
   // A receiver that gives up is only noticed by reading.
   io.input.read(0);
-  await sendMessage(io, encodeList(source.list));
+  await sendMessage(io, encodeList(source.list), spool === undefined ? 0 : codecs.length - 1);
   const { files, skipBytes, codec } = decodeWanted(await receiveMessage(io, wantedBytesMax(entries)), entries);
   io.input.resume();
   const progress = trackProgress(io, files, skipBytes);
@@ -190,7 +198,8 @@ export async function sendRelease(source: ReleaseSource, io: TransferIo, differs
     filled = 0;
     progress.report(sent);
   };
-  for (const entry of files) {
+  await spool?.(files);
+  for (const entry of spool === undefined ? files : []) {
     for (const piece of contentOf(source, entry, buffer, differs)) {
       let at = Math.min(skip, piece.length);
       skip -= at;

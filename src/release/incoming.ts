@@ -3,7 +3,7 @@
 import { join } from 'node:path';
 import { ClusterError } from '../errors.ts';
 import { bytesOfEntries, pushLimitError } from './disk-space.ts';
-import { checkList, decodeList, type ListEntry, type ReleaseList } from './list.ts';
+import { checkList, decodeList, type ListEntry, type ReleaseList, shownPath } from './list.ts';
 import { releasePath } from './store.ts';
 
 /** A message is a series of blocks, then an empty one. Each is compressed alone, which bounds what it can expand to. */
@@ -16,6 +16,11 @@ export const offsetBytes = 6;
 export function brokenTransfer(seen: string): ClusterError {
   const next = 'try again: the transfer resumes where it stopped';
   return new ClusterError('transfer-failed', 'the transfer of the release failed', { seen, next });
+}
+
+export function changedAfterBuild({ path }: ListEntry, seen: string): ClusterError {
+  const next = 'make the script wait for the processes that it starts';
+  return new ClusterError('release-invalid', `${shownPath(path)} changed after the build`, { seen, next });
 }
 
 /** Files of a list, by their positions in it. The receiver already has the first `skipBytes` of the first one. */

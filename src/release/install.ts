@@ -11,6 +11,7 @@ import { ClusterError } from '../errors.ts';
 import { diskError } from './disk-space.ts';
 import { readOrder, writeList, writeManifest } from './hash.ts';
 import type { ReleaseList } from './list.ts';
+import { dropPreparedTree } from './prepared-tree.ts';
 import { protectedHashes, removeFromBase } from './prune.ts';
 import { kindOfBase } from './service-tree.ts';
 import type { Admit } from './signed/admit.ts';
@@ -137,6 +138,7 @@ export async function placeRelease(
   const [partial, release] = [partialPath(base, hash), releasePath(base, hash)];
   const order = Math.max(0, ...(await Promise.all((await releaseHashes(base)).map((one) => readOrder(base, one))))) + 1;
   await (list === null ? writeManifest(base, hash, { order, entries: tree.entries }) : writeList(base, order, list));
+  if (list !== null) await dropPreparedTree(base);
   if (!isCache)
     await (list !== null && verified.inodes > largeTreeInodes
       ? sealLargeTree(partial, tree.entries)

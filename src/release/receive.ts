@@ -10,6 +10,7 @@ import {
   openSync,
   readFileSync,
   renameSync,
+  rmSync,
   writeFileSync,
 } from 'node:fs';
 import { diskError, requireDiskSpace } from './disk-space.ts';
@@ -50,16 +51,20 @@ export interface ReceiveOptions {
   isOnlyAttempt?: boolean | undefined;
   /** `lstat` suffices for that check, as it will for the assembler. Default false. */
   trustsLstat?: boolean | undefined;
+  /** The sender is a build that writes the contents where root reads them, so none arrive. Default false. */
+  isSpooled?: boolean | undefined;
 }
 
 /** Ends `output`. Throws ClusterError 'transfer-failed', 'disk', or like `admitList`. */
 export async function receiveRelease(options: ReceiveOptions, io: TransferIo): Promise<void> {
-  const { inbox, store, hash, bytesMax, reserveBytes, upload } = options;
+  const { inbox, store, hash, bytesMax, reserveBytes, upload, isSpooled } = options;
   const paths = incomingFiles(inbox, hash);
   const sent = admitList(await receiveMessage(io, listBytesMax(bytesMax)), hash, bytesMax);
   let fd: number | undefined;
   try {
     fd = openSync(paths.contents, 'a+', 0o644);
+    // A spool continues no earlier attempt. Root looks for it because the inbox has no contents.
+    if (isSpooled) for (const path of [paths.contents, paths.wanted]) rmSync(path, { force: true });
     const earlier = await inSlices(checkEarlierAttempt(paths.wanted, fd, sent.entries));
     // Other hosts may already have this release with its times.
     const known =
@@ -84,13 +89,14 @@ export async function receiveRelease(options: ReceiveOptions, io: TransferIo): P
     replaceFile(paths.list, encodeList(list));
     await sendMessage(io, request);
     let bytes = 0;
-    for await (const block of receiveBlocks(io, bytesTotal)) {
+    const dueBytes = isSpooled ? 0 : bytesTotal;
+    for await (const block of receiveBlocks(io, dueBytes)) {
       await requireDiskSpace(inbox, reserveBytes, block.length);
       writeFileSync(fd, block);
       bytes += block.length;
       report(bytes);
     }
-    if (bytes < bytesTotal) throw brokenTransfer('the contents are incomplete');
+    if (bytes < dueBytes) throw brokenTransfer('the contents are incomplete');
     io.output.end();
   } catch (thrown) {
     throw diskError(thrown, 'receiving the release');

@@ -78,7 +78,8 @@ export function matchesList(dir: string, list: ReleaseList): Promise<boolean> {
   return inSlices(compareInSteps(dir, list)).catch(() => false);
 }
 
-function* compareInSteps(dir: string, { entries, stamp }: ReleaseList): Generator<void, boolean> {
+/** The steps of `matchesList`. They throw errno errors. */
+export function* compareInSteps(dir: string, { entries, stamp }: ReleaseList): Generator<void, boolean> {
   if (!lstatSync(dir).isDirectory() || !lstatSync(join(dir, metadataDir)).isDirectory()) return false;
   const stampStats = lstatSync(join(dir, serviceStampFile));
   if (!stampStats.isFile() || stampStats.size !== stamp.length) return false;

@@ -264,7 +264,7 @@ export const toRead = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NO
  * Feeds a file to `hash`, up to its end or `bytesMax`, and returns the number of bytes. Yields each piece, which replaces
  * the previous one in `buffer`. Only the last piece is shorter than the buffer.
  * @param {number} fd
- * @param {Hash} hash
+ * @param {Hash | null} hash
  * @param {Buffer} buffer
  * @param {number | null} from The first byte. Default: the position of `fd`.
  * @returns {Generator<Buffer, number>}
@@ -281,7 +281,7 @@ export function* hashPieces(fd, hash, buffer, bytesMax = Number.POSITIVE_INFINIT
     }
     if (filled === 0) break;
     const piece = buffer.subarray(0, filled);
-    hash.update(piece);
+    hash?.update(piece);
     size += filled;
     yield piece;
   }

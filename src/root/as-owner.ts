@@ -56,13 +56,17 @@ const safeOpenFlags = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NO
  * other file type or owner.
  */
 export function openRegularFile(path: string, owner: Owner, otherUid = owner.uid): number {
-  const fd = asOwner(owner, () => openSync(path, safeOpenFlags));
+  return requireFileOf(
+    [owner.uid, otherUid],
+    path,
+    asOwner(owner, () => openSync(path, safeOpenFlags)),
+  );
+}
+
+/** Returns `fd` if it is a regular file of one of these users. Otherwise it closes it, and throws an Error. */
+export function requireFileOf(uids: number[], path: string, fd: number): number {
   const stats = fstatSync(fd);
-  const why = !stats.isFile()
-    ? 'not a regular file'
-    : ![owner.uid, otherUid].includes(stats.uid)
-      ? 'owned by another user'
-      : '';
+  const why = !stats.isFile() ? 'not a regular file' : !uids.includes(stats.uid) ? 'owned by another user' : '';
   if (why === '') return fd;
   closeSync(fd);
   throw new Error(`${path} is ${why}`);
@@ -82,10 +86,10 @@ export function readSmall(path: string, owner: Owner, bytesMax: number, otherUid
   }
 }
 
-/** Lists a directory as `owner`. Returns [] if it is unreadable. */
+/** Lists a directory as `owner`, without the names that begin with a dot. Returns [] if it is unreadable. */
 export function listAsOwner(dir: string, owner: Owner): string[] {
   try {
-    return isEmpty(dir) ? [] : asOwner(owner, () => readdirSync(dir));
+    return isEmpty(dir) ? [] : asOwner(owner, () => readdirSync(dir)).filter((name) => !name.startsWith('.'));
   } catch {
     return [];
   }
@@ -95,7 +99,9 @@ export function listAsOwner(dir: string, owner: Owner): string[] {
 function isEmpty(dir: string): boolean {
   try {
     const entries = opendirSync(dir, { bufferSize: 1 });
-    const first = entries.readSync();
+    let first = entries.readSync();
+    // A service's queue also has the daemon's note about the health checks.
+    if (first?.name.startsWith('.')) first = entries.readSync();
     entries.closeSync();
     return first === null;
   } catch {

@@ -32,7 +32,7 @@ const maxRequestsPerRun = 64;
 export async function serveQueue<R extends Queued>(deps: QueueDeps<R>): Promise<boolean> {
   const { dir, run, owner, disk, log } = deps;
   // Files that are still being written start with a dot.
-  const names = listAsOwner(dir, owner).filter((name) => !name.startsWith('.'));
+  const names = listAsOwner(dir, owner);
   let stuck = false;
   for (const name of names.slice(0, maxRequestsPerRun)) {
     const request = consumeRequest(deps, name);

@@ -5,9 +5,10 @@
  * 2. `stdin` and `stdout` carry the client's upload of the source (release/exchange.ts). The program is the receiver.
  *    It sends `received` where a receiver would end its output, and the daemon answers with `endOfInput`.
  * 3. `stderr` carries the build's output, at any time, with secrets masked.
- * 4. The program sends `built` with the BuildResult as JSON.
+ * 4. The program sends `started` when it begins to pack the release, and then `built` with the BuildResult as JSON.
  * 5. `stdin` and `stdout` carry the upload of the release. The program is the sender, and the daemon passes it to the
- *    receiving sandbox. The daemon sends `endOfInput` when the receiver's output ends.
+ *    receiving sandbox. The daemon sends `endOfInput` when the receiver's output ends. If the order has `maySpool` and
+ *    the result has `isSpooled`, the contents go into a file instead, from which root imports them.
  *
  * Instead of any step, the program may send `failed` with an `errorLine`. It ends when the socket closes. The script runs
  * as the program's user, so the daemon trusts nothing that it reads.
@@ -39,6 +40,9 @@ export type RunBuild = (ticket: { service: string; id: string }, io: BuildIo) =>
 
 /** The directory of a built release that has its Node.js: bin/node, bin/npm and lib/node_modules. */
 export const nodeDirectory = '.claudecluster-node';
+
+/** The file for those contents, in the /tmp of a build on an installed host. */
+export const spoolName = (release: string): string => `${release}.contents`;
 
 /** The recipe's `output`, from the top of the source. */
 export const outputPath = ({ spec: { workspace }, recipe: { output } }: BuildRequest): string | undefined =>

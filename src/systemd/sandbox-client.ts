@@ -59,15 +59,20 @@ async function feed(socket: Socket, stdin: Readable | Uint8Array): Promise<void>
  * Runs `request` in the unit that listens on `path`. There, 'claudecluster' is the host's command, without access to
  * the node's keys. Throws ClusterError 'usage' for an invalid request, and 'service-manager' if nothing listens, or if
  * systemd closes or stalls the connection without starting the unit.
+ * @param io its `connected` is an unused connection to `path`, whose unit has had time to start
  */
-export async function runSandboxed(path: string, request: TaskRequest, io: TaskIo): Promise<TaskStatus> {
+export async function runSandboxed(
+  path: string,
+  request: TaskRequest,
+  io: TaskIo & { connected?: Socket | undefined },
+): Promise<TaskStatus> {
   checkTaskRequest(request);
   if (io.signal?.aborted) return { ...lost, signal: 'SIGTERM' };
   const { stdin: given, ...task } = request;
   const stdin = io.stdin ?? (given?.length ? given : undefined);
   const text = Buffer.from(JSON.stringify({ ...task, stdin: stdin !== undefined } satisfies SandboxRequest));
   if (text.length > frameBytesMax) throw new ClusterError('usage', 'the task request is too large');
-  const socket = await open(path);
+  const socket = io.connected ?? (await open(path));
   let timer: NodeJS.Timeout | undefined;
   let late = (_: TaskStatus): void => undefined;
   const tooLate = new Promise<TaskStatus>((resolve) => {

@@ -104,7 +104,7 @@ export function createBuildProgram(): BuildProgram {
     };
     const io = { input: up, output: async (chunk: Uint8Array) => void down.write(chunk), log, signal };
     try {
-      const result = await relayBuild(daemon, order, io, { clock: systemClock, receive });
+      const result = await relayBuild(daemon, order, io, { clock: systemClock, receive, onPacking() {} });
       return { ...outcome, ...(result && { dir: releasePath(base, result.release), notes: result.notes }) };
     } catch (thrown) {
       return { ...outcome, error: asClusterError(thrown) };

@@ -21,10 +21,11 @@ const clean = (text: string): string => text.slice(0, textLengthMax).replace(/[^
 const resultSchema = z.object({
   release: z.string().refine(isBuildHash),
   notes: z.array(z.string()).transform((notes) => notes.slice(0, notesMax).map(clean)),
+  isSpooled: z.boolean().default(false),
 });
 
 /** Returns null unless the text is a BuildResult as JSON. */
-export const parseBuildResult = (text: string): BuildResult | null =>
+export const parseBuildResult = (text: string): (BuildResult & { isSpooled: boolean }) | null =>
   resultSchema.safeParse(fieldsOf(text)).data ?? null;
 
 /** Returns null unless the text is an `errorLine`. */

@@ -15,7 +15,9 @@ import { parseBuildError, parseBuildResult } from './build-messages.ts';
 export interface RelayDeps {
   clock: Clock;
   /** Receives the release into the inbox, as an upload. Never rejects. */
-  receive(hash: string, io: TransferIo): Promise<ServedRelease>;
+  receive(hash: string, io: TransferIo & { isSpooled: boolean }): Promise<ServedRelease>;
+  /** The scripts have ended, and `receive` follows soon. A hostile build can repeat this. */
+  onPacking(): void;
 }
 
 const logBytesMax = 16 << 20;
@@ -31,7 +33,7 @@ export async function relayBuild(
   socket: Socket,
   order: BuildOrder,
   io: BuildIo,
-  { clock, receive }: RelayDeps,
+  { clock, receive, onPacking }: RelayDeps,
 ): Promise<BuildResult | null> {
   const over = new AbortController();
   const stop = (): void => over.abort();
@@ -58,6 +60,7 @@ export async function relayBuild(
     for await (const { kind, data } of readFrames(socket)) {
       if (over.signal.aborted) return;
       if (kind === 'stderr') await log.add(data);
+      else if (kind === 'started') onPacking();
       else if (kind === 'failed') throw parseBuildError(data.toString()) ?? invalid('an error that cannot be read');
       else if (kind === 'stdout' && upload !== undefined) await upload.write(data);
       else if (kind === 'stdout') {
@@ -81,7 +84,7 @@ export async function relayBuild(
   };
 
   try {
-    void writeFrame(socket, 'command', JSON.stringify(order));
+    void writeFrame(socket, 'command', JSON.stringify({ ...order, maySpool: true }));
     passSource().catch(stop);
     // A client that does not read must not keep the build from ending.
     await Promise.race([passFrames(), ended]);
@@ -115,7 +118,12 @@ interface Upload {
   end(): Promise<ServedRelease>;
 }
 
-function startUpload(socket: Socket, result: BuildResult, signal: AbortSignal, receive: RelayDeps['receive']): Upload {
+function startUpload(
+  socket: Socket,
+  { isSpooled, ...result }: BuildResult & { isSpooled: boolean },
+  signal: AbortSignal,
+  receive: RelayDeps['receive'],
+): Upload {
   const input = new PassThrough();
   // It does not wait for a program that has stopped reading. The receiver sends only one message, of a bounded size.
   const output = new Writable({
@@ -128,7 +136,7 @@ function startUpload(socket: Socket, result: BuildResult, signal: AbortSignal, r
       done();
     },
   });
-  const served = receive(result.release, { input, output, signal });
+  const served = receive(result.release, { input, output, signal, isSpooled });
   return {
     result,
     served,

@@ -2,6 +2,8 @@
  * The builds of a host's daemon (design/hosts.md). It keeps the leader's orders in memory, runs one build at a time for
  * the client that has its ticket, and imports the result like an upload. build-relay.ts passes the streams.
  */
+
+import type { Socket } from 'node:net';
 import { createQueue } from '../../base/queue.ts';
 import { whenAborted } from '../../base/signals.ts';
 import { asClusterError, ClusterError, type ErrorDetail } from '../../errors.ts';
@@ -10,6 +12,7 @@ import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import { diskSpaceError, readDiskSpace, withPeriodicCheck } from '../../release/disk-space.ts';
 import { listCapability } from '../../release/exchange.ts';
+import type { StartedReceiver } from '../../release/list-transfer.ts';
 import type { BuildIo, RunBuild } from '../../services/build-protocol.ts';
 import type { ServiceHost } from '../../services/service-host.ts';
 import { relayBuild } from './build-relay.ts';
@@ -20,7 +23,7 @@ import type { ServiceTransfers } from './transfers.ts';
 export interface BuildDeps {
   nodeId: string;
   host: Pick<ServiceHost, 'request' | 'buildSocket' | 'buildEnd'>;
-  releases: Pick<ServiceTransfers, 'serve' | 'finishPush' | 'reserve'>;
+  releases: Pick<ServiceTransfers, 'expectPush' | 'serve' | 'finishPush' | 'reserve'>;
   clock: Clock;
   logger: Logger;
   /** The daemon's own directory. A build must leave the reserve of its disk free. */
@@ -146,31 +149,48 @@ async function build(deps: BuildDeps, entry: Entry, io: BuildIo): Promise<BuildR
   const timeoutAtMs = clock.nowMs() + timeoutMs + transfersMs;
   const check = async (): Promise<ClusterError | null> =>
     clock.nowMs() >= timeoutAtMs + timeoutMarginMs ? timedOut(timeoutMs) : diskShortage(deps);
-  let result: BuildResult | null;
+  let socket: Socket | null = null;
   try {
     const limits = { timeoutMs: Math.ceil(timeoutMs + transfersMs), ...(memoryBytes !== undefined && { memoryBytes }) };
     await host.request(service, { verb: 'start-build', id, secrets, names: recipe.secrets, ...limits });
-    result = await withPeriodicCheck(io.signal, check, (signal) => relay(deps, entry, { ...io, signal }));
+    socket = await connectTo(host.buildSocket?.(service, id) ?? '');
+    const result = await withPeriodicCheck(
+      io.signal,
+      check,
+      async (signal) => socket && relay(deps, entry, socket, { ...io, signal }),
+    );
     if (io.signal.aborted) throw cancelled();
-    if (result === null) throw await explainEnd(deps, entry);
+    if (result === null) {
+      socket?.destroy();
+      throw await explainEnd(deps, entry);
+    }
+    // The sandbox has the contents, and its cleanup would slow the import.
+    await deps.releases.finishPush(service, result.release, listCapability);
+    return result;
   } finally {
+    socket?.destroy();
     await host.request(service, { verb: 'stop-build', id }).catch((thrown: unknown) => {
       const error = asClusterError(thrown).message;
       logger.warn({ service, id, error }, 'cannot stop a build; it ends with its timeout at the latest');
     });
   }
-  await deps.releases.finishPush(service, result.release, listCapability);
-  return result;
 }
 
-async function relay(deps: BuildDeps, { service, order }: Entry, io: BuildIo): Promise<BuildResult | null> {
-  const socket = await connectTo(deps.host.buildSocket?.(service, order.id) ?? '');
-  if (socket === null) return null;
+function relay(
+  { clock, releases }: BuildDeps,
+  { service, order }: Entry,
+  socket: Socket,
+  io: BuildIo,
+): Promise<BuildResult | null> {
   const asUpload = { direction: 'push', capabilities: listCapability, isOnlyAttempt: true } as const;
+  let receiver: StartedReceiver | null | undefined;
   return relayBuild(socket, order, io, {
-    clock: deps.clock,
-    receive: (hash, streams) => deps.releases.serve(service, { ...asUpload, ...streams, hash }),
-  }).finally(() => socket.destroy());
+    clock,
+    onPacking() {
+      if (receiver === undefined) receiver = releases.expectPush(service);
+    },
+    receive: (hash, streams) => releases.serve(service, { ...asUpload, ...streams, hash, run: receiver?.run }),
+  }).finally(() => receiver?.close());
 }
 
 async function diskShortage({ own, reserveBytes, nodeId }: BuildDeps): Promise<ClusterError | null> {

@@ -32,6 +32,7 @@ import { removeManifest } from '../../release/hash.ts';
 import { incomingFiles, incomingPath } from '../../release/incoming.ts';
 import { encodeList, pathIn, type ReleaseSource } from '../../release/list.ts';
 import { runListJob } from '../../release/list-transfer.ts';
+import { prepareTree } from '../../release/prepared-tree.ts';
 import { prune } from '../../release/prune.ts';
 import { releasePath } from '../../release/store.ts';
 import { compareRelease, listOfTree } from '../../release/stored-list.ts';
@@ -674,4 +675,46 @@ describe('assets', () => {
     }
     expect(node.assetRequests).toEqual(lacks.map((lackBytes) => ({ verb: 'assets', lackBytes })));
   });
+});
+
+describe('a release from a prepared tree', () => {
+  const many = Object.fromEntries(Array.from({ length: 1_000 }, (_, at) => [`many/${at % 10}/${at}`, `file ${at}`]));
+  async function prepared(steps = Number.POSITIVE_INFINITY) {
+    const cluster = createCluster();
+    const { hash } = await cluster.leader.deploy({ ...many, 'was-dir/a': 'a', 'was-file': 'b', gone: 'c' });
+    let left = steps;
+    for (const _ of await prepareTree(cluster.leader.base, hash, 0)) if (--left === 0) break;
+    return { ...cluster, hash, tree: join(cluster.leader.base, 'prepared', hash) };
+  }
+
+  it.each([300, Number.POSITIVE_INFINITY])(
+    'is intact, and leaves the earlier one so, after %d steps',
+    async (steps) => {
+      const { leader, hash, tree } = await prepared(steps);
+      const directory = lstatSync(join(tree, 'many/0')).ino;
+      const next = await leader.deploy({ ...many, 'was-dir': 'a', 'was-file/b': 'b', 'many/0/0': 'file x' });
+      for (const one of [hash, next.hash]) await verifyRelease(leader.base, one);
+      expect(leader.inodeOf(next.hash, 'many/0')).toBe(directory);
+      expect(leader.inodeOf(next.hash, 'many/9/999')).toBe(leader.inodeOf(hash, 'many/9/999'));
+      expect([existsSync(tree), hasTrash(leader.base)]).toEqual([false, false]);
+    },
+    60_000,
+  );
+
+  it('takes no file that has been damaged since, and repairs it', async () => {
+    const { leader, hash } = await prepared();
+    chmodSync(leader.at(hash, 'site.css'), 0o644);
+    writeFileSync(leader.at(hash, 'site.css'), 'edited by hand');
+    const next = await leader.deploy(many);
+    for (const one of [hash, next.hash]) await verifyRelease(leader.base, one);
+  }, 60_000);
+
+  it('does not bring back damage that has been repaired', async () => {
+    const { leader, hash, pack } = await prepared();
+    leader.damage(hash, 'lib/big.js');
+    markDamaged(leader.base, { release: hash, why: '', at: '' });
+    await leader.build(pack(many));
+    expect(readDamage(leader.base)).toEqual([]);
+    await verifyRelease(leader.base, (await leader.deploy({ ...many, more: '' })).hash);
+  }, 60_000);
 });

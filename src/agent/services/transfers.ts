@@ -7,6 +7,7 @@
 import { existsSync } from 'node:fs';
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
+import { orElse } from '../../base/files.ts';
 import { errorLine } from '../../base/process-output.ts';
 import { createKeyedQueue } from '../../base/queue.ts';
 import { isServiceName } from '../../base/service-names.ts';
@@ -30,6 +31,7 @@ import {
   isResumable,
   type RunListJob,
   receiveIntoInbox,
+  type StartedReceiver,
   serveList,
 } from '../../release/list-transfer.ts';
 import type { ReceiveOptions } from '../../release/receive.ts';
@@ -68,6 +70,8 @@ export interface ServiceTransfersDeps {
   transfer: Transfer;
   /** Returns null if this host's package is too old for lists. */
   listJobs(): RunListJob | null;
+  /** Default: a receiver needs no start. */
+  startReceiver?: (() => StartedReceiver) | undefined;
   /** On a voter: the release that the cluster runs ('' if none), and the nodes that run a known release. */
   locate?:
     | ((service: string) => Promise<{ current: string; holdersOf(release: string): Promise<StageRequest['from'][]> }>)
@@ -82,9 +86,11 @@ export interface ServiceTransfersDeps {
 }
 
 type ServeRequest = Pick<ServeOptions, 'direction' | 'hash' | 'capabilities' | 'input' | 'output' | 'signal'> &
-  Pick<ReceiveOptions, 'isOnlyAttempt'>;
+  Pick<ReceiveOptions, 'isOnlyAttempt' | 'isSpooled'> & { run?: RunListJob | undefined };
 
 export interface ServiceTransfers extends Handlers<'inspect' | 'stage'> {
+  /** Starts the programs that a push needs, while a build packs. Pass the result's `run` to `serve`. Never throws. */
+  expectPush(service: string): StartedReceiver | null;
   /** Never rejects. */
   serve(service: string, request: ServeRequest): Promise<ServedRelease>;
   /** How far the service's running `stage` has come. Returns null if there is none, or if it has no figures. */
@@ -278,9 +284,12 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
     return located.current;
   };
 
-  const serveAsList = (service: string, { direction, hash, input, output, signal, isOnlyAttempt }: ServeRequest) =>
+  const serveAsList = (
+    service: string,
+    { direction, hash, input, output, signal, isOnlyAttempt, isSpooled, run: started }: ServeRequest,
+  ) =>
     withTimeLimit(signal, serveLimitMs, async (limit) => {
-      const run = deps.listJobs();
+      const run = started ?? deps.listJobs();
       if (run === null) throw new ClusterError('usage', 'the package of this host transfers releases only with rsync');
       const io = { input, output, signal: limit };
       if (direction === 'pull')
@@ -289,14 +298,14 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
         );
       const { base: inbox, store } = openInbox(service);
       // An upload that is refused must not create the service here.
-      if (existsSync(store)) wakeHelper(service);
+      if (existsSync(store) && started === undefined) wakeHelper(service);
       const upload = {
         current: await catchUp(service, hash, limit),
         nowS: Math.floor(Date.parse(clock.wallIso()) / 1_000),
       };
       const bytesMax = pushBytesMax ?? defaultPushBytesMax;
       const checks = { isOnlyAttempt: isOnlyAttempt || isSuspect(service), trustsLstat: trustsLstat(service) };
-      const options = { inbox, store, hash, bytesMax, reserveBytes, upload, ...checks };
+      const options = { inbox, store, hash, bytesMax, reserveBytes, upload, isSpooled, ...checks };
       await assets.withRoom(() => receiveIntoInbox(run, options, io), askForRepeat);
     });
 
@@ -333,6 +342,12 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
       return { bytesTransferred };
     },
     progress: (service) => progress.get(service) ?? null,
+    expectPush(service) {
+      // The sandbox mounts only directories that exist at its start.
+      if (deps.startReceiver === undefined || orElse(() => openInbox(service), null) === null) return null;
+      wakeHelper(service);
+      return deps.startReceiver();
+    },
     async serve(service, request) {
       request.input.on('error', () => {});
       request.output.on('error', () => {});

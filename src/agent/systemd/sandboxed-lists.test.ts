@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, renameSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readdirSync, renameSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -15,7 +15,7 @@ import { serveSandbox } from '../../sandbox/task/server.ts';
 import { createServiceBase } from '../../services/base-directory.ts';
 import { writeServiceTree } from '../../services/testing/service-tree.ts';
 import { sandboxOf } from '../../systemd/host-paths.ts';
-import { runTaskOrListJob, sandboxedListJobs } from './sandboxed-lists.ts';
+import { runTaskOrListJob, sandboxedListJobs, startReceiver } from './sandboxed-lists.ts';
 
 async function setUp() {
   const run = mkdtempSync(join(tmpdir(), 'lists-'));
@@ -32,7 +32,7 @@ async function setUp() {
   renameSync(join(run, 'tree'), releasePath(from, hash));
   mkdirSync(incomingPath(to, hash));
   const receive = { does: 'receive', inbox: to, store: to, hash, bytesMax: 2 ** 30, reserveBytes: 0 } as const;
-  return { runJob: sandboxedListJobs({ run }), from, to, hash, receive, signal: new AbortController().signal };
+  return { run, runJob: sandboxedListJobs({ run }), from, to, hash, receive, signal: new AbortController().signal };
 }
 
 it('a sandboxed receiver reports its progress, and finishes after the sender has closed the channel', async () => {
@@ -48,6 +48,18 @@ it('a sandboxed receiver reports its progress, and finishes after the sender has
   await received;
   expect(seen.at(-1)).toMatchObject({ files: 2, filesTotal: 2 });
   await assembleRelease({ base: to, inbox: to, hash, bytesMax: 2 ** 30, reserveBytes: 0, share: true });
+});
+
+it.each(['waits', 'has ended'])('a receiver that was started ahead and %s gets its release', async (state) => {
+  const { run, runJob, from, to, hash, receive, signal } = await setUp();
+  const [receiver, down, up] = [startReceiver({ run }), new PassThrough(), new PassThrough()];
+  if (state === 'has ended') receiver.close();
+  await Promise.all([
+    receiver.run(receive, { input: down, output: up, signal }),
+    runJob({ does: 'send', store: from, hash }, { input: up, output: down, signal }),
+  ]);
+  await assembleRelease({ base: to, inbox: to, hash, bytesMax: 2 ** 30, reserveBytes: 0, share: true });
+  expect(readdirSync(releasePath(to, hash))).toContain('big');
 });
 
 it('the error of a sandboxed job keeps its code', async () => {

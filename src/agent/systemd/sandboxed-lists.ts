@@ -1,4 +1,6 @@
 /** Runs the transfer of a service's release in the sandbox units of an installed host. This file has both ends. */
+
+import { connect, type Socket } from 'node:net';
 import { Readable, Writable } from 'node:stream';
 import { finished } from 'node:stream/promises';
 import { createTail, errorIn, errorLine } from '../../base/process-output.ts';
@@ -8,7 +10,7 @@ import { runTask } from '../../base/tasks/run.ts';
 import { asClusterError } from '../../errors.ts';
 import type { Progress } from '../../ports/transfer.ts';
 import { brokenTransfer } from '../../release/incoming.ts';
-import { type ListJob, type RunListJob, runListJob } from '../../release/list-transfer.ts';
+import { type ListJob, type RunListJob, runListJob, type StartedReceiver } from '../../release/list-transfer.ts';
 import { type HostPaths, sandboxOf } from '../../systemd/host-paths.ts';
 import { runSandboxed } from '../../systemd/sandbox-client.ts';
 
@@ -18,14 +20,30 @@ const command = 'claudecluster:list-job';
 const timeoutMs = 3_600_000;
 const progressEveryMs = 250;
 const keptBytes = 8 * 1024;
+/** The sandbox's server waits a minute for its request. */
+const aheadMs = 30_000;
+
+/** If the sandbox has not started or has waited too long, the job gets another one. */
+export function startReceiver(host: Pick<HostPaths, 'run'>): StartedReceiver {
+  const socket = connect(sandboxOf(host.run, 'receive')).on('error', () => {});
+  const untilMs = performance.now() + aheadMs;
+  return {
+    run(job, io) {
+      if (performance.now() > untilMs) socket.destroy();
+      return sandboxedListJobs(host, socket.destroyed ? undefined : socket)(job, io);
+    },
+    close: () => void socket.destroy(),
+  };
+}
 
 /** The daemon's end. The sandbox's standard error has lines of progress, then an error if there is one. */
-export function sandboxedListJobs({ run }: Pick<HostPaths, 'run'>): RunListJob {
+export function sandboxedListJobs({ run }: Pick<HostPaths, 'run'>, connected?: Socket): RunListJob {
   return async (job, { input, output, signal, onProgress }) => {
     const stderr = createTail(keptBytes);
     const request = { argv: [command, JSON.stringify(job)], cwd: '/', timeoutMs };
     // A closed `output` stops nothing: a sender that has finished closes it while the receiver still has data to write.
     const { exitCode, spawnError } = await runSandboxed(sandboxOf(run, job.does), request, {
+      connected,
       stdin: input,
       signal,
       onStdout: (chunk) =>

@@ -15,7 +15,7 @@ import { createServiceTransfers, type ServiceTransfersDeps } from '../../agent/s
 import { watchDirectories } from '../../agent/services/watch-files.ts';
 import { createSystemdHost } from '../../agent/systemd/host.ts';
 import { createInstalledRebootHost } from '../../agent/systemd/reboot-host.ts';
-import { sandboxedListJobs } from '../../agent/systemd/sandboxed-lists.ts';
+import { sandboxedListJobs, startReceiver } from '../../agent/systemd/sandboxed-lists.ts';
 import type { NodeServices } from '../../api/node-services.ts';
 import { transfersWith } from '../../api/transfer-client.ts';
 import { readBootId } from '../../base/boot.ts';
@@ -84,6 +84,7 @@ export function composeServices(
     inboxes: join(own, 'services'),
     transfer: transferOf(config),
     listJobs: () => listJobsOf(config),
+    startReceiver: isInstalled(config) ? () => startReceiver(hostPaths()) : undefined,
     locate,
     reserveBytes,
     pushBytesMax,

@@ -44,7 +44,7 @@ import { asOwner, lookUpUser, openRegularFile } from '../as-owner.ts';
 import { importHostRelease } from '../import-release.ts';
 import { importLimits, readReleaseRules } from '../release-rules.ts';
 import { type QueueDeps, serveQueue } from '../request-queue.ts';
-import { withBuilds } from '../service/builds.ts';
+import { findSpool, withBuilds } from '../service/builds.ts';
 import { recordEndedJob } from '../service/jobs.ts';
 import { serveAndLinger } from '../service/linger.ts';
 import { applySiteRequest, endSite, withAssetsServer } from '../service/proxy-requests.ts';
@@ -54,21 +54,17 @@ import { recordEndedRuns, withRuns } from '../service/runs.ts';
 import { createSystemdGuard, type SystemdGuard } from '../service/unit.ts';
 import { createVerifier, isReadOnly } from '../service/verified-releases.ts';
 import { verifyService } from '../service/verify.ts';
+import { createWorkAhead, type WorkAhead } from '../service/work-ahead.ts';
 import { withSnapshots } from '../snapshots/task-unit.ts';
 
 const host = hostPaths();
 const log = createRootLog(host.nodeConfig, rootClock.wallIso);
 
-/** A deployment that nobody has to confirm starts its release within this time after the import, ms. */
-const freshMs = 10_000;
-
-/** @param imported the last import of this process */
-function createReleases(
-  { name, base, inbox, events, runDir, state }: ServicePaths,
-  imported: { hash: string; atMs: number },
-): ServiceReleases {
+/** @param isSwitch the request moves the traffic to a process that runs beside */
+function createReleases(paths: ServicePaths, ahead: WorkAhead, isSwitch: boolean): ServiceReleases {
+  const { name, base, inbox, events, runDir, state } = paths;
   return {
-    ...createVerifier(base),
+    ...createVerifier(base, (hash) => isSwitch && ahead.wasCompared(hash)),
     async import(hash) {
       const limits = importLimits(readReleaseRules(host.nodeConfig));
       const owner = lookUpUser(daemonUser);
@@ -78,12 +74,14 @@ function createReleases(
         await importHostRelease({ base, from, hash, owner, ...limits });
       } else {
         const open = (path: string): number => openRegularFile(path, owner, limits.receiver);
-        await importList({ base, inbox, hash, share: isReadOnly(base), open, ...limits }, createHostDisk());
+        const spool = asOwner(owner, () => existsSync(incomingFiles(inbox, hash).contents))
+          ? undefined
+          : findSpool(paths, hash);
+        await importList({ base, inbox, hash, share: isReadOnly(base), open, spool, ...limits }, createHostDisk());
       }
       await ensureCopy(base, hash, 'writable');
-      Object.assign(imported, { hash, atMs: rootClock.nowMs() });
     },
-    isFresh: (hash) => hash === imported.hash && rootClock.nowMs() - imported.atMs < freshMs,
+    isFresh: ahead.wasImported,
     async prune(protect) {
       await prune(base, readReleaseRules(host.nodeConfig).keepReleases, protect);
       await removeStale(base);
@@ -162,12 +160,15 @@ async function main([command, name]: string[]): Promise<number> {
   // Drop root's supplementary groups, so that they do not apply while acting as the daemon's user.
   process.setgroups?.([]);
   const paths = servicePaths(host, name);
-  const imported = { hash: '', atMs: 0 };
+  const reserveBytes = (): number | undefined => readReleaseRules(host.nodeConfig).diskReserveBytes;
+  const ahead = createWorkAhead({ base: paths.base, clock: rootClock, reserveBytes });
   // Root may adopt the service while this process waits, so each request gets its own guard.
-  const createGuard = (decidesStarts = false): SystemdGuard => {
-    const packaged = withReplicas(createSystemdGuard(host, paths, createReleases(paths, imported)));
+  const createGuard = (request?: QueueRequest): SystemdGuard => {
+    const decidesStarts = request !== undefined && isSideBySide(request);
+    const releases = createReleases(paths, ahead, decidesStarts && request.verb === 'activate');
+    const packaged = withReplicas(createSystemdGuard(host, paths, releases));
     return withBuilds(withSnapshots(withRuns(withAdoption(decidesStarts ? withQueueGuard(packaged, log) : packaged))), {
-      reserveBytes: () => readReleaseRules(host.nodeConfig).diskReserveBytes,
+      reserveBytes,
     });
   };
   let staysUntilMs = 0;
@@ -182,7 +183,7 @@ async function main([command, name]: string[]): Promise<number> {
     parse: parseQueueRequest,
     async work(request) {
       if (['import', 'activate', 'remove'].includes(request.verb)) awaited = null;
-      const answer = await work(createGuard(isSideBySide(request)), request);
+      const answer = await ahead.following(request, () => work(createGuard(request), request));
       if (request.verb === 'start-build' || request.verb === 'stop-build')
         staysUntilMs = rootClock.nowMs() + afterBuildMs;
       if (request.verb === 'start-snapshot-task' || request.verb === 'streams')
@@ -199,7 +200,7 @@ async function main([command, name]: string[]): Promise<number> {
   const isUnfinished = (): boolean => openTrial(paths.base) !== null || readBeside(guard) !== null;
   const expectsMore = (): boolean =>
     rootClock.nowMs() < staysUntilMs || awaited === 'activate' || (awaited === 'commit' && isUnfinished());
-  const served = await serveAndLinger({ dir: queue.dir, clock: rootClock, serve, expectsMore });
+  const served = await serveAndLinger({ dir: queue.dir, clock: rootClock, serve, expectsMore, workAhead: ahead.work });
   // The deletion waits until now, so that it takes nothing from the start of the new release.
   if (hasTrash(paths.base)) await guard.systemctl(['start', '--no-block', sweepUnit]).catch(() => '');
   return served ? 0 : 1;

@@ -1,4 +1,5 @@
-import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { execFileSync } from 'node:child_process';
+import { closeSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
@@ -6,11 +7,12 @@ import { createSystemdHost } from '../../agent/systemd/host.ts';
 import { ClusterError } from '../../errors.ts';
 import { applyRequest } from '../../guard/service/requests.ts';
 import { applySecretCommand } from '../../guard/service/secret-commands.ts';
+import { spoolName } from '../../services/build-protocol.ts';
 import { sealSecret } from '../../services/secrets/seal.ts';
 import type { BuildCommand } from '../../services/service-host.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
 import { hostKeyFile, servicePaths } from '../../systemd/service-paths.ts';
-import { withBuilds } from './builds.ts';
+import { findSpool, withBuilds } from './builds.ts';
 import { createSystemdGuard, noReleaseWork } from './unit.ts';
 
 const [id, otherId, revision] = ['1'.repeat(16), '2'.repeat(16), 'a'.repeat(16)];
@@ -147,4 +149,24 @@ it.each([
   expect(daemon.buildEnd?.('shop', id)).toBeNull();
   writeFileSync(join(paths.events, `build-${id}.ended`), `${text}\n`);
   expect(daemon.buildEnd?.('shop', id)).toEqual(end);
+});
+
+it("root reads a build's contents only from a regular file", async () => {
+  const { paths, builds, start, resolvConf } = createHost();
+  await start();
+  const release = 'b'.repeat(64);
+  const file = join(builds, id, 'tmp', spoolName(release));
+  const spool = () => findSpool(paths, release) ?? expect.unreachable();
+  expect(findSpool(paths, release)).toBeUndefined();
+  writeFileSync(resolvConf, 'not for builds');
+  symlinkSync(resolvConf, file);
+  expect(spool().open).toThrow('ELOOP');
+  spool().remove();
+  execFileSync('mkfifo', [file]);
+  expect(spool().open).toThrow('not a regular file');
+  spool().remove();
+  writeFileSync(file, 'built');
+  const fd = spool().open();
+  onTestFinished(() => closeSync(fd));
+  expect(readFileSync(fd, 'utf8')).toBe('built');
 });

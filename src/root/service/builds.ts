@@ -3,20 +3,34 @@
  * meanwhile, and cleans up after the end. Except for `readBuildEnd`, these functions run as root in the service's
  * request queue.
  */
-import { chmodSync, existsSync, mkdirSync, readdirSync, renameSync, rmSync, statfsSync } from 'node:fs';
+import {
+  chmodSync,
+  existsSync,
+  lstatSync,
+  mkdirSync,
+  openSync,
+  readdirSync,
+  renameSync,
+  rmSync,
+  statfsSync,
+  unlinkSync,
+} from 'node:fs';
 import { isIP } from 'node:net';
 import { freemem } from 'node:os';
 import { dirname, join } from 'node:path';
-import { orElse, quietly, readTextOrNull, writeTextAtomic } from '../../base/files.ts';
+import { namesIn, orElse, quietly, readTextOrNull, writeTextAtomic } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
 import type { BuildPlan, BuildRunner } from '../../guard/service/ports.ts';
+import type { AssembleOptions } from '../../release/assemble.ts';
 import { readDiskSpace } from '../../release/disk-space.ts';
 import { discard } from '../../release/trash.ts';
-import { buildPath } from '../../services/build-protocol.ts';
+import { toRead } from '../../release/tree-hash.js';
+import { buildPath, spoolName } from '../../services/build-protocol.ts';
 import { isRunId } from '../../services/job.ts';
 import { credentialFile, writeCredential } from '../../systemd/credentials.ts';
 import { readBuildEnd } from '../../systemd/events.ts';
 import { buildCachePath, buildEvent, buildUnit, type ServicePaths, streamSocket } from '../../systemd/service-paths.ts';
+import { requireFileOf } from '../as-owner.ts';
 import { formatSocket, readUnitFiles, unitFile, writeUnit } from './derived-unit.ts';
 import type { SystemdGuard } from './unit.ts';
 
@@ -96,6 +110,21 @@ async function endAllBuilds({ paths, systemctl }: SystemdGuard): Promise<void> {
       rmSync(file, { force: true });
     await discard(paths.base, join(buildsOf(paths), id));
   }
+}
+
+/**
+ * Returns the file into which the running build has written the contents of this release. The build chooses only the
+ * last name of its path, and root hashes what it copies from there. `open` throws like `openRegularFile`.
+ */
+export function findSpool(paths: ServicePaths, release: string): AssembleOptions['spool'] {
+  for (const id of namesIn(buildsOf(paths)).filter(isRunId)) {
+    const [cache, file] = [join(buildsOf(paths), id, 'cache'), join(buildsOf(paths), id, 'tmp', spoolName(release))];
+    if (lstatSync(file, { throwIfNoEntry: false }) === undefined) continue;
+    // The build's user cannot enter the directories above, so root opens the file itself.
+    const open = (): number => requireFileOf([lstatSync(cache).uid], file, openSync(file, toRead));
+    return { open, remove: () => quietly(() => unlinkSync(file)) };
+  }
+  return undefined;
 }
 
 /** Throws ClusterError 'disk' if the disk has only its reserve left. */

@@ -10,7 +10,7 @@ function helper(isOpen: boolean) {
   onTestFinished(() => removeDir(dir));
   const trial = { isOpen };
   const serve = vi.fn(async () => true);
-  const ended = serveAndLinger({ dir, clock, serve, expectsMore: () => trial.isOpen });
+  const ended = serveAndLinger({ dir, clock, serve, expectsMore: () => trial.isOpen, workAhead: async () => false });
   return { dir, clock, trial, serve, ended };
 }
 
@@ -32,4 +32,16 @@ it("root's helper ends after a minute of a trial, and if a request cannot be rem
   stuck.serve.mockResolvedValue(false);
   await long.clock.pass(61_000);
   expect([await long.ended, await stuck.ended]).toEqual([true, false]);
+});
+
+it("root's helper serves requests between the slices of its work ahead, and finishes that before it ends", async () => {
+  const calls: string[] = [];
+  await serveAndLinger({
+    dir: '/nonexistent',
+    clock: steppedClock(),
+    serve: async () => calls.push('serve') > 0,
+    expectsMore: () => calls.length === 1,
+    workAhead: async () => calls.push('work') < 5,
+  });
+  expect(calls).toEqual(['serve', 'serve', 'work', 'serve', 'work']);
 });

@@ -15,6 +15,8 @@ export interface LingerDeps {
   serve(): Promise<boolean>;
   /** Whether a further request of the deployment is due. */
   expectsMore(): boolean;
+  /** Works for a few milliseconds while no request is pending. Returns false if there was nothing to do. */
+  workAhead(): Promise<boolean>;
 }
 
 /** A longer deployment does not notice one more start, ms. */
@@ -23,19 +25,21 @@ const lingerMs = 60_000;
 const pollMs = 500;
 
 /** Returns the last result of `serve`. */
-export async function serveAndLinger({ dir, clock, serve, expectsMore }: LingerDeps): Promise<boolean> {
+export async function serveAndLinger({ dir, clock, serve, expectsMore, workAhead }: LingerDeps): Promise<boolean> {
   if (!(await serve())) return false;
   if (!expectsMore()) return true;
   let changed = new AbortController();
   let watcher: FSWatcher | undefined;
   quietly(() => {
-    watcher = watch(dir, () => changed.abort()).on('error', () => {});
+    watcher = watch(dir, (_, name) => name?.startsWith('.') || changed.abort()).on('error', () => {});
   });
   try {
-    for (const untilMs = clock.nowMs() + lingerMs; clock.nowMs() < untilMs; await clock.sleep(pollMs, changed.signal)) {
+    for (const untilMs = clock.nowMs() + lingerMs; clock.nowMs() < untilMs; ) {
       changed = new AbortController();
       if (!(await serve())) return false;
+      if (await workAhead()) continue;
       if (!expectsMore()) break;
+      await clock.sleep(pollMs, changed.signal);
     }
     return true;
   } finally {

@@ -8,9 +8,14 @@ import { readAdoption } from '../../systemd/adoption-record.ts';
 /** Other services see their releases read-only, so they can neither change a file unnoticed nor one that is shared. */
 export const isReadOnly = (base: string): boolean => readAdoption(base)?.asRoot !== true;
 
-export const createVerifier = (base: string): Pick<ServiceReleases, 'verify' | 'hash'> => ({
+/** @param wasCompared whether the caller has just compared the release with its list */
+export const createVerifier = (
+  base: string,
+  wasCompared?: (hash: string) => boolean,
+): Pick<ServiceReleases, 'verify' | 'hash'> => ({
   async verify(hash) {
-    await (isReadOnly(base) ? compareRelease(base, hash) : verifyRelease(base, hash));
+    if (!isReadOnly(base)) await verifyRelease(base, hash);
+    else if (!wasCompared?.(hash)) await compareRelease(base, hash);
     await ensureCopy(base, hash, 'writable');
   },
   hash: (hash) => verifyRelease(base, hash),

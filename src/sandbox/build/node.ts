@@ -35,6 +35,8 @@ export interface NodeOptions {
 export interface NodeArchive extends NodeVersion {
   file: string;
   sha256: string;
+  /** This process has downloaded and hashed it. */
+  isVerified?: true;
 }
 
 const officialDistribution = 'https://nodejs.org/dist';
@@ -66,7 +68,8 @@ export async function chooseNode(wanted: string, options: NodeOptions & { mayRec
 
 /** Creates `cache.node`. Throws like `chooseNode`. */
 export async function unpackNode(archive: NodeArchive, options: NodeOptions): Promise<void> {
-  if ((await hashOf(archive.file).catch(() => '')) === archive.sha256) return unpack(archive, options.cache.node);
+  if (archive.isVerified || (await hashOf(archive.file).catch(() => '')) === archive.sha256)
+    return unpack(archive, options.cache.node);
   await remove(archive.file);
   await unpack(await fetchArchive(archive, openMirror(options), options), options.cache.node);
 }
@@ -166,7 +169,7 @@ async function fetchArchive(chosen: NodeVersion, mirror: Mirror, { cache, say }:
   } finally {
     await remove(partial);
   }
-  return { version, lts, file, sha256 };
+  return { version, lts, file, sha256, isVerified: true };
 }
 
 /** The name has all that is known about an archive, so one rename records it. */

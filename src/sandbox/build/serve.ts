@@ -5,19 +5,21 @@
  * source.ts receives the source, variables.ts makes the environment, and steps.ts runs `install` and `build`. kept-trees.ts
  * carries installed files to the next build, and cache.ts bounds what stays.
  */
-import { realpathSync } from 'node:fs';
+import { closeSync, openSync, realpathSync, writeFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import { PassThrough, Writable } from 'node:stream';
-import { quietly } from '../../base/files.ts';
+import { orElse, quietly } from '../../base/files.ts';
 import { errorLine } from '../../base/process-output.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { BuildOrder, BuildResult } from '../../ports/builds.ts';
 import { findOutput, packBuilt } from '../../project/pack-built.ts';
 import { diskError, withPeriodicCheck } from '../../release/disk-space.ts';
-import { type Differs, sendRelease, type TransferIo } from '../../release/exchange.ts';
-import { type ReleaseSource, shownPath } from '../../release/list.ts';
-import { nodeDirectory, outputPath } from '../../services/build-protocol.ts';
+import { sendRelease, type TransferIo } from '../../release/exchange.ts';
+import { changedAfterBuild } from '../../release/incoming.ts';
+import type { ListEntry, ReleaseSource } from '../../release/list.ts';
+import { chunkBytes, hashPieces, inSlices, toRead } from '../../release/tree-hash.js';
+import { nodeDirectory, outputPath, spoolName } from '../../services/build-protocol.ts';
 import type { Variables } from '../../services/environment.ts';
 import { readFrames, writeFrame } from '../../services/one-off-protocol.ts';
 import { createMask } from '../../services/secrets/mask.ts';
@@ -36,6 +38,8 @@ export interface BuildHost {
   cacheDir: string;
   /** Another path of `cacheDir`, on the mount of `workDir`. Default: the two are on one mount. */
   cacheBesideWork?: string;
+  /** Where root reads the contents of the release. Default: they travel through the daemon. */
+  spoolDir?: string;
   /** The secrets that the recipe lists. */
   secrets: Variables;
   /** What the host sets for all builds: PATH, and its mirrors. */
@@ -43,12 +47,6 @@ export interface BuildHost {
   /** Receives the id of the process that leads the script's session. */
   onSpawn?(pid: number): void;
 }
-
-const changed: Differs = ({ path }, why) =>
-  new ClusterError('release-invalid', `${shownPath(path)} changed after the build`, {
-    seen: why,
-    next: 'make the script wait for the processes that it starts',
-  });
 
 /** Runs the build that arrives on the socket. Returns 0 or 1 after the socket has closed. Never rejects. */
 export async function serveBuild(socket: Socket, host: BuildHost): Promise<number> {
@@ -62,14 +60,18 @@ export async function serveBuild(socket: Socket, host: BuildHost): Promise<numbe
   let mask = createMask([]);
   let exitCode = 0;
   try {
-    const order = JSON.parse(first.data.toString()) as BuildOrder;
+    const order = JSON.parse(first.data.toString()) as BuildOrder & { maySpool?: true };
     const hidden = [...Object.values(host.secrets), ...[host.env, order.spec.env, host.secrets].flatMap(passwordsIn)];
     mask = createMask(hidden);
     const log = (text: string): Promise<void> => writeFrame(socket, 'stderr', text);
-    const { source, notes } = await build(order, host, { upload, hidden, log });
+    const onPacking = (): Promise<void> => writeFrame(socket, 'started');
+    const { source, notes } = await build(order, host, { upload, hidden, log, onPacking });
     const result: BuildResult = { release: source.list.hash, notes: notes.map(mask) };
-    await writeFrame(socket, 'built', JSON.stringify(result));
-    await sendRelease(source, download, changed);
+    const spoolFile = order.maySpool && host.spoolDir ? join(host.spoolDir, spoolName(result.release)) : null;
+    const spool =
+      spoolFile === null ? undefined : (files: ListEntry[]) => inSlices(writeSpool(spoolFile, source, files));
+    await writeFrame(socket, 'built', JSON.stringify({ ...result, ...(spool !== undefined && { isSpooled: true }) }));
+    await sendRelease(source, download, changedAfterBuild, spool);
   } catch (thrown) {
     exitCode = 1;
     await writeFrame(socket, 'failed', errorLine(masked(asClusterError(diskError(thrown, 'the build')), mask)));
@@ -81,17 +83,43 @@ export async function serveBuild(socket: Socket, host: BuildHost): Promise<numbe
   return exitCode;
 }
 
+/** It hashes nothing, because root does. */
+function* writeSpool(path: string, source: ReleaseSource, files: ListEntry[]): Generator<unknown, void> {
+  const [spool, buffer] = [openSync(path, 'wx', 0o600), Buffer.allocUnsafe(chunkBytes)];
+  try {
+    for (const entry of files) {
+      const place = source.locate(entry);
+      if ('content' in place) writeFileSync(spool, place.content);
+      else for (const piece of readWhole(place.file, entry, buffer)) yield writeFileSync(spool, piece);
+    }
+  } finally {
+    closeSync(spool);
+  }
+}
+
+function* readWhole(file: string | Buffer, entry: ListEntry, buffer: Buffer): Generator<Buffer, void> {
+  const fd = orElse(() => openSync(file, toRead), null);
+  if (fd === null) throw changedAfterBuild(entry, 'it cannot be read');
+  try {
+    if ((yield* hashPieces(fd, null, buffer, entry.size + 1)) !== entry.size)
+      throw changedAfterBuild(entry, 'it has another size');
+  } finally {
+    closeSync(fd);
+  }
+}
+
 interface Channels {
   upload: TransferIo;
   /** The values that no output may show. */
   hidden: string[];
   log(text: string): Promise<void>;
+  onPacking(): Promise<void>;
 }
 
 async function build(
   order: BuildOrder,
   host: BuildHost,
-  { upload, hidden, log }: Channels,
+  { upload, hidden, log, onPacking }: Channels,
 ): Promise<{ source: ReleaseSource; notes: string[] }> {
   const { recipe } = order;
   const cache = buildCache(host.cacheDir, host.cacheBesideWork);
@@ -109,6 +137,7 @@ async function build(
     );
     isInstallReused = steps.isInstallReused ?? false;
     const output = findOutput(top, outputPath(order));
+    await onPacking();
     if (options.hasNode) await kept.move(cache.node, join(output, nodeDirectory));
     const known = { cacheDir: cache.digests, listed: steps.listed };
     const { source: release, notes } = await packBuilt(top, order, source.gitCommit, known);

@@ -35,6 +35,7 @@ async function main(credentials = '/nonexistent'): Promise<unknown> {
     workDir: buildPath,
     cacheDir: buildCachePath,
     cacheBesideWork: dirname(buildPath),
+    spoolDir: '/tmp',
     secrets,
     env,
   });
