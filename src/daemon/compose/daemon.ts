@@ -10,6 +10,7 @@ import { isInstalled, type NodeConfig } from '../../config/node.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { isOnTrialOrProbation } from '../../guard/trial/trial-view.ts';
 import { acquireDaemonLock, daemonLock, watchBase } from '../base-directory.ts';
+import { freeMemoryWhenIdle } from '../idle-memory.ts';
 import { createLog, isJournal, withPriorities } from '../log.ts';
 import { findInsecurePaths, refusalOf } from '../permissions.ts';
 import { createEtcdFinder, exitsWithoutEtcd, requireEtcd } from './etcd-binary.ts';
@@ -56,6 +57,7 @@ export async function runDaemon({ config, bundle, runInDaemon }: DaemonRequest):
     if (seen !== null) logger.fatal({ seen }, 'the base directory is gone: shutting down');
     stop.abort();
   });
+  if (isInstalled(config)) void freeMemoryWhenIdle({ clock: systemClock }, stop.signal);
   await node.life.run(stop.signal);
   const timer = setTimeout(() => {
     logger.error({}, `shutdown did not finish within ${shutdownMs} ms, exiting anyway`);
