@@ -56,7 +56,7 @@ export function saveCompileCache(base: string, hash: string, cache: Uint8Array):
 
 /**
  * Gives a new release a copy of the running release's cache, which serves the chunks that did not change. Does nothing
- * on installed hosts, where the daemon's directory has no caches. Never throws.
+ * in the daemon's directory of an installed host, which has no caches. Never throws.
  */
 export function inheritCompileCache(base: string, hash: string): void {
   quietly(() => {

@@ -5,15 +5,18 @@
  * stage.ts fetches a runtime, and root imports it in root/import-release.ts. Daemons of `dev up` run
  * on the Node.js that started them.
  */
+
+import { closeSync, fstatSync, openSync, writeFileSync } from 'node:fs';
 import { lstat, readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { crc32 } from 'node:zlib';
 import { checkBuildHash, isBuildHash } from '../base/build-hash.ts';
-import { orElse, readTextOrNull } from '../base/files.ts';
+import { orElse, quietly, readOrEmpty, readTextOrNull } from '../base/files.ts';
 import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
 import { isDirectory, releaseHashes, releasePath } from './store.ts';
 import { fileSystemNowMs, removeTree } from './tree.ts';
-import { digestFile } from './tree-hash.js';
+import { chunkBytes, digestFile, hashPieces, inSlices, toRead } from './tree-hash.js';
 
 const file = 'runtime.json';
 /** The platform name as Node.js and npm spell it. */
@@ -69,6 +72,39 @@ export async function hasRuntime(base: string, hash: string): Promise<boolean> {
   );
 }
 
+/** Changes with any write to the file, and with the bits that a disk loses. Throws errno errors. */
+function* fingerprintOf(program: string): Generator<unknown, string> {
+  const fd = openSync(program, toRead);
+  try {
+    let checksum = 0;
+    for (const piece of hashPieces(fd, null, Buffer.allocUnsafe(chunkBytes))) {
+      checksum = crc32(piece, checksum);
+      yield;
+    }
+    const { ino, size, ctimeNs } = fstatSync(fd, { bigint: true });
+    return `${ino} ${size} ${ctimeNs} ${checksum}`;
+  } finally {
+    closeSync(fd);
+  }
+}
+
+/**
+ * Returns a `hasRuntime` for root, which verifies a runtime three times in each update. It still reads every byte, but
+ * hashes only a file whose fingerprint has changed since its last hash.
+ * @param dir keeps the fingerprints; only root can write there
+ */
+export function rememberingRuntimes(dir: string): typeof hasRuntime {
+  return async (base, hash) => {
+    const [program, record] = [join(runtimePath(base, hash), runtimeProgram), join(dir, `runtime-${hash}`)];
+    const fingerprint = await inSlices(fingerprintOf(program)).catch(() => null);
+    if (fingerprint === null) return false;
+    if (fingerprint === readOrEmpty(record)) return true;
+    if (!(await hasRuntime(base, hash))) return false;
+    quietly(() => writeFileSync(record, fingerprint, { mode: 0o600 }));
+    return true;
+  };
+}
+
 /**
  * Whether the runtime was imported. It does not hash the 127 MB: root does that before it imports a release that uses
  * it (P7).
@@ -79,9 +115,9 @@ export const isRuntimeImported = (base: string, hash: string): Promise<boolean> 
  * Checks that the runtime of the release in `dir` is on this host and intact (P7). Throws ClusterError 'not-found' with
  * the SHA-256 in `wanted`, so that the caller can send that runtime and retry.
  */
-export async function requireRuntime(base: string, dir: string): Promise<void> {
+export async function requireRuntime(base: string, dir: string, isIntact = hasRuntime): Promise<void> {
   const hash = runtimeOf(dir);
-  if (hash === null || (await hasRuntime(base, hash))) return;
+  if (hash === null || (await isIntact(base, hash))) return;
   throw new ClusterError('not-found', 'the release needs a Node.js runtime that this host does not have', {
     seen: `${join(runtimePath(base, hash), runtimeProgram)} is missing or damaged`,
     wanted: hash,

@@ -49,6 +49,8 @@ export interface HostImportOptions {
   selfTest?: ((dir: string) => Promise<void>) | undefined;
   /** Checks the copy's signature before any of its code runs. Default: no check. */
   admit?: Admit | undefined;
+  /** Verifies the release's runtime. Default: by its hash. */
+  hasRuntime?: typeof hasRuntime | undefined;
 }
 
 /**
@@ -60,7 +62,7 @@ export async function importHostRelease(options: HostImportOptions): Promise<Ins
   const isService = kindOfBase(base) === 'service';
   const existing = await findIntactRelease(base, hash, admit);
   if (existing !== null) {
-    if (!isService) await requireRuntime(base, existing.path);
+    if (!isService) await requireRuntime(base, existing.path, options.hasRuntime);
     return { release: existing, alreadyThere: true };
   }
   const partial = partialPath(base, hash);
@@ -76,7 +78,7 @@ export async function importHostRelease(options: HostImportOptions): Promise<Ins
     await verifyTree(partial, hash);
     await admit?.(partial, hash);
     requireHostContract(partial);
-    await requireRuntime(base, partial);
+    await requireRuntime(base, partial, options.hasRuntime);
     await requireAllowedUnit(partial);
     if (selfTest !== undefined) {
       chmodSync(partial, 0o755);

@@ -14,7 +14,7 @@ import { afterAll, beforeEach, expect, it } from 'vitest';
 import { makeRelease } from '../../test/support/minimal-releases.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
 import { prune } from '../release/prune.ts';
-import { pruneRuntimes, runtimePath } from '../release/runtime.ts';
+import { pruneRuntimes, rememberingRuntimes, runtimePath } from '../release/runtime.ts';
 import { importHostRelease, importHostRuntime } from './import-release.ts';
 
 const dirs: string[] = [];
@@ -122,4 +122,21 @@ it('a newly imported Node.js runtime is kept until its release arrives, even if 
   expect(statSync(runtimePath(base, hash)).ctimeMs).toBeGreaterThan(cameMs);
   await pruneRuntimes(base);
   expect(readdirSync(join(base, 'runtimes'))).toEqual([]);
+});
+
+it('root notices damage to a runtime that it has hashed before, also if only the content shows it', async () => {
+  await importBinary('node 1');
+  const hash = sha256('node 1');
+  const [program, record] = [join(runtimePath(base, hash), 'node'), join(dir, `runtime-${hash}`)];
+  const isIntact = () => rememberingRuntimes(dir)(base, hash);
+  expect([await isIntact(), await isIntact()]).toEqual([true, true]);
+  const ctimeOf = () => String(statSync(program, { bigint: true }).ctimeNs);
+  const before = ctimeOf();
+  writeFileSync(program, 'node 2');
+  expect([await isIntact(), await isIntact()]).toEqual([false, false]);
+  // A disk that loses a bit changes no time.
+  writeFileSync(record, readFileSync(record, 'utf8').replace(before, ctimeOf()));
+  expect(await isIntact()).toBe(false);
+  await importBinary('node 1');
+  expect(await isIntact()).toBe(true);
 });

@@ -4,7 +4,7 @@
  * - Every node: context.ts (configuration, release, certificates), self.ts (own status), agent.ts (AgentService),
  *   services.ts (the applications on its host).
  * - A worker: worker.ts.
- * - A voter: voter.ts, which lists its parts.
+ * - A voter: member.ts, and voter.ts, which lists its parts.
  */
 
 import { systemClock } from '../../adapters/system-clock.ts';
@@ -17,10 +17,9 @@ import type { ReleaseRef } from '../../ports/release-info.ts';
 import { writeEtcdRevoked } from '../certificates/etcd-revoked.ts';
 import { renewAtStart } from '../certificates/renew.ts';
 import type { NodeLifecycle } from '../lifecycle/parts.ts';
-import { composeLocalWork } from './agent.ts';
 import { nodeContext, storeContext } from './context.ts';
-import { composeVoter, type VoterHost } from './voter.ts';
-import { composeWorker } from './worker.ts';
+import { composeMember, startEarly } from './member.ts';
+import type { VoterHost } from './voter.ts';
 
 export interface ComposedNode {
   life: NodeLifecycle;
@@ -36,7 +35,7 @@ export interface NodeRequest extends VoterHost {
   logger: Logger;
 }
 
-/** Starts nothing and opens no connection. Throws as `nodeContext` and `storeContext` do. */
+/** Loads only the code of the node's role, and may start its member. Throws as `nodeContext` and `storeContext` do. */
 export async function composeNode({
   config,
   bundle,
@@ -48,17 +47,21 @@ export async function composeNode({
   await renewAtStart({ config, data, clock: systemClock, logger });
   const context = await nodeContext(config, bundle, logger);
   const { incarnation, release } = context;
-  const work = composeLocalWork(context, runInDaemon);
-  const isWorker = config.role === 'worker';
+  const composeWork = async () => (await import('./agent.ts')).composeLocalWork(context, runInDaemon);
+  if (config.role === 'worker')
+    return { life: (await import('./worker.ts')).composeWorker(context, await composeWork()), incarnation, release };
   // etcd needs the revocation list from its first handshake on.
-  if (!isWorker) await writeEtcdRevoked(data, context.revoked.list(), logger);
-  if (!isWorker && !canIssue(data)) {
+  await writeEtcdRevoked(data, context.revoked.list(), logger);
+  if (!canIssue(data)) {
     const next = 'for a local cluster, run claudecluster dev up again';
     logger.warn(
       { next },
       'this cluster was created before voters issued certificates: certificates are not renewed, and no host can join',
     );
   }
-  const life = isWorker ? composeWorker(context, work) : composeVoter(storeContext(context), work, host);
+  const withStore = storeContext(context);
+  const member = composeMember(withStore);
+  await startEarly(withStore, member, host.findEtcd);
+  const life = (await import('./voter.ts')).composeVoter(withStore, await composeWork(), member, host);
   return { life, incarnation, release };
 }

@@ -14,7 +14,7 @@ import { rollback } from '../../guard/commands/rollback.ts';
 import { verifyNodeReleases } from '../../guard/commands/verify.ts';
 import { endProbation } from '../../guard/trial/probation-lifecycle.ts';
 import { readTrial } from '../../guard/trial/trial-view.ts';
-import { runtimeProgram } from '../../release/runtime.ts';
+import { rememberingRuntimes, runtimeProgram } from '../../release/runtime.ts';
 import { partialPath } from '../../release/store.ts';
 import { hostPaths, requestsOf } from '../../systemd/host-paths.ts';
 import type { RootLog } from '../../systemd/program-ports.ts';
@@ -63,6 +63,7 @@ async function work(deps: HelperDeps, request: RootRequest): Promise<object> {
         from,
         hash: release,
         selfTest: deps.selfTest,
+        hasRuntime: rememberingRuntimes(run),
         admit: commands.admit,
       });
       return { release, alreadyThere };

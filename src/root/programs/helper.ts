@@ -17,11 +17,18 @@ import { rehearseRollback } from '../../guard/commands/rehearse.ts';
 import { readInstalled } from '../../guard/trial/trial-view.ts';
 import { removeStale } from '../../release/cleanup.ts';
 import { noteCommitted } from '../../release/committed.ts';
-import { saveCompileCache } from '../../release/compile-cache.ts';
+import { inheritCompileCache, saveCompileCache } from '../../release/compile-cache.ts';
 import { defaultPushBytesMax } from '../../release/disk-space.ts';
 import type { Installed } from '../../release/install.ts';
 import { prune } from '../../release/prune.ts';
-import { pruneRuntimes, requireRuntime, runtimeGraceMs, runtimeOf, runtimeProgram } from '../../release/runtime.ts';
+import {
+  pruneRuntimes,
+  rememberingRuntimes,
+  requireRuntime,
+  runtimeGraceMs,
+  runtimeOf,
+  runtimeProgram,
+} from '../../release/runtime.ts';
 import { selfTestWithControl } from '../../release/self-test.ts';
 import { createAdmit } from '../../release/signed/admit.ts';
 import { releasePath } from '../../release/store.ts';
@@ -50,6 +57,7 @@ const testInSandbox = (dir: string): Promise<Buffer | null> =>
 /** `dir` is a verified tree that belongs to root. */
 async function testAndCompile(dir: string): Promise<void> {
   const { buildHash } = await readVersion(dir);
+  inheritCompileCache(base, buildHash);
   const cache = await testInSandbox(dir);
   if (cache !== null) saveCompileCache(base, buildHash, cache);
 }
@@ -71,7 +79,7 @@ async function serve(): Promise<number> {
     disk,
     // A release is intact only together with its Node.js runtime (P7).
     verifyRelease: async (store: string, hash: string) =>
-      requireRuntime(store, (await verifyRelease(store, hash)).path),
+      requireRuntime(store, (await verifyRelease(store, hash)).path, rememberingRuntimes(run)),
     // The daemon's user has already checked the signature, but root does not trust that.
     admit: createAdmit({ base, required: rules.releases.require === 'signed', keeps: true }),
     prune: async () => {
