@@ -12,6 +12,8 @@ const mebibyte = 2 ** 20;
 const freeBytesMin = 1_024 * mebibyte;
 /** A server with 512 MB has about 450 left after its kernel. */
 const memoryBytesMin = 400 * mebibyte;
+/** With less, an application and its database leave a build too little for its default limit. */
+const defaultBuildBytes = 700 * mebibyte;
 const buildMemoryBytes = 1_500 * mebibyte;
 /** Between hosts. `status` warns beyond this, and schedules depend on it. */
 const clockSpreadMs = 60_000;
@@ -108,7 +110,11 @@ export function hostNotes(members: Member[]): string[] {
       (names) => `Port 80 or 443 is in use on ${names}. A service with a domain needs both.`,
     ),
     ...note(
-      ({ memoryBytes }) => memoryBytes < buildMemoryBytes,
+      ({ memoryBytes }) => memoryBytes < defaultBuildBytes,
+      (names) => `Memory is scarce on ${names}. Builds there need swap, and \`buildMemory: 512M\` in the manifest.`,
+    ),
+    ...note(
+      ({ memoryBytes }) => memoryBytes >= defaultBuildBytes && memoryBytes < buildMemoryBytes,
       (names) => `Large builds may run out of memory on ${names}, with less than 1.5 GB.`,
     ),
     ...note(

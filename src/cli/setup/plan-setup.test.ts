@@ -150,6 +150,14 @@ describe('the plan of setup for bare hosts', () => {
     expect([problemsOf(plan), plan.steps]).toEqual([[expect.stringMatching(`^root@host2: .*${text}`)], []]);
   });
 
+  it.each([
+    [400, 'need swap, and `buildMemory: 512M`'],
+    [960, 'Large builds may run out of memory'],
+  ])('accepts a host with %i MiB, and notes what that means for builds', (mib, text) => {
+    const plan = planOf({ hosts: [bareHost(1, { memoryBytes: mib * 2 ** 20 })] });
+    expect([plan.problems, plan.notes]).toEqual([[], [expect.stringContaining(text)]]);
+  });
+
   it('accepts Ubuntu 24.04 and a worker beside another etcd port, and only notes a web server', () => {
     const system = { id: 'ubuntu', version: '24.04', name: 'Ubuntu' };
     const plan = planOf({ hosts: [bareHost(1), bareHost(2, { system, portsInUse: [80, 2379] })] });
