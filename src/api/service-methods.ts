@@ -134,7 +134,8 @@ export const serviceMethods = {
     port: 'services.followRehearsal',
     roles: serviceDeployers,
     audit: 'read-only',
-    timeoutMs: queryMs,
+    // The leader holds the call for a second, and may then wait 8 s for a host that is busy with the rehearsal.
+    timeoutMs: 3 * queryMs,
     since: '0.7.0',
     send: asJson,
     serve({ json }, { services, caller }) {
