@@ -153,6 +153,7 @@ function allParts() {
     ...eachFile('apps'),
     oneApp('lost-server', 'django', 'Django.*from.Debian.12'),
     oneApp('rehearsal', 'django', 'Django'),
-    ...eachFile('guests'),
+    // Each step of this file needs the one before, and npm is slow under emulation.
+    ...eachFile('guests').map((part) => (part.name === 'guests/least-memory' ? { ...part, limitMs: 3_600_000 } : part)),
   ];
 }

@@ -6,7 +6,7 @@ export default defineConfig({
     name: 'guests',
     include: ['test/guests/*.test.ts'],
     fileParallelism: false,
-    testTimeout: 1_200_000,
+    testTimeout: 1_800_000,
     hookTimeout: 1_200_000,
     retry: 0,
     reporters: ['verbose'],

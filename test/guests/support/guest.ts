@@ -19,6 +19,8 @@ export interface Guest {
   httpsPort: number;
   /** Runs a script as root, and returns its trimmed output. Throws at the first command that fails. */
   sh(script: string): Promise<string>;
+  /** Until the next boot, this port on the guest's loopback address leads to the same port on this machine's. */
+  forward(port: number): Promise<void>;
   boot(): Promise<void>;
   /** Resolves when it has shut down by itself. Even after a reboot, only `boot` starts it again. */
   whenDown(): Promise<void>;
@@ -27,7 +29,7 @@ export interface Guest {
 }
 
 /** Returns a guest that is switched off, with its files in `dir`. */
-export async function createGuest(arch: Architecture, dir: string): Promise<Guest> {
+export async function createGuest(arch: Architecture, dir: string, memoryMib?: number): Promise<Guest> {
   const image = await guestImage(arch);
   const at = (name: string): string => join(dir, name);
   await run('cp', ['--sparse=always', join(image, 'disk'), at('disk')]);
@@ -55,9 +57,12 @@ export async function createGuest(arch: Architecture, dir: string): Promise<Gues
     bin: at('bin'),
     httpsPort,
     sh,
+    async forward(port) {
+      await run(at('bin/ssh'), ['-S', at('control'), '-O', 'forward', '-R', `${port}:127.0.0.1:${port}`, 'server']);
+    },
     async boot() {
       const ports = { 22: sshPort, 443: httpsPort };
-      qemu = startQemu({ arch, kernel: join(image, 'kernel'), disk: at('disk'), log: at('console'), ports });
+      qemu = startQemu({ arch, kernel: join(image, 'kernel'), disk: at('disk'), log: at('console'), memoryMib, ports });
       const state = () => sh('systemctl is-system-running --wait || true');
       await waitFor('the boot', state, { timeoutMs: 300_000, everyMs: 1_000 }).catch((cause) => {
         throw new Error(`the guest did not boot:\n${readFileSync(at('console'), 'utf8').slice(-5_000)}`, { cause });

@@ -1,5 +1,6 @@
-/** A machine with one core and 1 GB, which qemu emulates in software. */
+/** A machine with one core, which qemu emulates in software. */
 import { type ChildProcess, spawn } from 'node:child_process';
+import { getPriority } from 'node:os';
 import { setNice } from '../../../src/base/priority.ts';
 
 export type Architecture = 'amd64' | 'arm64';
@@ -17,6 +18,8 @@ export interface Machine {
   disk: string;
   /** The file that gets the console's output. */
   log: string;
+  /** Default: 1,024. */
+  memoryMib?: number | undefined;
   /** Default: systemd. */
   init?: string;
   /** A port of the guest → the port on this machine's loopback address. The guest can open no connection. */
@@ -24,11 +27,12 @@ export interface Machine {
 }
 
 /** The kernel kills qemu when this process dies. */
-export function startQemu({ arch, kernel, disk, log, init = '/sbin/init', ports = {} }: Machine): ChildProcess {
+export function startQemu(machine: Machine): ChildProcess {
+  const { arch, kernel, disk, log, memoryMib = 1_024, init = '/sbin/init', ports = {} } = machine;
   const { argv, tty } = machines[arch];
   const forwards = Object.entries(ports).map(([inner, outer]) => `,hostfwd=tcp:127.0.0.1:${outer}-:${inner}`);
   const options = [
-    ['-accel', 'tcg', '-smp', '1', '-m', '1024', '-nodefaults', '-no-reboot', '-display', 'none'],
+    ['-accel', 'tcg', '-smp', '1', '-m', String(memoryMib), '-nodefaults', '-no-reboot', '-display', 'none'],
     // Each instruction takes 1 ns of the guest's time, so its time limits do not depend on this machine's speed or load.
     ['-icount', 'shift=0'],
     ['-kernel', kernel, '-serial', `file:${log}`],
@@ -41,7 +45,7 @@ export function startQemu({ arch, kernel, disk, log, init = '/sbin/init', ports 
   ];
   const args = ['--pdeathsig=KILL', ...argv, ...options.flat()];
   const qemu = spawn('setpriv', args, { detached: true, stdio: ['ignore', 'ignore', 'inherit'] });
-  // The client's time limits run on while qemu waits for a processor.
-  if (qemu.pid !== undefined) setNice(qemu.pid, -10);
+  // The client's time limits run on while qemu waits for a processor. A run under `nice` keeps its priority.
+  if (qemu.pid !== undefined) setNice(qemu.pid, getPriority() || -10);
   return qemu;
 }

@@ -19,6 +19,8 @@ const run = promisify(execFile);
 
 export interface User {
   guest(): Guest;
+  /** The project's directory. */
+  project: string;
   /** Runs the client in the project, and expects the exit code (default: 0). Prints and returns its output. */
   type(args: string[], exitCode?: number): Promise<string>;
   /** Deploys shop.pl with these further fields in its manifest. Otherwise like `type`. */
@@ -28,13 +30,13 @@ export interface User {
 }
 
 /** Boots a bare guest for the tests of a file. A test that fails prints the end of the guest's journal. */
-export function useGuest(arch: Architecture): User {
+export function useGuest(arch: Architecture, memoryMib?: number): User {
   const dir = tempDir('guest');
   const at = (name: string): string => join(dir, name);
   let guest: Guest;
 
   beforeAll(async () => {
-    guest = await createGuest(arch, dir);
+    guest = await createGuest(arch, dir, memoryMib);
     cpSync(new URL('shop.pl', import.meta.url), at('shop/shop.pl'));
     await Promise.all([guest.boot(), installClient(arch, dir)]);
   });
@@ -49,7 +51,7 @@ export function useGuest(arch: Architecture): User {
   const type: User['type'] = async (args, exitCode = 0) => {
     const PATH = [guest.bin, process.env.PATH].join(delimiter);
     const env = { PATH, HOME: dir, XDG_CACHE_HOME: at('cache'), XDG_CONFIG_HOME: at('config') };
-    const options = { bundle: at('dist/index.js'), cwd: at('shop'), env, timeoutMs: 800_000 };
+    const options = { bundle: at('dist/index.js'), cwd: at('shop'), env, timeoutMs: 1_700_000 };
     const startMs = nowMs();
     const { code, stdout, stderr } = await cli(args, options);
     console.log(`$ claudecluster ${args.join(' ')} # ${Math.round((nowMs() - startMs) / 1_000)}s\n${stderr}${stdout}`);
@@ -58,6 +60,7 @@ export function useGuest(arch: Architecture): User {
   };
   return {
     guest: () => guest,
+    project: at('shop'),
     type,
     deploy(version, fields, exitCode) {
       const manifest = { name: 'shop', run: 'perl shop.pl serve', domain: 'shop.test', health: '/', ...fields };
