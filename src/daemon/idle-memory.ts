@@ -1,4 +1,6 @@
 /** Returns the memory of a deployment to the system when the daemon is idle again. V8 alone takes minutes for that. */
+
+import { performance } from 'node:perf_hooks';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Clock } from '../ports/clock.ts';
 
