@@ -143,10 +143,12 @@ export class SimClusterChecker implements ClusterChecker {
     const { world } = this;
     world.count('blocked');
     const crashes = ({ checker, copies, portWanted }: Instance): boolean =>
-      checker.committed === release && (portWanted || copies.everDamaged.has(release));
+      checker.committed === release && (portWanted || (copies.everDamaged.has(release) && copies.isIntact(release)));
     const isWatched = world.definition(service)?.watch?.release === release;
     const exemption =
-      isWatched && world.instancesOf(service).some(crashes) && '`watch` counts crashes that the host causes';
+      isWatched &&
+      world.instancesOf(service).some(crashes) &&
+      '`watch` counts the crashes of a taken port or before a repair';
     if (!this.suspects.has(release))
       world.violate(
         'blame',

@@ -265,8 +265,8 @@ export class SimDaemon implements Daemon {
       return damage.length > 0 && damage.every(({ isHidden }) => isHidden) && !hasMarks(base);
     };
     return {
-      inspect: async (service, { release }) =>
-        overlooks(service, release) ? world.release(release) : find(host, service, release),
+      inspect: async (service, { release, rehash }) =>
+        !rehash && overlooks(service, release) ? world.release(release) : find(host, service, release),
       async stage(service, { release, from, builtAt }) {
         // Linking many files may take longer than the start of a process.
         if (world.features.assets) await clock.sleep(world.random.pick([10, 1_400]));

@@ -111,7 +111,14 @@ export interface Deployment {
   /** The requests of both releases on all hosts during that share. Present once it has ended. */
   canaryRequests?: Comparison;
   /** For a 'rollback' that `watch` began: the deployment that it undoes, and why. `nodeId` is null for all hosts together. */
-  automatic?: { updateId: string; why: string; cause: 'errors' | 'crash-loop'; nodeId: string | null };
+  automatic?: {
+    updateId: string;
+    why: string;
+    cause: 'errors' | 'crash-loop';
+    nodeId: string | null;
+    /** The copy that failed is damaged, so the release is not blocked. */
+    isDamaged?: true;
+  };
   /** Members stop only while the others have a quorum. `release` has the commands for hosts whose own release has none. */
   quorum?: {
     members: string[];

@@ -145,7 +145,12 @@ export const instanceCommands = {
   },
   /** Describes a release, and compares it with its list. Throws 'not-found' or 'verify-failed'. */
   inspect: {
-    request: z.object({ release: hash, compareWith: z.array(hash).max(maxCompared).exactOptional() }),
+    request: z.object({
+      release: hash,
+      compareWith: z.array(hash).max(maxCompared).exactOptional(),
+      /** Hashes the copy. A node of 0.6.0 only compares it with its list. */
+      rehash: z.literal(true).exactOptional(),
+    }),
     result: serviceRelease,
     timeoutMs: 120_000,
     readOnly: true,

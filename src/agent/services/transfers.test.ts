@@ -225,6 +225,15 @@ it("a host hides what it has built also after the leader's fetch, until a deploy
   expect(builder.transfers.withoutUploads(instances)).toEqual(instances);
 });
 
+it('a host hashes a release on request, and then offers no damaged copy for reuse', async () => {
+  const { leader } = createCluster();
+  const { hash: release } = await leader.deploy();
+  leader.damage(release, 'site.css');
+  await leader.transfers.inspect('shop', { release });
+  for (const request of [{ release, rehash: true as const }, { release }])
+    await expect(leader.transfers.inspect('shop', request)).rejects.toMatchObject({ code: 'verify-failed' });
+});
+
 describe('a deployment of a changed file', () => {
   it('uploads, fetches and stores only that file', async () => {
     const { leader, addNode } = createCluster();

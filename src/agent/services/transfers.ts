@@ -324,11 +324,12 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
   };
 
   return {
-    async inspect(service, { release, compareWith }) {
+    async inspect(service, { release, compareWith, rehash }) {
       const base = host.baseOf(service);
       const path = releasePath(base, release);
+      if (rehash) await verifyRelease(base, release).catch((thrown) => noteDamage(service, thrown));
       // The leader must not reuse a damaged build: on a single host, only another build repairs it.
-      if (!isFresh(service, release)) await (isSuspect(service) ? verifyRelease : compareRelease)(base, release);
+      else if (!isFresh(service, release)) await (isSuspect(service) ? verifyRelease : compareRelease)(base, release);
       const spec = readSpec(path);
       if (spec !== null)
         return { version: readServiceVersion(path), spec, ...(await compare(base, release, spec, compareWith)) };

@@ -65,7 +65,7 @@ export function createServiceJournal(
     const next = { ...definitionAtBegin(definition, record), ...restore, ...(rollback && { watch: rollback.watch }) };
     return {
       compares: [unchanged, update.unchanged, ...claim.compares, ...builds.compares],
-      ops: [definitionOp(next), ...marks, ...claim.ops, ...builds.ops, ...(rollback ? [rollback.block] : [])],
+      ops: [definitionOp(next), ...marks, ...claim.ops, ...builds.ops, ...(rollback?.blocks ?? [])],
     };
   };
 

@@ -63,7 +63,7 @@ export const watchedUntil = ({ watch }: Watched): string | undefined =>
 export function beginRollback(
   definition: Watched | null,
   { id, service, startedAt, deployment: { automatic } }: DeploymentRecord,
-): { watch: Watch; block: Op } | null {
+): { watch: Watch; blocks: Op[] } | null {
   if (automatic === undefined) return null;
   const { updateId, why, cause, nodeId } = automatic;
   if (definition?.watch?.updateId !== updateId || watchedUntil(definition) === undefined)
@@ -79,7 +79,9 @@ export function beginRollback(
   };
   return {
     watch: { ...watch, rollback: { id, cause, nodeId } },
-    block: { put: keys.journalOf(service).quarantined(buildHash), value: JSON.stringify(entry) },
+    blocks: automatic.isDamaged
+      ? []
+      : [{ put: keys.journalOf(service).quarantined(buildHash), value: JSON.stringify(entry) }],
   };
 }
 

@@ -111,6 +111,19 @@ describe('a watched release', () => {
     expect(world.calls).not.toContain('requests h1');
   });
 
+  it('is rolled back without a block if the copy that crashes is damaged', async () => {
+    const world = await watched();
+    crash(world, 'h2', ['2']);
+    const node = world.host('h2').node;
+    world.host('h2').node = (name) => {
+      const info = node(name);
+      Object.assign(info.services?.shop ?? {}, { damaged: [hashOf(world, '2')] });
+      return info;
+    };
+    await world.clock.pass(30_000);
+    expect([world.runs(), await blocked(world)]).toEqual(['1 1 1', []]);
+  });
+
   it('stays once its time is over, and then costs no request', async () => {
     const world = await watched({ watchMs: 10_000 });
     await world.clock.pass(15_000);

@@ -33,6 +33,8 @@ const rest = { leastMs: 1_500, perHostMs: 20 };
 /** The last check may come this long after the end of the watch, ms. */
 const lateMs = 10_000;
 const hourMs = 3_600_000;
+/** A rollback waits at most this long for the hash of the copy that failed, ms. */
+const hashMs = 5_000;
 
 export interface Watcher {
   /** Reads nothing, so that an idle service costs no request (P12). */
@@ -170,6 +172,20 @@ export function createWatcher(
     };
   };
 
+  /** One bad disk must not block a release (P10). A host can prevent only a block that its own reports cause (P9). */
+  const withDamage = async (verdict: Verdict, release: string, hosts: NodeInfo[]): Promise<Verdict> => {
+    const node = hosts.find(({ nodeId }) => nodeId === verdict.nodeId || hosts.length === 1);
+    if (node === undefined) return verdict;
+    const hash = () => deps.agents(node).call(service, 'inspect', { release, rehash: true }, { timeoutMs: hashMs });
+    const isDamaged =
+      summaryOf(node, service)?.damaged?.includes(release) ||
+      (await hash().then(
+        () => false,
+        (thrown: unknown) => asClusterError(thrown).code === 'verify-failed',
+      ));
+    return isDamaged ? { ...verdict, isDamaged } : verdict;
+  };
+
   /** Returns null if the watch continues. */
   const judge = async (definition: Definition, watch: Watch, members: NodeInfo[], forMs: number) => {
     const { rollback } = watch;
@@ -186,7 +202,7 @@ export function createWatcher(
     if (verdict === null) return null;
     return rollback
       ? unblock(definition, watch, verdict.why)
-      : rollBack(definition, watch, verdict, forMs >= lengthMs(watch));
+      : rollBack(definition, watch, await withDamage(verdict, release, hosts), forMs >= lengthMs(watch));
   };
 
   const end = (watch: Watch, epoch: number, ending: Ending | null): Promise<void> =>
