@@ -144,6 +144,8 @@ export interface ServiceProcess {
   latest?: Pick<ServiceProcess, 'incarnation' | 'startedAtMs'>;
   /** The slot in which `web` runs. Pass it wherever the name of a replica selects a process. */
   slot?: Slot;
+  /** With `slot`: the incarnation that was healthy when it got the traffic. */
+  checked?: string;
 }
 
 /** The process of `web` that gets no new request. Until its first start, it is 'exited' and has no incarnation. */

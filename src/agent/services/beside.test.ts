@@ -144,6 +144,26 @@ describe('the process beside web', () => {
     expect(await report()).toMatchObject({ incarnation: beside?.incarnation, beside: { incarnation, updateId: '' } });
   });
 
+  it.each([
+    [500, 'unhealthy', true],
+    [429, 'starting', undefined],
+  ])('that has the traffic and answers a restarted daemon with %i is %s', async (status, state, hasTurned) => {
+    const world = await setUp();
+    await world.startBeside('2.0.0');
+    await world.activate();
+    world.end.abort();
+    await world.clock.pass(1_000);
+    world.probe.mockResolvedValue(httpStatus(status));
+    const [node, end] = [createServiceNode(world), new AbortController()];
+    onTestFinished(() => end.abort());
+    void node.run(end.signal);
+    await world.clock.pass(2_000);
+    expect([node.summaries().shop?.state, world.host.note.mock.lastCall?.[1].turnedUnhealthy]).toEqual([
+      state,
+      hasTurned,
+    ]);
+  });
+
   it('takes over without a flicker in either direction, and soaks only from its switch', async () => {
     const { startBeside, activate, report, commit, call, clock, restart, start, seen } = await setUp();
     await startBeside('2.0.0');

@@ -44,8 +44,6 @@ export interface ProcessRecord extends ServiceProcess {
   /** With `slot`: the series of its process, and that of the process in the other slot that served before. */
   slotSeries?: string;
   formerSeries?: string;
-  /** With `slot`: the incarnation that was healthy when it got the traffic. */
-  checked?: string;
   /** The id of the latest `BesideOrder` whose slot has come to serve. */
   taken?: string;
   /** The disk refused the rollback of this trial, so the known-good release runs without being installed. */
