@@ -27,9 +27,7 @@ export async function selfTest(bundle: string, nodeVersion: string): Promise<str
   new Server().addService(proto.agent, {});
   await Promise.all([
     import('../../daemon/compose/daemon.ts'),
-    import('../../daemon/compose/agent.ts'),
-    import('../../daemon/compose/voter.ts'),
-    import('../../daemon/compose/worker.ts'),
+    import('../../adapters/etcd/store.ts'),
     import('../../config/client.ts'),
     import('../commands/node.ts'),
     import('./audit-manual-command.ts'),

@@ -1,10 +1,19 @@
+/** Assembles a node's etcd: the connections to the store, and the member that a voter runs. */
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
 import { createEtcdMaintenance } from '../../adapters/etcd/maintenance.ts';
 import { createEtcdSnapshots } from '../../adapters/etcd/snapshot.ts';
 import { createEtcdStore } from '../../adapters/etcd/store.ts';
-import { storePrefix } from '../../config/node.ts';
+import { prepareEtcdStart } from '../../cluster/members/bootstrap.ts';
+import { etcdTlsPaths, storePrefix } from '../../config/node.ts';
+import { ClusterError } from '../../errors.ts';
+import { isOnTrialOrProbation } from '../../guard/trial/trial-view.ts';
 import type { RaftAdmin } from '../../ports/raft.ts';
 import type { SnapshotSource, Store } from '../../ports/store.ts';
+import { etcdRevokedFile } from '../certificates/etcd-revoked.ts';
+import { etcdArgv } from '../etcd/argv.ts';
 import { externalEtcdAdmin } from '../etcd/external.ts';
+import { createEtcdMember, type EtcdMember } from '../etcd/member.ts';
 import { otherMembers } from '../etcd/other-members.ts';
 import type { StoreContext } from './context.ts';
 
@@ -41,4 +50,28 @@ export function composeStores({ config, managed, etcdTls: tls, clock, boot }: St
     return Promise.all([admin.close(), store.close(), own.close()]);
   };
   return { own, store, admin, snapshots, close };
+}
+
+/** Returns the node's etcd member, or null if it runs none. */
+export function composeMember(context: StoreContext): EtcdMember | null {
+  const { config, managed, boot, paths, clock, logger } = context;
+  if (managed === null) return null;
+  const { nodeId } = config;
+  return createEtcdMember({
+    clock,
+    logger,
+    binary: managed.binary,
+    dataDir: boot.etcd,
+    pidFile: join(paths.run, 'etcd.pid'),
+    logFile: join(paths.log, 'etcd.log'),
+    probe: { address: managed.client, tls: context.etcdTls },
+    comparesData: () => !isOnTrialOrProbation(config.base),
+    argv: () => {
+      const start = prepareEtcdStart(boot, nodeId, managed.peer);
+      if (start.kind === 'wait') throw new ClusterError('operator-needed', start.reason, { nodeId, next: start.next });
+      const list = etcdRevokedFile(boot.data);
+      const revoked = existsSync(list) ? list : undefined;
+      return etcdArgv({ name: nodeId, dataDir: boot.etcd, ...managed, tls: etcdTlsPaths(config), revoked, start });
+    },
+  });
 }

@@ -4,7 +4,7 @@
  * - Every node: context.ts (configuration, release, certificates), self.ts (own status), agent.ts (AgentService),
  *   services.ts (the applications on its host).
  * - A worker: worker.ts.
- * - A voter: member.ts, and voter.ts, which lists its parts.
+ * - A voter: voter.ts, which lists its parts.
  */
 
 import { systemClock } from '../../adapters/system-clock.ts';
@@ -17,9 +17,10 @@ import type { ReleaseRef } from '../../ports/release-info.ts';
 import { writeEtcdRevoked } from '../certificates/etcd-revoked.ts';
 import { renewAtStart } from '../certificates/renew.ts';
 import type { NodeLifecycle } from '../lifecycle/parts.ts';
+import { composeLocalWork } from './agent.ts';
 import { nodeContext, storeContext } from './context.ts';
-import { composeMember, startEarly } from './member.ts';
-import type { VoterHost } from './voter.ts';
+import { composeVoter, type VoterHost } from './voter.ts';
+import { composeWorker } from './worker.ts';
 
 export interface ComposedNode {
   life: NodeLifecycle;
@@ -35,7 +36,7 @@ export interface NodeRequest extends VoterHost {
   logger: Logger;
 }
 
-/** Loads only the code of the node's role, and may start its member. Throws as `nodeContext` and `storeContext` do. */
+/** Starts nothing and opens no connection. Throws as `nodeContext` and `storeContext` do. */
 export async function composeNode({
   config,
   bundle,
@@ -47,21 +48,17 @@ export async function composeNode({
   await renewAtStart({ config, data, clock: systemClock, logger });
   const context = await nodeContext(config, bundle, logger);
   const { incarnation, release } = context;
-  const composeWork = async () => (await import('./agent.ts')).composeLocalWork(context, runInDaemon);
-  if (config.role === 'worker')
-    return { life: (await import('./worker.ts')).composeWorker(context, await composeWork()), incarnation, release };
+  const work = composeLocalWork(context, runInDaemon);
+  const isWorker = config.role === 'worker';
   // etcd needs the revocation list from its first handshake on.
-  await writeEtcdRevoked(data, context.revoked.list(), logger);
-  if (!canIssue(data)) {
+  if (!isWorker) await writeEtcdRevoked(data, context.revoked.list(), logger);
+  if (!isWorker && !canIssue(data)) {
     const next = 'for a local cluster, run claudecluster dev up again';
     logger.warn(
       { next },
       'this cluster was created before voters issued certificates: certificates are not renewed, and no host can join',
     );
   }
-  const withStore = storeContext(context);
-  const member = composeMember(withStore);
-  await startEarly(withStore, member, host.findEtcd);
-  const life = (await import('./voter.ts')).composeVoter(withStore, await composeWork(), member, host);
+  const life = isWorker ? composeWorker(context, work) : composeVoter(storeContext(context), work, host);
   return { life, incarnation, release };
 }

@@ -18,7 +18,6 @@ import { maxReportBytes } from '../../cluster/members/records.ts';
 import { watchDamaged } from '../../cluster/reconcilers/damaged-releases.ts';
 import { runSelfMaintenance } from '../../cluster/self-maintenance.ts';
 import { reportAuditHead } from '../audit-head.ts';
-import type { EtcdMember } from '../etcd/member.ts';
 import { createVoterLifecycle } from '../lifecycle/node.ts';
 import type { NodeLifecycle } from '../lifecycle/parts.ts';
 import { excludedVoterControl } from '../redirect-control.ts';
@@ -27,7 +26,7 @@ import { createWriteProbe } from '../write-probe.ts';
 import type { LocalWork } from './agent.ts';
 import { composeCluster, composeNotifications, composePresence, type VoterCore } from './cluster.ts';
 import type { StoreContext } from './context.ts';
-import { composeStores } from './etcd.ts';
+import { composeMember, composeStores } from './etcd.ts';
 import { type FindEtcd, requireEtcd, watchNextEtcd, withEtcdCheck } from './etcd-binary.ts';
 import { composeServices, type LocalServices } from './services.ts';
 import { runAdmission } from './voter-admission.ts';
@@ -44,17 +43,13 @@ export interface VoterHost {
 }
 
 /** Starts nothing and opens no connection. */
-export function composeVoter(
-  context: StoreContext,
-  work: LocalWork,
-  member: EtcdMember | null,
-  { findEtcd, restart }: VoterHost,
-): NodeLifecycle {
+export function composeVoter(context: StoreContext, work: LocalWork, { findEtcd, restart }: VoterHost): NodeLifecycle {
   const { config, clock, logger, tls, release, audit } = context;
   const { nodeId, base, own, heartbeatMs } = config;
   const { tasks, verifier } = work;
   const stores = composeStores(context);
   const { store, admin } = stores;
+  const member = composeMember(context);
   const instances = () => local.heartbeatFields(maxReportBytes);
   const presence = composePresence(context, { stores, member, verifier, instances, draining: tasks.draining });
   const clientPool = new GrpcClientPool({ tls, proto: context.proto });

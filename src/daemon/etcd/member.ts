@@ -50,7 +50,6 @@ export interface EtcdMemberState {
 export interface EtcdMember {
   /**
    * Stops any orphaned etcd on this data directory, then starts. Throws ClusterError if the orphan cannot be stopped.
-   * Does nothing once the member has been started.
    */
   start(): Promise<void>;
   /** Resolves when it serves clients, which needs a quorum of its group; rejects only when `signal` aborts. */
@@ -130,7 +129,6 @@ export function createEtcdMember(options: EtcdMemberOptions): EtcdMember {
 
   return {
     async start() {
-      if (current.phase !== 'idle') return;
       for (const file of [options.pidFile, options.logFile]) mkdirSync(dirname(file), { recursive: true });
       mkdirSync(options.dataDir, { recursive: true, mode: 0o700 });
       await stopOrphanedEtcd(options, stopGraceMs);

@@ -4,7 +4,7 @@ import { expect, it, vi } from 'vitest';
 import { tempDir } from '../../../test/support/temp.ts';
 import { systemClock as clock } from '../../adapters/system-clock.ts';
 import type { StoreContext } from './context.ts';
-import { composeMember, startEarly } from './member.ts';
+import { composeMember } from './etcd.ts';
 
 vi.mock('../../cluster/members/bootstrap.ts', () => ({ prepareEtcdStart: () => ({ kind: 'existing' }) }));
 
@@ -27,21 +27,16 @@ it.each([
   writeFileSync(binary, script.join('\n'), { mode: 0o755 });
   writeFileSync(join(base, file), '{}');
   const managed = { binary, client: '127.0.0.1:1', peer: '127.0.0.1:2' };
-  const context = {
+  const member = composeMember({
     config: { nodeId: 'n1', base, etcd: managed, tls: {} },
     managed,
     boot: { etcd: join(base, 'data'), data: base },
     paths: { run: base, log: base },
     clock,
     logger: { error: vi.fn(), warn: vi.fn(), info: vi.fn() },
-  } as unknown as StoreContext;
-  const member = composeMember(context);
+  } as unknown as StoreContext);
+  await member?.start();
   try {
-    await startEarly(context, member, null);
-    const early = member?.state().pid;
-    await member?.start();
-    // Only in an update does it start early, and then it is not started again.
-    expect(early).toBe(file === 'nothing' ? null : (member?.state().pid ?? 'running'));
     await expect.poll(() => existsSync(`${binary}.env`)).toBe(true);
     expect(readFileSync(`${binary}.env`, 'utf8').trim()).toBe(expected);
   } finally {
