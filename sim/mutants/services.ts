@@ -123,6 +123,12 @@ const deploymentMutants: Mutant[] = [
     'report.lastRollback?.verifying &&',
     'false &&',
   ]),
+  mutant(
+    'a power cut erases the page that a migration broke',
+    'blame',
+    ['agent/services/smoke.ts', 'if (testOf(name) === test)', 'if (false)'],
+    ['deploy/4-plan/blame.ts', ' ?? task.failure?.lostPage', ''],
+  ),
   mutant('a release excuses itself by writing into its files', 'P10', [
     'guard/service/run.ts',
     '!readOnlyReleases ||',

@@ -2,7 +2,7 @@
 
 import { keys } from '../../src/base/store-keys.ts';
 import type { NodeRole } from '../../src/ports/membership.ts';
-import type { SimDisk } from '../world/disk.ts';
+import { newDir, type SimDisk } from '../world/disk.ts';
 import { endProc, newProc, type Proc } from '../world/scheduler.ts';
 import { startAsking } from './balancer.ts';
 import { SimDaemon } from './daemon.ts';
@@ -32,7 +32,10 @@ export class SimHost implements Host {
     this.id = id;
     this.role = role;
     this.instances = world.services.map((service) => new SimInstance(this, service));
-    this.disks = [world.mount(id, this), ...this.instances.map(({ disk }) => disk)];
+    const own = world.mount(id, this);
+    own.setNames([{ ...own.parent('/data'), node: newDir() }], 0);
+    own.syncAll();
+    this.disks = [own, ...this.instances.map(({ disk }) => disk)];
     world.mount(`${id}.run`, this);
   }
 

@@ -43,6 +43,7 @@ async function setUp(
     process: () => ({ ...running, incarnation: 'old', port: 1 }),
     beside: () => beside,
     listener: async () => listener,
+    note: () => {},
   } as unknown as ServiceHost;
   const clock = steppedClock();
   const asked: string[] = [];
@@ -133,10 +134,20 @@ describe('a smoke test', () => {
     expect({ ...tests.report('shop'), failure: undefined }).toEqual({ updateId: 'd1', ...found });
   });
 
-  it('finds such a page in a process that never becomes healthy', async () => {
-    const { check, tests } = await setUp([500], [500], {}, 'all', { worked });
+  it('finds such a page in a process that never becomes healthy, and the next daemon knows it', async () => {
+    const { check, tests, newDaemon } = await setUp([500], [500], {}, 'all', { worked });
     await check(tests, false).then(() => check(tests, false));
-    expect(tests.report('shop')).toMatchObject({ state: 'due', lostPage: '/' });
+    expect(newDaemon().report('shop')).toMatchObject({ state: 'due', lostPage: '/' });
+  });
+
+  it('that failed in place is repeated with the previous release, also by the next daemon', async () => {
+    const { check, newDaemon, beside } = await setUp([200], [500], {}, 'all', { inPlace: true });
+    await check();
+    const next = newDaemon();
+    expect(next.report('shop')?.previous).toBe('awaited');
+    Object.assign(beside, { release: 'previous', updateId: null });
+    await check(next);
+    expect(newDaemon().report('shop')?.previous).toBe('fails');
   });
 
   it('outlasts its daemon, and stores no part of a response', async () => {

@@ -66,16 +66,20 @@ const stored = z.object({
   pages: z.array(
     z.object({ page: z.string(), listed: z.boolean(), before: pageResult.nullable(), worked: pageResult.optional() }),
   ),
+  /** In place: until when the previous release is expected back, to show whether it fails the page too. */
+  recheckUntilMs: z.number().optional(),
 });
 
 type Test = z.infer<typeof stored> & {
   running?: Promise<void> | undefined;
   excerpt?: string[] | undefined;
-  /** In place: until when the previous release is expected back, to show whether it fails the page too. */
-  recheckUntilMs?: number;
   /** When an unhealthy process gets its next request. */
   sampleAtMs?: number;
 };
+
+interface TestDeps extends SmokeDeps {
+  save(name: string, test: Test): void;
+}
 
 /** A check waits this long for the pages, so that quick ones cost no further check, ms. */
 const checkWaitMs = 300;
@@ -86,8 +90,12 @@ export function createSmokeTests(deps: SmokeDeps): SmokeTests {
   const tests = new Map<string, Test | undefined>();
   const fileOf = (name: string): string => join(nodePaths(deps.own).data, `smoke-${name}.json`);
   const testOf = (name: string): Test | undefined => {
-    if (!tests.has(name)) tests.set(name, stored.safeParse(readFields(fileOf(name))).data);
-    return tests.get(name);
+    if (tests.has(name)) return tests.get(name);
+    const test = stored.safeParse(readFields(fileOf(name))).data;
+    // The stored time may be from another boot.
+    if (test?.recheckUntilMs) test.recheckUntilMs = clock.nowMs() + recheckWithinMs;
+    tests.set(name, test);
+    return test;
   };
   /** The schema drops the excerpts, which may contain secrets. */
   const save = (name: string, test: Test): void => {
@@ -134,9 +142,9 @@ export function createSmokeTests(deps: SmokeDeps): SmokeTests {
         return null;
       }
       if (startedBy !== report.updateId) return null;
-      if (!passed && report.state === 'due') void sampleUnhealthy(deps, name, test, process, spec);
+      if (!passed && report.state === 'due') void sampleUnhealthy({ ...deps, save }, name, test, process, spec);
       if (passed && report.state !== 'failed' && test.running === undefined) {
-        const requests = start(name, test, () => run(deps, name, test, process, spec));
+        const requests = start(name, test, () => run({ ...deps, save }, name, test, process, spec));
         await within(clock, checkWaitMs, requests);
       }
       if (report.failure !== undefined) {
@@ -205,7 +213,7 @@ export function askerOf(
 
 /** A migration may break the health check too. Late in `ready`, this finds out whether a page fails with it. */
 async function sampleUnhealthy(
-  deps: SmokeDeps,
+  deps: TestDeps,
   name: string,
   test: Test,
   process: ServiceProcess,
@@ -218,20 +226,23 @@ async function sampleUnhealthy(
     const got = await askerOf(deps, name, process, page, spec)(pageTimeoutMs);
     // The rollback cuts a request, so only a status counts.
     if (test.report.state !== 'due' || !got?.status) break;
-    noteLoss(test, page, isFailure(got));
+    noteLoss(deps, name, test, page, isFailure(got));
     if (isFailure(got)) break;
   }
   test.sampleAtMs = clock.nowMs() + spec.readyMs / 8;
 }
 
-function noteLoss({ report }: Test, page: string, isLost: boolean): void {
-  if (isLost) report.lostPage = page;
-  else if (report.lostPage === page) delete report.lostPage;
+/** The guard may roll back before the test ends, so each change is stored at once. */
+function noteLoss({ save }: TestDeps, name: string, test: Test, page: string, isLost: boolean): void {
+  if (isLost === (test.report.lostPage === page)) return;
+  if (isLost) test.report.lostPage = page;
+  else delete test.report.lostPage;
+  save(name, test);
 }
 
 /** If the process ends meanwhile, its successor gets the remaining pages. */
 async function run(
-  deps: SmokeDeps,
+  deps: TestDeps,
   name: string,
   test: Test,
   process: ServiceProcess,
@@ -249,13 +260,13 @@ async function run(
       if (got) last = { status: got.status, end: got.end };
       test.excerpt = got?.excerpt;
       // The page may crash the process before its last attempt.
-      if (worked && isFailure(got)) noteLoss(test, page, true);
+      if (worked && isFailure(got)) noteLoss(deps, name, test, page, true);
       return got;
     };
     const result = await testPage({ clock, spec, startedAtMs, listed, ask, askOld: async () => worked ?? askOld() });
     if (result === 'gone') return;
     if (result !== 'passed') delete report.lostPage;
-    if (worked) noteLoss(test, page, result !== 'passed');
+    if (worked) noteLoss(deps, name, test, page, result !== 'passed');
     if (result !== 'passed') {
       const { attempts, got } = result;
       // A dependency may have failed since the old process answered.

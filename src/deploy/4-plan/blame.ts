@@ -28,6 +28,14 @@ export function failureFor({ record, task }: Host, kind: FailureKind, seen: stri
   return failureOf(task, kind, seen.slice(0, 300), wanted, next);
 }
 
+/** Returns the page that the task's release has failed since the migration. A host with a full disk may forget it. */
+export function lostPageOf(host: Host): Pick<HostFailure, 'lostPage'> | undefined {
+  const { record, task } = host;
+  const lostPage = smokeOf(host)?.lostPage ?? task.failure?.lostPage;
+  const lost = workedOn(record.deployment, task.nodeId).find(({ page }) => page === lostPage);
+  return lost && { lostPage: lost.page };
+}
+
 /** Hosts that switch together fail together, before the record shows the failure of any. */
 function keepsOutput({ record, task }: Host): boolean {
   if (record.deployment.overlap && !isOpen(task))
@@ -70,9 +78,9 @@ function judgeRollback(host: Host, last: ServiceRollback): HostFailure {
   if (last.verifying && last === report.lastBeside) return causedByDamage(record, failure, undefined);
   if (last.excuse !== null)
     return { ...failure, kind: 'unknown', seen: last.excuse.seen, next: last.excuse.next, excused: true };
-  const { failure: smoke, previous, state, lostPage } = smokeOf(host) ?? {};
-  const lost = workedOn(record.deployment, task.nodeId).find(({ page }) => page === lostPage);
-  if (lost) failure.lostPage = lost.page;
+  const { failure: smoke, previous, state } = smokeOf(host) ?? {};
+  const lost = lostPageOf(host);
+  Object.assign(failure, lost);
   if (state === 'running' && last.cause === 'boots') failure.seen += ', while its smoke test requested a page';
   if (smoke !== undefined) {
     const ofPage = { ...failure, seen: describeSmoke(host, smoke), smoke };

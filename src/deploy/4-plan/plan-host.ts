@@ -36,7 +36,7 @@ import {
   timingOf,
 } from '../model/task-rules.ts';
 import { waitForCatchUp } from '../quorum/verdict.ts';
-import { causedByDamage, failureFor, failureOfRollback, seconds } from './blame.ts';
+import { causedByDamage, failureFor, failureOfRollback, lostPageOf, seconds } from './blame.ts';
 import { dependencyLimitMs } from './plan-errors.ts';
 import { drainMsOf, drainStep, needsLastResort, waitForDrain } from './plan-rotation.ts';
 import { describeSmoke, smokeLimitMs, smokeOf } from './plan-smoke.ts';
@@ -325,7 +325,7 @@ function isAsWanted({ record, task, report }: Host): boolean {
 /** Rolls an open trial back. Without one there is nothing to undo. */
 export function giveUp(host: Host, kind: FailureKind, seen: string): DeploymentStep {
   const failure = failureFor(host, kind, seen);
-  return isOnTrial(host) ? drainAndRollBack(host, failure) : failedStep(failure);
+  return isOnTrial(host) ? drainAndRollBack(host, { ...failure, ...lostPageOf(host) }) : failedStep(failure);
 }
 
 /** An instance that serves leaves the rotation first. */

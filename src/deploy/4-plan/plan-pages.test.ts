@@ -53,6 +53,29 @@ describe('a page that worked before the migration', () => {
     expect(describeBreakage({ ...record, deployment })).toContain('The snapshot from before it is abababab of h2');
   });
 
+  it('blocks nothing if the host forgets its smoke test after the rollback', async () => {
+    const world = await runningShop({ port });
+    const started = await afterJob(world);
+    await world.until(started, ({ waiting }) => waiting?.code === 'stability');
+    answer(world, 500);
+    const host = world.host('h1');
+    host.findings.smoke = { updateId: started.id, state: 'failed', lostPage: '/' };
+    host.instance('shop').starts += 1;
+    intercept(world, 'h1', 'rollback', () => delete host.findings.smoke);
+    const { deployment, operatorMust } = await world.until(started);
+    expect([deployment?.blocked, operatorMust]).toEqual([undefined, expect.stringContaining('since the migration')]);
+  });
+
+  it('blocks nothing if no host can request it from the previous release', async () => {
+    const world = await runningShop({ port });
+    const started = await afterJob(world);
+    crash(world, started);
+    for (const nodeId of world.hosts.keys())
+      intercept(world, nodeId, 'pages', () => Promise.reject(new ClusterError('unavailable', 'off')));
+    const { outcome, deployment } = await world.until(started);
+    expect([outcome, deployment?.blocked]).toEqual(['rolled-back', undefined]);
+  });
+
   it('blocks a release that fails it alone', async () => {
     const world = await runningShop({ port });
     const started = await afterJob(world);

@@ -67,9 +67,10 @@ export function findBreakage(record: Checked): HostFailure | undefined {
 
 /** A release that has lost a page is blocked only once the previous one has shown that it still answers it. */
 export function mayBeMigrationsFault(record: DeploymentRecord): boolean {
-  if (record.deployment.pages?.before === undefined) return false;
-  const isOpen = record.outcome === null && record.deployment.pages.after === undefined;
-  return isOpen ? record.tasks.some(({ failure }) => failure?.lostPage) : findBreakage(record) !== undefined;
+  const { paths = [], after = [] } = record.deployment.pages ?? {};
+  const isUnproven = (page: string): boolean => !after.some(({ results }) => isAnswered(results[paths.indexOf(page)]));
+  const lost = record.tasks.flatMap(({ failure }) => failure?.lostPage ?? []);
+  return lost.some(isUnproven) || findBreakage(record) !== undefined;
 }
 
 /** Returns null unless the migration has broken both releases. Like the next one, it quotes nothing of the application. */
