@@ -142,19 +142,8 @@ export class SimClusterChecker implements ClusterChecker {
   private block(service: string, release: string): void {
     const { world } = this;
     world.count('blocked');
-    const crashes = ({ checker, copies, portWanted }: Instance): boolean =>
-      checker.committed === release && (portWanted || (copies.everDamaged.has(release) && copies.isIntact(release)));
-    const isWatched = world.definition(service)?.watch?.release === release;
-    const exemption =
-      isWatched &&
-      world.instancesOf(service).some(crashes) &&
-      '`watch` counts the crashes of a taken port or before a repair';
     if (!this.suspects.has(release))
-      world.violate(
-        'blame',
-        `${service} ${world.label(release)} is blocked, but it never failed by its own fault`,
-        exemption,
-      );
+      world.violate('blame', `${service} ${world.label(release)} is blocked, but it never failed by its own fault`);
     // The leader lifts this block when the rollback target recovers from the outage.
     if (world.outages.has(service)) this.forgiven.add(release);
     this.blocked.set(release, (this.running.get(service) ?? this.ended.at(-1))?.id ?? '');

@@ -251,6 +251,7 @@ it("the leader's commands and their results lose no field, and the audit log get
       {},
       {
         unanswered: 'no response within 5s',
+        crashExcuse: 'the disk is full',
         smoke: { updateId: 'd', state: 'running' },
         rebooting: true,
         ...fakeReport,

@@ -116,8 +116,8 @@ export interface Deployment {
     why: string;
     cause: 'errors' | 'crash-loop';
     nodeId: string | null;
-    /** The copy that failed is damaged, so the release is not blocked. */
-    isDamaged?: true;
+    /** The host that may have caused the failure, and how. The release is then not blocked. */
+    excuse?: string;
   };
   /** Members stop only while the others have a quorum. `release` has the commands for hosts whose own release has none. */
   quorum?: {

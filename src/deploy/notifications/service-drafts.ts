@@ -42,10 +42,8 @@ export function deploymentStarted(record: DeploymentRecord): NotificationDraft {
 export function automaticRollback(record: DeploymentRecord): NotificationDraft[] {
   const { id: subject, service, target, deployment } = record;
   if (deployment?.automatic === undefined) return [];
-  const { updateId: undoes, why, cause, nodeId } = deployment.automatic;
-  const blame = deployment.automatic.isDamaged
-    ? 'Its files are damaged, so it is not blocked'
-    : 'That release is blocked';
+  const { updateId: undoes, why, cause, nodeId, excuse } = deployment.automatic;
+  const blame = excuse ? `That release is not blocked (${excuse})` : 'That release is blocked';
   const text = `${service} failed after its deployment: ${why}. ${blame}, and the leader rolls back to ${target.version}. Details: claudecluster updates show ${subject}`;
   const data = { ...describe(record).data, undoes, cause, nodeId };
   return [{ type: 'deployment.automatic-rollback', subject, text, data }];

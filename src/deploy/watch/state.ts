@@ -79,7 +79,7 @@ export function beginRollback(
   };
   return {
     watch: { ...watch, rollback: { id, cause, nodeId } },
-    blocks: automatic.isDamaged
+    blocks: automatic.excuse
       ? []
       : [{ put: keys.journalOf(service).quarantined(buildHash), value: JSON.stringify(entry) }],
   };

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { fakeServices, type World } from '../../../test/support/fake-services.ts';
+import { fakeServices, intercept, type World } from '../../../test/support/fake-services.ts';
 import { keys } from '../../base/store-keys.ts';
 import { append } from '../../cluster/notifications/outbox.ts';
 import { ClusterError } from '../../errors.ts';
@@ -122,6 +122,28 @@ describe('a watched release', () => {
     };
     await world.clock.pass(30_000);
     expect([world.runs(), await blocked(world)]).toEqual(['1 1 1', []]);
+  });
+
+  it.each([
+    ['h2', [], 'not blocked (h2: the disk is full)'],
+    ['h3', ['2'], 'That release is blocked'],
+  ])('that crashes on h2, while %s reports an external cause, blocks %j', async (nodeId, versions, text) => {
+    const world = await watched();
+    crash(world, 'h2', ['2']);
+    Object.assign(world.host(nodeId).findings, { crashExcuse: 'the disk is full' });
+    await world.clock.pass(30_000);
+    expect([world.runs(), await blocked(world)]).toEqual(['1 1 1', versions]);
+    const { deployments } = await world.control.show('shop');
+    const record = await world.deployments.journalOf('shop').get(deployments[0]?.id ?? '');
+    expect(record && automaticRollback(record)[0]?.text).toContain(text);
+  });
+
+  it('is not blocked if the host that crashes cannot be asked for the cause', async () => {
+    const world = await watched();
+    crash(world, 'h2', ['2']);
+    intercept(world, 'h2', 'report', () => Promise.reject(new ClusterError('unavailable', 'off')));
+    await world.clock.pass(120_000);
+    expect([world.runs(), await blocked(world)]).toEqual(['1 2 1', []]);
   });
 
   it('stays once its time is over, and then costs no request', async () => {

@@ -172,8 +172,8 @@ export function createWatcher(
     };
   };
 
-  /** One bad disk must not block a release (P10). A host can prevent only a block that its own reports cause (P9). */
-  const withDamage = async (verdict: Verdict, release: string, hosts: NodeInfo[]): Promise<Verdict> => {
+  /** One bad host must not block a release (P10). A host can prevent only a block that its own reports cause (P9). */
+  const withExcuse = async (verdict: Verdict, release: string, hosts: NodeInfo[]): Promise<Verdict> => {
     const node = hosts.find(({ nodeId }) => nodeId === verdict.nodeId || hosts.length === 1);
     if (node === undefined) return verdict;
     const hash = () => deps.agents(node).call(service, 'inspect', { release, rehash: true }, { timeoutMs: hashMs });
@@ -183,7 +183,15 @@ export function createWatcher(
         () => false,
         (thrown: unknown) => asClusterError(thrown).code === 'verify-failed',
       ));
-    return isDamaged ? { ...verdict, isDamaged } : verdict;
+    // The report follows the hash, so it shows a repair that has overtaken the hash.
+    const report = () => deps.agents(node).call(service, 'report', {}, { timeoutMs: reportTimeoutMs });
+    const seen = isDamaged
+      ? 'its files are damaged'
+      : await report().then(
+          ({ crashExcuse }) => crashExcuse,
+          () => 'the daemon does not respond',
+        );
+    return seen ? { ...verdict, excuse: `${node.nodeId}: ${seen}` } : verdict;
   };
 
   /** Returns null if the watch continues. */
@@ -202,7 +210,7 @@ export function createWatcher(
     if (verdict === null) return null;
     return rollback
       ? unblock(definition, watch, verdict.why)
-      : rollBack(definition, watch, await withDamage(verdict, release, hosts), forMs >= lengthMs(watch));
+      : rollBack(definition, watch, await withExcuse(verdict, release, hosts), forMs >= lengthMs(watch));
   };
 
   const end = (watch: Watch, epoch: number, ending: Ending | null): Promise<void> =>

@@ -12,6 +12,7 @@ import { completeReleases, readDamage } from '../trial/release-integrity.ts';
 import { endedTrialFile, type Trial } from '../trial/trial-file.ts';
 import { openTrial, readInstalled, readLastRollback, readTrialView } from '../trial/trial-view.ts';
 import { reportCounts } from './counts.ts';
+import { readCrashExcuse } from './crash-excuse.ts';
 import { readVerdict } from './damage.ts';
 import { diskFullCause, findExternalCause, type TrialFacts } from './external-cause.ts';
 import { isStopped, readProcess, readProgress, readRecord, readRevisions, runFile, specOf } from './files.ts';
@@ -25,7 +26,7 @@ export type ServiceRollbackRecord = RollbackRecord & ServiceRollback;
 
 export interface InstanceOnDisk
   extends Pick<InstanceReport, 'trial' | 'excuse' | 'lastRollback' | 'installed' | 'staged' | 'changed' | 'secrets'>,
-    Pick<InstanceReport, 'lastBeside' | 'requests' | 'requestsAfter' | 'undecided' | 'floor'> {
+    Pick<InstanceReport, 'lastBeside' | 'requests' | 'requestsAfter' | 'undecided' | 'floor' | 'crashExcuse'> {
   /** By `claudecluster stop`. */
   stopped: boolean;
 }
@@ -49,6 +50,7 @@ export function readInstance(
     excuse: trial === null ? null : findExternalCause(observeTrial(reader, trial, options.note ?? null)),
     lastRollback: readServiceRollback(reader),
     ...readLastBeside(reader),
+    ...readCrashExcuse(reader, installed),
     ...reportCounts(reader),
     installed,
     staged: [...new Set([...complete.filter((hash) => !changed.some((one) => one.release === hash)), emptyRelease])],

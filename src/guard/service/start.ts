@@ -4,14 +4,15 @@ import { join } from 'node:path';
 import { quietly, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { readFields } from '../../base/strict-fields.ts';
-import { crashCounting, type OutOfMemory } from '../../ports/services.ts';
+import { crashCounting, type OutOfMemory, type Slot } from '../../ports/services.ts';
 import { isWebHere } from '../../services/assignment.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { hasProcesses, isSlot, specOfProcess } from '../../services/spec.ts';
 import type { GuardDeps, GuardResult } from '../trial/guard.ts';
 import type { Trial } from '../trial/trial-file.ts';
 import { openTrial, readInstalled } from '../trial/trial-view.ts';
-import { environmentCause } from './external-cause.ts';
+import { readWatched, writeCrashExcuse } from './crash-excuse.ts';
+import { environmentCause, findStartCause } from './external-cause.ts';
 import {
   changeProgress,
   isStopped,
@@ -225,10 +226,12 @@ export function afterExit(deps: ServiceGuardDeps, exit: ServiceExit, replica?: s
     writeRunFile(deps, processFile(replica), { ...latest, state: 'exited', why, recycled: true });
     return;
   }
+  const counts = how === 'itself' && trial?.id !== latest.trialId;
+  if (counts) explainCrash(deps, latest, slot);
   const atMs = [...(latest.recentCrashes?.atMs ?? []), deps.clock.nowMs()].slice(-crashCounting.max);
   writeRunFile(deps, processFile(replica), {
     ...latest,
-    ...(how === 'itself' && trial?.id !== latest.trialId && { recentCrashes: { atMs, why } }),
+    ...(counts && { recentCrashes: { atMs, why } }),
     ...(how === 'itself' && { outOfMemory: exit.outOfMemory }),
     ...(slot !== undefined && { exit: { exitCode, signal } }),
     state: stoppedManually ? 'stopped' : 'exited',
@@ -247,6 +250,23 @@ export function afterExit(deps: ServiceGuardDeps, exit: ServiceExit, replica?: s
     quietly(() => writeJsonAtomic(nodePaths(deps.base).lastExit, lastExit, deps.disk));
   } else if (latest.counted)
     changeProgress(deps, trial, ({ bootsUsed }) => ({ bootsUsed: Math.max(0, bootsUsed - 1) }));
+}
+
+/** Judges a crash as a trial does, but without the log, because reading it would delay the next start. */
+function explainCrash(deps: ServiceGuardDeps, { release, secrets, port }: ProcessRecord, slot?: Slot): void {
+  if (release !== readWatched(deps.base)) return;
+  // The port of `web` explains no crash of a worker.
+  const facts = { ...factsOf(deps, release, secrets, slot), ...(port === null && { portTaken: false }) };
+  const cause = findStartCause({
+    facts,
+    port,
+    modified: false,
+    portWasTaken: false,
+    crashes: 1,
+    note: null,
+    logTail: [],
+  });
+  if (cause !== null) writeCrashExcuse(deps, release, cause.seen);
 }
 
 export function describeExit({ how, why, exitCode, signal }: ServiceExit): string {

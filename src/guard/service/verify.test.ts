@@ -4,6 +4,7 @@ import { expect, it } from 'vitest';
 import { createHost, type Host } from '../../../test/support/service-guard.ts';
 import { ClusterError } from '../../errors.ts';
 import { specFile } from '../../release/service-tree.ts';
+import { addServiceRelease } from '../../services/testing/service-tree.ts';
 import { summariseDamage } from './damage.ts';
 import { applyRequest } from './requests.ts';
 import { hashNeededReleases } from './verify.ts';
@@ -99,6 +100,54 @@ it('an import that repairs the release on trial does not hide its damage', async
   crashThreeTimes(host);
   await watchTrial(host.deps);
   expect(host.view().lastRollback?.damage).toContain('does not match');
+});
+
+async function commitWatched(host: Host, port: number | null = 3000): Promise<string> {
+  const release = addServiceRelease(host.base, { v: 2, port, watchMs: 600_000 });
+  await host.activate(release);
+  host.start();
+  await host.commit();
+  return release;
+}
+
+it.each([
+  [{}, undefined],
+  [{ portTaken: true }, expect.stringContaining('another process listens')],
+  [{ diskFull: true }, 'the disk is full or not writable'],
+  [{ missing: ['TOKEN'] }, 'TOKEN is not set'],
+])('a host with %j explains the crash of a watched release for as long as it counts', async (facts, excuse) => {
+  const host = await installedHost();
+  await commitWatched(host);
+  const usual = host.world.facts;
+  host.world.facts = { ...usual, ...facts };
+  host.start('itself');
+  host.world.facts = usual;
+  host.start('itself');
+  expect(host.view().crashExcuse).toEqual(excuse);
+  await host.deps.clock.sleep(600_000);
+  expect(host.view().crashExcuse).toBeUndefined();
+});
+
+it('a taken port explains no crash of a process without a port', async () => {
+  const host = await installedHost();
+  await commitWatched(host, null);
+  host.world.facts.portTaken = true;
+  host.start('itself');
+  expect(host.view().crashExcuse).toBeUndefined();
+});
+
+it('an import that repairs a watched release does not hide why it crashed', async () => {
+  const host = await installedHost();
+  const release = await commitWatched(host);
+  const excuseAfterImport = () =>
+    applyRequest(host.deps, { verb: 'import', release: host.v2 }).then(() => host.view().crashExcuse);
+  crashThreeTimes(host);
+  expect(await excuseAfterImport()).toBeUndefined();
+  const repair = damage(host, release);
+  host.deps.releases.import = async () => repair();
+  expect(await excuseAfterImport()).toBe('its files were damaged');
+  await host.activate(host.v2, 'd-3');
+  expect(host.view().crashExcuse).toBeUndefined();
 });
 
 it('a release that can write into its files is not excused by their damage', async () => {

@@ -9,6 +9,7 @@ import { emptyRelease } from '../../services/base-directory.ts';
 import { completeReleases, markDamaged, unmarkDamaged } from '../trial/release-integrity.ts';
 import type { Trial } from '../trial/trial-file.ts';
 import { openTrial, readInstalled } from '../trial/trial-view.ts';
+import { hasRecentCrash, readWatched, writeCrashExcuse } from './crash-excuse.ts';
 import { damagedTrialFile, hasMarks, isOnDisk, neededReleases, summariseDamage, unverifiedFile } from './damage.ts';
 import type { ServiceGuardDeps, ServiceReleases } from './ports.ts';
 
@@ -81,12 +82,15 @@ export async function hashFailedRelease(deps: HashDeps): Promise<string[]> {
   return why === '' ? [] : [`the release that failed is damaged: ${why}`, ...(await hashNeededReleases(deps))];
 }
 
-/** An import repairs shared files, which would hide the cause of a failure from `hashFailedRelease`. Never rejects. */
+/** An import repairs shared files, which would hide the cause of a failure from `hashFailedRelease` and `watch`. Never rejects. */
 export async function hashBeforeImport(deps: ServiceGuardDeps): Promise<void> {
   if (!deps.readOnlyReleases) return;
   const trial = openTrial(deps.base);
   const about = trial === null ? readFields(unverifiedFile(deps.base)) : { trialId: trial.id, release: trial.release };
   await hashTrial(deps, about).catch(() => '');
+  const watched = trial === null ? readWatched(deps.base) : null;
+  if (watched === null || !(hasMarks(deps.base) || hasRecentCrash(deps))) return;
+  if ((await findDamage(deps, watched)) !== '') writeCrashExcuse(deps, watched, 'its files were damaged');
 }
 
 /** Records and returns the damage of a trial's release, or returns ''. Throws errno errors. */

@@ -210,6 +210,8 @@ export const report = z.object({
   trial: trial.nullable(),
   /** What would explain a failure of the open trial. */
   excuse: externalCause.nullable(),
+  /** With `watch`: what on the host explains a recent crash of the installed release. */
+  crashExcuse: clipped(200).exactOptional(),
   lastRollback: rollback.nullable(),
   /** The releases on its disk. It always includes the empty release. */
   staged: z.array(hash).max(10_000),
