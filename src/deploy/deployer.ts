@@ -20,6 +20,7 @@ import { noteDeploymentWait } from './4-plan/waits.ts';
 import { deploymentChangeRules } from './5-record/change.ts';
 import { withKnownRoles } from './5-record/stored-form.ts';
 import { createInstanceExecutor } from './6-execute/execute.ts';
+import { rollBackFirstTrials } from './6-execute/first-trials.ts';
 import { createFloors } from './6-execute/floors.ts';
 import { createLastResortKeeper } from './7-reconcile/last-resort.ts';
 import { createLeftoverStopper } from './7-reconcile/leftover-processes.ts';
@@ -135,15 +136,19 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
   /** Counts the requests of users. A plan for stragglers that is older than the latest request is dropped. */
   let requests = 0;
 
-  const end = async (id: string, epoch: number, text: string): Promise<void> => {
+  /** Returns the record as it was before, or null if it had ended already. */
+  const end = async (id: string, epoch: number, text: string): Promise<DeploymentRecord | null> => {
+    let before: DeploymentRecord | null = null;
     try {
       await journal.change(id, epoch, (now) => {
+        before = now;
         const ended = finish(now, 'failed', null);
         return { ...ended, events: [{ kind: 'step', nodeId: null, text }, ...ended.events] };
       });
     } catch (thrown) {
       if (asClusterError(thrown).code !== 'not-found') throw thrown;
     }
+    return before;
   };
 
   const begin = async (
@@ -162,7 +167,9 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
     // Right after a move, some hosts may still send the visitors here.
     if (input.definition !== null && (plan.action === 'stop' || plan.action === 'remove'))
       for (const taker of takersOf(input.definition, input.others)) await deps.sites.deliver(taker, epoch);
-    if (input.running !== null) await end(input.running.id, epoch, `replaced by a deployment of ${input.request.by}`);
+    const { running, request } = input;
+    const replaced = running && (await end(running.id, epoch, `replaced by a deployment of ${request.by}`));
+    await rollBackFirstTrials(deps, input, { plan, replaced, epoch });
     // From this agreement on, a leader that cannot manage services is replaced (leadership/supersede.ts).
     await agreeOn(deps.store, clock, lowestProtocol(input.members), await journal.fence(epoch));
     const startedAt = clock.wallIso();

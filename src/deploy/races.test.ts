@@ -1,6 +1,6 @@
 /** Deployments with hosts that answer late or not at all. */
-import { expect, it, vi } from 'vitest';
-import { fakeServices, intercept, runningShop } from '../../test/support/fake-services.ts';
+import { describe, expect, it, vi } from 'vitest';
+import { fakeServices, intercept, runningShop, type World } from '../../test/support/fake-services.ts';
 import { ClusterError } from '../errors.ts';
 
 it('a report that waited for a slow host does not prove a missed deadline', async () => {
@@ -26,6 +26,49 @@ it("a deployment that replaces a straggler's in the middle of a step causes no i
   while (slowReport.mock.calls.length === 0) await world.clock.pass(50);
   expect(await world.deploy('2')).toMatchObject({ outcome: 'committed' });
   expect(warn).not.toHaveBeenCalledWith(expect.anything(), expect.stringContaining('internal error'));
+});
+
+describe("a deployment that replaces a new host's catch-up", () => {
+  async function catchingUp(until: string): Promise<World> {
+    const world = await runningShop({ soakMs: 1_000 });
+    intercept(world, 'h4', 'stage', () => world.clock.sleep(100));
+    while (!world.calls.includes(`${until} h4`)) await world.clock.pass(50);
+    return world;
+  }
+
+  it.each([
+    ['secrets', '1 1 1 1'],
+    ['restart', '1 1 1 1'],
+    ['stop', 'stopped stopped stopped absent'],
+    ['remove', 'absent absent absent absent'],
+  ] as const)('leaves no trial behind on that host: %s', async (action, atRest) => {
+    const world = await catchingUp('activate');
+    const { trial } = world.host('h4').report('shop');
+    const { outcome, deployment } = await world.run({ action, options: { acceptOld: action === 'secrets' } });
+    expect(outcome).toBe('committed');
+    expect(world.host('h4').heldBy?.updateId).not.toBe(trial?.updateId);
+    await world.clock.pass(20_000);
+    expect(world.runs()).toBe(atRest);
+    expect(world.host('h4').instance('shop').secrets.committed).toBe(deployment?.secrets?.revision ?? '');
+  });
+
+  it.each([
+    ['switches', 'stage', 'activate', 'absent'],
+    ['commits', 'activate', 'commit', 'stopped'],
+  ])('stops a host that %s after its report for the plan', async (_, before, after, state) => {
+    const world = await catchingUp(before);
+    let answer = (): void => {};
+    const slow = new Promise<void>((resolve) => {
+      answer = resolve;
+    });
+    intercept(world, 'h2', 'report', vi.fn().mockReturnValueOnce(slow));
+    const started = world.control.start({ service: 'shop', action: 'stop', by: 'ann' });
+    while (!world.calls.includes(`${after} h4`)) await world.clock.pass(50);
+    answer();
+    await world.until(await started);
+    await world.clock.pass(20_000);
+    expect(world.runs()).toBe(`stopped stopped stopped ${state}`);
+  });
 });
 
 it('a host that misses the cleanup of a removed service is asked again without an error', async () => {

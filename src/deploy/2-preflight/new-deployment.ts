@@ -59,6 +59,8 @@ export function newDeployment(
   const head = { service, id, target: version, protocol: servicesProtocol, planHash: plan.planHash };
   // An offline node may run the service without matching `hosts`.
   const later = [...members.filter((node) => !isOnline(node)), ...plan.order.filter(({ does }) => does === 'later')];
+  // A new host may have committed since its report, and only a host that has missed a stop is stopped later.
+  const unplanned = action === 'stop' && kind === 'update' ? abandonedHosts(input, plan.order) : [];
   return {
     ...newRollout({ ...head, kind, startedBy: by, startedAt, leader: input.self, epoch }),
     options: {
@@ -74,7 +76,7 @@ export function newDeployment(
       settings,
       timingBefore,
       sources,
-      later: [...new Set(later.map(({ nodeId }) => nodeId))],
+      later: [...new Set([...later.map(({ nodeId }) => nodeId), ...unplanned])],
       ...(definition?.current === version.buildHash ? { isCurrent: true } : {}),
       ...optionalPartsOf(input, plan),
     },
@@ -136,7 +138,7 @@ function offlineHosts({ members, definition }: DeployInput, order: PlannedHost[]
 
 /**
  * Returns the online nodes that may run a release of an unfinished deployment. They get no task, because they have no
- * committed release and `hosts` does not match them. A catch-up continues until this deployment replaces it.
+ * committed release and the plan installs none there. A catch-up continues until this deployment replaces it.
  */
 function abandonedHosts({ members, reports, running, request }: DeployInput, order: PlannedHost[]): string[] {
   const planned = new Set(order.map(({ nodeId }) => nodeId));
