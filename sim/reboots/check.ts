@@ -48,13 +48,13 @@ export class RebootChecker {
 
   private accepted(hostId: string): void {
     const { running, rebooted, away, machines } = this;
-    const { cluster, installing, isCalm } = machines;
+    const { cluster, installing } = machines;
     if (running === null) return void this.violate('record', `${hostId} reboots without a record`);
     if (rebooted.has(hostId)) this.violate('reboot once', `${running.id} reboots ${hostId} again`);
     if (away.size > 0) this.violate('one at a time', `${hostId} reboots before ${[...away]} is healthy again`);
     if (installing.has(hostId)) this.violate('other work', `${hostId} reboots while dpkg runs`);
-    if (isCalm && running.requested !== null && cluster.world.sched.now() - this.requestedAtMs > 1_000)
-      this.violate('control', `${hostId} reboots after the request to ${running.requested}`);
+    if (running.requested !== null && cluster.world.sched.now() - this.requestedAtMs > 1_000)
+      machines.violateIfCalm('control', `${hostId} reboots after the request to ${running.requested}`);
     cluster.accepted(hostId, running.id);
     rebooted.add(hostId);
     away.add(hostId);
@@ -69,7 +69,7 @@ export class RebootChecker {
 
   private end(record: UpdateRecord): void {
     const { machines } = this;
-    const { cluster, isCalm, missing } = machines;
+    const { cluster, missing } = machines;
     const { id, tasks, failure, operatorMust } = record;
     const outcome = `reboot ${failure === null ? record.outcome : `failed: ${failure.kind}`}`;
     cluster.outcomes[outcome] = (cluster.outcomes[outcome] ?? 0) + 1;
@@ -78,11 +78,12 @@ export class RebootChecker {
       if ((phase === 'committed' || failure === null) && !isBack && cluster.bootIdOf(nodeId) !== null)
         this.violate('record', `${id} records ${nodeId} as healthy after a boot`);
       // The next update would count on it.
-      if (isCalm && machines.isRequested(nodeId)) this.violate('P1', `${id} ends while ${nodeId} is about to go down`);
+      if (machines.isRequested(nodeId)) machines.violateIfCalm('P1', `${id} ends while ${nodeId} is about to go down`);
     }
     if (failure !== null && failure.kind !== 'operator') {
-      if (failure.kind === 'internal' || (isCalm && missing === null))
-        this.violate('progress', `${id} fails without a cause: ${failure.seen}`);
+      const text = `${id} fails without a cause: ${failure.seen}`;
+      if (failure.kind === 'internal') this.violate('progress', text);
+      else if (missing === null) machines.violateIfCalm('progress', text);
       if (missing?.hostId === failure.nodeId && operatorMust === null)
         this.violate('missing host', `${id} does not tell the operator about ${missing.hostId}`);
     }

@@ -1,4 +1,5 @@
 /** Root's side of a reboot: its acceptance, the shutdown some time later, and a boot that may not succeed. */
+import { noteExemption } from '../exemptions.ts';
 import type { Random } from '../world/random.ts';
 import { nobody } from '../world/scheduler.ts';
 import type { Cluster, Machines, Moment } from './types.ts';
@@ -24,6 +25,11 @@ export class SimMachines implements Machines {
 
   reach(moment: Moment, hostId: string): void {
     for (const listener of this.onMoment) listener(moment, hostId);
+  }
+
+  violateIfCalm(promise: string, text: string): void {
+    if (this.isCalm) this.cluster.world.violate(promise, text);
+    else noteExemption(this.cluster.outcomes, promise, 'a fault during the reboot');
   }
 
   portOf(hostId: string): ReturnType<Machines['portOf']> {

@@ -31,8 +31,7 @@ export function openServices(seed: number, keepLines: boolean, machines: Machine
   const { hosts, services } = world;
   const leaders = new WeakMap<Daemon, Leader>();
   // To a deployment, a host that reboots is a fault.
-  world.hasNoFaults = false;
-  world.hadFault = true;
+  machines.onMoment.push((moment, id) => moment !== 'inspect' && world.impact.hit(world.host(id), 'reboot'));
   world.rebootHostOf = (host, proc) => {
     const deps = { store: world.store.port(proc, false), raft: externalRaft, clock: clockOf(world, host, proc) };
     return { ...machines.portOf(host.id), quorumCheck: (asked) => quorumCheck(deps, host.id, asked) };
@@ -68,7 +67,7 @@ export function openServices(seed: number, keepLines: boolean, machines: Machine
         // After a fault, the leader may not have seen a new process pass a check yet.
         const isNew = !machines.isCalm && (one.app?.listensAtMs ?? 0) > 1_000;
         if (isNew || !isHealthy(one)) excused.add(one);
-        else if (machines.isCalm) checkCalmDeparture(one);
+        else checkDeparture(one, machines);
       }
     },
     shutDown(id) {
@@ -91,6 +90,8 @@ export function openServices(seed: number, keepLines: boolean, machines: Machine
     hinder: (id) => faultNamed('port taken')(random.pick(world.host(id).instances), 0),
     tick() {
       world.tick();
+      // The story's late commands can reach any host.
+      if (!machines.isCalm) for (const host of hosts) world.impact.hit(host, 'late call');
       const { leader } = world;
       if (leader !== null && !leaders.has(leader)) leaders.set(leader, startUpdater(leader, machines));
     },
@@ -132,21 +133,22 @@ function isHealthy(instance: Instance): boolean {
 }
 
 /** Without faults, the reboot of this instance's host loses no request and causes no election. */
-function checkCalmDeparture(instance: Instance): void {
+function checkDeparture(instance: Instance, machines: Machines): void {
   const { world, name, service, app } = instance;
   const quorum = app?.release.spec.quorum && world.quorums.get(service);
   const others = world.instancesOf(service).filter((one) => one !== instance);
   const running = world.checker.running.get(service);
   if (running !== undefined && world.wallMs() - Date.parse(running.startedAt) > 500)
-    world.violate('other work', `the host of ${name} reboots during ${running.id}`);
+    machines.violateIfCalm('other work', `the host of ${name} reboots during ${running.id}`);
   if (others.length === 0) return;
   if (quorum?.stepDown === 'works' && quorum.leader?.instance === instance)
-    world.violate('hand-over', `the host of ${name} reboots while it leads its service`);
+    machines.violateIfCalm('hand-over', `the host of ${name} reboots while it leads its service`);
   if (world.features.balancer === null) return;
   const { drainMs, settleMs } = { ...defaults, ...world.features.balancer };
   const { outMs } = world.rotation.timesOf(instance);
   world.count('drained');
-  if (outMs < drainMs) world.violate('drain', `the host of ${name} reboots ${outMs} ms after it was in rotation`);
+  if (outMs < drainMs)
+    machines.violateIfCalm('drain', `the host of ${name} reboots ${outMs} ms after it was in rotation`);
   if (!others.some((one) => world.rotation.timesOf(one).servesMs >= settleMs + drainMs - 2 * askEveryMs))
-    world.violate('settle', `${name} has left the rotation before another host had settled in it`);
+    machines.violateIfCalm('settle', `${name} has left the rotation before another host had settled in it`);
 }

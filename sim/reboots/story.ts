@@ -9,6 +9,8 @@ import type { SimMachines } from './machines.ts';
 import type { Cluster, Leader, Moment } from './types.ts';
 
 const bootTimeoutMs = 45_000;
+/** The last copy of a repeated command has arrived by then. */
+const recoverMs = 15_000;
 const moments: Moment[] = ['hold', 'hold', 'reboot', 'reboot', 'accepted', 'accepted', 'boots'];
 
 export class Story {
@@ -44,6 +46,11 @@ export class Story {
     machines.missing = null;
     missing?.repair();
     await this.rest();
+    if (failure && !machines.isCalm) {
+      await this.sleep(recoverMs);
+      // A fault may still wait for the next command.
+      machines.isCalm = cluster.world.net.onCommand === null;
+    }
     if (failure) await this.reboot([failure.nodeId]);
     await this.rest();
     this.pending = '';

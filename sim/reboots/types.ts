@@ -48,8 +48,10 @@ export interface Cluster {
 
 /** The hosts' operating systems, as the worlds see them. */
 export interface Machines {
-  /** No fault has begun. */
+  /** No fault has begun during this reboot. Any host matters to it, as a voter, a member or a relief. */
   readonly isCalm: boolean;
+  /** After a fault, it only counts an exemption. */
+  violateIfCalm(promise: string, text: string): void;
   readonly onMoment: ((moment: Moment, hostId: string) => void)[];
   reach(moment: Moment, hostId: string): void;
   portOf(hostId: string): Omit<RebootHost, 'quorumCheck'>;

@@ -101,7 +101,7 @@ export class SimClusterChecker implements ClusterChecker {
       !world.quorums.has(service) &&
       open > (isSmooth && (record?.revertBegun || !target?.spec.atOnceGiven) ? Infinity : (target?.spec.atOnce ?? 1))
     ) {
-      world.violateIfCalm('atOnce', `${service} is on trial on ${open} hosts`);
+      world.violateIfCalm(service, 'atOnce', `${service} is on trial on ${open} hosts`);
     }
   }
 
@@ -136,6 +136,7 @@ export class SimClusterChecker implements ClusterChecker {
     if (epoch < (before?.epoch ?? 0)) this.world.violate('P6', `${id} returns to epoch ${epoch}`);
     this.running.set(service, record);
     if (before !== undefined) return;
+    this.world.impact.begins(id);
     for (const listener of listenersOf(this.world)) listener.begins?.(record);
   }
 
@@ -189,7 +190,7 @@ export class SimClusterChecker implements ClusterChecker {
         ({ updateId, kind, result }) => updateId === id && kind === 'releaseCommand' && result === 'failed',
       );
     if (isGood && !hasCause && outcome !== 'committed')
-      world.violateIfCalm('progress', `${id} ends ${outcome} without a fault: ${failure?.seen}`);
+      world.violateIfCalm({ service, id }, 'progress', `${id} ends ${outcome} without a fault: ${failure?.seen}`);
     // A host cannot tell a previous release that has just begun to fail from a dependency that is down.
     const looksLikeOutage = tasks.some(
       ({ from, failure: own }) => own?.errors === 'dependency' && world.errors.mayFail(from?.buildHash ?? ''),
@@ -204,6 +205,6 @@ export class SimClusterChecker implements ClusterChecker {
       if (wasUnchecked) return void world.exempt('P10', 'the old process had passed no check yet');
       if (looksLikeOutage) return void world.exempt('P10', 'the previous release fails requests too');
     }
-    world.violateIfCalm('P10', `${id} failed on a healthy host, but its release is not blocked`);
+    world.violateIfCalm({ service, id }, 'P10', `${id} failed on a healthy host, but its release is not blocked`);
   }
 }

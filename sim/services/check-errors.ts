@@ -1,6 +1,7 @@
 /** Decides which requests fail, and checks the verdicts, the canary's share and `watch` against that truth. */
 import { keys } from '../../src/base/store-keys.ts';
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
+import type { Automatic } from '../../src/deploy/watch/watcher.ts';
 import type { Trial } from '../../src/guard/trial/trial-file.ts';
 import type { HostRequest } from '../../src/services/service-host.ts';
 import { matchesPlacement } from '../../src/services/spec.ts';
@@ -45,7 +46,8 @@ export class SimErrorChecker implements ErrorChecker {
   private readonly sharedAtMs = new Map<Instance, number>();
   /** The releases whose deployment has been committed. */
   private readonly live = new Set<Release>();
-  private readonly mustBeUnblocked = new Set<Release>();
+  /** With the exemption, if there is one. */
+  private readonly mustBeUnblocked = new Map<Release, string | false>();
   /** By service: the last committed deployment of a user, until another one begins. */
   private readonly watched = new Map<string, { record: UpdateRecord; untilMs: number; mustRollBack: boolean }>();
   private readonly undone = new Set<string>();
@@ -120,7 +122,7 @@ export class SimErrorChecker implements ErrorChecker {
       if (app?.flaw === null && app.release.spec.domain !== undefined && isKnown) this.previous.set(instance, app);
       else this.previous.delete(instance);
     }
-    if (deployment?.automatic !== undefined) this.checkAutomatic(service, deployment.automatic.updateId);
+    if (deployment?.automatic !== undefined) this.checkAutomatic(service, deployment.automatic);
     if (kind === 'update') this.watched.delete(service);
   }
 
@@ -146,9 +148,13 @@ export class SimErrorChecker implements ErrorChecker {
 
   findPending(service: string): string {
     const { world } = this;
-    for (const { hash, spec } of this.mustBeUnblocked)
+    for (const [{ hash, spec }, exemption] of this.mustBeUnblocked)
       if (spec.name === service && world.store.get(keys.journalOf(service).quarantined(hash)) !== null)
-        world.violate('dependency', `${service} ${spec.version} is blocked, but the previous release fails too`);
+        world.violate(
+          'dependency',
+          `${service} ${spec.version} is blocked, but the previous release fails too`,
+          exemption,
+        );
     const watched = this.watched.get(service);
     if (watched === undefined) return '';
     if (this.nowMs < watched.untilMs) return `${service} is still watched`;
@@ -156,9 +162,11 @@ export class SimErrorChecker implements ErrorChecker {
     const { hosts, watch } = world.definition(service) ?? {};
     const hasHost = world.instancesOf(service).some(({ host }) => hosts && matchesPlacement(hosts, host.asMember()));
     if (!watched.mustRollBack || !hasHost) return '';
-    const failed = `${watched.record.id} has failed throughout its watch`;
-    if (!world.oneWay.forbidsRollback(service)) world.violateIfCalm('watch', `${failed}, but is not rolled back`);
-    else if (watch?.note === undefined) world.violateIfCalm('watch', `${failed}, but the operator is not told`);
+    const { record } = watched;
+    const failed = `${record.id} has failed throughout its watch`;
+    if (!world.oneWay.forbidsRollback(service))
+      world.violateIfCalm(record, 'watch', `${failed}, but is not rolled back`);
+    else if (watch?.note === undefined) world.violateIfCalm(record, 'watch', `${failed}, but the operator is not told`);
     return '';
   }
 
@@ -205,17 +213,15 @@ export class SimErrorChecker implements ErrorChecker {
   }
 
   /** Other faults may take the evidence away, and so may a later deployment. */
-  private expectUnblocking({ service }: UpdateRecord, release: Release): void {
+  private expectUnblocking({ service, id }: UpdateRecord, release: Release): void {
     const { world } = this;
     const sinceMs = this.downSinceMs.get(service);
     const deployments = world.checker.requests.size;
     if (sinceMs === undefined || release.failing !== undefined || release.flaw !== null) return;
     world.finishAfter(evidenceMs, () => {
-      const faults = Object.keys(world.outcomes).filter((outcome) => outcome.startsWith('fault: '));
-      const isUndisturbed = faults.length === 1 && world.checker.requests.size === deployments;
-      if (!isUndisturbed || this.downSinceMs.get(service) !== sinceMs) return;
+      if (world.checker.requests.size !== deployments || this.downSinceMs.get(service) !== sinceMs) return;
       world.count('dependency down for both');
-      this.mustBeUnblocked.add(release);
+      this.mustBeUnblocked.set(release, world.impact.whyFaulty(service, id, 'dependency down'));
     });
   }
 
@@ -245,7 +251,7 @@ export class SimErrorChecker implements ErrorChecker {
     world.reach('watched', world.random.pick(world.instancesOf(service)));
   }
 
-  private checkAutomatic(service: string, updateId: string): void {
+  private checkAutomatic(service: string, { updateId, nodeId }: Automatic): void {
     const { world } = this;
     const { record } = this.watched.get(service) ?? {};
     const undone = world.checker.ended.find(({ id }) => id === updateId);
@@ -263,7 +269,9 @@ export class SimErrorChecker implements ErrorChecker {
       world.violate(
         'watch',
         `${updateId} is rolled back although it works`,
-        world.hadFault && 'a fault looks like a crash',
+        nodeId !== null &&
+          world.impact.whyAffected(world.host(nodeId).instance(service), updateId) &&
+          'a fault on the host looks like a crash',
       );
   }
 }

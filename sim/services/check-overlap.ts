@@ -89,7 +89,7 @@ export class SimOverlapChecker implements OverlapChecker {
     world.count('started beside');
     progress.asked.add(instance);
     if (progress.switched.size === 0 && host.daemon?.node.heldBy()?.updateId === progress.id)
-      world.violateIfCalm('no hold', `${name} is held while it starts beside`);
+      world.violateIfCalm(service, 'no hold', `${name} is held while it starts beside`);
   }
 
   passed(instance: Instance, app: App): void {
@@ -122,7 +122,7 @@ export class SimOverlapChecker implements OverlapChecker {
         progress.switched.has(one) || progress.held.has(one) || Boolean(one.host.daemon?.node.heldBy());
       const left = [...progress.proven].find((one) => progress.steady.has(one) && !hasBegun(one));
       if (left !== undefined)
-        this.world.violateIfCalm('urgent rollback', `${name} commits while ${left.name} still waits`);
+        this.world.violateIfCalm(service, 'urgent rollback', `${name} commits while ${left.name} still waits`);
     }
     if (isOverlapping(app?.release) && proxy.route?.serves !== app?.unit)
       this.world.violate('P4', `${name} commits a process that has not had the traffic`);
@@ -146,7 +146,7 @@ export class SimOverlapChecker implements OverlapChecker {
         world.violate(
           'old process',
           `${instance.name} has not moved the traffic back to the old process`,
-          world.traffic.whyAffected(instance),
+          world.impact.whyAffected(instance),
         );
     });
   }
@@ -161,7 +161,7 @@ export class SimOverlapChecker implements OverlapChecker {
       world.violate(
         'requests finish',
         `${what} with open requests, ${sinceMs} ms after it had the traffic`,
-        world.traffic.whyAffected(instance),
+        world.impact.whyAffected(instance),
       );
     const progress = this.running.get(service);
     const record = world.checker.running.get(service);
@@ -171,7 +171,7 @@ export class SimOverlapChecker implements OverlapChecker {
     // A restart has no commit.
     const isDone = open === undefined || (record.deployment?.action === 'restart' && progress.switched.has(open));
     if (isDone) return;
-    const mayBeLost = !world.hasNoFaults && (!isInReach(open) || progress.switched.has(open));
+    const mayBeLost = world.impact.whyDisturbed(service) && (!isInReach(open) || progress.switched.has(open));
     world.violate(
       'old process',
       `${what} before ${open.name} has committed`,
@@ -204,13 +204,14 @@ export class SimOverlapChecker implements OverlapChecker {
       JSON.stringify(definition?.hosts) === JSON.stringify(definition?.running?.hosts) &&
       !world.features.labels;
     const needsIt = (one: Instance): boolean =>
-      progress.asked.has(one) || (keepsWeb(one) && one.checker.committed !== target && world.hasNoFaults);
-    const unproven = [...progress.steady].find((one) => needsIt(one) && !progress.proven.has(one) && isInReach(one));
-    if (isFirst && unproven !== undefined)
-      world.violate(
-        'healthy everywhere',
-        `${name} switches before the release was healthy beside on ${unproven.host.id}`,
-      );
+      progress.asked.has(one) || (keepsWeb(one) && one.checker.committed !== target);
+    for (const one of isFirst ? progress.steady : [])
+      if (needsIt(one) && !progress.proven.has(one) && isInReach(one))
+        world.violate(
+          'healthy everywhere',
+          `${name} switches before the release was healthy beside on ${one.host.id}`,
+          !progress.asked.has(one) && world.impact.whyDisturbed(service),
+        );
   }
 
   /** It repeats the product's rule on purpose. No simulated rollback has `--canary` or `--again`. */
@@ -243,7 +244,8 @@ export function isInReach({
   copies,
   service,
 }: Instance): boolean {
-  const isHindered = portWanted || lacksVariable || stoppedManually || disk.full || copies.everDamaged.size > 0;
+  const isDamaged = world.copies === 'damaged' && copies.damage.size > 0;
+  const isHindered = portWanted || lacksVariable || stoppedManually || disk.full || isDamaged;
   const isConnected = host.daemon?.isConnected() === true && world.net.loss === 0 && host.ownUpdate === null;
   return isConnected && !isHindered && !world.outages.has(service);
 }

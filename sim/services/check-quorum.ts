@@ -98,7 +98,12 @@ export class SimQuorumChecker implements QuorumChecker {
     const changes = quorum.changes - before;
     if (quorum.members.length < 3 || changes === 0) return;
     if (changes === 1) world.count('leader changed once');
-    else world.violateIfCalm('one change of leader', `${id} changes the leader of ${service} ${changes} times`);
+    else
+      world.violateIfCalm(
+        { service, id },
+        'one change of leader',
+        `${id} changes the leader of ${service} ${changes} times`,
+      );
   }
 
   isAllowedToStay(instance: Instance): boolean {
@@ -155,9 +160,10 @@ export class SimQuorumChecker implements QuorumChecker {
       world.violate('quorum', `${name} is stopped although its status objects or gives no answer`, exemption);
     if (exemption || !this.changesBefore.has(world.checker.running.get(service)?.id ?? '')) return;
     const changing = others.find((one) => one.instance.checker.trial !== null);
-    if (changing !== undefined) world.violateIfCalm('atOnce', `${name} is stopped during the trial of another member`);
+    if (changing !== undefined)
+      world.violateIfCalm(service, 'atOnce', `${name} is stopped during the trial of another member`);
     const hasSuccessor = others.every(({ app }) => app?.flaw === null);
     if (quorum.leader === member && quorum.stepDown === 'works' && hasSuccessor)
-      world.violateIfCalm('hand-over', `${name} is stopped while it leads its service`);
+      world.violateIfCalm(service, 'hand-over', `${name} is stopped while it leads its service`);
   }
 }

@@ -85,7 +85,7 @@ export class SimRotationChecker implements RotationChecker {
     const outMs = backend.inApp === app ? nowMs - backend.inAtMs : Infinity;
     if (backend.state === 'draining') world.count('drained');
     // Without faults the leader's view is current.
-    const sinceMs = world.hadFault ? nowMs - staleMs : nowMs - askEveryMs;
+    const sinceMs = world.impact.whyFaulty(service) ? nowMs - staleMs : nowMs - askEveryMs;
     const serving = this.othersOf(instance).filter(
       (other) => this.serves(other) && other.host.daemon?.node.heldBy()?.service !== service,
     );
@@ -129,7 +129,7 @@ export class SimRotationChecker implements RotationChecker {
     if (world.checker.running.get(instance.service)?.deployment?.isFirst !== false)
       return 'a first or ended deployment';
     // A command that was ordered for an instance out of rotation does not wait if it arrives late.
-    if (world.hadFault && servesSinceMs > sinceMs && this.serves(instance)) {
+    if (world.impact.whyFaulty(instance.service) && servesSinceMs > sinceMs && this.serves(instance)) {
       if (rebootedAtMs >= sinceMs) return 'the host has just rebooted';
       if (hiddenAtMs >= sinceMs) return 'the host was out of reach';
       if (instance.checker.request?.verb === 'rollback') return 'a late rollback';
@@ -174,7 +174,7 @@ export class SimRotationChecker implements RotationChecker {
       const { takenOutBy, servesSinceMs } = this.backendOf(other);
       const inMs = nowMs - servesSinceMs;
       if (takenOutBy === record?.id && other.app?.flaw === null && inMs >= 0 && inMs < settleMs - askEveryMs)
-        world.violateIfCalm('settle', `${instance.name} drains ${inMs} ms after ${other.name} has returned`);
+        world.violateIfCalm(record, 'settle', `${instance.name} drains ${inMs} ms after ${other.name} has returned`);
     }
   }
 

@@ -34,7 +34,7 @@ export class SimSmokeChecker implements SmokeChecker {
     const isDue = (action === 'deploy' || action === 'secrets') && !options?.ignoreErrors;
     const isNew = app?.release.hash !== checker.committed;
     if (id !== undefined && !isDue && isNew && !isFailing)
-      world.violateIfCalm('smoke', `${name} requests a page in ${id}, which is exempt`);
+      world.violateIfCalm(service, 'smoke', `${name} requests a page in ${id}, which is exempt`);
     if (app === undefined) return { status: null, end: 'cut' };
     const migration = world.jobs.runs.find(({ updateId, kind }) => updateId === id && kind === 'releaseCommand');
     if (migration?.result === 'succeeded' && isHarmful(world, migration.release)) {
@@ -53,12 +53,16 @@ export class SimSmokeChecker implements SmokeChecker {
     return { status: 200, end: 'whole' };
   }
 
-  ends({ id, outcome, operatorMust, deployment }: UpdateRecord): void {
+  ends({ id, service, outcome, operatorMust, deployment }: UpdateRecord): void {
     const { world } = this.broken.get(id) ?? {};
     world?.count('broken by migration');
     const isTold = operatorMust?.includes('failing since the migration');
     if (outcome === 'committed' || deployment?.blocked || !isTold)
-      world?.violateIfCalm('smoke', `${id} ends ${outcome}, and does not blame the migration that broke both releases`);
+      world?.violateIfCalm(
+        { service, id },
+        'smoke',
+        `${id} ends ${outcome}, and does not blame the migration that broke both releases`,
+      );
   }
 
   brokeBoth(id: string): boolean {
@@ -78,7 +82,7 @@ export class SimSmokeChecker implements SmokeChecker {
       world.violate(
         'smoke',
         `${name} sends a visitor to ${app.release.spec.version}, whose / has begun to fail`,
-        world.traffic.whyAffected(instance),
+        world.impact.whyAffected(instance),
       );
   }
 }

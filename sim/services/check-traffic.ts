@@ -4,15 +4,13 @@ import { emptyRelease } from '../../src/services/base-directory.ts';
 import type { Upstream } from '../../src/services/service-host.ts';
 import { matchesPlacement } from '../../src/services/spec.ts';
 import { createRandom, type Random } from '../world/random.ts';
-import { isInReach, moveMs } from './check-overlap.ts';
+import { moveMs } from './check-overlap.ts';
 import { assignedProcesses } from './check-processes.ts';
 import { whyDown } from './convergence.ts';
-import type { App, Host, Instance, TrafficChecker, World } from './types.ts';
+import type { App, Instance, TrafficChecker, World } from './types.ts';
 
 /** A proxy lets a request wait this long for a healthy process. */
 const waitMs = 30_000;
-/** After a fault, a host has recovered when its processes have had time to stop and to start. */
-const recoverMs = 10_000;
 const durationsMs = [0, 0, 0, 0, 20, 20, 20, 300, 300, 1_200];
 
 export class SimTrafficChecker implements TrafficChecker {
@@ -23,7 +21,6 @@ export class SimTrafficChecker implements TrafficChecker {
   private readonly healthyReleases = new Set<string>();
   /** Since when the oldest request of each host waits. */
   private readonly waitsSinceMs = new Map<Instance, number>();
-  private readonly affectedAtMs = new Map<Host, number>();
 
   constructor(world: World, seed: number) {
     this.world = world;
@@ -34,10 +31,10 @@ export class SimTrafficChecker implements TrafficChecker {
     const { world, random } = this;
     for (const host of world.hosts)
       for (const instance of host.instances) {
-        if (!isInReach(instance)) this.hit(host);
         this.send(instance);
         if (world.features.errors) world.errors.tick(instance);
       }
+    world.impact.observe();
     world.overlap.tick();
     if (world.features.assets) world.assets.tick();
     const isBusy = world.checker.running.size > 0 && world.sched.now() < 20_000;
@@ -51,15 +48,6 @@ export class SimTrafficChecker implements TrafficChecker {
 
   hasPassed(app: App): boolean {
     return this.healthy.has(app);
-  }
-
-  hit(host: Host): void {
-    this.affectedAtMs.set(host, this.world.sched.now());
-  }
-
-  whyAffected(instance: Instance): string | false {
-    const agoMs = this.world.sched.now() - (this.affectedAtMs.get(instance.host) ?? -Infinity);
-    return (agoMs < recoverMs || !isInReach(instance)) && 'a fault on this host';
   }
 
   routed(instance: Instance): void {

@@ -238,7 +238,10 @@ export class SimDaemon implements Daemon {
       const forMs = random.pick([3_000, 7_000, 7_000, 14_500, this.world.hasNoFaults ? 12_000 : 25_000]);
       trace.line(`${instance.name} is busy for ${forMs} ms`);
       app.silentUntilMs = sinceMs + forMs;
-      if (forMs > 15_000) checker.suspects.add(app.release.hash);
+      if (forMs > 15_000) {
+        checker.suspects.add(app.release.hash);
+        this.world.impact.hit(this.host, 'long silence', forMs);
+      }
     }
     if (isOnTrial && instance.illness() === '') app.hasPassed = true;
     while (sched.now() < (app.silentUntilMs ?? 0) && instance.web.apps.get(app.unit) === app) {

@@ -15,7 +15,7 @@ export function planDamage(world: World): void {
       if (now !== moment || skips-- !== 0) return;
       world.finishAfter(random.pick([0, 0, 3, 40]), () => {
         world.hasNoFaults = false;
-        world.hadFault = true;
+        world.impact.hit(instance.host, name);
         world.count(`fault: ${name}`);
         hit(instance);
       });

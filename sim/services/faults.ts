@@ -9,6 +9,7 @@ import { type Host, type Instance, type Moment, required, type Trouble, type Wor
 type Fault = (instance: Instance, ms: number) => (() => void) | undefined;
 
 function stopDaemon(host: Host | undefined): () => void {
+  host?.world.impact.hit(host, 'daemon stopped');
   host?.stopDaemon();
   return () => host?.startDaemon();
 }
@@ -108,7 +109,10 @@ function jumpClocks({ world, host }: Instance): () => void {
   const ms = random.pick([-1, 1]) * random.pick([5_000, 45_000, 100_000, 100_000, 3_600_000]);
   const move = (byMs: number): void => {
     world.trace.line(`the clocks of ${hosts.map(({ id }) => id)} jump by ${byMs} ms`);
-    for (const one of hosts) one.wallOffsetMs += byMs;
+    for (const one of hosts) {
+      one.wallOffsetMs += byMs;
+      world.impact.hit(one, 'clock jump');
+    }
   };
   world.clockErrorMs += Math.abs(ms);
   move(ms);
@@ -141,7 +145,8 @@ const faults: Record<string, Fault> = {
       { loss: 0, doubling: 0, delay: 0 },
     ),
   'late call': ({ world }, ms) => {
-    world.net.onCommand = () => {
+    world.net.onCommand = (_, to) => {
+      world.impact.hit(world.host(to), 'late call', ms);
       world.finishAfter(ms + 500);
       return world.random.chance(0.4) ? { byMs: ms, againMs: [] } : { byMs: 0, againMs: [ms] };
     };
@@ -197,7 +202,23 @@ const furtherFaults: Record<string, Fault> = {
   },
 };
 
-export const faultNamed = (name: string): Fault => required(faults[name] ?? furtherFaults[name], name);
+/** These affect every host of their service. */
+const serviceFaults = ['dependency down', 'election'];
+/** These leave their hosts within reach while they last. */
+const hiddenFaults = [...serviceFaults, 'member lags', 'member objects', 'status hangs', 'status fails'];
+
+/** Returns the fault, which also records the hosts that it affects. */
+export const faultNamed =
+  (name: string): Fault =>
+  (instance, ms) => {
+    const { world, service } = instance;
+    const aimed = (name.startsWith('leader') && world.leader?.host) || instance.host;
+    const others = serviceFaults.includes(name) ? world.hosts.filter((one) => one.instance(service).exists()) : [];
+    for (const host of [aimed, ...others]) world.impact.hit(host, name, hiddenFaults.includes(name) ? ms : 0);
+    const end = required(faults[name] ?? furtherFaults[name], name)(instance, ms);
+    world.impact.observe();
+    return end;
+  };
 
 const frequent = ['power cut between writes', 'late call'];
 const choices = Object.keys(faults).flatMap((one) => (frequent.includes(one) ? [one, one] : [one]));
@@ -382,10 +403,8 @@ export function planFaults(world: World): void {
     const hit = (instance: Instance): void => {
       if (instance.host.isGone) return;
       world.hasNoFaults = false;
-      world.hadFault = true;
       world.count(`fault: ${name}`);
       world.trace.line(`fault: ${name} at ${instance.name} for ${ms} ms`);
-      world.traffic.hit((name.startsWith('leader') && world.leader?.host) || instance.host);
       const end = begin(instance, ms);
       if (end !== undefined || name.endsWith('frozen')) world.finishAfter(ms, end);
     };

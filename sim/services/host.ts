@@ -84,6 +84,7 @@ export class SimHost implements Host {
   reboot(how: 'orderly' | 'power cut', offMs?: number): void {
     if (!this.isUp) return;
     const { world } = this;
+    world.impact.hit(this, 'reboot');
     this.isUp = false;
     this.cutInWrites = 0;
     this.stopDaemon();

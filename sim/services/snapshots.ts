@@ -47,13 +47,9 @@ export class SimSnapshots implements Snapshots {
       const saves = task.does === 'save';
       const endsMs = sched.now() + (saves ? random.pick([100, 900, 4_000]) : 0);
       const during = `${this.world.definition(service)?.running?.id} ${checker.committed}`;
-      this.tasks.set(`${name} ${id}`, {
-        task,
-        bootId: host.bootId,
-        endsMs,
-        fails: saves && !this.world.hasNoFaults && random.chance(task.final ? 0.2 : 0.06),
-        during,
-      });
+      const fails = saves && !this.world.hasNoFaults && random.chance(task.final ? 0.2 : 0.06);
+      if (fails) this.world.impact.hit(host, 'snapshot fails');
+      this.tasks.set(`${name} ${id}`, { task, bootId: host.bootId, endsMs, fails, during });
     }
     if (command !== 'snapshotTask') return null;
     if (known === undefined) return { state: 'none' };

@@ -67,7 +67,6 @@ export async function actAsOperator(world: World, service: string): Promise<void
       const approval = { service, updateId: record.id, by: 'operator' };
       await atLeader(world, `approve ${service}`, ({ deployments }) => deployments.control.approve(approval));
     } else {
-      world.hasNoFaults = false;
       world.count('not approved');
       await controlDeployment(world, record, random.pick(['abort', 'revert'] as const));
     }

@@ -228,7 +228,6 @@ async function actAsUser(world: World, service: string, asksTwice: boolean): Pro
   const missesHost = world.features.snapshots && first.action === 'remove' && random.chance(0.3);
   if (missesHost) {
     world.hasNoFaults = false;
-    world.hadFault = true;
     void random.pick(world.hosts).reboot('power cut', 30_000);
   }
   const sent = send(world, first);
@@ -355,7 +354,6 @@ async function steer(world: World, { service }: DeployRequest): Promise<void> {
   const action = random.chance(0.2) ? random.pick(['pause', 'abort', 'revert'] as const) : null;
   if (action !== null) {
     await pause(world, random.int(0, (world.features.balancer === null ? 600 : 1_500) * world.hosts.length));
-    if (action !== 'pause') world.hasNoFaults = false;
     await controlDeployment(world, record, action);
   }
   while ((action === 'pause' || record.options.canary) && checker.isRunning(service, record.id)) {

@@ -83,6 +83,7 @@ export interface World {
   readonly secrets: SecretChecker;
   readonly processes: ProcessChecker;
   readonly schedules: ScheduleChecker;
+  readonly impact: Impact;
   readonly traffic: TrafficChecker;
   readonly overlap: OverlapChecker;
   readonly errors: ErrorChecker;
@@ -105,9 +106,8 @@ export interface World {
   epoch: number;
   /** The number of users and faults that have not finished. */
   unfinished: number;
-  /** No fault has begun, and no user has aborted or reverted. */
+  /** No fault has begun, and no user has aborted or reverted. Some faults only follow others. No checker reads it. */
   hasNoFaults: boolean;
-  hadFault: boolean;
   /** The last time at which a user or a fault had not finished. */
   busyUntilMs: number;
   /** The furthest that a wall clock has been from the truth. */
@@ -129,8 +129,8 @@ export interface World {
   count(outcome: string): void;
   /** With an exemption, it only counts that. */
   violate(promise: string, text: string, exemption?: string | false): void;
-  /** For a promise about a whole deployment, which holds only while `hasNoFaults`. */
-  violateIfCalm(promise: string, text: string): void;
+  /** For a promise about a whole deployment, which `Impact.whyDisturbed` may excuse. A service means its running one. */
+  violateIfCalm(of: string | { service: string; id: string }, promise: string, text: string): void;
   exempt(promise: string, reason: string): void;
   /** Runs once a second. */
   tick(): void;
@@ -285,6 +285,7 @@ export interface FileDamage {
 }
 
 export interface Copies {
+  readonly damage: ReadonlyMap<string, FileDamage>;
   readonly everDamaged: Set<string>;
   all(): string[];
   damageOf(hash: string): FileDamage[];
@@ -490,16 +491,32 @@ export interface ScheduleChecker {
   findPending(service: string): string;
 }
 
+/** A fault affects a host while it lasts, and until the host has had time to recover. */
+export interface Impact {
+  /** The deployments that a user has aborted or reverted. */
+  readonly aborted: Set<string>;
+  /** A fault begins on the host. It needs `forMs` (default 0) only if `observe` cannot see how long it lasts. */
+  hit(host: Host, fault: string, forMs?: number): void;
+  /** Notes the hosts that are hindered or out of reach now. */
+  observe(): void;
+  begins(id: string): void;
+  /** Returns an exemption if a fault affects the host now, or has done so since the deployment `sinceId` began. */
+  whyAffected(instance: Instance, sinceId?: string): string | false;
+  /**
+   * Returns an exemption if a fault other than `except` has affected a host of the deployment, the leader or the store
+   * since it began. The default is the running deployment.
+   */
+  whyFaulty(service: string, id?: string, except?: string): string | false;
+  /** Like `whyFaulty`, but an abort or a revert of this deployment counts too. */
+  whyDisturbed(service: string, id?: string): string | false;
+}
+
 export interface TrafficChecker {
   /** Sends requests until the run ends. */
   start(): void;
   /** The process has passed a check of the daemon or of the proxy. */
   passed(instance: Instance, app: App): void;
   hasPassed(app: App): boolean;
-  /** A fault begins on the host. */
-  hit(host: Host): void;
-  /** Returns an exemption while a fault affects the host, and until the host has had time to recover. */
-  whyAffected(instance: Instance): string | false;
   routed(instance: Instance): void;
   shared(instance: Instance, upstream: Upstream): void;
   /** Returns what still runs beside, or how a site or a route differs from the definition, or ''. */

@@ -18,12 +18,17 @@ export async function atLeader(world: World, what: string, work: (leader: Daemon
   while (!isDone && !leader.proc.dead) await pause(world, 150);
 }
 
-export const controlDeployment = (
+export function controlDeployment(
   world: World,
   { id, service }: { id: string; service: string },
   action: ControlAction,
-): Promise<void> =>
+): Promise<void> {
+  if (action === 'abort' || action === 'revert') {
+    world.hasNoFaults = false;
+    world.impact.aborted.add(id);
+  }
   // The id of a deployment never reaches the control of updates.
-  atLeader(world, `${action} ${service}`, ({ deployments }) =>
+  return atLeader(world, `${action} ${service}`, ({ deployments }) =>
     deployments.route({} as Control).controlUpdate(id, action, 'user', ''),
   );
+}

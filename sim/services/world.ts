@@ -30,6 +30,7 @@ import { SimSmokeChecker } from './check-smoke.ts';
 import { SimTrafficChecker } from './check-traffic.ts';
 import { type Features, featuresOf } from './features.ts';
 import { SimHost } from './host.ts';
+import { SimImpact } from './impact.ts';
 import { SimQuorum } from './quorum.ts';
 import { SimSnapshots } from './snapshots.ts';
 import type { Snapshots } from './types.ts';
@@ -38,6 +39,7 @@ import {
   type Daemon,
   type ErrorChecker,
   type Host,
+  type Impact,
   type Instance,
   type JobChecker,
   type Moment,
@@ -76,6 +78,7 @@ export class SimWorld implements World {
   readonly secrets: SecretChecker = new SimSecretChecker(this);
   readonly processes: ProcessChecker = new SimProcessChecker(this);
   readonly schedules: ScheduleChecker = new SimScheduleChecker(this);
+  readonly impact: Impact = new SimImpact(this);
   readonly traffic: TrafficChecker;
   readonly overlap: OverlapChecker = new SimOverlapChecker(this);
   readonly assets = new SimAssetChecker(this);
@@ -95,7 +98,6 @@ export class SimWorld implements World {
   epoch = 0;
   unfinished = 0;
   hasNoFaults = true;
-  hadFault = false;
   busyUntilMs = 0;
   clockErrorMs = 0;
   private readonly wallOffsetMs: number;
@@ -206,8 +208,9 @@ export class SimWorld implements World {
     noteExemption(this.outcomes, promise, reason);
   }
 
-  violateIfCalm(promise: string, text: string): void {
-    this.violate(promise, text, !this.hasNoFaults && 'after a fault or an abort');
+  violateIfCalm(of: string | { service: string; id: string }, promise: string, text: string): void {
+    const [service, id] = typeof of === 'string' ? [of] : [of.service, of.id];
+    this.violate(promise, text, this.impact.whyDisturbed(service, id));
   }
 
   violate(promise: string, text: string, exemption?: string | false): void {
@@ -218,6 +221,7 @@ export class SimWorld implements World {
   }
 
   tick(): void {
+    this.impact.observe();
     if (this.unfinished > 0) this.busyUntilMs = this.sched.now();
     if (this.leader?.hasLease() === false) this.leader = null;
     if (this.features.oneWay) this.oneWay.tick();
