@@ -173,6 +173,7 @@ describe('an afterCommand', () => {
     await world.control.label('h2', { zone: 'a' });
     for (let step = 0; step < 200 && !isLost; step += 1) await world.clock.pass(100);
     await world.control.label('h2', { zone: null });
+    intercept(world, 'h2', 'rollback', () => Promise.reject(new ClusterError('unavailable', 'no response')));
     if (hasEnded) await world.deploy('2', { hosts });
     const record = await succeed(world, await world.control.start(world.upload('3', { hosts, ...cleans })));
     expect(record.failure?.seen).toBe('afterCommand did not run: not committed on h2');
