@@ -250,6 +250,7 @@ it("the leader's commands and their results lose no field, and the audit log get
     report: [
       {},
       {
+        hasOldReplica: true,
         unanswered: 'no response within 5s',
         crashExcuse: 'the disk is full',
         smoke: { updateId: 'd', state: 'running' },

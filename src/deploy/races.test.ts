@@ -71,6 +71,18 @@ describe("a deployment that replaces a new host's catch-up", () => {
   });
 });
 
+it('`ready` does not count while a worker from a former trial of the same release stops', async () => {
+  const world = await runningShop();
+  const host = world.host('h1');
+  const report = host.report.bind(host);
+  host.report = (service) => {
+    const { trial, startedMs } = host.instance(service);
+    const isStopping = trial !== null && world.clock.nowMs() - startedMs < 6_000;
+    return { ...report(service), ...(isStopping && { state: 'starting', hasOldReplica: true }) };
+  };
+  expect(await world.deploy('2', { readyMs: 1_000, stopMs: 8_000 })).toMatchObject({ outcome: 'committed' });
+});
+
 it('a host that misses the cleanup of a removed service is asked again without an error', async () => {
   const world = await runningShop();
   const error = vi.spyOn(world.logger, 'error');

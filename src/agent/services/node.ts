@@ -323,6 +323,7 @@ function readReport(
   return {
     ...onDisk,
     ...(outdated && onDisk.secrets && { secrets: { ...onDisk.secrets, running: outdated.secrets ?? '' } }),
+    ...(outdated && { hasOldReplica: true }),
     ...findings,
     state,
     reason,

@@ -257,6 +257,7 @@ describe('the trial of several processes', () => {
     expect(await report()).toMatchObject({
       state: 'starting',
       reason: 'worker.2: the previous process is stopping',
+      hasOldReplica: true,
       web: 'healthy',
       rotation: { state: 'in' },
       release: { version: '1' },

@@ -253,7 +253,7 @@ function runTimer(timers: Timers, key: string, holds: boolean, nowMs: number): v
 }
 
 export function hasStarted(record: DeploymentRecord, task: HostTask, report: InstanceReport): boolean {
-  return report.incarnation !== task.incarnationBefore && runsTarget(record, task, report);
+  return report.incarnation !== task.incarnationBefore && runsTarget(record, task, report) && !report.hasOldReplica;
 }
 
 /** Whether the process that was checked is still healthy, or its successor has been healthy for a whole soak. */

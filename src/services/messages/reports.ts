@@ -250,6 +250,8 @@ export const report = z.object({
   requestsAfter: tally.exactOptional(),
   /** The guard refuses the commit until these requests of the trial are answered or overdue. */
   undecided: count.exactOptional(),
+  /** An earlier replica is still stopping. `release` does not show one from a former trial of the same release. */
+  hasOldReplica: z.literal(true).exactOptional(),
   member: memberReport.exactOptional(),
   smoke: smokeReport.exactOptional(),
   /** As in `InstanceSummary`. */
