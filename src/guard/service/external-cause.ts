@@ -88,6 +88,15 @@ export function environmentCause({ missing, envFile, envProblem }: UnitFacts): E
   return { code: 'missing-variable', seen, next: `edit ${envFile} on the host, then deploy again` };
 }
 
+/** How the record of a slot begins if its guard has refused the start. */
+export const refusals = { 'missing-variable': 'not started: ', 'port-taken': 'no port: ' } as const;
+
+/** Returns the cause of a refused start, which the host may no longer show, or null. */
+export function refusalCause(why: string): ExternalCause | null {
+  const code = (['missing-variable', 'port-taken'] as const).find((one) => why.startsWith(refusals[one]));
+  return code === undefined ? null : { code, seen: why, next: 'check that this is fixed, then deploy again' };
+}
+
 /** A release's output can rule out the port as the cause of a crash. It can never establish an external cause. */
 function failedOnPort({ facts, note, portWasTaken, crashes, logTail }: StartFacts): boolean {
   if (!facts.portTaken && !note?.portTaken && !(portWasTaken && crashes > 0)) return false;

@@ -24,6 +24,7 @@ import {
   findExternalCause,
   findStartCause,
   manualStopCause,
+  refusalCause,
 } from './external-cause.ts';
 import {
   hasInstalledSecrets,
@@ -269,7 +270,7 @@ export async function recordBesideFailure(
   const external = counts
     ? findErrorsCause(seen)
     : (findStartCause(seen) ?? (isManual && !modified ? manualStopCause : null));
-  const excuse = external ?? requestHash(deps, order);
+  const excuse = external ?? (hasRun ? null : refusalCause(ended)) ?? requestHash(deps, order);
   const late = `not healthy after ${clock.nowMs() - order.askedAtMs} ms`;
   const why =
     given ?? (cause === 'boots' && crashes > 0 ? describeStarts('web', { crashes, why: ended }) : ended || late);

@@ -4,7 +4,7 @@ import type { Slot } from '../../ports/services.ts';
 import { releasePath } from '../../release/store.ts';
 import { overlaps, specOfProcess } from '../../services/spec.ts';
 import { openTrial } from '../trial/trial-view.ts';
-import { environmentCause } from './external-cause.ts';
+import { environmentCause, refusals } from './external-cause.ts';
 import { changeProgress, type ProcessRecord, processFile, readRecord, specOf, writeRunFile } from './files.ts';
 import { whyBarred } from './floor.ts';
 import { stopDelayMs } from './instance.ts';
@@ -122,13 +122,13 @@ function planRun(deps: ServiceGuardDeps, order: SlotOrder | BesideOrder): Pick<S
   const barred = whyBarred(deps.base, release);
   if (barred !== '') return { run: null, why: barred };
   const cause = 'id' in order ? environmentCause(factsOf(deps, release, revision, slot)) : null;
-  if (cause !== null) return { run: null, why: `not started: ${cause.seen}`.slice(0, 500) };
+  if (cause !== null) return { run: null, why: (refusals['missing-variable'] + cause.seen).slice(0, 500) };
   const { secrets, problem } = decrypt(deps, revision);
   if (problem !== '') return { run: null, why: problem };
   try {
     const port = deps.unit.portOf?.(spec, slot) ?? null;
     return { run: { dir: releasePath(deps.base, release), spec: specOfProcess(spec), port, secrets }, why: '' };
   } catch (thrown) {
-    return { run: null, why: `not started: ${asClusterError(thrown).message}`.slice(0, 500) };
+    return { run: null, why: (refusals['port-taken'] + asClusterError(thrown).message).slice(0, 500) };
   }
 }

@@ -109,6 +109,20 @@ it.each([
   expect(host.view().lastBeside?.excuse?.code).toBe(code);
 });
 
+it.each(['missing-variable', 'port-taken'])('%s excuses a refused start, also if it is over by then', async (code) => {
+  const host = await createSlotHost();
+  await host.startBeside(host.b, 'd-b');
+  if (code === 'missing-variable') host.world.facts.missing = ['TOKEN'];
+  else
+    host.deps.unit.portOf = () => {
+      throw new Error('all ports are taken');
+    };
+  await host.runRestarts();
+  host.world.facts.missing = [];
+  await host.stopBeside('d-b', { cause: 'boots' });
+  expect(host.view().lastBeside).toMatchObject({ starts: 0, excuse: { code } });
+});
+
 it('a process beside that was stopped by hand is not blamed', async () => {
   const host = await withBeside();
   host.stopManually('web.2');
