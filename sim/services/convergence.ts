@@ -1,4 +1,5 @@
 /** The state that a cluster must reach after its faults have ended, and the exemptions from each part of it. */
+import { keys } from '../../src/base/store-keys.ts';
 import { generationOfEpoch } from '../../src/cluster/complete-recovery.ts';
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
 import { type Definition, maxAttempts } from '../../src/deploy/model/definition.ts';
@@ -127,6 +128,9 @@ function whyUnchanged(instance: Instance, definition: Definition): string | fals
     (one) => one !== emptyRelease && one !== current && hostsWith(one) === hostsWith(current),
   );
   if (isTie && predatesRecovery(world, definition)) return 'releases are tied after a recovery';
+  // P10 forbids the catch-up.
+  const isBlocked = current !== null && world.store.get(keys.journalOf(service).quarantined(current)) !== null;
+  if (isBlocked && predatesRecovery(world, definition)) return 'most hosts have a blocked release after a recovery';
   return whyLeftAlone(instance, definition) || whyStopped(instance);
 }
 
