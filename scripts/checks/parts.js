@@ -53,12 +53,13 @@ export const ciPlan = {
   setup: setupPart,
   steps: [
     [test],
-    // 0.1.0 gives a self-test 30 s at a low priority, and other clusters would starve it. The simulation's tests have
-    // time limits too, which they miss if they get only idle processor time.
-    [shortList('versions'), simTests],
+    // 0.1.0 gives a self-test 30 s at a low priority, and any other part could starve it.
+    [shortList('versions')],
     // Fleets starve each other, so `hosts` and `apps` are in different steps. `hosts` starts with packing on one core.
     [shortList('hosts'), demo],
     [shortList('cluster'), shortList('apps'), shortList('faults'), shortList('page')],
+    // These have time limits, which they miss if they get only idle processor time.
+    [simTests],
   ],
   whenIdle: [
     ...staticChecks,
