@@ -6,6 +6,9 @@ import { quorumCheck } from '../../src/cluster/quorum-check.ts';
 import { startTestNode, type TestNode } from './support/cluster-node.ts';
 import { silent, startTestEtcd, type TestEtcd, until } from './support/etcd.ts';
 
+/** The default of 2 s can lapse on a busy machine, which also refuses a handover. */
+const longLease = { leaseMs: 120_000 };
+
 describe('leadership on three voters', { timeout: 60_000 }, () => {
   let etcd: TestEtcd;
   let nodes: TestNode[] = [];
@@ -90,7 +93,7 @@ describe('leadership on three voters', { timeout: 60_000 }, () => {
   });
 
   it('is not handed over to an offline or draining node', async () => {
-    await start(0, 1);
+    await startAll([0, 1], longLease);
     const from = leaderOf();
     const to = otherThan(from);
     expect(await from.leadership.handOver('n9')).toBe(false);
@@ -101,7 +104,7 @@ describe('leadership on three voters', { timeout: 60_000 }, () => {
   });
 
   it('is not handed over to a node whose lease is gone', async () => {
-    await start(0);
+    await startAll([0], longLease);
     const from = leaderOf();
     const lease = await from.any.grantLease(2);
     const record = { ...JSON.parse((await from.any.get(keys.node('n1')))?.value ?? '{}'), nodeId: 'n3' };
