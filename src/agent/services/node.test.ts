@@ -501,6 +501,17 @@ describe('the rotation', () => {
     expect(await ask()).toBe('in');
   });
 
+  it('lets a last resort settle from the moment at which it is healthy again', async () => {
+    const { node, probe, clock, report } = await deployed();
+    probe.mockResolvedValue(httpStatus(503));
+    await node.call('shop', 'lastResort', { epoch: 2, on: true });
+    await clock.pass(60_000);
+    expect(await report()).toMatchObject({ state: 'unhealthy', rotation: { state: 'in' } });
+    probe.mockResolvedValue(passed);
+    while ((await report()).state !== 'healthy') await clock.pass(500);
+    expect((await report()).rotation?.forMs).toBeLessThanOrEqual(500);
+  });
+
   it('keeps the last resort through a crash and a restart of the daemon, but not when it is stopped', async () => {
     const { ask, node, crash, clock, deps, hold } = await deployed();
     crash();

@@ -45,7 +45,7 @@ export class InstanceRotation {
   private readonly service: string;
   private drain: Drain | null = null;
   private recorded: Verdict | null;
-  private current: { state: Rotation['state']; incarnation: string; sinceMs: number };
+  private current: { state: Rotation['state']; incarnation: string; isInByHealth: boolean; sinceMs: number };
   private hasWarned = false;
 
   constructor(deps: RotationDeps, service: string) {
@@ -54,7 +54,7 @@ export class InstanceRotation {
     this.service = service;
     this.recorded = deps.rotationFiles?.read(service) ?? null;
     this.lastResort = this.recorded?.lastResort === true && nowMs < this.recorded.untilMs;
-    this.current = { state: 'out', incarnation: '', sinceMs: nowMs };
+    this.current = { state: 'out', incarnation: '', isInByHealth: false, sinceMs: nowMs };
   }
 
   /** Begins or renews a drain. A trial can roll back on its own, so its drain ends with the current process. */
@@ -93,7 +93,7 @@ export class InstanceRotation {
     const state = this.drain === null && !this.deps.isRebooting?.() ? byHealth : 'draining';
     if (!isUnchecked || state === 'draining' || this.lastResort)
       this.record({ incarnation, state, ...(beside?.state === 'healthy' && { beside: beside.incarnation }) }, isOff);
-    this.advance(this.lastResort ? 'in' : state, incarnation);
+    this.advance(this.lastResort ? 'in' : state, incarnation, state === 'in');
   }
 
   report(): Rotation {
@@ -101,12 +101,12 @@ export class InstanceRotation {
     return describeRotation(this.deps, this.service, state, this.deps.clock.nowMs() - sinceMs);
   }
 
-  private advance(state: Rotation['state'], incarnation: string): void {
+  private advance(state: Rotation['state'], incarnation: string, isInByHealth: boolean): void {
     const { current } = this;
-    if (state !== current.state || (state === 'in' && incarnation !== current.incarnation))
-      current.sinceMs = this.deps.clock.nowMs();
-    current.state = state;
-    current.incarnation = incarnation;
+    // A load balancer may have dropped a last resort for its failed requests, so one that recovers settles again.
+    const isBack = state === 'in' && (incarnation !== current.incarnation || (isInByHealth && !current.isInByHealth));
+    const sinceMs = state !== current.state || isBack ? this.deps.clock.nowMs() : current.sinceMs;
+    this.current = { state, incarnation, isInByHealth, sinceMs };
   }
 
   private record(judged: Omit<Verdict, 'lastResort' | 'untilMs'>, isOff: boolean): void {

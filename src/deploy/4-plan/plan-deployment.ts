@@ -2,7 +2,7 @@
 
 import { busyNodes, findNode, waited } from '../../rollout/observation.ts';
 import { failureOf, planCanary, waitForAnswer } from '../../rollout/plan.ts';
-import { inFlightPhases, isOpen, releaseFailureKinds } from '../../rollout/record.ts';
+import { currentTask, inFlightPhases, isOpen, releaseFailureKinds } from '../../rollout/record.ts';
 import { planStaging } from '../../rollout/staging.ts';
 import { waitFor } from '../../rollout/waits.ts';
 import { isSteady } from '../3-observe/observe.ts';
@@ -141,7 +141,8 @@ const beginHost = (observation: ServiceObservation, record: DeploymentRecord, ta
 
 function planBetweenHosts(observation: ServiceObservation, record: DeploymentRecord): DeploymentStep {
   const busy = busyNodes({ ...observation, underWay: observation.underWay?.filter((one) => !isBesideStep(one)) ?? [] });
-  if (record.tasks.some(({ nodeId, phase }) => phase === 'committed' && busy.has(nodeId)) && !record.revertBegun)
+  // A busy host counts as out of rotation, so the next one would neither drain for it nor wait for it to settle.
+  if (record.tasks.some(({ nodeId }) => busy.has(nodeId) && currentTask(record, nodeId).phase === 'committed'))
     return waitForAnswer(observation, deploymentStepWaitReason);
   if (record.state === 'stopping') return planStop(record);
   if (record.revertBegun && record.tasks.some(stopsRevert)) return finishRevert(record);

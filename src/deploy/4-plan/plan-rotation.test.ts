@@ -51,6 +51,22 @@ describe('behind a load balancer', () => {
     expect(world.calls.filter((call) => call === 'hold h1')).toHaveLength(3);
   });
 
+  it('a revert waits for the host before to settle, also if the store confirms its commit late', async () => {
+    const world = await balancedShop();
+    const { store } = world.memory;
+    const txn = store.txn.bind(store);
+    store.txn = async (...args) => {
+      const result = await txn(...args);
+      await world.clock.sleep(700);
+      return result;
+    };
+    world.host('h3').broken.add('2');
+    const started = world.control.start(world.upload('2', { ...short, settleMs: 10_000 }));
+    await world.clock.pass(5_000);
+    expect((await world.until(await started)).outcome).toBe('reverted');
+    expect(gapsOf(world).at(-1)).toBeGreaterThan(10_000 + short.drainMs);
+  });
+
   it.each([
     ['trial', [true, true]],
     ['draining', []],
