@@ -98,7 +98,8 @@ async function bootstrap(tree: string, suite: string): Promise<void> {
 
 /** Installs with apt inside the tree, because debootstrap cannot unpack some packages in the right order. */
 async function install(tree: string, names: string[]): Promise<void> {
-  const env = { ...process.env, DEBIAN_FRONTEND: 'noninteractive' };
+  // The caller's TMPDIR does not exist in the tree, and the scripts of packages use it.
+  const env = { ...process.env, DEBIAN_FRONTEND: 'noninteractive', TMPDIR: '/tmp' };
   // Java's package needs /proc. The mount ends with its namespace.
   const inTree = ['--pid', '--fork', `--mount-proc=${tree}/proc`, 'chroot', tree];
   const apt = (...words: string[]) =>
