@@ -4,16 +4,19 @@ import type { Random } from '../world/random.ts';
 import { nobody } from '../world/scheduler.ts';
 import type { Cluster, Machines, Moment } from './types.ts';
 
+/** After a fault, the hosts have recovered when they have had time to boot and to elect a leader. */
+const recoverMs = 15_000;
+
 export class SimMachines implements Machines {
   readonly cluster: Cluster;
   /** The hosts on which dpkg runs. */
   readonly installing = new Set<string>();
   readonly onMoment: Machines['onMoment'] = [];
-  isCalm = true;
   /** The host that stays off or unhealthy until an operator repairs it. */
   missing: { hostId: string; repair(): void } | null = null;
   mayLoseHost: boolean;
   private readonly random: Random;
+  private recoveredAtMs = 0;
   /** By host: the boot in which root last accepted a reboot. */
   private readonly requests = new Map<string, string | null>();
 
@@ -23,13 +26,22 @@ export class SimMachines implements Machines {
     this.cluster = open(this);
   }
 
+  get isCalm(): boolean {
+    return this.cluster.world.sched.now() >= this.recoveredAtMs;
+  }
+
+  /** Notes a fault that begins now. */
+  disturb(forMs: number): void {
+    this.recoveredAtMs = Math.max(this.recoveredAtMs, this.cluster.world.sched.now() + forMs + recoverMs);
+  }
+
   reach(moment: Moment, hostId: string): void {
     for (const listener of this.onMoment) listener(moment, hostId);
   }
 
   violateIfCalm(promise: string, text: string): void {
     if (this.isCalm) this.cluster.world.violate(promise, text);
-    else noteExemption(this.cluster.outcomes, promise, 'a fault during the reboot');
+    else noteExemption(this.cluster.outcomes, promise, 'a fault that the hosts have not recovered from');
   }
 
   portOf(hostId: string): ReturnType<Machines['portOf']> {

@@ -9,8 +9,6 @@ import type { SimMachines } from './machines.ts';
 import type { Cluster, Leader, Moment } from './types.ts';
 
 const bootTimeoutMs = 45_000;
-/** The last copy of a repeated command has arrived by then. */
-const recoverMs = 15_000;
 const moments: Moment[] = ['hold', 'hold', 'reboot', 'reboot', 'accepted', 'accepted', 'boots'];
 
 export class Story {
@@ -46,11 +44,7 @@ export class Story {
     machines.missing = null;
     missing?.repair();
     await this.rest();
-    if (failure && !machines.isCalm) {
-      await this.sleep(recoverMs);
-      // A fault may still wait for the next command.
-      machines.isCalm = cluster.world.net.onCommand === null;
-    }
+    while (failure && !machines.isCalm) await this.sleep(1_000);
     if (failure) await this.reboot([failure.nodeId]);
     await this.rest();
     this.pending = '';
@@ -62,11 +56,11 @@ export class Story {
     for (let left = random.pick([0, 0, 0, 1, 1, 2, 2, 3]); left > 0; left -= 1)
       this.aim(async (aimed) => {
         const ms = random.chance(0.08) ? random.int(20_000, 75_000) : random.int(100, 15_000);
-        machines.isCalm = false;
         if (random.chance(0.25)) return this.delayCommand(ms);
         const [[name, begin], hostId] = [random.pick(faults), random.pick([aimed, random.pick(cluster.hostIds)])];
         await this.sleep(random.int(0, random.pick([0, 30, 600])));
         cluster.world.trace.line(`fault: ${name} at ${hostId} for ${ms} ms`);
+        machines.disturb(ms);
         const end = begin(hostId, ms);
         await this.sleep(ms);
         end?.();
@@ -76,13 +70,17 @@ export class Story {
   /** Delays the next command, or repeats the next two until their host has returned. */
   private async delayCommand(ms: number): Promise<void> {
     const { net, trace, sched } = this.cluster.world;
-    const againMs = Array.from({ length: 20 }, (_, at) => 700 * (at + 1));
+    const copiesMs = Array.from({ length: 20 }, (_, at) => 700 * (at + 1));
+    const deliver = (byMs: number, againMs: number[]) => {
+      this.machines.disturb(Math.max(byMs, ...againMs));
+      return { byMs, againMs };
+    };
     const isRepeated = this.random.chance(0.5);
     trace.line(`fault: ${isRepeated ? 'repeated commands' : `a command is ${ms} ms late`}`);
     net.onCommand = () => {
-      if (!isRepeated) return { byMs: ms, againMs: [] };
-      sched.after(nobody, 0, () => Object.assign(net, { onCommand: () => ({ byMs: 0, againMs }) }));
-      return { byMs: 0, againMs };
+      if (!isRepeated) return deliver(ms, []);
+      sched.after(nobody, 0, () => Object.assign(net, { onCommand: () => deliver(0, copiesMs) }));
+      return deliver(0, copiesMs);
     };
     await this.sleep(ms);
   }
@@ -113,7 +111,7 @@ export class Story {
     if (share < 0.15)
       this.aim(async (hostId) => {
         const ms = this.random.pick([12_000, 12_000, 70_000]);
-        this.machines.isCalm = false;
+        this.machines.disturb(ms);
         this.cluster.world.trace.line(`fault: a quorum depends on ${hostId} for ${ms} ms`);
         const end = begin(hostId, ms);
         await this.sleep(ms);

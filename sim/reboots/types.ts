@@ -48,9 +48,9 @@ export interface Cluster {
 
 /** The hosts' operating systems, as the worlds see them. */
 export interface Machines {
-  /** No fault has begun during this reboot. Any host matters to it, as a voter, a member or a relief. */
+  /** All hosts have recovered from their faults. Any host matters to a reboot, as a voter, a member or a relief. */
   readonly isCalm: boolean;
-  /** After a fault, it only counts an exemption. */
+  /** Until then, it only counts an exemption. */
   violateIfCalm(promise: string, text: string): void;
   readonly onMoment: ((moment: Moment, hostId: string) => void)[];
   reach(moment: Moment, hostId: string): void;

@@ -28,10 +28,11 @@ export class SimScheduleChecker implements ScheduleChecker {
   /** By id: the due times of the runs that the store has had, or null for one of `jobs run`. */
   private readonly recorded = new Map<string, string | null>();
   private readonly runs = new Map<string, Run>();
-  private readonly startedDueTimes = new Set<string>();
+  private readonly startedDueTimes = new Map<string, Run>();
   /** The runs that began after the backup of a recovery. */
   private readonly forgotten = new Set<Run>();
   private isRestoring = false;
+  private recoveredAtMs = 0;
 
   constructor(world: World) {
     this.world = world;
@@ -46,9 +47,9 @@ export class SimScheduleChecker implements ScheduleChecker {
     world.trace.line(`${what} in ${world.label(release)}`);
     world.count('run started');
     if (dueAt === undefined) world.violate('at most once', `${what} before it is recorded`);
-    if (this.runs.has(id) || this.startedDueTimes.has(`${key} ${dueAt}`))
-      world.violate('at most once', `${what} a second time`);
-    if (dueAt) this.startedDueTimes.add(`${key} ${dueAt}`);
+    const earlier = this.startedDueTimes.get(`${key} ${dueAt}`);
+    if (this.runs.has(id)) world.violate('at most once', `${what} a second time`);
+    if (dueAt && earlier) world.violate('at most once', `${what} a second time`, this.whyRepeated(earlier, dueAt));
     if (release !== checker.committed || secrets.PASSWORD !== world.secrets.passwordOf(checker.revision))
       world.violate('run release', `${what} with a release or secrets that are not committed`);
     const overlaps = world.release(release).spec.schedule?.[schedule]?.overlap;
@@ -57,6 +58,7 @@ export class SimScheduleChecker implements ScheduleChecker {
     if (other !== undefined) world.count('run overlaps');
     const run: Run = { schedule, release, hostId: instance.host.id, result: 'unknown' };
     this.runs.set(id, run);
+    if (dueAt) this.startedDueTimes.set(`${key} ${dueAt}`, run);
     this.lastStartMs.set(key, world.sched.now());
     return run;
   }
@@ -92,6 +94,7 @@ export class SimScheduleChecker implements ScheduleChecker {
       restoreStore();
       this.isRestoring = false;
       this.ledgers = ledgers;
+      this.recoveredAtMs = this.world.wallMs();
       for (const run of this.runs.values()) if (!known.has(run)) this.forgotten.add(run);
     };
   }
@@ -144,9 +147,25 @@ export class SimScheduleChecker implements ScheduleChecker {
   private requireLatest(key: string, dueAt: string): void {
     const { world } = this;
     const lateMs = world.wallMs() - Date.parse(dueAt);
-    if (lateMs < -world.clockErrorMs) world.violate('on time', `${key} starts ${dueAt} early`);
-    if (lateMs > Math.max(...Object.values(periodsMs)) + slackMs + world.clockErrorMs)
-      world.violate('on time', `${key} catches up ${dueAt}, although a later time is due`);
+    const excuse = (offMs: number): string | false => offMs <= this.clockErrorAt(world.wallMs()) && 'a wrong clock';
+    if (lateMs < 0) world.violate('on time', `${key} starts ${dueAt} early`, excuse(-lateMs));
+    const overdueMs = lateMs - Math.max(...Object.values(periodsMs)) - slackMs;
+    if (overdueMs > 0)
+      world.violate('on time', `${key} catches up ${dueAt}, although a later time is due`, excuse(overdueMs));
+  }
+
+  /** The backup lacks the run, so only the clock can tell the recovered leader that its due time has passed. */
+  private whyRepeated(earlier: Run, dueAt: string): string | false {
+    const errorMs = this.world.clockJumps.reduce((sum, { byMs }) => sum + Math.abs(byMs), 0);
+    const isMisled = this.forgotten.has(earlier) && Math.abs(Date.parse(dueAt) - this.recoveredAtMs) < errorMs;
+    return isMisled && 'a recovery from a backup with a wrong clock';
+  }
+
+  /** A cursor keeps the time of a clock that was ahead, until the true time has reached it. */
+  private clockErrorAt(wallMs: number): number {
+    return this.world.clockJumps
+      .filter(({ byMs, fromMs, toMs }) => fromMs - slackMs <= wallMs && wallMs <= toMs + Math.max(byMs, 0) + slackMs)
+      .reduce((sum, { byMs }) => sum + Math.abs(byMs), 0);
   }
 
   private requireTrue(key: string, { id, state, why, dueAt, times = 1 }: HistoryEntry): void {
@@ -162,11 +181,10 @@ export class SimScheduleChecker implements ScheduleChecker {
   /** A wrong clock moves the beginning and the end of an active time, so due times near them may be left out. */
   private countUnaccounted(key: string, { totals, running }: ScheduleRecord, untilMs: number): number {
     const { active, requested } = this.ledgerOf(key);
-    const { clockErrorMs } = this.world;
     let count = requested.size - running.length - Object.values(totals).reduce((sum, one) => sum + one);
     for (const { fromMs, toMs, periodMs } of active) {
-      const last = Math.floor(Math.min(untilMs, toMs - clockErrorMs) / periodMs);
-      count += Math.max(0, last - Math.floor((fromMs + clockErrorMs) / periodMs));
+      const last = Math.floor(Math.min(untilMs, toMs - this.clockErrorAt(toMs)) / periodMs);
+      count += Math.max(0, last - Math.floor((fromMs + this.clockErrorAt(fromMs)) / periodMs));
     }
     return count;
   }

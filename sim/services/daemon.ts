@@ -297,7 +297,7 @@ function isRunning({ checker, store }: World, service: string, id: string): bool
 
 /** Adds how far the clock in each voter's heartbeat is from the median. */
 function withSkews(world: World, nodes: NodeInfo[]): NodeInfo[] {
-  if (world.clockErrorMs === 0) return nodes;
+  if (world.clockJumps.length === 0) return nodes;
   const voters = nodes.filter(({ role, status }) => role === 'voter' && status !== 'offline');
   const skews = clockSkews(
     voters.map(({ nodeId, role }) => ({ nodeId, role, heartbeatMs: 1_000 }) as NodeRecord),

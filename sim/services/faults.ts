@@ -114,9 +114,13 @@ function jumpClocks({ world, host }: Instance): () => void {
       world.impact.hit(one, 'clock jump');
     }
   };
-  world.clockErrorMs += Math.abs(ms);
+  const jump = { byMs: ms, fromMs: world.wallMs(), toMs: Infinity };
+  world.clockJumps.push(jump);
   move(ms);
-  return () => move(-ms);
+  return () => {
+    jump.toMs = world.wallMs();
+    move(-ms);
+  };
 }
 
 function reloadProxy({ instances }: Host, lingersMs: number): void {

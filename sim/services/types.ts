@@ -110,8 +110,8 @@ export interface World {
   hasNoFaults: boolean;
   /** The last time at which a user or a fault had not finished. */
   busyUntilMs: number;
-  /** The furthest that a wall clock has been from the truth. */
-  clockErrorMs: number;
+  /** How far a wall clock has been wrong, and when, by a correct one. */
+  readonly clockJumps: { byMs: number; fromMs: number; toMs: number }[];
   /** What a correct wall clock shows. */
   wallMs(): number;
   /** Creates the file system `/NAME`. */

@@ -99,7 +99,7 @@ export class SimWorld implements World {
   unfinished = 0;
   hasNoFaults = true;
   busyUntilMs = 0;
-  clockErrorMs = 0;
+  readonly clockJumps: World['clockJumps'] = [];
   private readonly wallOffsetMs: number;
   /** With the nodes that were removed. */
   private readonly allHosts: Host[];
