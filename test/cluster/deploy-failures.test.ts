@@ -68,9 +68,10 @@ async function expectRollback(example: Example, variant: Variant, reason: RegExp
 describe('a good version', () => {
   it('in Python keeps its state directory through a crashing version', async () => {
     const [url = ''] = await client.runsOn(await goodVersion('python'), ['n1']);
-    expect(await get(url)).toBe('visit 1');
-    await expectRollback('python', { before: 'import no_such_driver' }, /3 times, exit code 1: .*no_such_driver/);
+    // The first deployment has requested the page once.
     expect(await get(url)).toBe('visit 2');
+    await expectRollback('python', { before: 'import no_such_driver' }, /3 times, exit code 1: .*no_such_driver/);
+    expect(await get(url)).toBe('visit 3');
   });
 
   it('as a shell script passes its exec check and has no URL', async () => {

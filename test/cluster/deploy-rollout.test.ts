@@ -231,7 +231,8 @@ describe('a worker runs', () => {
     execFileSync('/usr/bin/python3', ['-m', 'venv', join(app.path, '.venv')]);
     await client.deploy(archive(app));
     const [url = ''] = await client.runsOn(app, ['w1']);
-    expect(await get(url)).toBe('visit 1');
+    // The first deployment has requested the page once.
+    expect(await get(url)).toBe('visit 2');
     expect((await client.run(['logs', 'venv'])).stdout).toMatch(/pip \S+ from \S+\/w1\/services\/venv\/releases\//);
   });
 });

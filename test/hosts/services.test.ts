@@ -156,12 +156,13 @@ describe('a good release', () => {
     await host.ok(['mv', `${app.dir}/server.py`, site.trim()]);
     writeFileSync(join(host.root, app.dir, '.venv/bin/serve'), `#!${python}\nimport server\n`, { mode: 0o755 });
     expectCommitted(await deploy(host, app));
-    expect(await answerOf(host, 8000)).toBe('visit 1');
+    // The first deployment has requested the page once.
+    expect(await answerOf(host, 8000)).toBe('visit 2');
 
     await deployGood(host, { example: 'python' });
-    expect(await answerOf(host, 8000)).toBe('visit 2');
+    expect(await answerOf(host, 8000)).toBe('visit 3');
     expectCommitted(await change(host, 'services', 'remove', 'visits'));
-    expect([await answerOf(host, 8000), readFileSync(dataOf(host, 'visits', 'visits'), 'utf8')]).toEqual(['', '2']);
+    expect([await answerOf(host, 8000), readFileSync(dataOf(host, 'visits', 'visits'), 'utf8')]).toEqual(['', '3']);
   });
 
   longer('gets its limits, and is killed after its stop time if it ignores SIGTERM', async () => {
