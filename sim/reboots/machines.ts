@@ -30,7 +30,6 @@ export class SimMachines implements Machines {
     return this.cluster.world.sched.now() >= this.recoveredAtMs;
   }
 
-  /** Notes a fault that begins now. */
   disturb(forMs: number): void {
     this.recoveredAtMs = Math.max(this.recoveredAtMs, this.cluster.world.sched.now() + forMs + recoverMs);
   }

@@ -46,6 +46,7 @@ export function openNodes(seed: number, keepLines: boolean, machines: Machines):
   const fitting = Object.entries(faults)
     .filter(([name]) => !unfitFaults.test(name))
     .flatMap((one) => (frequentFaults.includes(one[0]) ? [one, one, one, one] : [one]));
+  const hasLag = (): boolean => world.voters.some((id) => world.group.lag(id) > 0);
   return {
     world,
     hostIds: world.hosts.map(({ id }) => id),
@@ -74,8 +75,12 @@ export function openNodes(seed: number, keepLines: boolean, machines: Machines):
         bootHost(world, host);
       };
     },
-    tick: world.checkers.tick,
-    findPending: () => (world.voters.some((id) => world.group.lag(id) > 0) ? 'a voter lags' : whatIsLeft(world)),
+    tick() {
+      world.checkers.tick();
+      // A voter has not recovered from a fault before it has caught up.
+      if (!machines.isCalm && hasLag()) machines.disturb(0);
+    },
+    findPending: () => (hasLag() ? 'a voter lags' : whatIsLeft(world)),
   };
 }
 

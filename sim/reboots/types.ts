@@ -50,7 +50,9 @@ export interface Cluster {
 export interface Machines {
   /** All hosts have recovered from their faults. Any host matters to a reboot, as a voter, a member or a relief. */
   readonly isCalm: boolean;
-  /** Until then, it only counts an exemption. */
+  /** Notes a fault that begins now, or that still has an effect. */
+  disturb(forMs: number): void;
+  /** Until they have, it only counts an exemption. */
   violateIfCalm(promise: string, text: string): void;
   readonly onMoment: ((moment: Moment, hostId: string) => void)[];
   reach(moment: Moment, hostId: string): void;
