@@ -1,7 +1,7 @@
 /** The planner's rules behind a load balancer: drain before a stop, settle before the next host, keep one in. Pure. */
 
 import { busyNodes, findNode, waited } from '../../rollout/observation.ts';
-import { inFlightPhases } from '../../rollout/record.ts';
+import { inFlightPhases, isOpen } from '../../rollout/record.ts';
 import { waitFor } from '../../rollout/waits.ts';
 import {
   type DeploymentRecord,
@@ -105,7 +105,9 @@ export function waitForOthers(
   if (rotation === undefined || action === 'stop' || action === 'remove' || !interrupts(observation, record, task))
     return null;
   const others = othersOf(observation, record, task);
-  const [relief, settle] = [`relief:${task.nodeId}`, `settle:${task.nodeId}`];
+  // Another host may overtake this one during a wait, as a follower overtakes its leader. The limits then begin anew.
+  const turn = `${record.tasks.filter((one) => !isOpen(one)).length}:${task.nodeId}`;
+  const [relief, settle] = [`relief:${turn}`, `settle:${turn}`];
   const mayReturn =
     hasSilentHost(record, others) ||
     others.some((node) => observedWeb(node) === 'starting' || observedWeb(node) === 'healthy');

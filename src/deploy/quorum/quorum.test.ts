@@ -122,6 +122,17 @@ describe('a deployment of a service with a quorum', () => {
     expect([raft.log, raft.losses]).toEqual([['h2', 'h3', 'h1>h2', 'h1'], []]);
   });
 
+  it('lets each member settle in the load balancer, also if the roles have changed since the plan', async () => {
+    const { world, raft, upload } = await running();
+    for (const nodeId of names) world.host(nodeId).readiness = { listens: true, asked: true };
+    const record = await world.control.start(upload('2.0.0', { drainMs: 1_000, settleMs: 10_000 }));
+    raft.leader = 'h3';
+    expect(await world.until(record)).toMatchObject(committed);
+    expect(raft.log).toEqual(['h1', 'h2', 'h3>h1', 'h3']);
+    const [firstMs = 0, secondMs = 0, thirdMs = 0] = names.map((nodeId) => world.host(nodeId).stops.at(-1)?.atMs);
+    expect(Math.min(secondMs - firstMs, thirdMs - secondMs)).toBeGreaterThan(11_000);
+  });
+
   it.each(['rollback', 'restart', 'secrets'] as const)('keeps that order for %s', async (action) => {
     const { world, raft, deploy } = await running();
     await deploy('2.0.0');
