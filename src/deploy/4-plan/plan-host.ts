@@ -10,6 +10,7 @@ import type { FailureKind } from '../../rollout/record.ts';
 import { type WaitReason, waitFor, waitForHost } from '../../rollout/waits.ts';
 import { hasStarted } from '../3-observe/observe.ts';
 import { yieldToLocalRollback } from '../model/local-rollbacks.ts';
+import { reportedWeb } from '../model/processes.ts';
 import {
   type DeploymentRecord,
   type DeploymentStep,
@@ -184,7 +185,9 @@ function planStarting(host: Host): DeploymentStep {
     return wait(host, 'smoke', waitReason('rollback', task.nodeId), why, 0);
   }
   const { stopMs, ...timing } = timingOf(record, task);
-  const readyMs = timing.readyMs + smokeLimitMs(host);
+  // A process that fails after its pages have passed needs no time for them, and has met the guard's deadline.
+  const hasTurned = smokeOf(host)?.state === 'passed' && reportedWeb(report) === 'unhealthy';
+  const readyMs = timing.readyMs + (hasTurned ? 0 : smokeLimitMs(host));
   const seen = hasChanged ? report.reason || report.state : 'not started yet';
   // A stop changes the incarnation too, so without a switch the start cannot be told from it.
   const isLate = operation === null && !retires(task) && timer('ready') >= readyMs + guardFirstMs;

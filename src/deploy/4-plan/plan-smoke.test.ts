@@ -1,4 +1,5 @@
 import { expect, it } from 'vitest';
+import { runningShop } from '../../../test/support/fake-services.ts';
 import type { DeploymentRecord, HostTask } from '../model/record.ts';
 import { smokeOrderOf } from './plan-smoke.ts';
 
@@ -16,4 +17,20 @@ it.each([
   const usual = { kind: 'update', direction: 'forward', action: 'deploy', judged: true, settings: { smoke: ['/a'] } };
   const { kind, direction, ...deployment } = { ...usual, ...differences };
   expect(smokeOrderOf({ kind, deployment } as DeploymentRecord, { direction } as HostTask).smoke).toBe(scope);
+});
+
+it('a process that fails after its smoke test, before the leader has seen it healthy, gets only `ready`', async () => {
+  const world = await runningShop();
+  const host = world.host('h1');
+  const report = host.report.bind(host);
+  host.report = (service) => {
+    const now = report(service);
+    if (now.trial === null) return now;
+    const smoke = { updateId: now.trial.updateId, state: 'passed', tested: [] };
+    return { ...now, state: 'unhealthy', reason: 'HTTP status 500', smoke } as typeof now;
+  };
+  const { outcome, failure } = await world.deploy('2');
+  expect([outcome, failure?.nodeId]).toEqual(['rolled-back', 'h1']);
+  const [startedMs = 0, rolledBackMs = Infinity] = host.stops.map(({ atMs }) => atMs);
+  expect(rolledBackMs - startedMs).toBeLessThan(10_000);
 });
