@@ -482,6 +482,20 @@ it('a release that ran in place serves until the switch, and stops after it', as
   expect([host.running(), host.answer()]).toEqual([['web a'], 'a']);
 });
 
+it.each<[string, (host: SlotHost) => unknown, object]>([
+  ['exits', (host) => host.crash('web.2'), { cause: 'boots', exitCode: 7, excuse: null }],
+  ['is stopped by hand', (host) => host.stopManually('web.2'), { excuse: { code: 'by-hand' } }],
+])('if the successor of a release in place %s, a restart of the instance rolls it back', async (_, fail, evidence) => {
+  const host = await withBeside({ overlap: false });
+  await host.switchTo(host.b, 'd-b');
+  await host.runRestarts();
+  fail(host);
+  await host.step('web');
+  await host.runRestarts();
+  expect([host.running(), host.answer()]).toEqual([['web a'], 'a']);
+  expect(host.view()).toMatchObject({ trial: null, lastRollback: evidence });
+});
+
 it.each([
   ['web', { port: 8080 }],
   ['web.1', {}],

@@ -31,7 +31,7 @@ import { stopDelayMs } from './instance.ts';
 import type { ServiceGuardDeps } from './ports.ts';
 import { asOneProcess, isRecycling, successionOf } from './recycling.ts';
 import { hasWebMoved, readSelection } from './replicas.ts';
-import { factsOf, markHealthy, runServiceGuard } from './run.ts';
+import { factsOf, isSwitched, markHealthy, runServiceGuard } from './run.ts';
 import { beforeSlotStart, slotFields, waitForSlots } from './slot-start.ts';
 import { chooseSlot, readTarget as readWebTarget, targetOf } from './slots.ts';
 import { decrypt, nextRecord, retire, runsNothing, type StartPlan } from './start-plan.ts';
@@ -45,8 +45,8 @@ export type { StartPlan };
 export function beforeStart(deps: ServiceGuardDeps): StartPlan {
   const { base } = deps;
   quietly(() => deps.disk.mkdir(nodePaths(base).run));
-  // A start that only waits for the slots is not counted.
-  const waiting = waitForSlots(deps, readWebTarget(deps));
+  // A start that only waits for the slots is not counted. A switch is judged first, because the wait would forget it.
+  const waiting = isSwitched(deps) ? null : waitForSlots(deps, readWebTarget(deps));
   if (waiting !== null) return waiting;
   const { result, counted } = countStart(deps);
   const release = result.release ?? readInstalled(base) ?? emptyRelease;
