@@ -18,7 +18,7 @@ export interface Sites extends SiteDelivery {
   tend(definitions: Definition[], members: NodeInfo[], epoch: number, signal: AbortSignal): void;
   /**
    * Gives the task's host its site before its `web` starts or switches. Returns the reason if the host cannot enforce its
-   * `access`. Throws ClusterError if the host did not get it.
+   * `access`. Throws ClusterError if the host did not get it, and 'refused' if no node matches `hosts` any more.
    */
   beforeChange(record: DeploymentRecord, task: HostTask): Promise<string | undefined>;
 }

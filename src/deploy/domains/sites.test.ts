@@ -255,6 +255,35 @@ describe('the leader', () => {
     expect(world.domains()).toBe('shop.test shop.test -');
   });
 
+  it.each([
+    ['a move', {}],
+    ['a first deployment', { current: null, domains: undefined }],
+  ])('keeps the site of a new host that stops matching during %s, before it reports its trial', async (_, before) => {
+    const deploysTo = (...names: string[]) =>
+      shop({
+        ...before,
+        hosts: only('h1'),
+        running: { id: 'd1', port: null, hosts: only(...names), domains: [domain] },
+      });
+    const world = cluster(deploysTo('h2'));
+    world.host('h2').release = emptyRelease;
+    await world.rounds();
+    world.state.definitions = [deploysTo('h3')];
+    await world.rounds();
+    expect(world.host('h2').site?.domains).toEqual([domain]);
+  });
+
+  it('refuses to start a new host without its site if no host matches any more', async () => {
+    const running = { id: 'd1', port: null, hosts: only('gone'), domains: [domain] };
+    const world = cluster(shop({ hosts: only('h1'), running }));
+    world.host('h2').release = emptyRelease;
+    const record = { service: 'shop', id: 'd1', epoch: 1, deployment: running } as unknown as DeploymentRecord;
+    const change = (nodeId: string) => world.sites.beforeChange(record, { nodeId, to: hash } as HostTask);
+    await expect(change('h2')).rejects.toMatchObject({ code: 'refused', message: 'no node matches `hosts` any more' });
+    await change('h1');
+    expect(world.domains()).toBe('shop.test - -');
+  });
+
   it('serves the domains of before and after during a deployment, and those of before when it has failed', async () => {
     const world = cluster(shop({ hosts: only('h1') }));
     await world.rounds();

@@ -15,7 +15,7 @@ import pMap from 'p-map';
 import { createKeyedQueue, createQueue } from '../../base/queue.ts';
 import { generationOfEpoch } from '../../cluster/complete-recovery.ts';
 import { outdatedPart } from '../../cluster/control/targets.ts';
-import { asClusterError } from '../../errors.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { SealedCertificate, Site } from '../../ports/proxy.ts';
 import type { SiteSummary } from '../../ports/services.ts';
@@ -23,6 +23,7 @@ import { publicNames } from '../../release/parts.ts';
 import { protocol6Needs } from '../../release/service-spec.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { isRestricted } from '../../services/site.ts';
+import { matchesPlacement } from '../../services/spec.ts';
 import { concurrency, type DeploymentsDeps, hasInstance, isOnline, readMembers, summaryOf } from '../hosts.ts';
 import { type Definition, newDefinition } from '../model/definition.ts';
 import { servesHttps } from './addresses.ts';
@@ -30,7 +31,7 @@ import { hostsBehind } from './former-targets.ts';
 import { takersOf } from './move.ts';
 import { knowsBetter, type Layout, layoutKeyOf, layoutOf, noSite, sharedOf, sitesOf } from './plan-sites.ts';
 import type { CertificateLookup, Certificates, Sites, WantedDomain } from './ports.ts';
-import { domainsOf, gateOf, needsSite, releasesOf } from './rules.ts';
+import { domainsOf, gateOf, needsSite } from './rules.ts';
 import { shareKeys } from './share-keys.ts';
 
 export interface SitesDeps extends DeploymentsDeps {
@@ -151,10 +152,11 @@ export function createSites(deps: SitesDeps): Sites {
       if (isPrivate && outdatedPart(node, protocol6Needs) !== undefined) return noSite;
       // A former host serves until its instance is retired, which waits for other hosts. It gets no new key.
       const isRetiring =
-        (definition.domains ?? releasesOf(definition)[0]?.uses) !== undefined &&
+        sites !== null &&
         // It would not learn of a new password.
         access === undefined &&
-        (hasInstance(node, service) || summaryOf(node, service)?.onTrial === true);
+        // A deployment may be giving it an instance that no heartbeat shows yet.
+        (definition.running !== null || hasInstance(node, service) || summaryOf(node, service)?.onTrial === true);
       return sites?.get(node.nodeId) ?? (isRetiring ? null : noSite);
     };
   };
@@ -370,8 +372,20 @@ export function createSites(deps: SitesDeps): Sites {
         if (latest.epoch !== epoch || latest.definitions.get(service)?.running?.id !== id) await load(epoch);
       });
       const node = latest.members.find((one) => one.nodeId === nodeId);
-      if (node !== undefined) await update(service, node, false);
-      return attempts.get(keyOf(service, nodeId))?.closed;
+      if (node === undefined) return;
+      const sent = await update(service, node, false);
+      const attempt = attempts.get(keyOf(service, nodeId));
+      const hasSite = sent === null ? attempt?.isStored || summaryOf(node, service)?.site : sent !== noSite;
+      // The former hosts would retire in favour of this one, and the domain would be offline.
+      if (
+        !hasSite &&
+        !hasInstance(node, service) &&
+        !latest.members.some((one) => matchesPlacement(deployment.hosts, one))
+      ) {
+        const next = 'check the labels with `claudecluster nodes`, then deploy again';
+        throw new ClusterError('refused', 'no node matches `hosts` any more', { next });
+      }
+      return attempt?.closed;
     },
 
     async deliver(service, epoch) {
