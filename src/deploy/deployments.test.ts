@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { record as anUpdate, observation } from '../../test/scenarios/sample-record.ts';
-import { fakeServices, runningShop } from '../../test/support/fake-services.ts';
+import { fakeServices, processSpec, runningShop } from '../../test/support/fake-services.ts';
 import { createJournal } from '../cluster/journal/journal.ts';
 import { plan } from '../cluster/update/plan-update.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
@@ -87,6 +87,25 @@ describe('a deployment', () => {
     expect(await world.deploy('2')).toMatchObject({ outcome: 'rolled-back', deployment: { blocked: true } });
     await world.deploy('3');
     expect(world.runs()).toBe('3 3 3');
+  });
+
+  it.each([
+    ['run nothing', 'web', { web: on('h1'), processes: { worker: processSpec(on('h1')) } }],
+    ['run only workers', 'web', { web: on('h1'), processes: { worker: processSpec() } }],
+    ['run nothing', 'worker', { run: [], processes: { worker: processSpec(on('h1')) } }],
+  ])('does not succeed on hosts that %s if it fails on the only one with %s', async (_, process, spec) => {
+    const world = await runningShop(spec);
+    world.host('h1').broken.add(`1 ${process}`).add(`2 ${process}`);
+    const failed = { outcome: 'reverted', failure: { nodeId: 'h1' }, deployment: { blocked: true } };
+    expect(await world.deploy('2', spec)).toMatchObject(failed);
+    expect(world.runs()).toBe('unhealthy 1 1');
+  });
+
+  it('succeeds on hosts with workers if it fails on another such host that was down', async () => {
+    const spec = { run: [], processes: { worker: processSpec() } };
+    const world = await runningShop(spec);
+    world.host('h1').broken.add('1 worker').add('2 worker');
+    expect([(await world.deploy('2', spec)).outcome, world.runs()]).toEqual(['committed', 'unhealthy 2 2']);
   });
 
   it('reverts if a deployed host turns unhealthy just before the end', async () => {

@@ -96,6 +96,7 @@ export function createInstanceObserver(
       self: selfNodeId,
       epoch,
       nodes,
+      askedAtMs,
       waits: waitsOfReports(timers, askedAtMs, clock.nowMs()),
       ...(job === undefined ? {} : { job }),
       ...(snapshots && { snapshots }),
@@ -109,13 +110,14 @@ export function createInstanceObserver(
 function statesOf(
   report: InstanceReport | undefined,
   summary: InstanceSummary | undefined,
-): Pick<InstanceObservation, 'instanceState' | 'webState' | 'healthyBeside'> {
+): Pick<InstanceObservation, 'instanceState' | 'webState' | 'runsNothing' | 'healthyBeside'> {
   const instanceState = (report ?? summary)?.state ?? 'absent';
   const webState = report === undefined ? summarisedWeb(summary) : reportedWeb(report);
   const { beside } = report ?? summary ?? {};
   return {
     instanceState,
     ...(webState !== instanceState && { webState }),
+    ...(summary?.processes?.length === 0 && { runsNothing: true }),
     ...(beside?.state === 'healthy' && { healthyBeside: beside.release }),
   };
 }

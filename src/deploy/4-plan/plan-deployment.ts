@@ -296,7 +296,7 @@ function checkProgress(
   open: HostTask[],
 ): DeploymentStep | null {
   const main = record.tasks.filter((task) => !retires(task) || record.deployment.action === 'remove');
-  if (record.revertBegun || main.some((task) => isOpen(task) || task.phase === 'committed')) return null;
+  if (record.revertBegun || main.some(isOpen) || hasSucceeded(observation, record, main)) return null;
   const failures = main.flatMap(({ failure }) => failure ?? []);
   const failure = failures.find(({ kind }) => releaseFailureKinds.includes(kind)) ?? failures[0];
   if (failure !== undefined) return planStop(record, failure);
@@ -316,6 +316,21 @@ function checkProgress(
       checkLogAdvice(record, first.nodeId),
     ),
   );
+}
+
+/** Where the release has failed, a host that runs nothing proves nothing, and one without `web` nothing about `web`. */
+function hasSucceeded(observation: ServiceObservation, record: DeploymentRecord, tasks: HostTask[]): boolean {
+  if (!tasks.some(({ phase }) => phase === 'committed')) return false;
+  const failed = tasks.filter(
+    (task) => task.failure !== null && releaseFailureKinds.includes(task.failure.kind) && shouldServe(record, task),
+  );
+  const needsWeb = hasWeb(record.deployment.settings) && failed.some(({ webBefore }) => webBefore !== 'absent');
+  const proves = ({ nodeId, phase }: HostTask): boolean => {
+    if (phase !== 'committed' && phase !== 'skipped') return false;
+    const node = findNode(observation, nodeId);
+    return needsWeb ? observedWeb(node) !== 'absent' : !node?.runsNothing;
+  };
+  return failed.length === 0 || tasks.some(proves);
 }
 
 const canRevert = (record: DeploymentRecord): boolean =>

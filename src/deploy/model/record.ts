@@ -71,6 +71,9 @@ export interface ServiceObservation extends RolloutObservation {
   bystanders?: Comparison;
   /** With `quorum`: all members by their fresh answers. Present only when the planner has asked for them. */
   members?: Member[];
+  /** The leader's clock when it began to ask for the reports, and when it had the answers of `members`. */
+  askedAtMs?: number;
+  answeredAtMs?: number;
   /** With `assets`: the hosts that are still getting the files of the release to which the others switch. */
   lackAssets?: string[];
 }
@@ -84,6 +87,8 @@ export interface InstanceObservation extends HostObservation {
   instanceState?: InstanceState;
   /** The state of `web` alone, if it differs. */
   webState?: InstanceState;
+  /** By its heartbeat, the release has no process for this host. */
+  runsNothing?: true;
   /** The release of the process beside `web`, from the same source, if that process is healthy. */
   healthyBeside?: string;
 }

@@ -110,6 +110,6 @@ export function createMemberObserver(deps: DeploymentsDeps, rules: DeploymentStr
     };
     const members = judgeMembers(record, quorum.members, (nodeId) => answers.get(nodeId) ?? whySilent(nodeId));
     if (busy.size === 0) last = { id: record.id, atMs: deps.clock.nowMs(), members };
-    return { ...observation, members };
+    return { ...observation, members, answeredAtMs: deps.clock.nowMs() };
   };
 }

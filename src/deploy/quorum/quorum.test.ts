@@ -416,6 +416,25 @@ describe('a member that does not catch up', () => {
   });
 });
 
+describe('a member that fails while the others are slow to answer', () => {
+  it.each([
+    ['blocks its release if they had their quorum all the time', true],
+    ['blocks no release if they regain their quorum only then', false],
+  ])('%s', async (_, hadQuorum) => {
+    const { world, raft, deploy } = await running();
+    world.host('h2').broken.add('2.0.0');
+    intercept(world, 'h2', 'activate', () => {
+      for (const nodeId of ['h1', 'h3']) {
+        raft.says.set(nodeId, { caughtUp: hadQuorum });
+        world.host(nodeId).report('shop');
+        intercept(world, nodeId, 'member', () => world.clock.sleep(3_000).then(() => raft.says.clear()));
+      }
+    });
+    const { outcome, deployment } = await deploy('2.0.0');
+    expect([outcome, deployment?.blocked === true]).toEqual(['rolled-back', hadQuorum]);
+  });
+});
+
 describe('without a quorum', () => {
   const changes = (calls: string[]): string[] => calls.filter((call) => /^(hold|activate|operate)/.test(call));
 

@@ -71,13 +71,15 @@ const externalCause = { kind: 'unknown', excused: true, lackedQuorum: true } as 
  * @param steadyMs how long they must have had it. One member shows that, because another's daemon may have restarted.
  */
 function withBlame(
-  { members = [] }: ServiceObservation,
+  { members = [], askedAtMs = 0, answeredAtMs = askedAtMs }: ServiceObservation,
   record: DeploymentRecord,
   failure: HostFailure,
   steadyMs = 0,
 ): HostFailure {
   const hasQuorum = othersHaveQuorum(members, failure.nodeId);
-  const isSteady = members.length === 1 || members.some(({ caughtUpForMs = 0 }) => caughtUpForMs >= steadyMs);
+  // They must have had it when the failure was reported. A silent host delays their answers long enough for an election.
+  const neededMs = Math.max(steadyMs, answeredAtMs - askedAtMs);
+  const isSteady = members.length === 1 || members.some(({ caughtUpForMs = 0 }) => caughtUpForMs >= neededMs);
   if (hasQuorum && isSteady) return failure;
   const { missing } = countWithout(members, failure.nodeId);
   const what = hasQuorum ? 'only just regained their quorum' : 'no quorum';
