@@ -256,15 +256,14 @@ describe('the leader', () => {
   });
 
   it.each([
-    ['a move', {}],
-    ['a first deployment', { current: null, domains: undefined }],
+    ['a move', shop()],
+    ['a first deployment', { ...newDefinition('shop', '', null), generation: 0 }],
   ])('keeps the site of a new host that stops matching during %s, before it reports its trial', async (_, before) => {
-    const deploysTo = (...names: string[]) =>
-      shop({
-        ...before,
-        hosts: only('h1'),
-        running: { id: 'd1', port: null, hosts: only(...names), domains: [domain] },
-      });
+    const deploysTo = (...names: string[]) => ({
+      ...before,
+      hosts: only('h1'),
+      running: { id: 'd1', port: null, hosts: only(...names), domains: [domain] },
+    });
     const world = cluster(deploysTo('h2'));
     world.host('h2').release = emptyRelease;
     await world.rounds();
