@@ -240,10 +240,10 @@ export interface InstanceNotes {
   exposed?: true;
   /**
    * In a deployment that overlaps: whether `web` starts beside the old process on this host, or the instance changes in
-   * place. Absent if the host retires. `revertsBeside` says the same for its revert.
+   * place. Absent if the host retires. `revertsBeside` says the same for its revert, and is absent while unknown.
    */
   beside?: boolean;
-  revertsBeside?: boolean;
+  revertsBeside?: boolean | undefined;
   /** The old process still ran when the revert began. */
   keptOld?: true;
   /** The requests that the release had on this host until its commit or its failure. Absent if they were not judged. */

@@ -460,9 +460,10 @@ class FakeHost {
       version: this.releases.get(one.beside?.release ?? '')?.version.version,
       atMs: this.clock.nowMs(),
     });
+    const hasNoSlot = installed === emptyRelease || this.releases.get(installed)?.spec.overlap === false;
     this.change(one, {
       installed: one.beside?.release ?? installed,
-      beside: installed === emptyRelease || stopped ? undefined : old,
+      beside: hasNoSlot || stopped ? undefined : old,
       stopped: false,
       starts: starts + 1,
       startedMs: this.clock.nowMs() - startMs,

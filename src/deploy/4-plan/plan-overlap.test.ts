@@ -7,6 +7,7 @@ import { refuseNewerRecord } from '../../cluster/update/features.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { currentTask } from '../../rollout/record.ts';
+import { emptyRelease } from '../../services/base-directory.ts';
 
 const site: Partial<ServiceSpec> = { v: 2, domain: ['shop.test'] };
 const hostsOf = (world: World) => [...world.hosts.values()];
@@ -197,6 +198,32 @@ describe('a deployment that overlaps', () => {
     await world.updates.controlUpdate(record.id, 'revert', 'ann', '');
     await world.until(record);
     expect([world.runs(), besides(world), world.host('h1').stops.length]).toEqual(['1 1 1', [], 1]);
+  });
+
+  it('reverts side by side on a new host that committed its first release after the plan', async () => {
+    const world = await shop();
+    const instance = world.host('h1').instance('shop');
+    const { installed } = instance;
+    instance.installed = emptyRelease;
+    const record = await world.control.start({ ...world.upload('2', site), options: { canary: true } });
+    instance.installed = installed;
+    await world.until(record, inPhase('h1', 'committed'));
+    await world.updates.controlUpdate(record.id, 'revert', 'ann', '');
+    expect((await world.until(record)).outcome).toBe('reverted');
+    expect([world.runs(), besides(world), world.host('h1').stops]).toEqual(['1 1 1', [], []]);
+  });
+
+  it('reverts in place on a host that got a release without overlap after the plan', async () => {
+    const world = await shop({ overlap: false });
+    const instance = world.host('h1').instance('shop');
+    const { installed } = instance;
+    await world.deploy('2', site);
+    const record = await world.control.start({ ...world.upload('3', site), options: { canary: true } });
+    instance.installed = installed;
+    await world.until(record, inPhase('h1', 'committed'));
+    await world.updates.controlUpdate(record.id, 'revert', 'ann', '');
+    await world.until(record);
+    expect([world.runs(), world.host('h1').stops.length]).toEqual(['1 2 2', 1]);
   });
 
   it('obeys `overlap: false` in a rollback and afterwards, until the next deploy', async () => {

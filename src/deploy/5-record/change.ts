@@ -159,17 +159,22 @@ function noteInstances(
 ): DeploymentRecord {
   const { deployment } = record;
   const reportOf = (nodeId: string) => findNode(observation, nodeId)?.instance;
+  const runsOldBeside = ({ nodeId, from }: HostTask): boolean =>
+    findNode(observation, nodeId)?.healthyBeside === from?.buildHash;
   if (step.kind === 'commit') {
     const { loopbackOnly, exposed, smoke } = reportOf(step.nodeId) ?? {};
     const smokeTested = smoke?.updateId === record.id && smoke.tested;
-    const next = smokeTested ? { ...record, deployment: { smokeTested, ...deployment } } : record;
+    let next = smokeTested ? { ...record, deployment: { smokeTested, ...deployment } } : record;
+    // The plan did not know the old release, but its process shows that it can run beside.
+    const task = currentTask(record, step.nodeId);
+    if (task.beside && task.revertsBeside === undefined && runsOldBeside(task))
+      next = changeTask(next, step.nodeId, { revertsBeside: true });
     // Behind the proxy, loopback is the right address.
     if (loopbackOnly && deployment.domains === undefined) return changeTask(next, step.nodeId, { loopbackOnly });
     return exposed ? changeTask(next, step.nodeId, { exposed }) : next;
   }
   if (step.kind === 'revert' && deployment.overlap) {
-    const keepsOld = ({ nodeId, phase, from }: HostTask): boolean =>
-      phase === 'committed' && findNode(observation, nodeId)?.healthyBeside === from?.buildHash;
+    const keepsOld = (task: HostTask): boolean => task.phase === 'committed' && runsOldBeside(task);
     return { ...record, tasks: record.tasks.map((task) => (keepsOld(task) ? { ...task, keptOld: true } : task)) };
   }
   if (step.kind === 'finish' && step.outcome !== 'committed' && deployment.passingSince !== undefined) {
@@ -188,8 +193,12 @@ function noteInstances(
   // A hand-over may restart the former leader, as Patroni's does. That must not excuse the new release.
   const hasHandedOver = handOverOf(currentTask(record, step.nodeId)) !== undefined;
   const isFirstAttempt = phaseOf(record, step.nodeId) === 'draining' && instanceState !== undefined;
+  // A replaced deployment's commit can arrive after the plan.
+  const { from, revertsBeside } = currentTask(record, step.nodeId);
+  const hasOtherRelease = installed !== undefined && installed.buildHash !== from?.buildHash;
   return changeTask(record, step.nodeId, {
     ...(instance && installed && { incarnationBefore: instance.incarnation, from: installed }),
+    ...(hasOtherRelease && revertsBeside !== undefined && { revertsBeside: undefined }),
     ...(isFirstAttempt && !hasHandedOver && before),
     ...(isFirstAttempt && deployment.secrets && { secretsBefore: instance?.secrets?.committed ?? '' }),
   });
