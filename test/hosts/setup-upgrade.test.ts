@@ -23,7 +23,7 @@ const timeoutMs = 600_000 * patience;
 const patiently = { timeoutMs: 150_000 * patience, everyMs: 2_000 };
 
 const manifest = {
-  build: 'mkdir public\ncp package.json public/app-1a2b3c4d.json\ncp server.js built.js',
+  build: 'mkdir public\ncp package.json public/app-1a2b3c4d.js\ncp server.js built.js',
   runtime: 'none',
   run: 'node built.js',
   processes: { worker: { run: 'sleep 424242' } },
@@ -117,7 +117,7 @@ describe.skipIf(isShortRun).each([
     await underRequests(async () => {
       const app = await deploy({ assets: { '/assets': 'public' }, redirect: ['www.shop.test'], compress: true });
       const expectAsset = async (host: Host): Promise<void> =>
-        expect(await fetchFrom(host, site, '/assets/app-1a2b3c4d.json')).toContain(`"version":"${app.version}"`);
+        expect(await fetchFrom(host, site, '/assets/app-1a2b3c4d.js')).toContain(`"version":"${app.version}"`);
       await onAll(async (host) => {
         await expectAsset(host);
         expect(await fetchFrom(host, site, '/text', '--compressed', '--include')).toMatch(/content-encoding: gzip/i);
