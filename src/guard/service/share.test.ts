@@ -158,3 +158,24 @@ it('a reboot ends a share, and blames nothing', async () => {
   expect([host.answer(), host.proxy.route.share, hasShareFile(host)]).toEqual(['a', undefined, false]);
   expect(host.view().lastBeside).toBeUndefined();
 });
+
+it('a process finishes its requests after a long share and a trial that ends between two polls', async () => {
+  const host = await shared();
+  host.proxy.open['web.2'] = 1;
+  const { clock } = host.deps;
+  const { sleep } = clock;
+  clock.sleep = async (ms, signal) => {
+    const isPoll = ms === 500;
+    if (!isPoll) return sleep(ms, signal);
+    clock.sleep = sleep;
+    await sleep(60_000);
+    await host.switchTo(host.b, 'd-b');
+    await host.runRestarts();
+    await host.ask('rollback', 'd-b');
+  };
+  await host.watch(8);
+  expect([host.answer(), host.running()]).toEqual(['a', ['web.1 a', 'web.2 b']]);
+  host.proxy.open = {};
+  await host.watch();
+  expect(host.running()).toEqual(['web.1 a']);
+});

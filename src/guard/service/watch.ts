@@ -194,15 +194,17 @@ function createRejectedEnder(deps: ServiceGuardDeps): () => Promise<boolean> {
   let ended = '';
   return async () => {
     const web = readProcess(deps);
-    if (web?.slot === undefined || openTrial(base) !== null) {
+    const isBetweenTrials = web?.slot !== undefined && openTrial(base) === null;
+    const rejected = isBetweenTrials ? readRejected(deps) : null;
+    const awaitsStart = isBetweenTrials && !web.isLeaving && !isSameVersion(web, readTarget(deps));
+    // A trial can begin and end between two polls, so the time counts only while there is something to wait for.
+    if (rejected === null ? !awaitsStart : rejected.incarnation === ended) {
       sinceMs = undefined;
       return false;
     }
     sinceMs ??= clock.nowMs();
     const waitedMs = clock.nowMs() - sinceMs;
-    const rejected = readRejected(deps);
-    if (rejected === null) return !web.isLeaving && !isSameVersion(web, readTarget(deps)) && waitedMs < startWaitMs;
-    if (rejected.incarnation === ended) return false;
+    if (rejected === null) return waitedMs < startWaitMs;
     await routeTraffic(deps);
     const isDrained = await drain(deps, rejected.slot, 0);
     if (!isDrained && waitedMs < (specOf(base, rejected.release)?.stopMs ?? 0)) return true;
