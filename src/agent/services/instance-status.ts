@@ -74,6 +74,8 @@ export interface Checks {
   /** Its latest answer other than 429 was a good one, whatever its smoke test says. */
   answeredWell?: boolean;
   wasHealthy: boolean;
+  /** It was on trial before this daemon started, so it may have passed the checks of the previous one. */
+  isInherited: boolean;
   failuresInRow: number;
   seen: string;
   cause?: CheckOutcome['cause'];
@@ -103,10 +105,11 @@ export const unchecked = 'not checked yet';
 /** The record of a released guard shows a requested exit only by these words. */
 const restarting = describeExit({ how: 'requested', exitCode: null, signal: null });
 
-export function noChecks(incarnation: string): Checks {
+export function noChecks(incarnation: string, isInherited = false): Checks {
   const times = { lastMs: never, passingSinceMs: null, earlierMs: 0, passedMs: never, ownerSeenMs: never };
   const excuses = { silentSinceMs: null, recyclingSinceMs: null, limitedMs: never, badStatuses: 0 };
-  return { incarnation, ...times, ...excuses, wasHealthy: false, failuresInRow: 0, seen: unchecked, reach: null };
+  const results = { wasHealthy: false, failuresInRow: 0, seen: unchecked, reach: null };
+  return { incarnation, isInherited, ...times, ...excuses, ...results };
 }
 
 /**
@@ -136,7 +139,7 @@ export function recordCheck(checks: Checks, outcome: CheckOutcome, atMs: number)
   checks.isDue = false;
   checks.seen = seen;
   checks.cause = cause;
-  const isSilent = cause === 'timeout' && checks.wasHealthy && checks.failuresInRow === 0;
+  const isSilent = cause === 'timeout' && (checks.wasHealthy || checks.isInherited) && checks.failuresInRow === 0;
   checks.silentSinceMs = isSilent ? (checks.silentSinceMs ?? atMs - checkTimeoutMs) : null;
   if (checks.silentSinceMs !== null && atMs - checks.silentSinceMs < silenceMs) return;
   if (passed) checks.passedMs = atMs;

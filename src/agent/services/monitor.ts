@@ -136,7 +136,8 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     const nowMs = clock.nowMs();
     if (checks.incarnation !== (process?.incarnation ?? '')) {
       const known = beside.exchange(checks, facts);
-      checks = known === null ? noChecks(process?.incarnation ?? '') : takeOver(known);
+      const isInherited = onTrial && process !== null && process.startedAtMs < watchingSinceMs;
+      checks = known === null ? noChecks(process?.incarnation ?? '', isInherited) : takeOver(known);
     }
     const other = beside.observe(facts, watchingSinceMs);
     const isPortAssigned = facts.spec?.domain !== undefined && facts.spec.port === null && !facts.isPrevious;

@@ -60,6 +60,7 @@ export interface ReplicaMonitor {
 
 export function createReplicaMonitor(deps: ReplicaDeps, name: string, files: InstanceFiles): ReplicaMonitor {
   const { host, clock } = deps;
+  const createdMs = clock.nowMs();
   let replicas: ReplicaStatus[] = [];
   let onTrial = false;
   let mayBeAssigned = true;
@@ -104,8 +105,9 @@ export function createReplicaMonitor(deps: ReplicaDeps, name: string, files: Ins
         const record = records.get(one.name) ?? null;
         const key = `${one.series} ${record?.incarnation}`;
         const known = before.get(one.name);
+        const isInherited = onTrial && record !== null && record.startedAtMs < createdMs;
         const { checks, sinceMs } =
-          known?.checks.incarnation === key ? known : { checks: noChecks(key), sinceMs: nowMs };
+          known?.checks.incarnation === key ? known : { checks: noChecks(key, isInherited), sinceMs: nowMs };
         const facts = { ...one, spec: own, record, checks, sinceMs };
         return { ...facts, verdict: judgeReplica(web, facts, nowMs) };
       };

@@ -110,7 +110,7 @@ function setUp() {
     secrets: vi.fn(),
   } satisfies ServiceHost;
   const probe = vi.fn(async () => passed);
-  const node = createServiceNode({
+  const deps = {
     nodeId: 'n1',
     base: own,
     own,
@@ -125,7 +125,8 @@ function setUp() {
     draining: () => false,
     storeEpoch: async () => 2,
     updateEnded: async () => false,
-  });
+  };
+  const node = createServiceNode(deps);
   void node.run(daemon.signal);
 
   let [deployments, sequence] = [0, 0];
@@ -160,6 +161,12 @@ function setUp() {
     activate,
     fenced,
     stopDaemon: () => daemon.abort(),
+    restartDaemon() {
+      daemon.abort();
+      const next = createServiceNode(deps);
+      void next.run(manager.signal);
+      return next;
+    },
     summary: () => node.summaries().shop,
     async deploy(version: string, spec: Partial<ServiceSpec>) {
       await activate(version, spec);
@@ -415,7 +422,8 @@ describe('checks that time out in the soak', () => {
   async function silentFor(who: string, forMs: number, soakMs: number) {
     const all = setUp();
     const { activate, clock, probe, host } = all;
-    await activate('1', { soakMs, processes: { worker: process({ health: { kind: 'exec', argv: ['ping'] } }) } });
+    const worker = process({ health: { kind: 'exec', argv: ['ping'] } });
+    await activate('1', { soakMs, readyMs: 5_000, processes: { worker } });
     await clock.pass(2_000);
     const untilMs = clock.nowMs() + forMs;
     const answer =
@@ -444,6 +452,17 @@ describe('checks that time out in the soak', () => {
     expect(await report()).toMatchObject({ state: 'healthy', unanswered: expect.stringContaining('within') });
     await clock.pass(12_000);
     expect((await report()).state).toBe('unhealthy');
+  });
+
+  it.each(['web', 'worker'])('get the same 15 s from a daemon that has just restarted: %s', async (who) => {
+    const { clock, restartDaemon } = await silentFor(who, 60_000, 0);
+    await clock.pass(1_000);
+    const node = restartDaemon();
+    await clock.pass(12_000);
+    expect(node.summaries().shop?.state).toBe('starting');
+    await clock.pass(8_000);
+    // The guard rolls a late worker back at once.
+    expect(node.summaries().shop?.state).toBe(who === 'web' ? 'unhealthy' : 'absent');
   });
 
   it('do not excuse another failure', async () => {
