@@ -96,6 +96,18 @@ describe('a page that worked before the migration', () => {
     ]);
   });
 
+  it('is blamed on the migration if the previous release has ended, and may not start again', async () => {
+    const world = await runningShop({ port });
+    const started = await afterJob(world);
+    crash(world, started);
+    const record = await world.until(started);
+    const unanswered = { ...record.deployment, pages: { ...record.deployment?.pages, after: [] } };
+    const breakageWith = (floor?: string) =>
+      describeBreakage({ ...record, deployment: { ...unanswered, floor } as UpdateRecord['deployment'] });
+    expect(breakageWith('2')).toContain('fails on h1, which cannot roll back');
+    expect(breakageWith()).toBeNull();
+  });
+
   it('stops the deployment at a host that the migration has made unhealthy', async () => {
     const world = await runningShop({ port });
     const started = await afterJob(world);

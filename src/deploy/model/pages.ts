@@ -2,6 +2,7 @@
 
 import type { Deployment } from '../../ports/deployment.ts';
 import type { FailingPage, HostPages, PageResult } from '../../ports/smoke.ts';
+import { isBelow } from '../../release/floor.ts';
 import { describeResponse, isAnswered, isFailure } from '../../services/page-results.ts';
 import type { DeploymentRecord, HostFailure } from './record.ts';
 import { nameSome } from './task-rules.ts';
@@ -42,6 +43,12 @@ export function failingPages({ deployment, target }: Checked): FailingPage[] {
   );
 }
 
+/** Whether a one-way upgrade keeps the host of this failure from starting its previous release. */
+function cannotRollBack({ deployment, tasks }: Checked, { nodeId, kept }: HostFailure): boolean {
+  const { version } = tasks.find((task) => task.nodeId === nodeId)?.from ?? {};
+  return kept === true || (!!version && deployment?.floor !== undefined && isBelow(version, deployment.floor));
+}
+
 /** Returns the failure of a page that worked before the migration, and has failed with both releases since. */
 export function findBreakage(record: Checked): HostFailure | undefined {
   const { deployment, target, tasks } = record;
@@ -52,11 +59,13 @@ export function findBreakage(record: Checked): HostFailure | undefined {
   );
   const runsOld = ({ nodeId }: FailingPage): boolean =>
     after.some((one) => one.nodeId === nodeId && one.release !== target.buildHash);
-  const failsBoth = ({ nodeId, lostPage, excused, kept }: HostFailure): boolean => {
+  const failsBoth = (failure: HostFailure): boolean => {
+    const { nodeId, lostPage, excused } = failure;
     if (lostPage === undefined) return false;
     const still = lost.filter(({ page }) => page === lostPage);
     // After a one-way upgrade, no previous release may be left to ask.
-    if (kept && still.length > 0 && after.every(({ release }) => release === target.buildHash)) return true;
+    const hasNoOld = cannotRollBack(record, failure) && after.every(({ release }) => release === target.buildHash);
+    if (hasNoOld && (still.length > 0 || after.length === 0)) return true;
     if (!excused) return still.some(runsOld);
     // The host has seen the previous release fail. Only a later good response clears the migration.
     const at = deployment.pages?.paths.indexOf(lostPage) ?? -1;
@@ -75,15 +84,17 @@ export function mayBeMigrationsFault(record: DeploymentRecord): boolean {
 
 /** Returns null unless the migration has broken both releases. Like the next one, it quotes nothing of the application. */
 export function describeBreakage(record: Checked): string | null {
-  const { lostPage, nodeId, kept, excused } = findBreakage(record) ?? {};
-  if (lostPage === undefined) return null;
+  const failure = findBreakage(record);
+  if (failure?.lostPage === undefined) return null;
+  const { lostPage, nodeId, kept, excused } = failure;
   const { service, target, deployment } = record;
   const host = deployment?.jobs?.releaseCommand?.nodeId;
   const saved = (deployment?.snapshots ?? [])
     .toSorted((one, two) => Number(two.nodeId === host) - Number(one.nodeId === host))
     .flatMap((one) => (one.id ? `${one.id.slice(0, 8)} of ${one.nodeId}` : []));
   const snapshot = saved.length > 0 ? `. The snapshot from before it is ${nameSome(saved, 3)}` : '';
-  const where = kept && !excused ? `on ${nodeId}, which cannot roll back` : `with both releases on ${nodeId}`;
+  const isAlone = kept || (cannotRollBack(record, failure) && deployment?.pages?.after?.length === 0);
+  const where = isAlone && !excused ? `on ${nodeId}, which cannot roll back` : `with both releases on ${nodeId}`;
   return `${service} has been failing since the migration of ${target.version}: GET ${lostPage.slice(0, maxPathLength)} worked before it, and fails ${where}${snapshot}`;
 }
 
