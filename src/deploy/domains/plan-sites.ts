@@ -69,12 +69,16 @@ export function layoutOf(definition: Definition, members: NodeInfo[]): Layout {
   const sides = sidesOf(definition)
     .filter(({ hasDomain }) => hasDomain)
     .map(({ hosts, release }) => ({ hosts, ...findRelease(definition, release) }));
+  const placedSides = (node: NodeInfo) => sides.filter(({ hosts }) => matchesPlacement(hosts, node));
+  const isSelected = (node: NodeInfo): boolean =>
+    placedSides(node).some(({ settings }) => selects(settings, webProcess, node));
+  // The last hosts of `web` keep it after they have lost their label, and the proxy's checks find them.
+  const mayServe = ring.some(isSelected) ? isSelected : (node: NodeInfo): boolean => placedSides(node).length > 0;
   const peers = ring.flatMap((node, at) => {
     const { nodeId, address } = node;
     const peer = { nodeId, host: hostAndPort(address).host, port: hostAndPort(proxyOf(node).peer).port };
-    const hasWeb = sides.some((side) => matchesPlacement(side.hosts, node) && selects(side.settings, webProcess, node));
     // A node reports its own address. An invalid one must not make other hosts refuse their sites.
-    return hasWeb && isSite({ ...noSite, forwardTo: [peer] }) ? [{ peer, at }] : [];
+    return mayServe(node) && isSite({ ...noSite, forwardTo: [peer] }) ? [{ peer, at }] : [];
   });
   const hosts: Layout = new Map(
     ring.map((node) => [node.nodeId, { forwardTo: [], acceptFrom: [], hasHttps: servesHttps(node), hash: 0 }]),

@@ -179,6 +179,11 @@ describe('the layout of a service', () => {
     expect(forwards.filter((pair) => !/ n1?\d$/.test(pair) || /^(\w+) \1$/.test(pair))).toEqual([]);
   });
 
+  it('forwards to any host while none is selected for web, because the last ones keep it', () => {
+    const hosts = layoutOf(webOnVoters, nodes.slice(20, 23));
+    expect([...hosts.values()].map(({ forwardTo }) => forwardTo.length)).toEqual([2, 2, 2]);
+  });
+
   it('stays the same when nodes go offline, and changes only for the neighbours of a new host', () => {
     const before = layoutOf(shop(), nodes);
     const offline = nodes.map((node, at): NodeInfo => (at % 2 ? node : { ...node, status: 'offline' }));
