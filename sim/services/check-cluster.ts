@@ -205,6 +205,10 @@ export class SimClusterChecker implements ClusterChecker {
       if (wasUnchecked) return void world.exempt('P10', 'the old process had passed no check yet');
       if (looksLikeOutage) return void world.exempt('P10', 'the previous release fails requests too');
     }
+    // To the leader that host was down, so the success of another one with `web` decides.
+    const servesElsewhere = tasks.some(({ phase, webBefore }) => phase === 'committed' && webBefore !== 'absent');
+    if (outcome === 'committed' && wasUnchecked && servesElsewhere)
+      return void world.exempt('P10', 'the old process had passed no check yet');
     world.violateIfCalm({ service, id }, 'P10', `${id} failed on a healthy host, but its release is not blocked`);
   }
 }

@@ -120,9 +120,12 @@ export class SimInstanceChecker implements InstanceChecker {
   }
 
   slotStarted({ unit, release, flaw, isDamaged, password }: App): void {
-    const { world, web } = this.instance;
+    const { world, web, proxy } = this.instance;
     if (flaw && !isDamaged && release.hash !== this.committed) world.checker.suspects.add(release.hash);
-    if (unit !== web.current) return;
+    // A manual stop can cancel the start that follows a switch. The old slot is the rollback target all the same.
+    const isRollbackTarget =
+      this.trial !== null && release.hash === this.committed && this.trial.release !== release.hash;
+    if (unit !== web.current || (isRollbackTarget && (proxy.route?.serves ?? unit) !== unit)) return;
     this.checks = { passingSinceMs: Infinity, provedUntilMs: -Infinity };
     if (this.nowMs - this.changedAtMs < slackMs) return;
     if (release.hash !== this.installed) this.violate('P2', `starts ${release.spec.version}, which is not installed`);
