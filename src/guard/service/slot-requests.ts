@@ -155,7 +155,9 @@ export async function stopBeside(deps: ServiceGuardDeps, { updateId, cause }: Re
     const why = cause === 'errors' && { why: 'it failed too many requests on all hosts together' };
     await recordBesideFailure(deps, open, { updateId, cause, ...why });
   }
-  const former = readFormer(deps) ?? (open?.wasShared && !open.isStopping ? open : null);
+  // A trial that is rolled back before its start leaves the order open, although the process had the traffic.
+  const hasServed = open !== null && (open.wasShared || open.vouched !== undefined || open.endingSinceMs !== undefined);
+  const former = readFormer(deps) ?? (hasServed && !open.isStopping ? open : null);
   if (former === null) return endBeside(deps);
   // A process must not stop while the proxy still sends it requests.
   await routeTraffic(deps);

@@ -354,6 +354,24 @@ it.each([
   expect([host.beside()?.ending, host.beside()?.incarnation === incarnation]).toEqual([undefined, isKept]);
 });
 
+it('a process that lost the traffic before the instance had restarted finishes its requests too', async () => {
+  const host = await createSlotHost();
+  await host.startBeside(host.b, 'd-b');
+  await host.runRestarts();
+  await host.switchTo(host.b, 'd-b');
+  host.proxy.open['web.2'] = 1;
+  await host.ask('rollback', 'd-b');
+  const stop = async () => {
+    await host.runRestarts();
+    await host.stopBeside('d-b');
+    await host.runRestarts();
+    return host.running();
+  };
+  for (const _ of [1, 2]) expect(await stop()).toEqual(['web.1 a', 'web.2 b']);
+  host.proxy.open = {};
+  expect(await stop()).toEqual(['web.1 a']);
+});
+
 it('the old process finishes its requests for at most `stop`, and no call waits much longer than 2 s', async () => {
   const host = await switched();
   await host.commit('d-b');
