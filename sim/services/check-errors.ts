@@ -203,6 +203,10 @@ export class SimErrorChecker implements ErrorChecker {
     const isStarting = app.unit === 'web' && nowMs < app.listensAtMs + noticedMs;
     if (isStarting && (host.daemon === null || host.daemon.proc.frozenUntil > nowMs))
       return void this.exposures.delete(instance);
+    if (isStarting && instance.disk.full) {
+      world.exempt('errors', 'a full disk delays the count after a start in place');
+      return void this.exposures.delete(instance);
+    }
     if (!isKnown && (of === undefined || !isNew || !this.isJudged(record, app.release))) return;
     const exposure = isKnown ? known : { of: of ?? '', app, requests: 0, clearSinceMs: Infinity };
     this.exposures.set(instance, exposure);

@@ -2,6 +2,7 @@
 
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
 import type { Trial } from '../../src/guard/trial/trial-file.ts';
+import { emptyRelease } from '../../src/services/base-directory.ts';
 import type { HostRequest } from '../../src/services/service-host.ts';
 import { matchesPlacement } from '../../src/services/spec.ts';
 import type { Release } from './applications.ts';
@@ -135,6 +136,8 @@ export class SimOverlapChecker implements OverlapChecker {
     // The process of a replaced deployment's trial was never committed, so the one before it must stay instead.
     const before = [...instance.web.apps.values()].find((app) => app !== old);
     if (progress?.id !== updateId && old === instance.app && before !== undefined) progress?.old.set(instance, before);
+    // A first trial has none.
+    if (progress?.id !== updateId && instance.checker.committed === emptyRelease) progress?.old.delete(instance);
     if (progress?.id !== updateId || !progress.steady.has(instance) || old === undefined || old.unit === 'web') return;
     if (!progress.asked.has(instance) || world.checker.running.get(instance.service)?.revertBegun) return;
     const { changedAtMs } = instance.checker;

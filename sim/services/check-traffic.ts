@@ -6,7 +6,7 @@ import { matchesPlacement } from '../../src/services/spec.ts';
 import { createRandom, type Random } from '../world/random.ts';
 import { moveMs } from './check-overlap.ts';
 import { assignedProcesses } from './check-processes.ts';
-import { whyDown } from './convergence.ts';
+import { predatesRecovery, whyDown } from './convergence.ts';
 import type { App, Instance, TrafficChecker, World } from './types.ts';
 
 /** A proxy lets a request wait this long for a healthy process. */
@@ -87,7 +87,12 @@ export class SimTrafficChecker implements TrafficChecker {
       const isFormer = !isPlaced && checker.committed !== emptyRelease;
       if (isFormer && domains.length > 0 && (has.length > 0 || !proxy.hasHadSite)) continue;
       const wanted = isPlaced || isFormer ? domains : [];
-      if (`${has.toSorted()}` !== `${wanted.toSorted()}`) return `${name} has the site [${has}] instead of [${wanted}]`;
+      if (`${has.toSorted()}` !== `${wanted.toSorted()}`) {
+        // The host may know better than the store, but it must have lost none of the names.
+        const mayKeep = isPlaced && predatesRecovery(world, definition) && wanted.every((one) => has.includes(one));
+        if (!mayKeep) return `${name} has the site [${has}] instead of [${wanted}]`;
+        world.exempt('convergence', 'domains are unconfirmed after a recovery');
+      }
       const uncertified = has.find((one) => !proxy.site?.certificates.some(({ domain }) => domain === one));
       if (uncertified !== undefined) return `${name} has no certificate for ${uncertified}`;
       if (app?.release.spec.domain !== undefined && instance.illness() === '' && proxy.route?.serves !== app.unit)

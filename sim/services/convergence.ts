@@ -87,7 +87,7 @@ const isPlaced = ({ host }: Instance, { hosts }: Definition): boolean => matches
 const recordsOf = ({ world, service }: Instance): UpdateRecord[] =>
   world.checker.ended.filter((one) => one.service === service);
 
-const predatesRecovery = ({ epoch }: World, stored?: { generation: number | null } | null): boolean =>
+export const predatesRecovery = ({ epoch }: World, stored?: { generation: number | null } | null): boolean =>
   generationOfEpoch(epoch) > 0 && stored?.generation !== generationOfEpoch(epoch);
 
 /** The records that have a task for this host, and show a failure. */

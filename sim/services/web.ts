@@ -122,8 +122,10 @@ export class SimWeb implements Web {
     this.apps.set(unit, app);
     world.members.started(this.instance, app);
     world.oneWay.starts(this.instance, release, unit);
-    if (password !== undefined) output.set(release.hash, [`connecting with ${password}`]);
-    if (portWanted && flaw !== 'crashes') output.set(release.hash, ['address already in use']);
+    // As in the journal, the lines of earlier starts stay.
+    const write = (line: string) => output.set(release.hash, [...(output.get(release.hash) ?? []), line].slice(-3));
+    if (password !== undefined) write(`connecting with ${password}`);
+    if (portWanted && flaw !== 'crashes') write('address already in use');
     if (crashes || flaw === 'healthy, then dead') this.schedule(unit, crashes ? startMs : lifeMs, () => this.die(unit));
     return app;
   }
