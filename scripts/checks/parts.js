@@ -97,12 +97,13 @@ const oneApp = (file, suffix, pattern) => ({
 
 /** The core must fit into two hours on two cores. It omits what CI runs on every commit, such as the journey. */
 const core = [
+  // Fresh seeds fail most often, and a fix outdates every part that has run before.
+  'sim/services',
+  'sim/mixed',
   // The upgrade from the last release, and the installation of the client.
   'hosts/last-release',
   'cluster/npm-install',
-  // These have found bugs in the product that CI had missed.
-  'sim/services',
-  'sim/mixed',
+  // Like the seeds, these have found bugs in the product that CI had missed.
   'cluster/deploy-build-leader',
   'hosts/domains-hosts',
   'hosts/deployments',
