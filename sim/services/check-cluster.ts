@@ -5,6 +5,7 @@ import { asClusterError } from '../../src/errors.ts';
 import type { Trial } from '../../src/guard/trial/trial-file.ts';
 import { emptyRelease } from '../../src/services/base-directory.ts';
 import type { InstanceCommand } from '../../src/services/messages.ts';
+import { matchesPlacement } from '../../src/services/spec.ts';
 import { readBack } from '../world/texts.ts';
 import { isOverlapping } from './check-overlap.ts';
 import { isWrongPassword } from './check-secrets.ts';
@@ -38,6 +39,8 @@ export class SimClusterChecker implements ClusterChecker {
   private readonly mustBlock = new Set<string>();
   /** By deployment and host: the old `web` had only just opened its port, so it may have passed no check yet. */
   private readonly justListening = new Set<string>();
+  /** The deployments with a trial at whose start another member still worked, but was about to fail. */
+  private readonly beforeOutage = new Set<string>();
 
   constructor(world: World) {
     this.world = world;
@@ -93,6 +96,9 @@ export class SimClusterChecker implements ClusterChecker {
     }
     if (app?.flaw === null && instance.illness() === '') this.interruptions.add(id);
     if (app && world.sched.now() - app.listensAtMs < 500) this.justListening.add(`${updateId} ${instance.host.id}`);
+    const isAboutToFail = ({ app: other }: Instance): boolean =>
+      other !== app && other?.flaw === 'healthy, then failing' && world.sched.now() < other.failsAtMs;
+    if (world.quorums.has(service) && world.instancesOf(service).some(isAboutToFail)) this.beforeOutage.add(updateId);
     const open = world.hosts.filter((host) => host.instance(service).checker.trial?.updateId === updateId).length;
     const target = world.releases.get(record?.target.buildHash ?? '');
     // Only a release that overlaps switches without an interruption. A revert to one moves all traffic at once.
@@ -178,7 +184,7 @@ export class SimClusterChecker implements ClusterChecker {
   }
 
   /** Without faults, a good release is committed even during an outage of the old one, and a bad one is blocked. */
-  private checkCalmOutcome({ id, service, outcome, target, tasks, failure }: UpdateRecord): void {
+  private checkCalmOutcome({ id, service, outcome, target, tasks, failure, deployment }: UpdateRecord): void {
     const { world } = this;
     const isGood = [
       target.buildHash,
@@ -189,8 +195,13 @@ export class SimClusterChecker implements ClusterChecker {
       world.jobs.runs.some(
         ({ updateId, kind, result }) => updateId === id && kind === 'releaseCommand' && result === 'failed',
       );
-    if (isGood && !hasCause && outcome !== 'committed')
-      world.violateIfCalm({ service, id }, 'progress', `${id} ends ${outcome} without a fault: ${failure?.seen}`);
+    if (isGood && !hasCause && outcome !== 'committed') {
+      const hasHost = world.hosts.some((host) => !deployment || matchesPlacement(deployment.hosts, host.asMember()));
+      if (!hasHost) world.exempt('progress', 'the last host has lost its label');
+      else if (failure?.excused && this.beforeOutage.has(id))
+        world.exempt('progress', 'the other members have failed during a trial');
+      else world.violateIfCalm({ service, id }, 'progress', `${id} ends ${outcome} without a fault: ${failure?.seen}`);
+    }
     // A host cannot tell a previous release that has just begun to fail from a dependency that is down.
     const looksLikeOutage = tasks.some(
       ({ from, failure: own }) => own?.errors === 'dependency' && world.errors.mayFail(from?.buildHash ?? ''),
