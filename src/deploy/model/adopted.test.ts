@@ -37,6 +37,14 @@ describe('an adopted service', () => {
     expect(changes(world)).toEqual([]);
   });
 
+  it('does not call a host not adopted before the leader has recorded its adoption', async () => {
+    const world = adoptedShop();
+    await world.clock.pass(30_000);
+    adopt(world, 'h1');
+    const { notes } = await world.control.show('shop');
+    expect(notes).toEqual(['each host has its own adopted release']);
+  });
+
   it('has its secrets encrypted only for the hosts that adopted it', async () => {
     const world = adoptedShop();
     await world.clock.pass(5_000);

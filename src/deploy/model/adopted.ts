@@ -59,7 +59,10 @@ export function adoptionNotes(scope: Scope, members: NodeInfo[]): string[] {
     return note('left alone, because a unit was adopted there under the same name', seen);
 
   const included = new Set(manageable(scope, members));
-  const left = members.filter((node) => !included.has(node));
+  const known = adoptedHostsOf(definition);
+  // The leader records a new adoption in its next round, and before any deployment.
+  const isNew = (node: NodeInfo): boolean => adoptionOf(node) !== undefined && !known.has(node.nodeId);
+  const left = members.filter((node) => !included.has(node) && !isNew(node));
   const differences = (['unit', 'code', 'user'] as const).flatMap((field) => {
     const values = [...new Set(seen.map((one) => one[field]))];
     const hostsWith = (value: string): string[] => seen.filter((one) => one[field] === value).map((one) => one.nodeId);
