@@ -197,7 +197,8 @@ export class SimClusterChecker implements ClusterChecker {
       );
     if (isGood && !hasCause && outcome !== 'committed') {
       const hasHost = world.hosts.some((host) => !deployment || matchesPlacement(deployment.hosts, host.asMember()));
-      if (!hasHost) world.exempt('progress', 'the last host has lost its label');
+      if (!hasHost && failure?.seen.includes('no node matches'))
+        world.exempt('progress', 'the last host has lost its label');
       else if (failure?.excused && this.beforeOutage.has(id))
         world.exempt('progress', 'the other members have failed during a trial');
       else world.violateIfCalm({ service, id }, 'progress', `${id} ends ${outcome} without a fault: ${failure?.seen}`);
@@ -213,12 +214,11 @@ export class SimClusterChecker implements ClusterChecker {
     if (!this.mustBlock.has(id) || world.smoke.brokeBoth(id)) return;
     if (outcome !== 'committed') {
       if (this.blocked.has(target.buildHash)) return;
-      if (wasUnchecked) return void world.exempt('P10', 'the old process had passed no check yet');
       if (looksLikeOutage) return void world.exempt('P10', 'the previous release fails requests too');
     }
     // To the leader that host was down, so the success of another one with `web` decides.
     const servesElsewhere = tasks.some(({ phase, webBefore }) => phase === 'committed' && webBefore !== 'absent');
-    if (outcome === 'committed' && wasUnchecked && servesElsewhere)
+    if (wasUnchecked && (outcome !== 'committed' || servesElsewhere))
       return void world.exempt('P10', 'the old process had passed no check yet');
     world.violateIfCalm({ service, id }, 'P10', `${id} failed on a healthy host, but its release is not blocked`);
   }

@@ -32,10 +32,9 @@ interface Exposure {
 
 export class SimErrorChecker implements ErrorChecker {
   readonly perSecond: number;
+  readonly usualShare: number;
   readonly visitors: ErrorChecker['visitors'];
   private readonly world: World;
-  /** The share of requests that every release fails. */
-  private readonly usualShare: number;
   private readonly downSinceMs = new Map<string, number>();
   /** The releases that have failed more than the usual share. */
   private readonly failed = new Set<string>();

@@ -233,6 +233,8 @@ export class SimInstanceChecker implements InstanceChecker {
     this.revision = secrets;
     this.committed = release;
     this.trial = null;
+    // The trial has replaced the process of an earlier restart.
+    this.restart = null;
   }
 
   private cannotReturn({ release, knownGood }: Trial): boolean {

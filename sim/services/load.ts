@@ -43,14 +43,14 @@ export class SimLoad implements Load {
     for (const [app, part] of proxy.receivers()) {
       const requests = (part * world.errors.perSecond * (nowMs - Math.max(fromMs, app.listensAtMs))) / 1_000;
       const failures = world.errors.serve(this.instance, app, requests);
-      const { visitors, perSecond } = world.errors;
+      const { visitors, perSecond, usualShare } = world.errors;
       const { hash, failing } = app.release;
       const isLate = failing?.how === 'when live' && this.instance.checker.committed === hash;
       const hangs = visitors === 'give up' && isLate && failures > requests / 2;
       if (hangs) this.silent.set(app.unit, Math.ceil(perSecond / 2));
       // The hash picks half of the releases, so that the previous one often had no such visitor.
       const added = hangs
-        ? { requests: requests - failures, failures: 0, abandoned: failures }
+        ? { requests: requests - failures, failures: (requests - failures) * usualShare, abandoned: failures }
         : { requests, failures, abandoned: visitors === 'cancel' && hash < '8' ? requests : 0 };
       tallies[app.unit] = addTallies(tallies[app.unit] ?? noRequests, added);
     }

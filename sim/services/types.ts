@@ -555,6 +555,8 @@ export interface SmokeChecker extends DeploymentListener {
 export interface ErrorChecker extends DeploymentListener {
   /** The requests to each host. */
   readonly perSecond: number;
+  /** The share of requests that every release fails. */
+  readonly usualShare: number;
   /** 'cancel': they cancel many further requests to some releases. 'give up': a committed release fails by hanging. */
   readonly visitors: 'wait' | 'cancel' | 'give up';
   /** Returns how many of the requests fail. */
