@@ -102,6 +102,23 @@ describe('the domains of a service', () => {
     expect(await refusalsOf(world, { action: 'rollback' })).toEqual([expect.stringContaining('no longer has one')]);
   });
 
+  it('name the hosts that keep other ones after a recovery, until a deployment decides', async () => {
+    const world = await runningShop(at('a.test'));
+    const backup = { ...world.memory.held };
+    await world.deploy('1', at('a.test', 'b.test'));
+    await world.run({ action: 'rollback' });
+    await world.clock.pass(10_000);
+    for (const [key, value] of Object.entries(backup)) world.memory.put(key, value);
+    const notes = async () => [(await world.control.show('shop')).notes, (await world.control.list())[0]?.notes];
+    world.elect('h1', 1_000_001);
+    await world.clock.pass(10_000);
+    const note = expect.stringMatching(/recovered.* h1, h2, h3 .*`claudecluster deploy/);
+    expect(await notes()).toEqual([[note], [note]]);
+    await world.deploy('2', at('a.test', 'b.test'));
+    await world.clock.pass(10_000);
+    expect(await notes()).toEqual([undefined, undefined]);
+  });
+
   it('come from a newer release on the hosts after a recovery, except those of other services', async () => {
     const { memory } = fakeServices();
     const release = (buildHash: string, ...domain: string[]) => ({

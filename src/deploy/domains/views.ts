@@ -1,9 +1,11 @@
 /** Describes domains for clients, from the definitions, the heartbeats and the stored certificates. */
 
+import { deployCommand } from '../../base/service-names.ts';
+import { generationOfEpoch } from '../../cluster/complete-recovery.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import { publicNames } from '../../release/parts.ts';
 import { assignedPorts } from '../../services/port-claims.ts';
-import { isOnline, summaryOf } from '../hosts.ts';
+import { type DeploymentsDeps, isOnline, summaryOf } from '../hosts.ts';
 import type { Definition } from '../model/definition.ts';
 import { nameSome } from '../model/task-rules.ts';
 import type { ServiceView } from '../service-api.ts';
@@ -11,7 +13,7 @@ import { servesHttps } from './addresses.ts';
 import type { DomainsView } from './certificates/api.ts';
 import type { LeaderCertificates } from './certificates/certificates.ts';
 import { hostsBehind } from './former-targets.ts';
-import { hostsOf } from './plan-sites.ts';
+import { hostsOf, knowsBetter } from './plan-sites.ts';
 import { domainsOf, redirectsOf } from './rules.ts';
 
 export function viewDomains(
@@ -52,6 +54,22 @@ export function withCertificates<View extends ServiceView>(view: View, { domains
     service === view.name && certificate !== null ? [{ domain, ...certificate }] : [],
   );
   return certificates.length === 0 ? view : { ...view, certificates };
+}
+
+/** Names the hosts that the leader leaves alone. It asks the store only if a host has other domains (P12). */
+export async function keptDomainNotes(
+  { raft }: Pick<DeploymentsDeps, 'raft'>,
+  definition: Definition,
+  members: NodeInfo[],
+): Promise<string[]> {
+  const behind = definition.running === null ? hostsBehind(definition, members).filter(isOnline) : [];
+  if (behind.length === 0) return [];
+  const generation = generationOfEpoch((await raft.leadership()).epoch);
+  const hosts = nameSome(
+    behind.filter((node) => knowsBetter(definition, node, generation)).map(({ nodeId }) => nodeId),
+  );
+  const seen = `the store was recovered, and the domains on ${hosts} differ from the stored ones`;
+  return hosts === '' ? [] : [`${seen}; ${deployCommand(definition.name)} installs those of the manifest`];
 }
 
 /** Hosts may report different problems, and a service may have a thousand hosts. */

@@ -20,7 +20,7 @@ import { addressesOf } from '../domains/addresses.ts';
 import { redirectNotes } from '../domains/former-targets.ts';
 import { hostsOf } from '../domains/plan-sites.ts';
 import { missingTargets } from '../domains/targets.ts';
-import { proxyNotes } from '../domains/views.ts';
+import { keptDomainNotes, proxyNotes } from '../domains/views.ts';
 import { hasInstance, isOnline, readMembers, summaryOf } from '../hosts.ts';
 import { adoptionNotes, manageable, scopeOf } from '../model/adopted.ts';
 import { type Definition, findRelease, refOf, summariseDeployment } from '../model/definition.ts';
@@ -54,6 +54,7 @@ export async function listServices(deps: GatherDeps): Promise<ServiceView[]> {
         one.running === null ? null : await deps.journalOf(one.name).current(),
         assignments,
         definitions,
+        await keptDomainNotes(deps, one, members),
       ),
       ...schedules[at],
       ...snapshots[at],
@@ -86,8 +87,9 @@ export async function showService(deps: GatherDeps, definition: Definition): Pro
     };
   });
   const assignments = await readAssignments(deps, [definition]);
+  const [all, domainNotes] = await Promise.all([deps.definitions(), keptDomainNotes(deps, definition, members)]);
   const view = {
-    ...viewOf(definition, members, running, assignments, await deps.definitions()),
+    ...viewOf(definition, members, running, assignments, all, domainNotes),
     ...(await viewSchedules(deps, [definition]))[0],
     ...(await viewSnapshots(deps, [definition], members))[0],
   };
@@ -106,6 +108,7 @@ export function viewOf(
   running: DeploymentRecord | null,
   assignments?: Map<string, Assignments>,
   all?: Definition[],
+  domainNotes: string[] = [],
 ): ServiceView {
   const missing = all === undefined ? [] : missingTargets(definition, all, members);
   const { name, stopped, last, maintenance } = definition;
@@ -127,6 +130,7 @@ export function viewOf(
     ...damageNotes(definition, members),
     ...proxyNotes(definition, members),
     ...redirectNotes(definition, members),
+    ...domainNotes,
     ...(running === null ? [...floorNotes(definition, members), ...notesOf(definition, members)] : []),
   ];
   const { members: roles, quorum } = viewMembers(definition, members, running);
