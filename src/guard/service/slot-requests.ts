@@ -186,14 +186,20 @@ export async function endBeside(deps: ServiceGuardDeps): Promise<void> {
  * Lets the process beside have the traffic as soon as `version` is installed. Throws ClusterError 'refused' unless it is
  * this incarnation of that version, and runs.
  */
-export function vouch(deps: ServiceGuardDeps, updateId: string, version: Version, incarnation: string): void {
+export function vouch(
+  deps: ServiceGuardDeps,
+  updateId: string,
+  version: Version,
+  incarnation: string,
+  isChecked = true,
+): void {
   const open = readOpenOrder(deps);
   const former = open === null ? readFormer(deps) : null;
   const order = former === null ? open : newOrder(deps, former);
   const record = order === null || order.endingSinceMs !== undefined ? null : recordOf(deps, order);
   const runs = record?.state === 'running' && record.incarnation === incarnation && isSameVersion(record, version);
   if (order !== null && runs) {
-    writeOrder(deps, vouchedOrder(deps, order, record, updateId));
+    writeOrder(deps, vouchedOrder(deps, order, record, updateId, isChecked));
     return;
   }
   throw notBesideError(deps.service, record, `incarnation ${incarnation} of release ${version.release.slice(0, 12)}`);
@@ -211,17 +217,20 @@ function vouchedOrder(
   order: BesideOrder,
   record: ProcessRecord,
   updateId: string,
+  isChecked: boolean,
 ): BesideOrder {
   const { incarnation, crashes } = record;
   const { incarnation: replaces = '', checked } = readProcess(deps) ?? {};
-  return { ...order, vouched: { updateId, incarnation, crashes, replaces, replacesChecked: checked === replaces } };
+  const vouched = { updateId, incarnation, crashes, replaces, replacesChecked: checked === replaces };
+  return { ...order, vouched: isChecked ? vouched : { ...vouched, isUnchecked: true } };
 }
 
 /** Before a trial without `beside`. A process that has served this version gets the traffic, and any other one ends. */
 export async function prepareWithoutBeside(deps: ServiceGuardDeps, updateId: string, version: Version): Promise<void> {
   const former = readFormer(deps);
-  if (former !== null && former.incarnation === readOrder(deps)?.vouched?.replaces && isSameVersion(former, version))
-    return vouch(deps, updateId, version, former.incarnation);
+  const { replaces, replacesChecked = false } = readOrder(deps)?.vouched ?? {};
+  if (former !== null && former.incarnation === replaces && isSameVersion(former, version))
+    return vouch(deps, updateId, version, former.incarnation, replacesChecked);
   await endBeside(deps);
   if (readOrder(deps)?.vouched !== undefined) removeDurable(runFile(deps, 'beside.json'), deps.disk);
 }
@@ -234,7 +243,8 @@ export function undoRestart(deps: ServiceGuardDeps, updateId: string): boolean {
   const old = readProcess(deps, slot);
   if (old?.state !== 'running' || old.incarnation !== order.vouched.replaces) return false;
   if (!isSameVersion(old, readTarget(deps)) || !isSameVersion(old, order)) return false;
-  writeOrder(deps, vouchedOrder(deps, newOrder(deps, { ...old, slot, series: old.series ?? '' }), old, ''));
+  const back = newOrder(deps, { ...old, slot, series: old.series ?? '' });
+  writeOrder(deps, vouchedOrder(deps, back, old, '', order.vouched.replacesChecked === true));
   return true;
 }
 

@@ -290,6 +290,38 @@ it('a process that starts during a switch does not count as checked at the rollb
   expect([host.answer(), host.proxy.route.isChecked]).toEqual(['a', false]);
 });
 
+it.each<[string, (host: SlotHost) => Promise<void>, (host: SlotHost) => Promise<unknown>]>([
+  [
+    'the rollback of a restart',
+    async (host) => {
+      await host.startBeside(host.a, 'r', { fresh: true });
+      await host.runRestarts();
+      await host.restartTo('r');
+    },
+    (host) => host.ask('rollback', 'r'),
+  ],
+  [
+    'a local rollback',
+    async (host) => {
+      await host.startBeside(host.b, 'd-b');
+      await host.runRestarts();
+      await host.switchTo(host.b, 'd-b');
+      await host.runRestarts();
+      await host.commit('d-b');
+    },
+    (host) => host.activate(host.a, 'local'),
+  ],
+])('a process that had crashed before the switch does not count as checked at %s', async (_, change, undo) => {
+  const host = await createSlotHost();
+  host.crash('web.1');
+  await host.runRestarts();
+  await change(host);
+  await host.runRestarts();
+  await undo(host);
+  await host.runRestarts();
+  expect(host.proxy.route).toMatchObject({ serves: 'web.1', isChecked: false });
+});
+
 it('after its commit a process that crashes starts again, and a revert only moves the traffic', async () => {
   const host = await switched();
   await host.commit('d-b');

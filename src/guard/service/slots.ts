@@ -53,8 +53,16 @@ export interface BesideOrder extends SlotOrder {
   crashesBefore: number;
   /** What the process that serves held before this one started. */
   heldBefore?: Holdings | undefined;
-  /** This incarnation is healthy, and gets the traffic once its version is installed. `replaces` served until then. */
-  vouched?: { updateId: string; incarnation: string; crashes: number; replaces: string; replacesChecked?: boolean };
+  /** This incarnation gets the traffic once its version is installed. `replaces` served until then. */
+  vouched?: {
+    updateId: string;
+    incarnation: string;
+    crashes: number;
+    /** It gets the traffic back, but is not known to have been healthy. */
+    isUnchecked?: true;
+    replaces: string;
+    replacesChecked?: boolean;
+  };
   /** Since then it finishes its requests. With `isStopping`, it has been told to stop. */
   endingSinceMs?: number;
   isStopping?: true;
@@ -287,8 +295,10 @@ export function chooseSlot(files: InstanceFiles, target: Target): SlotChoice | n
   const start = readRecord(files);
   const order = readOpenOrder(files, start);
   const vouched = order !== null && isSameVersion(order, target) ? readVouched(files, order) : null;
-  if (order !== null && vouched !== null)
-    return { slot: order.slot, series: order.series, checked: vouched.incarnation };
+  if (order !== null && vouched !== null) {
+    const checked = order.vouched?.isUnchecked ? undefined : vouched.incarnation;
+    return { slot: order.slot, series: order.series, checked };
+  }
   if (start?.slot === undefined) return { slot: order === null ? 'web.1' : otherSlot(order.slot), series: null };
   const inPlace = { slot: start.slot, series: null };
   if (start.isLeaving) return inPlace;
