@@ -127,6 +127,13 @@ describe('the monitor of a member', () => {
     expect(report()).toEqual({ status: saying(false).status, problem: '', caughtUpForMs: 0, behindForMs: 1_000 });
   });
 
+  it('assumes the same of a process that has run before any release had `quorum`', async () => {
+    const { monitor, quorum, pass, clustered } = setUp({ hasQuorum: false });
+    quorum.mockResolvedValue(saying(false));
+    await pass(3_000);
+    expect(await monitor.ask(clustered)).not.toHaveProperty('neverCaughtUp');
+  });
+
   it('reports a member whose process has exited as down at once, and runs nothing for it', async () => {
     const { monitor, quorum, facts, pass } = setUp();
     await pass(1_000);

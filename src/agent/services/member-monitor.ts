@@ -150,6 +150,8 @@ export function createMemberMonitor(
       const isOwn = running?.release === installed ? spec?.quorum : running && hasQuorum(running.release);
       const other = isNamed ? named.release : spec?.quorum && installed;
       source = running === null ? null : isOwn ? running.release : (other ?? null);
+      // Nothing asks this process, so it may catch up unseen.
+      if (running !== null && source === null) answers.neverCaughtUp = false;
       if (source !== null || wake !== null) follow();
       if (source === null && other === undefined) return undefined;
       const current = report();
