@@ -116,7 +116,8 @@ export class SimRotationChecker implements RotationChecker {
     const { servesSinceMs, hiddenAtMs, rebootedAtMs = -Infinity, inApp } = this.backendOf(instance);
     if (rebootedAtMs >= sinceMs) return 'the other host has just rebooted';
     // Since the balancer last asked, the daemon may have stopped or the process restarted.
-    if (hiddenAtMs >= sinceMs || !isVisible(instance)) return 'the other host was out of reach';
+    const hasRestarted = (instance.host.daemon?.startedAtMs ?? 0) > Math.max(0, sinceMs);
+    if (hiddenAtMs >= sinceMs || hasRestarted || !isVisible(instance)) return 'the other host was out of reach';
     return (
       (servesSinceMs > Math.max(askEveryMs, sinceMs) || inApp !== instance.app) && 'the other host has just started'
     );

@@ -94,6 +94,11 @@ export class SimScheduleChecker implements ScheduleChecker {
       restoreStore();
       this.isRestoring = false;
       this.ledgers = ledgers;
+      for (const [key, { active }] of ledgers) {
+        if (active.length === 0 || this.recordOf(key) !== null) continue;
+        this.world.exempt('never silently missed', 'the backup is older than the first record');
+        ledgers.delete(key);
+      }
       this.recoveredAtMs = this.world.wallMs();
       for (const run of this.runs.values()) if (!known.has(run)) this.forgotten.add(run);
     };

@@ -40,6 +40,7 @@ const uploadKeptMs = 120_000;
 export class SimDaemon implements Daemon {
   readonly host: Host;
   readonly proc: Proc;
+  readonly startedAtMs: number;
   readonly node: ServiceNode;
   readonly deployments: Deployments;
   readonly uploads = new Map<string, number>();
@@ -55,6 +56,7 @@ export class SimDaemon implements Daemon {
     this.host = host;
     this.world = world;
     this.proc = host.spawn(id);
+    this.startedAtMs = sched.now();
     this.proc.onEnd = () => {
       for (const call of this.calls) call.refuse();
     };

@@ -177,6 +177,7 @@ export interface Host {
 export interface Daemon {
   readonly host: Host;
   readonly proc: Proc;
+  readonly startedAtMs: number;
   readonly node: ServiceNode;
   readonly deployments: Deployments;
   /** By service: the time of a push that waits for its deployment. Heartbeats omit the service while it is absent. */
