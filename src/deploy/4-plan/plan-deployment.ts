@@ -144,7 +144,9 @@ function planBetweenHosts(observation: ServiceObservation, record: DeploymentRec
   // A busy host counts as out of rotation, so the next one would neither drain for it nor wait for it to settle.
   if (record.tasks.some(({ nodeId }) => busy.has(nodeId) && currentTask(record, nodeId).phase === 'committed'))
     return waitForAnswer(observation, deploymentStepWaitReason);
-  if (record.state === 'stopping') return planStop(record);
+  // The staging of a host that was silent may fail after the migration has begun.
+  if (record.state === 'stopping')
+    return (awaitsFirstJob(record) ? planJob(observation, record) : null) ?? planStop(record);
   if (record.revertBegun && record.tasks.some(stopsRevert)) return finishRevert(record);
   const open = record.tasks.filter(isOpen);
   const asksRevert = record.requested === 'revert' && !record.revertBegun;

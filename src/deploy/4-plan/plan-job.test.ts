@@ -69,6 +69,23 @@ describe('a releaseCommand', () => {
     expect(jobsOf(world)).toMatchObject([{ state: 'failed' }]);
   });
 
+  it('is followed to its end if the staging of a silent host fails meanwhile', async () => {
+    const world = await runningShop();
+    intercept(world, 'h3', 'stage', async () => {
+      world.host('h3').online = false;
+      await world.clock.sleep(5_000);
+      throw new ClusterError('verify-failed', 'damaged');
+    });
+    const record = await world.control.start(world.upload('2', migrates));
+    await world.clock.pass(10_000);
+    expect(await world.control.show('shop')).toMatchObject({ deployment: { state: 'stopping' } });
+    expect(await succeed(world, record)).toMatchObject({
+      outcome: 'failed',
+      failure: { nodeId: 'h3' },
+      deployment: { jobs: { releaseCommand: { state: 'succeeded' } }, migratedBy: '2' },
+    });
+  });
+
   it('is stopped by an abort', async () => {
     const { world, record } = await untilJob(migrates);
     await world.updates.controlUpdate(record.id, 'abort', 'ann', '');
