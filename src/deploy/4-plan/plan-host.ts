@@ -47,6 +47,8 @@ import { describeStop, waitReason } from './waits.ts';
 const postponeAfterMs = 20_000;
 /** The guard acts first at a deadline, because it knows more about the cause, ms. */
 const guardFirstMs = 1_000;
+/** The longest health check, ms. */
+const checkMs = 5_000;
 
 /** Returns null without a report. */
 export function hostOf(observation: ServiceObservation, record: DeploymentRecord, task: HostTask): Host | null {
@@ -189,14 +191,16 @@ function planStarting(host: Host): DeploymentStep {
   const hasTurned = smokeOf(host)?.state === 'passed' && reportedWeb(report) === 'unhealthy';
   const readyMs = timing.readyMs + (hasTurned ? 0 : smokeLimitMs(host));
   const seen = hasChanged ? report.reason || report.state : 'not started yet';
+  // A process that got the traffic has met `ready`, but a daemon that restarts must check it once more.
+  const graceMs = guardFirstMs + (startsBeside(record, task) ? checkMs : 0);
   // A stop changes the incarnation too, so without a switch the start cannot be told from it.
-  const isLate = operation === null && !retires(task) && timer('ready') >= readyMs + guardFirstMs;
+  const isLate = operation === null && !retires(task) && timer('ready') >= readyMs + graceMs;
   const isStopping = report.incarnation === task.incarnationBefore && report.state === 'starting' && isOnTrial(host);
   if (isStopping && !startsBeside(record, task) && timer('health') >= repeatMs && timer('health') < stopMs) {
     const why = describeStop(stopMs, record.deployment.settings);
     return wait(host, 'health', waitReason('old-stop', task.nodeId), why, stopMs + readyMs);
   }
-  if (!isLate && timer('health') < stopMs + readyMs + guardFirstMs)
+  if (!isLate && timer('health') < stopMs + readyMs + graceMs)
     return wait(host, 'health', reasonOf(host, 'health'), seen, stopMs + readyMs);
   if (!shouldServe(record, task)) return giveUp(host, 'activate', `did not stop within ${seconds(stopMs + readyMs)}`);
   return giveUp(

@@ -68,6 +68,17 @@ describe('a deployment that overlaps', () => {
     expect((await world.deploy('2', site)).outcome).toBe(outcome);
   });
 
+  it('waits for the first check after a switch, although that may take longer than `ready`', async () => {
+    const world = await shop();
+    const host = world.host('h1');
+    const report = host.report.bind(host);
+    host.report = (service) => {
+      const isUnchecked = host.switches.some(({ atMs }) => world.clock.nowMs() - atMs < 5_000);
+      return { ...report(service), ...(isUnchecked && { state: 'starting', reason: 'not checked yet' }) };
+    };
+    expect((await world.deploy('2', site)).outcome).toBe('committed');
+  });
+
   it('polls a host twice a second while its new process starts', async () => {
     const world = await shop();
     world.host('h2').hangs.add('2');
