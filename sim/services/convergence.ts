@@ -110,8 +110,15 @@ function whyStopped(instance: Instance): string | false {
     return 'an incomplete stop is not undone';
   // A stopped host returns to that state when its trial fails.
   const definition = world.definition(service);
-  const wasStopped = recordsOf(instance).some(({ deployment }) => deployment?.action === 'stop');
-  return wasStopped && definition !== null && whyLeftAlone(instance, definition);
+  const records = recordsOf(instance);
+  const stoppedAt = records.findLastIndex(({ deployment }) => deployment?.action === 'stop');
+  if (stoppedAt < 0 || definition === null) return false;
+  const wasReached = ({ tasks }: UpdateRecord): boolean =>
+    tasks.some(({ nodeId, phase }) => nodeId === instance.host.id && phase === 'committed');
+  // A store that follows its hosts cannot know whether the stop came last.
+  if (definition.generation === null && !records.slice(stoppedAt + 1).some(wasReached))
+    return 'a host that has missed a start stays stopped after a recovery';
+  return whyLeftAlone(instance, definition);
 }
 
 /** Returns why the leader cannot bring the host to the definition's release and secrets. */
