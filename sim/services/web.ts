@@ -47,7 +47,8 @@ export class SimWeb implements Web {
   }
 
   crash(): void {
-    if (this.apps.get(this.current)?.stopping === null) this.schedule(this.current, 0, () => this.die(this.current));
+    const unit = this.current;
+    if (this.apps.get(unit)?.stopping === null) this.schedule(unit, 0, () => this.die(unit));
   }
 
   shutDown(isOrderly: boolean): void {
