@@ -101,10 +101,16 @@ export class SimProcessChecker implements ProcessChecker {
   }
 
   tick(instance: Instance, installed: string | null, sinceMs: number): void {
+    const { stoppedManually, checker } = instance;
     for (const [name, { release, stopMs }] of instance.replicas.running) {
+      const isUntouched = stoppedManually && checker.trial !== null && release.hash === checker.committed;
       // The replicas stop after `web`.
       if (release.hash !== installed && sinceMs > timing.stopMs + stopMs + slackMs)
-        this.world.violate('one trial', `${instance.name} still runs ${name} of ${release.spec.version}`);
+        this.world.violate(
+          'one trial',
+          `${instance.name} still runs ${name} of ${release.spec.version}`,
+          isUntouched && 'a manual stop has cancelled the start',
+        );
     }
   }
 
