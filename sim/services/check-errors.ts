@@ -158,12 +158,14 @@ export class SimErrorChecker implements ErrorChecker {
     if (watched === undefined) return '';
     if (this.nowMs < watched.untilMs) return `${service} is still watched`;
     // A node that has lost its label may still serve, but only a host of the placement can cause a rollback.
-    const { hosts, watch } = world.definition(service) ?? {};
+    const { hosts, watch, current, previous } = world.definition(service) ?? {};
     const hasHost = world.instancesOf(service).some(({ host }) => hosts && matchesPlacement(hosts, host.asMember()));
     if (!watched.mustRollBack || !hasHost) return '';
     const { record } = watched;
     const failed = `${record.id} has failed throughout its watch`;
-    if (!world.oneWay.forbidsRollback(service))
+    const [now, before] = [current, previous].map((hash) => world.releases.get(hash ?? '')?.spec);
+    const hasLostDomain = now?.domain === undefined && before?.port === null && before.domain !== undefined;
+    if (!world.oneWay.forbidsRollback(service) && !hasLostDomain)
       world.violateIfCalm(record, 'watch', `${failed}, but is not rolled back`);
     else if (watch?.note === undefined) world.violateIfCalm(record, 'watch', `${failed}, but the operator is not told`);
     return '';

@@ -3,7 +3,7 @@
 import { type DeployInput, lacksSecrets, migratedByOf, scopeOfInput } from '../1-gather/input.ts';
 import { accessNotes } from '../domains/access.ts';
 import { moveNotes } from '../domains/move.ts';
-import { changesDomains } from '../domains/rules.ts';
+import { changesDomains, isReachable } from '../domains/rules.ts';
 import { targetNotes } from '../domains/targets.ts';
 import { adoptionNotes } from '../model/adopted.ts';
 import { findRelease } from '../model/definition.ts';
@@ -80,7 +80,7 @@ export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
 }
 
 function watchNotes(
-  { request, target, definition }: DeployInput,
+  { request, target, definition, domains }: DeployInput,
   { service, action, isNew, oneWay }: DeployPlan,
 ): string[] {
   const notes =
@@ -91,7 +91,10 @@ function watchNotes(
   const time = watchMs % 60_000 === 0 ? `${watchMs / 60_000}m` : `${watchMs / 1_000}s`;
   let effect = 'rolls back if it fails';
   if (breaksOlderReleases(jobs)) effect = 'only notifies if it fails, because it has an afterCommand';
-  if (isBelowFloor(findRelease(definition, definition?.current)?.version, oneWay?.below ?? definition?.floor))
+  const previous = findRelease(definition, definition?.current);
+  if (previous !== undefined && !isReachable(previous.settings, domains))
+    effect = 'only notifies if it fails, because the previous release would get no requests with this `domain`';
+  if (isBelowFloor(previous?.version, oneWay?.below ?? definition?.floor))
     effect = 'only notifies if it fails, because the upgrade is one-way';
   return [...notes, `the leader watches this release for ${time} after the deployment, and ${effect}`];
 }

@@ -158,16 +158,22 @@ export function refuseDomains(input: DeployInput): Refusal[] {
   return [refusal('denied', null, seen, 'an operator', next)];
 }
 
+/** Whether the release gets its requests while the service has these domains, or none. */
+export function isReachable(settings: ReleaseSettings, domains: string[] | undefined): boolean {
+  const isProxied = settings.domain !== undefined;
+  if (domains === undefined) return !isProxied || settings.port !== null;
+  return hasWeb(settings) && (isProxied || settings.port !== null);
+}
+
 /** A rollback keeps the service's domains, or its lack of any, and its release must still get requests. */
 function refuseUnreachable({ request: { service }, domains, target: { settings, version } }: DeployInput): Refusal[] {
+  if (isReachable(settings, domains)) return [];
   const release = `${service} ${version.version}`;
   const next = `deploy that version with ${deployCommand(service)}, which also applies its \`domain\``;
-  const isProxied = settings.domain !== undefined;
-  if (domains !== undefined && !(hasWeb(settings) && (isProxied || settings.port !== null))) {
+  if (domains !== undefined) {
     const seen = `${release} has no port for the requests to ${publicNames(domains).join(', ') || 'its loopback address'}`;
     return [refusal('domain', null, seen, 'a release with `domain` or `port`', next)];
   }
-  if (domains !== undefined || !isProxied || settings.port !== null) return [];
   const seen = `${release} gets requests only through a domain, and ${service} no longer has one`;
   return [refusal('domain', null, seen, 'a release with `port`', next)];
 }

@@ -186,6 +186,18 @@ describe('a watched release', () => {
     expect((await world.control.show('shop')).notes).toContainEqual(text);
   });
 
+  it('promises no rollback if the previous release needs the domain that it removes', async () => {
+    const world = fakeServices();
+    await world.deploy('1', { ...site, port: null });
+    const plain = { v: 2 as const, port: 3000, watchMs: 600_000 };
+    expect((await world.plan(world.upload('2', plain))).notes.join()).toContain('only notifies');
+    await world.deploy('2', plain);
+    expect((await world.control.show('shop')).watchOnlyNotifies).toBe(true);
+    crash(world, 'h1', ['2']);
+    await world.clock.pass(30_000);
+    expect((await world.control.show('shop')).notes?.join()).toContain('because 1 would get no requests');
+  });
+
   it('causes a notification if its rollback is refused', async () => {
     const world = await watched();
     const previous = hashOf(world, '1');

@@ -20,6 +20,7 @@ import type { GatherDeps } from '../1-gather/gather.ts';
 import { isBelowFloor } from '../2-preflight/one-way.ts';
 import { amendDefinition } from '../5-record/amend-definition.ts';
 import type { Snapshot } from '../7-reconcile/reconcile.ts';
+import { isReachable } from '../domains/rules.ts';
 import { concurrency, isOnline, reportTimeoutMs, summaryOf } from '../hosts.ts';
 import { manageable, scopeOf } from '../model/adopted.ts';
 import { type Definition, findRelease } from '../model/definition.ts';
@@ -59,10 +60,14 @@ const versionOf = (definition: Definition, hash: string): string =>
 
 /** Returns why a failure of the watched release only causes a notification, or null if it causes a rollback. */
 export function whyNoRollback(definition: Definition): { reason: string; next?: string } | null {
-  const { watch, floor } = definition;
-  const previous = findRelease(definition, watch?.previous)?.version;
+  const { watch, floor, domains } = definition;
+  const { version: previous, settings } = findRelease(definition, watch?.previous) ?? {};
   if (isBelowFloor(previous, floor))
     return { reason: `${previous?.version} is below the minimum version ${floor}`, next: 'Deploy a fixed release' };
+  if (settings !== undefined && !isReachable(settings, domains)) {
+    const reason = `${previous?.version} would get no requests since \`domain\` has changed`;
+    return { reason, next: 'Deploy that version again, or a fixed release' };
+  }
   const jobs = findRelease(definition, watch?.release)?.settings.jobs;
   return breaksOlderReleases(jobs) ? { reason: 'it has an afterCommand' } : null;
 }
