@@ -16,6 +16,15 @@ it('a report that waited for a slow host does not prove a missed deadline', asyn
   expect(stall).toHaveBeenCalled();
 });
 
+it('the time until a repeated activation arrives does not count against the release', async () => {
+  const world = await runningShop();
+  const arrive = vi.fn(() => world.clock.sleep(10_000));
+  arrive.mockRejectedValueOnce(new ClusterError('unavailable', 'no response'));
+  intercept(world, 'h1', 'activate', arrive);
+  expect(await world.deploy('2')).toMatchObject({ outcome: 'committed', failure: null });
+  expect(arrive).toHaveBeenCalledTimes(2);
+});
+
 it("a deployment that replaces a straggler's in the middle of a step causes no internal error", async () => {
   const world = await runningShop();
   const warn = vi.spyOn(world.logger, 'warn');

@@ -195,12 +195,14 @@ function planStarting(host: Host): DeploymentStep {
   const graceMs = guardFirstMs + (startsBeside(record, task) ? checkMs : 0);
   // A stop changes the incarnation too, so without a switch the start cannot be told from it.
   const isLate = operation === null && !retires(task) && timer('ready') >= readyMs + graceMs;
+  // The time before the activation that has arrived, such as a reboot, is not the release's.
+  const forMs = Math.min(timer('health'), (!isLost && timer('last:activate')) || Infinity);
   const isStopping = report.incarnation === task.incarnationBefore && report.state === 'starting' && isOnTrial(host);
-  if (isStopping && !startsBeside(record, task) && timer('health') >= repeatMs && timer('health') < stopMs) {
+  if (isStopping && !startsBeside(record, task) && forMs >= repeatMs && forMs < stopMs) {
     const why = describeStop(stopMs, record.deployment.settings);
     return wait(host, 'health', waitReason('old-stop', task.nodeId), why, stopMs + readyMs);
   }
-  if (!isLate && timer('health') < stopMs + readyMs + graceMs)
+  if (!isLate && forMs < stopMs + readyMs + graceMs)
     return wait(host, 'health', reasonOf(host, 'health'), seen, stopMs + readyMs);
   if (!shouldServe(record, task)) return giveUp(host, 'activate', `did not stop within ${seconds(stopMs + readyMs)}`);
   return giveUp(
