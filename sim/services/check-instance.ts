@@ -138,7 +138,7 @@ export class SimInstanceChecker implements InstanceChecker {
     const { app, world, service } = this.instance;
     if (app === null || app.release.hash !== this.trial?.release) return;
     // In a trial of secrets alone, the old process has the same release.
-    if (this.limits.starts === 0 && app.stopping === 'requested') return;
+    if (this.limits.starts === 0 && app.stopping === 'requested' && app.startedAtMs <= this.changedAtMs) return;
     delete checks.silentSinceMs;
     if (!passed) {
       // A host cannot tell a database outage from a bad release.

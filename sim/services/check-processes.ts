@@ -24,13 +24,15 @@ export function assignedProcesses({ world, base }: Instance, release: string): R
   return select(world.releases.get(release)?.spec, assignment?.node, assignment?.singletons);
 }
 
+/** Whether the host's present labels select `web`. */
+export const hasWebLabel = ({ world, host, checker }: Instance): boolean =>
+  select(world.releases.get(checker.committed)?.spec, host.asMember()).web;
+
 /** A host keeps its assignment, and so its singletons, while its labels would stop the last `web`. */
 function keepsLastWeb(instances: Instance[]): boolean {
-  const belongs = ({ world, host, checker }: Instance): boolean =>
-    select(world.releases.get(checker.committed)?.spec, host.asMember()).web;
   return (
-    instances.some((one) => assignedProcesses(one, one.checker.committed).web && !belongs(one)) &&
-    !instances.some((one) => belongs(one) && one.app?.flaw === null && one.illness() === '')
+    instances.some((one) => assignedProcesses(one, one.checker.committed).web && !hasWebLabel(one)) &&
+    !instances.some((one) => hasWebLabel(one) && one.app?.flaw === null && one.illness() === '')
   );
 }
 

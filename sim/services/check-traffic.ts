@@ -5,7 +5,7 @@ import type { Upstream } from '../../src/services/service-host.ts';
 import { matchesPlacement } from '../../src/services/spec.ts';
 import { createRandom, type Random } from '../world/random.ts';
 import { moveMs } from './check-overlap.ts';
-import { assignedProcesses } from './check-processes.ts';
+import { assignedProcesses, hasWebLabel } from './check-processes.ts';
 import { predatesRecovery, whyDown } from './convergence.ts';
 import type { App, Instance, TrafficChecker, World } from './types.ts';
 
@@ -181,7 +181,10 @@ function whyUnanswered(instance: Instance): string | false {
   const helps = (one: Instance): boolean =>
     !whyNot(one) && isLinked(one) && hosts !== undefined && matchesPlacement(hosts, one.host.asMember());
   if (!host.isUp) return whyHindered(instance);
-  return !(isLinked(instance) && world.instancesOf(service).some(helps)) && whyNot(instance);
+  const helpers = isLinked(instance) ? world.instancesOf(service).filter(helps) : [];
+  if (helpers.length === 0) return whyNot(instance);
+  const isPassedOver = !helpers.some(hasWebLabel) && world.instancesOf(service).some(hasWebLabel);
+  return isPassedOver && whyNot(instance) && 'hosts forward only to those with the label of `web`';
 }
 
 /** Each host of a running service answers for its domain. */
