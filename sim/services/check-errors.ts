@@ -15,6 +15,8 @@ const clearRequests = 100;
 const reactMs = 2_000;
 /** Without its daemon, a host counts a process that restarts in place only after this time. */
 const noticedMs = 3_000;
+/** After a start in place, the daemon's next check and the watcher's next poll precede the first count. */
+const firstCountMs = 700;
 /** The guard has not read the counts of this last period when a worker of the proxy ends. */
 const unreadMs = 600;
 /** From the end of a deployment until its share has ended, while the leader reaches the host. */
@@ -208,6 +210,7 @@ export class SimErrorChecker implements ErrorChecker {
       world.exempt('errors', 'a full disk delays the count after a start in place');
       return void this.exposures.delete(instance);
     }
+    if (app.unit === 'web' && nowMs < app.listensAtMs + firstCountMs) return;
     if (!isKnown && (of === undefined || !isNew || !this.isJudged(record, app.release))) return;
     const exposure = isKnown ? known : { of: of ?? '', app, requests: 0, clearSinceMs: Infinity };
     this.exposures.set(instance, exposure);

@@ -143,7 +143,9 @@ export class SimOverlapChecker implements OverlapChecker {
     const { changedAtMs } = instance.checker;
     world.after(moveMs, () => {
       if (instance.checker.changedAtMs !== changedAtMs) return;
-      if (world.checker.ended.some(({ id }) => id === updateId) && world.checker.running.has(instance.service)) return;
+      const ended = world.checker.ended.filter(({ service }) => service === instance.service);
+      const hasSuccessor = world.checker.running.has(instance.service) || ended.at(-1)?.id !== updateId;
+      if (ended.some(({ id }) => id === updateId) && hasSuccessor) return;
       world.count('traffic moved back');
       if (instance.web.apps.get(old.unit) !== old || instance.proxy.route?.serves !== old.unit)
         world.violate(
