@@ -33,6 +33,8 @@ export class SimInstanceChecker implements InstanceChecker {
   private switchedAtMs = 0;
   /** The process that served after the latest start. */
   private serving: App | null = null;
+  /** The process that ran when the latest trial began. */
+  private beforeTrial: App | null = null;
   /** The committed state before a commit that a power cut may still undo. */
   private beforeCommit: { committed: string; revision: string } | null = null;
   private limits = { sinceMs: 0, starts: 0, wasHealthy: false };
@@ -138,7 +140,7 @@ export class SimInstanceChecker implements InstanceChecker {
     const { app, world, service } = this.instance;
     if (app === null || app.release.hash !== this.trial?.release) return;
     // In a trial of secrets alone, the old process has the same release.
-    if (this.limits.starts === 0 && app.stopping === 'requested' && app.startedAtMs <= this.changedAtMs) return;
+    if (app === this.beforeTrial && app.stopping === 'requested') return;
     delete checks.silentSinceMs;
     if (!passed) {
       // A host cannot tell a database outage from a bad release.
@@ -285,6 +287,7 @@ export class SimInstanceChecker implements InstanceChecker {
     this.changedAtMs = this.nowMs;
     if (before !== null && !this.cannotReturn(before)) world.checker.rolledBack(instance, before);
     if (this.trial === null) return;
+    this.beforeTrial = instance.app;
     this.limits = { sinceMs: this.nowMs, starts: 0, wasHealthy: false };
     this.checks = { passingSinceMs: Infinity, provedUntilMs: -Infinity };
     this.requireFreeHost();
