@@ -414,12 +414,8 @@ const status = 'agent/services/instance-status.ts';
 const recycling = 'guard/service/recycling.ts';
 
 const busyMutants: Mutant[] = [
-  mutant('busy: one timeout fails a trial', 'blame', [status, 'const silenceMs = 15_000;', 'const silenceMs = 0;']),
-  mutant('busy: timeouts never fail a trial', 'P4', [
-    status,
-    'const silenceMs = 15_000;',
-    'const silenceMs = Infinity;',
-  ]),
+  mutant('busy: one timeout fails a trial', 'blame', [status, '< checkSilenceMs)', '< 0)']),
+  mutant('busy: timeouts never fail a trial', 'P4', [status, '< checkSilenceMs)', '< Infinity)']),
   mutant('busy: a commit needs no passed check after a timeout', 'P4', [commands, ' && unanswered === undefined', '']),
   mutant('busy: a worker that recycles has crashed', 'blame', [recycling, "how !== 'itself' ||", 'true ||']),
   mutant('busy: a worker may exit with 0 at once', 'one trial', [recycling, ' || ranMs < minWorkMs', '']),

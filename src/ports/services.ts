@@ -244,6 +244,9 @@ export type InstanceState = (typeof instanceStates)[number];
 /** Crashes count for `windowMs`, up to `max`, so a fast loop stops changing its node's record. `loop` are a crash loop. */
 export const crashCounting = { windowMs: 600_000, max: 50, loop: 3 } as const;
 
+/** One slow request or a burst can keep a healthy process from answering its checks for this long. */
+export const checkSilenceMs = 15_000;
+
 /** Begins the lines of a failure's evidence that quote the response to a health check. */
 export const checkResponseMark = 'health check: ';
 

@@ -145,19 +145,21 @@ describe('the process beside web', () => {
   });
 
   it.each([
-    [500, 'unhealthy', true],
-    [429, 'starting', undefined],
-  ])('that has the traffic and answers a restarted daemon with %i is %s', async (status, state, hasTurned) => {
+    ['500', 2, 'unhealthy', httpStatus(500), true],
+    ['429', 2, 'starting', httpStatus(429), undefined],
+    ['nothing', 2, 'starting', noResponse, undefined],
+    ['nothing', 16, 'unhealthy', noResponse, true],
+  ])('that has the traffic and gives a restarted daemon %s for %i s is %s', async (_, s, state, answer, hasTurned) => {
     const world = await setUp();
     await world.startBeside('2.0.0');
     await world.activate();
     world.end.abort();
     await world.clock.pass(1_000);
-    world.probe.mockResolvedValue(httpStatus(status));
+    world.probe.mockResolvedValue(answer);
     const [node, end] = [createServiceNode(world), new AbortController()];
     onTestFinished(() => end.abort());
     void node.run(end.signal);
-    await world.clock.pass(2_000);
+    await world.clock.pass(s * 1_000);
     expect([node.summaries().shop?.state, world.host.note.mock.lastCall?.[1].turnedUnhealthy]).toEqual([
       state,
       hasTurned,

@@ -5,6 +5,7 @@ import { describeExit } from '../../guard/service/start.ts';
 import type { SiteSummary } from '../../ports/services.ts';
 import {
   type Adoption,
+  checkSilenceMs,
   crashCounting,
   type InstanceState,
   type InstanceSummary,
@@ -92,8 +93,6 @@ export const intervals = {
   socket: { starting: 200, trial: 500, failing: 2_000, idle: 10_000 },
   exec: { starting: 500, trial: 1_000, failing: 10_000, idle: 30_000 },
 };
-/** One slow request or a burst can keep a healthy process from answering for this long. */
-const silenceMs = 15_000;
 /** The longest usual window of a rate limit. */
 const rateWindowMs = 3_600_000;
 /** After a crash, a process without a health check is healthy again when it has run this long. */
@@ -141,7 +140,7 @@ export function recordCheck(checks: Checks, outcome: CheckOutcome, atMs: number)
   checks.cause = cause;
   const isSilent = cause === 'timeout' && (checks.wasHealthy || checks.isInherited) && checks.failuresInRow === 0;
   checks.silentSinceMs = isSilent ? (checks.silentSinceMs ?? atMs - checkTimeoutMs) : null;
-  if (checks.silentSinceMs !== null && atMs - checks.silentSinceMs < silenceMs) return;
+  if (checks.silentSinceMs !== null && atMs - checks.silentSinceMs < checkSilenceMs) return;
   if (passed) checks.passedMs = atMs;
   else checks.earlierMs = 0;
   checks.badStatuses = passed ? 0 : checks.badStatuses + Number(typeof cause === 'number' && !isRateLimit(outcome));

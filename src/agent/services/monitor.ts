@@ -228,10 +228,11 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
       (isCutOff ? `it listens on loopback only, unlike the previous release; listen on 0.0.0.0:${port}` : '');
     noticeGap();
     const atMs = clock.nowMs();
-    // A restarted daemon has not seen the process pass, but it has the traffic, so it gets no more time to start.
-    const hasFailed = seen !== '' && !result.webHealthy && result.cause !== 'timeout' && !isRateLimit(result);
-    if (hasFailed && onTrial && process?.checked === mine.incarnation) mine.wasHealthy = true;
     recordCheck(mine, { seen, cause: result.cause }, atMs);
+    // A restarted daemon has not seen the process pass, but it has the traffic, so it gets no more time to start.
+    const isDecided = mine.failuresInRow > (result.cause === 'timeout' ? 1 : 0);
+    const hasFailed = isDecided && !result.webHealthy && !isRateLimit(result);
+    if (hasFailed && onTrial && process?.checked === mine.incarnation) mine.wasHealthy = true;
     if (process?.state === 'running' && !before.isPrevious) outages.checked(process, seen, atMs);
     if (!ownsSocket) mine.ownerSeenMs = atMs;
     if (seen === '' && before.state === 'healthy' && !onTrial && watch.isOn()) return;

@@ -4,6 +4,7 @@
  * does not respond says nothing about the release, and only the host's own report of a rollback can blame it (P10).
  */
 
+import { checkSilenceMs } from '../../ports/services.ts';
 import { findNode, noAnswer, waited } from '../../rollout/observation.ts';
 import { failedStep, failureOf, rollbackStep } from '../../rollout/plan.ts';
 import type { FailureKind } from '../../rollout/record.ts';
@@ -47,8 +48,6 @@ import { describeStop, waitReason } from './waits.ts';
 const postponeAfterMs = 20_000;
 /** The guard acts first at a deadline, because it knows more about the cause, ms. */
 const guardFirstMs = 1_000;
-/** The longest health check, ms. */
-const checkMs = 5_000;
 
 /** Returns null without a report. */
 export function hostOf(observation: ServiceObservation, record: DeploymentRecord, task: HostTask): Host | null {
@@ -192,7 +191,7 @@ function planStarting(host: Host): DeploymentStep {
   const readyMs = timing.readyMs + (hasTurned ? 0 : smokeLimitMs(host));
   const seen = hasChanged ? report.reason || report.state : 'not started yet';
   // A process that got the traffic has met `ready`, but a daemon that restarts must check it once more.
-  const graceMs = guardFirstMs + (startsBeside(record, task) ? checkMs : 0);
+  const graceMs = guardFirstMs + (startsBeside(record, task) ? checkSilenceMs : 0);
   // A stop changes the incarnation too, so without a switch the start cannot be told from it.
   const isLate = operation === null && !retires(task) && timer('ready') >= readyMs + graceMs;
   // The time before the activation that has arrived, such as a reboot, is not the release's.

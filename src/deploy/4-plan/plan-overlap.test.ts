@@ -73,7 +73,7 @@ describe('a deployment that overlaps', () => {
     const host = world.host('h1');
     const report = host.report.bind(host);
     host.report = (service) => {
-      const isUnchecked = host.switches.some(({ atMs }) => world.clock.nowMs() - atMs < 5_000);
+      const isUnchecked = host.switches.some(({ atMs }) => world.clock.nowMs() - atMs < 14_000);
       return { ...report(service), ...(isUnchecked && { state: 'starting', reason: 'not checked yet' }) };
     };
     expect((await world.deploy('2', site)).outcome).toBe('committed');

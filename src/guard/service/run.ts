@@ -14,7 +14,7 @@ import type { TrialInput } from '../trial/decision.ts';
 import type { RollbackRecord } from '../trial/evidence.ts';
 import { type GuardDeps, type GuardResult, runGuard } from '../trial/guard.ts';
 import { readDamage } from '../trial/release-integrity.ts';
-import type { Trial } from '../trial/trial-file.ts';
+import { isHealthy, type Trial } from '../trial/trial-file.ts';
 import { openTrial, readHealthyMarker, readInstalled } from '../trial/trial-view.ts';
 import { errorEvidence, findErrors } from './counts.ts';
 import { unverifiedFile } from './damage.ts';
@@ -352,11 +352,21 @@ export function factsOf(deps: ServiceGuardDeps, release: string, revision?: stri
 
 const noteOf = (deps: ServiceGuardDeps): CheckNote | null => orElse(() => parseNote(deps.unit.readNote()), null);
 
-/** A passed check of the latest process of `web` meets the trial's health deadline. Never throws. */
+/** A passed check of the latest process of `web` meets the trial's health deadline, also one before its switch. Never throws. */
 export function acceptNote(deps: ServiceGuardDeps): void {
   const note = noteOf(deps);
   const latest = note?.healthy || note?.webHealthy ? readInstanceStart(deps) : null;
   if (latest !== null && latest.incarnation === note?.incarnation) markHealthy(deps, latest);
+  else quietly(() => acceptVouched(deps));
+}
+
+/** The daemon may restart before its first check after the switch, and that check may take longer than `ready`. */
+function acceptVouched(deps: ServiceGuardDeps): void {
+  const trial = openTrial(deps.base);
+  if (trial === null || isHealthy(readHealthyMarker(deps.base), trial, deps.bootId)) return;
+  const order = readSwitch(deps, trial);
+  const web = order === null || order.vouched?.isUnchecked ? null : readVouched(deps, order);
+  if (web !== null) markHealthy(deps, web);
 }
 
 /** Never throws. Without the marker the trial rolls back. */

@@ -208,6 +208,12 @@ it.each<[string, (host: SlotHost) => unknown, object]>([
   expect(host.view()).toMatchObject({ installed: host.a, trial: null, lastRollback: evidence });
 });
 
+it('a process that was healthy beside has met `ready`, also if the daemon does not check it after the switch', async () => {
+  const host = await switched();
+  await host.watch();
+  expect(host.view().lastRollback).toMatchObject({ cause: 'commit-deadline' });
+});
+
 it('a rollback to a process that was healthy at its own switch waits for no check of the proxy', async () => {
   const host = await switched();
   await host.commit('d-b');
