@@ -1,4 +1,5 @@
 /** Compares the store with what happened on the hosts: P10, blame, one deployment per service, and true records. */
+
 import { keys } from '../../src/base/store-keys.ts';
 import type { UpdateEvent, UpdateRecord } from '../../src/cluster/update/record.ts';
 import { asClusterError } from '../../src/errors.ts';
@@ -9,6 +10,7 @@ import { matchesPlacement } from '../../src/services/spec.ts';
 import { readBack } from '../world/texts.ts';
 import { isOverlapping } from './check-overlap.ts';
 import { isWrongPassword } from './check-secrets.ts';
+import { undeclaredQuorum } from './quorum.ts';
 import type { ClusterChecker, Instance, UserRequest, World } from './types.ts';
 
 const prefix = `${keys.root}/services/`;
@@ -27,6 +29,7 @@ const listenersOf = ({ jobs, secrets, overlap, errors, members, oneWay, smoke }:
 
 export class SimClusterChecker implements ClusterChecker {
   readonly suspects = new Set<string>();
+  readonly mistaken = new Map<string, string>();
   readonly forgiven = new Set<string>();
   readonly ended: UpdateRecord[] = [];
   readonly running = new Map<string, Omit<UpdateRecord, 'tasks'>>();
@@ -149,8 +152,8 @@ export class SimClusterChecker implements ClusterChecker {
   private block(service: string, release: string): void {
     const { world } = this;
     world.count('blocked');
-    if (!this.suspects.has(release))
-      world.violate('blame', `${service} ${world.label(release)} is blocked, but it never failed by its own fault`);
+    const text = `${service} ${world.label(release)} is blocked, but it never failed by its own fault`;
+    if (!this.suspects.has(release)) world.violate('blame', text, this.mistaken.get(release));
     // The leader lifts this block when the rollback target recovers from the outage.
     if (world.outages.has(service)) this.forgiven.add(release);
     this.blocked.set(release, (this.running.get(service) ?? this.ended.at(-1))?.id ?? '');
@@ -201,6 +204,7 @@ export class SimClusterChecker implements ClusterChecker {
         world.exempt('progress', 'the last host has lost its label');
       else if (failure?.excused && this.beforeOutage.has(id))
         world.exempt('progress', 'the other members have failed during a trial');
+      else if (this.mistaken.get(target.buildHash) === undeclaredQuorum) world.exempt('progress', undeclaredQuorum);
       else world.violateIfCalm({ service, id }, 'progress', `${id} ends ${outcome} without a fault: ${failure?.seen}`);
     }
     // A host cannot tell a previous release that has just begun to fail from a dependency that is down.

@@ -68,10 +68,13 @@ export class SimErrorChecker implements ErrorChecker {
     const isHindered = this.downSinceMs.has(instance.service) || instance.illness(app.unit) !== '';
     if (!isFailing && !isHindered) return requests * this.usualShare;
     this.failed.add(release.hash);
-    // A host cannot tell a dependency that is down for a moment from a bad release.
-    world.checker.suspects.add(release.hash);
-    if (!isFailing) world.checker.forgiven.add(release.hash);
-    if (isFailing) this.expose(instance, app, requests);
+    if (isFailing) {
+      world.checker.suspects.add(release.hash);
+      this.expose(instance, app, requests);
+    } else {
+      world.checker.mistaken.set(release.hash, 'its requests failed for another reason');
+      world.checker.forgiven.add(release.hash);
+    }
     return requests * (isHindered ? 1 : (release.failing?.share ?? 1));
   }
 
@@ -210,8 +213,9 @@ export class SimErrorChecker implements ErrorChecker {
       world.exempt('errors', 'a full disk delays the count after a start in place');
       return void this.exposures.delete(instance);
     }
-    if (app.unit === 'web' && nowMs < app.listensAtMs + firstCountMs) return;
     if (!isKnown && (of === undefined || !isNew || !this.isJudged(record, app.release))) return;
+    if (app.unit === 'web' && nowMs < app.listensAtMs + firstCountMs)
+      return void world.exempt('errors', 'the count begins 700 ms after a start in place');
     const exposure = isKnown ? known : { of: of ?? '', app, requests: 0, clearSinceMs: Infinity };
     this.exposures.set(instance, exposure);
     exposure.requests += requests;

@@ -143,8 +143,7 @@ export class SimInstanceChecker implements InstanceChecker {
     if (app === this.beforeTrial && app.stopping === 'requested') return;
     delete checks.silentSinceMs;
     if (!passed) {
-      // A host cannot tell a database outage from a bad release.
-      if (world.outages.has(service)) world.checker.suspects.add(app.release.hash);
+      if (world.outages.has(service)) world.checker.mistaken.set(app.release.hash, 'the database was down');
       checks.passingSinceMs = Infinity;
       checks.provedUntilMs = Math.min(checks.provedUntilMs, nowMs + hashingMs);
       return;

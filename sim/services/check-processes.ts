@@ -73,8 +73,7 @@ export class SimProcessChecker implements ProcessChecker {
     // In a trial of secrets alone, the old replica has the same release.
     if (trial === null || replicas.running.get(name)?.release.hash !== trial.release) return;
     if (trial.release === trial.knownGood) return;
-    // A host cannot tell who has killed a process.
-    world.checker.suspects.add(trial.release);
+    world.checker.mistaken.set(trial.release, 'a process was killed');
     const key = `${instance.name} ${bootId} ${trial.id} ${name}`;
     const count = (this.crashCounts.get(key) ?? 0) + 1;
     this.crashCounts.set(key, count);

@@ -45,7 +45,8 @@ export class SimSmokeChecker implements SmokeChecker {
     if (isFailing) this.failed.add(app.release.hash);
     if (isFailing || instance.illness(unit) !== '') {
       world.count('page failed');
-      world.checker.suspects.add(app.release.hash);
+      if (isFailing) world.checker.suspects.add(app.release.hash);
+      else world.checker.mistaken.set(app.release.hash, 'its requests failed for another reason');
       if (!isNew) this.answeredIn.delete(instance);
       return { status: 500, end: 'whole' };
     }

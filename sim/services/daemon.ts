@@ -219,8 +219,8 @@ export class SimDaemon implements Daemon {
     }
     const illness = instance.illness(unit);
     if (unit === web.current) instance.checker.probed(illness === '');
-    // A host cannot tell a database outage from a bad release.
-    else if (app !== undefined && world.outages.has(instance.service)) world.checker.suspects.add(app.release.hash);
+    else if (app !== undefined && world.outages.has(instance.service))
+      world.checker.mistaken.set(app.release.hash, 'the database was down');
     if (world.features.domains && app !== undefined && illness === '') {
       world.traffic.passed(instance, app);
       world.overlap.passed(instance, app);

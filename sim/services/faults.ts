@@ -189,8 +189,7 @@ const furtherFaults: Record<string, Fault> = {
   'status hangs': afflict('status hangs'),
   'status fails': afflict('status fails'),
   'process killed': ({ world, web, app, checker }) => {
-    // A host cannot tell who has killed a process.
-    if (app !== null && checker.trial !== null) world.checker.suspects.add(app.release.hash);
+    if (app !== null && checker.trial !== null) world.checker.mistaken.set(app.release.hash, 'a process was killed');
     return void web.crash();
   },
   // The leader takes 30 s without a quorum for an outage.

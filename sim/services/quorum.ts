@@ -4,6 +4,7 @@ import type { Proc } from '../world/scheduler.ts';
 import { type App, type Instance, type Member, type Quorum, required, type Trouble, type World } from './types.ts';
 
 const updateEveryMs = 100;
+export const undeclaredQuorum = 'its health needs a quorum, but it has no `quorum`';
 
 const answer = (status: QuorumResult['status'], problem = ''): QuorumResult => ({ status, problem, output: [] });
 
@@ -69,15 +70,16 @@ export class SimQuorum implements Quorum {
       if (this.counts(member)) member.fitAtMs = nowMs;
       if (!member.troubles.includes('objects')) member.willingAtMs = nowMs;
     }
-    const isMinority = this.members.filter(({ app }) => app !== null).length < this.majority;
-    // A host cannot tell such trouble from a bad release.
     for (const { instance, app, troubles } of this.members) {
+      if (app === null || instance.checker.trial === null) continue;
+      const sound = this.members.filter((one) => one.app === app || one.app?.flaw === null);
+      if (this.healthNeedsQuorum && app.release.spec.quorum === undefined && sound.length < this.majority)
+        world.checker.mistaken.set(app.release.hash, undeclaredQuorum);
       const isHindered =
         troubles.some((one) => one !== 'objects') ||
         this.isCutOff(instance) ||
-        (this.healthNeedsQuorum && app?.release.spec.quorum === undefined && isMinority) ||
         (this.members.length === 1 && nowMs < this.noLeaderUntilMs);
-      if (isHindered && app !== null && instance.checker.trial !== null) world.checker.suspects.add(app.release.hash);
+      if (isHindered) world.checker.mistaken.set(app.release.hash, 'the member was hindered');
     }
   }
 

@@ -414,6 +414,8 @@ export interface InstanceChecker {
 export interface ClusterChecker {
   /** The releases that gave a host a reason to blame them. */
   readonly suspects: Set<string>;
+  /** The releases that a host cannot tell from bad ones, with the reason. */
+  readonly mistaken: Map<string, string>;
   /** The releases that a user has deployed with `--again`. */
   readonly forgiven: Set<string>;
   readonly ended: UpdateRecord[];
