@@ -305,6 +305,7 @@ export const readTargets: Reader<TargetNode[]> = reader(
       outdated: z.string().optional(),
       outdatedFor5: z.string().nullish(),
       outdatedFor6: z.string().nullish(),
+      outdatedFor7: z.string().nullish(),
     }),
   ),
   'a list of nodes',

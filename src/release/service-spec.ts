@@ -96,8 +96,9 @@ export const format2Needs: NodeNeeds = { protocol: 4, contract: 3, version: '0.5
 /** The first readers of format 2 refuse the fields that it has got since. */
 export const protocol5Needs: NodeNeeds = { protocol: 5, contract: 4, version: '0.6.0' };
 export const protocol6Needs: NodeNeeds = { protocol: 6, contract: 5, version: '0.7.0' };
+const protocol7Needs: NodeNeeds = { protocol: 7, contract: 6, version: '0.8.0' };
 
-export const laterNeeds: Record<LaterProtocol, NodeNeeds> = { 5: protocol5Needs, 6: protocol6Needs };
+export const laterNeeds: Record<LaterProtocol, NodeNeeds> = { 5: protocol5Needs, 6: protocol6Needs, 7: protocol7Needs };
 
 /** Whether a node with this protocol reads every release of this build. */
 export const readsAllFields = (protocol: number): boolean => laterProtocols.every((later) => later <= protocol);

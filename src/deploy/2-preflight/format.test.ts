@@ -155,68 +155,75 @@ describe('a release with a field of protocol 5', () => {
   });
 });
 
-describe('a field of protocol 6 that has only its row in the table', () => {
-  const row = { since: { future: 6 }, inherited: 'always', changedBy: 'operator', withUnit: true };
-  beforeAll(() => void Reflect.set(fieldTraits, 'future', row));
-  afterAll(() => void Reflect.deleteProperty(fieldTraits, 'future'));
+describe.each([
+  { protocol: 6, since: '0.7.0', older: '0.6.0', contract: 4 },
+  { protocol: 7, since: '0.8.0', older: '0.7.0', contract: 5 },
+] as const)(
+  'a field of protocol $protocol that has only its row in the table',
+  ({ protocol, since, older, contract }) => {
+    const row = { since: { future: protocol }, inherited: 'always', changedBy: 'operator', withUnit: true };
+    beforeAll(() => void Reflect.set(fieldTraits, 'future', row));
+    afterAll(() => void Reflect.deleteProperty(fieldTraits, 'future'));
 
-  const plain = { ...v2, domain: ['shop.localhost'], redirect: ['www.shop.localhost'] };
-  const withField = (future = 'a command') => ({ ...plain, future });
-  const release06 = { protocol: { min: 1, max: 5 } };
-  const package06 = { host: { ...olderPackage.host, contract: 4 } };
+    const plain = { ...v2, domain: ['shop.localhost'], redirect: ['www.shop.localhost'] };
+    const withField = (future = 'a command') => ({ ...plain, future });
+    const lastRelease = { protocol: { min: 1, max: protocol - 1 } };
+    const lastPackage = { host: { ...olderPackage.host, contract } };
 
-  it.each([
-    ['claudecluster', release06],
-    ['the package', package06],
-    ['the service supervisor', { supervisorContract: 4 }],
-  ])('is refused by the client and the leader while %s is 0.6.0', async (part, info) => {
-    const world = fakeServices();
-    world.host('h2').info = info;
-    const targets = await targetsOf(world);
-    const pack = async (fields: object) => chooseFormat({ ...parseManifest('name: shop\nrun: a'), ...fields }, targets);
-    await expect(pack(withField())).rejects.toMatchObject({
-      message: 'not all nodes support `future`',
-      detail: { seen: `${part} is older than 0.7.0 on h2` },
+    it.each([
+      ['claudecluster', lastRelease],
+      ['the package', lastPackage],
+      ['the service supervisor', { supervisorContract: contract }],
+    ])(`is refused by the client and the leader while %s is ${older}`, async (part, info) => {
+      const world = fakeServices();
+      world.host('h2').info = info;
+      const targets = await targetsOf(world);
+      const pack = async (fields: object) =>
+        chooseFormat({ ...parseManifest('name: shop\nrun: a'), ...fields }, targets);
+      await expect(pack(withField())).rejects.toMatchObject({
+        message: 'not all nodes support `future`',
+        detail: { seen: `${part} is older than ${since} on h2` },
+      });
+      expect((await world.control.plan(world.upload('1', withField()))).refusals).toMatchObject([
+        { seen: `${part} on h2 is too old for shop 1, which has \`future\``, wanted: `${since} or newer` },
+      ]);
+      expect((await world.control.plan(world.upload('2', plain))).refusals).toEqual([]);
+
+      // An older voter knows nothing about this protocol.
+      for (const target of targets) delete target[`outdatedFor${protocol}`];
+      await expect(pack(withField())).rejects.toThrow('`future`');
+      expect(await pack(plain)).toEqual({ v: 2, notes: [] });
     });
-    expect((await world.control.plan(world.upload('1', withField()))).refusals).toMatchObject([
-      { seen: `${part} on h2 is too old for shop 1, which has \`future\``, wanted: '0.7.0 or newer' },
-    ]);
-    expect((await world.control.plan(world.upload('2', plain))).refusals).toEqual([]);
 
-    // A voter of 0.6.0 knows nothing about protocol 6.
-    for (const target of targets) delete target.outdatedFor6;
-    await expect(pack(withField())).rejects.toThrow('`future`');
-    expect(await pack(plain)).toEqual({ v: 2, notes: [] });
-  });
+    it(`does not reach a host that joins with ${older}`, async () => {
+      const world = await runningShop(withField());
+      world.host('h4').info = lastPackage;
+      world.host('h5');
+      await world.clock.pass(30_000);
+      expect(world.runs()).toBe('1 1 1 absent 1');
+      expect((await world.control.list())[0]?.notes?.join()).toMatch(/the package on h4 is too old.*`future`/);
+    });
 
-  it('does not reach a host that joins with 0.6.0', async () => {
-    const world = await runningShop(withField());
-    world.host('h4').info = package06;
-    world.host('h5');
-    await world.clock.pass(30_000);
-    expect(world.runs()).toBe('1 1 1 absent 1');
-    expect((await world.control.list())[0]?.notes?.join()).toMatch(/the package on h4 is too old.*`future`/);
-  });
+    it(`prevents a return to ${older}, unlike the fields of protocol 5`, async () => {
+      const world = await runningShop(withField());
+      const target = { ...anUpdate().target, ...lastRelease, version: older };
+      const begin = () =>
+        journalOf(world).create({ ...anUpdate({ n2: 'pending' }), epoch: 1, protocol: protocol - 1, target }, 'return');
+      await expect(begin()).rejects.toThrow(`the service shop runs 1 with \`future\`, which claudecluster ${older}`);
+      await world.deploy('2', plain);
+      await begin();
+      expect((await world.plan({ action: 'rollback' })).refusals).toMatchObject([{ code: 'update-running' }]);
+    });
 
-  it('prevents a return to 0.6.0, unlike the fields of protocol 5', async () => {
-    const world = await runningShop(withField());
-    const target = { ...anUpdate().target, ...release06, version: '0.6.0' };
-    const begin = () =>
-      journalOf(world).create({ ...anUpdate({ n2: 'pending' }), epoch: 1, protocol: 5, target }, 'return');
-    await expect(begin()).rejects.toThrow('the service shop runs 1 with `future`, which claudecluster 0.6.0');
-    await world.deploy('2', plain);
-    await begin();
-    expect((await world.plan({ action: 'rollback' })).refusals).toMatchObject([{ code: 'update-running' }]);
-  });
-
-  it('is changed or removed only by an operator, and the leader does not store its value', async () => {
-    const world = fakeServices();
-    expect(JSON.stringify(await world.deploy('1', withField()))).not.toContain('a command');
-    const refusalsOf = async (version: string, spec: typeof plain) =>
-      (await world.control.plan({ ...world.upload(version, spec), isOperator: false })).refusals;
-    const denied = [{ code: 'denied', seen: 'this release changes `future`, which only operators do' }];
-    expect(await refusalsOf('2', withField())).toEqual([]);
-    expect(await refusalsOf('3', withField('another'))).toMatchObject(denied);
-    expect(await refusalsOf('4', plain)).toMatchObject(denied);
-  });
-});
+    it('is changed or removed only by an operator, and the leader does not store its value', async () => {
+      const world = fakeServices();
+      expect(JSON.stringify(await world.deploy('1', withField()))).not.toContain('a command');
+      const refusalsOf = async (version: string, spec: typeof plain) =>
+        (await world.control.plan({ ...world.upload(version, spec), isOperator: false })).refusals;
+      const denied = [{ code: 'denied', seen: 'this release changes `future`, which only operators do' }];
+      expect(await refusalsOf('2', withField())).toEqual([]);
+      expect(await refusalsOf('3', withField('another'))).toMatchObject(denied);
+      expect(await refusalsOf('4', plain)).toMatchObject(denied);
+    });
+  },
+);
