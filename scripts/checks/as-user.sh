@@ -1,26 +1,23 @@
 #!/bin/sh
-# Root can write to read-only directories, which hides mistakes. So an unprivileged user runs the demo on a clean clone,
-# and then the unit tests that handle files, on the newer Node.js. The arguments go to vitest.
+# Runs a command as an ordinary user, in a fresh clone with the uncommitted changes of this one. Root can write to
+# read-only directories, which hides mistakes.
 set -eu
 scratch=$(mktemp -d "${TMPDIR:-/tmp}/user-XXXXXX")
 trap 'chmod -R u+w "$scratch"; rm -rf "$scratch"' EXIT
 trap 'exit 130' INT TERM
 git clone --quiet --no-hardlinks . "$scratch/clone"
-mkdir "$scratch/bin" "$scratch/home"
-cp "$(node -e 'import("./scripts/lib/setup.js").then((setup) => console.log(setup.simulationNode()))')" "$scratch/bin/node"
+git diff-index --binary HEAD | git -C "$scratch/clone" apply --allow-empty
+git ls-files --others --exclude-standard -z | xargs -0 -r cp -a --parents -t "$scratch/clone" --
+mkdir "$scratch/home"
 cd "$scratch/clone"
 
-as_user() { env "$@"; }
+as_user() { "$@"; }
 if [ "$(id -u)" -eq 0 ]; then
   chown -R 65534:65534 "$scratch"
   as_user() { setpriv --reuid 65534 --regid 65534 --clear-groups env "HOME=$scratch/home" "$@"; }
 fi
 if ! as_user node --version; then
-  echo 'An ordinary user cannot start Node.js here. Install it for all users, or pass --without demo.'
+  echo 'An ordinary user cannot start Node.js here. Install it for all users, or pass --without test,demo.'
   exit 1
 fi
-as_user npm run demo
-as_user "PATH=$scratch/bin:$PATH" npx vitest run --config test/vitest.config.ts \
-  src/base/ src/cli/ src/config/ src/daemon/ src/agent/audit/ src/agent/backup/ src/agent/node/ src/guard/commands/ \
-  src/guard/trial/ src/operator/ src/root/ src/sandbox/task/ src/supervisor/node/ src/systemd/ \
-  src/release/ scripts/ "$@"
+as_user "$@"

@@ -2,11 +2,15 @@ import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { appendFileSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { build } from 'esbuild';
 import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { repositoryPaths } from '../../test/support/manual.ts';
 import { alive } from '../../test/support/processes.ts';
 import { tempDir } from '../../test/support/temp.ts';
 import { waitFor } from '../../test/support/wait.ts';
+import { isShipped } from './changes.js';
 import { runCi } from './ci.js';
+import { features } from './needed.js';
 import { releaseParts } from './parts.js';
 import { proveRelease } from './release.js';
 import { type Part, root, runPart } from './run-part.js';
@@ -24,7 +28,7 @@ const setup = { name: 'setup', argv: ['true'] };
 function part(name: string, more: Partial<Part> = {}): Part {
   const script = `cd "${dir}"; echo "$0" "$@" >> ran
     grep -qsx "$0" hang && : > hanging && exec sleep 600; echo "output of $0"; ! grep -qsx "$0" fail`;
-  return { name, argv: ['sh', '-c', script, name], ...more };
+  return { name, argv: ['sh', '-c', script, name], need: 'every release', ...more };
 }
 const make = (what: 'fail' | 'hang', name: string) => writeFileSync(join(dir, what), name);
 
@@ -127,18 +131,45 @@ describe('CI', () => {
 
 describe('the release proof', () => {
   let repo = '';
+  let lastRelease = '';
+  let version = '';
   let parts: Part[] = [];
   const git = (...args: string[]) => execFileSync('git', args, { cwd: repo, encoding: 'utf8' }).trim();
   const commit = () => {
     git('-c', 'user.name=Ann', '-c', 'user.email=ann@example.com', 'commit', '-qm.', '--allow-empty', '--no-gpg-sign');
     return git('rev-parse', '--short=8', 'HEAD');
   };
+  const change = (file: string) => {
+    mkdirSync(dirname(join(repo, file)), { recursive: true });
+    appendFileSync(join(repo, file), 'changed');
+    git('add', file);
+    commit();
+  };
+  const optional = (name: string): Part => ({ name, argv: part(name).argv });
+  const reasons = async (...args: string[]) => {
+    const rows: { name: string; need: string }[] = JSON.parse((await prove('--list', '--json', ...args)).text).parts;
+    return Object.fromEntries(rows.map(({ name, need }) => [name, need]));
+  };
   const prove = (...args: string[]) =>
-    observe((print) => proveRelease(args, { setup, parts, repo, dir, signal: stopper.signal, print, progress() {} }));
+    observe((print) =>
+      proveRelease(args, {
+        setup,
+        parts,
+        repo,
+        version,
+        lastRelease,
+        dir,
+        signal: stopper.signal,
+        print,
+        progress() {},
+      }),
+    );
   beforeEach(() => {
     repo = tempDir('repo');
     parts = ['lint', 'hosts/a', 'hosts/b'].map((name) => part(name));
     git('init', '-q');
+    version = '0.8.0';
+    lastRelease = commit();
     commit();
   });
 
@@ -175,16 +206,22 @@ describe('the release proof', () => {
   it.each([
     ['README.md', []],
     ['docs/guides/demo.svg', []],
+    ['sim/mutants/seeds.json', []],
+    ['test/hosts/support/fleet.ts', []],
+    ['src/index.test.ts', []],
+    ['src/cli/testing/fakes.ts', []],
+    ['scripts/checks/parts.js', []],
     ['src/index.ts', ['hosts/a']],
+    ['src/café.ts', ['hosts/a']],
+    ['packaging/files/lib/guard', ['hosts/a']],
+    ['scripts/lib/loader.cjs', ['hosts/a']],
+    ['package-lock.json', ['hosts/a']],
     ['contrib/examples/site/index.md', ['hosts/a']],
   ])('after a change of %s, repeats %j of the core despite --since', async (file, ran) => {
-    parts = [part('hosts/a', { isCore: true }), part('hosts/b')];
+    parts = [part('hosts/a', { need: 'core' }), part('hosts/b')];
     const first = commit();
     await prove();
-    mkdirSync(dirname(join(repo, file)), { recursive: true });
-    writeFileSync(join(repo, file), 'changed');
-    git('add', file);
-    commit();
+    change(file);
     const isProven = ran.length === 0;
     const listed = await prove('--since', first, '--list', '--json');
     expect(JSON.parse(listed.text)).toMatchObject({ isProven, isCoreProven: isProven });
@@ -192,7 +229,7 @@ describe('the release proof', () => {
   });
 
   it('runs only the core with --core', async () => {
-    parts.push(part('apps/a', { isCore: true }));
+    parts.push(part('apps/a', { need: 'core' }));
     const { code, ran, text } = await prove('--core');
     expect({ code, ran }).toEqual({ code: 0, ran: ['apps/a'] });
     expect(text).toMatch(/ core\n\n1 of 1 .* The core has passed on this code. The proof is not complete.$/);
@@ -200,8 +237,8 @@ describe('the release proof', () => {
 
   it('outdates the core when code is committed during the run', async () => {
     const script =
-      'cd "$0"; : > fix.ts; git add .; git -c user.name=Ann -c user.email=ann@example.com commit -qm. "$1"';
-    parts = [part('apps/a', { isCore: true }), { name: 'fix', argv: ['sh', '-ec', script, repo, '--no-gpg-sign'] }];
+      'cd "$0"; : > package.json; git add .; git -c user.name=Ann -c user.email=ann@example.com commit -qm. "$1"';
+    parts = [part('apps/a', { need: 'core' }), part('fix', { argv: ['sh', '-ec', script, repo, '--no-gpg-sign'] })];
     expect(await prove()).toMatchObject({ code: 1, text: expect.stringMatching(/apps\/a +outdated/) });
   });
 
@@ -224,6 +261,108 @@ describe('the release proof', () => {
     make('fail', '');
     expect(await prove()).toMatchObject({ ran, text: expect.stringContaining('FLAKY') });
     expect((await prove('--again')).ran).not.toEqual(ran);
+  });
+
+  describe('with fresh seeds', () => {
+    const seedsIn = (ran: string[]) => ran.map((line) => line.split(' ')[2]);
+    beforeEach(() => {
+      parts = [
+        part('fresh/a', { need: 'fresh seeds', seeds: 10 }),
+        part('sim/a', { need: 'core', seeds: 10, repeats: 'fresh/a' }),
+      ];
+    });
+
+    it('repeats them in the core after each change, and draws no others', async () => {
+      const [seed] = seedsIn((await prove('fresh')).ran);
+      for (const file of ['src/a.ts', 'src/b.ts']) {
+        change(file);
+        expect(await prove()).toMatchObject({ code: 0, ran: [`sim/a --seed ${seed} --seeds 10`] });
+      }
+    });
+
+    it('does not pass the core before they have passed', async () => {
+      expect(await prove('--core')).toMatchObject({ code: 1, ran: [] });
+      make('fail', 'fresh/a');
+      expect(await prove()).toMatchObject({ code: 1, ran: [expect.stringMatching(/^fresh/)] });
+    });
+
+    it('repeats the latest ones', async () => {
+      await prove();
+      const latest = seedsIn((await prove('fresh/a')).ran);
+      expect(seedsIn((await prove('--core')).ran)).toEqual(latest);
+      const { code, ran } = await prove('fresh/a', 'sim');
+      expect([code, ran.length, new Set(seedsIn(ran)).size]).toEqual([0, 2, 1]);
+    });
+
+    it('takes none of the last release', async () => {
+      const [old] = seedsIn((await prove()).ran);
+      lastRelease = git('rev-parse', 'HEAD');
+      commit();
+      expect(await prove('--core')).toMatchObject({ code: 1, ran: [] });
+      const { code, ran } = await prove();
+      expect(code).toBe(0);
+      expect(seedsIn(ran)).not.toContain(old);
+    });
+  });
+
+  it('needs each of the other parts once in four minor versions', async () => {
+    parts = releaseParts().filter(({ need }) => need === undefined);
+    const quarters: string[][] = [];
+    for (version of ['0.8.0', '0.9.0', '0.10.1', '0.11.0']) quarters.push(Object.keys(await reasons()));
+    expect(quarters.flat().sort()).toEqual(parts.map(({ name }) => name).sort());
+    for (const quarter of quarters) expect(quarter.length).toBeLessThan(parts.length / 3);
+  });
+
+  describe('outside of their turn', () => {
+    beforeEach(async () => {
+      parts = [part('lint'), optional('hosts/redis'), optional('hosts/adopt')];
+      for (version of ['0.8.0', '0.9.0', '0.10.0']) if (Object.keys(await reasons()).length === 1) break;
+    });
+
+    it.each([
+      ['src/sandbox/databases/redis.ts', { 'hosts/redis': 'changed: databases' }],
+      ['packaging/files/lib/adopted-units', { 'hosts/adopt': 'changed: adoption' }],
+      ['src/sandbox/databases/redis.test.ts', {}],
+      ['docs/guides/adoption.md', {}],
+    ])('after a change of %s, needs %j', async (file, more) => {
+      change(file);
+      commit();
+      expect(await reasons()).toEqual({ lint: 'every release', ...more });
+    });
+
+    it('runs parts only on request, and is not complete while one has failed', async () => {
+      expect(await prove()).toMatchObject({ ran: ['lint'], text: expect.stringContaining('The proof is complete.') });
+      make('fail', 'hosts/redis');
+      const { ran, text } = await prove('--all');
+      expect(ran).toHaveLength(2);
+      expect(text).toContain('The proof is not complete.');
+      expect(await reasons()).toEqual({ lint: 'every release', 'hosts/redis': 'its last run failed' });
+    });
+  });
+
+  it('needs all earlier releases and the mutants each time', () => {
+    const always = releaseParts().filter(({ name }) => /^versions\/|^sim\/mutants$/.test(name));
+    expect(new Set(always.map(({ need }) => need))).toEqual(new Set(['every release']));
+  });
+
+  it('has a feature for each part, and features name only parts and files that exist', () => {
+    const all = releaseParts();
+    const files = repositoryPaths().filter(isShipped);
+    const ofParts = Object.values(features).flatMap((one) => one.parts);
+    const ofFiles = Object.values(features).flatMap((one) => one.files);
+    expect(all.filter(({ name, need }) => !need && !ofParts.some((piece) => name.includes(piece)))).toEqual([]);
+    expect(ofParts.filter((piece) => !all.some(({ name }) => name.includes(piece)))).toEqual([]);
+    expect(ofFiles.filter((piece) => !files.some((file) => file.includes(piece)))).toEqual([]);
+  });
+
+  it('counts every file as shipped that the programs or their packing import', async () => {
+    const { metafile } = await build({
+      entryPoints: ['scripts/package.js', 'src/cli/main.ts', 'src/root/programs/*.ts'],
+      absWorkingDir: root,
+      ...{ bundle: true, platform: 'node', format: 'esm', packages: 'external', splitting: true },
+      ...{ metafile: true, write: false, outdir: dir },
+    });
+    expect(Object.keys(metafile.inputs).filter((file) => !isShipped(file))).toEqual([]);
   });
 
   it('has every file of tests with real processes', () => {

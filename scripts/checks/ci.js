@@ -11,7 +11,7 @@ import { duration, interruption, root, runPart, select, table, whatFailed } from
 
 const help = `Usage: .ci/run [PART…] [--without PART,…]
 
-Runs the same checks every time, in about 30 minutes on two cores. It needs root on Debian, and installs what is missing.
+Runs the same checks every time, within 25 minutes on two cores. It needs root on Debian, and installs what is missing.
 A part that cannot run fails, unless --without names it. The output of each part is in .cache/ci.
 
 Exit codes: 0 passed, 1 failed or interrupted, 2 usage.`;
@@ -40,7 +40,7 @@ export async function runCi(args, { plan, logs, signal, print }) {
   const work = async (queue, prefix = []) => {
     for (const part of queue) {
       if (signal.aborted || !chosen.includes(part)) continue;
-      print(`${part.name}: ${part.argv.join(' ')}`);
+      print(`${part.name}: ${part.argv.join(' ').replace(/^(.{120}).+/, '$1…')}`);
       const log = join(logs, `${part.name}.log`);
       const outcome = await runPart({ ...part, argv: [...prefix, ...part.argv] }, { log, signal });
       outcomes.set(part, outcome);

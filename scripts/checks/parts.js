@@ -1,7 +1,8 @@
-// What CI and the release proof run.
+// What the short loop, CI and the release proof run.
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { root, select } from './run-part.js';
+import { unitTestFiles } from './unit-tests.js';
 
 /** @typedef {import('./run-part.js').Part} Part */
 
@@ -11,11 +12,20 @@ const npm = (script, ...args) => ['npm', 'run', '--silent', script, '--', ...arg
 /** @type {Part} */
 export const setupPart = { name: 'setup', argv: ['node', 'scripts/setup.js', '--for', 'ci'], onOwnNode: true };
 
-/** @type {Part} */
-const test = { name: 'test', argv: ['npm', 'test', '--'], cases: 'some', onOwnNode: true };
+const asUser = ['sh', 'scripts/checks/as-user.sh'];
 
 /** @type {Part} */
-const demo = { name: 'demo', argv: ['sh', 'scripts/checks/as-user.sh'], cases: 'some', onOwnNode: true };
+const test = { name: 'test', argv: [...asUser, 'npm', 'test', '--'], cases: 'some', onOwnNode: true };
+
+/** @type {Part} */
+const demo = { name: 'demo', argv: [...asUser, 'npm', 'run', 'demo'], onOwnNode: true };
+
+/** @type {Part} The unit tests that `test` skips, because they need root. */
+const rootOnly = {
+  name: 'root',
+  argv: ['npx', 'vitest', 'run', '--tagsFilter=root', ...unitTestFiles(/tags: 'root'/)],
+  cases: 'some',
+};
 
 /** @type {Part[]} */
 const staticChecks = [
@@ -29,17 +39,27 @@ const simTests = { name: 'sim/tests', argv: ['npx', 'vitest', 'run', '--project'
 
 /** The number of seeds in CI and in the proof. Those called "twice" compare the traces of two runs. */
 const simulations = [
-  { name: 'sim/services', flags: ['--services'], inCi: 500, fresh: 5000 },
-  { name: 'sim/updates', flags: [], inCi: 300, fresh: 5000 },
-  { name: 'sim/mixed', flags: ['--mixed'], inCi: 200, fresh: 2500 },
-  { name: 'sim/reboots', flags: ['--reboots'], inCi: 40, fresh: 1500 },
-  { name: 'sim/services-twice', flags: ['--services', '--times', '2'], inCi: 0, fresh: 200 },
-  { name: 'sim/updates-twice', flags: ['--times', '2'], inCi: 0, fresh: 500 },
-  { name: 'sim/mixed-twice', flags: ['--mixed', '--times', '2'], inCi: 0, fresh: 200 },
+  { name: 'services', flags: ['--services'], inCi: 500, fresh: 5000 },
+  { name: 'updates', flags: [], inCi: 300, fresh: 5000 },
+  { name: 'mixed', flags: ['--mixed'], inCi: 200, fresh: 2500 },
+  { name: 'reboots', flags: ['--reboots'], inCi: 40, fresh: 1500 },
+  { name: 'services-twice', flags: ['--services', '--times', '2'], inCi: 0, fresh: 200 },
+  { name: 'updates-twice', flags: ['--times', '2'], inCi: 0, fresh: 500 },
+  { name: 'mixed-twice', flags: ['--mixed', '--times', '2'], inCi: 0, fresh: 200 },
 ];
+
+/** @type {{ name: string, commit: string }[]} Oldest first. */
+export const releases = JSON.parse(readFileSync(join(root, 'test/versions/releases.json'), 'utf8'));
 
 /** @type {(name: string) => Part} */
 const shortList = (name) => ({ name, argv: npm(`test:${name}`, '--mode', 'ci'), cases: 'some' });
+
+/** @type {(suite: string, file: string, title: string) => Part} It fails if no test has this title. */
+const oneCase = (suite, file, title) => ({
+  name: suite,
+  argv: npm(`test:${suite}`, `test/${suite}/${file}.test.ts`, '--mode', 'ci', '--testNamePattern', title),
+  cases: 'some',
+});
 
 /**
  * @typedef {object} CiPlan
@@ -52,22 +72,37 @@ const shortList = (name) => ({ name, argv: npm(`test:${name}`, '--mode', 'ci'), 
 export const ciPlan = {
   setup: setupPart,
   steps: [
-    [test],
-    // 0.1.0 gives a self-test 30 s at a low priority, and any other part could starve it.
-    [shortList('versions')],
-    // Fleets starve each other, so `hosts` and `apps` are in different steps. `hosts` starts with packing on one core.
-    [shortList('hosts'), demo],
-    [shortList('cluster'), shortList('apps'), shortList('faults'), shortList('page')],
-    // These have time limits, which they miss if they get only idle processor time.
-    [simTests],
+    // Fleets starve each other, so `hosts` and `apps` are in different steps. Each step begins with its longest part.
+    [shortList('hosts'), test, shortList('versions'), demo],
+    [
+      shortList('cluster'),
+      oneCase('apps', 'generated', 'Next.js.* is served over HTTPS with the proposed manifest'),
+      oneCase('faults', 'rack', 'power cut right after the switch of a follower'),
+      oneCase('page', 'page', 'shows an update live'),
+      // These have time limits, which they miss if they get only idle processor time.
+      simTests,
+      rootOnly,
+    ],
   ],
   whenIdle: [
     ...staticChecks,
     ...simulations
       .filter(({ inCi }) => inCi > 0)
-      .map(({ name, flags, inCi }) => ({ name, argv: npm('sim', ...flags, '--seeds', String(inCi)) })),
+      .map(({ name, flags, inCi }) => ({ name: `sim/${name}`, argv: npm('sim', ...flags, '--seeds', String(inCi)) })),
   ],
 };
+
+/** @type {(files: string[]) => CiPlan} The short loop, with these files of unit tests. */
+export const checkPlan = (files) => ({
+  setup: { ...setupPart, argv: ['node', 'scripts/setup.js', '--for', 'test'] },
+  steps: [
+    [
+      { name: 'unit', argv: ['npx', 'vitest', 'run', ...files], cases: 'some' },
+      ...select(staticChecks, ['types', 'lint'], []),
+    ],
+  ],
+  whenIdle: [],
+});
 
 /** @type {(suite: string, name: string, ...args: string[]) => Part} */
 const longList = (suite, name, ...args) => ({
@@ -97,9 +132,8 @@ const oneApp = (file, suffix, pattern) => ({
 
 /** The core must fit into two hours on two cores. It omits what CI runs on every commit, such as the journey. */
 const core = [
-  // Fresh seeds fail most often, and a fix outdates every part that has run before.
-  'sim/services',
-  'sim/mixed',
+  // The fresh seeds again, on the frozen code.
+  ...simulations.map(({ name }) => `sim/${name}`),
   // The upgrade from the last release, and the installation of the client.
   'hosts/last-release',
   'cluster/npm-install',
@@ -121,13 +155,22 @@ const core = [
   'hosts/reboots-single',
 ];
 
+/** @type {[Part['need'] & string, string[]][]} */
+const alwaysNeeded = [
+  // They fail most often, and a fix would outdate the core.
+  ['fresh seeds', ['fresh']],
+  ['core', core],
+  ['every release', ['lint', 'types', 'alerts', 'test', 'demo', 'root', 'sim/tests', 'sim/mutants', 'versions']],
+];
+
 /**
- * The core comes first. Throws an Error if it names a part that does not exist.
+ * The parts that every release needs come first. Throws an Error if one of them does not exist.
  * @returns {Part[]}
  */
 export function releaseParts() {
   const parts = allParts();
-  return [...select(parts, core, []).map((part) => ({ ...part, isCore: true })), ...select(parts, [], core)];
+  const first = alwaysNeeded.flatMap(([need, names]) => select(parts, names, []).map((part) => ({ ...part, need })));
+  return [...first, ...parts.filter((part) => !first.some(({ name }) => name === part.name))];
 }
 
 /**
@@ -135,15 +178,17 @@ export function releaseParts() {
  * @returns {Part[]}
  */
 function allParts() {
-  /** @type {{ name: string }[]} */
-  const releases = JSON.parse(readFileSync(join(root, 'test/versions/releases.json'), 'utf8'));
   return [
     ...staticChecks,
     test,
     demo,
+    { name: 'root', argv: ['npm', 'test', '--'], cases: 'all' },
     simTests,
     { name: 'sim/mutants', argv: npm('sim:mutants') },
-    ...simulations.map(({ name, flags, fresh }) => ({ name, argv: npm('sim', ...flags), seeds: fresh })),
+    ...simulations.flatMap(({ name, flags, fresh }) => [
+      { name: `fresh/${name}`, argv: npm('sim', ...flags), seeds: fresh },
+      { name: `sim/${name}`, argv: npm('sim', ...flags), seeds: fresh, repeats: `fresh/${name}` },
+    ]),
     ...eachFile('cluster'),
     variant(oneFile('cluster', 'signed-releases'), 'external-etcd', { CLUSTER_ETCD: 'external' }),
     ...eachFile('page'),

@@ -1,12 +1,13 @@
-// `npm run test:release`: runs every test in parts, and records each result with its commit.
-import { spawnSync } from 'node:child_process';
+// `npm run test:release`: runs the parts that a release needs, and records each result with its commit.
 import { randomInt } from 'node:crypto';
 import { appendFileSync, existsSync, readFileSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { isMain, messageOf } from '../script-support.js';
-import { releaseParts, setupPart } from './parts.js';
+import { commitsSince, filesChangedSince, shipsTheSame, treeOf } from './changes.js';
+import { whyNeeded } from './needed.js';
+import { releaseParts, releases, setupPart } from './parts.js';
 import { duration, interruption, root, runPart, select, table, whatFailed } from './run-part.js';
 
 /** @typedef {import('./run-part.js').Part} Part */
@@ -17,6 +18,8 @@ import { duration, interruption, root, runPart, select, table, whatFailed } from
  * @property {Part} setup
  * @property {Part[]} parts
  * @property {string} repo
+ * @property {string} version Of the release to prove.
+ * @property {string} lastRelease Its commit.
  * @property {string} dir Holds the results and logs.
  * @property {AbortSignal} signal
  * @property {(text: string) => void} print
@@ -25,14 +28,16 @@ import { duration, interruption, root, runPart, select, table, whatFailed } from
 
 const help = `Usage: npm run test:release -- [PART…] [options]
 
-Runs every part that has not passed on this commit, so the same command continues after an interruption. It needs root
-on Debian, and several hours. PART is a suite such as "hosts", or one part such as "hosts/journey", which always runs.
+Runs every part that this release needs and that has not passed, so the same command continues after an interruption. It
+needs root on Debian, and several hours. PART is a suite such as "hosts", or one part such as "hosts/journey", which
+always runs. Begin with the suite "fresh", before you freeze the code: the core repeats its seeds.
 
-  --core            only the core, which takes up to two hours. Its results count until more than documents change
+  --core            only the core. Its results count until a shipped file changes
+  --all             also the parts that this release does not need
   --since COMMIT    outside the core, also accepts the results of COMMIT and later ones. Repeat the parts that these touch
   --again           also runs the parts that have passed
   --without PART,…  leaves parts out
-  --list            runs nothing, and prints the table
+  --list            runs nothing, and prints the table, with the reason for each part
   --json            prints the table as JSON
 
 Results and logs are in $XDG_STATE_HOME/claudecluster-release-proof (default: ~/.local/state).
@@ -44,7 +49,7 @@ Exit codes: 0 the chosen parts have passed, 1 otherwise, 2 usage.`;
  * @param {Context} context
  */
 export async function proveRelease(args, context) {
-  const { parts, repo, dir, signal, print, progress } = context;
+  const { parts, repo, version, lastRelease, dir, signal, print, progress } = context;
   const flag = /** @type {const} */ ({ type: 'boolean' });
   const { values, positionals } = parseArgs({
     args,
@@ -52,19 +57,25 @@ export async function proveRelease(args, context) {
     options: {
       since: { type: 'string', default: 'HEAD' },
       without: { type: 'string', multiple: true, default: [] },
-      ...{ core: flag, again: flag, list: flag, json: flag, help: flag },
+      ...{ core: flag, all: flag, again: flag, list: flag, json: flag, help: flag },
     },
   });
   if (values.help) {
     print(help);
     return 0;
   }
-  const core = parts.filter(({ isCore }) => isCore);
-  const offered = values.core ? core : parts;
-  const chosen = select(offered, positionals, values.without);
-  const accepted = commitsSince(repo, values.since);
-  /** @type {(part: Part, result: Result) => boolean} */
-  const isRecent = ({ isCore }, { commit }) => (isCore ? hasSameCode(repo, commit) : accepted.includes(commit));
+  const changed = filesChangedSince(repo, lastRelease);
+  /** @param {Part} part */
+  const reasonFor = (part) =>
+    whyNeeded(part, { version, changed }) ?? (resultsOf(dir, part.name).at(-1)?.problem ? 'its last run failed' : null);
+  const reasons = new Map(parts.map((part) => [part, reasonFor(part)]));
+  const needed = parts.filter((part) => reasons.get(part) !== null);
+  const core = parts.filter(({ need }) => need === 'core');
+  const wanted = values.all || positionals.length > 0 ? parts : needed;
+  const offered = values.core ? core : wanted;
+  const chosen = select(parts, positionals, values.without).filter((part) => offered.includes(part));
+  if (chosen.length === 0) throw new Error('these arguments leave no part to run: see --list');
+  const isRecent = recencyRule(values.since, context);
   const isModified = treeOf(repo).isModified;
   if (isModified)
     progress('The tree has uncommitted changes, so earlier results do not count, and new ones count only in this run.');
@@ -72,20 +83,23 @@ export async function proveRelease(args, context) {
   const ranNow = new Map();
   /** @param {Part} part */
   const rowOf = (part) => {
-    const results = resultsOf(dir, part);
+    const results = resultsOf(dir, part.name);
     const counted = results.filter((one) => !isModified && !one.isModified && isRecent(part, one));
     const now = ranNow.get(part);
+    const isCore = core.includes(part);
     // A commit during this run can outdate a part of the core that has just passed.
-    const valid = now && (!part.isCore || isRecent(part, now)) ? now : counted.at(-1);
+    const valid = now && (!isCore || isRecent(part, now)) ? now : counted.at(-1);
     const shown = valid ?? results.at(-1);
     const state = valid ? (valid.problem ? 'failed' : 'passed') : shown ? 'outdated' : 'not run';
     const isFlaky = state === 'passed' && counted.some((one) => one.problem && one.commit === valid?.commit);
-    return { ...shown, name: part.name, isCore: part.isCore === true, seeds: part.seeds, state, isFlaky };
+    return { ...shown, name: part.name, isCore, need: reasons.get(part) ?? null, seeds: part.seeds, state, isFlaky };
   };
 
   /** @param {Part} part */
   const isDue = (part) => values.again || positionals.includes(part.name) || rowOf(part).state !== 'passed';
-  const due = values.list ? [] : chosen.filter(isDue);
+  /** @param {Part} part */
+  const getsNewSeeds = ({ repeats }) => chosen.some((other) => other.name === repeats && isDue(other));
+  const due = values.list ? [] : chosen.filter((part) => isDue(part) || getsNewSeeds(part));
   const setup = due.length > 0 ? await runPart(context.setup, { log: join(dir, 'logs/setup.log'), signal }) : null;
   if (setup?.problem) progress(whatFailed(setup));
   for (const part of due) {
@@ -97,22 +111,57 @@ export async function proveRelease(args, context) {
   const rows = (positionals.length === 0 ? offered : chosen).map(rowOf);
   /** @param {Part[]} some */
   const areProven = (some) => some.map(rowOf).every((row) => row.state === 'passed' && !row.isModified);
-  const verdict = { isProven: areProven(parts), isCoreProven: areProven(core) };
+  const verdict = { isProven: areProven(parts.filter(reasonFor)), isCoreProven: areProven(core) };
   print(values.json ? JSON.stringify({ ...verdict, parts: rows }) : summary(rows, verdict));
   return ranNow.size === due.length && chosen.every((part) => rowOf(part).state === 'passed') ? 0 : 1;
 }
 
 /**
- * Returns null after an interruption, which says nothing about the part.
+ * Returns the test for whether a result still counts. Throws an Error if `since` is not in the history.
+ * @param {string} since
+ * @param {Context} context
+ * @returns {(part: Part, result: Result) => boolean}
+ */
+function recencyRule(since, context) {
+  const accepted = commitsSince(context.repo, since);
+  const unreleased = unreleasedCommits(context);
+  return (part, { commit, seed }) => {
+    if (part.need === 'fresh seeds') return unreleased.includes(commit);
+    if (part.need !== 'core') return accepted.includes(commit);
+    return shipsTheSame(context.repo, commit) && (!part.repeats || seed === firstSeedOf(part, context));
+  };
+}
+
+/** @param {Context} context */
+const unreleasedCommits = ({ repo, lastRelease }) => commitsSince(repo, lastRelease).slice(1);
+
+/**
+ * Returns undefined for a part without seeds, and if those that it repeats have not passed since the last release.
+ * @param {Part} part
+ * @param {Context} context
+ */
+function firstSeedOf({ name, seeds, repeats }, context) {
+  if (seeds === undefined) return undefined;
+  const last = resultsOf(context.dir, repeats ?? name).at(-1);
+  if (repeats) return last?.problem === '' && unreleasedCommits(context).includes(last.commit) ? last.seed : undefined;
+  // Seeds that have found a fault stay until they pass.
+  return last?.problem ? last.seed : randomInt(1_000_000, 1_000_000_000);
+}
+
+/**
+ * Returns null if the part has no seeds to repeat, and after an interruption. Neither says anything about the part.
  * @param {Part} part
  * @param {string} position
  * @param {Context} context
  * @returns {Promise<Result | null>}
  */
-async function runAndRecord(part, position, { repo, dir, signal, progress }) {
-  const last = resultsOf(dir, part).at(-1);
-  // Seeds that have found a fault stay until they pass.
-  const seed = part.seeds && ((last?.problem && last.seed) || randomInt(1_000_000, 1_000_000_000));
+async function runAndRecord(part, position, context) {
+  const { repo, dir, signal, progress } = context;
+  const seed = firstSeedOf(part, context);
+  if (part.repeats && seed === undefined) {
+    progress(`${position} ${part.name} has no seeds to repeat. First pass: npm run test:release -- ${part.repeats}`);
+    return null;
+  }
   const argv = [...part.argv, ...(seed ? ['--seed', String(seed), '--seeds', String(part.seeds)] : [])];
   const variables = Object.entries(part.env ?? {}).map((entry) => entry.join('='));
   progress(`${position} ${part.name}: ${[...variables, ...argv].join(' ')}`);
@@ -134,10 +183,10 @@ async function runAndRecord(part, position, { repo, dir, signal, progress }) {
 /**
  * The recorded results of a part, oldest first.
  * @param {string} dir
- * @param {Part} part
+ * @param {string} name
  * @returns {Result[]}
  */
-function resultsOf(dir, { name }) {
+function resultsOf(dir, name) {
   const file = join(dir, 'results.jsonl');
   const lines = existsSync(file) ? readFileSync(file, 'utf8').split('\n') : [];
   return lines
@@ -152,19 +201,19 @@ function resultsOf(dir, { name }) {
 }
 
 /**
- * @param {(Partial<Result> & { name: string, isCore: boolean, seeds: number | undefined, state: string, isFlaky: boolean })[]} rows
+ * @param {(Partial<Result> & { name: string, need: string | null, seeds: number | undefined, state: string, isFlaky: boolean })[]} rows
  * @param {{ isProven: boolean, isCoreProven: boolean }} verdict
  */
 function summary(rows, { isProven, isCoreProven }) {
   const lines = rows.map(
-    ({ name, isCore, state, commit = '', isModified, tookMs, passed, seed, seeds = 0, problem, log, isFlaky }) => [
+    ({ name, need, state, commit = '', isModified, tookMs, passed, seed, seeds = 0, problem, log, isFlaky }) => [
       name,
       state === 'failed' ? 'FAILED' : state,
       commit.slice(0, 8) + (isModified ? '+changes' : ''),
       tookMs === undefined ? '' : duration(tookMs),
       String(passed ?? ''),
       [
-        isCore && 'core',
+        need ?? 'not needed',
         seed && `seeds ${seed} to ${seed + seeds - 1}`,
         problem && `${problem}: ${log}`,
         isFlaky && 'FLAKY: it has also failed on this commit',
@@ -183,39 +232,13 @@ function summary(rows, { isProven, isCoreProven }) {
   return `\n${table([['PART', 'RESULT', 'COMMIT', 'TIME', 'TESTS'], ...lines])}\n\n${verdict}`;
 }
 
-/** @type {(repo: string, ...args: string[]) => string | null} */
-function git(repo, ...args) {
-  const { status, stdout } = spawnSync('git', args, { cwd: repo, encoding: 'utf8' });
-  return status === 0 ? stdout.trim() : null;
-}
-
-/** @param {string} repo */
-const treeOf = (repo) => ({
-  commit: git(repo, 'rev-parse', 'HEAD') ?? '',
-  isModified: git(repo, 'status', '--porcelain') !== '',
-});
-
-/** Markdown files elsewhere can be part of an example or a test. */
-const documents = ['docs/**', '*.md', 'sim/README.md'];
-
-/** @type {(repo: string, commit: string) => boolean} */
-const hasSameCode = (repo, commit) =>
-  git(repo, 'diff', '--quiet', commit, 'HEAD', '--', ...documents.map((one) => `:(exclude,glob)${one}`)) !== null;
-
-/** @type {(repo: string, since: string) => string[]} */
-function commitsSince(repo, since) {
-  const first = git(repo, 'rev-parse', '--verify', '--end-of-options', `${since}^{commit}`);
-  if (first === null || git(repo, 'merge-base', first, 'HEAD') !== first) {
-    throw new Error(`${since} is no commit in the history of this clone: see git log`);
-  }
-  return [first, ...(git(repo, 'rev-list', '--ancestry-path', `${first}..HEAD`)?.split('\n') ?? [])];
-}
-
 if (isMain(import.meta.url)) {
   process.exitCode = await proveRelease(process.argv.slice(2), {
     setup: setupPart,
     parts: releaseParts(),
     repo: root,
+    version: JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')).version,
+    lastRelease: releases.at(-1)?.commit ?? '',
     dir: join(process.env.XDG_STATE_HOME || join(homedir(), '.local/state'), 'claudecluster-release-proof'),
     signal: interruption(),
     print: console.log,

@@ -14,8 +14,9 @@ import { cleanUp, cleanUpAbandoned, makePartDir } from './leftovers.js';
  * @property {Record<string, string>} [env]
  * @property {'all' | 'some'} [cases] Set if the command ends in vitest. With 'all', a skipped test fails the part.
  * @property {boolean} [onOwnNode] Uses the caller's Node.js. Default: the newer one of setup, as installed hosts do.
- * @property {number} [seeds] How many fresh seeds the command runs. It gets `--seed` and `--seeds`.
- * @property {boolean} [isCore] It must pass on the code of the release itself.
+ * @property {number} [seeds] How many seeds the command runs. It gets `--seed` and `--seeds`.
+ * @property {string} [repeats] The part whose latest seeds it runs again. Default: it draws fresh ones.
+ * @property {'fresh seeds' | 'core' | 'every release'} [need] Why each release needs it. Default: see needed.js.
  * @property {number} [limitMs] Default: 30 minutes.
  */
 

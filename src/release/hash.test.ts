@@ -215,7 +215,7 @@ describe('forbidden entries in a release', () => {
     await refused(dir, name, /leaves the release/);
   });
 
-  it('a fifo, a socket and a device', async () => {
+  it('a fifo and a socket', async () => {
     const dir = fresh();
     execFileSync('mkfifo', [join(dir, 'my fifo')]);
     await refused(dir, 'my fifo', /fifo/);
@@ -224,10 +224,12 @@ describe('forbidden entries in a release', () => {
     await new Promise<void>((done) => server.listen(join(other, 'sock'), done));
     await refused(other, 'sock', /socket/);
     await new Promise((done) => server.close(done));
-    if (process.getuid?.() !== 0) return;
-    const third = fresh();
-    execFileSync('mknod', [join(third, 'null'), 'c', '1', '3']);
-    await refused(third, 'null', /device/);
+  });
+
+  it('a device', { tags: 'root' }, async () => {
+    const dir = fresh();
+    execFileSync('mknod', [join(dir, 'null'), 'c', '1', '3']);
+    await refused(dir, 'null', /device/);
   });
 
   it.each([

@@ -80,20 +80,19 @@ it('the root helper verifies a fetched release before reading it, so a symlink c
 });
 
 // Only root can create files for other users.
-it.runIf(process.getuid?.() === 0)(
-  "the files of an imported release must belong to the daemon's user or the receiving user",
-  async () => {
-    const base = join(dir, 'owners');
-    mkdirSync(join(base, 'releases'), { recursive: true });
-    const from = join(dir, 'received');
-    const hash = await makeRelease(from, { 'package.json': '{"claudecluster":{"host":1}}' });
-    const [owner, receiver] = [{ uid: 0, gid: 0 }, 4242];
-    chownSync(join(from, 'index.js'), receiver, 0);
-    const fetched = { base, from, hash, owner, bytesMax: 1_000_000, reserveBytes: 0 };
-    await expect(importHostRelease(fetched)).rejects.toMatchObject({
-      code: 'refused',
-      detail: { seen: expect.stringContaining('owned by another user') },
-    });
-    expect(await importHostRelease({ ...fetched, receiver })).toMatchObject({ alreadyThere: false });
-  },
-);
+it("the files of an imported release must belong to the daemon's user or the receiving user", {
+  tags: 'root',
+}, async () => {
+  const base = join(dir, 'owners');
+  mkdirSync(join(base, 'releases'), { recursive: true });
+  const from = join(dir, 'received');
+  const hash = await makeRelease(from, { 'package.json': '{"claudecluster":{"host":1}}' });
+  const [owner, receiver] = [{ uid: 0, gid: 0 }, 4242];
+  chownSync(join(from, 'index.js'), receiver, 0);
+  const fetched = { base, from, hash, owner, bytesMax: 1_000_000, reserveBytes: 0 };
+  await expect(importHostRelease(fetched)).rejects.toMatchObject({
+    code: 'refused',
+    detail: { seen: expect.stringContaining('owned by another user') },
+  });
+  expect(await importHostRelease({ ...fetched, receiver })).toMatchObject({ alreadyThere: false });
+});

@@ -3,12 +3,12 @@ import { patience } from '../support/patience.ts';
 
 /**
  * Deploys the applications of docs/guides/frameworks.md to real hosts. The suite needs root, Debian and the npm
- * registry. CI takes the generated Next.js project.
+ * registry.
  */
-export default defineConfig(({ mode }) => ({
+export default defineConfig({
   test: {
     name: 'apps',
-    include: [`test/apps/${mode === 'ci' ? 'generated' : '*'}.test.ts`],
+    include: ['test/apps/*.test.ts'],
     globalSetup: ['test/hosts/support/packages.ts'],
     setupFiles: ['test/hosts/support/journals.ts'],
     fileParallelism: false,
@@ -18,4 +18,4 @@ export default defineConfig(({ mode }) => ({
     retry: 0,
     reporters: ['verbose'],
   },
-}));
+});

@@ -1,4 +1,4 @@
-/** Runs the service manager contract against the supervisor. test/hosts/root-helper.test.ts runs it against systemd. */
+/** Runs the service manager contract against the supervisor. test/hosts/privileges.test.ts runs it against systemd. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect } from 'vitest';

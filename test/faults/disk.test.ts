@@ -10,7 +10,7 @@ import { type Case, faultSuite } from './support/case.ts';
 import { bytesBelow, fill, smallDisks } from './support/disk.ts';
 import { killRsync } from './support/fault-injector.ts';
 
-const { fault, variant } = faultSuite({
+const { fault } = faultSuite({
   section: 'Transfer and disk',
   start: smallDisks(420),
   root: true,
@@ -40,7 +40,7 @@ async function cutHalfWay(c: Case, nodeId: string, build: Build): Promise<void> 
   expect(killRsync(partial), 'rsync had already finished').toBeGreaterThan(0);
 }
 
-variant('rsync killed at 50 %, once', 'P2 P7', async (c) => {
+fault('rsync killed at 50 %, once', 'P2 P7', async (c) => {
   const build = await heavy(c);
   const update = await c.update({ build, only: [c.follower] });
   await update.reaches('stage');
@@ -49,7 +49,7 @@ variant('rsync killed at 50 %, once', 'P2 P7', async (c) => {
   await update.ends('committed');
 });
 
-variant('rsync killed at 50 %, every time', 'P2', async (c) => {
+fault('rsync killed at 50 %, every time', 'P2', async (c) => {
   const build = await heavy(c);
   const update = await c.update({ build, only: [c.follower] });
   await update.reaches('stage');
@@ -65,7 +65,7 @@ variant('rsync killed at 50 %, every time', 'P2', async (c) => {
   expect(record.failure).toMatchObject({ nodeId: c.follower, kind: 'fetch' });
 });
 
-variant('a staged tree changed on the disk before its switch', 'P7', async (c) => {
+fault('a staged tree changed on the disk before its switch', 'P7', async (c) => {
   const update = await c.update({ only: [c.follower, c.other] });
   await update.reaches('trial', c.follower);
   const notes = join(nodePaths(c.base(c.other)).releases, update.to, 'NOTES.txt');
@@ -86,7 +86,7 @@ fault('disk too small for the build: found before anything begins', 'P8', async 
   c.note('refused by preflight, which names the node');
 });
 
-variant('disk full while a build is staged', 'P2', async (c) => {
+fault('disk full while a build is staged', 'P2', async (c) => {
   const build = await heavy(c);
   const update = await c.update({ build, only: [c.follower] });
   await update.reaches('stage');

@@ -2,16 +2,16 @@
 import { expect } from 'vitest';
 import { faultSuite } from './support/case.ts';
 
-const { variant } = faultSuite({ section: 'A follower' });
+const { fault } = faultSuite({ section: 'A follower' });
 
-variant('follower killed while it is staged', 'P2 P5', async (c) => {
+fault('follower killed while it is staged', 'P2 P5', async (c) => {
   const update = await c.update({ only: [c.follower] });
   await update.reaches('stage');
   c.kill(c.follower);
   await update.ends('committed');
 });
 
-variant('follower killed while it drains', 'P2', async (c) => {
+fault('follower killed while it drains', 'P2', async (c) => {
   const update = await c.update({ only: [c.follower] });
   await update.reaches('drain');
   c.kill(c.follower);
@@ -19,7 +19,7 @@ variant('follower killed while it drains', 'P2', async (c) => {
   if (record.outcome === 'rolled-back') expect(record.failure?.kind).toBe('unknown');
 });
 
-variant('follower killed while it is activated', 'P2 P3', async (c) => {
+fault('follower killed while it is activated', 'P2 P3', async (c) => {
   const update = await c.update({ only: [c.follower] });
   await update.reaches('activate');
   c.kill(c.follower);
@@ -28,7 +28,7 @@ variant('follower killed while it is activated', 'P2 P3', async (c) => {
   if (record.outcome === 'rolled-back') expect(record.failure?.kind).toBe('unknown');
 });
 
-variant('follower killed on trial', 'P3 P4', async (c) => {
+fault('follower killed on trial', 'P3 P4', async (c) => {
   const update = await c.update({ only: [c.follower] });
   await update.reaches('trial');
   c.kill(c.follower);
@@ -36,21 +36,21 @@ variant('follower killed on trial', 'P3 P4', async (c) => {
   expect(record.failure).toMatchObject({ nodeId: c.follower, kind: 'stability' });
 });
 
-variant('follower killed after its commit, before the next node starts', 'P1', async (c) => {
+fault('follower killed after its commit, before the next node starts', 'P1', async (c) => {
   const update = await c.update({ only: [c.follower, c.other] });
   await update.reaches('committed', c.follower);
   c.kill(c.follower);
   await update.ends('committed');
 });
 
-variant('next leader killed during the handover', 'P5 P6', async (c) => {
+fault('next leader killed during the handover', 'P5 P6', async (c) => {
   const update = await c.update({ only: [c.leader] });
   const { step } = await update.reaches('handOver');
   if (step?.kind === 'handOver') c.kill(step.to);
   await update.ends('committed');
 });
 
-variant('follower frozen for a moment while it is staged', 'P5', async (c) => {
+fault('follower frozen for a moment while it is staged', 'P5', async (c) => {
   const update = await c.update({ only: [c.follower] });
   await update.reaches('stage');
   c.freeze(c.follower);
@@ -59,7 +59,7 @@ variant('follower frozen for a moment while it is staged', 'P5', async (c) => {
   await update.ends('committed');
 });
 
-variant('follower frozen while it drains, past its lease', 'P1 P5', async (c) => {
+fault('follower frozen while it drains, past its lease', 'P1 P5', async (c) => {
   const update = await c.update({ only: [c.follower] });
   await update.reaches('drain');
   c.freeze(c.follower);
@@ -68,7 +68,7 @@ variant('follower frozen while it drains, past its lease', 'P1 P5', async (c) =>
   await update.ends('committed');
 });
 
-variant('follower frozen for a moment on trial', 'P4', async (c) => {
+fault('follower frozen for a moment on trial', 'P4', async (c) => {
   const update = await c.update({ only: [c.follower] });
   await update.reaches('trial');
   c.freeze(c.follower);
@@ -77,7 +77,7 @@ variant('follower frozen for a moment on trial', 'P4', async (c) => {
   await update.ends('committed');
 });
 
-variant('follower frozen on trial until its deadlines expire', 'P3 P4', async (c) => {
+fault('follower frozen on trial until its deadlines expire', 'P3 P4', async (c) => {
   const flags = ['--health-timeout', '20s', '--stabilize-timeout', '6s', '--trial', '36s', '--rollback-timeout', '60s'];
   const update = await c.update({ only: [c.follower], flags });
   await update.reaches('trial');
@@ -87,7 +87,7 @@ variant('follower frozen on trial until its deadlines expire', 'P3 P4', async (c
   expect(record.failure?.nodeId).toBe(c.follower);
 });
 
-variant('follower without power on trial, back before its deadline', 'P3 P4', async (c) => {
+fault('follower without power on trial, back before its deadline', 'P3 P4', async (c) => {
   const update = await c.update({ only: [c.follower] });
   await update.reaches('trial');
   c.powerOff(c.follower);

@@ -2,16 +2,16 @@
 import { expect } from 'vitest';
 import { faultSuite } from './support/case.ts';
 
-const { fault, variant } = faultSuite({ section: 'The leader' });
+const { fault } = faultSuite({ section: 'The leader' });
 
-variant('leader killed while it stages', 'P5', async (c) => {
+fault('leader killed while it stages', 'P5', async (c) => {
   const update = await c.update({ only: [c.follower] });
   await update.reaches('stage');
   c.kill(c.leader);
   await update.ends('committed');
 });
 
-variant('leader without power while it stages; it alone has the build', 'P5', async (c) => {
+fault('leader without power while it stages; it alone has the build', 'P5', async (c) => {
   const update = await c.update({ only: [c.follower] });
   await update.reaches('stage');
   c.powerOff(c.leader);
@@ -20,14 +20,14 @@ variant('leader without power while it stages; it alone has the build', 'P5', as
   await update.ends('committed');
 });
 
-variant('leader killed while a follower drains and switches', 'P5', async (c) => {
+fault('leader killed while a follower drains and switches', 'P5', async (c) => {
   const update = await c.update({ only: [c.follower] });
   await update.reaches('drain');
   c.kill(c.leader);
   await update.ends('committed');
 });
 
-variant('leader without power while a follower is activated', 'P1 P5', async (c) => {
+fault('leader without power while a follower is activated', 'P1 P5', async (c) => {
   const update = await c.update({ only: [c.follower] });
   await update.reaches('drain');
   c.powerOff(c.leader);
@@ -37,35 +37,35 @@ variant('leader without power while a follower is activated', 'P1 P5', async (c)
   expect(record.failure).toMatchObject({ nodeId: c.follower, kind: expect.stringMatching(/^(quorum|activate)$/) });
 });
 
-variant('leader killed while a follower is on trial', 'P4 P5', async (c) => {
+fault('leader killed while a follower is on trial', 'P4 P5', async (c) => {
   const update = await c.update({ only: [c.follower] });
   await update.reaches('trial');
   c.kill(c.leader);
   await update.ends('committed');
 });
 
-variant('leader killed while it commits a follower', 'P5', async (c) => {
+fault('leader killed while it commits a follower', 'P5', async (c) => {
   const update = await c.update({ only: [c.follower] });
   await update.reaches('commit');
   c.kill(c.leader);
   await update.ends('committed');
 });
 
-variant('leader killed between two nodes', 'P1 P5', async (c) => {
+fault('leader killed between two nodes', 'P1 P5', async (c) => {
   const update = await c.update({ only: [c.follower, c.other] });
   await update.reaches('committed', c.follower);
   c.kill(c.leader);
   await update.ends('committed');
 });
 
-variant('leader killed while it hands over', 'P5 P6', async (c) => {
+fault('leader killed while it hands over', 'P5 P6', async (c) => {
   const update = await c.update({ only: [c.leader] });
   await update.reaches('handOver');
   c.kill(c.leader);
   await update.ends('committed');
 });
 
-variant('leader killed during a trial, and the next leader too', 'P3 P5', async (c) => {
+fault('leader killed during a trial, and the next leader too', 'P3 P5', async (c) => {
   const update = await c.update({ only: [c.follower] });
   await update.reaches('trial');
   c.kill(c.leader);
@@ -75,7 +75,7 @@ variant('leader killed during a trial, and the next leader too', 'P3 P5', async 
   await update.ends(next === c.follower ? 'rolled-back' : 'committed');
 });
 
-variant('leader frozen while it stages, and woken up', 'P5 P6', async (c) => {
+fault('leader frozen while it stages, and woken up', 'P5 P6', async (c) => {
   const update = await c.update({ only: [c.follower] });
   await update.reaches('stage');
   c.freeze(c.leader);
@@ -94,7 +94,7 @@ fault('leader frozen while a follower is on trial, and woken up', 'P4 P6', async
   await update.ends('committed');
 });
 
-variant('leader frozen between two nodes, and woken up', 'P1 P6', async (c) => {
+fault('leader frozen between two nodes, and woken up', 'P1 P6', async (c) => {
   const update = await c.update({ only: [c.follower, c.other] });
   await update.reaches('committed', c.follower);
   c.freeze(c.leader);
@@ -103,7 +103,7 @@ variant('leader frozen between two nodes, and woken up', 'P1 P6', async (c) => {
   await update.ends('committed');
 });
 
-variant('leader frozen while it hands over, and woken up', 'P6', async (c) => {
+fault('leader frozen while it hands over, and woken up', 'P6', async (c) => {
   const update = await c.update({ only: [c.leader] });
   await update.reaches('handOver');
   c.freeze(c.leader);

@@ -2,7 +2,7 @@
 import { type Case, faultSuite } from './support/case.ts';
 import { type LoadSize, startLoad } from './support/load.ts';
 
-const { variant } = faultSuite({ section: 'A busy store' });
+const { fault } = faultSuite({ section: 'A busy store' });
 
 /** Node.js and etcd start slowly on busy cores, and these cases do not test the timeouts. */
 const longTimeouts = [
@@ -16,7 +16,7 @@ const longTimeouts = [
   '140s',
 ];
 
-variant('an update under `etcdctl check perf --load=s` on the same hosts', 'P1 P4', async (c) => {
+fault('an update under `etcdctl check perf --load=s` on the same hosts', 'P1 P4', async (c) => {
   await underLoad(c, 's', async () => {
     const update = await c.update({ flags: longTimeouts });
     await update.ends('committed', { withinMs: 130_000 });
@@ -25,7 +25,7 @@ variant('an update under `etcdctl check perf --load=s` on the same hosts', 'P1 P
 
 // A thousand 1 kB writes per second nearly saturate two cores. A node's final check before it stops can then take over
 // a second, which must not count as a refusal.
-variant('an update of two followers under `etcdctl check perf --load=m` on the same hosts', 'P1 P4', async (c) => {
+fault('an update of two followers under `etcdctl check perf --load=m` on the same hosts', 'P1 P4', async (c) => {
   await underLoad(c, 'm', async () => {
     const update = await c.update({ only: [c.follower, c.other], flags: longTimeouts });
     await update.ends('committed', { withinMs: 130_000 });

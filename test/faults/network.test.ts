@@ -6,7 +6,7 @@ import { startProxied } from './support/proxy.ts';
 
 let network: Network | null = null;
 
-const { fault, rootFault, variant } = faultSuite({
+const { fault, rootFault } = faultSuite({
   section: 'The network',
   start: async () => {
     if (!isRoot) {
@@ -35,7 +35,7 @@ function cut(c: Case, nodeId: string, ...ports: Port[]): void {
   network?.cut(nodeOf(c, nodeId), ...ports);
 }
 
-variant('gRPC port of the node on trial cut for 5 s', 'P4', async (c) => {
+fault('gRPC port of the node on trial cut for 5 s', 'P4', async (c) => {
   const update = await c.update({ only: [c.follower] });
   await update.reaches('trial');
   cut(c, c.follower, 'grpc');
@@ -44,7 +44,7 @@ variant('gRPC port of the node on trial cut for 5 s', 'P4', async (c) => {
   await update.ends('committed');
 });
 
-variant('gRPC port of a follower cut from its switch on, for longer than its trial', 'P3', async (c) => {
+fault('gRPC port of a follower cut from its switch on, for longer than its trial', 'P3', async (c) => {
   const flags = ['--health-timeout', '8s', '--stabilize-timeout', '6s', '--trial', '24s', '--rollback-timeout', '60s'];
   const update = await c.update({ only: [c.follower], flags });
   await update.reaches('activate');

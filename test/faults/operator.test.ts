@@ -6,12 +6,12 @@ import { type Build, stamp } from '../support/builds.ts';
 import { cliOk } from '../support/cli.ts';
 import { type Case, faultSuite } from './support/case.ts';
 
-const { variant } = faultSuite({ section: 'Operators and bad builds' });
+const { fault } = faultSuite({ section: 'Operators and bad builds' });
 
 const steer = (c: Case, action: 'pause' | 'resume' | 'abort' | 'revert', id: string): Promise<unknown> =>
   cliOk(['updates', action, id], { config: c.cluster.config });
 
-variant('two updates at once', 'P1 P6', async (c) => {
+fault('two updates at once', 'P1 P6', async (c) => {
   const one = await c.build();
   const two = await c.build();
   const first = await c.update({ build: one, only: [c.follower] });
@@ -22,7 +22,7 @@ variant('two updates at once', 'P1 P6', async (c) => {
   await first.ends('committed');
 });
 
-variant('paused between two nodes, leader killed, resumed', 'P5', async (c) => {
+fault('paused between two nodes, leader killed, resumed', 'P5', async (c) => {
   const update = await c.update({ only: [c.follower, c.other] });
   await update.reaches('trial', c.follower);
   await steer(c, 'pause', await update.id());
@@ -35,7 +35,7 @@ variant('paused between two nodes, leader killed, resumed', 'P5', async (c) => {
   await update.ends('committed');
 });
 
-variant('aborted during a trial', 'P3', async (c) => {
+fault('aborted during a trial', 'P3', async (c) => {
   const update = await c.update({ only: [c.follower] });
   await update.reaches('trial');
   c.noteFault();
@@ -44,7 +44,7 @@ variant('aborted during a trial', 'P3', async (c) => {
   expect(record.failure?.kind).toBe('operator');
 });
 
-variant('reverted in the middle, leader killed during the revert', 'P5', async (c) => {
+fault('reverted in the middle, leader killed during the revert', 'P5', async (c) => {
   const update = await c.update({ only: [c.follower, c.other] });
   await update.reaches('committed', c.follower);
   await steer(c, 'revert', await update.id());
@@ -53,7 +53,7 @@ variant('reverted in the middle, leader killed during the revert', 'P5', async (
   await update.ends('reverted');
 });
 
-variant('a build that crashes at start, with onFailure revert, after a node was committed', 'P3 P10', async (c) => {
+fault('a build that crashes at start, with onFailure revert, after a node was committed', 'P3 P10', async (c) => {
   const build = await failingOn(c, c.other);
   c.noteFault();
   const update = await c.update({ build, only: [c.follower, c.other], flags: ['--on-failure', 'revert'] });
@@ -61,7 +61,7 @@ variant('a build that crashes at start, with onFailure revert, after a node was 
   expect(record.failure).toMatchObject({ nodeId: c.other, kind: 'start' });
 });
 
-variant('a build that crashes only on the leader', 'P3 P10', async (c) => {
+fault('a build that crashes only on the leader', 'P3 P10', async (c) => {
   const update = await c.update({ build: await failingOn(c, c.leader), only: [c.leader] });
   await update.reaches('activate');
   c.noteFault();
@@ -69,7 +69,7 @@ variant('a build that crashes only on the leader', 'P3 P10', async (c) => {
   expect(record.failure).toMatchObject({ nodeId: c.leader, kind: 'start' });
 });
 
-variant('a build that gets healthy and dies, and the leader killed before it does', 'P3 P4 P5', async (c) => {
+fault('a build that gets healthy and dies, and the leader killed before it does', 'P3 P4 P5', async (c) => {
   const update = await c.update({ build: await c.build({ behaviour: 'dies-after=2500' }), only: [c.follower] });
   await update.reaches('trial');
   c.kill(c.leader);

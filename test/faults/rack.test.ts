@@ -5,7 +5,7 @@ import { cliOk } from '../support/cli.ts';
 import { waitFor } from '../support/wait.ts';
 import { type Case, faultSuite } from './support/case.ts';
 
-const { fault, variant } = faultSuite({ section: 'The whole cluster' });
+const { fault } = faultSuite({ section: 'The whole cluster' });
 
 /** kill -9 of everything at once; then every node starts again, as at boot. */
 async function powerCut(c: Case): Promise<void> {
@@ -15,14 +15,14 @@ async function powerCut(c: Case): Promise<void> {
   c.powerOn(...all);
 }
 
-variant('power cut while nodes are staged', 'P2 P5', async (c) => {
+fault('power cut while nodes are staged', 'P2 P5', async (c) => {
   const update = await c.update({ only: [c.follower, c.other] });
   await update.reaches('stage');
   await powerCut(c);
   await update.ends('committed');
 });
 
-variant('power cut right before the switch of a follower', 'P2 P5', async (c) => {
+fault('power cut right before the switch of a follower', 'P2 P5', async (c) => {
   const update = await c.update({ only: [c.follower] });
   await update.reaches('activate');
   await powerCut(c);
@@ -39,7 +39,7 @@ fault('power cut right after the switch of a follower', 'P2 P3 P5', async (c) =>
   await update.ends('committed');
 });
 
-variant('power cut while a follower is on trial', 'P2 P3 P4', async (c) => {
+fault('power cut while a follower is on trial', 'P2 P3 P4', async (c) => {
   const update = await c.update({ only: [c.follower] });
   await update.reaches('trial');
   await powerCut(c);
@@ -47,7 +47,7 @@ variant('power cut while a follower is on trial', 'P2 P3 P4', async (c) => {
   await update.ends('rolled-back');
 });
 
-variant('power cut between two nodes, and `dev up` afterwards', 'P1 P5', async (c) => {
+fault('power cut between two nodes, and `dev up` afterwards', 'P1 P5', async (c) => {
   const update = await c.update({ only: [c.follower, c.other] });
   await update.reaches('committed', c.follower);
   c.powerOff(...c.cluster.nodes.map(({ nodeId }) => nodeId));
@@ -56,7 +56,7 @@ variant('power cut between two nodes, and `dev up` afterwards', 'P1 P5', async (
   await update.ends('committed');
 });
 
-variant('power cut while the leadership is handed over', 'P5 P6', async (c) => {
+fault('power cut while the leadership is handed over', 'P5 P6', async (c) => {
   const update = await c.update({ only: [c.leader] });
   await update.reaches('handOver');
   await powerCut(c);

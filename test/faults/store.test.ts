@@ -6,16 +6,16 @@ import { removeDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
 import { type Case, faultSuite } from './support/case.ts';
 
-const { variant } = faultSuite({ section: 'The store' });
+const { fault } = faultSuite({ section: 'The store' });
 
-variant('etcd of a follower killed while another node is staged', 'P1', async (c) => {
+fault('etcd of a follower killed while another node is staged', 'P1', async (c) => {
   const update = await c.update({ only: [c.follower] });
   await update.reaches('stage');
   c.killEtcd(c.other);
   await update.ends('committed');
 });
 
-variant('etcd of the node on trial killed', 'P4', async (c) => {
+fault('etcd of the node on trial killed', 'P4', async (c) => {
   const update = await c.update({ only: [c.follower] });
   await update.reaches('trial');
   c.killEtcd(c.follower);
@@ -23,7 +23,7 @@ variant('etcd of the node on trial killed', 'P4', async (c) => {
   await update.ends('committed');
 });
 
-variant('etcd of the leader killed while a follower is on trial', 'P4 P5', async (c) => {
+fault('etcd of the leader killed while a follower is on trial', 'P4 P5', async (c) => {
   const update = await c.update({ only: [c.follower] });
   await update.reaches('trial');
   c.killEtcd(c.leader);
@@ -44,7 +44,7 @@ function loseData(c: Case, nodeId: string): () => void {
   };
 }
 
-variant('data directory of etcd removed: no update begins', 'P1 P8', async (c) => {
+fault('data directory of etcd removed: no update begins', 'P1 P8', async (c) => {
   const restore = loseData(c, c.follower);
   const reason = await waitFor(
     'the node to say that its data is gone',
@@ -62,7 +62,7 @@ variant('data directory of etcd removed: no update begins', 'P1 P8', async (c) =
   restore();
 });
 
-variant('data directory of etcd removed during the trial of another node', 'P1 P8', async (c) => {
+fault('data directory of etcd removed during the trial of another node', 'P1 P8', async (c) => {
   const update = await c.update({ only: [c.follower, c.other], flags: ['--gate-timeout', '5s'] });
   await update.reaches('trial', c.follower);
   const restore = loseData(c, c.other);

@@ -6,11 +6,10 @@ import { patience } from '../support/patience.ts';
  * are no retries, because a single failure may be a real defect. `FAULTS_WRITE=1` writes the results into
  * docs/internals/safeguards.md.
  */
-export default defineConfig(({ mode }) => ({
+export default defineConfig({
   test: {
     name: 'faults',
     include: ['test/faults/**/*.test.ts'],
-    exclude: mode === 'ci' ? ['test/faults/network.test.ts'] : [],
     globalSetup: ['test/faults/support/table-setup.ts'],
     fileParallelism: false,
     testTimeout: 300_000 * patience,
@@ -18,4 +17,4 @@ export default defineConfig(({ mode }) => ({
     retry: 0,
     reporters: ['verbose'],
   },
-}));
+});

@@ -104,6 +104,16 @@ describe('the journey of a shop', { timeout: 600_000 * patience }, () => {
     expect(await order(host1, 'beans')).toBe('shipped by 1.1.0');
   });
 
+  step('a release whose worker crashes is rolled back', async () => {
+    await writeVersion('1.2.0');
+    writeFileSync(join(laptop.home, 'shop/worker.js'), "throw new Error('no such queue');");
+    await withVisitors([host1], async () => {
+      expect(await claudecluster('deploy --yes', { exitCode: 4 })).toMatch(/no such queue.*rolled back to 1.1.0/s);
+    });
+    expect(await visit(host1, '/echo/0')).toBe('host1 1.1.0');
+    expect(await order(host1, 'berries')).toBe('shipped by 1.1.0');
+  });
+
   step('a new host gets the release, the secret and the certificate', async () => {
     const rule = `add rule inet firewall in ip saddr { ${host1.address}, ${host2.address} } accept`;
     for (const host of fleet.hosts) await host.ok(['nft', rule]);

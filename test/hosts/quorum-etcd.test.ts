@@ -2,4 +2,4 @@
 import { proveQuorum } from './support/quorum.ts';
 import { etcd } from './support/quorum-etcd.ts';
 
-proveQuorum(etcd, { short: true });
+proveQuorum(etcd);

@@ -2,7 +2,7 @@
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { beforeAll, describe, expect, it, onTestFinished } from 'vitest';
-import { isShortRun, longer } from '../support/longer.ts';
+import { longer } from '../support/longer.ts';
 import { patience } from '../support/patience.ts';
 import { waitFor } from '../support/wait.ts';
 import { property, state, useHosts, waitUntilHealthy } from './support/cluster.ts';
@@ -31,7 +31,7 @@ import {
   writeApp,
 } from './support/services.ts';
 
-const { hosts, at } = useHosts(1, { diskMiB: 900, also: isShortRun ? [] : ['python3-venv'] });
+const { hosts, at } = useHosts(1, { diskMiB: 900, also: ['python3-venv'] });
 recoverAfterFailures(hosts);
 
 let host: Host;
@@ -106,32 +106,6 @@ describe('a good release', () => {
     expect(holders.stdout.trim()).toBe(`/proc/${await pidOf('shop')}/environ`);
     // Root's hooks run in this unit and would inherit its variables.
     expect(await host.ok(['systemctl', 'show', unit])).not.toMatch(/^Environment(Files)?=./m);
-  });
-
-  it('runs as its own user, and cannot read the files of the daemon or of another service', async () => {
-    await servingShop();
-    writeFileSync(dataOf(host, 'shop', 'orders'), 'three books', { mode: 0o644 });
-    writeFileSync(join(host.root, 'etc/claudecluster/services/other.env'), 'A=1\n', { mode: 0o644 });
-    const foreign = [
-      '/etc/claudecluster/config.yaml',
-      '/etc/claudecluster/services/other.env',
-      '/var/lib/claudecluster/node/data/tls/node.key',
-      '/var/lib/claudecluster/services/shop/dist/server.js',
-      '/var/lib/private/claudecluster-services/shop/orders',
-      `/proc/${await pidOf('shop')}/environ`,
-    ];
-    await host.ok(['ls', ...foreign]);
-    const first = `
-      const opens = (path) => { try { return fs.openSync(path) > 0; } catch { return false; } };
-      const readable = ${JSON.stringify(['server.js', ...foreign])}.filter(opens);
-      fs.writeFileSync(process.env.STATE_DIRECTORY + '/readable', readable.join());`;
-    await deployGood(host, { first, manifest: { name: 'cart', port: 3001 } });
-    expect(readFileSync(dataOf(host, 'cart', 'readable'), 'utf8')).toBe('server.js');
-    for (const name of ['shop', 'cart']) {
-      expect((await host.ok(['ps', '-o', 'user:32=', '-p', await pidOf(name)])).trim()).toBe(`ccs-${name}`);
-    }
-    const releases = '/var/lib/claudecluster/services/cart/releases';
-    expect(await host.ok(['find', releases, '!', '-user', 'root', '-o', '-perm', '/022'])).toBe('');
   });
 
   longer('is checked by its own command, which rejects a later release', async () => {

@@ -1,30 +1,14 @@
 import { defineConfig } from 'vitest/config';
 import { patience } from '../support/patience.ts';
 
-/** Files that CI leaves out. */
-const longerFiles = [
-  'attacker',
-  'conditions',
-  'disks',
-  'install',
-  'last-release',
-  'members',
-  // The journey and test/cluster show the main cases of these without a fleet for each.
-  'service-process',
-  'service-settings',
-  'transfers',
-  'tutorial',
-].map((name) => `test/hosts/${name}.test.ts`);
-
 /**
  * Tests on real hosts. Each file boots its own fleet from a minimal Debian with systemd-nspawn. There are no retries.
- * The suite needs root and Debian.
+ * The suite needs root and Debian. CI boots two fleets.
  */
 export default defineConfig(({ mode }) => ({
   test: {
     name: 'hosts',
-    include: ['test/hosts/**/*.test.ts'],
-    exclude: mode === 'ci' ? longerFiles : [],
+    include: [`test/hosts/${mode === 'ci' ? '{journey,privileges}' : '*'}.test.ts`],
     globalSetup: ['test/hosts/support/packages.ts'],
     setupFiles: ['test/hosts/support/journals.ts'],
     fileParallelism: false,

@@ -38,8 +38,7 @@ describe('the addresses of a node', () => {
   });
 });
 
-it('the host check reports a missing package', async () => {
-  if (process.getuid?.() !== 0) return;
+it('the host check reports a missing package', { tags: 'root' }, async () => {
   const checked = checkHost(hostPaths('/nowhere'), async () => 'ActiveState=inactive\n');
   await expect(checked).rejects.toMatchObject({ code: 'operator-needed', message: expect.stringContaining('package') });
 });

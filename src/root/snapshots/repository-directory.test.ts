@@ -42,7 +42,7 @@ describe('the directory of a repository', () => {
     expect(creating('/srv/shared/shop')).toThrow('can change /srv/shared');
   });
 
-  it.skipIf(process.getuid?.() !== 0)("may belong to restic's user, but to no person", () => {
+  it("may belong to restic's user, but to no person", { tags: 'root' }, () => {
     chownSync(make('srv/ours'), 62_000, 62_000);
     chownSync(make('srv/theirs'), 1_000, 1_000);
     creating('/srv/ours')();

@@ -8,7 +8,6 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { UpdateRecord } from '../../../src/cluster/update/record.ts';
 import { type Build, type BuildOptions, makeBuild } from '../../support/builds.ts';
 import { type DevCluster, startDevCluster } from '../../support/dev-cluster.ts';
-import { isShortRun } from '../../support/longer.ts';
 import { removeDir, tempDir } from '../../support/temp.ts';
 import { nowMs } from '../../support/wait.ts';
 import { startWriteProbe, type WriteProbe } from '../../support/write-probe.ts';
@@ -48,11 +47,8 @@ export interface FaultSuiteOptions {
 
 export type FaultTest = (title: string, promises: string, body: (c: Case) => Promise<void>) => void;
 
-/**
- * Sets up a test file's cluster and returns the functions that declare its cases. A `variant` resembles another case,
- * so CI leaves it to the release proof.
- */
-export function faultSuite(suite: FaultSuiteOptions): { fault: FaultTest; rootFault: FaultTest; variant: FaultTest } {
+/** Sets up a test file's cluster and returns the functions that declare its cases. */
+export function faultSuite(suite: FaultSuiteOptions): { fault: FaultTest; rootFault: FaultTest } {
   const start = suite.start ?? (() => startDevCluster());
   let cluster: DevCluster | null = null;
   let scratch = '';
@@ -100,10 +96,7 @@ export function faultSuite(suite: FaultSuiteOptions): { fault: FaultTest; rootFa
   const rootFault: FaultTest = isRoot
     ? fault
     : (title) => void it(title, () => Promise.reject(new Error('this case needs root, for namespaces and mounts')));
-  const own = suite.root === true ? rootFault : fault;
-  // A statically skipped case does not start the suite's cluster.
-  const variant: FaultTest = isShortRun ? (title) => void it.skip(title) : own;
-  return { fault: own, rootFault, variant };
+  return { fault: suite.root === true ? rootFault : fault, rootFault };
 }
 
 interface Running extends Pick<Case, 'scratch' | 'build'> {

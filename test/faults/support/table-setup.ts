@@ -8,7 +8,7 @@ import { readRows, rowsFileVariable, sectionText, withSections } from './table.t
 
 const page = join(repoRoot, 'docs/internals/safeguards.md');
 
-export default function setUp({ vite }: TestProject): () => void {
+export default function setUp({ vitest }: TestProject): () => void {
   const dir = tempDir('fault-rows');
   const file = join(dir, 'rows.jsonl');
   writeFileSync(file, '');
@@ -17,7 +17,7 @@ export default function setUp({ vite }: TestProject): () => void {
     const sections = readRows(file);
     removeDir(dir);
     process.stdout.write(`\n${[...sections].map(([name, rows]) => sectionText(name, rows)).join('\n')}\n`);
-    const isFullRun = vite.config.mode !== 'ci';
+    const isFullRun = vitest.config.testNamePattern === undefined;
     if (process.env.FAULTS_WRITE === '1' && isFullRun)
       writeFileSync(page, withSections(readFileSync(page, 'utf8'), sections));
   };

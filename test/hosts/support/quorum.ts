@@ -157,17 +157,16 @@ async function explain({ hosts, name }: Rig, since: string): Promise<void> {
   }
 }
 
-/** Registers the cases. With `short`, CI runs the first. */
-export function proveQuorum(product: QuorumProduct, { short = false } = {}): Proof {
+/** Registers the cases. */
+export function proveQuorum(product: QuorumProduct): Proof {
   const proof = useQuorum(product);
   const { rig, observe, versions } = proof;
-  const inCi = short ? it : longer;
   const title = (text: string): string => `${product.example}: ${text}`;
   const everywhere = ({ version }: App): string[] => [version, version, version];
   const firstOnTrial = (): Promise<Host> =>
     waitFor('a trial', () => rig().hosts.find((host) => isOnTrial(host, rig().name)), { timeoutMs: 90_000 });
 
-  inCi(
+  it(
     title('after the first deployment, a good change restarts the followers, then the leader, which changes once'),
     async () => {
       const { leaders } = await observe(async ({ leader, followers, roles, hostsWith }) => {
