@@ -4,7 +4,7 @@ import { findMissingProgram } from '../../base/missing-program.ts';
 import { shellWord } from '../../base/shell.ts';
 import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
 import { isUnfinished, type JobMoment, recordedJobs, runsAt } from '../../deploy/model/jobs.ts';
-import { describeFailingPages } from '../../deploy/model/pages.ts';
+import { describeFailingPages, failingPages } from '../../deploy/model/pages.ts';
 import type { HostFailure } from '../../deploy/model/record.ts';
 import { nameSome, releaseNamesOf } from '../../deploy/model/task-rules.ts';
 import type { ServiceView } from '../../deploy/service-api.ts';
@@ -287,7 +287,10 @@ function summaryLines(record: UpdateRecord, now: ServiceView | null, commandMs: 
   const then = record.deployment?.isFirst
     ? '. It may lack a `database`, a `releaseCommand` or a secret'
     : ', then deploy a release that works with the new schema';
-  const remedy = `Check \`claudecluster logs ${service}\`${then}.`;
+  const remedy =
+    failingPages(record).length === 0
+      ? 'Check them once it runs again.'
+      : `Check \`claudecluster logs ${service}\`${then}.`;
   if (failing !== null) rows.push([span('Warning: ', 'bad'), span(`${failing}. ${remedy}`)]);
   rows.push(...restoreLines(record, failing !== null));
   if (outcome === 'committed') rows.push(...removalLines(record));

@@ -23,7 +23,7 @@ import { refuseOldSecrets } from '../secrets/recovered.ts';
 import type { PlannedHost } from '../service-api.ts';
 import { refuseWithSnapshots } from '../snapshots/plan-migration.ts';
 import { hasOtherData, restoredHostOf, undoCommand } from '../snapshots/restore/state.ts';
-import { watchedUntil } from '../watch/state.ts';
+import { mayRollBack } from '../watch/state.ts';
 import { hostsLine } from './data-notes.ts';
 import { missingVariables, refuseDatabase } from './database.ts';
 import { packageAdvice, refuseFormat } from './format.ts';
@@ -115,7 +115,7 @@ export function refuseDeployment(input: DeployInput, order: PlannedHost[]): Refu
     ...ofHosts,
   ];
   const { answer, ignoreErrors } = request.options ?? {};
-  const endsWatch = ignoreErrors === true && input.definition !== null && watchedUntil(input.definition) !== undefined;
+  const endsWatch = ignoreErrors === true && input.definition !== null && mayRollBack(input.definition);
   const hasWork = jobsOf(input, order).length > 0 || answer !== undefined || endsWatch || changesDomains(input);
   return found.length > 0 || hasWork ? found : refuseNoChange(input, order);
 }

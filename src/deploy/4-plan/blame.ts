@@ -74,13 +74,14 @@ function judgeRollback(host: Host, last: ServiceRollback): HostFailure {
     evidence: lines.map((line) => line.slice(0, evidenceLimits.lineLength)),
   };
   if (asked?.kind === 'operator') return failure;
+  // A fault of the host excuses the release, but must not hide what its migration has done.
+  const lost = lostPageOf(host);
+  Object.assign(failure, lost);
   if (last.damage !== undefined) return causedByDamage(record, failure, last.damage);
   if (last.verifying && last === report.lastBeside) return causedByDamage(record, failure, undefined);
   if (last.excuse !== null)
     return { ...failure, kind: 'unknown', seen: last.excuse.seen, next: last.excuse.next, excused: true };
   const { failure: smoke, previous, state } = smokeOf(host) ?? {};
-  const lost = lostPageOf(host);
-  Object.assign(failure, lost);
   if (state === 'running' && last.cause === 'boots') failure.seen += ', while its smoke test requested a page';
   if (smoke !== undefined) {
     const ofPage = { ...failure, seen: describeSmoke(host, smoke), smoke };

@@ -72,8 +72,24 @@ describe('a page that worked before the migration', () => {
     crash(world, started);
     for (const nodeId of world.hosts.keys())
       intercept(world, nodeId, 'pages', () => Promise.reject(new ClusterError('unavailable', 'off')));
-    const { outcome, deployment } = await world.until(started);
-    expect([outcome, deployment?.blocked]).toEqual(['rolled-back', undefined]);
+    const record = await world.until(started);
+    expect([record.outcome, record.deployment?.blocked]).toEqual(['rolled-back', undefined]);
+    expect(drafts(record)[0]?.text).toContain('shop may be failing after the migration');
+    expect(drafts(record)[0]?.data).not.toHaveProperty('pages');
+  });
+
+  it.each([
+    ['calls for an operator if the previous release fails it too', 500, true],
+    ['does not blame the migration if the previous release answers', 200, false],
+    ['does not blame the migration if the previous release is down', null, false],
+  ])('and fails during a fault of the host %s', async (_, pageStatus, isBlamed) => {
+    const world = await runningShop({ port });
+    const started = await afterJob(world);
+    crash(world, started);
+    const excuse = { code: 'reboot', seen: 'the host rebooted during the trial', next: 'deploy again' };
+    for (const host of world.hosts.values()) Object.assign(host, { excuse, pageStatus });
+    const { deployment, operatorMust } = await world.until(started);
+    expect([deployment?.blocked, operatorMust !== null]).toEqual([undefined, isBlamed]);
   });
 
   it('blocks a release that fails it alone', async () => {
@@ -139,6 +155,17 @@ describe('pages that fail at the end only cause a warning', () => {
     expect(record).toMatchObject({ outcome, operatorMust: null });
     expect(record.deployment?.blocked === true).toBe(outcome === 'rolled-back');
     expect(drafts(record)[0]?.text).toMatch(/shop is failing after the \w+: GET \/ got status 500 on h/);
+  });
+
+  it('after a migration before which no host could request them', async () => {
+    const world = await runningShop({ port });
+    let isBooting = true;
+    for (const nodeId of world.hosts.keys())
+      intercept(world, nodeId, 'pages', () => isBooting && Promise.reject(new ClusterError('unavailable', 'off')));
+    const started = await afterJob(world);
+    isBooting = false;
+    answer(world, 500);
+    expect(describeFailingPages(await world.until(started))).toContain('shop is failing after the migration');
   });
 
   it.each([migrates, { afterCommand: ['clean'] }])(

@@ -82,8 +82,9 @@ function needsPages({ deployment, tasks }: DeploymentRecord, isCommitted: boolea
   if (deployment.isFirst) return isCommitted;
   if (jobs === undefined) return action === 'rollback' || migratedBy !== undefined;
   if (!isCommitted || jobs.afterCommand || tasks.some(({ failure }) => failure !== null)) return true;
-  // The smoke test has covered every page, except those that were failing already.
-  return pages?.before?.some(({ results }) => results.some(isFailure)) === true;
+  // The smoke test has covered every page, except those that were failing already or that no host could request.
+  const { before = [], paths = [] } = pages ?? {};
+  return before.length === 0 || before.some(({ results }) => results.length < paths.length || results.some(isFailure));
 }
 
 /** Returns null if there is nothing to ask or to judge. */

@@ -60,15 +60,20 @@ export function findBreakage(record: Checked): HostFailure | undefined {
   const runsOld = ({ nodeId }: FailingPage): boolean =>
     after.some((one) => one.nodeId === nodeId && one.release !== target.buildHash);
   const failsBoth = (failure: HostFailure): boolean => {
-    const { nodeId, lostPage, excused } = failure;
+    const { nodeId, lostPage, excused, smoke } = failure;
     if (lostPage === undefined) return false;
     const still = lost.filter(({ page }) => page === lostPage);
+    const at = deployment.pages?.paths.indexOf(lostPage) ?? -1;
+    // The host's own fault may keep the process down, so only a response counts.
+    if (excused && smoke === undefined)
+      return still.some(
+        (one) => (runsOld(one) || cannotRollBack(record, failure)) && resultsOn(after, one.nodeId)?.[at]?.status,
+      );
     // After a one-way upgrade, no previous release may be left to ask.
     const hasNoOld = cannotRollBack(record, failure) && after.every(({ release }) => release === target.buildHash);
     if (hasNoOld && (still.length > 0 || after.length === 0)) return true;
     if (!excused) return still.some(runsOld);
     // The host has seen the previous release fail. Only a later good response clears the migration.
-    const at = deployment.pages?.paths.indexOf(lostPage) ?? -1;
     return still.length > 0 || !(resultsOn(after, nodeId) ?? after[0]?.results)?.[at];
   };
   return tasks.flatMap(({ failure }) => failure ?? []).find(failsBoth);
@@ -86,7 +91,7 @@ export function mayBeMigrationsFault(record: DeploymentRecord): boolean {
 export function describeBreakage(record: Checked): string | null {
   const failure = findBreakage(record);
   if (failure?.lostPage === undefined) return null;
-  const { lostPage, nodeId, kept, excused } = failure;
+  const { lostPage, nodeId, kept, excused, smoke } = failure;
   const { service, target, deployment } = record;
   const host = deployment?.jobs?.releaseCommand?.nodeId;
   const saved = (deployment?.snapshots ?? [])
@@ -94,22 +99,27 @@ export function describeBreakage(record: Checked): string | null {
     .flatMap((one) => (one.id ? `${one.id.slice(0, 8)} of ${one.nodeId}` : []));
   const snapshot = saved.length > 0 ? `. The snapshot from before it is ${nameSome(saved, 3)}` : '';
   const isAlone = kept || (cannotRollBack(record, failure) && deployment?.pages?.after?.length === 0);
-  const where = isAlone && !excused ? `on ${nodeId}, which cannot roll back` : `with both releases on ${nodeId}`;
+  const where =
+    isAlone && !(excused && smoke) ? `on ${nodeId}, which cannot roll back` : `with both releases on ${nodeId}`;
   return `${service} has been failing since the migration of ${target.version}: GET ${lostPage.slice(0, maxPathLength)} worked before it, and fails ${where}${snapshot}`;
 }
 
-/** Returns the warning about any other pages that fail at the end, or null. */
+/** Returns the warning about any other pages that fail at the end or that no host could request, or null. */
 export function describeFailingPages(record: Checked): string | null {
   const { service, deployment } = record;
   const [first, ...others] = failingPages(record);
-  if (first === undefined || findBreakage(record) !== undefined) return null;
+  if (findBreakage(record) !== undefined) return null;
+  const job = deployment?.jobs?.afterCommand ? 'afterCommand' : 'migration';
+  const { before = [], after } = deployment?.pages ?? {};
+  if (before.length > 0 && after?.length === 0 && deployment?.jobs !== undefined)
+    return `${service} may be failing after the ${job}: no host could request its pages`;
+  if (first === undefined) return null;
   const { page, got, gotBefore } = first;
   const hosts = [first, ...others].filter((one) => one.page === page && one.got === got).map(({ nodeId }) => nodeId);
   const further = new Set(others.flatMap((one) => (one.page === page ? [] : one.page.slice(0, maxPathLength))));
   const more = further.size > 0 ? `. Also failing: ${nameSome([...further], 3)}` : '';
   const seen = `GET ${page.slice(0, maxPathLength)} got ${got} on ${nameSome(hosts, 3)}${gotBefore && ` (before the migration: ${gotBefore})`}`;
   if (deployment?.isFirst) return `${service} passes its health check, but ${seen}${more}`;
-  const job = deployment?.jobs?.afterCommand ? 'afterCommand' : 'migration';
   const cause = deployment?.action === 'rollback' ? 'rollback, which does not undo a migration' : job;
   return `${service} is failing after the ${cause}: ${seen}${more}`;
 }

@@ -8,7 +8,7 @@ import { crashCounting } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { awaitsApproval, crossesFloor } from '../4-plan/plan-one-way.ts';
 import { waitCode } from '../4-plan/waits.ts';
-import { describeBreakage, describeFailingPages } from '../model/pages.ts';
+import { describeBreakage, describeFailingPages, failingPages } from '../model/pages.ts';
 import type { DeploymentRecord } from '../model/record.ts';
 import { nameSome } from '../model/task-rules.ts';
 import type { InstanceView, ServiceView } from '../service-api.ts';
@@ -66,7 +66,8 @@ export function deploymentEnded(record: DeploymentRecord): NotificationDraft[] {
   const breakage = describeBreakage(record);
   const failing = breakage ?? describeFailingPages(record);
   const warning = failing === null ? '' : `. ${failing}`;
-  const data = { ...about, outcome, ...(failing !== null && { pages: breakage ? 'broken-by-migration' : 'failing' }) };
+  const pages = breakage ? 'broken-by-migration' : failingPages(record).length > 0 && 'failing';
+  const data = { ...about, outcome, ...(pages && { pages }) };
   const drafts: NotificationDraft[] = [
     { type: 'deployment.ended', subject, text: `${title}: ${outcome}${warning}`, data },
   ];

@@ -350,9 +350,9 @@ describe('the gate before a member stops', () => {
   });
 
   it.each([
-    ['rolls a watched release back if it opens after 20 s', 20_000, '1.0.0 1.0.0 1.0.0'],
-    ['ends the watch without a rollback if it is closed for 70 s', 70_000, '2.0.0 2.0.0 2.0.0'],
-  ])('%s', async (_, closedMs, runs) => {
+    ['rolls a watched release back if it opens after 20 s', 20_000, false],
+    ['reports the refused rollback of a watched release, and retries it, if it is closed for 70 s', 70_000, true],
+  ])('%s', async (_, closedMs, isReported) => {
     const { world, raft, deploy } = await running();
     await deploy('2.0.0', { v: 2, watchMs: 600_000 });
     world.host('h3').online = false;
@@ -363,10 +363,12 @@ describe('the gate before a member stops', () => {
       return info;
     };
     await world.clock.pass(closedMs);
+    const { notes = [] } = await world.control.show('shop');
+    expect(notes.join().includes('refused (quorum-unsafe)')).toBe(isReported);
     expect(world.runs()).toBe('2.0.0 2.0.0 2.0.0');
     world.host('h3').online = true;
-    await world.clock.pass(20_000);
-    expect([world.runs(), raft.losses]).toEqual([runs, []]);
+    await world.clock.pass(30_000);
+    expect([world.runs(), raft.losses]).toEqual(['1.0.0 1.0.0 1.0.0', []]);
   });
 
   it('holds back a host that catches up', async () => {

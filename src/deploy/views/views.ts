@@ -33,7 +33,7 @@ import { viewSchedules } from '../schedules/views.ts';
 import type { InstanceView, ServiceDetail, ServiceReleaseRow, ServiceView } from '../service-api.ts';
 import { awaitsResume, isRestoring, pruningWaits, restoreNotes } from '../snapshots/restore/state.ts';
 import { viewSnapshots } from '../snapshots/views.ts';
-import { watchedUntil } from '../watch/state.ts';
+import { awaitsRetry, watchedUntil } from '../watch/state.ts';
 import { whyNoRollback } from '../watch/watcher.ts';
 import { databaseUrlNotes } from './database-notes.ts';
 import { viewMembers } from './quorum-view.ts';
@@ -184,6 +184,8 @@ export function viewOf(
 function notesOf(definition: Definition, members: NodeInfo[]): string[] {
   const { name, current, hosts, unanswered, afterCommandDue, secrets, stopped } = definition;
   const notes = definition.watch?.note === undefined ? [] : [definition.watch.note];
+  if (awaitsRetry(definition))
+    notes.push('the leader retries the automatic rollback; to keep this release, deploy it with --ignore-errors');
   if (unanswered !== undefined) notes.push(`deployments wait for an answer: ${answerAdvice(name, unanswered.nodeId)}`);
   if (afterCommandDue === current)
     notes.push('the afterCommand has not succeeded; deploy the same release again to run it');

@@ -10,6 +10,8 @@ import { addTallies } from '../../services/errors.ts';
 import { tally } from '../../services/messages/reports.ts';
 import type { DeploymentRecord } from '../model/record.ts';
 
+const cause = z.enum(['errors', 'crash-loop']);
+
 const watchSchema = z.looseObject({
   /** The watched deployment, and the buildHashes of its release and of the one before it. */
   updateId: z.string(),
@@ -24,10 +26,19 @@ const watchSchema = z.looseObject({
   rollback: z
     .object({
       id: z.string(),
-      cause: z.enum(['errors', 'crash-loop']),
+      cause,
       nodeId: z.string().nullable(),
       /** The previous release did not pass its trial. */
       failed: z.literal(true).exactOptional(),
+    })
+    .exactOptional(),
+  /** The rollback was refused, or has failed because of a host. Releases before 0.8.0 ignore this. */
+  retry: z
+    .object({
+      verdict: z.object({ why: z.string(), cause, nodeId: z.string().nullable(), excuse: z.string().exactOptional() }),
+      /** The first setback, and the earliest next attempt, ISO 8601. `at` is absent during an attempt. */
+      since: z.string(),
+      at: z.string().exactOptional(),
     })
     .exactOptional(),
   /** The watch has ended with this note for the operator. */
@@ -46,6 +57,15 @@ export const storedWatchSchema = watchSchema.optional().catch(undefined);
 
 /** How long the previous release is observed after an automatic rollback, ms. */
 const afterRollbackMs = 5 * 60_000;
+
+/** The least pause between two attempts of a rollback, and the time after the first setback in which they begin. */
+export const retries = { pauseMs: 10_000, withinMs: 30 * 60_000 };
+
+export const awaitsRetry = ({ watch, current }: Watched): boolean =>
+  watch?.retry?.at !== undefined && current === watch.release;
+
+export const mayRollBack = (definition: Watched): boolean =>
+  watchedUntil(definition) !== undefined || awaitsRetry(definition);
 
 const periodFrom = (since: string, ms: number): Pick<Watch, 'since' | 'until'> => ({
   since,
@@ -66,9 +86,9 @@ export function beginRollback(
 ): { watch: Watch; blocks: Op[] } | null {
   if (automatic === undefined) return null;
   const { updateId, why, cause, nodeId } = automatic;
-  if (definition?.watch?.updateId !== updateId || watchedUntil(definition) === undefined)
+  if (definition?.watch?.updateId !== updateId || !mayRollBack(definition))
     throw new ClusterError('update-running', `${updateId} is no longer watched`);
-  const { watch } = definition;
+  const { note: _, retry, ...watch } = definition.watch;
   const buildHash = watch.release;
   const entry: QuarantineEntry = {
     buildHash,
@@ -78,7 +98,11 @@ export function beginRollback(
     evidence: null,
   };
   return {
-    watch: { ...watch, rollback: { id, cause, nodeId } },
+    watch: {
+      ...watch,
+      rollback: { id, cause, nodeId },
+      ...(retry && { retry: { verdict: retry.verdict, since: retry.since } }),
+    },
     blocks: automatic.excuse
       ? []
       : [{ put: keys.journalOf(service).quarantined(buildHash), value: JSON.stringify(entry) }],
@@ -117,5 +141,17 @@ function afterRollback(watch: Watch | undefined, record: DeploymentRecord): Watc
   const failures = [record.failure, ...record.tasks.map(({ failure }) => failure)];
   const failed = failures.some((failure) => failure !== null && releaseFailureKinds.includes(failure.kind));
   const rollback = { ...watch.rollback, ...(failed && { failed }) };
-  return { ...watch, ...periodFrom(record.endedAt, afterRollbackMs), rollback };
+  const { retry: earlier, ...rest } = watch;
+  const isCancelled = record.requested !== null || failures.some((failure) => failure?.kind === 'operator');
+  const retry = failed || isCancelled ? undefined : retryAfter(record, earlier?.since);
+  return { ...rest, ...periodFrom(record.endedAt, afterRollbackMs), rollback, ...(retry && { retry }) };
+}
+
+/** Each attempt may interrupt the service and sends notifications, so the pauses grow. */
+function retryAfter({ outcome, failure, endedAt, deployment }: DeploymentRecord, since = endedAt): Watch['retry'] {
+  if (outcome === 'committed' || failure === null || deployment.automatic === undefined) return undefined;
+  const { updateId: _, ...verdict } = deployment.automatic;
+  const spentMs = Date.parse(endedAt) - Date.parse(since);
+  const pauseMs = Math.max(retries.pauseMs, 2 * spentMs);
+  return spentMs + pauseMs < retries.withinMs ? { verdict, since, at: periodFrom(endedAt, pauseMs).until } : undefined;
 }

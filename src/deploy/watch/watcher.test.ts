@@ -283,6 +283,94 @@ describe('a watched release', () => {
   });
 });
 
+describe('a watch that a fault has interrupted until its end', () => {
+  const faults: [string, (world: World, lasts: boolean) => void][] = [
+    ['no leader', ({ alone }, lasts) => (lasts ? Object.assign(alone, { hasLease: false }) : alone.electAgain())],
+    [
+      'no host',
+      ({ hosts }, lasts) => {
+        for (const host of hosts.values()) host.online = !lasts;
+      },
+    ],
+  ];
+  describe.each(faults)('with %s', (_, setFault) => {
+    it.each([
+      ['judges the release after the recovery', 120_000, 10_000, '1 1 1'],
+      ['then lasts no longer than `watch`', 120_000, 40_000, '2 2 2'],
+      ['is over an hour later', 3_700_000, 0, '2 2 2'],
+    ])('%s', async (_, faultMs, worksMs, runs) => {
+      const world = await watched({ watchMs: 30_000 });
+      await world.clock.pass(5_000);
+      setFault(world, true);
+      await world.clock.pass(faultMs);
+      setFault(world, false);
+      await world.clock.pass(worksMs);
+      crash(world, 'h1', ['2']);
+      await world.clock.pass(30_000);
+      expect(world.runs()).toBe(runs);
+    });
+  });
+});
+
+describe('an automatic rollback', () => {
+  const obstacles: [string, (world: World, lasts: boolean) => void][] = [
+    ['is refused', (world, lasts) => Object.assign(world.host('h1').facts, { envProblem: lasts ? 'unreadable' : '' })],
+    [
+      'fails because of its host',
+      (world, lasts) =>
+        Object.assign(world.host('h1'), {
+          broken: new Set(lasts ? ['1'] : []),
+          excuse: lasts ? { code: 'disk', seen: 'the disk is full', next: 'free up space' } : null,
+        }),
+    ],
+  ];
+  describe.each(obstacles)('that %s', (_, setObstacle) => {
+    const hindered = async (forMs: number): Promise<World> => {
+      const world = await watched();
+      setObstacle(world, true);
+      crash(world, 'h1', ['2']);
+      await world.clock.pass(forMs);
+      setObstacle(world, false);
+      return world;
+    };
+
+    it('is retried once the host has recovered, also by the next leader', async () => {
+      const world = await hindered(80_000);
+      expect((await world.control.show('shop')).notes?.join()).toContain('retries the automatic rollback');
+      world.elect('h2', 2);
+      await world.clock.pass(200_000);
+      const { notes = [] } = await world.control.show('shop');
+      expect([world.runs(), await blocked(world), notes]).toEqual(['1 1 1', ['2'], []]);
+      expect((await notified(world)).length).toBeLessThanOrEqual(1);
+    });
+
+    it('is left to the operator after 30 minutes and few deployments', async () => {
+      const world = await hindered(1_830_000);
+      await world.clock.pass(1_800_000);
+      const { deployments, notes = [] } = await world.control.show('shop');
+      expect([world.runs(), notes.join().includes('retries')]).toEqual(['2 2 2', false]);
+      expect(deployments.filter(({ automatic }) => automatic).length).toBeLessThanOrEqual(6);
+    });
+
+    it('is not retried after `deploy --ignore-errors`', async () => {
+      const world = await hindered(80_000);
+      await world.run({ ...world.upload('2', site), options: { ignoreErrors: true } });
+      await world.clock.pass(200_000);
+      expect(world.runs()).toBe('2 2 2');
+    });
+  });
+
+  it.each(['abort', 'revert'] as const)('is not retried after an operator has asked to %s it', async (action) => {
+    const world = await watched();
+    intercept(world, 'h1', 'activate', async (request) => {
+      await world.updates.controlUpdate((request as { updateId: string }).updateId, action, 'ann', '').catch(() => {});
+    });
+    crash(world, 'h1', ['2']);
+    await world.clock.pass(200_000);
+    expect((await world.control.show('shop')).deployments.filter(({ automatic }) => automatic)).toHaveLength(1);
+  });
+});
+
 it('a first release, and one with --ignore-errors, are not watched', async () => {
   const first = fakeServices();
   await first.deploy('1', site);

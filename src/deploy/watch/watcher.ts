@@ -26,13 +26,15 @@ import { manageable, scopeOf } from '../model/adopted.ts';
 import { type Definition, findRelease } from '../model/definition.ts';
 import { breaksOlderReleases } from '../model/jobs.ts';
 import type { DeployRequest } from '../service-api.ts';
-import type { Watch } from './state.ts';
+import { awaitsRetry, retries, type Watch } from './state.ts';
 import { type HostRequests, judgeRequests } from './verdict.ts';
 
 /** The least time between two checks, and the time for each host that a check asks, ms. */
 const rest = { leastMs: 1_500, perHostMs: 20 };
-/** The last check may come this long after the end of the watch, ms. */
+/** A check that comes this much too late follows an interruption, ms. */
 const lateMs = 10_000;
+/** A watch ends only after it has run this long without an interruption, or all of its time if that is shorter, ms. */
+const unbrokenMs = 60_000;
 const hourMs = 3_600_000;
 /** A rollback waits at most this long for the hash of the copy that failed, ms. */
 const hashMs = 5_000;
@@ -51,6 +53,7 @@ interface Ending {
   type: NotificationType;
   text: string;
   ops?: Op[];
+  retry?: Watch['retry'];
 }
 
 const lengthMs = ({ since, until }: Watch): number => Date.parse(until) - Date.parse(since);
@@ -105,6 +108,15 @@ export function createWatcher(
   /** The previous release's last hour by nodeId, from the record of the watched deployment. */
   let hours = { updateId: '', byHost: new Map<string, Outcomes | undefined>() };
 
+  /** Since when this leader has seen the watched release run, without an interruption. */
+  let unbroken: { updateId: string; epoch: number; sinceMs: number } | null = null;
+
+  const startRollback = ({ previous: release, updateId }: Watch, verdict: Verdict): Promise<unknown> =>
+    start(
+      { service, action: 'rollback', release, by: 'the leader, automatically', isOperator: true },
+      { updateId, ...verdict },
+    );
+
   const findErrors = async (definition: Definition, watch: Watch, hosts: NodeInfo[], forMs: number) => {
     const { updateId, before, rollback } = watch;
     const limits = errorLimitsOf(findRelease(definition, watch.release)?.settings ?? {});
@@ -149,10 +161,8 @@ export function createWatcher(
     });
     const obstacle = whyNoRollback(definition);
     if (obstacle !== null) return notRolledBack(obstacle.reason, obstacle.next);
-    const by = 'the leader, automatically';
-    const request = { service, action: 'rollback', release: watch.previous, by, isOperator: true } as const;
     try {
-      await start(request, { updateId: watch.updateId, ...verdict });
+      await startRollback(watch, verdict);
       return null;
     } catch (thrown) {
       const { code } = asClusterError(thrown);
@@ -162,8 +172,43 @@ export function createWatcher(
       // The failure itself may have caused an election, or a gap in a member's answers.
       const mayOpen = why === 'quorum-unsafe' && clock.nowMs() - refused.sinceMs < defaultRolloutOptions.gateTimeoutMs;
       if ((code !== 'refused' || mayOpen) && !isLast) throw thrown;
-      return notRolledBack(`the rollback was refused${why === 'refused' ? '' : ` (${why})`}`);
+      const since = clock.wallIso();
+      const ending = notRolledBack(`the rollback was refused${why === 'refused' ? '' : ` (${why})`}`);
+      return { ...ending, retry: { verdict, since, at: since } };
     }
+  };
+
+  /** The operator has been told about the first refusal, so further ones are silent. */
+  const retryRollback = async (
+    watch: Watch,
+    { verdict, since, at = since }: NonNullable<Watch['retry']>,
+    epoch: number,
+  ) => {
+    const wallMs = Date.parse(clock.wallIso());
+    if (Math.abs(wallMs - Date.parse(since)) > retries.withinMs)
+      return amendDefinition(deps, service, epoch, (now) => {
+        if (now.watch?.retry?.at !== at) return null;
+        const { retry: _, ...rest } = now.watch;
+        return { definition: { ...now, watch: rest } };
+      });
+    if (wallMs < Date.parse(at)) return;
+    nextMs = clock.nowMs() + retries.pauseMs;
+    await startRollback(watch, verdict).catch((thrown: unknown) => {
+      if (asClusterError(thrown).code !== 'refused') throw thrown;
+    });
+  };
+
+  /** Call it once for each check. A reboot or a stopped daemon must not let a release pass unseen. */
+  const hasSeenEnough = (definition: Definition, watch: Watch, { members, epoch }: Snapshot): boolean => {
+    const { updateId, release } = watch;
+    const nowMs = clock.nowMs();
+    const runs = hostsRunning(definition, release, members).some(
+      (node) => summaryOf(node, service)?.state !== 'stopped',
+    );
+    if (!runs) unbroken = null;
+    else if (unbroken?.updateId !== updateId || unbroken.epoch !== epoch || nowMs > nextMs + lateMs)
+      unbroken = { updateId, epoch, sinceMs: nowMs };
+    return unbroken !== null && nowMs - unbroken.sinceMs >= Math.min(unbrokenMs, lengthMs(watch));
   };
 
   /** Lifts the blocks that the rollback has caused. */
@@ -223,30 +268,38 @@ export function createWatcher(
       const { watch: stored, ...definition } = now;
       if (stored?.since !== watch.since || stored.rollback?.id !== watch.rollback?.id || stored.note) return null;
       if (ending === null) return { definition };
-      const { type, text, ops = [] } = ending;
+      const { type, text, ops = [], retry } = ending;
       const { updateId, release: buildHash } = watch;
       const data = { service, updateId, version: versionOf(now, buildHash), buildHash };
-      const notification = { type, subject: updateId, text, data };
-      return { definition: { ...definition, watch: { ...watch, note: text } }, notification, ops };
+      const then = retry ? `. The leader retries for ${retries.withinMs / 60_000} minutes` : '';
+      const notification = { type, subject: updateId, text: text + then, data };
+      return {
+        definition: { ...definition, watch: { ...watch, note: text, ...(retry && { retry }) } },
+        notification,
+        ops,
+      };
     });
 
   return {
     isDue: (definition) =>
       definition?.watch !== undefined &&
-      definition.watch.note === undefined &&
+      (definition.watch.note === undefined || awaitsRetry(definition)) &&
       (definition.running === null || definition.last?.kind === 'straggler') &&
       clock.nowMs() >= nextMs,
 
-    async check(definition, { members, epoch }) {
+    async check(definition, snapshot) {
+      const { members, epoch } = snapshot;
       const watch = definition?.watch;
       if (definition === null || watch === undefined) return;
+      if (watch.retry && awaitsRetry(definition)) return retryRollback(watch, watch.retry, epoch);
       const forMs = Date.parse(clock.wallIso()) - Date.parse(watch.since);
       // A clock that is set back must not prolong the watch without end.
       const leftMs = lengthMs(watch) - Math.abs(forMs);
       // After a recovery, the definition may have followed the hosts to another release.
-      const isValid = leftMs > -lateMs && (watch.rollback !== undefined || definition.current === watch.release);
+      const isValid = watch.rollback ? leftMs > -lateMs : leftMs > -hourMs && definition.current === watch.release;
+      const isOver = (watch.rollback !== undefined || hasSeenEnough(definition, watch, snapshot)) && leftMs <= 0;
       const ending = isValid ? await judge(definition, watch, members, forMs) : null;
-      if (ending !== null || !isValid || leftMs <= 0) await end(watch, epoch, ending);
+      if (ending !== null || !isValid || isOver) await end(watch, epoch, ending);
     },
   };
 }
