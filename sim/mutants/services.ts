@@ -123,12 +123,6 @@ const deploymentMutants: Mutant[] = [
     'report.lastRollback?.verifying &&',
     'false &&',
   ]),
-  mutant(
-    'a power cut erases the page that a migration broke',
-    'blame',
-    ['agent/services/smoke.ts', 'if (testOf(name) === test)', 'if (false)'],
-    ['deploy/4-plan/blame.ts', ' ?? task.failure?.lostPage', ''],
-  ),
   mutant('a release excuses itself by writing into its files', 'P10', [
     'guard/service/run.ts',
     '!readOnlyReleases ||',
@@ -346,6 +340,39 @@ const errorMutants: Mutant[] = [
   ]),
 ];
 
+/** These only show after a fault. */
+const watchMutants: Mutant[] = [
+  mutant('recovered: a watch runs out during a fault', 'watch', [
+    'deploy/watch/watcher.ts',
+    'hasSeenEnough(definition, watch, snapshot)',
+    'true',
+  ]),
+  mutant('recovered: a refused automatic rollback is not retried', 'watch', [
+    'deploy/watch/watcher.ts',
+    '{ ...ending, retry: { verdict, since, at: since } }',
+    'ending',
+  ]),
+  mutant('recovered: a failed automatic rollback is not retried', 'watch', [
+    'deploy/watch/state.ts',
+    'failed || isCancelled',
+    'true',
+  ]),
+];
+
+const migrationMutants: Mutant[] = [
+  mutant(
+    'a power cut erases the page that a migration broke',
+    'blame',
+    ['agent/services/smoke.ts', 'if (testOf(name) === test)', 'if (false)'],
+    ['deploy/4-plan/blame.ts', ' ?? task.failure?.lostPage', ''],
+  ),
+  mutant('recovered: a fault of the host hides a broken migration', 'smoke', [
+    'deploy/4-plan/blame.ts',
+    'Object.assign(failure, lost);',
+    'if (last.excuse === null) Object.assign(failure, lost);',
+  ]),
+];
+
 const gate = 'deploy/quorum/gate.ts';
 const members = 'deploy/quorum/members.ts';
 
@@ -439,6 +466,8 @@ export const serviceMutants: Mutant[] = [
   ...rollbackMutants.map((one) => ({ ...one, feature: 'rollback' as const })),
   ...assetMutants.map((one) => ({ ...one, feature: 'assets' as const })),
   ...errorMutants.map((one) => ({ ...one, feature: 'errors' as const })),
+  ...watchMutants.map((one) => ({ ...one, feature: 'watch' as const })),
+  ...migrationMutants.map((one) => ({ ...one, feature: 'brokenMigration' as const })),
   ...quorumMutants.map((one) => ({ ...one, feature: 'quorum' as const })),
   ...oneWayMutants.map((one) => ({ ...one, feature: 'oneWay' as const })),
 ];

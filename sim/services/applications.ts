@@ -11,7 +11,8 @@ import type { Features } from './features.ts';
 
 export const serviceNames = ['shop', 'blog', 'mail'];
 export const timing = { readyMs: 2_000, soakMs: 150, stopMs: 3_000 };
-export const watchMs = 25_000;
+/** Long enough for a clear verdict at the lowest load. */
+export const watchMsOf = ({ fewRequests }: Features): number => (fewRequests ? 60_000 : 25_000);
 
 export const upstreams: Upstream[] = ['web', 'web.1', 'web.2'];
 /** The last digit of each port selects the service. */
@@ -78,17 +79,17 @@ export function pickAccess(random: Random, service: string, { oneServer }: Featu
 /** The fields of a manifest that decide how failed requests count. */
 type Verdicts = Partial<Pick<ServiceSpec, 'v' | 'soakMs' | 'errors' | 'watchMs'>>;
 
-export function pickVerdicts(random: Random, { domain }: Access): Verdicts {
+export function pickVerdicts(random: Random, { domain }: Access, features: Features): Verdicts {
   return {
     soakMs: random.pick([600, 1_500, 4_000]),
     ...(domain !== undefined && random.chance(0.07) && { errors: false }),
-    ...(random.chance(0.35) && { v: 2, watchMs }),
+    ...((features.watch || random.chance(0.35)) && { v: 2, watchMs: watchMsOf(features) }),
   };
 }
 
-export function pickFailing(random: Random, spec: ServiceSpec): Pick<Behaviour, 'failing'> {
-  if (random.chance(0.4)) return {};
-  const isLate = spec.watchMs !== undefined && random.chance(0.8);
+export function pickFailing(random: Random, spec: ServiceSpec, { watch }: Features): Pick<Behaviour, 'failing'> {
+  if (!watch && random.chance(0.4)) return {};
+  const isLate = watch || (spec.watchMs !== undefined && random.chance(0.8));
   const how = isLate ? random.pick(['when live', 'when live', 'crashes when live'] as const) : 'at once';
   return { failing: { how, share: random.pick([0.6, 1]) } };
 }

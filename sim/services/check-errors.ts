@@ -6,11 +6,10 @@ import type { Trial } from '../../src/guard/trial/trial-file.ts';
 import type { HostRequest } from '../../src/services/service-host.ts';
 import { matchesPlacement } from '../../src/services/spec.ts';
 import { createRandom } from '../world/random.ts';
-import { type Release, watchMs } from './applications.ts';
+import { type Release, watchMsOf } from './applications.ts';
+import { recoverMs } from './impact.ts';
 import type { App, ErrorChecker, Instance, World } from './types.ts';
 
-/** A release that fails at least 60 % of this many requests is far beyond every limit. */
-const clearRequests = 100;
 /** From that moment until it has lost its traffic. A fault may stop the watcher for half of this time. */
 const reactMs = 2_000;
 /** Without its daemon, a host counts a process that restarts in place only after this time. */
@@ -37,6 +36,8 @@ export class SimErrorChecker implements ErrorChecker {
   readonly usualShare: number;
   readonly visitors: ErrorChecker['visitors'];
   private readonly world: World;
+  /** A release that fails at least 60 % of this many requests is beyond every limit. */
+  private readonly clearRequests: number;
   private readonly downSinceMs = new Map<string, number>();
   /** The releases that have failed more than the usual share. */
   private readonly failed = new Set<string>();
@@ -51,14 +52,18 @@ export class SimErrorChecker implements ErrorChecker {
   private readonly mustBeUnblocked = new Map<Release, string | false>();
   /** By service: the last committed deployment of a user, until another one begins. */
   private readonly watched = new Map<string, { record: UpdateRecord; untilMs: number; mustRollBack: boolean }>();
-  private readonly undone = new Set<string>();
+  /** By service: the committed release when the running deployment began. A failed revert leaves hosts on another. */
+  private readonly replaced = new Map<string, string | null | undefined>();
 
   constructor(world: World, seed: number) {
     const random = createRandom(seed, 'load');
     this.world = world;
-    this.perSecond = random.pick([0.1, 100, 100, 100, 1_000, 1_000]);
+    this.perSecond = random.pick(
+      world.features.fewRequests ? [1, 2, 3, 5, 10, 20] : [0.1, 100, 100, 100, 1_000, 1_000],
+    );
     this.usualShare = random.pick([0, 0.01, 0.1]);
     this.visitors = random.pick(['wait', 'cancel', 'give up'] as const);
+    this.clearRequests = world.features.fewRequests ? (this.usualShare < 0.1 ? 30 : 50) : 100;
   }
 
   serve(instance: Instance, app: App, requests: number): number {
@@ -82,7 +87,7 @@ export class SimErrorChecker implements ErrorChecker {
     const exposure = this.exposures.get(instance);
     if (exposure === undefined) return;
     exposure.requests = Math.max(0, exposure.requests - (this.perSecond * unreadMs) / 1_000);
-    if (exposure.requests < clearRequests) exposure.clearSinceMs = Infinity;
+    if (exposure.requests < this.clearRequests) exposure.clearSinceMs = Infinity;
   }
 
   dependencyDown(service: string): () => void {
@@ -126,8 +131,9 @@ export class SimErrorChecker implements ErrorChecker {
       if (app?.flaw === null && app.release.spec.domain !== undefined && isKnown) this.previous.set(instance, app);
       else this.previous.delete(instance);
     }
+    this.replaced.set(service, world.definition(service)?.current);
     if (deployment?.automatic !== undefined) this.checkAutomatic(service, deployment.automatic);
-    if (kind === 'update') this.watched.delete(service);
+    else if (kind === 'update') this.watched.delete(service);
   }
 
   ends(record: UpdateRecord): void {
@@ -159,21 +165,47 @@ export class SimErrorChecker implements ErrorChecker {
           `${service} ${spec.version} is blocked, but the previous release fails too`,
           exemption,
         );
+    return this.findPendingWatch(service);
+  }
+
+  /** No fault excuses a missing rollback. The faults have ended by now, and only delay it. */
+  private findPendingWatch(service: string): string {
+    const { world } = this;
     const watched = this.watched.get(service);
     if (watched === undefined) return '';
-    if (this.nowMs < watched.untilMs) return `${service} is still watched`;
-    // A node that has lost its label may still serve, but only a host of the placement can cause a rollback.
+    const { record, untilMs, mustRollBack } = watched;
     const { hosts, watch, current, previous } = world.definition(service) ?? {};
-    const hasHost = world.instancesOf(service).some(({ host }) => hosts && matchesPlacement(hosts, host.asMember()));
-    if (!watched.mustRollBack || !hasHost) return '';
-    const { record } = watched;
-    const failed = `${record.id} has failed throughout its watch`;
     const [now, before] = [current, previous].map((hash) => world.releases.get(hash ?? '')?.spec);
     const hasLostDomain = now?.domain === undefined && before?.port === null && before.domain !== undefined;
-    if (!world.oneWay.forbidsRollback(service) && !hasLostDomain)
-      world.violateIfCalm(record, 'watch', `${failed}, but is not rolled back`);
-    else if (watch?.note === undefined) world.violateIfCalm(record, 'watch', `${failed}, but the operator is not told`);
+    const mayOnlyTell = world.oneWay.forbidsRollback(service) || hasLostDomain;
+    const isDone = current !== record.target.buildHash || (mayOnlyTell && watch?.note !== undefined);
+    // A node that has lost its label may still serve, but only a host of the placement can cause a rollback.
+    const hasHost = world.instancesOf(service).some(({ host }) => hosts && matchesPlacement(hosts, host.asMember()));
+    const isDue = mustRollBack && hasHost;
+    const hadFault = world.impact.whyFaulty(service, record.id);
+    // The pause before a retry is up to twice as long as the fault has lasted.
+    const graceMs = isDue && hadFault ? 3 * (world.busyUntilMs + recoverMs) + watchMsOf(world.features) : 0;
+    const exemption = isDue && !isDone && this.whyNotRolledBack(record);
+    if (!isDone && !exemption && this.nowMs < Math.max(untilMs, graceMs)) return `${service} is still watched`;
+    if (!isDue) return '';
+    this.watched.delete(service);
+    world.count(`watch demanded${world.impact.describe(record)}`);
+    const missing = mayOnlyTell ? 'the operator is not told' : 'is not rolled back';
+    if (!isDone) world.violate('watch', `${record.id} has failed throughout its watch, but ${missing}`, exemption);
     return '';
+  }
+
+  /** Each exemption needs a note or a failed rollback, which tell the operator. */
+  private whyNotRolledBack({ service, id }: UpdateRecord): string | false {
+    const { world } = this;
+    const { watch, previous } = world.definition(service) ?? {};
+    const last = world.checker.ended.findLast(({ deployment }) => deployment?.automatic?.updateId === id);
+    if (!previous || (last === undefined && watch?.note === undefined)) return false;
+    if (world.impact.aborted.has(last?.id ?? '')) return 'an abort or a revert';
+    if (world.copies === 'damaged' && !world.instancesOf(service).some(({ copies }) => copies.isIntact(previous)))
+      return 'no host has the previous release intact';
+    const cause = watch?.rollback?.failed && world.checker.mistaken.get(previous);
+    return cause !== undefined && `the previous release failed its trial: ${cause}`;
   }
 
   private get nowMs(): number {
@@ -219,7 +251,7 @@ export class SimErrorChecker implements ErrorChecker {
     const exposure = isKnown ? known : { of: of ?? '', app, requests: 0, clearSinceMs: Infinity };
     this.exposures.set(instance, exposure);
     exposure.requests += requests;
-    if (exposure.requests >= clearRequests) exposure.clearSinceMs = Math.min(exposure.clearSinceMs, nowMs);
+    if (exposure.requests >= this.clearRequests) exposure.clearSinceMs = Math.min(exposure.clearSinceMs, nowMs);
     if (nowMs - exposure.clearSinceMs > reactMs)
       world.violate('errors', `${name} still sends requests to ${app.release.spec.version}, which clearly fails them`);
   }
@@ -254,12 +286,13 @@ export class SimErrorChecker implements ErrorChecker {
       });
     if (spec.watchMs === undefined) return;
     const isExempt = world.checker.requestOf(record.id)?.options?.ignoreErrors || spec.afterCommand !== undefined;
-    const previous = instances.map((one) => this.previous.get(one)?.release);
+    const target = world.releases.get(this.replaced.get(service) ?? '');
+    const previous = [target, ...instances.map((one) => this.previous.get(one)?.release)];
     const hasTarget = previous.every((one) => one && one !== release && !one.flaw && !this.failed.has(one.hash));
-    const isClear = crashes || (failing !== undefined && this.perSecond >= 100 && this.isJudged(record, release));
-    const isEverywhere = onlyOn === null && instances.length > 0 && tasks.length > 0;
+    const isClear = crashes || (failing !== undefined && this.perSecond >= 1 && this.isJudged(record, release));
+    const isEverywhere = (onlyOn === null || world.hosts.length === 1) && instances.length > 0 && tasks.length > 0;
     const mustRollBack = !isExempt && hasTarget && isClear && isEverywhere;
-    this.watched.set(service, { record, untilMs: this.nowMs + watchMs + 1_000, mustRollBack });
+    this.watched.set(service, { record, untilMs: this.nowMs + spec.watchMs + 1_000, mustRollBack });
     world.reach('watched', world.random.pick(world.instancesOf(service)));
   }
 
@@ -270,8 +303,11 @@ export class SimErrorChecker implements ErrorChecker {
     const release = world.releases.get(undone?.target.buildHash ?? '');
     const violate = (text: string): void => world.violate('watch', `${updateId} is rolled back ${text}`);
     world.count('rolled back by watch');
-    if (this.undone.has(updateId) || undone?.deployment?.automatic) violate('after another automatic rollback');
-    this.undone.add(updateId);
+    if (world.features.watch) world.reach('watch rolls back', world.random.pick(world.instancesOf(service)));
+    const last = world.checker.ended.findLast(({ deployment }) => deployment?.automatic?.updateId === updateId);
+    if (last !== undefined) world.count('rollback by watch retried');
+    const isFinal = last !== undefined && (last.outcome === 'committed' || world.impact.aborted.has(last.id));
+    if (isFinal || undone?.deployment?.automatic) violate('after another automatic rollback');
     if (release?.spec.watchMs === undefined) violate('without `watch`');
     if (record !== undefined && record.id !== updateId) violate(`after ${record.id}`);
     if (world.checker.requestOf(updateId)?.options?.ignoreErrors) violate('despite --ignore-errors');

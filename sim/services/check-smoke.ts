@@ -5,7 +5,9 @@
 
 import type { PageResponse } from '../../src/agent/services/page-request.ts';
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
+import { describeFailingPages } from '../../src/deploy/model/pages.ts';
 import type { Upstream } from '../../src/services/service-host.ts';
+import { isInReach } from './check-overlap.ts';
 import type { App, Instance, SmokeChecker, World } from './types.ts';
 
 /** Some of the releases that fail all requests. The others are left to the verdict on errors. */
@@ -15,15 +17,20 @@ const failsPage = ({ host }: Instance, { release: { failing, onlyOn, spec } }: A
 /** A quarter of the good releases have a migration that breaks `/` for every release, until their deployment ends. */
 function isHarmful(world: World, hash: string): boolean {
   const { flaw, failing } = world.release(hash);
-  return !flaw && !failing && hash < '4';
+  return !flaw && !failing && (world.features.brokenMigration || hash < '4');
 }
 
 export class SimSmokeChecker implements SmokeChecker {
   /** The deployment in which the committed release last answered on each host. */
   private readonly answeredIn = new Map<Instance, string | undefined>();
   private readonly failed = new Set<string>();
-  /** By deployment: a host that answered before the migration, and on which the new release has failed because of it. */
-  private readonly broken = new Map<string, Instance>();
+  /** The deployments whose release has failed because of its migration, on a host that answered before it. */
+  private readonly broken = new Set<string>();
+  private readonly world: World;
+
+  constructor(world: World) {
+    this.world = world;
+  }
 
   answer(instance: Instance, unit: Upstream): PageResponse {
     const { world, web, service, name, checker } = instance;
@@ -39,7 +46,8 @@ export class SimSmokeChecker implements SmokeChecker {
     const migration = world.jobs.runs.find(({ updateId, kind }) => updateId === id && kind === 'releaseCommand');
     if (migration?.result === 'succeeded' && isHarmful(world, migration.release)) {
       this.failed.add(migration.release);
-      if (isNew && this.answeredIn.get(instance) === id) this.broken.set(migration.updateId, instance);
+      if (isNew && this.answeredIn.get(instance) === id) this.broken.add(migration.updateId);
+      world.reach('page broken', instance);
       return { status: 500, end: 'whole' };
     }
     if (isFailing) this.failed.add(app.release.hash);
@@ -54,16 +62,31 @@ export class SimSmokeChecker implements SmokeChecker {
     return { status: 200, end: 'whole' };
   }
 
-  ends({ id, service, outcome, operatorMust, deployment }: UpdateRecord): void {
-    const { world } = this.broken.get(id) ?? {};
-    world?.count('broken by migration');
-    const isTold = operatorMust?.includes('failing since the migration');
-    if (outcome === 'committed' || deployment?.blocked || !isTold)
-      world?.violateIfCalm(
-        { service, id },
+  /** No fault excuses a missing report. */
+  ends(record: UpdateRecord): void {
+    const { world } = this;
+    const { id, service, outcome, operatorMust, deployment } = record;
+    const migration = world.jobs.runs.find(({ updateId, kind }) => updateId === id && kind === 'releaseCommand');
+    if (migration?.result !== 'succeeded' || !isHarmful(world, migration.release)) return;
+    const hasAnswered = world.instancesOf(service).some((one) => this.answeredIn.get(one) === id);
+    if (!hasAnswered && !(world.features.brokenMigration && deployment?.pages && !deployment.isFirst)) return;
+    world.count(`broken by migration${world.impact.describe(record)}`);
+    const violate = (text: string, exemption: string | false = false): void =>
+      world.violate(
         'smoke',
-        `${id} ends ${outcome}, and does not blame the migration that broke both releases`,
+        `${id} ends ${outcome}, and ${text}`,
+        world.impact.aborted.has(id) ? 'an abort or a revert' : exemption,
       );
+    if (this.broken.has(id) && (outcome === 'committed' || deployment?.blocked))
+      violate('commits or blocks a release whose migration broke both releases');
+    if (operatorMust?.includes('failing since the migration')) return;
+    if (describeFailingPages(record) === null) return void violate('does not report the page that its migration broke');
+    if (!this.broken.has(id)) return;
+    const isDown = world.instancesOf(service).every((one) => one.illness() !== '' || !isInReach(one));
+    violate(
+      'does not blame the migration that broke both releases',
+      isDown && 'only a warning before the host has recovered',
+    );
   }
 
   brokeBoth(id: string): boolean {

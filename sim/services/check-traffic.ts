@@ -21,6 +21,8 @@ export class SimTrafficChecker implements TrafficChecker {
   private readonly healthyReleases = new Set<string>();
   /** Since when the oldest request of each host waits. */
   private readonly waitsSinceMs = new Map<Instance, number>();
+  /** When such a request last had only a flawed trial in place to wait for. */
+  private readonly stuckAtMs = new Map<Instance, number>();
 
   constructor(world: World, seed: number) {
     this.world = world;
@@ -124,7 +126,16 @@ export class SimTrafficChecker implements TrafficChecker {
     if (proxy.site === null) world.violate('no failed request', `${name} does not know its domain`);
     const sinceMs = this.waitsSinceMs.get(instance) ?? nowMs;
     this.waitsSinceMs.set(instance, sinceMs);
-    if (nowMs - sinceMs > waitMs) world.violate('no failed request', `a request to ${name} has waited in vain`);
+    const hosts = world.instancesOf(instance.service);
+    if (hosts.some(isStuckInPlace) && !hosts.some((one) => one.host.isUp && one.illness() === ''))
+      this.stuckAtMs.set(instance, nowMs);
+    if (nowMs - sinceMs <= waitMs) return;
+    const wasStuck = nowMs - (this.stuckAtMs.get(instance) ?? -Infinity) <= waitMs;
+    world.violate(
+      'no failed request',
+      `a request to ${name} has waited in vain`,
+      wasStuck && 'a flawed release in place uses up `ready`',
+    );
   }
 
   private deliver(instance: Instance, lastsMs: number, isForwarded: boolean): boolean {
@@ -153,6 +164,10 @@ export class SimTrafficChecker implements TrafficChecker {
 }
 
 const keyOf = ({ name }: Instance, { release, password }: App): string => `${name} ${release.hash} ${password}`;
+
+/** The old process has ended, and the guard cannot tell this one from a slow start before the proxy gives up. */
+const isStuckInPlace = ({ app, checker }: Instance): boolean =>
+  checker.trial !== null && app?.unit === 'web' && app.flaw !== null && app.release.spec.readyMs > waitMs;
 
 const hasDomain = ({ world, checker }: Instance): boolean =>
   world.releases.get(checker.committed)?.spec.domain !== undefined;

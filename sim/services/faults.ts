@@ -352,6 +352,16 @@ function pickFault(world: World): { name: string; aim: Moment[]; skips: number }
   const { random, hosts, features } = world;
   const special = featureAims(world);
   const name = random.pick(choices);
+  if (features.watch || features.brokenMigration) {
+    const moments: Moment[] = features.watch
+      ? ['commit', 'watched', 'watched', 'watch rolls back']
+      : ['pages', 'job runs', 'page broken', 'page broken'];
+    return {
+      name,
+      aim: random.chance(0.2) ? random.pick(aims) : [random.pick(moments)],
+      skips: features.watch ? 0 : random.pick([0, 0, 1, 6]),
+    };
+  }
   // No other host shows that the previous release serves.
   if (features.errors && hosts.length === 1 && random.chance(0.4))
     return { name: 'process killed', aim: ['hold'], skips: 0 };
@@ -398,7 +408,13 @@ export function planFaults(world: World): void {
     let skipped = skips;
     // A few faults outlast the deadlines of the trial and of the leader.
     const isLong = random.chance(
-      features.schedules ? (name === 'recovery' ? 0.7 : 0.35) : features.quorum > 0 ? 0.15 : 0.04,
+      features.schedules
+        ? name === 'recovery'
+          ? 0.7
+          : 0.35
+        : features.quorum > 0 || features.watch || features.brokenMigration
+          ? 0.15
+          : 0.04,
     );
     const longestMs = name === 'no quorum' || name === 'host off' ? 200_000 : 75_000;
     const usualMs = name === 'dependency down' ? 25_000 : 5_000;

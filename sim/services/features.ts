@@ -26,6 +26,14 @@ export interface Features {
   oneWay: boolean;
   /** Only with `processes`: good workers recycle, and `web` leaves checks unanswered on trial. */
   busy: boolean;
+  /** The manifests have the default `ready` and `soak`. */
+  defaultTimes: boolean;
+  /** Only with `errors`: each host gets 1 to 20 requests a second. */
+  fewRequests: boolean;
+  /** Only with `errors`: the story begins with a release that fails under `watch`, and the faults aim at that. */
+  watch: boolean;
+  /** Only with `jobs`: the story begins with a migration that breaks both releases, and the faults aim at that. */
+  brokenMigration: boolean;
 }
 
 export const featureNames = [
@@ -44,6 +52,10 @@ export const featureNames = [
   'quorum',
   'oneWay',
   'busy',
+  'defaultTimes',
+  'fewRequests',
+  'watch',
+  'brokenMigration',
 ] as const;
 
 export const noFeatures: Features = {
@@ -62,10 +74,26 @@ export const noFeatures: Features = {
   quorum: 0,
   oneWay: false,
   busy: false,
+  defaultTimes: false,
+  fewRequests: false,
+  watch: false,
+  brokenMigration: false,
 };
 
 export function featuresOf(seed: number): Features {
   const random = createRandom(seed, 'services');
+  const main = pickMain(random);
+  // With this name, few of the seeds in sim/mutants/caught-by.json change.
+  const further = random.fork('further 396');
+  const isAimed = main.oneServer && further.chance(0.3);
+  const watch = isAimed && main.errors;
+  const brokenMigration = isAimed && main.jobs && !watch && !main.rollback;
+  const fewRequests = main.errors && further.chance(0.35);
+  const defaultTimes = further.chance(fewRequests ? 0.4 : watch || brokenMigration ? 0.2 : 0.02);
+  return { ...main, watch, brokenMigration, fewRequests, defaultTimes };
+}
+
+function pickMain(random: Random): Features {
   // With this name, each older mutant keeps a seed in sim/mutants/caught-by.json.
   const oneServer = random.fork('one server 866750');
   if (oneServer.chance(1 / 3)) return pickForOneServer(oneServer);

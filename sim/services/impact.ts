@@ -4,7 +4,7 @@ import { isInReach } from './check-overlap.ts';
 import type { Host, Impact, Instance, World } from './types.ts';
 
 /** After a fault, a host has recovered when its processes have had time to stop and to start. */
-const recoverMs = 10_000;
+export const recoverMs = 10_000;
 
 interface Mark {
   host: Host;
@@ -52,6 +52,10 @@ export class SimImpact implements Impact {
     const marks = this.marksSince(id).filter(({ fault }) => fault !== except);
     if (marks.some(({ wasLeader }) => wasLeader)) return 'a fault of the leader or the store';
     return marks.some(({ host }) => this.isHostOf(host, service, id)) && 'a fault on one of its hosts';
+  }
+
+  describe({ service, id }: { service: string; id: string }): string {
+    return `${this.world.hosts.length === 1 ? ' on one server' : ''}${this.whyFaulty(service, id) ? ' after a fault' : ''}`;
   }
 
   private marksSince(id = ''): Mark[] {

@@ -33,6 +33,8 @@ function runSeed(seed: number, keepLines: boolean): RunResult {
   const events = sched.run(longestMs, () => unsettled === '' || world.violation !== null);
   if (unsettled !== '') world.violate('convergence', unsettled);
   process.off('unhandledRejection', onRejection);
+  const kinds = (['oneServer', 'defaultTimes', 'fewRequests'] as const).filter((name) => world.features[name]);
+  if (kinds.length > 0) world.count(`seeds with ${kinds.join(', ')}`);
   return {
     seed,
     hash: trace.hash(),

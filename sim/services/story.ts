@@ -2,6 +2,7 @@
 import { keys } from '../../src/base/store-keys.ts';
 import { generationOfEpoch } from '../../src/cluster/complete-recovery.ts';
 import { asKnownRelease, type Definition, newDefinition } from '../../src/deploy/model/definition.ts';
+import { defaultTiming } from '../../src/deploy/model/task-rules.ts';
 import type { DeployRequest, SecretsChange, ServiceControl } from '../../src/deploy/service-api.ts';
 import type { Placement } from '../../src/ports/services.ts';
 import { sealSecret } from '../../src/services/secrets/seal.ts';
@@ -160,8 +161,9 @@ export function newRelease(world: World, name: string, label: string, hosts: Pla
     ...parts,
     ...access,
     ...(features.assets && access.domain && { assets: { '/assets': 'assets' } }),
-    ...(features.errors && pickVerdicts(random, access)),
+    ...(features.errors && pickVerdicts(random, access, features)),
     ...pickStateful(world, name, label),
+    ...(features.defaultTimes && { readyMs: defaultTiming.readyMs, soakMs: defaultTiming.soakMs }),
   });
   const { version, oneWay, quorum } = files.spec;
   const onlyOn = random.chance(0.4) ? random.pick(world.hosts).id : null;
@@ -268,6 +270,15 @@ function pickRequest(world: World, service: string, before: UserRequest | null):
   const definition = world.definition(service);
   const request = { service, by: 'user', isOperator: true };
   if (features.rollback && definition !== null && before === null) return { ...request, action: 'rollback' };
+  if ((features.watch || features.brokenMigration) && before === null) {
+    const release = newRelease(world, service, 'v3', everywhere, null);
+    return {
+      ...request,
+      action: 'deploy',
+      release: release.hash,
+      options: (features.watch && planErrors(world, release)) || {},
+    };
+  }
   if (features.secrets && random.chance(before === null ? 0.8 : 0.35)) {
     if (before?.action === 'secrets' && random.chance(0.2)) return { ...request, action: 'secrets' };
     return { ...request, action: 'secrets', password: newPassword(world.checker.requests.size, random.chance(0.25)) };
@@ -304,9 +315,9 @@ function pickRequest(world: World, service: string, before: UserRequest | null):
 }
 
 /** Decides whether the release fails requests, and returns the options that concern them. */
-function planErrors({ random, trace }: World, release: Release): DeployRequest['options'] {
+function planErrors({ random, trace, features }: World, release: Release): DeployRequest['options'] {
   const { name, version, soakMs, errors, watchMs } = release.spec;
-  if (release.flaw === null) Object.assign(release, pickFailing(random, release.spec));
+  if (release.flaw === null) Object.assign(release, pickFailing(random, release.spec, features));
   trace.line(`${name} ${version}: ${JSON.stringify({ failing: release.failing, soakMs, errors, watchMs })}`);
   const hasShare = isOverlapping(release) && random.chance(0.4);
   return {

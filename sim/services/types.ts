@@ -52,6 +52,8 @@ export type Moment =
   | 'healthy beside'
   | 'gets requests'
   | 'watched'
+  | 'watch rolls back'
+  | 'page broken'
   | 'job runs'
   | 'draining'
   | 'upload'
@@ -512,6 +514,8 @@ export interface Impact {
   whyFaulty(service: string, id?: string, except?: string): string | false;
   /** Like `whyFaulty`, but an abort or a revert of this deployment counts too. */
   whyDisturbed(service: string, id?: string): string | false;
+  /** Returns the suffix for a count, such as ' on one server after a fault'. */
+  describe(deployment: { service: string; id: string }): string;
 }
 
 export interface TrafficChecker {

@@ -113,7 +113,8 @@ export class SimWeb implements Web {
     if (world.copies === 'writable' && ownFlaw === 'crashes' && release.hash !== checker.committed)
       copies.spoil(release.hash, { isHidden: true, isFatal: false });
     const crashes = flaw === 'crashes' || portWanted;
-    const startMs = sched.now() <= (unit === 'web' ? 0 : 60) ? 0 : random.pick([5, 20, 50, 100, 100, 700]);
+    const startsMs = world.features.defaultTimes ? [20, 100, 700, 700, 2_500, 8_000] : [5, 20, 50, 100, 100, 700];
+    const startMs = sched.now() <= (unit === 'web' ? 0 : 60) ? 0 : random.pick(startsMs);
     // A process beside proves nothing until its host switches, so some fail only then.
     const waitMs = unit === 'web' ? 0 : random.pick([0, 400, 400, 1_500]);
     const lifeMs = startMs + waitMs + random.int(100, release.spec.soakMs + 700);

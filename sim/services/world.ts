@@ -52,6 +52,7 @@ import {
   required,
   type ScheduleChecker,
   type SecretChecker,
+  type SmokeChecker,
   type TrafficChecker,
   type World,
 } from './types.ts';
@@ -82,7 +83,7 @@ export class SimWorld implements World {
   readonly traffic: TrafficChecker;
   readonly overlap: OverlapChecker = new SimOverlapChecker(this);
   readonly assets = new SimAssetChecker(this);
-  readonly smoke = new SimSmokeChecker();
+  readonly smoke: SmokeChecker = new SimSmokeChecker(this);
   readonly errors: ErrorChecker;
   readonly members: QuorumChecker = new SimQuorumChecker(this);
   readonly oneWay: OneWayChecker = new SimOneWayChecker(this);
