@@ -21,8 +21,8 @@ export class SimTrafficChecker implements TrafficChecker {
   private readonly healthyReleases = new Set<string>();
   /** Since when the oldest request of each host waits. */
   private readonly waitsSinceMs = new Map<Instance, number>();
-  /** When such a request last had only a flawed trial in place to wait for. */
-  private readonly stuckAtMs = new Map<Instance, number>();
+  /** When such a request last had only a flawed trial to wait for. */
+  private readonly stuck = new Map<Instance, { why: string; atMs: number }>();
 
   constructor(world: World, seed: number) {
     this.world = world;
@@ -126,16 +126,12 @@ export class SimTrafficChecker implements TrafficChecker {
     if (proxy.site === null) world.violate('no failed request', `${name} does not know its domain`);
     const sinceMs = this.waitsSinceMs.get(instance) ?? nowMs;
     this.waitsSinceMs.set(instance, sinceMs);
-    const hosts = world.instancesOf(instance.service);
-    if (hosts.some(isStuckInPlace) && !hosts.some((one) => one.host.isUp && one.illness() === ''))
-      this.stuckAtMs.set(instance, nowMs);
+    const why = whyOnlyFlawedTrial(instance);
+    if (why) this.stuck.set(instance, { why, atMs: nowMs });
     if (nowMs - sinceMs <= waitMs) return;
-    const wasStuck = nowMs - (this.stuckAtMs.get(instance) ?? -Infinity) <= waitMs;
-    world.violate(
-      'no failed request',
-      `a request to ${name} has waited in vain`,
-      wasStuck && 'a flawed release in place uses up `ready`',
-    );
+    const stuck = this.stuck.get(instance);
+    const excuse = stuck !== undefined && nowMs - stuck.atMs <= waitMs && stuck.why;
+    world.violate('no failed request', `a request to ${name} has waited in vain`, excuse);
   }
 
   private deliver(instance: Instance, lastsMs: number, isForwarded: boolean): boolean {
@@ -165,9 +161,18 @@ export class SimTrafficChecker implements TrafficChecker {
 
 const keyOf = ({ name }: Instance, { release, password }: App): string => `${name} ${release.hash} ${password}`;
 
-/** The old process has ended, and the guard cannot tell this one from a slow start before the proxy gives up. */
-const isStuckInPlace = ({ app, checker }: Instance): boolean =>
-  checker.trial !== null && app?.unit === 'web' && app.flaw !== null && app.release.spec.readyMs > waitMs;
+/** Returns why no host serves, if a flawed trial may last until a deadline that is later than the proxy's. */
+function whyOnlyFlawedTrial({ world, service }: Instance): string | false {
+  const instances = world.instancesOf(service);
+  if (instances.some((one) => one.illness() === '')) return false;
+  for (const { app, checker, host } of instances) {
+    if (checker.trial === null || !app?.flaw) continue;
+    if (app.unit === 'web' && app.release.spec.readyMs > waitMs) return 'a flawed release in place uses up `ready`';
+    const isUnchecked = host.daemon === null || host.daemon.proc.frozenUntil > world.sched.now();
+    if (app.flaw === 'healthy, then failing' && isUnchecked) return 'a trial turns unhealthy without its daemon';
+  }
+  return false;
+}
 
 const hasDomain = ({ world, checker }: Instance): boolean =>
   world.releases.get(checker.committed)?.spec.domain !== undefined;

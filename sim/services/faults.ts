@@ -348,20 +348,37 @@ function featureAims({ features }: World): [Moment[], string[]][] {
   return found;
 }
 
-function pickFault(world: World): { name: string; aim: Moment[]; skips: number } {
+interface PlannedFault {
+  name: string;
+  aim: Moment[];
+  skips: number;
+  /** It outlasts the deadlines. Default: by chance. */
+  isLong?: boolean;
+}
+
+/** For the stories `watch` and `brokenMigration`. */
+function pickAimedFault({ random, features }: World, name: string): PlannedFault {
+  const isLong = random.chance(0.15);
+  if (random.chance(0.15)) return { name, aim: random.pick(aims), skips: 0, isLong };
+  if (features.brokenMigration) {
+    const moment = random.pick(['pages', 'job runs', 'page broken', 'page broken', 'page broken'] as const);
+    return { name, aim: [moment], skips: moment === 'job runs' ? 0 : random.pick([0, 0, 1, 6]), isLong };
+  }
+  if (random.chance(0.25))
+    return {
+      name: random.pick(['host off', 'daemon stopped', 'missing variable']),
+      aim: ['watched'],
+      skips: 0,
+      isLong: true,
+    };
+  return { name, aim: [random.pick(['commit', 'watched', 'watch rolls back'] as const)], skips: 0, isLong };
+}
+
+function pickFault(world: World): PlannedFault {
   const { random, hosts, features } = world;
   const special = featureAims(world);
   const name = random.pick(choices);
-  if (features.watch || features.brokenMigration) {
-    const moments: Moment[] = features.watch
-      ? ['commit', 'watched', 'watched', 'watch rolls back']
-      : ['pages', 'job runs', 'page broken', 'page broken'];
-    return {
-      name,
-      aim: random.chance(0.2) ? random.pick(aims) : [random.pick(moments)],
-      skips: features.watch ? 0 : random.pick([0, 0, 1, 6]),
-    };
-  }
+  if (features.watch || features.brokenMigration) return pickAimedFault(world, name);
   // No other host shows that the previous release serves.
   if (features.errors && hosts.length === 1 && random.chance(0.4))
     return { name: 'process killed', aim: ['hold'], skips: 0 };
@@ -403,19 +420,13 @@ export function planFaults(world: World): void {
   // Many promises about deployments and members hold only without faults.
   if ((features.domains || features.quorum > 0) && random.chance(features.domains ? 0.25 : 0.15)) return;
   for (let left = random.pick(hasParts ? [0, 1, 2, 2, 3, 3] : [0, 1, 1, 1, 2, 2, 2]); left > 0; left -= 1) {
-    const { name, aim, skips } = pickFault(world);
+    const { name, aim, skips, ...planned } = pickFault(world);
     const begin = faultNamed(name);
     let skipped = skips;
     // A few faults outlast the deadlines of the trial and of the leader.
-    const isLong = random.chance(
-      features.schedules
-        ? name === 'recovery'
-          ? 0.7
-          : 0.35
-        : features.quorum > 0 || features.watch || features.brokenMigration
-          ? 0.15
-          : 0.04,
-    );
+    const isLong =
+      planned.isLong ??
+      random.chance(features.schedules ? (name === 'recovery' ? 0.7 : 0.35) : features.quorum > 0 ? 0.15 : 0.04);
     const longestMs = name === 'no quorum' || name === 'host off' ? 200_000 : 75_000;
     const usualMs = name === 'dependency down' ? 25_000 : 5_000;
     const ms = isLong ? random.int(20_000, longestMs) : random.int(100, usualMs);

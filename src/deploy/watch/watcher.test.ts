@@ -292,6 +292,12 @@ describe('a watch that a fault has interrupted until its end', () => {
         for (const host of hosts.values()) host.online = !lasts;
       },
     ],
+    [
+      'no healthy process',
+      ({ hosts }, lasts) => {
+        for (const host of hosts.values()) host.broken = new Set(lasts ? ['2'] : []);
+      },
+    ],
   ];
   describe.each(faults)('with %s', (_, setFault) => {
     it.each([

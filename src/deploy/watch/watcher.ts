@@ -25,6 +25,7 @@ import { concurrency, isOnline, reportTimeoutMs, summaryOf } from '../hosts.ts';
 import { manageable, scopeOf } from '../model/adopted.ts';
 import { type Definition, findRelease } from '../model/definition.ts';
 import { breaksOlderReleases } from '../model/jobs.ts';
+import { summarisedWeb } from '../model/processes.ts';
 import type { DeployRequest } from '../service-api.ts';
 import { awaitsRetry, retries, type Watch } from './state.ts';
 import { type HostRequests, judgeRequests } from './verdict.ts';
@@ -108,7 +109,7 @@ export function createWatcher(
   /** The previous release's last hour by nodeId, from the record of the watched deployment. */
   let hours = { updateId: '', byHost: new Map<string, Outcomes | undefined>() };
 
-  /** Since when this leader has seen the watched release run, without an interruption. */
+  /** Since when this leader has seen the watched release healthy, without an interruption. */
   let unbroken: { updateId: string; epoch: number; sinceMs: number } | null = null;
 
   const startRollback = ({ previous: release, updateId }: Watch, verdict: Verdict): Promise<unknown> =>
@@ -202,9 +203,10 @@ export function createWatcher(
   const hasSeenEnough = (definition: Definition, watch: Watch, { members, epoch }: Snapshot): boolean => {
     const { updateId, release } = watch;
     const nowMs = clock.nowMs();
-    const runs = hostsRunning(definition, release, members).some(
-      (node) => summaryOf(node, service)?.state !== 'stopped',
-    );
+    // An unhealthy `web` gets no requests that it could fail.
+    const runs = hostsRunning(definition, release, members)
+      .map((node) => summaryOf(node, service))
+      .some((summary) => summary?.state === 'healthy' || summarisedWeb(summary) === 'healthy');
     if (!runs) unbroken = null;
     else if (unbroken?.updateId !== updateId || unbroken.epoch !== epoch || nowMs > nextMs + lateMs)
       unbroken = { updateId, epoch, sinceMs: nowMs };
