@@ -7,11 +7,10 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { basename, join } from 'node:path';
 import { promisify } from 'node:util';
-import { expect, onTestFinished } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 import { proposeBuild } from '../../src/project/propose-build.ts';
 import { nodeRelease } from '../hosts/support/mirror-files.ts';
 import { type BuildInput, type BuildOutcome, createBuildProgram } from '../support/build-program.ts';
-import { longer } from '../support/longer.ts';
 import { writeProject } from '../support/project.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 
@@ -93,7 +92,7 @@ function followAdvice(files: Files, { notes, error, log }: BuildOutcome): Files 
   return { ...files, [file]: files[file]?.replace(/}$/, `,${line}}`) ?? line };
 }
 
-longer.each([
+it.each([
   ['pnpm', '7.33.7', 'pnpm-lock.yaml', false],
   ['pnpm', '8.15.9', 'pnpm-lock.yaml', false],
   ['pnpm', '9.15.9', 'pnpm-lock.yaml', false],
@@ -132,7 +131,7 @@ longer.each([
     expect(readdirSync(join(locked.dir, '.claudecluster-node/lib/bun/bin'))).not.toContain('bunx.exe');
 });
 
-longer.each(['npm@10.9.2', 'pnpm@9.15.9', 'pnpm@11.24.0', 'yarn@1.22.22', 'yarn@4.19.0', 'bun@1.5.0'])(
+it.each(['npm@10.9.2', 'pnpm@9.15.9', 'pnpm@11.24.0', 'yarn@1.22.22', 'yarn@4.19.0', 'bun@1.5.0'])(
   "with %s, the project's own postinstall gets each new source without another installation",
   async (packageManager) => {
     const { build } = await startBuilds();
@@ -147,7 +146,7 @@ longer.each(['npm@10.9.2', 'pnpm@9.15.9', 'pnpm@11.24.0', 'yarn@1.22.22', 'yarn@
   },
 );
 
-longer.each(['pnpm@10.34.10', 'npm@12.2.3', 'bun@1.5.0'])(
+it.each(['pnpm@10.34.10', 'npm@12.2.3', 'bun@1.5.0'])(
   'a silent %s still has its skipped scripts named',
   async (pin) => {
     const { build } = await startBuilds();
@@ -156,7 +155,7 @@ longer.each(['pnpm@10.34.10', 'npm@12.2.3', 'bun@1.5.0'])(
   },
 );
 
-longer('a script that brings its own manager gets that one, and nothing else is fetched', async () => {
+it('a script that brings its own manager gets that one, and nothing else is fetched', async () => {
   const { build } = await startBuilds();
   const files = { ...project({}), 'pnpm-lock.yaml': "lockfileVersion: '9.0'" };
   for (const script of ['npx --yes pnpm@8.15.9 -v > seen', 'command -v pnpm || npm i -g pnpm@8.15.9\npnpm -v > seen']) {
@@ -169,7 +168,7 @@ longer('a script that brings its own manager gets that one, and nothing else is 
   expect(read(await build(files, { script }), 'seen')).toContain('corepack');
 });
 
-longer('a mirror without the manager fails only a build that has no other', async () => {
+it('a mirror without the manager fails only a build that has no other', async () => {
   const { build, mirror } = await startBuilds();
   mirror.hasManagers = false;
   const withNpm = await build(project({ packageManager: 'npm@10.9.2' }));

@@ -1,10 +1,9 @@
 /** Real requests decide about a release of Node-RED, whose health check passes while one of its flows throws. */
 import { rm } from 'node:fs/promises';
-import { expect } from 'vitest';
+import { expect, it } from 'vitest';
 import { useHosts } from '../hosts/support/cluster.ts';
 import { fetchFrom, localSite, proxyPackages } from '../hosts/support/domains.ts';
 import { underRequests } from '../hosts/support/errors.ts';
-import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { npmProject, typeIn } from './support/project.ts';
 
@@ -35,40 +34,31 @@ function flowsOf(version: string, throws: boolean): string {
   return JSON.stringify([{ id: 'main', type: 'tab' }, ...nodes.map((node) => ({ ...node, z: 'main', x: 0, y: 0 }))]);
 }
 
-longer(
-  'a flow that throws is rolled back on one host, and its fix is committed after a canary share',
-  async () => {
-    const project = await npmProject('npm init --yes && npm install --save-exact node-red@5.0.7');
-    project.write('claudecluster.yaml', manifest);
-    const deploy = (version: string, throws: boolean, ...flags: string[]): Promise<string> => {
-      project.write('flows.json', flowsOf(version, throws));
-      return typeIn(
-        at(0),
-        project,
-        ['claudecluster', 'deploy', '--version', version, '--yes', ...flags],
-        throws ? 4 : 0,
-      );
-    };
-    await deploy('1.0.0', false);
-    const site = await localSite(at(0), 'flows.test');
-    for (const host of hosts) await waitFor('the site', () => fetchFrom(host, site, '/healthz'), { timeoutMs: 60_000 });
+it('a flow that throws is rolled back on one host, and its fix is committed after a canary share', async () => {
+  const project = await npmProject('npm init --yes && npm install --save-exact node-red@5.0.7');
+  project.write('claudecluster.yaml', manifest);
+  const deploy = (version: string, throws: boolean, ...flags: string[]): Promise<string> => {
+    project.write('flows.json', flowsOf(version, throws));
+    return typeIn(at(0), project, ['claudecluster', 'deploy', '--version', version, '--yes', ...flags], throws ? 4 : 0);
+  };
+  await deploy('1.0.0', false);
+  const site = await localSite(at(0), 'flows.test');
+  for (const host of hosts) await waitFor('the site', () => fetchFrom(host, site, '/healthz'), { timeoutMs: 60_000 });
 
-    // A host needs a history of the previous release to tell a fifth of failures from chance.
-    await underRequests(fleet(), hosts, site, async () => {
-      const hasHistory = async () => /[1-9]\d{3} requests\/min/.test(await at(0).ok(['claudecluster', 'services']));
-      await waitFor('1,000 requests', hasHistory, { timeoutMs: 120_000, everyMs: 3_000 });
-    });
-    const bad = await underRequests(fleet(), hosts, site, async () => {
-      expect(await deploy('2.0.0', true)).toMatch(/failed: \d+ of \d+ requests got 5xx[\s\S]*never served 2\.0\.0/);
-    });
-    expect(Object.keys(bad.answers).filter((answer) => answer.endsWith('2.0.0'))).toHaveLength(1);
+  // A host needs a history of the previous release to tell a fifth of failures from chance.
+  await underRequests(fleet(), hosts, site, async () => {
+    const hasHistory = async () => /[1-9]\d{3} requests\/min/.test(await at(0).ok(['claudecluster', 'services']));
+    await waitFor('1,000 requests', hasHistory, { timeoutMs: 120_000, everyMs: 3_000 });
+  });
+  const bad = await underRequests(fleet(), hosts, site, async () => {
+    expect(await deploy('2.0.0', true)).toMatch(/failed: \d+ of \d+ requests got 5xx[\s\S]*never served 2\.0\.0/);
+  });
+  expect(Object.keys(bad.answers).filter((answer) => answer.endsWith('2.0.0'))).toHaveLength(1);
 
-    const good = await underRequests(fleet(), hosts, site, async () => {
-      expect(await deploy('2.0.1', false, '--canary-share', '10%', '--canary-for', '10s')).toMatch(/2\.0\.1 +10 %/);
-    });
-    expect(good.failures).toEqual([]);
-    await typeIn(at(0), project, ['claudecluster', 'services']);
-    await rm(project.dir, { recursive: true, force: true });
-  },
-  900_000,
-);
+  const good = await underRequests(fleet(), hosts, site, async () => {
+    expect(await deploy('2.0.1', false, '--canary-share', '10%', '--canary-for', '10s')).toMatch(/2\.0\.1 +10 %/);
+  });
+  expect(good.failures).toEqual([]);
+  await typeIn(at(0), project, ['claudecluster', 'services']);
+  await rm(project.dir, { recursive: true, force: true });
+}, 900_000);

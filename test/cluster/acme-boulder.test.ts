@@ -7,7 +7,6 @@ import { dayMs } from '../../src/deploy/domains/certificates/plan-certificate.ts
 import { type Behaviour, refusal, startBoulder } from '../support/boulder.ts';
 import { certificateCluster } from '../support/certificate-leader.ts';
 import { fakeCertificatePorts } from '../support/fake-certificates.ts';
-import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 
 const domain = 'shop.example';
@@ -56,7 +55,7 @@ it('a slow validation is started once, and a slow signature is awaited as the CA
   expect(sinceFinalize.filter((ms) => ms > 0)).toEqual([3_000, 6_000]);
 });
 
-longer.each(['key', 'order', 'authorization', 'challenge', 'finalize', 'recheck', 'certificate'])(
+it.each(['key', 'order', 'authorization', 'challenge', 'finalize', 'recheck', 'certificate'])(
   'the first order succeeds although the replica for "%s" lags',
   async (resource) => {
     const { attempt, orders } = await start({ lagMs: { [resource]: 1_500 } });
@@ -69,7 +68,7 @@ it('an order that still looks ready is not finalized again, which would fail it'
   expect([await attempt(), statusesOf('finalize')]).toEqual([undefined, [200]]);
 });
 
-longer('an order whose finalization got no answer is left alone until the replicas have it', async () => {
+it('an order whose finalization got no answer is left alone until the replicas have it', async () => {
   const { attempt, statusesOf } = await start({ loses: 'finalize', lagMs: { order: 5_000, finalize: 5_000 } });
   expect(await attempt()).toMatchObject({ refusals: 0 });
   expect([await attempt(2_000), statusesOf('finalize')]).toEqual([undefined, [200]]);
@@ -81,7 +80,7 @@ it('a challenge that is answered again after a lost answer gets 409, and the ord
   expect([await attempt(2_000), statusesOf('challenge')]).toEqual([undefined, [200, 409]]);
 });
 
-longer('an order outlasts the polling, and is replaced once the CA has forgotten it', async () => {
+it('an order outlasts the polling, and is replaced once the CA has forgotten it', async () => {
   const behaviour = { signingMs: Infinity };
   const { attempt, orders } = await start(behaviour);
   expect(await attempt()).toMatchObject({ refusals: 0, seen: 'the CA has not completed the order yet' });
@@ -90,7 +89,7 @@ longer('an order outlasts the polling, and is replaced once the CA has forgotten
   expect([await attempt(120_000), orders.length]).toEqual([undefined, 2]);
 });
 
-longer.each([
+it.each([
   ['connection', 'port 80'],
   ['caa', 'CAA records'],
 ])('a validation that fails with "%s" shows that reason, even if it arrives late', async (failsWith, advice) => {
@@ -99,7 +98,7 @@ longer.each([
   expect(await attempt()).toMatchObject({ refusals: 1, seen, next });
 });
 
-longer('a renewal with an expired nonce and a lost answer reuses its order and the authorization', async () => {
+it('a renewal with an expired nonce and a lost answer reuses its order and the authorization', async () => {
   const behaviour: Behaviour = {};
   const { attempt, renew, statusesOf, orders, nonces } = await start(behaviour);
   await attempt();
@@ -112,7 +111,7 @@ longer('a renewal with an expired nonce and a lost answer reuses its order and t
   expect(orders.map(({ replaces }) => replaces)).toEqual([undefined, expect.any(String)]);
 });
 
-longer('a contact address that the CA refuses does not prevent the account', async () => {
+it('a contact address that the CA refuses does not prevent the account', async () => {
   const { attempt } = await start({}, 'ops@example.com');
   expect(await attempt()).toBeUndefined();
 });

@@ -14,7 +14,6 @@ import { supervisorPaths } from '../../src/supervisor/services/layout.ts';
 import { type Application, application, type Client, clientOf, eventually } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
 import { hostsOfDomain } from '../support/domains.ts';
-import { longer } from '../support/longer.ts';
 
 let cluster: DevCluster;
 let client: Client;
@@ -54,12 +53,12 @@ it('the scripts of the previous release are still served after a deployment', as
   expect(await loadAll(1, 2)).toEqual(['v2', 'v1', 'v2']);
 });
 
-longer('a rollback restores the assets without a hash, and keeps the newer scripts', async () => {
+it('a rollback restores the assets without a hash, and keeps the newer scripts', async () => {
   await client.run(['rollback', 'shop', '--yes']);
   expect(await loadAll(1, 2)).toEqual(['v1', 'v1', 'v2']);
 });
 
-longer("the scripts of both releases are served during a canary's share", async () => {
+it("the scripts of both releases are served during a canary's share", async () => {
   const id = (await client.deploy(release(3), 0, ['--canary-share', '1%', '--detach'])).updateId ?? '';
   const instance = { base: join(paths().services, 'shop'), bootId: readBootId() };
   await eventually('the share', () => readLiveShare(instance) !== null);
@@ -68,33 +67,28 @@ longer("the scripts of both releases are served during a canary's share", async 
   for (const command of ['resume', 'watch']) await client.run(['updates', command, id]);
 });
 
-longer(
-  'assets outlive their pruned release',
-  async () => {
-    const { services } = paths();
-    const oldest = readKeptAssets(assetsRoot(services), 'shop').at(-1)?.release ?? expect.unreachable();
-    for (let major = 4; existsSync(join(services, 'shop/releases', oldest)); major++)
-      await client.deploy(release(major));
-    expect((await loadAll(1, 2)).slice(1)).toEqual(['v1', 'v2']);
-  },
-  300_000,
-);
+it('assets outlive their pruned release', async () => {
+  const { services } = paths();
+  const oldest = readKeptAssets(assetsRoot(services), 'shop').at(-1)?.release ?? expect.unreachable();
+  for (let major = 4; existsSync(join(services, 'shop/releases', oldest)); major++) await client.deploy(release(major));
+  expect((await loadAll(1, 2)).slice(1)).toEqual(['v1', 'v2']);
+}, 300_000);
 
-longer('maintenance covers assets', async () => {
+it('maintenance covers assets', async () => {
   await client.run(['maintenance', 'on', 'shop']);
   await eventually('the maintenance page', async () => (await load(scriptOf(1))) === 503);
   await client.run(['maintenance', 'off', 'shop']);
   await eventually('the script', async () => (await load(scriptOf(1))) === 'v1');
 });
 
-longer('a killed assets server starts again', async () => {
+it('a killed assets server starts again', async () => {
   const [pid = Number.NaN] = servers();
   process.kill(pid, 'SIGKILL');
   await eventually('another server', () => servers().some((one) => one !== pid));
   await eventually('the script', async () => (await load(scriptOf(1))) === 'v1');
 });
 
-longer('the assets and their server go with the service', async () => {
+it('the assets and their server go with the service', async () => {
   await client.run(['services', 'remove', 'shop', '--yes']);
   await eventually('their removal', () => !keepsAssets(assetsRoot(paths().services)) && servers().length === 0);
 });

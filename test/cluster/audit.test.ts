@@ -4,14 +4,13 @@
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect } from 'vitest';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 import { auditFiles } from '../../src/agent/audit/files.ts';
 import type { AuditLine } from '../../src/agent/audit/line.ts';
 import { issueInto, loadCa } from '../../src/api/pem-files.ts';
 import { makeBuild } from '../support/builds.ts';
 import { type CliResult, cli } from '../support/cli.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
-import { longer } from '../support/longer.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
 
@@ -54,38 +53,34 @@ async function viewer(): Promise<string> {
   return file;
 }
 
-longer(
-  'the audit log records an update and a denied viewer, and verification detects a modified line',
-  async () => {
-    const { dir, version } = await makeBuild({ to: join(work, 'next'), note: 'next' });
-    expect((await cluster.cli(['update', dir, '--yes', '--json'])).code).toBe(0);
-    const refused = await cli(['releases', 'quarantine', version.buildHash], { config: await viewer() });
-    expect(refused.stderr).toContain('viewer tv may not call');
+it('the audit log records an update and a denied viewer, and verification detects a modified line', async () => {
+  const { dir, version } = await makeBuild({ to: join(work, 'next'), note: 'next' });
+  expect((await cluster.cli(['update', dir, '--yes', '--json'])).code).toBe(0);
+  const refused = await cli(['releases', 'quarantine', version.buildHash], { config: await viewer() });
+  expect(refused.stderr).toContain('viewer tv may not call');
 
-    const all = await Promise.all(['n1', 'n2', 'n3'].map(linesOf));
-    const what = expect.stringContaining(version.buildHash);
-    for (const outcome of ['begun', 'done']) {
-      const start = { who: 'operator/operator', method: 'StartUpdate', what, outcome };
-      expect(all.flat()).toContainEqual(expect.objectContaining(start));
-    }
-    expect(all[0]).toContainEqual(
-      expect.objectContaining({ who: 'viewer/tv', method: 'SetQuarantine', outcome: 'denied' }),
-    );
-    const activated = (lines: AuditLine[]): boolean =>
-      lines.some(({ who, what }) => who.startsWith('node/') && what.includes('node activate'));
-    expect([...all, await linesOf('w1')].map(activated)).toEqual([true, true, true, true]);
+  const all = await Promise.all(['n1', 'n2', 'n3'].map(linesOf));
+  const what = expect.stringContaining(version.buildHash);
+  for (const outcome of ['begun', 'done']) {
+    const start = { who: 'operator/operator', method: 'StartUpdate', what, outcome };
+    expect(all.flat()).toContainEqual(expect.objectContaining(start));
+  }
+  expect(all[0]).toContainEqual(
+    expect.objectContaining({ who: 'viewer/tv', method: 'SetQuarantine', outcome: 'denied' }),
+  );
+  const activated = (lines: AuditLine[]): boolean =>
+    lines.some(({ who, what }) => who.startsWith('node/') && what.includes('node activate'));
+  expect([...all, await linesOf('w1')].map(activated)).toEqual([true, true, true, true]);
 
-    // A worker has no store: a voter keeps its last lines for it.
-    await Promise.all([verified('n1'), verified('w1')]);
+  // A worker has no store: a voter keeps its last lines for it.
+  await Promise.all([verified('n1'), verified('w1')]);
 
-    const [file] = await auditFiles(join(baseOf('n1'), 'data', 'audit'));
-    const path = file?.path ?? '';
-    const text = readFileSync(path, 'utf8');
-    const number = text.split('\n').findIndex((line) => line.includes('viewer/tv')) + 1;
-    writeFileSync(path, text.replace('viewer/tv', 'viewer/ann'));
-    const { code, stdout } = await audit('n1', 'verify');
-    expect(code).toBe(5);
-    expect(stdout).toContain(`${path}:${number}: line ${number} `);
-  },
-  600_000,
-);
+  const [file] = await auditFiles(join(baseOf('n1'), 'data', 'audit'));
+  const path = file?.path ?? '';
+  const text = readFileSync(path, 'utf8');
+  const number = text.split('\n').findIndex((line) => line.includes('viewer/tv')) + 1;
+  writeFileSync(path, text.replace('viewer/tv', 'viewer/ann'));
+  const { code, stdout } = await audit('n1', 'verify');
+  expect(code).toBe(5);
+  expect(stdout).toContain(`${path}:${number}: line ${number} `);
+}, 600_000);

@@ -13,7 +13,6 @@ import { nodeVersions, startMirror } from '../hosts/support/mirror.ts';
 import { type Application, type Client, clientOf, eventually, get } from '../support/applications.ts';
 import { dist, spawnCli } from '../support/cli.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
-import { longer } from '../support/longer.ts';
 import { writeProject } from '../support/project.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 
@@ -84,7 +83,7 @@ it('a host builds the source with live output, and another copy of the same sour
   expect(takeBuilds()).toBe(1);
 });
 
-longer('--rebuild makes a new release, which is reused from then on', async () => {
+it('--rebuild makes a new release, which is reused from then on', async () => {
   const rebuilt = await client.deploy(shop('1'), 0, ['--rebuild']);
   expect(rebuilt).toMatchObject({ outcome: 'committed', build: { state: 'built', nodeId: voter } });
   expect(await pages('1')).toEqual(['2 first-token none']);
@@ -92,7 +91,7 @@ longer('--rebuild makes a new release, which is reused from then on', async () =
   expect(takeBuilds()).toBe(1);
 });
 
-longer('a changed build secret causes a build, and another secret neither does nor reaches it', async () => {
+it('a changed build secret causes a build, and another secret neither does nor reaches it', async () => {
   await setSecret('OTHER', 'other-token');
   expect(await client.deploy(shop('1'))).toMatchObject({ build: { state: 'reused' } });
   await setSecret('TOKEN', 'second-token');
@@ -101,7 +100,7 @@ longer('a changed build secret causes a build, and another secret neither does n
   expect([await pages('1'), takeBuilds()]).toEqual([['3 second-token none'], 1]);
 });
 
-longer('--dry-run builds, and --plan deploys that release', async () => {
+it('--dry-run builds, and --plan deploys that release', async () => {
   const args = ['deploy', shop('2').path, '--version', '2', '--json'];
   const plan = (await client.run([...args, '--dry-run'])).json.at(-1) as DeployPlan;
   expect([await pages('1'), takeBuilds()]).toEqual([['3 second-token none'], 1]);
@@ -110,7 +109,7 @@ longer('--dry-run builds, and --plan deploys that release', async () => {
   expect([await pages('2'), takeBuilds()]).toEqual([['4 second-token none'], 0]);
 });
 
-longer.each([
+it.each([
   ['fails', { build: 'echo "no luck with $TOKEN"\nfalse\necho unreached' }, /"evidence":\["no luck with \W+"\]/],
   ['hangs', { build: 'sleep 600', buildTimeout: '1s' }, /buildTimeout/],
   ['makes no output', { build: 'true' }, /dist does not exist/],
@@ -122,7 +121,7 @@ longer.each([
   expect(await client.show('shop')).toMatchObject({ releases: before.releases, deployments: before.deployments });
 });
 
-longer('Ctrl-C ends the build', async () => {
+it('Ctrl-C ends the build', async () => {
   const pidFile = join(work, 'pid');
   const { path } = shop('3', { build: `sleep 600 &\necho $! > ${pidFile}\necho started\nwait` });
   const child = spawnCli(['deploy', path, '--yes'], { config: cluster.config });
@@ -139,21 +138,21 @@ longer('Ctrl-C ends the build', async () => {
   await eventually("the build's process to end", () => !existsSync(proc));
 });
 
-longer('a built release that fails on trial stays blocked for the same source', async () => {
+it('a built release that fails on trial stays blocked for the same source', async () => {
   const broken = shop('4', {}, { 'server.js': 'process.exit(1);' });
   const { target } = await client.deploy(broken, 4);
   expect(await client.deploy(broken, 3)).toMatchObject({ outcome: 'refused', target });
   expect([await pages('2'), takeBuilds()]).toEqual([['4 second-token none'], 1]);
 });
 
-longer('a new host and a rollback never build', async () => {
+it('a new host and a rollback never build', async () => {
   await client.run(['nodes', 'label', worker, 'tier=web']);
   expect(await pages('2', [voter, worker])).toEqual(Array(2).fill('4 second-token none'));
   await client.run(['rollback', 'shop', '--yes']);
   expect([await pages('1', [voter, worker]), takeBuilds()]).toEqual([Array(2).fill('3 second-token none'), 0]);
 });
 
-longer("MCP's deploy tool builds once, and reports a failed build with its last lines", async () => {
+it("MCP's deploy tool builds once, and reports a failed build with its last lines", async () => {
   const mcp = new McpClient({ name: 'test', version: '1' });
   const env = { PATH: process.env.PATH ?? '', CLAUDECLUSTER_CONFIG: cluster.config, XDG_CONFIG_HOME: work };
   await mcp.connect(
@@ -175,58 +174,55 @@ longer("MCP's deploy tool builds once, and reports a failed build with its last 
   expect([await pages('5', [voter, worker]), takeBuilds()]).toEqual([Array(2).fill('6 second-token none'), 1]);
 });
 
-longer(
-  "a workspace's package runs in its directory with the commit of its build, and an empty commit unblocks nothing",
-  async () => {
-    const gate = join(work, 'gate');
-    const build = `test -e ${gate}\nnpm install --offline --no-audit\necho $CLAUDECLUSTER_COMMIT > page`;
-    const fields = {
-      name: 'api',
-      runtime: 'none',
-      build,
-      run: 'node server.js',
-      port: 3001,
-      hosts: [voter],
-      soak: '200ms',
-    };
-    const top = writeProject(work, {
-      'package.json': '{"workspaces":["apps/*"]}',
-      'apps/words/package.json': '{"name":"words","version":"1.0.0"}',
-      'apps/words/index.js': '',
-      'apps/api/package.json': '{"dependencies":{"words":"*"}}',
-      'apps/api/server.js': `require('words'); ${server}`,
-      'apps/api/claudecluster.yaml': stringify({
-        ...fields,
-        data: ['db'],
-        writable: ['tmp'],
-        releaseCommand: 'touch db/a',
-      }),
-    });
-    const commit = (): string => {
-      const line = 'git init -q; git add .; git -c user.name=a -c user.email=a@a.test commit --allow-empty -qma';
-      return execFileSync('sh', ['-ec', `${line}; git rev-parse HEAD`], { cwd: top, encoding: 'utf8' });
-    };
-    const deploy = (code: number) => client.run(['deploy', join(top, 'apps/api'), '--yes'], code);
-    commit();
-    // The host keeps this source, although its build fails.
-    await deploy(3);
-    writeFileSync(gate, '');
-    const built = commit();
-    await deploy(0);
-    commit();
-    expect((await deploy(0)).stderr).toContain('Reusing release');
-    const probe = 'touch tmp/a; ls db/; cat page; printenv CLAUDECLUSTER_COMMIT';
-    expect((await client.run(['run', 'api', '--', 'sh', '-ec', probe])).stdout).toBe(`a\n${built}${built}`);
-    writeFileSync(join(top, 'apps/words/index.js'), 'process.exit(1);');
-    commit();
-    await deploy(4);
-    commit();
-    const { stdout, stderr } = await deploy(3);
-    expect(stdout + stderr).toContain('blocked');
-  },
-);
+it("a workspace's package runs in its directory with the commit of its build, and an empty commit unblocks nothing", async () => {
+  const gate = join(work, 'gate');
+  const build = `test -e ${gate}\nnpm install --offline --no-audit\necho $CLAUDECLUSTER_COMMIT > page`;
+  const fields = {
+    name: 'api',
+    runtime: 'none',
+    build,
+    run: 'node server.js',
+    port: 3001,
+    hosts: [voter],
+    soak: '200ms',
+  };
+  const top = writeProject(work, {
+    'package.json': '{"workspaces":["apps/*"]}',
+    'apps/words/package.json': '{"name":"words","version":"1.0.0"}',
+    'apps/words/index.js': '',
+    'apps/api/package.json': '{"dependencies":{"words":"*"}}',
+    'apps/api/server.js': `require('words'); ${server}`,
+    'apps/api/claudecluster.yaml': stringify({
+      ...fields,
+      data: ['db'],
+      writable: ['tmp'],
+      releaseCommand: 'touch db/a',
+    }),
+  });
+  const commit = (): string => {
+    const line = 'git init -q; git add .; git -c user.name=a -c user.email=a@a.test commit --allow-empty -qma';
+    return execFileSync('sh', ['-ec', `${line}; git rev-parse HEAD`], { cwd: top, encoding: 'utf8' });
+  };
+  const deploy = (code: number) => client.run(['deploy', join(top, 'apps/api'), '--yes'], code);
+  commit();
+  // The host keeps this source, although its build fails.
+  await deploy(3);
+  writeFileSync(gate, '');
+  const built = commit();
+  await deploy(0);
+  commit();
+  expect((await deploy(0)).stderr).toContain('Reusing release');
+  const probe = 'touch tmp/a; ls db/; cat page; printenv CLAUDECLUSTER_COMMIT';
+  expect((await client.run(['run', 'api', '--', 'sh', '-ec', probe])).stdout).toBe(`a\n${built}${built}`);
+  writeFileSync(join(top, 'apps/words/index.js'), 'process.exit(1);');
+  commit();
+  await deploy(4);
+  commit();
+  const { stdout, stderr } = await deploy(3);
+  expect(stdout + stderr).toContain('blocked');
+});
 
-longer('the release has the Node.js that .nvmrc names, and a rollback restores it', async () => {
+it('the release has the Node.js that .nvmrc names, and a rollback restores it', async () => {
   const mirror = await startMirror({ node: [22, 24] });
   onTestFinished(() => mirror.stop());
   const files = { 'server.js': server.replace("require('node:fs').readFileSync('page')", 'process.versions.node') };

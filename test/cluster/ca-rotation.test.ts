@@ -3,10 +3,9 @@
  */
 import { copyFileSync, cpSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { nodePaths } from '../../src/base/paths.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
-import { longer } from '../support/longer.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
 
@@ -28,26 +27,22 @@ const allHealthy = (): Promise<unknown> =>
   });
 
 describe('a cluster created by an older build', () => {
-  longer(
-    'rotates the node and etcd CAs, and then refuses the old certificates',
-    async () => {
-      expect((await cluster.cli(['dev', 'down', '--dir', cluster.dir])).code).toBe(0);
-      for (const { base } of cluster.nodes) {
-        for (const file of ['trust.json', 'issuing.json']) rmSync(join(nodePaths(base).data, file));
-      }
-      const up = await cluster.cli(['dev', 'up', '--dir', cluster.dir, '--detach']);
-      expect(up.code, up.stderr).toBe(0);
-      cpSync(join(cluster.dir, 'tls'), join(work, 'tls'), { recursive: true });
-      copyFileSync(cluster.config, join(work, 'config.yaml'));
+  it('rotates the node and etcd CAs, and then refuses the old certificates', async () => {
+    expect((await cluster.cli(['dev', 'down', '--dir', cluster.dir])).code).toBe(0);
+    for (const { base } of cluster.nodes) {
+      for (const file of ['trust.json', 'issuing.json']) rmSync(join(nodePaths(base).data, file));
+    }
+    const up = await cluster.cli(['dev', 'up', '--dir', cluster.dir, '--detach']);
+    expect(up.code, up.stderr).toBe(0);
+    cpSync(join(cluster.dir, 'tls'), join(work, 'tls'), { recursive: true });
+    copyFileSync(cluster.config, join(work, 'config.yaml'));
 
-      const first = await cluster.cli(['ca', 'rotate', '--root-key', join(work, 'root.key')]);
-      expect(first.code, first.stderr + cluster.logs(10)).toBe(0);
-      const rest = await cluster.cli(['ca', 'rotate', '--continue']);
-      expect([rest.code, rest.stdout], rest.stderr + cluster.logs(10)).toEqual([0, expect.stringContaining('new CAs')]);
-      await allHealthy();
-      const stolen = await cluster.cli(['status'], { config: join(work, 'config.yaml') });
-      expect(stolen.code, stolen.stdout).not.toBe(0);
-    },
-    400_000,
-  );
+    const first = await cluster.cli(['ca', 'rotate', '--root-key', join(work, 'root.key')]);
+    expect(first.code, first.stderr + cluster.logs(10)).toBe(0);
+    const rest = await cluster.cli(['ca', 'rotate', '--continue']);
+    expect([rest.code, rest.stdout], rest.stderr + cluster.logs(10)).toEqual([0, expect.stringContaining('new CAs')]);
+    await allHealthy();
+    const stolen = await cluster.cli(['status'], { config: join(work, 'config.yaml') });
+    expect(stolen.code, stolen.stdout).not.toBe(0);
+  }, 400_000);
 });

@@ -12,7 +12,6 @@ import { etcdTlsPaths, loadNodeConfig } from '../../src/config/node.ts';
 import { etcdSerialsOf } from '../../src/daemon/certificates/etcd-revoked.ts';
 import type { Store } from '../../src/ports/store.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
-import { longer } from '../support/longer.ts';
 import { hasOwnEtcd, itWithOwnEtcd } from '../support/own-etcd.ts';
 import { daemonOf, etcdOf, killHard } from '../support/processes.ts';
 import { tempDir } from '../support/temp.ts';
@@ -41,7 +40,7 @@ const allHealthy = async (): Promise<boolean> => {
   return group.healthyVoters === 3;
 };
 
-longer('every node renews its certificates before they expire, without a restart or a lost write', async () => {
+it('every node renews its certificates before they expire, without a restart or a lost write', async () => {
   const all = async () => (await expiryTimes()).every(Number.isFinite);
   await waitFor('every node to be seen', all, { timeoutMs: 30_000 });
   const [before, first] = [processes(), await expiryTimes()];

@@ -13,7 +13,6 @@ import { verifyRelease } from '../../src/release/verify.ts';
 import { type BuildOptions, makeBuild, readVersion } from '../support/builds.ts';
 import { type CliResult, dist } from '../support/cli.ts';
 import { type DevCluster, type DevNode, startDevCluster } from '../support/dev-cluster.ts';
-import { longer } from '../support/longer.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
 
@@ -99,7 +98,7 @@ describe('a build that truncates guard.js beside it and exits', () => {
 });
 
 describe('a known-good release that is damaged during a trial', () => {
-  longer('runs marked as damaged if no other release was committed, and is repaired automatically', async () => {
+  it('runs marked as damaged if no other release was committed, and is repaired automatically', async () => {
     const good = readVersion(dist).buildHash;
     const { dir } = await build('crash');
     const node = await damageDuringTrial(dir, (on, knownGood) => {
@@ -111,7 +110,7 @@ describe('a known-good release that is damaged during a trial', () => {
     expect(readInstalled(node.base)).toBe(good);
   });
 
-  longer('is replaced by another committed release, then repaired, and the node is updated to it again', async () => {
+  it('is replaced by another committed release, then repaired, and the node is updated to it again', async () => {
     const before = readVersion(dist).buildHash;
     const second = await build();
     expect(outcomeOf(await update(second.dir))).toBe('committed');
@@ -133,7 +132,7 @@ describe('a known-good release that is damaged during a trial', () => {
 });
 
 describe('a committed release with a damaged entry point', () => {
-  longer('is replaced by the previous release, then repaired, and the node is updated to it again', async () => {
+  it('is replaced by the previous release, then repaired, and the node is updated to it again', async () => {
     const node = await follower();
     const [damaged = '', before = ''] = committedHere(node.base);
     expect(readInstalled(node.base)).toBe(damaged);

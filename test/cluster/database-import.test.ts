@@ -3,12 +3,11 @@ import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect } from 'vitest';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 import { type Server, startServer } from '../../src/sandbox/postgres/server.ts';
 import { clientVariables } from '../../src/services/postgres.ts';
 import { application, type Client, clientOf, eventually } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
-import { longer } from '../support/longer.ts';
 import { psql, unqualifiedNames } from '../support/postgres.ts';
 import { tempDir } from '../support/temp.ts';
 
@@ -43,7 +42,7 @@ async function importDump(dump: string, code: number, ...flags: string[]): Promi
   return code === 0 ? stdout : stderr;
 }
 
-longer("a superuser's command runs after a first deployment has failed in its trial or its migration", async () => {
+it("a superuser's command runs after a first deployment has failed in its trial or its migration", async () => {
   const deploy = (version: string, fields: object, code = 0) =>
     client.deploy(application('node', version, { manifest: { database: 'postgres', ...fields } }), code);
   const asSuperuser = (text: string) => client.run(['run', 'shop', '--', 'psql', '-U', 'postgres', '-c', text]);
@@ -58,7 +57,7 @@ longer("a superuser's command runs after a first deployment has failed in its tr
 const orders = 'CREATE TABLE orders AS SELECT generate_series(1, 5000) AS id;';
 const needsExtension = `${orders} CREATE EXTENSION ltree; CREATE TABLE paths (path ltree)`;
 
-longer('an import that is refused or fails leaves the old tables, and nothing else', async () => {
+it('an import that is refused or fails leaves the old tables, and nothing else', async () => {
   const dump = dumpOf(orders);
   expect(await importDump(dump, 3)).toContain('claudecluster stop shop');
   await client.run(['stop', 'shop', '--yes']);
@@ -74,7 +73,7 @@ longer('an import that is refused or fails leaves the old tables, and nothing el
   expect([sql('TABLE old'), leftovers()]).toEqual(['42', '']);
 });
 
-longer('an import whose client is killed leaves the old tables, and nothing else', async () => {
+it('an import whose client is killed leaves the old tables, and nothing else', async () => {
   const hangs = "CREATE MATERIALIZED VIEW v AS SELECT pg_sleep(600 * (current_user = 'app')::int)::text";
   writeFileSync(file, dumpOf(orders + hangs), 'latin1');
   const argv = [join(cluster.nodes[0]?.base ?? '', 'dist/index.js'), 'database', 'import', 'shop', '-', '--yes'];
@@ -90,7 +89,7 @@ longer('an import whose client is killed leaves the old tables, and nothing else
   expect(sql('TABLE old')).toBe('42');
 });
 
-longer("a provider's dump imports, app can migrate it, and the old database stays", async () => {
+it("a provider's dump imports, app can migrate it, and the old database stays", async () => {
   const dump =
     dumpOf(`CREATE ROLE u123; CREATE ROLE anon; CREATE ROLE authenticated; ALTER DATABASE hosted OWNER TO u123;
     CREATE SCHEMA heroku_ext; CREATE EXTENSION pg_stat_statements SCHEMA heroku_ext; CREATE EXTENSION postgres_fdw;
@@ -119,7 +118,7 @@ longer("a provider's dump imports, app can migrate it, and the old database stay
   await client.run(['run', 'shop', '--', 'dropdb', replaced]);
 });
 
-longer('--skip-failed imports the rest, and doubles no row', async () => {
+it('--skip-failed imports the rest, and doubles no row', async () => {
   const refusesOne = `CREATE FUNCTION f(int) RETURNS int IMMUTABLE RETURN 1 / ($1 = 1 OR current_user <> 'app')::int;
     CREATE TABLE few (n int, m int GENERATED ALWAYS AS (f(n)) STORED); INSERT INTO few VALUES (1), (2);`;
   const output = await importDump(

@@ -4,10 +4,9 @@ import { once } from 'node:events';
 import { existsSync, readFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, onTestFinished } from 'vitest';
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { type Application, application, type Client, clientOf, eventually } from '../support/applications.ts';
 import { type DevCluster, type DevNode, startDevCluster } from '../support/dev-cluster.ts';
-import { longer } from '../support/longer.ts';
 import { tempDir } from '../support/temp.ts';
 
 let cluster: DevCluster;
@@ -37,7 +36,7 @@ const files = (): string => join(home.base, 'service-state/shop/.claudecluster-p
 const lock = (): string => join(files(), 'postmaster.pid');
 const serverPid = (): number => (existsSync(lock()) ? Number.parseInt(readFileSync(lock(), 'utf8'), 10) : 0);
 
-longer('a release without the line gets the database only after a commit with it', async () => {
+it('a release without the line gets the database only after a commit with it', async () => {
   await client.deploy(shop('1.0.0'));
   await client.deploy(shop('1.1.0', { ...fields, run: 'false' }), 4);
   const pid = serverPid();
@@ -48,14 +47,14 @@ longer('a release without the line gets the database only after a commit with it
   expect([await shell('echo $DATABASE_URL'), serverPid()]).toEqual([expect.stringMatching(/^postgresql:/), pid]);
 });
 
-longer('a move and a second host are refused', async () => {
+it('a move and a second host are refused', async () => {
   for (const hosts of [[other.nodeId], [home.nodeId, other.nodeId]]) {
     const { stdout, stderr } = await cluster.cli(['deploy', shop('3.0.0', { ...fields, hosts }).path, '--yes']);
     expect(stdout + stderr).toContain(hosts.length === 1 ? 'away from its database' : 'Patroni');
   }
 });
 
-longer('logs, jobs and reports mask the password', async () => {
+it('logs, jobs and reports mask the password', async () => {
   const { password } = new URL(await shell('echo $DATABASE_URL'));
   const print = ['printenv', 'DATABASE_URL', 'JDBC_DATABASE_URL'];
   const failed = await cluster.cli([
@@ -69,7 +68,7 @@ longer('logs, jobs and reports mask the password', async () => {
   }
 });
 
-longer('the database restarts after a crash, and its port is never free', async () => {
+it('the database restarts after a crash, and its port is never free', async () => {
   const url = await shell('echo $DATABASE_URL');
   const pid = serverPid();
   expect(pid).toBeGreaterThan(1);
@@ -83,7 +82,7 @@ longer('the database restarts after a crash, and its port is never free', async 
   expect([await shell('echo $DATABASE_URL'), await kept()]).toEqual([url, '42']);
 });
 
-longer('a removal stops the database, and its files return on another port if theirs is taken', async () => {
+it('a removal stops the database, and its files return on another port if theirs is taken', async () => {
   const { port } = new URL(await shell('echo $DATABASE_URL'));
   const { stdout, stderr } = await client.run(['services', 'remove', 'shop', '--yes']);
   expect(stdout + stderr).toContain(files());
@@ -97,7 +96,7 @@ longer('a removal stops the database, and its files return on another port if th
   expect(await kept()).toBe('42');
 });
 
-longer('its snapshots outlive the service, and move the database to another host', { timeout: 300_000 }, async () => {
+it('its snapshots outlive the service, and move the database to another host', { timeout: 300_000 }, async () => {
   const dir = tempDir('snapshots');
   const file = join(dir, 'shop.restore');
   for (const words of [

@@ -1,7 +1,7 @@
 /** The leader's part of builds, with three voters and a worker. Each test continues from the one before. */
 import { existsSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, onTestFinished } from 'vitest';
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { createFaultInjector } from '../faults/support/fault-injector.ts';
 import { waitForHealthyCluster } from '../faults/support/invariants.ts';
 import { type Mirror, startMirror } from '../hosts/support/mirror.ts';
@@ -14,7 +14,6 @@ import {
   eventually,
 } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
-import { isShortRun, longer } from '../support/longer.ts';
 import { tempDir } from '../support/temp.ts';
 
 let cluster: DevCluster;
@@ -22,7 +21,6 @@ let client: Client;
 let mirror: Mirror;
 
 beforeAll(async () => {
-  if (isShortRun) return;
   mirror = await startMirror({ node: [] });
   cluster = await startDevCluster({ nodes: 3, workers: 1 });
   client = clientOf(cluster);
@@ -37,7 +35,7 @@ const builtApp = (name: string, version: string, manifest: Record<string, unknow
   });
 const leaderNow = async (): Promise<string> => (await waitForHealthyCluster(cluster)).cluster.leader ?? '';
 
-longer('a build survives its leader, and its files have the same times on all hosts', async () => {
+it('a build survives its leader, and its files have the same times on all hosts', async () => {
   const leader = await leaderNow();
   const hosts = [leader === 'n1' ? 'n2' : 'n1', 'w1'];
   const [begun, resume] = ['begun', 'resume'].map((name) => join(tempDir('marks'), name)) as [string, string];
@@ -63,7 +61,7 @@ longer('a build survives its leader, and its files have the same times on all ho
   expect((await client.deploy(app)).build).toMatchObject({ state: 'reused' });
 });
 
-longer('another leader deploys the plan of a dry run without building again', async () => {
+it('another leader deploys the plan of a dry run without building again', async () => {
   const app = builtApp('blog', '1.0.0', { hosts: ['w1'] });
   const leader = await leaderNow();
   const { json } = await client.run(['deploy', app.path, '--version', app.version, '--dry-run', '--json']);
@@ -76,7 +74,7 @@ longer('another leader deploys the plan of a dry run without building again', as
   await client.runsOn(app, ['w1']);
 });
 
-longer('a package that the hosts lack refuses the deployment before its build', async () => {
+it('a package that the hosts lack refuses the deployment before its build', async () => {
   await leaderNow();
   const begun = join(tempDir('marks'), 'begun');
   // `awk` is a virtual package.

@@ -2,13 +2,12 @@
 import { once } from 'node:events';
 import { existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { afterAll, beforeAll, expect } from 'vitest';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 import { hasTrash } from '../../src/release/trash.ts';
 import { type Mirror, nodeVersions, startMirror } from '../hosts/support/mirror.ts';
 import { application, type Client, clientOf, deployArgs, eventually, get } from '../support/applications.ts';
 import { spawnCli } from '../support/cli.ts';
 import { type DevCluster, type DevNode, startDevCluster } from '../support/dev-cluster.ts';
-import { isShortRun, longer } from '../support/longer.ts';
 import { alive, daemonOf, killHard } from '../support/processes.ts';
 import { tempDir } from '../support/temp.ts';
 
@@ -18,7 +17,6 @@ let worker: DevNode;
 let mirror: Mirror;
 
 beforeAll(async () => {
-  if (isShortRun) return;
   mirror = await startMirror({ node: [22] });
   cluster = await startDevCluster({ nodes: 1, workers: 1 });
   client = clientOf(cluster);
@@ -53,27 +51,22 @@ async function beginHanging(version: string) {
   return { cli, code, pids, isGone, output: () => output };
 }
 
-longer(
-  'an app-deployer builds a new service on a worker, at low priority and with only the listed secrets',
-  async () => {
-    await client.run(['services', 'create', 'shop']);
-    for (const name of ['LISTED', 'OTHER'])
-      expect((await cluster.cli(['secrets', 'set', 'shop', name, '--yes'], { stdin: `value of ${name}` })).code).toBe(
-        0,
-      );
-    const file = join(tempDir('ci'), 'ci.yaml');
-    const created = await client.run(['operator', 'create', 'ci', '--role', 'app-deployer', '--service', 'shop']);
-    writeFileSync(file, created.stdout);
-    const script = 'echo "[$LISTED] [$OTHER]"; echo "nice $(nice)" > made';
-    const app = shop('1.0.0', script, { buildSecrets: ['LISTED'] });
-    const { stdout, stderr } = await clientOf(cluster, file).run(deployArgs(app));
-    expect(stdout + stderr).toContain('[***] []');
-    expect(await answer('1.0.0')).toMatch(/^nice 10\n/);
-    expect(readdirSync(buildDir())).toEqual(['cache']);
-  },
-);
+it('an app-deployer builds a new service on a worker, at low priority and with only the listed secrets', async () => {
+  await client.run(['services', 'create', 'shop']);
+  for (const name of ['LISTED', 'OTHER'])
+    expect((await cluster.cli(['secrets', 'set', 'shop', name, '--yes'], { stdin: `value of ${name}` })).code).toBe(0);
+  const file = join(tempDir('ci'), 'ci.yaml');
+  const created = await client.run(['operator', 'create', 'ci', '--role', 'app-deployer', '--service', 'shop']);
+  writeFileSync(file, created.stdout);
+  const script = 'echo "[$LISTED] [$OTHER]"; echo "nice $(nice)" > made';
+  const app = shop('1.0.0', script, { buildSecrets: ['LISTED'] });
+  const { stdout, stderr } = await clientOf(cluster, file).run(deployArgs(app));
+  expect(stdout + stderr).toContain('[***] []');
+  expect(await answer('1.0.0')).toMatch(/^nice 10\n/);
+  expect(readdirSync(buildDir())).toEqual(['cache']);
+});
 
-longer('a built release runs with its own Node.js, which the next build takes from the cache', async () => {
+it('a built release runs with its own Node.js, which the next build takes from the cache', async () => {
   const settings = { runtime: 'node 22' };
   const version = `v${nodeVersions[22].version}`;
   await client.deploy(shop('1.1.0', 'node --version > made', settings));
@@ -83,7 +76,7 @@ longer('a built release runs with its own Node.js, which the next build takes fr
   expect(mirror.takeDownloads()).toEqual([]);
 });
 
-longer('a build has the mirror of the user who ran dev up, and an application does not', async () => {
+it('a build has the mirror of the user who ran dev up, and an application does not', async () => {
   // The tests' CLI has a mirror that fails without any connection.
   const app = shop('1.3.0', 'echo "$NODEJS_ORG_MIRROR" > made', {
     env: {},
@@ -94,7 +87,7 @@ longer('a build has the mirror of the user who ran dev up, and an application do
   expect((await client.run(['logs', 'shop'])).stdout).toContain('[]');
 });
 
-longer.each([
+it.each([
   ['fails', 'echo the cause; exit 3', {}, /the cause/],
   ['hangs', 'sleep 600', { buildTimeout: '2s' }, /within 2s.*buildTimeout/s],
   [
@@ -113,17 +106,14 @@ longer.each([
   expect(readdirSync(buildDir())).toEqual(['cache']);
 });
 
-longer.each(['SIGINT', 'SIGKILL'] as const)(
-  'a build ends with all its processes if its client gets %s',
-  async (signal) => {
-    const { cli, pids, isGone } = await beginHanging('3.0.0');
-    expect(pids.every(alive)).toBe(true);
-    cli.kill(signal);
-    await isGone();
-  },
-);
+it.each(['SIGINT', 'SIGKILL'] as const)('a build ends with all its processes if its client gets %s', async (signal) => {
+  const { cli, pids, isGone } = await beginHanging('3.0.0');
+  expect(pids.every(alive)).toBe(true);
+  cli.kill(signal);
+  await isGone();
+});
 
-longer('a build ends with all its processes if the daemon is killed, and the next one works', async () => {
+it('a build ends with all its processes if the daemon is killed, and the next one works', async () => {
   const { code, isGone, output } = await beginHanging('4.0.0');
   killHard(daemonOf(worker.base)?.pid);
   expect(await code).not.toBe(0);
@@ -136,7 +126,7 @@ longer('a build ends with all its processes if the daemon is killed, and the nex
   expect(await answer('4.1.0')).toMatch(/^again/);
 });
 
-longer('removing the service deletes its cache', async () => {
+it('removing the service deletes its cache', async () => {
   expect(existsSync(join(buildDir(), 'cache'))).toBe(true);
   await client.run(['services', 'remove', 'shop', '--yes']);
   await eventually('the removal', () => !existsSync(buildDir()) && !hasTrash(dirname(buildDir())));

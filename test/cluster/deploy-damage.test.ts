@@ -2,15 +2,14 @@
 import { chmodSync, readFileSync, statSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pino } from 'pino';
-import { expect, onTestFinished } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 import { systemClock as clock } from '../../src/adapters/system-clock.ts';
 import { hashInBackground } from '../../src/supervisor/services/hourly-hash.ts';
 import { application, clientOf } from '../support/applications.ts';
 import { startDevCluster } from '../support/dev-cluster.ts';
-import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 
-longer('a file of a service that changed with the same size and time is found, notified and repaired', async () => {
+it('a file of a service that changed with the same size and time is found, notified and repaired', async () => {
   const cluster = await startDevCluster({ nodes: 2, heartbeatMs: 1_000 });
   onTestFinished(() => cluster.stop());
   await clientOf(cluster).deploy(application('node', '1.0.0'));

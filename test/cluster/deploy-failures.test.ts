@@ -18,7 +18,6 @@ import {
   type Variant,
 } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
-import { longer } from '../support/longer.ts';
 import { patience } from '../support/patience.ts';
 import { alive } from '../support/processes.ts';
 
@@ -79,7 +78,7 @@ describe('a good version', () => {
     expect(readFileSync(onNode('service-state/load-report/load'), 'utf8')).toMatch(/^load \d/);
   });
 
-  longer('that ignores SIGTERM is killed after `stop`, and the next version is deployed', async () => {
+  it('that ignores SIGTERM is killed after `stop`, and the next version is deployed', async () => {
     const manifest = { name: 'stubborn', stop: '2s' };
     const after = "process.removeAllListeners('SIGTERM').on('SIGTERM', () => console.log('ignoring SIGTERM'));";
     await client.deploy(application('node', '1.0.0', { manifest, after }));
@@ -91,7 +90,7 @@ describe('a good version', () => {
     expect((await client.run(['logs', 'stubborn'])).stdout).toContain('n1 1.0.0 | ignoring SIGTERM');
   });
 
-  longer('that prints a megabyte is deployed, and `logs` returns every line', async () => {
+  it('that prints a megabyte is deployed, and `logs` returns every line', async () => {
     const before = "for number in range(1024): print(str(number).ljust(1024, '.'))";
     await client.deploy(application('python', '1.0.0', { manifest: { name: 'chatty' }, before }));
     const lines = (await client.run(['logs', 'chatty', '-n', '2000', '--json'])).json as LogLine[];
@@ -102,16 +101,16 @@ describe('a good version', () => {
 });
 
 describe('a version rolls back and is blocked', () => {
-  longer('if its shell script crashes', async () => {
+  it('if its shell script crashes', async () => {
     await expectRollback('shell', { before: 'echo "no database" >&2; exit 7' }, /3 times, exit code 7: no database/);
   });
 
-  longer('if it hangs with its port open', async () => {
+  it('if it hangs with its port open', async () => {
     const after = "server.on('listening', () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0));";
     await expectRollback('node', { manifest: missesReady, after }, /did not become healthy within .*no response/);
   });
 
-  longer('if its shell script hangs', async () => {
+  it('if its shell script hangs', async () => {
     await expectRollback(
       'shell',
       { manifest: missesReady, before: 'sleep 600' },
@@ -124,17 +123,17 @@ describe('a version rolls back and is blocked', () => {
     await expectRollback('node', { manifest: failsInSoak, after }, /was healthy, then .*pool closed/);
   });
 
-  longer('if it never listens', async () => {
+  it('if it never listens', async () => {
     const before = 'import time; time.sleep(600)';
     await expectRollback('python', { manifest: missesReady, before }, /last: nothing listens on port \d+\)/);
   });
 
-  longer('if it listens on the wrong port', async () => {
+  it('if it listens on the wrong port', async () => {
     const before = "process.env.PORT = '0';";
     await expectRollback('node', { manifest: missesReady, before }, /nothing listens on port \d+; shop listens on \d+/);
   });
 
-  longer('if it forks into the background', async () => {
+  it('if it forks into the background', async () => {
     await expectRollback('shell', { before: 'setsid sleep 600 & exit 0' }, /must stay in the foreground/);
   });
 
@@ -143,12 +142,12 @@ describe('a version rolls back and is blocked', () => {
     await expectRollback('shell', { before }, /wrote into its own release.*STATE_DIRECTORY/);
   });
 
-  longer('if it uses all the memory that `limits` allows', async () => {
+  it('if it uses all the memory that `limits` allows', async () => {
     const variant = { manifest: { ...failsInSoak, limits: { memory: '48M' } }, before: "hoard = b'x' * (96 << 20)" };
     await expectRollback('python', variant, /out of memory \(limit 48 MiB\)/);
   });
 
-  longer('if it crashes after a megabyte of log, and `logs` shows its last lines first', async () => {
+  it('if it crashes after a megabyte of log, and `logs` shows its last lines first', async () => {
     const before = "print('x' * (1 << 20)); print('Error: \\x1b[2Jno licence'); raise SystemExit(1)";
     const { name, version } = await expectRollback('python', { before }, /exit code 1: .*no licence/);
     const { json } = await client.run(['logs', name, '--release', version, '-n', '1', '--json']);
@@ -169,7 +168,7 @@ it('a first version that crashes is stopped, and the next one is deployed', asyn
 });
 
 describe('a version is not blocked', () => {
-  longer('if another process answers on its port', async () => {
+  it('if another process answers on its port', async () => {
     const manifest = { name: 'displaced' };
     const first = application('node', '1.0.0', { manifest });
     await client.deploy(first);
@@ -191,7 +190,7 @@ describe('a version is not blocked', () => {
     expect(await get(url)).toBe('displaced 3.0.0');
   });
 
-  longer('if a required variable is missing', async () => {
+  it('if a required variable is missing', async () => {
     const manifest = { name: 'needy', requires: ['GREETING'] };
     const app = application('shell', '1.0.0', { manifest, before: '[ "$GREETING" = "good day" ] || exit 1' });
     const file = onNode('services/needy.env');
@@ -201,7 +200,7 @@ describe('a version is not blocked', () => {
     await client.deploy(app);
   });
 
-  longer('if it fills the disk, and the rollback needs no free space', async () => {
+  it('if it fills the disk, and the rollback needs no free space', async () => {
     // The releases, the trial and the state directory share one small file system.
     const disk = onNode('services/hoarder');
     for (const dir of [disk, onNode('service-state')]) mkdirSync(dir, { recursive: true });

@@ -1,11 +1,10 @@
 /** Labels, percentages and the timed canary, on one voter and three workers. Each case has a service of its own. */
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect } from 'vitest';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { UpdateEvent } from '../../src/cluster/update/record.ts';
 import { application, type Client, clientOf, eventually, get, instanceProcesses } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
-import { longer } from '../support/longer.ts';
 
 const hosts = ['n1', 'w1', 'w2', 'w3'];
 let cluster: DevCluster;
@@ -26,7 +25,7 @@ const eventsOf = async (id: string, code = 0): Promise<UpdateEvent[]> =>
     (line) => (line as { event?: UpdateEvent }).event ?? [],
   );
 
-longer('a service scales out and in when labels change, and keeps its last host', async () => {
+it('a service scales out and in when labels change, and keeps its last host', async () => {
   const label = (nodeId: string, change: string) => client.run(['nodes', 'label', nodeId, change]);
   const app = application('node', '1.0.0', { manifest: { name: 'web', hosts: 'tier=web' } });
   expect((await client.deploy(app, 3)).refusals).toMatchObject([{ code: 'no-hosts' }]);
@@ -48,7 +47,7 @@ longer('a service scales out and in when labels change, and keeps its last host'
   await client.runsOn(app, ['n1']);
 });
 
-longer('`atOnce: 60%` changes two of four hosts at once, and never three', async () => {
+it('`atOnce: 60%` changes two of four hosts at once, and never three', async () => {
   const gate = join(cluster.dir, 'gate');
   const before = `while (!${exists(gate)}) await new Promise((done) => setTimeout(done, 100));`;
   const app = application('node', '1.0.0', { manifest: { name: 'share', atOnce: '60%', ready: '3m' }, before });
@@ -65,7 +64,7 @@ longer('`atOnce: 60%` changes two of four hosts at once, and never three', async
   await client.runsOn(app, hosts);
 });
 
-longer('a timed canary continues on its own, and is reverted if it fails before its time is up', async () => {
+it('a timed canary continues on its own, and is reverted if it fails before its time is up', async () => {
   const manifest = { name: 'canary', hosts: ['w2', 'w3'], atOnce: 2 };
   const good = application('node', '1.0.0', { manifest });
   const events = await eventsOf((await client.deploy(good, 0, ['--canary-for', '3s'])).updateId ?? '');

@@ -4,7 +4,6 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { application, type Client, clientOf, eventually } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
-import { longer } from '../support/longer.ts';
 import { daemonOf, killHard, processesUsing } from '../support/processes.ts';
 
 let cluster: DevCluster;
@@ -54,7 +53,7 @@ it('a singleton runs on one matching host, and moves with a label when it has en
   expect(trace()).toEqual(['w1 starts', 'w1 ends', 'w2 starts']);
 });
 
-longer('a singleton stays on its host through `restart --process` and a deployment', async () => {
+it('a singleton stays on its host through `restart --process` and a deployment', async () => {
   await label('w1', 'tier=jobs');
   expect((await client.run(['restart', 'shop', '--process', 'mail', '--yes'], 3)).stdout).toContain('web, beat');
   const { stdout } = await client.run(['restart', 'shop', '--process', 'beat', '--yes']);
@@ -63,7 +62,7 @@ longer('a singleton stays on its host through `restart --process` and a deployme
   expect(trace().slice(3)).toEqual(['w2 ends', 'w2 starts', 'w2 ends', 'w2 starts']);
 });
 
-longer('a singleton on a silent host is unknown and notified, and moves when the node is removed', async () => {
+it('a singleton on a silent host is unknown and notified, and moves when the node is removed', async () => {
   const base = join(cluster.dir, 'w2');
   const before = trace();
   process.kill(daemonOf(base)?.pid ?? Number.NaN, 'SIGSTOP');

@@ -5,19 +5,18 @@ import { writeFileSync } from 'node:fs';
 import { Agent } from 'node:https';
 import { join } from 'node:path';
 import { connect } from 'node:tls';
-import { afterAll, beforeAll, describe, expect } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { startWebClient } from '../../scripts/lib/web-client.ts';
 import { domainPki } from '../../src/daemon/certificates/domain-pki.ts';
 import { validFor } from '../../src/deploy/domains/certificates/voter-keys.ts';
 import { application, type Client, clientOf, deployArgs } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
 import { exportCa, proxyPort } from '../support/domains.ts';
-import { isShortRun, longer } from '../support/longer.ts';
 import { hasOwnEtcd } from '../support/own-etcd.ts';
 import { type Pebble, startPebble } from '../support/pebble.ts';
 import { waitFor } from '../support/wait.ts';
 
-describe.skipIf(isShortRun || !hasOwnEtcd)('certificates of domains on three nodes', () => {
+describe.skipIf(!hasOwnEtcd)('certificates of domains on three nodes', () => {
   let cluster: DevCluster;
   let client: Client;
   let pebble: Pebble;
@@ -53,7 +52,7 @@ describe.skipIf(isShortRun || !hasOwnEtcd)('certificates of domains on three nod
     return waitFor(`the certificate of ${domain}`, check, { timeoutMs: 60_000, everyMs: 200 });
   }
 
-  longer('orders one when DNS is ready, through a node that is not the leader, and renews it under load', async () => {
+  it('orders one when DNS is ready, through a node that is not the leader, and renews it under load', async () => {
     await client.run(['domains', 'settings', ...pebble.flags]);
     const manifest = { name: 'shop', port: undefined, domain: ['shop.example', 'shop.test'] };
     const { stdout } = await client.run(deployArgs(application('node', '1.0.0', { manifest })));
@@ -77,7 +76,7 @@ describe.skipIf(isShortRun || !hasOwnEtcd)('certificates of domains on three nod
     expect(pebble.counts()).toEqual({ orders: 2, certificates: 2 });
   });
 
-  longer("serves a user's own certificate until it is forgotten", async () => {
+  it("serves a user's own certificate until it is forgotten", async () => {
     const validity = validFor(100, Date.now());
     const ca = await domainPki.createVoterKey('local', validity);
     const { chain, privateKey } = await domainPki.signLocal(ca, 'shop.test', validity);
@@ -89,7 +88,7 @@ describe.skipIf(isShortRun || !hasOwnEtcd)('certificates of domains on three nod
     await served('shop.test', await exportCa(cluster));
   });
 
-  longer('keeps the local CA through a CA rotation, until an operator replaces it', async () => {
+  it('keeps the local CA through a CA rotation, until an operator replaces it', async () => {
     const ca = await exportCa(cluster);
     const before = await served('shop.test', ca);
     await client.run(['ca', 'rotate', '--root-key', join(cluster.dir, 'new-root.key')]);

@@ -15,7 +15,6 @@ import {
 } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
 import { hostsOfDomain, proxyPort } from '../support/domains.ts';
-import { isShortRun, longer } from '../support/longer.ts';
 import { daemonOf, killHard } from '../support/processes.ts';
 
 const domain = 'shop.localhost';
@@ -56,18 +55,17 @@ async function expectServedBy(service: string, change: () => Promise<unknown>, p
 }
 
 beforeAll(async () => {
-  cluster = await startDevCluster({ nodes: isShortRun ? 1 : 3 });
+  cluster = await startDevCluster({ nodes: 3 });
   client = clientOf(cluster);
   await client.deploy(release('shop', '1.0.0'));
 });
 afterAll(() => cluster?.stop());
 
-longer('a domain stays with its service if the one that takes it fails', () =>
+it('a domain stays with its service if the one that takes it fails', () =>
   expectServedBy('shop', async () => {
     await client.deploy(release('shop', '2.0.0'));
     await client.deploy(release('store', '0.1.0', { after: 'process.exit(1);' }), 4, take);
-  }),
-);
+  }));
 
 it('a domain moves with its certificate, and loses no request', () =>
   expectServedBy('store', async () => {
@@ -75,13 +73,13 @@ it('a domain moves with its certificate, and loses no request', () =>
     expect(moves).toEqual([{ from: 'shop', domains: [domain] }]);
   }));
 
-longer('a service that has lost its domain rolls back, and takes the domain back with the same release', async () => {
+it('a service that has lost its domain rolls back, and takes the domain back with the same release', async () => {
   await expectServedBy('store', () => client.run(['rollback', 'shop', '--yes']));
   expect(await client.show('shop')).toMatchObject({ internal: true, release: { version: '1.0.0' } });
   await expectServedBy('shop', () => client.run([...deployArgs(release('shop', '1.0.0')), ...take]));
 });
 
-longer('a built front end takes a protected domain, and routes a path to the old service without a gap', async () => {
+it('a built front end takes a protected domain, and routes a path to the old service without a gap', async () => {
   const access = { allow: ['127.0.0.1'] };
   await client.deploy(release('shop', '3.0.0', { manifest: { access } }));
   const front = release('front', '1.0.0', {
@@ -91,12 +89,11 @@ longer('a built front end takes a protected domain, and routes a path to the old
   await expectServedBy('front', () => client.run(['services', 'remove', 'shop', '--yes']));
 });
 
-longer('a domain moves although the leader dies during the deployment', () =>
+it('a domain moves although the leader dies during the deployment', () =>
   expectServedBy('store', async () => {
     const { leader } = (await cluster.status()).cluster;
     await client.deploy(release('store', '2.0.0'), 0, [...take, '--detach']);
     killHard(daemonOf(join(cluster.dir, leader ?? ''))?.pid);
     await client.runsOn({ name: 'store', version: '2.0.0' }, ['n1', 'n2', 'n3']);
     await eventually('the move', async () => !(await client.run(['domains', '--json'])).stdout.includes('movingOn'));
-  }),
-);
+  }));

@@ -21,7 +21,6 @@ import {
 import { makeBuild } from '../support/builds.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
 import { exportCa, hostsOfDomain, proxyPort } from '../support/domains.ts';
-import { isShortRun, longer } from '../support/longer.ts';
 import { alive, daemonOf, killHard, processesUsing } from '../support/processes.ts';
 import { tempDir } from '../support/temp.ts';
 
@@ -75,8 +74,8 @@ function useCluster(nodes: number): void {
 }
 
 /** They run in this order, on one node and on three. */
-function changesOfShop(first: typeof longer): void {
-  first('loses no request in a good deployment, and gives none to a release that crashes at start', async () => {
+function changesOfShop(): void {
+  it('loses no request in a good deployment, and gives none to a release that crashes at start', async () => {
     expect(haproxyOf('n1')).toEqual([]);
     const { stdout } = await client.run(deployArgs(release('shop', '1.0.0')));
     expect(stdout).toContain('https://shop.localhost:');
@@ -99,7 +98,7 @@ function changesOfShop(first: typeof longer): void {
     expect((await client.run(['logs', 'shop', '--process', 'web'])).stdout).toContain('shop 2.0.0 listens');
   });
 
-  longer('moves the traffic back to the same old process if a release fails in its soak', async () => {
+  it('moves the traffic back to the same old process if a release fails in its soak', async () => {
     const before = pidsOf('shop');
     const after =
       'globalThis.onRequest = () => { globalThis.sickening ??= setTimeout(() => (globalThis.isSick = true), 300); };';
@@ -109,7 +108,7 @@ function changesOfShop(first: typeof longer): void {
     expect(pidsOf('shop')).toEqual(before);
   });
 
-  longer('loses no request in a rollback, a restart and a change of a secret', async () => {
+  it('loses no request in a rollback, a restart and a change of a secret', async () => {
     const answers = await withoutFailure('shop', async () => {
       const { stdout } = await client.run(['rollback', 'shop', '--yes']);
       // All nodes switch together, so they share one line.
@@ -128,7 +127,7 @@ function changesOfShop(first: typeof longer): void {
     ['locked', { overlap: false }],
     ['fixed', { port: 3000 }],
   ] as const) {
-    longer(`restarts in place with ${JSON.stringify(manifest)}, and loses no request`, async () => {
+    it(`restarts in place with ${JSON.stringify(manifest)}, and loses no request`, async () => {
       await client.deploy(release(name, '1.0.0', { manifest }));
       let most = 0;
       const sampler = setInterval(() => (most = Math.max(most, pidsOf(name).length)), 100);
@@ -142,9 +141,9 @@ function changesOfShop(first: typeof longer): void {
 
 describe('a domain on one node', () => {
   useCluster(1);
-  changesOfShop(it);
+  changesOfShop();
 
-  longer('names the second port of the old process, and obeys `overlap: false` in a rollback', async () => {
+  it('names the second port of the old process, and obeys `overlap: false` in a rollback', async () => {
     // The first process takes any free port, and all later ones want the same.
     const file = join(cluster.dir, 'metrics-port');
     writeFileSync(file, '0');
@@ -165,7 +164,7 @@ describe('a domain on one node', () => {
     await client.run(['services', 'remove', 'metered', '--yes']);
   });
 
-  longer('redirects plain HTTP, and its proxy starts again after it was killed', async () => {
+  it('redirects plain HTTP, and its proxy starts again after it was killed', async () => {
     const [node] = cluster.nodes;
     const hosts = await hostsOfDomain(cluster, 'shop.localhost');
     const redirect = await new Promise((resolve, reject) => {
@@ -179,7 +178,7 @@ describe('a domain on one node', () => {
     await eventually('the next proxy', async () => !(await answersOf(hosts)).includes(null));
   });
 
-  longer('serves again after its service supervisor was killed, with one proxy and one process', async () => {
+  it('serves again after its service supervisor was killed, with one proxy and one process', async () => {
     const hosts = await hostsOfDomain(cluster, 'shop.localhost');
     const before = [...haproxyOf('n1'), ...pidsOf('shop')];
     killHard(lockHolder(supervisorPaths(join(cluster.dir, 'n1')).lock)?.pid);
@@ -188,7 +187,7 @@ describe('a domain on one node', () => {
     expect([...haproxyOf('n1'), ...pidsOf('shop')]).toHaveLength(before.length);
   });
 
-  longer('serves again after `dev down` and `dev up`, at the same address', async () => {
+  it('serves again after `dev down` and `dev up`, at the same address', async () => {
     const hosts = await hostsOfDomain(cluster, 'shop.localhost');
     await client.run(['dev', 'down', '--dir', cluster.dir]);
     expect([...haproxyOf('n1'), ...pidsOf('shop')]).toEqual([]);
@@ -196,7 +195,7 @@ describe('a domain on one node', () => {
     await eventually('the shop', async () => (await answersOf(hosts))[0] === '1.0.0 sesame');
   });
 
-  longer('never runs two versions of a worker at once', async () => {
+  it('never runs two versions of a worker at once', async () => {
     const trace = join(cluster.dir, 'trace');
     const withWorker = (version: string): Application => {
       const note = (event: string): string => `fs.appendFileSync(${JSON.stringify(trace)}, '${event} ${version}\\n')`;
@@ -208,7 +207,7 @@ describe('a domain on one node', () => {
     expect(readTextOrNull(trace)).toBe('start 1.0.0\nstop 1.0.0\nstart 2.0.0\n');
   });
 
-  longer('has no proxy once its last service is removed', async () => {
+  it('has no proxy once its last service is removed', async () => {
     await withoutFailure('shop', () => client.run(['services', 'remove', 'jobs', '--yes']));
     await client.run(['services', 'remove', 'shop', '--yes']);
     await eventually('the proxy to end', () => haproxyOf('n1').length === 0);
@@ -216,11 +215,11 @@ describe('a domain on one node', () => {
   });
 });
 
-describe.skipIf(isShortRun)('a domain on three nodes', () => {
+describe('a domain on three nodes', () => {
   useCluster(3);
-  changesOfShop(longer);
+  changesOfShop();
 
-  longer('moves the traffic of one node during a canary, and the others after `resume`', async () => {
+  it('moves the traffic of one node during a canary, and the others after `resume`', async () => {
     const hosts = await hostsOfDomain(cluster, 'shop.localhost');
     const answers = await withoutFailure('shop', async () => {
       const id = (await client.deploy(release('shop', '5.0.0'), 0, ['--canary', '--detach'])).updateId ?? '';
@@ -233,7 +232,7 @@ describe.skipIf(isShortRun)('a domain on three nodes', () => {
     expect(answers).toEqual(onEach('1.0.0 sesame', '5.0.0 sesame'));
   });
 
-  longer('loses no request when the leader is killed during a deployment', async () => {
+  it('loses no request when the leader is killed during a deployment', async () => {
     const next = release('shop', '6.0.0', { manifest: { soak: '3s' } });
     const answers = await withoutFailure('shop', async () => {
       const { leader } = (await cluster.status()).cluster;
@@ -245,19 +244,15 @@ describe.skipIf(isShortRun)('a domain on three nodes', () => {
     expect(answers).toEqual(onEach('5.0.0 sesame', '6.0.0 sesame'));
   });
 
-  longer(
-    'keeps its proxies and instances through an update of claudecluster',
-    async () => {
-      const before = [haproxyOf('n1'), pidsOf('shop')];
-      const build = join(tempDir('build'), 'next');
-      await makeBuild({ to: build, note: 'the build after the one that serves a domain' });
-      await withoutFailure('shop', () => client.run(['update', build, '--yes']));
-      expect([haproxyOf('n1'), pidsOf('shop')]).toEqual(before);
-    },
-    600_000,
-  );
+  it('keeps its proxies and instances through an update of claudecluster', async () => {
+    const before = [haproxyOf('n1'), pidsOf('shop')];
+    const build = join(tempDir('build'), 'next');
+    await makeBuild({ to: build, note: 'the build after the one that serves a domain' });
+    await withoutFailure('shop', () => client.run(['update', build, '--yes']));
+    expect([haproxyOf('n1'), pidsOf('shop')]).toEqual(before);
+  }, 600_000);
 
-  longer('redirects a name over HTTPS, swaps it with the domain, and keeps that after a rollback', async () => {
+  it('redirects a name over HTTPS, swaps it with the domain, and keeps that after a rollback', async () => {
     const [apex, www] = ['moved.localhost', 'www.moved.localhost'];
     const deploy = (version: string, domain: string, redirect: string) => {
       const manifest = { name: 'moved', port: undefined, domain, redirect: [redirect] };
@@ -287,7 +282,7 @@ describe.skipIf(isShortRun)('a domain on three nodes', () => {
     await expectRedirect(apex, www);
   });
 
-  longer('forwards the requests of a node whose instance is down', async () => {
+  it('forwards the requests of a node whose instance is down', async () => {
     const down = join(cluster.dir, 'n2', 'service-state', 'far', 'down');
     const before = `import { existsSync } from 'node:fs';
       if (existsSync(process.env.STATE_DIRECTORY + '/down')) process.exit(1);`;

@@ -2,7 +2,6 @@
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { application, type Client, clientOf, get } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
-import { longer } from '../support/longer.ts';
 
 let cluster: DevCluster;
 let client: Client;
@@ -56,7 +55,7 @@ it('an environment is a service with its own hosts, variables, secrets and data'
   expect(await inProject('logs')).toContain('started as live');
 });
 
-longer('a release that fails in staging leaves production alone, and the advice names staging', async () => {
+it('a release that fails in staging leaves production alone, and the advice names staging', async () => {
   project = shop('1.1.0', 'process.exit(1);');
   const failed = await inProject('deploy --env staging --yes', 4);
   const blocked = await inProject('deploy --env staging --yes', 3);
@@ -65,7 +64,7 @@ longer('a release that fails in staging leaves production alone, and the advice 
   expect((await client.show('shop')).deployments).toHaveLength(1);
 });
 
-longer('rollback needs no name in the project, and stop and remove do', async () => {
+it('rollback needs no name in the project, and stop and remove do', async () => {
   project = shop('1.2.0');
   await inProject('deploy --env staging --yes');
   await inProject('rollback --env staging --yes');

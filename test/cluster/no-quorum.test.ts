@@ -5,7 +5,6 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import { createFaultInjector, type FaultInjector } from '../faults/support/fault-injector.ts';
 import { application, type Client, clientOf, eventually, get } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
-import { longer } from '../support/longer.ts';
 
 let cluster: DevCluster;
 let client: Client;
@@ -45,7 +44,7 @@ it('`services` and `logs` show what the responding host knows, and other command
   expect(rollback.stderr).toMatch(/quorum lost: 1 of 3.*claudecluster logs NAME.*rollback NAME --local/s);
 });
 
-longer('every command that needs the store names the quorum', async () => {
+it('every command that needs the store names the quorum', async () => {
   const commands = [
     'status',
     'restart shop --yes',
@@ -60,7 +59,7 @@ longer('every command that needs the store names the quorum', async () => {
   for (const words of commands) expect((await client.run(words.split(' '), 1)).stderr, words).toContain('quorum lost');
 });
 
-longer('roles keep their limits, and a relay still works', async () => {
+it('roles keep their limits, and a relay still works', async () => {
   expect((await as('ci').run(['services', '--json'])).json).toMatchObject([{ partial, services: [{ name: 'shop' }] }]);
   expect((await as('ci').run(['logs', 'shop'])).stdout).toContain('shop 2.0.0 listens');
   expect((await as('ci').run(['logs', 'blog'], 1)).stderr).toContain('may not access the service blog');

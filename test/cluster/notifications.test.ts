@@ -9,7 +9,6 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { parse, stringify } from 'yaml';
 import { makeBuild } from '../support/builds.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
-import { longer } from '../support/longer.ts';
 import { daemonOf, killHard } from '../support/processes.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
@@ -77,7 +76,7 @@ describe('notifications', () => {
     expect(listed.json[0]).toEqual([expect.objectContaining({ name: 'chat', secrets: 1 })]);
   });
 
-  longer('of an update survive a leader crash and a failing receiver', { timeout: 300_000 }, async () => {
+  it('of an update survive a leader crash and a failing receiver', { timeout: 300_000 }, async () => {
     received.length = 0;
     trouble.push(
       (response) => void response.writeHead(503).end(),

@@ -3,11 +3,10 @@ import { execFile } from 'node:child_process';
 import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { afterAll, expect } from 'vitest';
+import { afterAll, expect, it } from 'vitest';
 import { openHostPackage } from '../../src/cli/setup/host-package.ts';
 import { makeBuild } from '../support/builds.ts';
 import { type CliOptions, cliOk, repoRoot } from '../support/cli.ts';
-import { longer } from '../support/longer.ts';
 import { patience } from '../support/patience.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 
@@ -53,7 +52,7 @@ async function install(name: string, source: string): Promise<{ dist: string; op
   return { dist: join(app, 'node_modules/claudecluster/dist'), options };
 }
 
-longer(
+it(
   'installed from a clone, or from the archive of npm pack, the command starts a cluster, updates it and ends it',
   async () => {
     const [fromClone, fromArchive] = await Promise.all([

@@ -7,7 +7,6 @@ import { lockHolder } from '../../src/base/lock.ts';
 import { supervisorPaths } from '../../src/supervisor/services/layout.ts';
 import { application, type Client, clientOf, eventually, get, instanceProcesses } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
-import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { addWorkerScript, eventsOf, work } from '../support/workers.ts';
 
@@ -47,7 +46,7 @@ it('a worker that crashes on trial rolls back web and the other workers', async 
   expect((await client.deploy(bad, 3)).refusals).toMatchObject([{ code: 'quarantined' }]);
 });
 
-longer('a worker finishes its task during a deployment, while the new web process serves', async () => {
+it('a worker finishes its task during a deployment, while the new web process serves', async () => {
   const version = (number: string) =>
     release('slow', number, { worker: { run: work, stop: '5m' } }, { hosts: ['n1'], ready: '4s' });
   const [first, second] = [version('1.0.0'), version('2.0.0')];
@@ -64,7 +63,7 @@ longer('a worker finishes its task during a deployment, while the new web proces
   expect(traceOf('slow', 'worker.1')).toEqual(['starts 1.0.0', 'stops 1.0.0', 'ends 1.0.0', 'starts 2.0.0']);
 });
 
-longer('replicas restart alone, and follow restart, secrets, stop, start and remove', async () => {
+it('replicas restart alone, and follow restart, secrets, stop, start and remove', async () => {
   const health = { exec: ['sh', '-c', 'kill -0 "$(cat "$STATE_DIRECTORY/pid-mail.$CLAUDECLUSTER_REPLICA")"'] };
   const withoutWeb = { hosts: ['n1'], run: undefined, port: undefined, health: undefined };
   const app = release('queue', '1.0.0', { worker: { run: work, count: 2 }, mail: { run: work, health } }, withoutWeb);
@@ -95,7 +94,7 @@ longer('replicas restart alone, and follow restart, secrets, stop, start and rem
   expect(instanceProcesses(cluster, 'n1', 'queue')).toEqual([]);
 });
 
-longer('a singleton starts on another host only when it has ended on its own', async () => {
+it('a singleton starts on another host only when it has ended on its own', async () => {
   await client.run(['nodes', 'label', 'w1', 'tier=jobs']);
   const app = release('clock', '1.0.0', { beat: { run: work, singleton: true, hosts: 'tier=jobs', stop: '5m' } }, {});
   await client.deploy(app);

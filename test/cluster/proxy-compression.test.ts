@@ -5,10 +5,9 @@ import { request } from 'node:https';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { createGunzip, gzipSync } from 'node:zlib';
-import { describe, expect } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { askWorker } from '../../src/guard/proxy/control.ts';
 import { reloadProxy } from '../../src/guard/proxy/store.ts';
-import { longer } from '../support/longer.ts';
 import { type Asked, slotRoute, type TestProxy } from '../support/proxy.ts';
 import {
   counted,
@@ -65,7 +64,7 @@ async function exchange(
 }
 
 describe('a release with compress', () => {
-  longer('gets gzip for its text, and each request is counted and logged once', async () => {
+  it('gets gzip for its text, and each request is counted and logged once', async () => {
     const { proxy, first } = await startCompressing();
     const entries = follow(proxy);
     for (const method of ['GET', 'POST']) {
@@ -85,7 +84,7 @@ describe('a release with compress', () => {
     await logged(entries).toEqual(['GET /silent 200 web.1', 'POST /silent 200 web.1']);
   });
 
-  longer('keeps its other responses and its WebSockets as they are', async () => {
+  it('keeps its other responses and its WebSockets as they are', async () => {
     const { proxy, first } = await startCompressing();
     const cases: [Asked, OutgoingHttpHeaders?, string?][] = [
       [{ method: 'HEAD' }],
@@ -110,7 +109,7 @@ describe('a release with compress', () => {
     expect(await (await openWebSocket(proxy, shop)).echo()).toBe('ping');
   });
 
-  longer('delivers each chunk of a stream before the next one is written', async () => {
+  it('delivers each chunk of a stream before the next one is written', async () => {
     const { proxy, first } = await startCompressing();
     const flushes = !/^Version: 2\./m.test(await askWorker(proxy.host, 'show info'));
     for (const type of ['text/event-stream', 'text/html', 'text/plain', 'application/json']) {
@@ -132,7 +131,7 @@ describe('a release with compress', () => {
     }
   });
 
-  longer('passes on the end of a broken connection in both directions', async () => {
+  it('passes on the end of a broken connection in both directions', async () => {
     const { proxy, first } = await startCompressing();
     for (const breaks of ['application', 'client']) {
       const { response, received } = await open(proxy, first);
@@ -145,7 +144,7 @@ describe('a release with compress', () => {
     }
   });
 
-  longer('still gets a GET twice and a POST once if it closes the connection', async () => {
+  it('still gets a GET twice and a POST once if it closes the connection', async () => {
     const { proxy, first } = await startCompressing();
     const agent = keepAlive();
     for (const method of ['GET', 'POST'])
@@ -154,7 +153,7 @@ describe('a release with compress', () => {
     await counted(proxy).toEqual({ requests: 2, failures: 2 });
   });
 
-  longer('does not lend it to another release, and a switch needs no reload', async () => {
+  it('does not lend it to another release, and a switch needs no reload', async () => {
     const { proxy, first, second, service, ports } = await startCompressing();
     const worker = await proxy.workerPid();
     const share = { upstream: 'web.2', percent: 100 } as const;
@@ -174,7 +173,7 @@ describe('a release with compress', () => {
     expect((await exchange(proxy, first)).encoding).toBeUndefined();
   });
 
-  longer('does not lend it to a release that took over while the request was on its way to the router', async () => {
+  it('does not lend it to a release that took over while the request was on its way to the router', async () => {
     const { proxy, first, service, ports } = await startCompressing();
     // No test can time a switch between the two frontends, so this one sends what the backend `gzip` would.
     const markOfRouter = async () => {
@@ -188,7 +187,7 @@ describe('a release with compress', () => {
     expect(await markOfRouter()).toBe('as-it-is');
   });
 
-  longer('gets gzip for the requests that another host forwards', async () => {
+  it('gets gzip for the requests that another host forwards', async () => {
     const { a, b } = await startPair();
     await b.service.route({ ...slotRoute('web.1', b.ports), compress: true });
     await eventually(() => peerState(a.proxy)).toMatch(/,UP,.*L7OK/);

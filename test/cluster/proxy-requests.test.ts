@@ -1,14 +1,13 @@
 /** What the real HAProxy counts and logs, and its canary share and maintenance page. No client repeats a request. */
 import { once } from 'node:events';
 import { connect } from 'node:net';
-import { describe, expect } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { hostAndPort } from '../../src/base/address.ts';
 import { createLogFollower } from '../../src/guard/proxy/access-log.ts';
 import { askWorker } from '../../src/guard/proxy/control.ts';
 import { createCountersReader } from '../../src/guard/proxy/counters-socket.ts';
 import { reloadProxy } from '../../src/guard/proxy/store.ts';
 import { noRequests } from '../../src/services/errors.ts';
-import { longer } from '../support/longer.ts';
 import { send, slotRoute, type TestProxy } from '../support/proxy.ts';
 import {
   addService,
@@ -29,7 +28,7 @@ import {
 } from './support/proxies.ts';
 
 describe("the proxy's counters and access log", () => {
-  longer('have each request once, and take 5xx and missing responses for failures', async () => {
+  it('have each request once, and take 5xx and missing responses for failures', async () => {
     const { proxy } = await startShop();
     const entries = follow(proxy);
     const agent = keepAlive();
@@ -53,7 +52,7 @@ describe("the proxy's counters and access log", () => {
     });
   });
 
-  longer('take no open request, WebSocket, repeated GET or client that gives up for a failure', async () => {
+  it('take no open request, WebSocket, repeated GET or client that gives up for a failure', async () => {
     const { proxy, first } = await startShop(behindProxy);
     const entries = follow(proxy);
     for (const method of ['GET', 'POST']) {
@@ -78,7 +77,7 @@ describe("the proxy's counters and access log", () => {
     await counted(proxy).toEqual({ requests: 2, failures: 0 });
   });
 
-  longer('count a request whose connection was refused only where it arrives', async () => {
+  it('count a request whose connection was refused only where it arrives', async () => {
     const { proxy, first, ports, service } = await startShop();
     const entries = follow(proxy);
     first.stop();
@@ -94,7 +93,7 @@ describe("the proxy's counters and access log", () => {
     await counted(proxy).toEqual(noRequests);
   });
 
-  longer('continue across a reload, with the old worker under its own name', async () => {
+  it('continue across a reload, with the old worker under its own name', async () => {
     const { proxy, service } = await startShop();
     const entries = follow(proxy);
     const forDaemon = createCountersReader(proxy.host.counters);
@@ -117,7 +116,7 @@ describe("the proxy's counters and access log", () => {
     expect(Object.keys((await forDaemon()).shop ?? {}).map((worker) => worker in counters)).toEqual([false]);
   });
 
-  longer('name the client and its request for every follower, whatever the request contains', async () => {
+  it('name the client and its request for every follower, whatever the request contains', async () => {
     const { proxy } = await startShop(behindProxy);
     const followRequests = createLogFollower(proxy.host.accessLog, proxy.host.clock);
     const [entries, others] = [follow(proxy, followRequests), follow(proxy, followRequests)];
@@ -134,7 +133,7 @@ describe("the proxy's counters and access log", () => {
     expect(entries[1]).toMatchObject({ status: 200, query: '' });
   });
 
-  longer('do not hold up requests while nobody reads the log, and give the daemon no control', async () => {
+  it('do not hold up requests while nobody reads the log, and give the daemon no control', async () => {
     const { proxy } = await startShop(behindProxy);
     for (let sent = 0; sent < 200; sent += 1)
       expect((await proxy.ask(shop, { path: `/${'a'.repeat(900)}` })).status).toBe(200);
@@ -162,7 +161,7 @@ describe('a canary with a share', () => {
     return clients;
   }
 
-  longer('gets the same clients every time, needs no reload, and loses them while it is down', async () => {
+  it('gets the same clients every time, needs no reload, and loses them while it is down', async () => {
     const { proxy, second, ports, service } = await startShop(behindProxy);
     const worker = await proxy.workerPid();
     await service.route({ ...slotRoute('web.1', ports), ...share(20) });
@@ -182,7 +181,7 @@ describe('a canary with a share', () => {
     expect(await ask()).toBe('shop 1');
   });
 
-  longer('gets the same clients on every host, and a forwarded request counts on the host that serves it', async () => {
+  it('gets the same clients on every host, and a forwarded request counts on the host that serves it', async () => {
     const { a, b } = await startPair(undefined, undefined, behindProxy);
     await eventually(() => peerState(a.proxy)).toMatch(/,UP,.*L7OK/);
     for (const { service, ports } of [a, b]) await service.route({ ...slotRoute('web.1', ports), ...share(50) });
@@ -200,46 +199,43 @@ describe('a canary with a share', () => {
 });
 
 describe('a service in maintenance', () => {
-  longer(
-    'answers with its message as text, without a reload or a failure, while challenges and checks go on',
-    async () => {
-      const { proxy, first, site } = await startShop();
-      await addService(proxy, 'blog');
-      const worker = await proxy.workerPid();
-      const entries = follow(proxy);
-      const challenges = [{ domain: shop, thumbprint: 'a'.repeat(43) }];
-      const odd = `<script>"it's" 100% %[src] \${HOME} # \\n; show info\n\nGrüße 🛠`;
-      for (const message of [odd, '€'.repeat(500), '']) {
-        await proxy.site('shop', { ...site, challenges, maintenance: { message } });
-        expect(await proxy.ask(shop, { method: 'POST' })).toMatchObject({
-          status: 503,
-          body: message === '' ? expect.stringMatching(/down for maintenance/) : `${message}\n`,
-          headers: {
-            'content-type': 'text/plain; charset=utf-8',
-            'x-content-type-options': 'nosniff',
-            'cache-control': 'no-store',
-            'retry-after': '60',
-          },
-        });
-      }
-      await logged(entries).toEqual(Array(3).fill('POST / 503 maintenance'));
-      expect(await proxy.ask(shop, { method: 'HEAD' })).toMatchObject({ status: 503, body: '' });
-      const path = `/.well-known/acme-challenge/${'t'.repeat(43)}`;
-      expect((await proxy.ask(shop, { plain: true, path })).status).toBe(200);
-      expect((await proxy.ask('blog.test')).body).toBe('blog 1');
-      expect(await proxy.workerPid()).toBe(worker);
-      await counted(proxy).toEqual(noRequests);
-      await proxy.stop();
-      first.checks.length = 0;
-      await proxy.start();
-      expect((await proxy.ask(shop)).status).toBe(503);
-      await eventually(() => first.checks.length).toBeGreaterThan(0);
-      await proxy.site('shop', site);
-      expect((await proxy.ask(shop)).body).toBe('shop 1');
-    },
-  );
+  it('answers with its message as text, without a reload or a failure, while challenges and checks go on', async () => {
+    const { proxy, first, site } = await startShop();
+    await addService(proxy, 'blog');
+    const worker = await proxy.workerPid();
+    const entries = follow(proxy);
+    const challenges = [{ domain: shop, thumbprint: 'a'.repeat(43) }];
+    const odd = `<script>"it's" 100% %[src] \${HOME} # \\n; show info\n\nGrüße 🛠`;
+    for (const message of [odd, '€'.repeat(500), '']) {
+      await proxy.site('shop', { ...site, challenges, maintenance: { message } });
+      expect(await proxy.ask(shop, { method: 'POST' })).toMatchObject({
+        status: 503,
+        body: message === '' ? expect.stringMatching(/down for maintenance/) : `${message}\n`,
+        headers: {
+          'content-type': 'text/plain; charset=utf-8',
+          'x-content-type-options': 'nosniff',
+          'cache-control': 'no-store',
+          'retry-after': '60',
+        },
+      });
+    }
+    await logged(entries).toEqual(Array(3).fill('POST / 503 maintenance'));
+    expect(await proxy.ask(shop, { method: 'HEAD' })).toMatchObject({ status: 503, body: '' });
+    const path = `/.well-known/acme-challenge/${'t'.repeat(43)}`;
+    expect((await proxy.ask(shop, { plain: true, path })).status).toBe(200);
+    expect((await proxy.ask('blog.test')).body).toBe('blog 1');
+    expect(await proxy.workerPid()).toBe(worker);
+    await counted(proxy).toEqual(noRequests);
+    await proxy.stop();
+    first.checks.length = 0;
+    await proxy.start();
+    expect((await proxy.ask(shop)).status).toBe(503);
+    await eventually(() => first.checks.length).toBeGreaterThan(0);
+    await proxy.site('shop', site);
+    expect((await proxy.ask(shop)).body).toBe('shop 1');
+  });
 
-  longer('refuses the requests of a host that does not know it yet', async () => {
+  it('refuses the requests of a host that does not know it yet', async () => {
     const { a, b } = await startPair();
     await a.service.route(idle);
     await b.proxy.site('shop', { ...b.site, acceptFrom: ['a'], maintenance: { message: 'Back at noon' } });

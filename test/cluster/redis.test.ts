@@ -1,11 +1,10 @@
 /** `redis: true` in `dev up`. Each test continues from the one before. */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect } from 'vitest';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 import { readOrEmpty } from '../../src/base/files.ts';
 import { type Application, application, type Client, clientOf, eventually } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
-import { longer } from '../support/longer.ts';
 import { tempDir } from '../support/temp.ts';
 
 let cluster: DevCluster;
@@ -35,7 +34,7 @@ async function confirm(...words: string[]): Promise<string> {
   return (stdout + stderr).replace(/\s+/g, ' ');
 }
 
-longer('Redis precedes the migration, and outlasts a rollback to a release without the line', async () => {
+it('Redis precedes the migration, and outlasts a rollback to a release without the line', async () => {
   await client.deploy(shop('1.0.0'));
   expect(await confirm('deploy', shop('2.0.0', fields).path)).toContain('gets its own Redis');
   const pid = serverPid();
@@ -45,7 +44,7 @@ longer('Redis precedes the migration, and outlasts a rollback to a release witho
   expect([await jobs(), await shell('echo $DATABASE_URL'), serverPid()]).toEqual(['1', '', pid]);
 });
 
-longer('Redis restarts after a crash, with its jobs and its URL', async () => {
+it('Redis restarts after a crash, with its jobs and its URL', async () => {
   const [url, pid] = [await shell('echo $REDIS_URL'), serverPid()];
   expect(pid).toBeGreaterThan(1);
   process.kill(pid, 'SIGKILL');
@@ -53,13 +52,13 @@ longer('Redis restarts after a crash, with its jobs and its URL', async () => {
   expect([await shell('echo $REDIS_URL'), await jobs()]).toEqual([url, '1']);
 });
 
-longer('a rehearsal gets an empty Redis, also beside PostgreSQL', async () => {
+it('a rehearsal gets an empty Redis, also beside PostgreSQL', async () => {
   const releaseCommand = ['sh', '-c', `echo "length $(${cli} RPUSH jobs two)"`];
   await client.deploy(shop('3.0.0', { ...fields, releaseCommand, rehearse: true, database: 'postgres' }));
   expect((await client.run(['logs', 'shop'])).stdout.match(/length \d/g)).toEqual(['length 1', 'length 2']);
 });
 
-longer('a restore brings the jobs back, and a copy gets none', { timeout: 300_000 }, async () => {
+it('a restore brings the jobs back, and a copy gets none', { timeout: 300_000 }, async () => {
   const dir = tempDir('snapshots');
   await confirm('snapshots', 'setup', 'shop', '--repository', join(dir, 'all'), '--restore-file', join(dir, 'file'));
   await confirm('snapshots', 'save', 'shop');
@@ -72,7 +71,7 @@ longer('a restore brings the jobs back, and a copy gets none', { timeout: 300_00
   expect(await jobs('copy')).toBe('0');
 });
 
-longer('a removal stops Redis and keeps its files', async () => {
+it('a removal stops Redis and keeps its files', async () => {
   const pid = serverPid();
   expect(await confirm('services', 'remove', 'shop')).toContain(files());
   await eventually('its end', () => !existsSync(`/proc/${pid}`));

@@ -6,7 +6,6 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import { type Application, application, type Client, clientOf, eventually } from '../support/applications.ts';
 import { dist, spawnCli } from '../support/cli.ts';
 import { type DevCluster, type DevNode, startDevCluster } from '../support/dev-cluster.ts';
-import { longer } from '../support/longer.ts';
 import { alive, daemonOf, killHard } from '../support/processes.ts';
 import { openTerminal } from '../support/terminal.ts';
 
@@ -86,7 +85,7 @@ it('keeps a detached command running through a deployment, with masked output in
   await ends(pid);
 });
 
-longer('exits with 130 after SIGINT, and with 141 when its reader is gone', async () => {
+it('exits with 130 after SIGINT, and with 141 when its reader is gone', async () => {
   const interrupted = await begin('exec sleep 600');
   interrupted.cli.kill('SIGINT');
   const unread = await begin('exec yes');
@@ -95,20 +94,20 @@ longer('exits with 130 after SIGINT, and with 141 when its reader is gone', asyn
   await Promise.all([ends(interrupted.pid), ends(unread.pid)]);
 });
 
-longer('ends the command of a client that falls silent, as behind a lost network', async () => {
+it('ends the command of a client that falls silent, as behind a lost network', async () => {
   const { cli, pid, code } = await begin('exec sleep 600');
   cli.kill('SIGSTOP');
   await ends(pid).finally(() => cli.kill('SIGCONT'));
   expect(await code).toBe(1);
 });
 
-longer('kills a command that exceeds the memory of the service', async () => {
+it('kills a command that exceeds the memory of the service', async () => {
   const script = 'globalThis.kept = Buffer.alloc(400e6, 1); setInterval(() => {}, 1000)';
   await client.run(['run', 'shop', '--', 'node', '-e', script], 137);
   expect(await logs('run')).toContain('out of memory');
 });
 
-longer('refuses a command without --, and a host without the service', async () => {
+it('refuses a command without --, and a host without the service', async () => {
   expect((await client.run(['run', 'shop', 'ls'], 2)).stderr).toContain('must follow --');
   expect((await client.run(['run', 'shop', '--node', voter.nodeId, '--', 'ls'], 3)).stderr).toContain(
     `on ${voter.nodeId}`,
@@ -116,14 +115,14 @@ longer('refuses a command without --, and a host without the service', async () 
   expect((await client.run(['run', 'shop', '--detach', '--', 'nowhere'], 127)).stderr).toContain('not found');
 });
 
-longer('runs a schedule with its output in the log, and fails one that exits with 0 after its timeout', async () => {
+it('runs a schedule with its output in the log, and fails one that exits with 0 after its timeout', async () => {
   await client.run(['jobs', 'run', 'shop', 'quick']);
   expect(await logs('quick')).toContain('cleaned with ***');
   const { stdout, stderr } = await client.run(['jobs', 'run', 'shop', 'slow'], 4);
   expect(stdout + stderr).toContain('timed out');
 });
 
-longer("ends the command when the host's daemon dies, and the audit log has who ran it", async () => {
+it("ends the command when the host's daemon dies, and the audit log has who ran it", async () => {
   const { pid, code } = await begin('exec sleep 601');
   killHard(daemonOf(worker.base)?.pid);
   expect(await code).toBe(1);
@@ -133,7 +132,7 @@ longer("ends the command when the host's daemon dies, and the audit log has who 
   expect(audit.stdout).toMatch(/operator\/.*service shop: run: sh -c .*sleep 601/);
 });
 
-longer('runs a command in a stopped service, and a removal ends it', async () => {
+it('runs a command in a stopped service, and a removal ends it', async () => {
   await client.run(['stop', 'shop', '--yes']);
   const { pid, code } = await begin('exec sleep 600');
   expect(readFileSync(`/proc/${pid}/environ`, 'utf8')).toContain('CLAUDECLUSTER_VERSION=1.1.0');

@@ -7,7 +7,6 @@ import { readTextOrNull } from '../../src/base/files.ts';
 import type { ServiceJobs } from '../../src/client/services/jobs-text.ts';
 import { type Client, clientOf, eventually } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
-import { longer } from '../support/longer.ts';
 import { tempDir } from '../support/temp.ts';
 
 const work = tempDir('schedules');
@@ -67,11 +66,11 @@ it('a failed run ends `jobs run` with exit code 4, and causes a notification', a
   );
 });
 
-longer('the host ends a run after its timeout', async () => {
+it('the host ends a run after its timeout', async () => {
   expect((await client.run(['jobs', 'run', 'batch', 'endless'], 4)).stdout).toMatch(/time/);
 });
 
-longer('a run outlasts a deployment, and the next one has the new release', async () => {
+it('a run outlasts a deployment, and the next one has the new release', async () => {
   await client.run(['jobs', 'run', 'batch', 'gated', '--detach']);
   await deploy('2.0.0');
   expect((await client.run(['jobs', 'run', 'batch', 'gated'], 3)).stderr).toContain('has not ended');
@@ -81,7 +80,7 @@ longer('a run outlasts a deployment, and the next one has the new release', asyn
   expect(startsOf('gated')).toEqual(['1.0.0', '2.0.0']);
 });
 
-longer('a deployer pauses and resumes a job, and a viewer only lists it', async () => {
+it('a deployer pauses and resumes a job, and a viewer only lists it', async () => {
   const as = async (role: string): Promise<Client> => {
     const file = join(cluster.dir, `${role}.yaml`);
     writeFileSync(file, (await client.run(['operator', 'create', `a-${role}`, '--role', role])).stdout, {
@@ -97,7 +96,7 @@ longer('a deployer pauses and resumes a job, and a viewer only lists it', async 
   expect((await deployer.run(['jobs', 'run', 'batch', 'gret'], 2)).stderr).toContain('batch has no schedule gret');
 });
 
-longer('a job that is due every minute starts once for each due time', async () => {
+it('a job that is due every minute starts once for each due time', async () => {
   await eventually('a due time', async () => (await jobOf('tick')).totals.succeeded > 0);
   await client.run(['jobs', 'pause', 'batch', 'tick']);
   const { totals } = await eventually('its runs to end', async () => {

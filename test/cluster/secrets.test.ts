@@ -15,7 +15,6 @@ import {
 } from '../support/applications.ts';
 import { cliOk } from '../support/cli.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
-import { longer } from '../support/longer.ts';
 import { killHard, processesUsing } from '../support/processes.ts';
 
 /** Every value contains this. */
@@ -77,7 +76,7 @@ it('a changed secret with several lines reaches every host', async () => {
   await expectValue(second, nodeIds.slice(0, 2));
 });
 
-longer('a value that fails on either host is reverted on both, and does not block the release', async () => {
+it('a value that fails on either host is reverted on both, and does not block the release', async () => {
   for (const nodeId of nodeIds.slice(0, 2)) {
     expect(await set(`${nodeId}:${marker}`, 4)).toContain('rejected ***');
     await expectValue(second, nodeIds.slice(0, 2));
@@ -85,13 +84,13 @@ longer('a value that fails on either host is reverted on both, and does not bloc
   expect((await client.show('shop')).releases).toMatchObject([{ role: 'current', blocked: null }]);
 });
 
-longer('a new host gets the secrets from a host that has them', async () => {
+it('a new host gets the secrets from a host that has them', async () => {
   app = shop('1.1.0', nodeIds);
   await client.deploy(app);
   await expectValue(second, nodeIds);
 });
 
-longer('a stopped service starts with the secrets that were set meanwhile, and a rollback keeps them', async () => {
+it('a stopped service starts with the secrets that were set meanwhile, and a rollback keeps them', async () => {
   await client.run(['stop', 'shop', '--yes']);
   await set(`TOKEN=${first}\nEXTRA=${largest}\n`, 0, ['--from', '-']);
   expect((await client.show('shop')).stopped).toBe(true);
@@ -101,7 +100,7 @@ longer('a stopped service starts with the secrets that were set meanwhile, and a
   await expectValue(first + largest, nodeIds, '1.0.0');
 });
 
-longer('a host that has lost its secrets does not run without them, and `start` delivers them again', async () => {
+it('a host that has lost its secrets does not run without them, and `start` delivers them again', async () => {
   const nodeId = nodeIds[2] ?? '';
   rmSync(join(cluster.dir, nodeId, 'services/shop/data/secrets'), { recursive: true });
   for (const { pid } of instanceProcesses(cluster, nodeId, 'shop')) killHard(pid);
@@ -112,7 +111,7 @@ longer('a host that has lost its secrets does not run without them, and `start` 
   await expectValue(first + largest, nodeIds, '1.0.0');
 });
 
-longer('a secret can be removed, unless the release requires it', async () => {
+it('a secret can be removed, unless the release requires it', async () => {
   expect((await client.run(['secrets', 'remove', 'shop', 'TOKEN', '--yes'], 3)).stdout).toContain('TOKEN');
   await client.run(['secrets', 'remove', 'shop', 'EXTRA', '--yes']);
   await expectValue(first, nodeIds, '1.0.0');
@@ -142,7 +141,7 @@ it('no value appears in the store, a backup, the audit log, a log or an argument
   for (const place of ['/wal/', '/backups/', '/audit/']) expect(withName.join('\n')).toContain(place);
 });
 
-longer('a removed service leaves no secrets to a new one of the same name', async () => {
+it('a removed service leaves no secrets to a new one of the same name', async () => {
   await client.run(['services', 'remove', 'shop', '--yes']);
   await eventually('the hosts to delete the service', () =>
     cluster.nodes.every(({ base }) => !readdirSync(join(base, 'services')).includes('shop')),

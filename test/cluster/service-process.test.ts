@@ -4,7 +4,6 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { type Application, application, type Client, clientOf, eventually, get } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
-import { longer } from '../support/longer.ts';
 
 let cluster: DevCluster;
 let client: Client;
@@ -62,7 +61,7 @@ it('a release changes its own copy of a writable directory, and gets its variabl
   expect(await inside(first, 'cat cache/page')).toBe('1.0.0 changed');
 });
 
-longer('a release that changed its own files is reported with the file', async () => {
+it('a release that changed its own files is reported with the file', async () => {
   const first = shellServer('1.0.0', { name: 'blog' });
   await client.deploy(first);
   await inside(first, 'chmod u+w . && touch cache.json');
@@ -73,7 +72,7 @@ longer('a release that changed its own files is reported with the file', async (
   });
 });
 
-longer.each([
+it.each([
   ['has exited', 'sleep 0.5; note "main exits"; exit', 'main QUIT\nmain exits\nchild TERM\n'],
   ['still runs after half of `stop`', ':', 'main QUIT\nchild TERM\n'],
 ])('a stop signals the main process first, and the others when it %s', async (_when, onQuit, signals) => {

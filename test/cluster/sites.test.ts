@@ -12,7 +12,6 @@ import {
 } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
 import { hostsOfDomain, proxyPort } from '../support/domains.ts';
-import { isShortRun } from '../support/longer.ts';
 
 let cluster: DevCluster;
 let client: Client;
@@ -29,7 +28,7 @@ const areGone = async (hosts: WebHost[]): Promise<boolean> => (await answersOf(h
 const domains = async (): Promise<DomainsView['domains']> =>
   JSON.parse((await client.run(['domains', '--json'])).stdout).domains;
 
-describe.skipIf(isShortRun)('the sites of a service', () => {
+describe('the sites of a service', () => {
   beforeAll(async () => {
     cluster = await startDevCluster({ nodes: 3 });
     client = clientOf(cluster);

@@ -7,7 +7,6 @@ import { readTextOrNull } from '../../src/base/files.ts';
 import { application, type Client, clientOf, deployArgs, eventually, type Variant } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
 import { hostsOfDomain } from '../support/domains.ts';
-import { longer } from '../support/longer.ts';
 import { daemonOf } from '../support/processes.ts';
 
 let cluster: DevCluster;
@@ -19,15 +18,10 @@ beforeAll(async () => {
 afterAll(() => cluster?.stop());
 
 describe.each([
-  ['beside the old process', 'shop', {}, longer],
-  ['in place', 'blog', { overlap: false }, it],
-  [
-    'in place in a service with a worker',
-    'mail',
-    { overlap: false, processes: { idle: { run: 'sleep 600' } } },
-    longer,
-  ],
-])('a smoke test %s', (_, name, way, first) => {
+  ['beside the old process', 'shop', {}],
+  ['in place', 'blog', { overlap: false }],
+  ['in place in a service with a worker', 'mail', { overlap: false, processes: { idle: { run: 'sleep 600' } } }],
+])('a smoke test %s', (_, name, way) => {
   const fileOf = (what: string): string => join(cluster.dir, `${name}-${what}`);
   const senders = (version: string): string[] => readTextOrNull(fileOf(version))?.trim().split('\n') ?? [];
   /** `page` handles all requests but the health check, until a file says that the database is down. */
@@ -49,7 +43,7 @@ describe.each([
     return stdout;
   };
 
-  first('blocks a release whose / fails, and no visitor reaches it', async () => {
+  it('blocks a release whose / fails, and no visitor reaches it', async () => {
     await client.deploy(release('1.0.0'));
     const visitors = startWebClient(await hostsOfDomain(cluster, `${name}.localhost`), 50);
     const text = await failing(deployArgs(release('2.0.0', fails))).finally(visitors.stop);
@@ -59,26 +53,26 @@ describe.each([
     expect(new Set(senders('2.0.0'))).toEqual(new Set(['claudecluster-smoke']));
   });
 
-  longer('continues after a crash of the daemon, which is also the leader', async () => {
+  it('continues after a crash of the daemon, which is also the leader', async () => {
     const deployed = failing(deployArgs(release('2.1.0', 'response.destroy()')));
     await eventually('the first request', () => senders('2.1.0').length > 0);
     process.kill(daemonOf(join(cluster.dir, 'n1'))?.pid ?? Number.NaN, 'SIGKILL');
     expect(await deployed).toMatch(/GET \/ got a closed connection.*2\.1\.0 is blocked/s);
   });
 
-  longer('does not block a release if the database fails for both', async () => {
+  it('does not block a release if the database fails for both', async () => {
     const page = `if (globalThis.wasAsked) files.writeFileSync('${fileOf('down')}', ''); globalThis.wasAsked = true; ${fails}`;
     const text = await failing(deployArgs(release('3.0.0', page))).finally(() => rmSync(fileOf('down')));
     expect(text).toMatch(/a dependency is probably down.*does not count against 3\.0\.0/s);
   });
 
-  longer('waits beyond `ready` for a page that is slow at first', async () => {
+  it('waits beyond `ready` for a page that is slow at first', async () => {
     const page = 'if (globalThis.wasAsked) response.end(); globalThis.wasAsked = true';
     await client.deploy(release('4.0.0', page, { ready: '8s' }));
     await hostsOfDomain(cluster, `${name}.localhost`);
   });
 
-  longer('requests only listed pages with --ignore-errors, and none in a restart or a rollback', async () => {
+  it('requests only listed pages with --ignore-errors, and none in a restart or a rollback', async () => {
     const listed = release('5.0.0', 'response.writeHead(404).end()', { smoke: ['/login'] });
     expect(await failing([...deployArgs(listed), '--ignore-errors'])).toContain('GET /login got status 404');
     const before = senders('4.0.0');

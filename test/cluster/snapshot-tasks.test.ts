@@ -13,7 +13,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
-import { expect } from 'vitest';
+import { expect, it } from 'vitest';
 import { applySiteCommand } from '../../src/guard/proxy/store.ts';
 import { certificateContext } from '../../src/ports/proxy.ts';
 import { encodeList } from '../../src/release/list.ts';
@@ -25,7 +25,6 @@ import { openSecret } from '../../src/services/secrets/seal.ts';
 import { followStep } from '../../src/services/snapshots/follow-step.ts';
 import type { Dirs, RunStep } from '../../src/services/snapshots/steps.ts';
 import { dist } from '../support/cli.ts';
-import { longer } from '../support/longer.ts';
 import { createProxyHost, createTestCa, sealCertificate, siteOf } from '../support/proxy.ts';
 import { createSnapshotHost, writeFiles } from '../support/snapshot-host.ts';
 import { tempDir } from '../support/temp.ts';
@@ -52,7 +51,7 @@ async function bareHost(step = runStep) {
   };
 }
 
-longer('a host that has never seen the service gets its data, release, secrets and certificate', async () => {
+it('a host that has never seen the service gets its data, release, secrets and certificate', async () => {
   const old = await createSnapshotHost(keys, runStep);
   await old.activate(old.v2, 'd-2', old.store('the token'));
   old.start();
@@ -86,7 +85,7 @@ longer('a host that has never seen the service gets its data, release, secrets a
   expect([readFileSync(join(state, 'upload'), 'utf8'), readdirSync(store)]).toEqual(['a picture', [aside]]);
 });
 
-longer.each([
+it.each([
   ['download', 'release/.claudecluster'],
   ['unpack', 'state'],
 ])('a fetch fails and leaves nothing if the step %s turns %s into a link', async (name, path) => {
@@ -103,7 +102,7 @@ longer.each([
   expect(readdirSync(host.conductor.store)).toEqual([]);
 });
 
-longer('a damaged release is named at the save, fails the test, and keeps no data from a new host', async () => {
+it('a damaged release is named at the save, fails the test, and keeps no data from a new host', async () => {
   const old = await createSnapshotHost(keys, runStep);
   const dir = releasePath(old.base, old.v1);
   await old.activate(old.v2);
@@ -120,7 +119,7 @@ longer('a damaged release is named at the save, fails the test, and keeps no dat
   await other.perform({ ...other.order, does: 'fetch', snapshot, release: true, secrets: false });
 });
 
-longer('a host below its reserve downloads nothing, and still saves before the first commit', async () => {
+it('a host below its reserve downloads nothing, and still saves before the first commit', async () => {
   const host = await bareHost();
   host.conductor.reserveBytes = 2 ** 52;
   await expect(host.fetch()).rejects.toThrow('needs 1 MB, and 0 MB are free above the reserve');

@@ -5,7 +5,6 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { SnapshotInfo } from '../../src/ports/snapshots.ts';
 import { type Application, application, type Client, clientOf, eventually } from '../support/applications.ts';
 import { type DevCluster, type DevNode, startDevCluster } from '../support/dev-cluster.ts';
-import { longer } from '../support/longer.ts';
 import { alive, daemonOf, killHard } from '../support/processes.ts';
 import { tempDir } from '../support/temp.ts';
 
@@ -56,7 +55,7 @@ it('the snapshot before a bad migration brings data and release back, and the re
   await client.runsOn(bad, [node.nodeId]);
 });
 
-longer('a save outlives the daemon', async () => {
+it('a save outlives the daemon', async () => {
   const [began, go] = [join(dir, 'began'), join(dir, 'go')];
   const dump = ['sh', '-c', `touch ${began}; until [ -e ${go} ]; do sleep 0.1; done`];
   await client.deploy(shop('3.0.0', { snapshots: { dump } }));
@@ -68,7 +67,7 @@ longer('a save outlives the daemon', async () => {
   expect((await list())[0]).toMatchObject({ version: '3.0.0', reason: 'manual' });
 });
 
-longer('a restore ends a one-off command', async () => {
+it('a restore ends a one-off command', async () => {
   await client.run(['run', 'shop', '--detach', '--', 'sh', '-c', 'echo $$ > db/pid; exec sleep 600']);
   const pid = Number(await eventually('the command to start', () => inShop(['cat', 'db/pid'])));
   await snapshots('restore');
@@ -76,23 +75,20 @@ longer('a restore ends a one-off command', async () => {
   expect((await snapshots('discard')).stdout).toContain('Deleted');
 });
 
-longer(
-  'a new cluster restores the snapshot of a stopped service from the restore file, and saves and tests again',
-  async () => {
-    expect((await cluster.cli(['secrets', 'set', 'shop', 'TOKEN', '--yes'], { stdin: 'swordfish' })).code).toBe(0);
-    await client.run(['stop', 'shop', '--yes']);
-    await snapshots('save');
-    await cluster.stop();
-    await startCluster();
-    await snapshots('restore', '--from', restoreFile);
-    await client.runsOn({ name: 'shop', version: '3.0.0' }, [node.nodeId]);
-    expect([await orders(), await inShop(['printenv', 'TOKEN'])]).toEqual(['lost lost', 'swordfish']);
-    await snapshots('save');
-    expect((await snapshots('test')).stdout).toContain('data verified, not started');
-  },
-);
+it('a new cluster restores the snapshot of a stopped service from the restore file, and saves and tests again', async () => {
+  expect((await cluster.cli(['secrets', 'set', 'shop', 'TOKEN', '--yes'], { stdin: 'swordfish' })).code).toBe(0);
+  await client.run(['stop', 'shop', '--yes']);
+  await snapshots('save');
+  await cluster.stop();
+  await startCluster();
+  await snapshots('restore', '--from', restoreFile);
+  await client.runsOn({ name: 'shop', version: '3.0.0' }, [node.nodeId]);
+  expect([await orders(), await inShop(['printenv', 'TOKEN'])]).toEqual(['lost lost', 'swordfish']);
+  await snapshots('save');
+  expect((await snapshots('test')).stdout).toContain('data verified, not started');
+});
 
-longer('a snapshot with a damaged release still gives a new service its data', async () => {
+it('a snapshot with a damaged release still gives a new service its data', async () => {
   const file = join(node.base, 'services/shop/dist/server.js');
   chmodSync(file, 0o644);
   appendFileSync(file, ' ');
@@ -104,20 +100,17 @@ longer('a snapshot with a damaged release still gives a new service its data', a
   expect(await orders()).toBe('lost lost');
 });
 
-longer(
-  'a damaged upload is saved with a note and fails the test, and a failed dump has its output only in the log',
-  async () => {
-    await inShop(['sh', '-c', 'head -c 5000 db/shop.db > db/upload']);
-    const outcome = async (verb: string) => {
-      const { code, stdout, stderr } = await cluster.cli(['snapshots', verb, 'shop']);
-      return [code, stdout + stderr];
-    };
-    expect(await outcome('save')).toEqual([0, expect.stringContaining('"db/upload" is damaged')]);
-    expect(await outcome('test')).toEqual([4, expect.stringContaining('"db/upload" is damaged')]);
-    await client.deploy(shop('4.0.0', { snapshots: { dump: ['sh', '-c', 'echo rejected $TOKEN; exit 3'] } }));
-    const failed = await outcome('save');
-    expect(failed).toEqual([4, expect.stringMatching(/exit code 3.*claudecluster logs shop/s)]);
-    expect(failed[1]).not.toContain('rejected');
-    expect((await client.run(['logs', 'shop'])).stdout).toContain('rejected ***');
-  },
-);
+it('a damaged upload is saved with a note and fails the test, and a failed dump has its output only in the log', async () => {
+  await inShop(['sh', '-c', 'head -c 5000 db/shop.db > db/upload']);
+  const outcome = async (verb: string) => {
+    const { code, stdout, stderr } = await cluster.cli(['snapshots', verb, 'shop']);
+    return [code, stdout + stderr];
+  };
+  expect(await outcome('save')).toEqual([0, expect.stringContaining('"db/upload" is damaged')]);
+  expect(await outcome('test')).toEqual([4, expect.stringContaining('"db/upload" is damaged')]);
+  await client.deploy(shop('4.0.0', { snapshots: { dump: ['sh', '-c', 'echo rejected $TOKEN; exit 3'] } }));
+  const failed = await outcome('save');
+  expect(failed).toEqual([4, expect.stringMatching(/exit code 3.*claudecluster logs shop/s)]);
+  expect(failed[1]).not.toContain('rejected');
+  expect((await client.run(['logs', 'shop'])).stdout).toContain('rejected ***');
+});

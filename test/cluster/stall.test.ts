@@ -3,11 +3,10 @@ import { randomBytes } from 'node:crypto';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { describe, expect, onTestFinished } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
 import { application, clientOf, deployArgs, eventually } from '../support/applications.ts';
 import { cli, cliOk } from '../support/cli.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
-import { longer } from '../support/longer.ts';
 import { daemonOf, etcdOf } from '../support/processes.ts';
 import { startSshd } from '../support/sshd.ts';
 import { tempDir } from '../support/temp.ts';
@@ -32,7 +31,7 @@ describe.each([
   ['etcd', 'its port', [etcdOf]],
   ['both processes', 'its port', [daemonOf, etcdOf]],
 ])('a stall of %s on a single server, reached through %s,', (_, route, victims) => {
-  longer('ends no upload, build, releaseCommand, start, soak or rollback', async () => {
+  it('ends no upload, build, releaseCommand, start, soak or rollback', async () => {
     const cluster = await startDevCluster({ nodes: 1, heartbeatMs: 5_000 });
     onTestFinished(cluster.stop);
     const [client, base, marks] = [clientOf(cluster), join(cluster.dir, 'n1'), tempDir('marks')];

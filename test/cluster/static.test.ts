@@ -7,7 +7,6 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import { eventually } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
 import { hostsOfDomain } from '../support/domains.ts';
-import { longer } from '../support/longer.ts';
 import { tempDir } from '../support/temp.ts';
 
 let cluster: DevCluster;
@@ -51,12 +50,12 @@ it("a static site is served despite the service's NODE_OPTIONS, and without the 
     expect(await load(path)).toBe('Not Found\n');
 });
 
-longer('the workers and commands of a static site keep its variables', async () => {
+it('the workers and commands of a static site keep its variables', async () => {
   expect(await run('run', 'site', '--', 'printenv', 'NODE_OPTIONS')).toBe('--require ./missing.js\n');
   await eventually('the worker', async () => (await run('logs', 'site')).includes('worker has --require'));
 });
 
-longer('a static site follows a deployment and a rollback', async () => {
+it('a static site follows a deployment and a rollback', async () => {
   await deploy('two');
   expect(await load('/')).toBe('two');
   await run('rollback', 'site', '--yes');

@@ -9,7 +9,6 @@ import { createSupervisorClient } from '../../src/supervisor/node/control-socket
 import { makeBuild } from '../support/builds.ts';
 import { cli } from '../support/cli.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
-import { longer } from '../support/longer.ts';
 import { itWithOwnEtcd } from '../support/own-etcd.ts';
 import { processesUsing } from '../support/processes.ts';
 import { tempDir } from '../support/temp.ts';
@@ -78,7 +77,7 @@ describe('a node', () => {
     cluster = null;
   });
 
-  longer('has the supervisor of its new release once the probation is over, and its daemon runs on', async () => {
+  it('has the supervisor of its new release once the probation is over, and its daemon runs on', async () => {
     const next = await makeBuild({ to: join(work, 'next'), note: 'next' });
     cluster = await startDevCluster({ nodes: 1 });
     const base = cluster.nodes[0]?.base ?? '';

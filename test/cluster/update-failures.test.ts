@@ -11,7 +11,6 @@ import { type BuildOptions, makeBuild, stamp } from '../support/builds.ts';
 import { type CliResult, dist } from '../support/cli.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
 import { type FaultyRsync, faultyRsync } from '../support/faulty-rsync.ts';
-import { longer } from '../support/longer.ts';
 import { patience } from '../support/patience.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
@@ -110,9 +109,9 @@ describe('a failed transfer', () => {
     await expectHealthy(allGood());
   };
   const why = 'no node is touched, and the build is not blamed';
-  longer(`rsync fails: ${why}`, () => isNotBlamed('fails', 'fetch'));
-  longer(`rsync is killed half-way: ${why}`, () => isNotBlamed('cut', 'fetch'));
-  longer(`the tree that arrives is corrupt: ${why}`, () => isNotBlamed('corrupt', 'verify'));
+  it(`rsync fails: ${why}`, () => isNotBlamed('fails', 'fetch'));
+  it(`rsync is killed half-way: ${why}`, () => isNotBlamed('cut', 'fetch'));
+  it(`the tree that arrives is corrupt: ${why}`, () => isNotBlamed('corrupt', 'verify'));
 });
 
 describe('a bad build', () => {
@@ -125,7 +124,7 @@ describe('a bad build', () => {
     await expectHealthy(allGood());
   });
 
-  longer('crashes at start: the node rolls back automatically; a second attempt is refused', async () => {
+  it('crashes at start: the node rolls back automatically; a second attempt is refused', async () => {
     const { dir, version } = await build({ behaviour: 'crash' });
     const result = await update(dir);
     expect([outcomeOf(result).outcome, result.code]).toEqual(['rolled-back', 4]);
@@ -140,7 +139,7 @@ describe('a bad build', () => {
     expect(again.stdout).toContain('quarantined');
   });
 
-  longer('starts and never gets healthy: the health deadline ends it', async () => {
+  it('starts and never gets healthy: the health deadline ends it', async () => {
     const { dir, version } = await build({ behaviour: 'hang' });
     const result = await update(dir);
     expect([outcomeOf(result).outcome, result.code]).toEqual(['rolled-back', 4]);
@@ -150,7 +149,7 @@ describe('a bad build', () => {
     await expectHealthy(allGood());
   });
 
-  longer('gets healthy and dies before it is stable: not one node is committed', async () => {
+  it('gets healthy and dies before it is stable: not one node is committed', async () => {
     const { dir, version } = await build({ behaviour: 'dies-after=1500' });
     const result = await update(dir);
     expect([outcomeOf(result).outcome, result.code]).toEqual(['rolled-back', 4]);
@@ -161,24 +160,21 @@ describe('a bad build', () => {
     await expectHealthy(allGood());
   });
 
-  longer(
-    'fails on the leader: the leader rolls back automatically, and the other nodes keep the new release',
-    async () => {
-      const { leader } = (await cluster.status()).cluster;
-      const { dir } = await build();
-      failOnlyOn(dir, `/${leader}/`);
-      const version = await stamp(dir);
-      const result = await update(dir);
-      expect([outcomeOf(result).outcome, result.code]).toEqual(['rolled-back', 4]);
-      const record = await recordOf(result);
-      expect(record.failure).toMatchObject({ nodeId: leader, kind: 'start' });
-      expect(await quarantined(version.buildHash)).toBe(true);
-      const expected = Object.fromEntries(
-        cluster.nodes.map(({ nodeId }) => [nodeId, nodeId === leader ? good : version.buildHash]),
-      );
-      await expectHealthy(expected);
-    },
-  );
+  it('fails on the leader: the leader rolls back automatically, and the other nodes keep the new release', async () => {
+    const { leader } = (await cluster.status()).cluster;
+    const { dir } = await build();
+    failOnlyOn(dir, `/${leader}/`);
+    const version = await stamp(dir);
+    const result = await update(dir);
+    expect([outcomeOf(result).outcome, result.code]).toEqual(['rolled-back', 4]);
+    const record = await recordOf(result);
+    expect(record.failure).toMatchObject({ nodeId: leader, kind: 'start' });
+    expect(await quarantined(version.buildHash)).toBe(true);
+    const expected = Object.fromEntries(
+      cluster.nodes.map(({ nodeId }) => [nodeId, nodeId === leader ? good : version.buildHash]),
+    );
+    await expectHealthy(expected);
+  });
 });
 
 /** The daemon of a node whose configuration has `where` in its path crashes at start. */

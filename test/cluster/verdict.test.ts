@@ -1,11 +1,10 @@
 /** Releases whose health check and `/` work, judged by their visitors' other requests. */
 import { connect, constants } from 'node:http2';
 import * as https from 'node:https';
-import { expect, onTestFinished } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 import { application, clientOf, deployArgs, eventually } from '../support/applications.ts';
 import { startDevCluster } from '../support/dev-cluster.ts';
 import { hostsOfDomain } from '../support/domains.ts';
-import { longer } from '../support/longer.ts';
 
 const shop = (version: string, page = 'response.end()', more = {}) =>
   application('node', version, {
@@ -53,19 +52,15 @@ async function visited(withLongRequests: boolean) {
   return (code: number, ...release: Parameters<typeof shop>) => client.run(deployArgs(shop(...release)), code);
 }
 
-longer(
-  'a release that cuts a page or hangs on it is rolled back, and one that has lost it gets a warning',
-  async () => {
-    const deploy = await visited(false);
-    for (const [version, page, code, text] of [
-      ['2.0.0', "response.write('<html>', () => response.destroy())", 4, 'got a response that was cut off'],
-      ['3.0.0', '', 4, 'got no response'],
-      ['4.0.0', 'response.writeHead(404).end()', 0, 'got 404 or another 4xx'],
-    ] as const)
-      expect((await deploy(code, version, page)).stdout).toContain(text);
-  },
-  300_000,
-);
+it('a release that cuts a page or hangs on it is rolled back, and one that has lost it gets a warning', async () => {
+  const deploy = await visited(false);
+  for (const [version, page, code, text] of [
+    ['2.0.0', "response.write('<html>', () => response.destroy())", 4, 'got a response that was cut off'],
+    ['3.0.0', '', 4, 'got no response'],
+    ['4.0.0', 'response.writeHead(404).end()', 0, 'got 404 or another 4xx'],
+  ] as const)
+    expect((await deploy(code, version, page)).stdout).toContain(text);
+}, 300_000);
 
 /** Version 1.0.0 runs, and one browser has an HTTP/2 connection. */
 async function browsed() {
@@ -94,46 +89,33 @@ async function browsed() {
   return { client, open, repeat, giveUp };
 }
 
-longer(
-  'a release that hangs until its visitors give up fails its trial',
-  async () => {
-    const { client, repeat, giveUp } = await browsed();
-    repeat(() => giveUp('/page', 3_000));
-    expect((await client.run(deployArgs(shop('2.0.0', '')), 4)).stdout).toContain('got no response');
-  },
-  300_000,
-);
+it('a release that hangs until its visitors give up fails its trial', async () => {
+  const { client, repeat, giveUp } = await browsed();
+  repeat(() => giveUp('/page', 3_000));
+  expect((await client.run(deployArgs(shop('2.0.0', '')), 4)).stdout).toContain('got no response');
+}, 300_000);
 
-longer(
-  '`watch` keeps a release whose visitor cancels and uploads, and rolls it back when a page hangs',
-  async () => {
-    const { client, open, repeat, giveUp } = await browsed();
-    await client.deploy(shop('2.0.0', '', { soak: '1s', watch: '5m' }));
-    const isRolledBack = async () =>
-      (await client.run(['deployments', '--json'], 0)).stdout.includes('got no response');
-    const photos = Array.from({ length: 30 }, () => open('/', 'POST'));
-    let keys = 0;
-    const stop = repeat(() => {
-      keys += 1;
-      giveUp('/poll', 180);
-      for (const photo of photos) photo.write('a');
-    });
-    await eventually('the visitor', async () => keys >= 110);
-    stop();
-    for (const photo of photos) photo.end();
-    expect(await isRolledBack()).toBe(false);
-    repeat(() => giveUp('/page', 3_000));
-    await eventually('the rollback', isRolledBack);
-  },
-  300_000,
-);
+it('`watch` keeps a release whose visitor cancels and uploads, and rolls it back when a page hangs', async () => {
+  const { client, open, repeat, giveUp } = await browsed();
+  await client.deploy(shop('2.0.0', '', { soak: '1s', watch: '5m' }));
+  const isRolledBack = async () => (await client.run(['deployments', '--json'], 0)).stdout.includes('got no response');
+  const photos = Array.from({ length: 30 }, () => open('/', 'POST'));
+  let keys = 0;
+  const stop = repeat(() => {
+    keys += 1;
+    giveUp('/poll', 180);
+    for (const photo of photos) photo.write('a');
+  });
+  await eventually('the visitor', async () => keys >= 110);
+  stop();
+  for (const photo of photos) photo.end();
+  expect(await isRolledBack()).toBe(false);
+  repeat(() => giveUp('/page', 3_000));
+  await eventually('the rollback', isRolledBack);
+}, 300_000);
 
-longer(
-  'long polls, event streams, WebSockets, slow uploads and impatient clients fail no release',
-  async () => {
-    const deploy = await visited(true);
-    expect((await deploy(0, '2.0.0')).stdout).toContain('got no response');
-    await deploy(0, '3.0.0', undefined, { overlap: false });
-  },
-  300_000,
-);
+it('long polls, event streams, WebSockets, slow uploads and impatient clients fail no release', async () => {
+  const deploy = await visited(true);
+  expect((await deploy(0, '2.0.0')).stdout).toContain('got no response');
+  await deploy(0, '3.0.0', undefined, { overlap: false });
+}, 300_000);

@@ -15,7 +15,6 @@ import type { Store } from '../../src/ports/store.ts';
 import { makeBuild } from '../support/builds.ts';
 import { cli } from '../support/cli.ts';
 import { type DevCluster, type DevNode, startDevCluster } from '../support/dev-cluster.ts';
-import { longer } from '../support/longer.ts';
 import { daemonOf, processesUsing } from '../support/processes.ts';
 import { tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
@@ -161,7 +160,7 @@ describe('a worker', () => {
     expect(await cli(['exec', 'n2', '--', 'echo', 'there'], { config })).toMatchObject({ code: 0, stdout: 'there\n' });
   });
 
-  longer('is updated with the other nodes, based on heartbeats that a voter records', async () => {
+  it('is updated with the other nodes, based on heartbeats that a voter records', async () => {
     const build = await makeBuild({ to: join(scratch, 'next'), note: 'next' });
     const { code, stderr } = await cluster.cli(['update', build.dir, '--yes', '--json']);
     expect(code, `${stderr}\n${cluster.logs()}`).toBe(0);

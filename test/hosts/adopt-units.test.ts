@@ -2,7 +2,6 @@
 import { appendFileSync, readFileSync, realpathSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, it } from 'vitest';
-import { isShortRun } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import {
   changedSince,
@@ -66,7 +65,7 @@ const handwritten: Unit[] = [
 const units = [...handwritten, ...packaged];
 const names = units.map(({ name }) => name);
 
-describe.skipIf(isShortRun)('adopted units', () => {
+describe('adopted units', () => {
   const { hosts, at } = useHosts(1, { also: [...packaged.map(({ name }) => name), 'needrestart'] });
   recoverAfterFailures(hosts);
   let host: Host;

@@ -2,7 +2,6 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import {
   changedSince,
@@ -68,47 +67,44 @@ it('an adopted unit is deployed, rolls back after a crash, and returns to the ho
   expect(await changedSince(host, before)).toEqual([...deployedPaths(unit), '/srv/shop/uploads/second']);
 });
 
-longer(
-  "an adopted unit gets variables and secrets, and its migration runs with the unit's user and files",
-  async () => {
-    const [host, unit] = [at(0), await adopted({ ...unitOf('books', 3001), code: '/home/team/books' })];
-    const fields = {
-      env: { COLOUR: 'blue', SIZE: 'large', WHERE: { expand: '$CLAUDECLUSTER_NODE:$PORT $COLOUR $TOKEN' } },
-      requires: ['PORT', 'TOKEN'],
-      data: ['uploads'],
-      releaseCommand: ['sh', '-c', 'echo `id -un` `cat VERSION` `printenv COLOUR SIZE TOKEN` | tee uploads/migrated'],
-    };
-    expect(await deployVersion(host, unit, 'v1', fields)).toMatchObject({
-      code: 3,
-      text: expect.stringMatching(/TOKEN.*books\/\.env/),
-    });
-    const secret = 'it\'s "$secret"';
-    expectCommitted(await setSecret(host, 'books', 'TOKEN', secret));
-    const result = await deployVersion(host, unit, 'v1', fields);
-    expectCommitted(result);
-    expect(result.jobs?.releaseCommand?.lines).toEqual([expect.stringMatching(/^www-data v1 red large (?!it)/)]);
-    expect(readFileSync(join(host.root, unit.code, 'uploads/migrated'), 'utf8')).toBe(
-      `www-data v1 red large ${secret}\n`,
-    );
-    expect(await Promise.all(['COLOUR', 'SIZE', 'TOKEN'].map((name) => get(unit, `/env/${name}`)))).toEqual([
-      'red',
-      'large',
-      secret,
-    ]);
-    expect([await get(unit, '/env/WHERE'), await get(unit, '/env/CLAUDECLUSTER_SERVICE')]).toEqual([
-      `host1:3001 red ${secret}`,
-      'books',
-    ]);
-    expect(await host.ok(['claudecluster', 'logs', 'books'])).toMatch(/v1 +\| starting v1/);
-    expect(await deployVersion(host, unit, 'v2', { data: ['images'] })).toMatchObject({
-      blocked: false,
-      text: expect.stringContaining('--keep images'),
-    });
-    expect(await confirmed('release-to-host', 'books')).toContain('claudecluster sets SIZE, WHERE, TOKEN');
-  },
-);
+it("an adopted unit gets variables and secrets, and its migration runs with the unit's user and files", async () => {
+  const [host, unit] = [at(0), await adopted({ ...unitOf('books', 3001), code: '/home/team/books' })];
+  const fields = {
+    env: { COLOUR: 'blue', SIZE: 'large', WHERE: { expand: '$CLAUDECLUSTER_NODE:$PORT $COLOUR $TOKEN' } },
+    requires: ['PORT', 'TOKEN'],
+    data: ['uploads'],
+    releaseCommand: ['sh', '-c', 'echo `id -un` `cat VERSION` `printenv COLOUR SIZE TOKEN` | tee uploads/migrated'],
+  };
+  expect(await deployVersion(host, unit, 'v1', fields)).toMatchObject({
+    code: 3,
+    text: expect.stringMatching(/TOKEN.*books\/\.env/),
+  });
+  const secret = 'it\'s "$secret"';
+  expectCommitted(await setSecret(host, 'books', 'TOKEN', secret));
+  const result = await deployVersion(host, unit, 'v1', fields);
+  expectCommitted(result);
+  expect(result.jobs?.releaseCommand?.lines).toEqual([expect.stringMatching(/^www-data v1 red large (?!it)/)]);
+  expect(readFileSync(join(host.root, unit.code, 'uploads/migrated'), 'utf8')).toBe(
+    `www-data v1 red large ${secret}\n`,
+  );
+  expect(await Promise.all(['COLOUR', 'SIZE', 'TOKEN'].map((name) => get(unit, `/env/${name}`)))).toEqual([
+    'red',
+    'large',
+    secret,
+  ]);
+  expect([await get(unit, '/env/WHERE'), await get(unit, '/env/CLAUDECLUSTER_SERVICE')]).toEqual([
+    `host1:3001 red ${secret}`,
+    'books',
+  ]);
+  expect(await host.ok(['claudecluster', 'logs', 'books'])).toMatch(/v1 +\| starting v1/);
+  expect(await deployVersion(host, unit, 'v2', { data: ['images'] })).toMatchObject({
+    blocked: false,
+    text: expect.stringContaining('--keep images'),
+  });
+  expect(await confirmed('release-to-host', 'books')).toContain('claudecluster sets SIZE, WHERE, TOKEN');
+});
 
-longer('an adopted unit rolls back without the daemon and the monitor if its release never gets ready', async () => {
+it('an adopted unit rolls back without the daemon and the monitor if its release never gets ready', async () => {
   const [host, unit] = [at(0), await adopted(unitOf('alone', 3002))];
   const deploying = deployVersion(host, unit, 'v1', { port: 3999, ready: '20s' });
   await waitForVersion(host, unit, 'v1');
@@ -120,7 +116,7 @@ longer('an adopted unit rolls back without the daemon and the monitor if its rel
   await confirmed('release-to-host', 'alone');
 });
 
-longer('another program of the same user cannot answer the health check of an adopted unit', async () => {
+it('another program of the same user cannot answer the health check of an adopted unit', async () => {
   const [host, unit] = [at(0), await adopted(unitOf('quiet', 3003))];
   await installUnit(host, unitOf('other', 3004));
   expect((await deployVersion(host, unit, 'v1', { port: 3004, ready: '10s' })).text).toContain(
@@ -130,7 +126,7 @@ longer('another program of the same user cannot answer the health check of an ad
   await confirmed('release-to-host', 'quiet');
 });
 
-longer('`stop` also closes the socket of an adopted unit, and `start` opens it', async () => {
+it('`stop` also closes the socket of an adopted unit, and `start` opens it', async () => {
   const [host, unit] = [at(0), await adopted({ ...unitOf('held', 3005), kind: 'socket' })];
   expectCommitted(await change(host, 'stop', 'held'));
   await host.ok(['systemctl', 'start', 'held']);
@@ -147,7 +143,7 @@ longer('`stop` also closes the socket of an adopted unit, and `start` opens it',
   await confirmed('release-to-host', 'held');
 });
 
-longer('an edit that bypasses the release, a lost drop-in and a failed guard are reported', async () => {
+it('an edit that bypasses the release, a lost drop-in and a failed guard are reported', async () => {
   const [host, unit] = [at(0), await adopted(unitOf('edited', 3006))];
   expectCommitted(await deployVersion(host, unit, 'v1'));
   const edit = async (name: string, lines: string): Promise<void> => {
@@ -179,7 +175,7 @@ longer('an edit that bypasses the release, a lost drop-in and a failed guard are
   await confirmed('release-to-host', 'edited');
 });
 
-longer('`leave`, `services remove` and `apt purge` name release-to-host, and the unit outlives the purge', async () => {
+it('`leave`, `services remove` and `apt purge` name release-to-host, and the unit outlives the purge', async () => {
   const [host, unit] = [at(0), await adopted(unitOf('last', 3007))];
   expectCommitted(await deployVersion(host, unit, 'v1'));
   const hint = expect.stringContaining('services release-to-host last');

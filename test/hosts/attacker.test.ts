@@ -9,7 +9,6 @@ import { beforeAll, describe, expect, it } from 'vitest';
 import { createCa, issueCert } from '../../src/api/ca.ts';
 import { readIssuingCas } from '../../src/api/trust.ts';
 import { readVersion } from '../support/builds.ts';
-import { longer } from '../support/longer.ts';
 import { certificateWith } from '../support/odd-certificates.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
@@ -191,7 +190,7 @@ describe('the key of a node', () => {
     expect([installedOn(at(1)), existsSync(state(at(1), 'trial.json'))]).toEqual([runs, false]);
   });
 
-  longer('does not let a worker fetch a release before its update starts', async () => {
+  it('does not let a worker fetch a release before its update starts', async () => {
     await at(0).ok(['sh', '-c', 'mkdir /root/waits && tar -xpzf /packages/good-1.tar.gz -C /root/waits']);
     await at(0).ok(['/usr/lib/claudecluster/helper', 'seed', '/root/waits']);
     const { buildHash } = readVersion(join(at(0).root, 'root/waits'));

@@ -1,8 +1,7 @@
 /** A host detects tampering with its audit log, and refuses changes that it cannot record on a full disk. */
 import { cpSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect } from 'vitest';
-import { longer } from '../support/longer.ts';
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { waitFor } from '../support/wait.ts';
 import { state, useHosts } from './support/cluster.ts';
 
@@ -46,7 +45,7 @@ describe('an audit log in which', () => {
     await at(0).ok(['systemctl', 'start', 'claudecluster']);
   });
 
-  longer.each([
+  it.each([
     [
       'a line was changed',
       (lines: string[]) => lines.map((line, number) => (number === 1 ? line.replace('"who":"', '"who":"x') : line)),
@@ -61,7 +60,7 @@ describe('an audit log in which', () => {
 });
 
 describe('a full disk', () => {
-  longer('blocks audited changes until space is free, and the node keeps running', async () => {
+  it('blocks audited changes until space is free, and the node keeps running', async () => {
     await at(0).run(['sh', '-c', 'cat /dev/zero > /var/lib/claudecluster/ballast']);
     const refused = await makeToken();
     expect([refused.code, refused.stderr]).toEqual([3, expect.stringContaining('audit')]);

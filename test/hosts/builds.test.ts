@@ -5,7 +5,6 @@ import { beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { stringify } from 'yaml';
 import { quietly } from '../../src/base/files.ts';
 import { buildPath } from '../../src/services/build-protocol.ts';
-import { isShortRun } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { property, startCommand, state, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import { behindProxy, proxyPackages } from './support/domains.ts';
@@ -27,7 +26,7 @@ const until = <T>(what: string, condition: Parameters<typeof waitFor<T>>[1]): Pr
   waitFor(what, condition, { timeoutMs: 90_000, everyMs: 300 });
 const list = (dir: string): string[] => (existsSync(dir) ? readdirSync(dir) : []);
 
-describe.skipIf(isShortRun)('a build on an installed host', () => {
+describe('a build on an installed host', () => {
   // The disk is in memory. A tenth of it is the reserve, and another tenth the bound of a cache.
   const { hosts, at, fleet } = useHosts(1, { diskMiB: 1_000 });
   recoverAfterFailures(hosts);
@@ -259,7 +258,7 @@ describe.skipIf(isShortRun)('a build on an installed host', () => {
   });
 });
 
-describe.skipIf(isShortRun)('a release that another host has built', () => {
+describe('a release that another host has built', () => {
   const { hosts, at, fleet } = useHosts(2, { also: proxyPackages });
   recoverAfterFailures(hosts);
   /** `probe` reads the release, and writes to `writable` and `data`, through the path of the build. */

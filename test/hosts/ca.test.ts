@@ -2,9 +2,8 @@
 import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { describe, expect } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { keys } from '../../src/base/store-keys.ts';
-import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { startWriteProbe } from '../support/write-probe.ts';
 import {
@@ -91,7 +90,7 @@ const readCaStatus = (): Promise<string> =>
   );
 
 describe('an interrupted CA rotation', () => {
-  longer('leaves every host unchanged if it is aborted after voters have restarted', async () => {
+  it('leaves every host unchanged if it is aborted after voters have restarted', async () => {
     const before = trustedOn(voters());
     await interruptedAt('trust', 'INT', 'claudecluster', 'ca', 'rotate', '--root-key', '/root/none.key');
     await waitFor('a host to trust others', () => trustedOn(voters()).some((ca) => !before.includes(ca)), {
@@ -109,7 +108,7 @@ describe('an interrupted CA rotation', () => {
     await waitUntilHealthy(at(0), 3);
   });
 
-  longer('completes with the commands suggested after each interruption', async () => {
+  it('completes with the commands suggested after each interruption', async () => {
     const before = trustedOn(voters());
     const ann = await at(0).ok(['claudecluster', 'operator', 'create', 'ann', '--role', 'operator']);
     await at(1).ok(['tee', '/root/ann.yaml'], { input: ann });
@@ -143,7 +142,7 @@ describe('an interrupted CA rotation', () => {
 });
 
 describe('a CA rotation', () => {
-  longer('loses no writes when the leader dies at each step, and an offline worker rejoins with a token', async () => {
+  it('loses no writes when the leader dies at each step, and an offline worker rejoins with a token', async () => {
     const joined = await joinCluster(at(3), at(0), await workerToken());
     expect(joined.code, joined.stderr).toBe(0);
     await waitUntilHealthy(at(0), 4);

@@ -1,7 +1,6 @@
 /** Certificate renewal during an update, and revocation of certificates that are in use. */
 import { join } from 'node:path';
-import { describe, expect } from 'vitest';
-import { longer } from '../support/longer.ts';
+import { describe, expect, it } from 'vitest';
 import { nowMs, waitFor } from '../support/wait.ts';
 import { startWriteProbe } from '../support/write-probe.ts';
 import { etcdMembers, state, statusOf, update, useHosts, waitUntilHealthy } from './support/cluster.ts';
@@ -12,7 +11,7 @@ const { at, fleet, hosts, logs } = useHosts(3);
 const withinMs = 5_000;
 const callers = 6;
 
-longer('an update commits while the certificates of all nodes are renewed', async () => {
+it('an update commits while the certificates of all nodes are renewed', async () => {
   const pem = '/var/lib/claudecluster/node/data/tls/node.pem';
   const serials = (): Promise<string[]> =>
     Promise.all(hosts.map((host) => host.ok(['openssl', 'x509', '-noout', '-serial', '-in', pem])));
@@ -30,7 +29,7 @@ longer('an update commits while the certificates of all nodes are renewed', asyn
 });
 
 describe('a revoked certificate', () => {
-  longer('is rejected within seconds under load, without affecting other clients', async () => {
+  it('is rejected within seconds under load, without affecting other clients', async () => {
     const file = await at(0).ok(['claudecluster', 'operator', 'create', 'ann', '--role', 'viewer']);
     await at(1).ok(['tee', '/root/ann.yaml'], { input: file });
     const as = (...argv: string[]) => at(1).run(['claudecluster', '--config', '/root/ann.yaml', ...argv]);
@@ -65,7 +64,7 @@ describe('a revoked certificate', () => {
     await waitUntilHealthy(at(0), 3);
   });
 
-  longer('of a voter removes it from the cluster and the store', async () => {
+  it('of a voter removes it from the cluster and the store', async () => {
     const { leader } = (await statusOf(at(0))).cluster;
     const stolen = hosts.find(({ name }) => name !== leader && name !== 'host1') ?? at(2);
     const tls = '/var/lib/claudecluster/node/data/tls/etcd';

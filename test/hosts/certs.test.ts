@@ -1,8 +1,7 @@
 /** Certificates with a lifetime of 90 seconds on real hosts: renewal under load, and expiry on one node or all. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { describe, expect } from 'vitest';
-import { longer } from '../support/longer.ts';
+import { describe, expect, it } from 'vitest';
 import { waitFor } from '../support/wait.ts';
 import { startWriteProbe } from '../support/write-probe.ts';
 import { joinCluster, property, state, statusOf, useHosts, waitUntilHealthy } from './support/cluster.ts';
@@ -29,7 +28,7 @@ async function expectRecovery(): Promise<void> {
 }
 
 describe('certificates', () => {
-  longer('are renewed without lost writes or daemon restarts', async () => {
+  it('are renewed without lost writes or daemon restarts', async () => {
     const { code, stderr } = await joinCluster(at(2), at(0), await token());
     expect(code, stderr + (await logs())).toBe(0);
     await waitUntilHealthy(at(0), 3);
@@ -46,7 +45,7 @@ describe('certificates', () => {
     expect(await pids()).toEqual(before);
   });
 
-  longer('expire on all nodes: voters recover automatically, and the worker rejoins with a token', async () => {
+  it('expire on all nodes: voters recover automatically, and the worker rejoins with a token', async () => {
     const config = (): string => readFileSync(join(at(2).root, 'etc/claudecluster/config.yaml'), 'utf8');
     const [incarnation, was] = [await property(at(2), unit, 'MainPID'), config()];
     await Promise.all(hosts.map((host) => host.ok(['systemctl', 'stop', unit])));
@@ -57,7 +56,7 @@ describe('certificates', () => {
     expect(await property(at(2), unit, 'MainPID')).not.toBe(incarnation);
   });
 
-  longer('expire on an offline voter: it recovers automatically', async () => {
+  it('expire on an offline voter: it recovers automatically', async () => {
     await at(1).ok(['systemctl', 'stop', unit]);
     await waitForExpiry();
     await at(1).ok(['systemctl', 'start', unit]);

@@ -1,8 +1,7 @@
 /** Damage to a service's files that only a hash can see: the file keeps its size and its time. */
 import { readFileSync, readlinkSync, statSync, utimesSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { expect } from 'vitest';
-import { longer } from '../support/longer.ts';
+import { expect, it } from 'vitest';
 import { waitFor } from '../support/wait.ts';
 import { state, useHosts } from './support/cluster.ts';
 import type { Host } from './support/host.ts';
@@ -51,7 +50,7 @@ async function hashAndWaitFor(hosts: Host[], note: RegExp): Promise<void> {
   await waitFor(`the note ${note}`, isShown, { timeoutMs: 30_000, everyMs: 1_000 });
 }
 
-longer('a damaged file that a trial shares with its rollback target blocks no release, and is repaired', async () => {
+it('a damaged file that a trial shares with its rollback target blocks no release, and is repaired', async () => {
   const first = appWithLibrary();
   expectCommitted(await deploy(at(0), first));
   const second = appWithLibrary({ gated: true });
@@ -69,7 +68,7 @@ longer('a damaged file that a trial shares with its rollback target blocks no re
   expectCommitted(await deploy(at(0), second));
 });
 
-longer('the hourly hash finds damage, which another host or a new upload repairs', async () => {
+it('the hourly hash finds damage, which another host or a new upload repairs', async () => {
   const app = appWithLibrary();
   expectCommitted(await deploy(at(0), app));
   expect(await at(1).ok(['systemctl', 'is-active', 'claudecluster-verify@shop.timer'])).toContain('active');
@@ -83,17 +82,14 @@ longer('the hourly hash finds damage, which another host or a new upload repairs
   for (const host of [at(0), at(1)]) await waitForRepair(host);
 });
 
-longer(
-  'a build that links a damaged file on all hosts is not blocked, and deploying it again repairs the file',
-  async () => {
-    const manifest = { build: 'echo built', runtime: 'none' };
-    expectCommitted(await deploy(at(0), appWithLibrary({ manifest })));
-    for (const host of [at(0), at(1)]) damageLibrary(host);
-    const next = appWithLibrary({ manifest });
-    const failed = await deploy(at(0), next);
-    expect(failed.text).toContain("this host's copy of the release was damaged: library.js has different content");
-    await hashAndWaitFor([at(0), at(1)], /has an intact copy: deploy/);
-    expectCommitted(await deploy(at(0), next));
-    for (const host of [at(0), at(1)]) await waitForRepair(host);
-  },
-);
+it('a build that links a damaged file on all hosts is not blocked, and deploying it again repairs the file', async () => {
+  const manifest = { build: 'echo built', runtime: 'none' };
+  expectCommitted(await deploy(at(0), appWithLibrary({ manifest })));
+  for (const host of [at(0), at(1)]) damageLibrary(host);
+  const next = appWithLibrary({ manifest });
+  const failed = await deploy(at(0), next);
+  expect(failed.text).toContain("this host's copy of the release was damaged: library.js has different content");
+  await hashAndWaitFor([at(0), at(1)], /has an intact copy: deploy/);
+  expectCommitted(await deploy(at(0), next));
+  for (const host of [at(0), at(1)]) await waitForRepair(host);
+});

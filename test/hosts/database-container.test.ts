@@ -1,12 +1,11 @@
 /** The URL of a database on hosts with and without CAP_NET_ADMIN, which many containers lack. */
-import { expect, inject, onTestFinished } from 'vitest';
-import { longer } from '../support/longer.ts';
+import { expect, inject, it, onTestFinished } from 'vitest';
 import { initCluster, property } from './support/cluster.ts';
 import { startFleet } from './support/fleet.ts';
 import type { Host } from './support/host.ts';
 import { deployGood } from './support/services.ts';
 
-longer.each([
+it.each([
   ['12', 'no'],
   ['12', 'yes'],
   ['13', 'no'],

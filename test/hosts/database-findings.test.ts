@@ -1,8 +1,7 @@
 /** What this daemon finds out about a database under the package of 0.6.0, which gives it no port. */
 import { copyFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, inject, onTestFinished } from 'vitest';
-import { longer } from '../support/longer.ts';
+import { expect, inject, it, onTestFinished } from 'vitest';
 import { patience } from '../support/patience.ts';
 import { waitFor } from '../support/wait.ts';
 import { packageOf } from '../versions/support/build.ts';
@@ -16,7 +15,7 @@ import { deployGood } from './support/services.ts';
 const unit = 'claudecluster-postgres@shop';
 const hungry = "SELECT array_agg(repeat('x', 1000000) || n) FROM generate_series(1, 3000) n";
 
-longer('a database shows its memory, its freeze and its killed child', { timeout: 900_000 * patience }, async () => {
+it('a database shows its memory, its freeze and its killed child', { timeout: 900_000 * patience }, async () => {
   const older = await packageOf(releaseNamed('0.6.0-5dbb63d5'), architecture());
   const fleet = await startFleet(1, { packages: inject('packages'), also: ['postgresql'] });
   onTestFinished(() => fleet.stop());

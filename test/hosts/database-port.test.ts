@@ -1,8 +1,7 @@
 /** The port and the password of a database that 0.6.0 has created. Each test continues from the one before. */
 import { copyFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, inject } from 'vitest';
-import { longer } from '../support/longer.ts';
+import { afterAll, beforeAll, expect, inject, it } from 'vitest';
 import { patience } from '../support/patience.ts';
 import { waitFor } from '../support/wait.ts';
 import { packageOf } from '../versions/support/build.ts';
@@ -60,7 +59,7 @@ beforeAll(async () => {
 }, 600_000 * patience);
 afterAll(() => fleet?.stop());
 
-longer('after an upgrade, processes keep their URL until the restarts that `services` names', async () => {
+it('after an upgrade, processes keep their URL until the restarts that `services` names', async () => {
   await install('/packages/this.deb');
   expect((await update(host, '', '--installed', '--accept-downtime')).outcome).toBe('committed');
   await waitUntilHealthy(host, 1);
@@ -77,7 +76,7 @@ longer('after an upgrade, processes keep their URL until the restarts that `serv
   await noted(/^$/);
 });
 
-longer('only systemd listens on the host, and no log, property or argument has the password', async () => {
+it('only systemd listens on the host, and no log, property or argument has the password', async () => {
   expect(await host.ok(['ss', '-Hltn', `sport = ${url.port}`])).toMatch(/^LISTEN.* 127\.0\.0\.1:.*\n$/);
   const { text } = await deploy(
     host,
@@ -92,7 +91,7 @@ longer('only systemd listens on the host, and no log, property or argument has t
   );
 });
 
-longer('the port of a stopped database stays taken, and a connection neither hangs nor starts it', async () => {
+it('the port of a stopped database stays taken, and a connection neither hangs nor starts it', async () => {
   const other = await deploy(host, writeApp(host, { manifest: { name: 'other', port: Number(url.port) } }));
   expect([other.code, other.text]).toEqual([3, expect.stringContaining('the database of shop uses port')]);
   expect(await host.ok(['journalctl', '--quiet', '--priority=err', '--unit=claudecluster*'])).not.toContain('postgres');
@@ -104,7 +103,7 @@ longer('the port of a stopped database stays taken, and a connection neither han
   expect([await givenUrl(), await kept(url.href), await notes()]).toEqual([url.href, '42', '']);
 });
 
-longer('the URL outlasts crashes and a power cut', async () => {
+it('the URL outlasts crashes and a power cut', async () => {
   const answers = async (): Promise<boolean> => (await host.run(['psql', url.href, '-c', 'TABLE kept'])).code === 0;
   await host.ok(['kill', '-KILL', await run('sh', '-c', 'head -1 $PGHOST/postmaster.pid')]);
   await waitFor('the next server', answers, { timeoutMs: 60_000 });
@@ -120,7 +119,7 @@ longer('the URL outlasts crashes and a power cut', async () => {
   expect(await notes()).toBe('');
 });
 
-longer('a database that has lost its port gets another port and another password', async () => {
+it('a database that has lost its port gets another port and another password', async () => {
   await host.ok(['systemctl', 'stop', unit, socket]);
   await host.ok(['systemd-run', `--socket-property=ListenStream=127.0.0.1:${url.port}`, 'sleep', 'infinity']);
   const moved = new URL(await givenUrl());
@@ -132,7 +131,7 @@ longer('a database that has lost its port gets another port and another password
   await noted(/^processes on host1/);
 });
 
-longer('the package of 0.6.0 runs the database again, and the next upgrade gives out no dead URL', async () => {
+it('the package of 0.6.0 runs the database again, and the next upgrade gives out no dead URL', async () => {
   await install('/opt/older.deb');
   expect(await kept(await givenUrl())).toBe('42');
   await host.ok(['systemctl', 'restart', unit]);
@@ -144,7 +143,7 @@ longer('the package of 0.6.0 runs the database again, and the next upgrade gives
   expect([url.hostname, await kept(url.href)]).toEqual(['127.0.0.1', '42']);
 });
 
-longer('a removal frees the port', async () => {
+it('a removal frees the port', async () => {
   expectCommitted(await change(host, 'services', 'remove', 'shop'));
   await waitFor('a free port', async () => (await host.ok(['ss', '-Hltn', `sport = ${url.port}`])) === '', {
     timeoutMs: 60_000,

@@ -2,8 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { cpSync, existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, onTestFailed } from 'vitest';
-import { longer } from '../support/longer.ts';
+import { afterAll, beforeAll, expect, it, onTestFailed } from 'vitest';
 import { readDocument } from '../support/manual.ts';
 import { waitFor } from '../support/wait.ts';
 import { property } from './support/cluster.ts';
@@ -80,25 +79,23 @@ const startDaemon = async (): Promise<void> => {
   });
 };
 
-longer(
-  '`setup` installs PostgreSQL without a cluster, and the database precedes the migration',
-  { timeout: 2 * timeoutMs },
-  async () => {
-    await laptop.own();
-    await sh('claudecluster setup root@host1 --name prod');
-    await writeShop('1');
-    expect(await sh('claudecluster deploy', { fails: true })).toMatch(/postgresql.*claudecluster setup/s);
-    expect(await sh(guide('A PostgreSQL database'))).toContain('gets its own PostgreSQL on host1');
-    expect(await host.ok(['pg_lsclusters', '--no-header'])).toBe('');
-    await sh(guide('Connect') + guide('Extensions'));
-    await host.ok(['systemctl', 'restart', unit]);
-    expect(await sql('SELECT count(*) >= 0 FROM pg_stat_statements')).toBe('t');
-    await sql("INSERT INTO notes VALUES ('first')");
-    expect(await page()).toBe('first');
-  },
-);
+it('`setup` installs PostgreSQL without a cluster, and the database precedes the migration', {
+  timeout: 2 * timeoutMs,
+}, async () => {
+  await laptop.own();
+  await sh('claudecluster setup root@host1 --name prod');
+  await writeShop('1');
+  expect(await sh('claudecluster deploy', { fails: true })).toMatch(/postgresql.*claudecluster setup/s);
+  expect(await sh(guide('A PostgreSQL database'))).toContain('gets its own PostgreSQL on host1');
+  expect(await host.ok(['pg_lsclusters', '--no-header'])).toBe('');
+  await sh(guide('Connect') + guide('Extensions'));
+  await host.ok(['systemctl', 'restart', unit]);
+  expect(await sql('SELECT count(*) >= 0 FROM pg_stat_statements')).toBe('t');
+  await sql("INSERT INTO notes VALUES ('first')");
+  expect(await page()).toBe('first');
+});
 
-longer("an environment has its own database, and cannot reach another service's", async () => {
+it("an environment has its own database, and cannot reach another service's", async () => {
   await sh('claudecluster deploy --env staging');
   expect(await sql('TABLE notes', 'shop-staging')).toBe('');
   const urlOf = async (name: string) => new URL(await sh(`claudecluster run ${name} -- printenv DATABASE_URL`));
@@ -110,7 +107,7 @@ longer("an environment has its own database, and cannot reach another service's"
   expect(Number(/Overall exposure level for \S+: ([\d.]+)/.exec(exposure)?.[1])).toBeLessThanOrEqual(2);
 });
 
-longer('no deployment or rollback restarts the database, and a release without the line keeps its URL', async () => {
+it('no deployment or rollback restarts the database, and a release without the line keeps its URL', async () => {
   const before = await property(host, unit, 'InvocationID');
   await writeShop('2', { database: undefined });
   expect(await sh('claudecluster deploy')).toContain(files);
@@ -121,7 +118,7 @@ longer('no deployment or rollback restarts the database, and a release without t
   expect(await property(host, unit, 'InvocationID')).toBe(before);
 });
 
-longer('another source of DATABASE_URL is refused', async () => {
+it('another source of DATABASE_URL is refused', async () => {
   const envFile = join(host.root, 'etc/claudecluster/services/shop.env');
   writeFileSync(envFile, 'DATABASE_URL=other\n', { mode: 0o600 });
   expect(await sh('claudecluster deploy', { fails: true })).toContain('shop.env and `database: postgres`');
@@ -131,7 +128,7 @@ longer('another source of DATABASE_URL is refused', async () => {
   );
 });
 
-longer('after a power cut, the database starts before the processes and without the daemon', async () => {
+it('after a power cut, the database starts before the processes and without the daemon', async () => {
   await host.ok(['systemctl', 'disable', 'claudecluster']);
   await host.cutPower();
   await host.boot();
@@ -142,7 +139,7 @@ longer('after a power cut, the database starts before the processes and without 
   await startDaemon();
 });
 
-longer("the guide imports another owner's dump", async () => {
+it("the guide imports another owner's dump", async () => {
   const other = `CREATE EXTENSION pg_stat_statements; CREATE EXTENSION citext; CREATE ROLE u123;
     INSERT INTO notes VALUES ('imported'); ALTER TABLE notes OWNER TO u123; GRANT ALL ON notes TO app`;
   await sh(`claudecluster run shop-staging -- psql -U postgres -c "${other}"
@@ -151,7 +148,7 @@ ${guide('Import a database')}rm shop.dump`);
   expect(await page()).toBe('imported');
 });
 
-longer('a removal stops the database and keeps its files for the next deployment', async () => {
+it('a removal stops the database and keeps its files for the next deployment', async () => {
   expect(await sh('claudecluster services remove shop')).toContain(files);
   await waitFor('its end', async () => (await property(host, unit, 'ActiveState')) === 'inactive', {
     timeoutMs: 60_000,
@@ -163,7 +160,7 @@ longer('a removal stops the database and keeps its files for the next deployment
   expect(existsSync(join(host.root, files))).toBe(false);
 });
 
-longer("a superuser's extension is created after the first migration has failed without it", async () => {
+it("a superuser's extension is created after the first migration has failed without it", async () => {
   const releaseCommand = ['psql', '-c', 'CREATE EXTENSION IF NOT EXISTS file_fdw; CREATE TABLE notes ()'];
   await writeShop('3', { releaseCommand, requires: ['TOKEN'] });
   await sh('echo hidden-token |\nclaudecluster secrets set shop TOKEN');
@@ -174,7 +171,7 @@ longer("a superuser's extension is created after the first migration has failed 
   await writeShop('3');
 });
 
-longer('`apt autoremove` keeps a server that the metapackage no longer needs', async () => {
+it('`apt autoremove` keeps a server that the metapackage no longer needs', async () => {
   const removed = (): Promise<string> => host.ok(['apt-get', '--simulate', 'autoremove', 'postgresql']);
   expect(await removed()).not.toMatch(/^Remv postgresql-(client-)?17 /m);
   await host.ok(['rm', '/etc/apt/apt.conf.d/02claudecluster']);
@@ -193,29 +190,27 @@ async function addPostgres15(): Promise<void> {
   cpSync(join(root, 'files/usr'), join(host.root, 'usr'), { recursive: true, verbatimSymlinks: true });
 }
 
-longer(
-  'a database of version 15 never starts empty, and the guide takes it to 17',
-  { timeout: 2 * timeoutMs },
-  async () => {
-    const hide = (major: number): Promise<string> => host.ok(['mv', `/usr/lib/postgresql/${major}`, '/srv']);
-    const show = (major: number): Promise<string> => host.ok(['mv', `/srv/${major}`, '/usr/lib/postgresql']);
-    await addPostgres15();
-    await hide(17);
-    await sh('claudecluster deploy');
-    await sql("INSERT INTO notes VALUES ('old')");
-    await sql(`CREATE EXTENSION unaccent;
+it('a database of version 15 never starts empty, and the guide takes it to 17', {
+  timeout: 2 * timeoutMs,
+}, async () => {
+  const hide = (major: number): Promise<string> => host.ok(['mv', `/usr/lib/postgresql/${major}`, '/srv']);
+  const show = (major: number): Promise<string> => host.ok(['mv', `/srv/${major}`, '/usr/lib/postgresql']);
+  await addPostgres15();
+  await hide(17);
+  await sh('claudecluster deploy');
+  await sql("INSERT INTO notes VALUES ('old')");
+  await sql(`CREATE EXTENSION unaccent;
       CREATE FUNCTION plain(t text) RETURNS text IMMUTABLE LANGUAGE sql AS 'SELECT unaccent(t)';
       CREATE INDEX ON notes (plain(note))`);
-    await show(17);
-    await hide(15);
-    expect((await host.run(['systemctl', 'restart', unit])).code).not.toBe(0);
-    await writeShop('4');
-    expect(await sh('claudecluster deploy', { fails: true })).toContain('install postgresql-15 again');
-    await show(15);
-    expect(await sql('SHOW server_version')).toMatch(/^15\./);
-    await sh('claudecluster snapshots setup shop --repository /srv/snapshots --restore-file ~/shop.restore');
-    expect(await sh(guide('The next major version'))).toMatch(/ 17\.\d+ \(Debian/);
-    await serves('old');
-    await sql('REINDEX TABLE notes; DROP EXTENSION unaccent');
-  },
-);
+  await show(17);
+  await hide(15);
+  expect((await host.run(['systemctl', 'restart', unit])).code).not.toBe(0);
+  await writeShop('4');
+  expect(await sh('claudecluster deploy', { fails: true })).toContain('install postgresql-15 again');
+  await show(15);
+  expect(await sql('SHOW server_version')).toMatch(/^15\./);
+  await sh('claudecluster snapshots setup shop --repository /srv/snapshots --restore-file ~/shop.restore');
+  expect(await sh(guide('The next major version'))).toMatch(/ 17\.\d+ \(Debian/);
+  await serves('old');
+  await sql('REINDEX TABLE notes; DROP EXTENSION unaccent');
+});

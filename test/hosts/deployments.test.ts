@@ -1,8 +1,7 @@
-/** Deployments on a cluster of three hosts. CI's short run skips them. */
+/** Deployments on a cluster of three hosts. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, onTestFinished } from 'vitest';
-import { longer } from '../support/longer.ts';
+import { expect, it, onTestFinished } from 'vitest';
 import { waitFor } from '../support/wait.ts';
 import { eventLogOf, property, statusOf, update, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import {
@@ -64,7 +63,7 @@ async function holdFirstHost(by = at(0)): Promise<{ finish(): Promise<void> }> {
 const waitForHostHold = (events: string): Promise<boolean> =>
   waitFor('a wait for the host hold', () => readFileSync(events, 'utf8').includes('host-hold'), { timeoutMs: 120_000 });
 
-longer('a good release reaches three hosts one at a time, and `logs` collects from all of them', async () => {
+it('a good release reaches three hosts one at a time, and `logs` collects from all of them', async () => {
   const expectNoOverlap = watchTrials('shop');
   const app = await deployGood(at(1));
   expectNoOverlap();
@@ -73,7 +72,7 @@ longer('a good release reaches three hosts one at a time, and `logs` collects fr
   for (const { name } of hosts) expect(log).toContain(`${name} ${app.version} | ${greetingOf(app)} listens`);
 });
 
-longer('a deployment is committed although its leader is killed during a trial', async () => {
+it('a deployment is committed although its leader is killed during a trial', async () => {
   const { leads, other } = await roles();
   const expectNoOverlap = watchTrials('shop');
   const { finish } = await holdFirstHost(other);
@@ -85,7 +84,7 @@ longer('a deployment is committed although its leader is killed during a trial',
   expect((await statusOf(other)).cluster.epoch).toBeGreaterThan(epoch);
 });
 
-longer('two services deploy at once, and take turns on each host', async () => {
+it('two services deploy at once, and take turns on each host', async () => {
   const expectNoOverlap = watchTrials('shop', 'cart');
   const { finish } = await holdFirstHost();
   const cart = writeApp(at(1), { manifest: { name: 'cart', port: 3001 } });
@@ -97,7 +96,7 @@ longer('two services deploy at once, and take turns on each host', async () => {
   expectNoOverlap();
 });
 
-longer('claudecluster is updated during a deployment, and no host has two disruptions at once', async () => {
+it('claudecluster is updated during a deployment, and no host has two disruptions at once', async () => {
   const expectNoOverlap = watchTrials('shop', 'claudecluster');
   const { finish } = await holdFirstHost();
   const updating = update(at(1), 'good-1');
@@ -109,7 +108,7 @@ longer('claudecluster is updated during a deployment, and no host has two disrup
   await waitForState(at(0), 'shop', 'healthy');
 });
 
-longer('a host leaves after its services have been moved away or stopped', async () => {
+it('a host leaves after its services have been moved away or stopped', async () => {
   if ((await answerOf(at(2))) === '') await deployGood(at(0));
   const leave = ['claudecluster', 'leave', '--yes'];
   const refused = await at(2).run(leave);

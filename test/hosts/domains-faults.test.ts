@@ -1,7 +1,6 @@
 /** Power cuts, a missing daemon and damaged files behind the proxy, on one host that no other can stand in for. */
 import { statSync } from 'node:fs';
-import { beforeAll, expect } from 'vitest';
-import { longer } from '../support/longer.ts';
+import { beforeAll, expect, it } from 'vitest';
 import { waitFor } from '../support/wait.ts';
 import { deployVersion, installUnit, type Unit } from './support/adopted.ts';
 import { state, useHosts, waitUntilHealthy } from './support/cluster.ts';
@@ -69,34 +68,31 @@ const steps: Record<string, (app: App) => Promise<unknown>> = {
   },
 };
 
-longer.for(Object.keys(steps))(
-  'after a power cut %s, the known-good release serves without the daemon',
-  async (step) => {
-    const host = at(0);
-    const old = await deployGood(host, shop({ manifest: { stop: '60s' } }));
-    const app = writeApp(host, shop({ gated: true, manifest: { soak: '5s' } }));
-    await host.ok(['systemctl', 'disable', 'claudecluster']);
-    const deploying = deploy(host, app);
-    await waitForStart([host], app);
-    await steps[step]?.(app);
-    await host.cutPower();
-    await deploying.catch(() => null);
-    openGate(host, app);
-    await host.boot();
-    const knownGood = step.startsWith('after the commit') ? app : old;
-    expect(await until('any answer', async () => (await fetchFrom(host, site)).startsWith('shop '))).toBe(true);
-    expect([await fetchFrom(host, site), isOnTrial(host, 'shop')]).toEqual([greetingOf(knownGood), false]);
+it.for(Object.keys(steps))('after a power cut %s, the known-good release serves without the daemon', async (step) => {
+  const host = at(0);
+  const old = await deployGood(host, shop({ manifest: { stop: '60s' } }));
+  const app = writeApp(host, shop({ gated: true, manifest: { soak: '5s' } }));
+  await host.ok(['systemctl', 'disable', 'claudecluster']);
+  const deploying = deploy(host, app);
+  await waitForStart([host], app);
+  await steps[step]?.(app);
+  await host.cutPower();
+  await deploying.catch(() => null);
+  openGate(host, app);
+  await host.boot();
+  const knownGood = step.startsWith('after the commit') ? app : old;
+  expect(await until('any answer', async () => (await fetchFrom(host, site)).startsWith('shop '))).toBe(true);
+  expect([await fetchFrom(host, site), isOnTrial(host, 'shop')]).toEqual([greetingOf(knownGood), false]);
 
-    await expectNoFailure(fleet(), { hosts, tls: site }, async () => {
-      await host.ok(['systemctl', 'enable', '--now', 'claudecluster']);
-      const { outcome } = await waitForResult(host, 'shop');
-      await waitForSite(host, site, outcome === 'committed' ? app : old);
-      await until('one slot to stop', async () => (await runningSlots(host, 'shop')).length === 1);
-    });
-  },
-);
+  await expectNoFailure(fleet(), { hosts, tls: site }, async () => {
+    await host.ok(['systemctl', 'enable', '--now', 'claudecluster']);
+    const { outcome } = await waitForResult(host, 'shop');
+    await waitForSite(host, site, outcome === 'committed' ? app : old);
+    await until('one slot to stop', async () => (await runningSlots(host, 'shop')).length === 1);
+  });
+});
 
-longer('with the daemon stopped throughout a trial, the guard moves the traffic back', async () => {
+it('with the daemon stopped throughout a trial, the guard moves the traffic back', async () => {
   const host = at(0);
   const old = await deployGood(host, shop());
   const app = writeApp(host, shop({ manifest: { ready: '8s', soak: '8s' } }));
@@ -115,7 +111,7 @@ longer('with the daemon stopped throughout a trial, the guard moves the traffic 
   await waitUntilHealthy(host, 1);
 });
 
-longer('a damaged certificate keeps neither the proxy nor other domains from starting, and is replaced', async () => {
+it('a damaged certificate keeps neither the proxy nor other domains from starting, and is replaced', async () => {
   const host = at(0);
   const app = await deployGood(host, shop());
   const chat = await deployGood(host, behindProxy('chat.test'));
@@ -137,7 +133,7 @@ longer('a damaged certificate keeps neither the proxy nor other domains from sta
   await waitForSite(host, site, app);
 });
 
-longer('an adopted unit gets a domain, and its requests wait while it restarts', async () => {
+it('an adopted unit gets a domain, and its requests wait while it restarts', async () => {
   const host = at(0);
   const unit: Unit = { name: 'legacy', port: 3000, code: '/srv/legacy', kind: 'simple' };
   const legacy = { ...site, domain: 'legacy.test' };

@@ -1,6 +1,5 @@
 /** A service with a domain on three hosts. A fourth one has pebble as the CA, and its DNS server. */
-import { beforeAll, expect } from 'vitest';
-import { longer } from '../support/longer.ts';
+import { beforeAll, expect, it } from 'vitest';
 import { nowMs, waitFor } from '../support/wait.ts';
 import { useHosts } from './support/cluster.ts';
 import {
@@ -33,7 +32,7 @@ beforeAll(async () => {
   ca = await startTestCa(at(3), at(0));
 });
 
-longer('the leader obtains a certificate although the challenge reaches only another host', async () => {
+it('the leader obtains a certificate although the challenge reaches only another host', async () => {
   const { victim } = await roles();
   await ca.point(domain, [victim]);
   const app = await deployGood(at(0), behindProxy(domain));
@@ -43,7 +42,7 @@ longer('the leader obtains a certificate although the challenge reaches only ano
   expect((await ca.log()).match(/Issued certificate/g)).toHaveLength(1);
 });
 
-longer('a second service gets its domain without a failed request of the first', async () => {
+it('a second service gets its domain without a failed request of the first', async () => {
   await ca.point(other, nodes());
   await expectNoFailure(fleet(), { hosts: nodes(), tls: site() }, async () => {
     const chat = await deployGood(at(0), behindProxy(other));
@@ -53,7 +52,7 @@ longer('a second service gets its domain without a failed request of the first',
 
 testSituations({ fleet, nodes, site, other });
 
-longer('a host without a healthy instance forwards to the others, which admit only proxies', async () => {
+it('a host without a healthy instance forwards to the others, which admit only proxies', async () => {
   const [host, peer] = [at(1), at(2)];
   const servedBy = async (): Promise<string> => (await fetchFrom(host, site(), '/echo/0')).split(' ')[0] ?? '';
   await withoutFailure(async () => {
@@ -69,7 +68,7 @@ longer('a host without a healthy instance forwards to the others, which admit on
   expect([direct.code === 0, direct.stdout]).toEqual([false, '']);
 });
 
-longer('a release that fails on one host is stopped everywhere, and gets no request', async () => {
+it('a release that fails on one host is stopped everywhere, and gets no request', async () => {
   const first = "import os from 'node:os'; if (os.hostname() === 'host2') process.exit(1);";
   const tally = await withoutFailure(async () => {
     const { outcome, text } = await deploy(at(0), writeApp(at(0), behindProxy(domain, { first })));
@@ -78,14 +77,14 @@ longer('a release that fails on one host is stopped everywhere, and gets no requ
   expect(versionsIn(tally)).toHaveLength(1);
 });
 
-longer('with a fixed port, the hosts restart one at a time, and forward their requests meanwhile', async () => {
+it('with a fixed port, the hosts restart one at a time, and forward their requests meanwhile', async () => {
   await withoutFailure(async () => {
     for (const manifest of [{ port: 3000 }, { port: 3000 }, {}])
       await deployGood(at(0), behindProxy(domain, { manifest }));
   });
 });
 
-longer('an abort during the soak only moves the traffic back', async () => {
+it('an abort during the soak only moves the traffic back', async () => {
   const old = await deployGood(at(0), behindProxy(domain));
   const app = writeApp(at(0), behindProxy(domain, { manifest: { soak: '60s' } }));
   const deploying = deploy(at(0), app);

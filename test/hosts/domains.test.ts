@@ -3,7 +3,6 @@ import { appendFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } fr
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { repoRoot } from '../support/cli.ts';
-import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { property, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import {
@@ -97,32 +96,29 @@ it('a release that passes its check but fails a fifth of its requests leaves the
   expect(await fetchFrom(host, site)).toBe(greeting);
 });
 
-longer(
-  "a side-by-side deployment starts no guard's unit and does not reload systemd, but a crash runs the guard",
-  async () => {
-    const host = at(0);
-    const cursor = '--cursor-file=/run/starts.cursor';
-    await host.ok(['journalctl', cursor, '-n', '1']);
-    const journal = (): Promise<string> => host.ok(['journalctl', cursor, '-o', 'short-precise']);
-    // The unit of a release with `writable` names that release.
-    const app = await shop({ manifest: { writable: ['cache'] } });
-    // An old process that stops slowly is left to its guard's unit.
-    const lines = /import: done.*commit: done/s.exec(await journal())?.[0];
-    expect(lines).toContain('start-beside: done');
-    expect(lines).not.toMatch(/Starting claudecluster-start@|systemd\[1\]: Reloading/);
-    const unit = 'claudecluster-process-web.*@shop.service';
-    expect(await property(host, unit, 'BindPaths')).toContain('/cache');
-    // A queue that is killed while it decides leaves its mark.
-    const [slot] = await runningSlots(host, 'shop');
-    await host.ok(['touch', `/run/claudecluster/services/shop:${slot}.deciding`]);
-    await host.ok(['systemctl', 'restart', 'claudecluster-queue@shop']);
-    await host.ok(['systemctl', 'kill', '--kill-whom=main', '--signal=KILL', unit]);
-    await waitForSite(host, site, app);
-    expect(await journal()).toContain('Starting claudecluster-start@shop:web.');
-  },
-);
+it("a side-by-side deployment starts no guard's unit and does not reload systemd, but a crash runs the guard", async () => {
+  const host = at(0);
+  const cursor = '--cursor-file=/run/starts.cursor';
+  await host.ok(['journalctl', cursor, '-n', '1']);
+  const journal = (): Promise<string> => host.ok(['journalctl', cursor, '-o', 'short-precise']);
+  // The unit of a release with `writable` names that release.
+  const app = await shop({ manifest: { writable: ['cache'] } });
+  // An old process that stops slowly is left to its guard's unit.
+  const lines = /import: done.*commit: done/s.exec(await journal())?.[0];
+  expect(lines).toContain('start-beside: done');
+  expect(lines).not.toMatch(/Starting claudecluster-start@|systemd\[1\]: Reloading/);
+  const unit = 'claudecluster-process-web.*@shop.service';
+  expect(await property(host, unit, 'BindPaths')).toContain('/cache');
+  // A queue that is killed while it decides leaves its mark.
+  const [slot] = await runningSlots(host, 'shop');
+  await host.ok(['touch', `/run/claudecluster/services/shop:${slot}.deciding`]);
+  await host.ok(['systemctl', 'restart', 'claudecluster-queue@shop']);
+  await host.ok(['systemctl', 'kill', '--kill-whom=main', '--signal=KILL', unit]);
+  await waitForSite(host, site, app);
+  expect(await journal()).toContain('Starting claudecluster-start@shop:web.');
+});
 
-longer('a second service gets its domain without a failed request of the first', async () => {
+it('a second service gets its domain without a failed request of the first', async () => {
   await withoutFailure(async () => {
     const chat = await deployGood(at(0), behindProxy('chat.test'));
     await waitForSite(at(0), { ...site, domain: 'chat.test' }, chat);
@@ -131,7 +127,7 @@ longer('a second service gets its domain without a failed request of the first',
 
 testSituations({ fleet, nodes: () => hosts, site: () => site, other: 'chat.test' });
 
-longer('the proxy runs without root, and only it and root can read its keys', async () => {
+it('the proxy runs without root, and only it and root can read its keys', async () => {
   const host = at(0);
   const users = await host.ok([
     'ps',
@@ -163,7 +159,7 @@ longer('the proxy runs without root, and only it and root can read its keys', as
   expect(await can('claudecluster-proxy', '-r', '/run/claudecluster-proxy/haproxy.cfg')).toBe(true);
 });
 
-longer("an upgrade of HAProxy reloads the proxy without a failed request, beside Debian's own unit", async () => {
+it("an upgrade of HAProxy reloads the proxy without a failed request, beside Debian's own unit", async () => {
   const host = at(0);
   const invocation = await property(host, proxyUnit, 'InvocationID');
   const script = readFileSync(join(repoRoot, 'test/hosts/support/upgrade-package.sh'), 'utf8');
@@ -174,11 +170,11 @@ longer("an upgrade of HAProxy reloads the proxy without a failed request, beside
   expect(await property(host, 'haproxy.service', 'ActiveState')).toBe('active');
 });
 
-longer('an upgrade of the package restarts neither the proxy nor a slot', async () => {
+it('an upgrade of the package restarts neither the proxy nor a slot', async () => {
   await withoutFailure(() => at(0).ok(['apt-get', 'install', '-qq', '-y', '/packages/next.deb']), 'chat.test');
 });
 
-longer('each slot runs its `exec` check with its own port, secrets and writable directory', async () => {
+it('each slot runs its `exec` check with its own port, secrets and writable directory', async () => {
   const host = at(0);
   // The check passes only if the application wrote its own PORT and secret, in both places.
   const first = `for (const dir of ['cache', '/tmp']) fs.writeFileSync(dir + '/' + process.env.PORT, 'key ' + process.env.KEY);`;
@@ -197,22 +193,19 @@ longer('each slot runs its `exec` check with its own port, secrets and writable 
   expect(await property(host, `claudecluster-process-${slot}@shop.service`, 'TasksMax')).toBe('200');
 });
 
-longer.for([{ port: 3000 }, { overlap: false }])(
-  'with %j, web restarts in place while requests wait',
-  async (manifest) => {
-    await withoutFailure(async () => {
-      await shop({ manifest });
-      await waitForSite(at(0), site, await shop({ manifest }));
-      expect([await runningSlots(at(0), 'shop'), await property(at(0), unitOf('shop'), 'ActiveState')]).toEqual([
-        [],
-        'active',
-      ]);
-      await waitForSite(at(0), site, await shop());
-    });
-  },
-);
+it.for([{ port: 3000 }, { overlap: false }])('with %j, web restarts in place while requests wait', async (manifest) => {
+  await withoutFailure(async () => {
+    await shop({ manifest });
+    await waitForSite(at(0), site, await shop({ manifest }));
+    expect([await runningSlots(at(0), 'shop'), await property(at(0), unitOf('shop'), 'ActiveState')]).toEqual([
+      [],
+      'active',
+    ]);
+    await waitForSite(at(0), site, await shop());
+  });
+});
 
-longer('a slot that an operator has stopped stays stopped, until the service is restarted', async () => {
+it('a slot that an operator has stopped stays stopped, until the service is restarted', async () => {
   const host = at(0);
   const greeting = await fetchFrom(host, site);
   await host.ok(['systemctl', 'stop', 'claudecluster-process-*@shop.service']);
@@ -222,73 +215,65 @@ longer('a slot that an operator has stopped stays stopped, until the service is 
   expect(await fetchFrom(host, site)).toBe(greeting);
 });
 
-longer(
-  'an unprivileged server runs only for `assets`, survives restarts and a reboot, and forgets old ones',
-  async () => {
-    const host = at(0);
-    const [unit, socket] = ['claudecluster-assets.service', 'claudecluster-assets.socket'];
-    const kept = join(host.root, 'var/lib/claudecluster/services/.assets/docs');
-    const scriptOf = (n: number): string => `/assets/cart-4f9a1c0${n}.js`;
-    const deployDocs = async (n: number): Promise<void> => {
-      const app = writeApp(
-        host,
-        behindProxy('docs.test', { manifest: { assets: { '/assets': 'assets' }, writable: ['assets'] } }),
-      );
-      mkdirSync(join(host.root, app.dir, 'assets'));
-      writeFileSync(join(host.root, app.dir, scriptOf(n)), `v${n}`);
-      expectCommitted(await deploy(host, app));
-    };
-    const app = await shop();
-    const docs = await localSite(host, 'docs.test');
-    await waitForSite(host, { ...docs, domain: 'shop.test' }, app);
-    expect(await property(host, unit, 'MainPID')).toBe('0');
-    const load = (n: number): Promise<string> => fetchFrom(host, docs, scriptOf(n));
-    const patiently = { timeoutMs: 60_000, everyMs: 500 };
-    const waitForScript = () => waitFor('the first script', async () => (await load(1)) === 'v1', patiently);
-
-    for (const n of [1, 2, 3]) await deployDocs(n);
-    await waitForScript();
-    const proc = `/proc/${await property(host, unit, 'MainPID')}`;
-    expect(await host.ok(['cat', `${proc}/status`])).toMatch(/^Uid:\s+6\d{4}\s/m);
-    expect((await host.run(['ls', `${proc}/root/var/lib/claudecluster/services`])).stdout).toBe('');
-    expect(await host.ok(['stat', '-c', '%U %G %a', '/run/claudecluster-proxy/assets.sock'])).toContain(
-      'root claudecluster-proxy 660',
+it('an unprivileged server runs only for `assets`, survives restarts and a reboot, and forgets old ones', async () => {
+  const host = at(0);
+  const [unit, socket] = ['claudecluster-assets.service', 'claudecluster-assets.socket'];
+  const kept = join(host.root, 'var/lib/claudecluster/services/.assets/docs');
+  const scriptOf = (n: number): string => `/assets/cart-4f9a1c0${n}.js`;
+  const deployDocs = async (n: number): Promise<void> => {
+    const app = writeApp(
+      host,
+      behindProxy('docs.test', { manifest: { assets: { '/assets': 'assets' }, writable: ['assets'] } }),
     );
-    await host.ok(['systemd-analyze', 'security', '--threshold=20', unit]);
-    for (const command of [
-      `systemctl kill --signal=KILL ${unit}`,
-      `systemctl restart ${proxyUnit}`,
-      '/usr/lib/claudecluster/service-units upgrade',
-      // The proxy of 0.5.0 runs without the socket.
-      `systemctl stop ${socket} && /usr/lib/claudecluster/service-units upgrade`,
-    ]) {
-      await host.ok(['sh', '-c', command]);
-      await waitForScript();
-    }
-    const dropIns = join('/run/systemd/system', `${unit}.d`);
-    const breakServer = `mkdir ${dropIns} && printf '[Service]\nExecStartPre=false\n' > ${dropIns}/broken.conf`;
-    await host.ok(['sh', '-c', `${breakServer} && systemctl daemon-reload && systemctl stop ${unit}`]);
-    expect(await load(1)).toBe(await fetchFrom(host, docs, '/elsewhere.js'));
-    await host.reboot();
+    mkdirSync(join(host.root, app.dir, 'assets'));
+    writeFileSync(join(host.root, app.dir, scriptOf(n)), `v${n}`);
+    expectCommitted(await deploy(host, app));
+  };
+  const app = await shop();
+  const docs = await localSite(host, 'docs.test');
+  await waitForSite(host, { ...docs, domain: 'shop.test' }, app);
+  expect(await property(host, unit, 'MainPID')).toBe('0');
+  const load = (n: number): Promise<string> => fetchFrom(host, docs, scriptOf(n));
+  const patiently = { timeoutMs: 60_000, everyMs: 500 };
+  const waitForScript = () => waitFor('the first script', async () => (await load(1)) === 'v1', patiently);
+
+  for (const n of [1, 2, 3]) await deployDocs(n);
+  await waitForScript();
+  const proc = `/proc/${await property(host, unit, 'MainPID')}`;
+  expect(await host.ok(['cat', `${proc}/status`])).toMatch(/^Uid:\s+6\d{4}\s/m);
+  expect((await host.run(['ls', `${proc}/root/var/lib/claudecluster/services`])).stdout).toBe('');
+  expect(await host.ok(['stat', '-c', '%U %G %a', '/run/claudecluster-proxy/assets.sock'])).toContain(
+    'root claudecluster-proxy 660',
+  );
+  await host.ok(['systemd-analyze', 'security', '--threshold=20', unit]);
+  for (const command of [
+    `systemctl kill --signal=KILL ${unit}`,
+    `systemctl restart ${proxyUnit}`,
+    '/usr/lib/claudecluster/service-units upgrade',
+    // The proxy of 0.5.0 runs without the socket.
+    `systemctl stop ${socket} && /usr/lib/claudecluster/service-units upgrade`,
+  ]) {
+    await host.ok(['sh', '-c', command]);
     await waitForScript();
-    await waitUntilHealthy(host, 1);
+  }
+  const dropIns = join('/run/systemd/system', `${unit}.d`);
+  const breakServer = `mkdir ${dropIns} && printf '[Service]\nExecStartPre=false\n' > ${dropIns}/broken.conf`;
+  await host.ok(['sh', '-c', `${breakServer} && systemctl daemon-reload && systemctl stop ${unit}`]);
+  expect(await load(1)).toBe(await fetchFrom(host, docs, '/elsewhere.js'));
+  await host.reboot();
+  await waitForScript();
+  await waitUntilHealthy(host, 1);
 
-    const index = join(kept, 'index.json');
-    writeFileSync(index, readFileSync(index, 'utf8').replace(/"forMs":\d+/, '"forMs":86400000'));
-    await deployDocs(4);
-    expect([(await load(1)) === 'v1', await load(2)]).toEqual([false, 'v2']);
-    expectCommitted(await change(host, 'services', 'remove', 'docs'));
-    await waitFor(
-      'the server to end',
-      async () => (await property(host, unit, 'ActiveState')) === 'inactive',
-      patiently,
-    );
-    expect(existsSync(kept)).toBe(false);
-  },
-  420_000,
-);
+  const index = join(kept, 'index.json');
+  writeFileSync(index, readFileSync(index, 'utf8').replace(/"forMs":\d+/, '"forMs":86400000'));
+  await deployDocs(4);
+  expect([(await load(1)) === 'v1', await load(2)]).toEqual([false, 'v2']);
+  expectCommitted(await change(host, 'services', 'remove', 'docs'));
+  await waitFor('the server to end', async () => (await property(host, unit, 'ActiveState')) === 'inactive', patiently);
+  expect(existsSync(kept)).toBe(false);
+}, 420_000);
 
-longer('the proxy returns after a crash, and at boot without the daemon, once port 80 is free', async () => {
+it('the proxy returns after a crash, and at boot without the daemon, once port 80 is free', async () => {
   const host = at(0);
   const app = await shop();
   await host.ok(['systemctl', 'kill', '--signal=KILL', proxyUnit]);
@@ -308,7 +293,7 @@ longer('the proxy returns after a crash, and at boot without the daemon, once po
   await waitUntilHealthy(host, 1);
 });
 
-longer('`proxy.listen` moves the proxy to plain HTTP when the node restarts', async () => {
+it('`proxy.listen` moves the proxy to plain HTTP when the node restarts', async () => {
   const host = at(0);
   const app = await shop();
   appendFileSync(join(host.root, 'etc/claudecluster/config.yaml'), 'proxy: { listen: "127.0.0.1:8080" }\n');
@@ -320,7 +305,7 @@ longer('`proxy.listen` moves the proxy to plain HTTP when the node restarts', as
   await waitUntilHealthy(host, 1);
 });
 
-longer('nothing listens after the last domain is removed, and a purge leaves nothing of the proxy', async () => {
+it('nothing listens after the last domain is removed, and a purge leaves nothing of the proxy', async () => {
   const host = at(0);
   expectCommitted(await change(host, 'services', 'remove', 'chat'));
   expect((await host.run(['apt-get', 'remove', '-y', 'claudecluster'])).stdout).toContain(

@@ -1,8 +1,7 @@
-/** Real requests decide about a release on three hosts, and people can see them. domains.test.ts has the case for CI. */
+/** Real requests decide about a release on three hosts, and people can see them. */
 import { readFileSync } from 'node:fs';
-import { beforeAll, expect } from 'vitest';
+import { beforeAll, expect, it } from 'vitest';
 import type { TrafficView } from '../../src/ports/traffic.ts';
-import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { useHosts, waitUntilHealthy } from './support/cluster.ts';
 import {
@@ -75,21 +74,18 @@ beforeAll(async () => {
   await expectServing(app);
 });
 
-longer(
-  'a release that fails a fifth of its requests leaves the traffic within 10 s, on one host, and is blocked',
-  async () => {
-    const app = badRelease();
-    const { failed } = await afterGood(async (old) => {
-      expectOutOfTraffic(hosts, app, await deploy(at(0), app));
-      await expectServing(old);
-    });
-    expect(failed).toBe(hosts.flatMap((host) => requestsOf(host, app)).filter((one) => one.failed).length);
-    const again = await deploy(at(0), app);
-    expect([again.code, again.text]).toEqual([3, expect.stringMatching(/blocked/)]);
-  },
-);
+it('a release that fails a fifth of its requests leaves the traffic within 10 s, on one host, and is blocked', async () => {
+  const app = badRelease();
+  const { failed } = await afterGood(async (old) => {
+    expectOutOfTraffic(hosts, app, await deploy(at(0), app));
+    await expectServing(old);
+  });
+  expect(failed).toBe(hosts.flatMap((host) => requestsOf(host, app)).filter((one) => one.failed).length);
+  const again = await deploy(at(0), app);
+  expect([again.code, again.text]).toEqual([3, expect.stringMatching(/blocked/)]);
+});
 
-longer("the guard does the same while its host's daemon is stopped", async () => {
+it("the guard does the same while its host's daemon is stopped", async () => {
   const app = release();
   await afterGood(async (old) => {
     const deploying = deploy(at(0), app);
@@ -105,7 +101,7 @@ longer("the guard does the same while its host's daemon is stopped", async () =>
   await waitUntilHealthy(at(0), 3);
 });
 
-longer('reloads of the proxy during the soak change the verdict on neither a bad nor a good release', async () => {
+it('reloads of the proxy during the soak change the verdict on neither a bad nor a good release', async () => {
   const [bad, good] = [badRelease({ errors: { count: 30 }, soak: '40s' }), release({ soak: '10s' })];
   await afterGood(async () => {
     const failing = deploy(at(0), bad);
@@ -127,7 +123,7 @@ longer('reloads of the proxy during the soak change the verdict on neither a bad
   });
 });
 
-longer('a release that restarts in place is judged too', async () => {
+it('a release that restarts in place is judged too', async () => {
   const app = badRelease({ port: 3000 });
   await afterGood(
     async (old) => {
@@ -138,7 +134,7 @@ longer('a release that restarts in place is judged too', async () => {
   );
 });
 
-longer('a release whose / fails gets no visitor, side by side and in place', async () => {
+it('a release whose / fails gets no visitor, side by side and in place', async () => {
   const last = `server.removeAllListeners('request').on('request', ({ url }, response) => {
     if (url.startsWith('/echo/')) fs.appendFileSync(process.env.STATE_DIRECTORY + '/stray', url);
     response.writeHead(url === '/healthz' ? 200 : 500).end();
@@ -155,7 +151,7 @@ longer('a release whose / fails gets no visitor, side by side and in place', asy
   }
 });
 
-longer('a release is not blocked if the previous one then fails in the same way', async () => {
+it('a release is not blocked if the previous one then fails in the same way', async () => {
   const app = badRelease();
   await afterGood(async (old) => {
     const deploying = at(0).run(['claudecluster', 'deploy', app.dir, '--version', app.version, '--yes'], {
@@ -169,7 +165,7 @@ longer('a release is not blocked if the previous one then fails in the same way'
   });
 });
 
-longer('with --ignore-errors, a release that fails requests stays', async () => {
+it('with --ignore-errors, a release that fails requests stays', async () => {
   const app = badRelease({ soak: '6s' });
   const { failed } = await afterGood(async () => expectCommitted(await deploy(at(0), app, '--ignore-errors')));
   expect(failed).toBeGreaterThan(20);
@@ -181,7 +177,7 @@ const withWorker = { processes: { worker: { run: worker } } };
 const workerVersions = (): string[] =>
   hosts.map((host) => JSON.parse(readFileSync(dataOf(host, 'shop', 'worker'), 'utf8')).version);
 
-longer('a canary gets its share of the clients on every host, while the workers keep the old release', async () => {
+it('a canary gets its share of the clients on every host, while the workers keep the old release', async () => {
   const [bad, good] = [badRelease(withWorker), release({ ...withWorker, soak: '1s' })];
   await afterGood(async (old) => {
     const result = await deploy(at(0), bad, '--canary-share', '30%', '--canary-for', '90s');
@@ -203,7 +199,7 @@ longer('a canary gets its share of the clients on every host, while the workers 
   }, withWorker);
 });
 
-longer('`watch` rolls back a release that begins to fail after its commit', async () => {
+it('`watch` rolls back a release that begins to fail after its commit', async () => {
   const app = release({ soak: '1s', watch: '5m' });
   await afterGood(async (old) => {
     expectCommitted(await deploy(at(0), app));
@@ -216,7 +212,7 @@ longer('`watch` rolls back a release that begins to fail after its commit', asyn
   expect((await deploy(at(0), app)).text).toMatch(/blocked/);
 });
 
-longer('`watch` tells visitors who cancel from a page that hangs', async () => {
+it('`watch` tells visitors who cancel from a page that hangs', async () => {
   const last = `const [usual] = server.listeners('request');
     server.off('request', usual).on('request', (request, response) => request.url === '/hang' || usual(request, response));`;
   const visit = (seconds: string) =>
@@ -229,7 +225,7 @@ longer('`watch` tells visitors who cancel from a page that hangs', async () => {
   expect(await waitForResult(at(0), 'shop')).toMatchObject({ action: 'rollback', outcome: 'committed' });
 });
 
-longer('during maintenance every host answers with the message, and a deployment is committed', async () => {
+it('during maintenance every host answers with the message, and a deployment is committed', async () => {
   const message = '<b>"Back" at 14:00</b>\n100% sûr';
   await at(0).ok(['claudecluster', 'maintenance', 'on', 'shop', '--message', message]);
   for (const host of hosts) expect(await fetchFrom(host, site, '/', '-w', '%{http_code}')).toBe(`${message}\n503`);
@@ -240,7 +236,7 @@ longer('during maintenance every host answers with the message, and a deployment
   for (const host of hosts) expect(await fetchFrom(host, site)).toBe(greetingOf(app));
 });
 
-longer('`services`, /metrics and `logs --requests` show the requests that a release got', async () => {
+it('`services`, /metrics and `logs --requests` show the requests that a release got', async () => {
   const app = await deployGood(at(0), breakableShop());
   breakApp(hosts, app);
   const { sent, failed } = await underRequests(fleet(), hosts, site, () =>
@@ -267,7 +263,7 @@ longer('`services`, /metrics and `logs --requests` show the requests that a rele
   expect(await logs('--query-strings')).toContain('/cart?token=secret');
 });
 
-longer('only the daemon can open the counters and the access log, and the journal has no request', async () => {
+it('only the daemon can open the counters and the access log, and the journal has no request', async () => {
   const host = at(0);
   const can = async (user: string, ...test: string[]): Promise<boolean> =>
     (await host.run(['setpriv', `--reuid=${user}`, '--regid=claudecluster', '--clear-groups', 'test', ...test]))

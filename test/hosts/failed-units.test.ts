@@ -1,6 +1,5 @@
 /** Monitoring alerts on failed units, so only a service that is down may leave one. */
-import { expect } from 'vitest';
-import { longer } from '../support/longer.ts';
+import { expect, it } from 'vitest';
 import { waitFor } from '../support/wait.ts';
 import { useHosts } from './support/cluster.ts';
 import { behindProxy, proxyPackages } from './support/domains.ts';
@@ -11,7 +10,7 @@ const { at } = useHosts(1, { also: proxyPackages });
 const failedUnits = (): Promise<string> => at(0).ok(['systemctl', '--failed', '--plain', '--no-legend']);
 const onSigterm = (code: string): string => `process.removeAllListeners('SIGTERM').on('SIGTERM', () => { ${code} });`;
 
-longer('no unit fails even for a moment, however the application ends at a stop', async () => {
+it('no unit fails even for a moment, however the application ends at a stop', async () => {
   const host = at(0);
   const processes = { worker: { run: ['sh', '-c', 'trap "exit 1" TERM; while :; do sleep 0.2; done'] } };
   const manifest = { stop: '3s', processes, health: { exec: ['true'] } };
@@ -24,7 +23,7 @@ longer('no unit fails even for a moment, however the application ends at a stop'
   expect(log.match(/^claudecluster.*Failed with result.*/gm), log).toBeNull();
 });
 
-longer('a bad release, job or build leaves no failed unit, and a service that systemd gives up does', async () => {
+it('a bad release, job or build leaves no failed unit, and a service that systemd gives up does', async () => {
   const host = at(0);
   await deployGood(host, { last: onSigterm('process.exit(1)') });
   for (const manifest of [{ run: ['false'] }, { releaseCommand: ['false'] }, { build: 'exit 1' }]) {

@@ -6,7 +6,6 @@ import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { hashRelease } from '../../src/release/hash.ts';
-import { longer } from '../support/longer.ts';
 import { installGuide, missingLines } from '../support/manual.ts';
 import { waitFor } from '../support/wait.ts';
 import { startWriteProbe } from '../support/write-probe.ts';
@@ -117,9 +116,9 @@ describe('a cluster of hosts', () => {
     await waitUntilHealthy(at(0), 3);
   };
   it('rolls back a bad build: crash', () => expectRollback('crash'));
-  longer.each(['hang', 'dies-after'])('rolls back a bad build: %s', expectRollback);
+  it.each(['hang', 'dies-after'])('rolls back a bad build: %s', expectRollback);
 
-  longer('rolls back a build that ignores SIGTERM, leaves processes behind and tries to modify files', async () => {
+  it('rolls back a build that ignores SIGTERM, leaves processes behind and tries to modify files', async () => {
     const { leads, victim } = await roles();
     const before = installedOn(victim);
     const { outcome } = await update(leads, 'hostile', '--only', victim.name);
@@ -130,7 +129,7 @@ describe('a cluster of hosts', () => {
     expect((await hashRelease(state(victim, `releases/${before}`))).hash).toBe(before);
   });
 
-  longer("applies a release's unit limits during its trial and rolls them back with it", async () => {
+  it("applies a release's unit limits during its trial and rolls them back with it", async () => {
     const { leads, victim } = await roles();
     const ofDaemon = async (): Promise<string> => {
       const pid = await property(victim, 'claudecluster.service', 'MainPID');
@@ -150,7 +149,7 @@ describe('a cluster of hosts', () => {
     await waitUntilHealthy(leads, 3);
   });
 
-  longer.each([
+  it.each([
     ['knows-no-hosts', 'cannot run on an installed host'],
     ['needs-newer-package', 'needs a newer package on this host'],
     ['wants-to-be-root', 'sets User, which is not allowed'],
@@ -162,7 +161,7 @@ describe('a cluster of hosts', () => {
     expect(hosts.map(installedOn)).toEqual(before);
   });
 
-  longer('a package upgrade restarts and switches nothing, and its release installs as a normal update', async () => {
+  it('a package upgrade restarts and switches nothing, and its release installs as a normal update', async () => {
     const before = hosts.map(installedOn);
     const pids = await Promise.all(hosts.map((each) => property(each, 'claudecluster.service', 'MainPID')));
     await Promise.all(hosts.map((each) => each.ok(['apt-get', 'install', '-qq', '-y', '/packages/next.deb'])));
@@ -174,7 +173,7 @@ describe('a cluster of hosts', () => {
     expect(await at(2).ok(['claudecluster', 'version'])).toContain(nextVersion);
   });
 
-  longer('keeps the previous guard for rollbacks if a package has a broken one', async () => {
+  it('keeps the previous guard for rollbacks if a package has a broken one', async () => {
     const { leads, victim } = await roles();
     const previous = join(victim.root, 'usr/lib/claudecluster/previous');
     expect(existsSync(join(previous, 'in-charge'))).toBe(false);
@@ -187,7 +186,7 @@ describe('a cluster of hosts', () => {
     await waitUntilHealthy(leads, 3);
   });
 
-  longer('resolves a trial automatically after a power loss', async () => {
+  it('resolves a trial automatically after a power loss', async () => {
     const { leads, victim } = await roles();
     const before = installedOn(victim);
     const running = update(leads, 'good-2', '--only', victim.name);
@@ -201,7 +200,7 @@ describe('a cluster of hosts', () => {
     expect({ trial, on: installedOn(victim) === before }).toEqual({ trial: false, on: outcome !== 'committed' });
   });
 
-  longer('restarts a guard that is killed during a trial, and rolls back', async () => {
+  it('restarts a guard that is killed during a trial, and rolls back', async () => {
     const { leads, victim } = await roles();
     const before = installedOn(victim);
     const running = update(leads, 'hang-2', '--only', victim.name);

@@ -2,7 +2,6 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { isShortRun } from '../support/longer.ts';
 import { patience } from '../support/patience.ts';
 import { waitFor } from '../support/wait.ts';
 import {
@@ -37,7 +36,7 @@ const secretRoute = `
   server.off('request', others).on('request', (request, response) =>
     request.url === '/secret' ? response.end(process.env.API_KEY) : others(request, response));`;
 
-describe.skipIf(isShortRun)('a cluster that begins as one server', { timeout: 400_000 * patience }, () => {
+describe('a cluster that begins as one server', { timeout: 400_000 * patience }, () => {
   const { hosts, at, fleet } = useHosts(3, { voters: 0, also: proxyPackages });
   recoverAfterFailures(hosts);
   let site: Site;

@@ -14,7 +14,6 @@ import {
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, inject, it } from 'vitest';
 import { makePackages } from '../../scripts/package.js';
-import { longer } from '../support/longer.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
 import { initCluster, journal, property, startCommand, state } from './support/cluster.ts';
@@ -56,12 +55,12 @@ const changedOn = (host: Host, before: string[]): string[] => {
   return [...[...now].filter((one) => !then.has(one)), ...before.filter((one) => !now.has(one))];
 };
 
-longer('lintian reports no errors', () => {
+it('lintian reports no errors', () => {
   execFileSync(process.execPath, ['scripts/setup.js', '--for', 'lintian']);
   execFileSync('lintian', ['--allow-root', '--fail-on', 'error', join(inject('packages'), 'this.deb')]);
 });
 
-longer('packages are reproducible', async () => {
+it('packages are reproducible', async () => {
   const out = tempDir('again');
   const arch = execFileSync('dpkg', ['--print-architecture'], { encoding: 'utf8' }).trim();
   const [, deb = '', tarball = ''] = await makePackages({ out, archs: [arch], level: 1 });
@@ -74,14 +73,12 @@ longer('packages are reproducible', async () => {
 const ways = [
   {
     name: 'apt',
-    tries: it,
     install: (host: Host) => host.ok(['apt-get', 'install', '-qq', '-y', '/packages/this.deb']),
     remove: (host: Host) => host.run(['apt-get', 'remove', '-y', 'claudecluster']),
     purge: (host: Host) => host.ok(['apt-get', 'purge', '-y', 'claudecluster']),
   },
   {
     name: 'the tarball',
-    tries: longer,
     install: (host: Host) =>
       host.ok([
         'sh',
@@ -100,96 +97,92 @@ const ways = [
   },
 ];
 
-describe.each(ways.map((way, at) => ({ ...way, at })))(
-  'installed with $name',
-  ({ install, remove, purge, at, tries }) => {
-    let before: string[] = [];
-    const host = (): Host => fleet.hosts[at] as Host;
-    const it = tries;
+describe.each(ways.map((way, at) => ({ ...way, at })))('installed with $name', ({ install, remove, purge, at }) => {
+  let before: string[] = [];
+  const host = (): Host => fleet.hosts[at] as Host;
 
-    it('a host has the release, and starts nothing', async () => {
-      before = filesOf(host());
-      await install(host());
-      expect(readlinkSync(state(host(), 'dist'))).toContain('releases/');
-      expect(await property(host(), 'claudecluster.service', 'ActiveState')).toBe('inactive');
-      await install(host()); // Installation is idempotent.
-      expect(await host().ok(['claudecluster', 'version'])).toContain('0.');
+  it('a host has the release, and starts nothing', async () => {
+    before = filesOf(host());
+    await install(host());
+    expect(readlinkSync(state(host(), 'dist'))).toContain('releases/');
+    expect(await property(host(), 'claudecluster.service', 'ActiveState')).toBe('inactive');
+    await install(host()); // Installation is idempotent.
+    expect(await host().ok(['claudecluster', 'version'])).toContain('0.');
+  });
+
+  it('an init that is interrupted or finds a port in use is undone, and the next one works', async () => {
+    const asInstalled = filesOf(host());
+    const config = join(host().root, 'etc/claudecluster/config.yaml');
+    const init = ['claudecluster', 'init', '--advertise', host().address];
+    const isUndone = async ({ code, stderr }: Ran): Promise<void> => {
+      expect([code === 0, stderr]).toEqual([false, expect.stringContaining('all changes to this host were undone')]);
+      // The guard's start records are not node state.
+      const left = changedOn(host(), asInstalled).filter((one) => !/(data\/starts|run\/last-exit)\.json/.test(one));
+      expect(left).toEqual([]);
+      expect((await host().run(['pgrep', '-lu', 'claudecluster'])).stdout).toBe('');
+      expect((await host().run(['systemctl', 'is-enabled', 'claudecluster.service'])).stdout).toBe('disabled\n');
+    };
+    const early = startCommand(host(), init);
+    await waitFor('its configuration', () => existsSync(config), { timeoutMs: 60_000, everyMs: 5 });
+    await early.signal('INT');
+    // A second Ctrl-C must not interrupt the cleanup.
+    await early.signal('INT').catch(() => undefined);
+    await isUndone(await early.ended);
+
+    const listen = `require('node:net').createServer().listen(2380, '0.0.0.0')`;
+    const other = startCommand(host(), ['/usr/lib/claudecluster/node', '-e', listen]);
+    const late = startCommand(host(), init);
+    await waitFor('the daemon to say so', async () => (await journal(host())).includes('address already in use'), {
+      timeoutMs: 60_000,
+      everyMs: 300,
     });
+    await late.signal('INT');
+    await isUndone(await late.ended);
+    await other.signal('KILL');
+    await other.ended;
 
-    it('an init that is interrupted or finds a port in use is undone, and the next one works', async () => {
-      const asInstalled = filesOf(host());
-      const config = join(host().root, 'etc/claudecluster/config.yaml');
-      const init = ['claudecluster', 'init', '--advertise', host().address];
-      const isUndone = async ({ code, stderr }: Ran): Promise<void> => {
-        expect([code === 0, stderr]).toEqual([false, expect.stringContaining('all changes to this host were undone')]);
-        // The guard's start records are not node state.
-        const left = changedOn(host(), asInstalled).filter((one) => !/(data\/starts|run\/last-exit)\.json/.test(one));
-        expect(left).toEqual([]);
-        expect((await host().run(['pgrep', '-lu', 'claudecluster'])).stdout).toBe('');
-        expect((await host().run(['systemctl', 'is-enabled', 'claudecluster.service'])).stdout).toBe('disabled\n');
-      };
-      const early = startCommand(host(), init);
-      await waitFor('its configuration', () => existsSync(config), { timeoutMs: 60_000, everyMs: 5 });
-      await early.signal('INT');
-      // A second Ctrl-C must not interrupt the cleanup.
-      await early.signal('INT').catch(() => undefined);
-      await isUndone(await early.ended);
+    // A killed init cannot clean up, so the next one does.
+    const killed = startCommand(host(), init);
+    await waitFor('its configuration', () => existsSync(config), { timeoutMs: 60_000, everyMs: 5 });
+    await killed.signal('KILL');
+    await killed.ended;
+    await initCluster(host());
+  });
 
-      const listen = `require('node:net').createServer().listen(2380, '0.0.0.0')`;
-      const other = startCommand(host(), ['/usr/lib/claudecluster/node', '-e', listen]);
-      const late = startCommand(host(), init);
-      await waitFor('the daemon to say so', async () => (await journal(host())).includes('address already in use'), {
-        timeoutMs: 60_000,
-        everyMs: 300,
-      });
-      await late.signal('INT');
-      await isUndone(await late.ended);
-      await other.signal('KILL');
-      await other.ended;
+  it('reinstalling does not restart the node, and removal is refused during a trial', async () => {
+    const pid = await property(host(), 'claudecluster.service', 'MainPID');
+    await install(host());
+    expect(await property(host(), 'claudecluster.service', 'MainPID'), await journal(host())).toBe(pid);
+    // The guard would end such a trial at once.
+    await host().ok(['systemctl', 'stop', 'claudecluster-guard.path']);
+    writeFileSync(state(host(), 'trial.json'), '{}');
+    const refused = await remove(host());
+    expect(refused.code).not.toBe(0);
+    expect(refused.stderr + refused.stdout).toContain('a release is on trial on this host');
+    await host().ok(['rm', '/var/lib/claudecluster/trial.json']);
+  });
 
-      // A killed init cannot clean up, so the next one does.
-      const killed = startCommand(host(), init);
-      await waitFor('its configuration', () => existsSync(config), { timeoutMs: 60_000, everyMs: 5 });
-      await killed.signal('KILL');
-      await killed.ended;
-      await initCluster(host());
-    });
+  it('a node starts even if its guard is missing', async () => {
+    const guard = join(host().root, 'usr/lib/claudecluster/host-guard.js');
+    renameSync(guard, `${guard}.away`);
+    await host().ok(['systemctl', 'restart', 'claudecluster.service']);
+    expect(await property(host(), 'claudecluster.service', 'ActiveState'), await journal(host())).toBe('active');
+    renameSync(`${guard}.away`, guard);
+  });
 
-    it('reinstalling does not restart the node, and removal is refused during a trial', async () => {
-      const pid = await property(host(), 'claudecluster.service', 'MainPID');
-      await install(host());
-      expect(await property(host(), 'claudecluster.service', 'MainPID'), await journal(host())).toBe(pid);
-      // The guard would end such a trial at once.
-      await host().ok(['systemctl', 'stop', 'claudecluster-guard.path']);
-      writeFileSync(state(host(), 'trial.json'), '{}');
-      const refused = await remove(host());
-      expect(refused.code).not.toBe(0);
-      expect(refused.stderr + refused.stdout).toContain('a release is on trial on this host');
-      await host().ok(['rm', '/var/lib/claudecluster/trial.json']);
-    });
-
-    it('a node starts even if its guard is missing', async () => {
-      const guard = join(host().root, 'usr/lib/claudecluster/host-guard.js');
-      renameSync(guard, `${guard}.away`);
-      await host().ok(['systemctl', 'restart', 'claudecluster.service']);
-      expect(await property(host(), 'claudecluster.service', 'ActiveState'), await journal(host())).toBe('active');
-      renameSync(`${guard}.away`, guard);
-    });
-
-    it('removal keeps the data, reinstalling shows how to start the node, and a purge restores the host', async () => {
-      const removed = await remove(host());
-      expect(removed.code, removed.stderr).toBe(0);
-      expect(await property(host(), 'claudecluster.service', 'ActiveState')).toBe('inactive');
-      expect(readlinkSync(state(host(), 'dist'))).toContain('releases/');
-      expect(await install(host())).toContain('systemctl enable --now claudecluster');
-      await host().ok(['systemctl', 'enable', '--now', 'claudecluster']);
-      expect(await install(host())).not.toContain('systemctl enable');
-      // The node is running, but the last voter may be purged.
-      expect(await purge(host())).toContain('removing /var/lib/claudecluster');
-      expect(changedOn(host(), before)).toEqual([]);
-    });
-  },
-);
+  it('removal keeps the data, reinstalling shows how to start the node, and a purge restores the host', async () => {
+    const removed = await remove(host());
+    expect(removed.code, removed.stderr).toBe(0);
+    expect(await property(host(), 'claudecluster.service', 'ActiveState')).toBe('inactive');
+    expect(readlinkSync(state(host(), 'dist'))).toContain('releases/');
+    expect(await install(host())).toContain('systemctl enable --now claudecluster');
+    await host().ok(['systemctl', 'enable', '--now', 'claudecluster']);
+    expect(await install(host())).not.toContain('systemctl enable');
+    // The node is running, but the last voter may be purged.
+    expect(await purge(host())).toContain('removing /var/lib/claudecluster');
+    expect(changedOn(host(), before)).toEqual([]);
+  });
+});
 
 it('a new guard becomes active only after its rehearsal, even if the upgrade is interrupted', async () => {
   const host = fleet.hosts[0] as Host;

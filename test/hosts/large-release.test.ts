@@ -1,14 +1,13 @@
 /** A release as large as a big `node_modules`, from packing to the rollback. */
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect } from 'vitest';
-import { longer } from '../support/longer.ts';
+import { expect, it } from 'vitest';
 import { state, useHosts } from './support/cluster.ts';
 import { deploy, deployWords, expectCommitted, resultOf, waitForAnswer, writeApp } from './support/services.ts';
 
 const { at } = useHosts(1);
 
-longer('deploys 60,000 files, and returns to them after a crash', { timeout: 1_200_000 }, async () => {
+it('deploys 60,000 files, and returns to them after a crash', { timeout: 1_200_000 }, async () => {
   const host = at(0);
   const app = writeApp(host);
   for (let n = 0; n < 60_000; n += 1) {

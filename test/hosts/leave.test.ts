@@ -1,11 +1,10 @@
 /** `leave` on a node that does not know yet that it was removed. */
-import { expect } from 'vitest';
-import { longer } from '../support/longer.ts';
+import { expect, it } from 'vitest';
 import { joinCluster, useHosts, waitUntilHealthy } from './support/cluster.ts';
 
 const { at, logs } = useHosts(2, { voters: 1 });
 
-longer.each(['worker', 'voter'])('a removed %s can still leave and join again', async (role) => {
+it.each(['worker', 'voter'])('a removed %s can still leave and join again', async (role) => {
   const token = (await at(0).ok(['claudecluster', 'token', 'create', '--role', role, '--uses', '2'])).trim();
   const joined = await joinCluster(at(1), at(0), token);
   expect(joined.code, joined.stderr).toBe(0);

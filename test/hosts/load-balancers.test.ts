@@ -4,8 +4,7 @@
  * Two services change together on the same three hosts. Only cart has `socket: true`, because a held port would hide
  * a drain that does not work.
  */
-import { afterAll, beforeAll, describe, expect } from 'vitest';
-import { longer } from '../support/longer.ts';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { patience } from '../support/patience.ts';
 import { waitFor } from '../support/wait.ts';
 import { type Balancer, readinessPort, readinessSetting, startBalancer } from './support/balancers.ts';
@@ -90,7 +89,7 @@ describe.for(variants)('behind load balancers, an application $title', ({ title,
   }
 
   function situation(name: string, work: () => Promise<void>): void {
-    longer(`during ${name}`, { timeout: timeoutMs }, async () => {
+    it(`during ${name}`, { timeout: timeoutMs }, async () => {
       await waitForFullRotation();
       const traffic = { address: front().address, ports: balancers.map(({ port }) => port), slowMs: 5_000, atLeast };
       const tallies = await underTraffic(fleet(), traffic, async () => {

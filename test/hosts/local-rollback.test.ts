@@ -1,8 +1,7 @@
 /** `rollback --local` on a host whose daemon is stopped, and secrets after `recover`. Each test has its own service. */
 import { appendFileSync, readFileSync, readlinkSync, rmSync, writeFileSync } from 'node:fs';
 import { basename } from 'node:path';
-import { afterEach, expect } from 'vitest';
-import { longer } from '../support/longer.ts';
+import { afterEach, expect, it } from 'vitest';
 import { waitFor } from '../support/wait.ts';
 import { deployVersion, installUnit, type Unit, versionOf } from './support/adopted.ts';
 import { startCommand, state, useHosts, waitUntilHealthy } from './support/cluster.ts';
@@ -40,55 +39,52 @@ function appOf(name: string, port: number, fault = '', manifest = {}): AppOption
 }
 const tokenOf = (name: string): string => readFileSync(dataOf(at(0), name, 'token'), 'utf8');
 
-longer(
-  'root rolls back without the daemon, and a target that fails or is damaged never replaces the release',
-  async () => {
-    const host = at(0);
-    const first = await deployGood(host, appOf('cart', 3001, 'first-'));
-    const damaged = basename(readlinkSync(state(host, 'services/cart/dist')));
-    const second = await deployGood(host, appOf('cart', 3001, 'second-'));
-    const third = await deployGood(host, appOf('cart', 3001));
-    expectCommitted(await setSecret(host, 'cart', 'TOKEN', 'current'));
-    await stopDaemon();
-    const asNobody = await host.run([
-      'setpriv',
-      '--reuid=65534',
-      'claudecluster',
-      'rollback',
-      'cart',
-      '--local',
-      '--yes',
-    ]);
-    expect([asNobody.code, asNobody.stderr]).toEqual([5, expect.stringContaining('sudo')]);
+it('root rolls back without the daemon, and a target that fails or is damaged never replaces the release', async () => {
+  const host = at(0);
+  const first = await deployGood(host, appOf('cart', 3001, 'first-'));
+  const damaged = basename(readlinkSync(state(host, 'services/cart/dist')));
+  const second = await deployGood(host, appOf('cart', 3001, 'second-'));
+  const third = await deployGood(host, appOf('cart', 3001));
+  expectCommitted(await setSecret(host, 'cart', 'TOKEN', 'current'));
+  await stopDaemon();
+  const asNobody = await host.run([
+    'setpriv',
+    '--reuid=65534',
+    'claudecluster',
+    'rollback',
+    'cart',
+    '--local',
+    '--yes',
+  ]);
+  expect([asNobody.code, asNobody.stderr]).toEqual([5, expect.stringContaining('sudo')]);
 
-    appendFileSync(state(host, `services/cart/releases/${damaged}/server.js`), '//');
-    const refused = await change(host, 'rollback', 'cart', first.version, '--local');
-    expect(refused).toMatchObject({ code: 3, text: expect.stringContaining('is damaged on this host') });
+  appendFileSync(state(host, `services/cart/releases/${damaged}/server.js`), '//');
+  const refused = await change(host, 'rollback', 'cart', first.version, '--local');
+  expect(refused).toMatchObject({ code: 3, text: expect.stringContaining('is damaged on this host') });
 
-    writeFileSync(dataOf(host, 'cart', 'second-crash'), '');
-    const failed = await change(host, 'rollback', 'cart', '--local');
-    expect(failed).toMatchObject({
-      code: 4,
-      outcome: 'rolled-back',
-      text: expect.stringContaining('schema is too new'),
-    });
-    expect(await answerOf(host, 3001)).toBe(greetingOf(third));
+  writeFileSync(dataOf(host, 'cart', 'second-crash'), '');
+  const failed = await change(host, 'rollback', 'cart', '--local');
+  expect(failed).toMatchObject({
+    code: 4,
+    outcome: 'rolled-back',
+    text: expect.stringContaining('schema is too new'),
+  });
+  expect(await answerOf(host, 3001)).toBe(greetingOf(third));
 
-    rmSync(dataOf(host, 'cart', 'second-crash'));
-    expectCommitted(await change(host, 'rollback', 'cart', '--local'));
-    expect([await answerOf(host, 3001), tokenOf('cart')]).toEqual([greetingOf(second), 'current']);
+  rmSync(dataOf(host, 'cart', 'second-crash'));
+  expectCommitted(await change(host, 'rollback', 'cart', '--local'));
+  expect([await answerOf(host, 3001), tokenOf('cart')]).toEqual([greetingOf(second), 'current']);
 
-    await startDaemon();
-    expect((await waitForState(host, 'cart', 'healthy')).nodes).toMatchObject([{ rolledBackLocally: true }]);
-    expect(await host.ok(['claudecluster', 'audit', 'tail'])).toMatch(
-      /rollback --local.*rolled-back.*rollback --local.*done/s,
-    );
-    expectCommitted(await deploy(host, third));
-    expect(await answerOf(host, 3001)).toBe(greetingOf(third));
-  },
-);
+  await startDaemon();
+  expect((await waitForState(host, 'cart', 'healthy')).nodes).toMatchObject([{ rolledBackLocally: true }]);
+  expect(await host.ok(['claudecluster', 'audit', 'tail'])).toMatch(
+    /rollback --local.*rolled-back.*rollback --local.*done/s,
+  );
+  expectCommitted(await deploy(host, third));
+  expect(await answerOf(host, 3001)).toBe(greetingOf(third));
+});
 
-longer('Ctrl-C undoes a local rollback, and the command can be repeated after a power cut', async () => {
+it('Ctrl-C undoes a local rollback, and the command can be repeated after a power cut', async () => {
   const host = at(0);
   const first = await deployGood(host, appOf('shop', 3000, 'first-', { ready: '5m' }));
   const second = await deployGood(host, appOf('shop', 3000));
@@ -115,7 +111,7 @@ longer('Ctrl-C undoes a local rollback, and the command can be repeated after a 
   expect([await answerOf(host), isOnTrial(host, 'shop')]).toEqual([greetingOf(first), false]);
 });
 
-longer('an adopted unit returns to its adopted code without the daemon', async () => {
+it('an adopted unit returns to its adopted code without the daemon', async () => {
   const [host, unit] = [at(0), { name: 'books', port: 3002, code: '/srv/books', kind: 'simple' } satisfies Unit];
   await installUnit(host, unit);
   await host.ok(['claudecluster', 'services', 'adopt', 'books', '--yes']);
@@ -126,7 +122,7 @@ longer('an adopted unit returns to its adopted code without the daemon', async (
   expect(await versionOf(host, unit)).toBe('host');
 });
 
-longer('after `recover` from an older backup, a rotated secret returns only if an operator accepts it', async () => {
+it('after `recover` from an older backup, a rotated secret returns only if an operator accepts it', async () => {
   const host = at(0);
   await deployGood(host, appOf('bank', 3003));
   expectCommitted(await setSecret(host, 'bank', 'TOKEN', 'leaked'));

@@ -2,7 +2,6 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, it } from 'vitest';
-import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import {
   etcdMembers,
@@ -222,7 +221,7 @@ describe('permissions', () => {
 });
 
 describe('a node', () => {
-  longer('is updated, worker or voter', async () => {
+  it('is updated, worker or voter', async () => {
     const { outcome, ran } = await update(at(0), 'good-1');
     expect(outcome, ran.stderr).toBe('committed');
   });

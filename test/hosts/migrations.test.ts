@@ -5,7 +5,6 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { isShortRun, longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { statusOf, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import type { Host } from './support/host.ts';
@@ -45,7 +44,7 @@ interface Migration extends AppOptions {
   afterCommit?: string;
 }
 
-describe.skipIf(isShortRun)('a migration', () => {
+describe('a migration', () => {
   const { hosts, at, roles } = useHosts(3, { also: ['postgresql'] });
   recoverAfterFailures(hosts);
   const servers = (): Host[] => hosts.slice(1);
@@ -223,7 +222,7 @@ describe.skipIf(isShortRun)('a migration', () => {
     await expectDeployed(app);
   });
 
-  longer('that takes ten minutes runs once and is committed', { timeout: 900_000 }, async () => {
+  it('that takes ten minutes runs once and is committed', { timeout: 900_000 }, async () => {
     const migrated = async (): Promise<boolean> => (await eventsOf(slow)).includes('migrated');
     await waitFor('the slow migration', migrated, { timeoutMs: 700_000, everyMs: 5_000 });
     expectCommitted(await waitForResult(at(0), 'reports'));

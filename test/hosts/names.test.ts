@@ -1,8 +1,7 @@
 /** Hosts that use only host names, with no IP address in any certificate or file. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { describe, expect } from 'vitest';
-import { longer } from '../support/longer.ts';
+import { describe, expect, it } from 'vitest';
 import { waitFor } from '../support/wait.ts';
 import { startWriteProbe } from '../support/write-probe.ts';
 import {
@@ -21,7 +20,7 @@ import {
 const { hosts, at, logs, fleet } = useHosts(4, { by: 'name', voters: 0 });
 
 describe('hosts that know each other by name', () => {
-  longer('become a cluster of three voters and a worker', async () => {
+  it('become a cluster of three voters and a worker', async () => {
     const voters = await initCluster(at(0));
     const joins = async (number: number, token: string): Promise<void> => {
       const { code, stderr } = await joinCluster(at(number), at(0), token, '--advertise', at(number).address);
@@ -34,7 +33,7 @@ describe('hosts that know each other by name', () => {
     expect(nodes.map(({ address }) => address).sort()).toEqual(hosts.map(({ address }) => `${address}:7420`));
   });
 
-  longer('reach etcd by name and store no IP address', async () => {
+  it('reach etcd by name and store no IP address', async () => {
     for (const asked of hosts.slice(0, 3)) {
       const members = await etcdMembers(at(1), asked);
       expect(members.flatMap(({ peerURLs }) => peerURLs).sort()).toEqual(
@@ -47,7 +46,7 @@ describe('hosts that know each other by name', () => {
     }
   });
 
-  longer('are updated without losing writes', async () => {
+  it('are updated without losing writes', async () => {
     const tls = state(at(0), 'node/data/tls/etcd');
     const files = { ca: join(tls, 'ca.pem'), cert: join(tls, 'etcd.pem'), key: join(tls, 'etcd.key') };
     const endpoints = hosts.slice(0, 3).map(({ address }) => `${address}:2379`);
@@ -62,7 +61,7 @@ describe('hosts that know each other by name', () => {
     await waitUntilHealthy(at(0), 4);
   });
 
-  longer('find a host whose IP address changed, without reconfiguration', async () => {
+  it('find a host whose IP address changed, without reconfiguration', async () => {
     await renumber(at(2), '10.77.0.3', '10.77.0.103');
     const isOffline = async (): Promise<boolean> =>
       (await statusOf(at(0))).nodes.some(({ nodeId, status }) => nodeId === 'host3' && status === 'offline');

@@ -1,8 +1,7 @@
 /** Network partitions, a failing rsync and a full disk. The tests share one cluster of three. */
 import { chmodSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { describe, expect } from 'vitest';
-import { longer } from '../support/longer.ts';
+import { describe, expect, it } from 'vitest';
 import { waitFor } from '../support/wait.ts';
 import { makeArchive } from './support/archive.ts';
 import { installedOn, property, update, useHosts, waitUntilHealthy } from './support/cluster.ts';
@@ -10,7 +9,7 @@ import { installedOn, property, update, useHosts, waitUntilHealthy } from './sup
 const { hosts, fleet, roles, logs } = useHosts(3, { diskMiB: 1_200 });
 
 describe('a host that is cut off', () => {
-  longer('during a trial rolls back automatically and is healthy after it reconnects', async () => {
+  it('during a trial rolls back automatically and is healthy after it reconnects', async () => {
     const { leads, victim, other } = await roles();
     const before = installedOn(victim);
     const running = update(leads, 'good-1', '--only', victim.name);
@@ -23,7 +22,7 @@ describe('a host that is cut off', () => {
     await waitUntilHealthy(leads, 3);
   });
 
-  longer('from the leader blocks updates only until it reconnects', async () => {
+  it('from the leader blocks updates only until it reconnects', async () => {
     const { leads, victim } = await roles();
     fleet().cut(victim, leads);
     const { outcome } = await update(leads, 'good-2');
@@ -35,7 +34,7 @@ describe('a host that is cut off', () => {
   });
 });
 
-longer('a host whose rsync fails ends the update with nothing switched, and the next one works', async () => {
+it('a host whose rsync fails ends the update with nothing switched, and the next one works', async () => {
   const { leads, victim } = await roles();
   const before = hosts.map(installedOn);
   const name = await makeArchive('fetched-in-vain');
@@ -61,7 +60,7 @@ longer('a host whose rsync fails ends the update with nothing switched, and the 
   expect(new Set(hosts.map(installedOn)).size).toBe(1);
 });
 
-longer('a host whose disk fills up during a trial rolls back and is healthy once space is free', async () => {
+it('a host whose disk fills up during a trial rolls back and is healthy once space is free', async () => {
   const { leads, victim } = await roles();
   const before = installedOn(victim);
   const running = update(leads, 'hang', '--only', victim.name);

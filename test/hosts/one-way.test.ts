@@ -1,8 +1,7 @@
 /** One-way upgrades of ordinary applications on one host. Each test has its own service. */
 import { appendFileSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect } from 'vitest';
-import { longer } from '../support/longer.ts';
+import { expect, it } from 'vitest';
 import { waitFor } from '../support/wait.ts';
 import { deployVersion, installUnit, type Unit, versionOf, waitForVersion } from './support/adopted.ts';
 import { state, useHosts, waitUntilHealthy } from './support/cluster.ts';
@@ -89,27 +88,24 @@ async function rollBackLocally(...words: string[]) {
   return result;
 }
 
-longer(
-  'until the approval, nothing is migrated, the old release starts after a reboot, and a bad one rolls back',
-  async () => {
-    const host = at(0);
-    const old = await deployGood(host, appOf('blog', 'old', { port: 3003 }));
-    await beginUpgrade(appOf('blog', 'new', { port: 3003, ...migration() }), 'release-command');
-    await cutPower();
-    await until('the old release', async () => (await answerOf(host, 3003)) === greetingOf(old));
-    await host.run(['claudecluster', 'deployments', 'resume', 'blog']);
-    await waitForPause('blog');
-    await cli('deployments', 'abort', 'blog');
-    expect((await waitForResult(host, 'blog')).text).toContain('aborted by an operator');
+it('until the approval, nothing is migrated, the old release starts after a reboot, and a bad one rolls back', async () => {
+  const host = at(0);
+  const old = await deployGood(host, appOf('blog', 'old', { port: 3003 }));
+  await beginUpgrade(appOf('blog', 'new', { port: 3003, ...migration() }), 'release-command');
+  await cutPower();
+  await until('the old release', async () => (await answerOf(host, 3003)) === greetingOf(old));
+  await host.run(['claudecluster', 'deployments', 'resume', 'blog']);
+  await waitForPause('blog');
+  await cli('deployments', 'abort', 'blog');
+  expect((await waitForResult(host, 'blog')).text).toContain('aborted by an operator');
 
-    breakCode('blog', 'bad');
-    expect((await deploy(host, writeApp(host, appOf('blog', 'bad', { port: 3003 })))).code).toBe(4);
-    expect(await answerOf(host, 3003)).toBe(greetingOf(old));
-    expect([historyOf('blog'), floorsOf('blog')]).toEqual([['old', 'bad', 'old'], []]);
-  },
-);
+  breakCode('blog', 'bad');
+  expect((await deploy(host, writeApp(host, appOf('blog', 'bad', { port: 3003 })))).code).toBe(4);
+  expect(await answerOf(host, 3003)).toBe(greetingOf(old));
+  expect([historyOf('blog'), floorsOf('blog')]).toEqual([['old', 'bad', 'old'], []]);
+});
 
-longer('a release that crashes after its migration stays through a power cut and rollbacks, until a fix', async () => {
+it('a release that crashes after its migration stays through a power cut and rollbacks, until a fix', async () => {
   const host = at(0);
   const old = await deployGood(host, appOf('shop', 'old'));
   breakCode('shop', 'new');
@@ -134,7 +130,7 @@ longer('a release that crashes after its migration stays through a power cut and
   expect(historyOf('shop')).toEqual(['old', 'migration', 'new', 'fix']);
 });
 
-longer('after a migration that failed, the old process keeps running, and does not start again', async () => {
+it('after a migration that failed, the old process keeps running, and does not start again', async () => {
   const host = at(0);
   const old = await deployGood(host, appOf('bank', 'old', { port: 3001 }));
   await beginUpgrade(appOf('bank', 'new', { port: 3001, ...migration(3) }), 'release-command');
@@ -153,7 +149,7 @@ longer('after a migration that failed, the old process keeps running, and does n
   expect([await answerOf(host, 3001), historyOf('bank')]).toEqual([greetingOf(fix), ['old', 'migration', 'fix']]);
 });
 
-longer('`watch` reports a crash loop after an upgrade at the first start, and does not roll back', async () => {
+it('`watch` reports a crash loop after an upgrade at the first start, and does not roll back', async () => {
   const host = at(0);
   await deployGood(host, appOf('cart', 'old', { port: 3002 }));
   const app = await beginUpgrade(appOf('cart', 'new', { port: 3002, watch: '10m' }), 'first-start');
@@ -173,7 +169,7 @@ longer('`watch` reports a crash loop after an upgrade at the first start, and do
   expect(historyOf('cart')).toEqual(['old', 'new']);
 });
 
-longer('an adopted unit never returns to its adopted code after the approval', async () => {
+it('an adopted unit never returns to its adopted code after the approval', async () => {
   const host = at(0);
   const settings = ['Restart=always'];
   const unit: Unit = { name: 'books', port: 3004, code: '/srv/books', kind: 'simple', settings };

@@ -3,7 +3,6 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, it } from 'vitest';
 import type { Condition } from '../../src/ports/conditions.ts';
-import { isShortRun } from '../support/longer.ts';
 import { patience } from '../support/patience.ts';
 import { waitFor } from '../support/wait.ts';
 import { offerPackages } from './support/debian-archive.ts';
@@ -22,7 +21,7 @@ const offerServer = `mkdir -p /tmp/$1/DEBIAN /tmp/$1/usr/lib/systemd/system; cd 
   cd /srv/archive; dpkg-deb --build /tmp/$1 $1.deb
   { cat /tmp/$1/DEBIAN/control; echo "Filename: ./$1.deb"; echo "Size: $(stat -c %s $1.deb)"; echo "SHA256: $(sha256sum < $1.deb | cut -c -64)"; echo; } >> Packages`;
 
-describe.skipIf(isShortRun)('packages with servers', { timeout: timeoutMs }, () => {
+describe('packages with servers', { timeout: timeoutMs }, () => {
   let host: Host;
   let laptop: Laptop;
 

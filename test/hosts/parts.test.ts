@@ -1,9 +1,8 @@
 /** `routes`, `access` and `uses` on three hosts. The proxy of the third serves plain HTTP on loopback. */
 import { appendFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect } from 'vitest';
+import { expect, it } from 'vitest';
 import { loopbackAddressOf } from '../../src/release/parts.ts';
-import { longer } from '../support/longer.ts';
 import { patience } from '../support/patience.ts';
 import { useHosts, waitUntilHealthy } from './support/cluster.ts';
 import {
@@ -71,7 +70,7 @@ async function expectServing(host: Host, down?: string): Promise<void> {
   expect(await visit(host, '/call', login)).toMatch(down === 'site' ? /^api/ : by('api'));
 }
 
-longer('a new caller runs where its target does, and is refused elsewhere', async () => {
+it('a new caller runs where its target does, and is refused elsewhere', async () => {
   appendFileSync(join(at(2).root, 'etc/claudecluster/config.yaml'), 'proxy: { listen: "127.0.0.1:8080" }\n');
   await at(2).ok(['systemctl', 'restart', 'claudecluster']);
   await waitUntilHealthy(at(0), 3);
@@ -86,12 +85,12 @@ longer('a new caller runs where its target does, and is refused elsewhere', asyn
   expect(await heldPorts(at(1))).toEqual([]);
 });
 
-longer('a further host gets the routes and the password', async () => {
+it('a further host gets the routes and the password', async () => {
   for (const part of [api(), front()]) await deployGood(at(0), part);
   for (const host of hosts) await expectServing(host);
 });
 
-longer('a releaseCommand and `run` reach the target on the port of their host', async () => {
+it('a releaseCommand and `run` reach the target on the port of their host', async () => {
   const call = ['sh', '-c', 'curl -fsS "$API_URL"'];
   const manifest = { name: 'mailer', hosts: ['host3'], uses: ['api'], releaseCommand: call };
   await deployGood(at(0), { example: 'shell', manifest });
@@ -99,7 +98,7 @@ longer('a releaseCommand and `run` reach the target on the port of their host', 
   expectCommitted(await change(at(0), 'services', 'remove', 'mailer'));
 });
 
-longer('another host does not reach the internal service by any of its names', async () => {
+it('another host does not reach the internal service by any of its names', async () => {
   const ask = async (url: string, name: string): Promise<string> =>
     (await at(1).run(['curl', '-s', '-o', '/dev/null', '-w', '%{http_code}', '-H', `Host: ${name}`, url])).stdout;
   for (const name of ['api', 'api.claudecluster.invalid', loopbackAddressOf('api')])
@@ -107,7 +106,7 @@ longer('another host does not reach the internal service by any of its names', a
   expect(await ask(`http://${at(2).address}:8080`, loopbackAddressOf('api'))).toBe('000');
 });
 
-longer.each([
+it.each([
   ['api', 1],
   ['site', 1],
   ['api', 2],
@@ -122,7 +121,7 @@ longer.each([
   await waitForState(at(0), name, 'healthy');
 });
 
-longer('the target deploys and the password changes on all hosts, without a failed request', async () => {
+it('the target deploys and the password changes on all hosts, without a failed request', async () => {
   await withoutFailure(async () => {
     await deployGood(at(0), api());
     login = 'ann:two';
@@ -132,7 +131,7 @@ longer('the target deploys and the password changes on all hosts, without a fail
   for (const host of hosts) await expectServing(host);
 });
 
-longer('a host enforces the password after a power cut, without its daemon', async () => {
+it('a host enforces the password after a power cut, without its daemon', async () => {
   await at(2).ok(['systemctl', 'mask', 'claudecluster']);
   await at(2).cutPower();
   await at(2).boot();

@@ -1,8 +1,7 @@
 /** Power loss and network partitions at each point of a node's update. The tests share one cluster of three. */
 import { existsSync, readFileSync, rmSync } from 'node:fs';
-import { expect } from 'vitest';
+import { expect, it } from 'vitest';
 import type { UpdateEvent } from '../../src/cluster/update/record.ts';
-import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { makeArchive } from './support/archive.ts';
 import { eventLogOf, installedOn, state, update, useHosts, waitUntilHealthy } from './support/cluster.ts';
@@ -61,7 +60,7 @@ const faults: Fault[] = [
 ];
 
 const each = faults.flatMap((fault) => fault.points.map((point) => [fault.what, point, fault] as const));
-longer.each(each)('a host that %s at "%s" recovers on the old or the new release', expectRecovery);
+it.each(each)('a host that %s at "%s" recovers on the old or the new release', expectRecovery);
 
 async function expectRecovery(what: string, point: Point, { begin, end }: Fault): Promise<void> {
   const { leads, victim } = await roles();

@@ -3,7 +3,6 @@ import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, expect, it } from 'vitest';
 import { readTextOrNull } from '../../src/base/files.ts';
-import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { addWorkerScript, eventsOf, work } from '../support/workers.ts';
 import { property, useHosts } from './support/cluster.ts';
@@ -79,7 +78,7 @@ it('a worker that crashes on trial rolls back web and the other processes, witho
   expect(failure?.evidence).toContain('mail.1: cannot import tasks');
 });
 
-longer("replicas have the service's user, sandbox, secrets and drop-ins, and their own limits", async () => {
+it("replicas have the service's user, sandbox, secrets and drop-ins, and their own limits", async () => {
   const dropIns = join(host.root, `etc/systemd/system/${unitOf('shop')}.d`);
   mkdirSync(dropIns);
   writeFileSync(join(dropIns, 'override.conf'), '[Service]\nEnvironment=QUEUE=operator\n');
@@ -101,7 +100,7 @@ longer("replicas have the service's user, sandbox, secrets and drop-ins, and the
   expect(await property(host, replicaUnit('beat.1'), 'TasksMax')).toBe('1024');
 });
 
-longer('workers that exit with 0 after 5 s pass the soak and count no restarts, unlike one that forks', async () => {
+it('workers that exit with 0 after 5 s pass the soak and count no restarts, unlike one that forks', async () => {
   const recycles = ['sh', '-c', 'echo started >> "$STATE_DIRECTORY/starts"; sleep 5'];
   await deployed({ worker: { run: recycles, count: 2, health: { exec: ['true'] } } }, { soak: '25s' });
   expect(readTextOrNull(fileOf('starts'))?.match(/started/g)?.length).toBeGreaterThan(4);
@@ -115,7 +114,7 @@ longer('workers that exit with 0 after 5 s pass the soak and count no restarts, 
   expectCommitted(await change(host, 'services', 'remove', 'queue'));
 });
 
-longer('after the commit each process restarts alone', async () => {
+it('after the commit each process restarts alone', async () => {
   await deployed();
   for (const [index, unit] of [unitOf('shop'), replicaUnit('worker.1')].entries()) {
     const before = await pids();
@@ -133,7 +132,7 @@ longer('after the commit each process restarts alone', async () => {
   expect(await changedSince(before)).toEqual([false, false, true, true]);
 });
 
-longer('a worker finishes its task during a deployment, while the new web process serves', async () => {
+it('a worker finishes its task during a deployment, while the new web process serves', async () => {
   const first = await deployed();
   const second = release({ ...usual, worker: { run: work, count: 2, stop: '1s' } }, { ready: '8s' });
   writeFileSync(fileOf('busy-worker.1'), '');
@@ -151,7 +150,7 @@ longer('a worker finishes its task during a deployment, while the new web proces
   ]);
 });
 
-longer('all processes return after a power cut during a trial, and follow a local rollback', async () => {
+it('all processes return after a power cut during a trial, and follow a local rollback', async () => {
   const first = await deployed();
   const second = release(usual, {}, { gated: true });
   await deploy(host, second, '--detach');
@@ -172,7 +171,7 @@ longer('all processes return after a power cut during a trial, and follow a loca
   await waitForState(host, 'shop', 'healthy');
 });
 
-longer('a service without web survives a reboot and a package upgrade, and leaves no unit behind', async () => {
+it('a service without web survives a reboot and a package upgrade, and leaves no unit behind', async () => {
   const worker = { ...usual.worker, health: { exec: ['sh', '-c', 'test -n "$TOKEN"'] } };
   expectCommitted(await setSecret(host, 'shop', 'TOKEN', 'another one'));
   const app = await deployed({ ...usual, worker }, { run: undefined, port: undefined, health: undefined });

@@ -1,9 +1,8 @@
 /** Debian's own etcd unit is adopted on three hosts. Its `status` and `stepDown` are programs of the hosts. */
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect } from 'vitest';
+import { expect, it } from 'vitest';
 import { repoRoot } from '../support/cli.ts';
-import { longer } from '../support/longer.ts';
 import { deployVersion, services, type Unit, versionOf, writeFiles } from './support/adopted.ts';
 import { property, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import type { Host } from './support/host.ts';
@@ -87,60 +86,48 @@ async function expectOrderly(work: () => Promise<Result>): Promise<void> {
   expect([lost, leaders.length], leaders.join(' ')).toEqual([[], 2]);
 }
 
-longer(
-  'the first deployment to an adopted etcd keeps its quorum, and so does the rollback to the adopted program',
-  async () => {
-    await expectOrderly(() => deploy('one'));
-    expect(await versions()).toEqual(['one', 'one', 'one']);
-    await expectOrderly(() => change(at(0), 'rollback', unit.name));
-    expect(await versions()).toEqual(['host', 'host', 'host']);
-  },
-  600_000,
-);
+it('the first deployment to an adopted etcd keeps its quorum, and so does the rollback to the adopted program', async () => {
+  await expectOrderly(() => deploy('one'));
+  expect(await versions()).toEqual(['one', 'one', 'one']);
+  await expectOrderly(() => change(at(0), 'rollback', unit.name));
+  expect(await versions()).toEqual(['host', 'host', 'host']);
+}, 600_000);
 
-longer(
-  "`status` has the adopted unit's user, variables and secrets, and one that hangs stops a deployment",
-  async () => {
-    await expectOrderly(() => deploy('two'));
-    await expectOrderly(() => setSecret(at(0), unit.name, 'TOKEN', 'hunter2-hunter2'));
-    const { code, text } = await services(at(0), 'check', '/root/etcd-two', '--live');
-    expect(code, text).toBe(0);
-    for (const { name } of hosts) expect(text).toContain(`etcd ${name} ${members()} token=***`);
+it("`status` has the adopted unit's user, variables and secrets, and one that hangs stops a deployment", async () => {
+  await expectOrderly(() => deploy('two'));
+  await expectOrderly(() => setSecret(at(0), unit.name, 'TOKEN', 'hunter2-hunter2'));
+  const { code, text } = await services(at(0), 'check', '/root/etcd-two', '--live');
+  expect(code, text).toBe(0);
+  for (const { name } of hosts) expect(text).toContain(`etcd ${name} ${members()} token=***`);
 
-    const flag = join(at(1).root, hangFlag);
-    writeFileSync(flag, '');
-    const refused = await deploy('three');
-    rmSync(flag);
-    expect([refused.code, refused.refusals[0]?.seen], refused.text).toEqual([
-      3,
-      expect.stringMatching(/host2.* no answer/),
-    ]);
-    expect(await versions()).toEqual(['two', 'two', 'two']);
-  },
-  600_000,
-);
+  const flag = join(at(1).root, hangFlag);
+  writeFileSync(flag, '');
+  const refused = await deploy('three');
+  rmSync(flag);
+  expect([refused.code, refused.refusals[0]?.seen], refused.text).toEqual([
+    3,
+    expect.stringMatching(/host2.* no answer/),
+  ]);
+  expect(await versions()).toEqual(['two', 'two', 'two']);
+}, 600_000);
 
-longer(
-  'an adopted member has its list of members after a reboot without the daemon, and can return to its host',
-  async () => {
-    const host = at(2);
-    await expectOrderly(() => deploy('four'));
-    await host.ok(['systemctl', 'disable', 'claudecluster']);
-    await host.reboot();
-    await host.ok(['systemctl', 'start', 'etcd']);
-    const environ = await host.ok(['cat', `/proc/${await property(host, 'etcd', 'MainPID')}/environ`]);
-    expect(environ.split('\0')).toContain(`CLAUDECLUSTER_MEMBERS=${members()}`);
-    await host.ok(['systemctl', 'enable', '--now', 'claudecluster']);
-    await waitUntilHealthy(at(0), 3);
-    await waitForState(at(0), unit.name, 'healthy');
+it('an adopted member has its list of members after a reboot without the daemon, and can return to its host', async () => {
+  const host = at(2);
+  await expectOrderly(() => deploy('four'));
+  await host.ok(['systemctl', 'disable', 'claudecluster']);
+  await host.reboot();
+  await host.ok(['systemctl', 'start', 'etcd']);
+  const environ = await host.ok(['cat', `/proc/${await property(host, 'etcd', 'MainPID')}/environ`]);
+  expect(environ.split('\0')).toContain(`CLAUDECLUSTER_MEMBERS=${members()}`);
+  await host.ok(['systemctl', 'enable', '--now', 'claudecluster']);
+  await waitUntilHealthy(at(0), 3);
+  await waitForState(at(0), unit.name, 'healthy');
 
-    expectCommitted(await change(at(0), 'stop', unit.name));
-    expectCommitted(await change(at(0), 'start', unit.name));
+  expectCommitted(await change(at(0), 'stop', unit.name));
+  expectCommitted(await change(at(0), 'start', unit.name));
 
-    const dropIns = (): Promise<string> => host.ok(['find', '/run/systemd/system', '-path', '*check@etcd.service.d/*']);
-    expect(await dropIns()).not.toBe('');
-    const { code, text } = await services(host, 'release-to-host', unit.name, '--yes');
-    expect([code, await dropIns()], text).toEqual([0, '']);
-  },
-  600_000,
-);
+  const dropIns = (): Promise<string> => host.ok(['find', '/run/systemd/system', '-path', '*check@etcd.service.d/*']);
+  expect(await dropIns()).not.toBe('');
+  const { code, text } = await services(host, 'release-to-host', unit.name, '--yes');
+  expect([code, await dropIns()], text).toEqual([0, '']);
+}, 600_000);

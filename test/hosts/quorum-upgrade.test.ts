@@ -1,9 +1,8 @@
 /** etcd 3.4 of Debian 12 becomes 3.5 of Debian 13. Once all members run 3.5, 3.4 cannot read their data. */
 import { copyFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { beforeAll, describe, expect } from 'vitest';
+import { beforeAll, describe, expect, it } from 'vitest';
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
-import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import type { Host } from './support/host.ts';
 import { namesOf, useQuorum } from './support/quorum.ts';
@@ -56,7 +55,7 @@ const minimumVersion = async (host: Host): Promise<string | undefined> => (await
 describe('before the last member', () => {
   const { rig, observe } = useQuorum(etcd, oldRelease);
 
-  longer('a bad release of etcd 3.5 is reverted to 3.4', async () => {
+  it('a bad release of etcd 3.5 is reverted to 3.4', async () => {
     await observe(async ({ leader, followers, roles }) => {
       const { code, outcome, failure, text } = await deploy(
         leader,
@@ -69,7 +68,7 @@ describe('before the last member', () => {
     });
   });
 
-  longer('a good release of etcd 3.5 waits for the approval, and the leader changes once', async () => {
+  it('a good release of etcd 3.5 waits for the approval, and the leader changes once', async () => {
     const { leaders } = await observe(async ({ leader, followers, hostsWith }) => {
       const running = deploy(leader, rig().release(leader, newRelease('3.5.1')));
       await waitForApproval(leader);
@@ -89,37 +88,33 @@ describe('before the last member', () => {
 describe('after the approval', () => {
   const { rig, observe, versions } = useQuorum(etcd, oldRelease);
 
-  longer(
-    'a bad release of etcd 3.5 stays through `rollback` and a power cut, until its fix',
-    async () => {
-      await observe(async ({ leader, roles, cutPower, restore }) => {
-        const running = deploy(leader, rig().release(leader, newRelease('3.5.0', leader)));
-        await waitForApproval(leader);
-        await approve(leader);
-        const { code, outcome, failure, operatorMust, text } = await running;
-        expect([code, outcome, failure?.nodeId, operatorMust], text).toEqual([
-          5,
-          'failed',
-          leader.name,
-          expect.stringContaining('3.5'),
-        ]);
-        await roles();
-        expect(await minorsOn(rig().hosts, 'etcdcluster')).toEqual(['3.5', '3.5', '3.5']);
+  it('a bad release of etcd 3.5 stays through `rollback` and a power cut, until its fix', async () => {
+    await observe(async ({ leader, roles, cutPower, restore }) => {
+      const running = deploy(leader, rig().release(leader, newRelease('3.5.0', leader)));
+      await waitForApproval(leader);
+      await approve(leader);
+      const { code, outcome, failure, operatorMust, text } = await running;
+      expect([code, outcome, failure?.nodeId, operatorMust], text).toEqual([
+        5,
+        'failed',
+        leader.name,
+        expect.stringContaining('3.5'),
+      ]);
+      await roles();
+      expect(await minorsOn(rig().hosts, 'etcdcluster')).toEqual(['3.5', '3.5', '3.5']);
 
-        const refused = await change(leader, 'rollback', 'kv', '3.4.0');
-        expect(
-          refused.refusals.map((one) => one.code),
-          refused.text,
-        ).toContain('minimum-version');
-        await cutPower(leader);
-        await restore(leader);
-        await roles();
-        expect(await minorsOn(rig().hosts)).toEqual(['3.5', '3.5', '3.5']);
+      const refused = await change(leader, 'rollback', 'kv', '3.4.0');
+      expect(
+        refused.refusals.map((one) => one.code),
+        refused.text,
+      ).toContain('minimum-version');
+      await cutPower(leader);
+      await restore(leader);
+      await roles();
+      expect(await minorsOn(rig().hosts)).toEqual(['3.5', '3.5', '3.5']);
 
-        expectCommitted(await deploy(leader, rig().release(leader, newRelease('3.5.1'))));
-        expect(await versions()).toEqual(['3.5.1', '3.5.1', '3.5.1']);
-      });
-    },
-    400_000,
-  );
+      expectCommitted(await deploy(leader, rig().release(leader, newRelease('3.5.1'))));
+      expect(await versions()).toEqual(['3.5.1', '3.5.1', '3.5.1']);
+    });
+  }, 400_000);
 });

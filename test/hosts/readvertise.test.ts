@@ -1,7 +1,6 @@
 /** Address changes, and a voter that dies during an update. The store stays available throughout. */
 import { join } from 'node:path';
-import { beforeAll, describe, expect } from 'vitest';
-import { longer } from '../support/longer.ts';
+import { beforeAll, describe, expect, it } from 'vitest';
 import { waitFor } from '../support/wait.ts';
 import { startWriteProbe, type WriteProbe } from '../support/write-probe.ts';
 import { etcdMembers, joinCluster, state, statusOf, useHosts, waitUntilHealthy } from './support/cluster.ts';
@@ -40,7 +39,7 @@ const addressesIn = async (host: Host): Promise<string[]> =>
   (await statusOf(host)).nodes.map(({ address }) => address).sort();
 
 describe('a host that got another address', () => {
-  longer('returns as a voter without lost writes', async () => {
+  it('returns as a voter without lost writes', async () => {
     const probe = await client(at(1), at(2));
     await move(at(0), '10.77.0.101');
     const { code, stdout, stderr } = await at(0).run(['claudecluster', 'node', 'readvertise', '10.77.0.101']);
@@ -56,7 +55,7 @@ describe('a host that got another address', () => {
     expect((await statusOf(at(0))).byHand).toBeUndefined();
   });
 
-  longer('returns as a worker', async () => {
+  it('returns as a worker', async () => {
     await move(at(3), '10.77.0.104');
     const { code, stdout, stderr } = await at(3).run(['claudecluster', 'node', 'readvertise', '10.77.0.104']);
     expect(code, stdout + stderr + (await logs())).toBe(0);
@@ -66,7 +65,7 @@ describe('a host that got another address', () => {
 });
 
 describe('while an update runs', () => {
-  longer('readvertise and replace are refused; afterwards a dead voter is replaced without lost writes', async () => {
+  it('readvertise and replace are refused; afterwards a dead voter is replaced without lost writes', async () => {
     const asked = ['claudecluster', 'update', '/packages/good-1.tar.gz', '--yes', '--canary', '--json'];
     const running = at(0).run(asked, { timeoutMs: 200_000 });
     const paused = async (): Promise<boolean> => {

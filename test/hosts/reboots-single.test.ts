@@ -1,8 +1,7 @@
 /** Reboots of a single server, which finishes the record itself. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { beforeAll, expect } from 'vitest';
-import { longer } from '../support/longer.ts';
+import { beforeAll, expect, it } from 'vitest';
 import { patience } from '../support/patience.ts';
 import { waitFor } from '../support/wait.ts';
 import { useHosts, waitUntilHealthy } from './support/cluster.ts';
@@ -32,14 +31,14 @@ beforeAll(async () => {
   await deployGood(at(0), behindProxy('shop.test'));
 });
 
-longer('a reboot is refused without --accept-downtime, and with `reboot: false`', async () => {
+it('a reboot is refused without --accept-downtime, and with `reboot: false`', async () => {
   expect(await reboot()).toMatchObject({ code: 3, text: expect.stringContaining('--accept-downtime') });
   await sh("echo 'reboot: false' >> /etc/claudecluster/config.yaml");
   expect(await reboot('--accept-downtime')).toMatchObject({ code: 3, text: expect.stringContaining('forbids') });
   await sh("sed -i '/^reboot:/d' /etc/claudecluster/config.yaml");
 });
 
-longer('a replaced library is a condition, and its reboot waits for a one-off command and for dpkg', async () => {
+it('a replaced library is a condition, and its reboot waits for a one-off command and for dpkg', async () => {
   await sh(replaceLibrary);
   await eventually('claudecluster status').toMatch(/host1 needs a reboot.*libm/);
   await sh('systemctl restart claudecluster');
@@ -57,7 +56,7 @@ longer('a replaced library is a condition, and its reboot waits for a one-off co
   expect(await sh('claudecluster audit tail')).toContain('reboot this host');
 });
 
-longer('a schedule reboots once for a kernel that never boots, and probation counts no failed start', async () => {
+it('a schedule reboots once for a kernel that never boots, and probation counts no failed start', async () => {
   await sh('claudecluster update /packages/good-1.tar.gz --accept-downtime --yes');
   writeFileSync(join(at(0).root, 'boot/vmlinuz-99.0.0'), '');
   await expectOneReboot(() => sh('claudecluster nodes reboot --if-needed --at "* * * * *" --accept-downtime --yes'));

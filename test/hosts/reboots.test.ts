@@ -1,8 +1,7 @@
 /** Rolling reboots of three hosts. A fourth one has the load balancer and the operator's client. */
 import { cpSync } from 'node:fs';
 import { join } from 'node:path';
-import { beforeAll, describe, expect } from 'vitest';
-import { longer } from '../support/longer.ts';
+import { beforeAll, describe, expect, it } from 'vitest';
 import { patience } from '../support/patience.ts';
 import { waitFor } from '../support/wait.ts';
 import { readinessPort, readinessSetting, startBalancer } from './support/balancers.ts';
@@ -57,12 +56,12 @@ describe('a rolling reboot', { timeout: 600_000 * patience }, () => {
     await startBalancer(front(), { file: 'haproxy.cfg', port: 8001, service: shop });
   }, 400_000 * patience);
 
-  longer('loses no request and no write, and takes the leader last', async () => {
+  it('loses no request and no write, and takes the leader last', async () => {
     const { leads } = await roles();
     expect((await rebootAllUnderLoad()).at(-1)).toBe(leads.name);
   });
 
-  longer('loses none and reboots no host twice if the leader is killed while the second host drains', async () => {
+  it('loses none and reboots no host twice if the leader is killed while the second host drains', async () => {
     const { leads, victim, other } = await roles();
     await rebootAllUnderLoad(async (down) => {
       const second = (await waitFor('the first reboot', () => down[0], slowly)) === victim.name ? other : victim;
@@ -72,7 +71,7 @@ describe('a rolling reboot', { timeout: 600_000 * patience }, () => {
     });
   });
 
-  longer('ends if a host does not return, and is refused until that host is healthy', async () => {
+  it('ends if a host does not return, and is refused until that host is healthy', async () => {
     const { leads, victim } = await roles();
     const { outcome, code, text } = await reboot(victim.name, leads.name, '--boot-timeout', '20s');
     expect([outcome, code], text).toEqual(['failed', 5]);
@@ -85,7 +84,7 @@ describe('a rolling reboot', { timeout: 600_000 * patience }, () => {
     await waitFor('a plan', () => front().ok(['claudecluster', 'nodes', 'reboot', '--dry-run']), slowly);
   });
 
-  longer("loses no request that another host's proxy forwards", async () => {
+  it("loses no request that another host's proxy forwards", async () => {
     const { leads, victim } = await roles();
     const app = await deployGood(at(0), behindProxy('chat.test', { last: exitsAtOnce }));
     const tls = await localSite(leads, 'chat.test');

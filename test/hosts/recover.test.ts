@@ -1,8 +1,7 @@
 /** Permanent quorum loss: one voter recovers the cluster, the others rejoin, and the former majority stops serving. */
 import { copyFileSync, existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect } from 'vitest';
-import { longer } from '../support/longer.ts';
+import { expect, it } from 'vitest';
 import { waitFor } from '../support/wait.ts';
 import {
   etcdMembers,
@@ -51,7 +50,7 @@ const rejoin = async (host: Host, token: string, flag = '--rejoin'): Promise<voi
   expect(stderr).toContain(`moved the previous data of ${host.name} to /var/lib/claudecluster/node.former-`);
 };
 
-longer('recovery is refused while the cluster has a quorum', async () => {
+it('recovery is refused while the cluster has a quorum', async () => {
   const { code, stdout } = await recover(at(0), '--from-survivor');
   expect([code, stdout]).toEqual([3, expect.stringContaining('the cluster still has a quorum')]);
 });
@@ -66,7 +65,7 @@ async function rotateCas(): Promise<void> {
   await waitUntilHealthy(at(0), 3);
 }
 
-longer('a surviving voter recovers the cluster after a CA rotation and keeps its old data', async () => {
+it('a surviving voter recovers the cluster after a CA rotation and keeps its old data', async () => {
   await rotateCas();
   await Promise.all([at(1).cutPower(), at(2).cutPower()]);
   const ran = await recover(at(0), '--from-survivor');
@@ -89,7 +88,7 @@ longer('a surviving voter recovers the cluster after a CA rotation and keeps its
   expect(outcome, updated.stderr + (await logs())).toBe('committed');
 });
 
-longer('recovery from a backup excludes a running former majority when it reconnects', async () => {
+it('recovery from a backup excludes a running former majority when it reconnects', async () => {
   const { id } = JSON.parse(await at(0).ok(['claudecluster', 'backup', 'save', '--json'])) as { id: string };
   for (const other of [at(1), at(2)]) fleet().cut(other, at(0));
   const leads = async (): Promise<boolean> => ['host2', 'host3'].includes((await statusOf(at(1))).cluster.leader ?? '');
@@ -104,7 +103,7 @@ longer('recovery from a backup excludes a running former majority when it reconn
   expect(existsSync(state(at(1), 'node/data/stood-down.json'))).toBe(false);
 });
 
-longer('recovery from a backup works on a new host with the name of a lost node', async () => {
+it('recovery from a backup works on a new host with the name of a lost node', async () => {
   const { id } = JSON.parse(await at(0).ok(['claudecluster', 'backup', 'save', '--json'])) as { id: string };
   const { cluster } = JSON.parse(await at(0).ok(['claudecluster', 'status', '--json'])) as { cluster: { id: string } };
   copyFileSync(state(at(0), `node/data/backups/${id}.db`), join(at(3).root, 'root/kept.db'));

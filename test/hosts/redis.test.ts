@@ -1,8 +1,7 @@
 /** `redis: true` on one installed host. Each test continues from the one before. */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, onTestFailed } from 'vitest';
-import { longer } from '../support/longer.ts';
+import { afterAll, beforeAll, expect, it, onTestFailed } from 'vitest';
 import { waitFor } from '../support/wait.ts';
 import { property } from './support/cluster.ts';
 import { offerPackages } from './support/debian-archive.ts';
@@ -63,7 +62,7 @@ const shows = (text: string): Promise<unknown> =>
     everyMs: 3_000,
   });
 
-longer("`setup` installs Redis without starting Debian's server", { timeout: 2 * timeoutMs }, async () => {
+it("`setup` installs Redis without starting Debian's server", { timeout: 2 * timeoutMs }, async () => {
   await writeShop();
   await run('setup root@host1 --name prod --yes');
   expect(await property(host, 'redis-server', 'UnitFileState')).toBe('disabled');
@@ -75,7 +74,7 @@ longer("`setup` installs Redis without starting Debian's server", { timeout: 2 *
   expect(Number(/Overall exposure level for \S+: ([\d.]+)/.exec(exposure)?.[1])).toBeLessThanOrEqual(2);
 });
 
-longer('a rehearsal gets an empty Redis, and no deployment restarts the real one', async () => {
+it('a rehearsal gets an empty Redis, and no deployment restarts the real one', async () => {
   const before = await property(host, unit, 'InvocationID');
   await writeShop({ rehearse: true });
   expect(await run('deploy --yes')).toContain('| length 2');
@@ -83,7 +82,7 @@ longer('a rehearsal gets an empty Redis, and no deployment restarts the real one
   expect(await property(host, unit, 'InvocationID')).toBe(before);
 });
 
-longer('a snapshot has the jobs, and a copy gets none', { timeout: timeoutMs }, async () => {
+it('a snapshot has the jobs, and a copy gets none', { timeout: timeoutMs }, async () => {
   await run('snapshots setup shop --repository /srv/snapshots --restore-file ../shop.restore --yes');
   await run('snapshots save shop --yes');
   expect(await run('snapshots test shop --json')).toMatch(/"started": ?true/);
@@ -96,7 +95,7 @@ longer('a snapshot has the jobs, and a copy gets none', { timeout: timeoutMs }, 
   expect([await ask('LLEN jobs'), await ask('LLEN jobs', 'shop-staging')]).toEqual(['1', '0']);
 });
 
-longer('a stopped Redis is a condition, and a removal leaves no unit', async () => {
+it('a stopped Redis is a condition, and a removal leaves no unit', async () => {
   await host.ok(['systemctl', 'stop', unit]);
   expect(await property(host, unit, 'Result')).toBe('success');
   await shows('Redis server accepts no connections');

@@ -2,7 +2,6 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, it } from 'vitest';
-import { isShortRun } from '../support/longer.ts';
 import { openTerminal } from '../support/terminal.ts';
 import { waitFor } from '../support/wait.ts';
 import { startCommand, state, useHosts, waitUntilHealthy } from './support/cluster.ts';
@@ -30,7 +29,7 @@ const manifest = {
   },
 };
 
-describe.skipIf(isShortRun)('a run on an installed host', () => {
+describe('a run on an installed host', () => {
   const { hosts, at } = useHosts(1);
   recoverAfterFailures(hosts);
   const cli = (...words: string[]): Promise<Ran> => at(0).run(['claudecluster', ...words]);

@@ -3,9 +3,8 @@ import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, inject } from 'vitest';
+import { afterAll, beforeAll, describe, expect, inject, it } from 'vitest';
 import { makeBuild, stamp } from '../support/builds.ts';
-import { longer } from '../support/longer.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 import { installedOn, property, state, update, useHosts, waitUntilHealthy } from './support/cluster.ts';
 
@@ -48,11 +47,11 @@ const badFor = (what: string): Buffer =>
   Buffer.from(`#!/bin/sh\ncase " $* " in *" daemon "*) ${what} ;; esac\nexec /usr/lib/claudecluster/node "$@"\n`);
 
 describe('the Node.js runtime of a release', () => {
-  longer('runs the daemon, starting with the first release', async () => {
+  it('runs the daemon, starting with the first release', async () => {
     expect(new Set(await nodes())).toEqual(new Set([program(sha256(packagesNode()))]));
   });
 
-  longer('is distributed from the archive to every host', async () => {
+  it('is distributed from the archive to every host', async () => {
     // The same program with a different hash.
     const hash = await archiveWith('other-node', Buffer.concat([packagesNode(), Buffer.from('\n')]));
     const { outcome, ran } = await update(at(0), 'other-node');
@@ -61,7 +60,7 @@ describe('the Node.js runtime of a release', () => {
     await waitUntilHealthy(at(0), 3);
   });
 
-  longer('is rolled back if the daemon cannot start on it', async () => {
+  it('is rolled back if the daemon cannot start on it', async () => {
     const before = await nodes();
     const releases = hosts.map(installedOn);
     await archiveWith('crashing-node', badFor('exit 1'));
@@ -72,7 +71,7 @@ describe('the Node.js runtime of a release', () => {
     expect(await nodes()).toEqual(before);
   });
 
-  longer('is rolled back if the daemon hangs on it', async () => {
+  it('is rolled back if the daemon hangs on it', async () => {
     const before = await nodes();
     await archiveWith('hanging-node', badFor('exec sleep 1000000'));
     const { outcome } = await update(at(0), 'hanging-node');
@@ -81,7 +80,7 @@ describe('the Node.js runtime of a release', () => {
     expect(await nodes()).toEqual(before);
   });
 
-  longer("falls back to the package's runtime if it is missing, until it is staged again", async () => {
+  it("falls back to the package's runtime if it is missing, until it is staged again", async () => {
     const victim = at(2);
     const restart = async (): Promise<string> => {
       await victim.ok(['systemctl', 'restart', 'claudecluster']);
@@ -97,7 +96,7 @@ describe('the Node.js runtime of a release', () => {
     expect(await restart()).toBe(before);
   });
 
-  longer('is refused before activation if it does not match its hash', async () => {
+  it('is refused before activation if it does not match its hash', async () => {
     const before = await Promise.all(hosts.map((host) => property(host, 'claudecluster.service', 'MainPID')));
     const named = await archiveWith('forged-node', packagesNode(), 'a'.repeat(64));
     const { ran } = await update(at(0), 'forged-node');

@@ -7,7 +7,6 @@ import { join } from 'node:path';
 import { beforeAll, describe, expect, it } from 'vitest';
 import { readTextOrNull } from '../../src/base/files.ts';
 import type { RunView, ScheduleView } from '../../src/deploy/service-api.ts';
-import { isShortRun } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { statusOf, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import type { Host } from './support/host.ts';
@@ -16,7 +15,7 @@ import { dataOf, deployGood, recoverAfterFailures } from './support/services.ts'
 const script = 'cd "$$STATE_DIRECTORY"; echo >> starts; while [ -e hold ]; do sleep 0.2; done';
 const patiently = { timeoutMs: 120_000, everyMs: 1_000 };
 
-describe.skipIf(isShortRun)('a job that is due every minute', () => {
+describe('a job that is due every minute', () => {
   const { hosts, at, roles } = useHosts(3);
   recoverAfterFailures(hosts);
   /** The host that runs the commands, and the seconds by which all clocks are ahead. */

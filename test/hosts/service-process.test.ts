@@ -2,7 +2,6 @@
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { beforeAll, expect, it } from 'vitest';
-import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { state, useHosts } from './support/cluster.ts';
 import type { Host } from './support/host.ts';
@@ -110,7 +109,7 @@ it('a release, its job and its check share its own copy of a writable directory,
   expect(await inside(3001, 'cat build/cache/page')).toBe('first changed');
 });
 
-longer('a writable copy survives a reboot and a change of its user, and is deleted with the service', async () => {
+it('a writable copy survives a reboot and a change of its user, and is deleted with the service', async () => {
   expectCommitted(await setSecret(host, 'site', 'PASSWORD', 'another one'));
   expectCommitted(await deploy(host, site('third')));
   const hostile =
@@ -150,7 +149,7 @@ it('a stop signals the main process first, the others when it has exited, and ki
   expect(await logsOf('worker')).toContain('last words');
 });
 
-longer('the others get SIGTERM while the main process still runs, which gets no second signal', async () => {
+it('the others get SIGTERM while the main process still runs, which gets no second signal', async () => {
   expectCommitted(await deploy(host, worker({ stop: '3s' }, ':')));
   await host.ok(['systemctl', 'stop', unitOf('worker')]);
   expect(await stateOf('worker', 'signals')).toBe('main QUIT\nchild TERM\n');

@@ -2,7 +2,6 @@
 import { existsSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, it, onTestFinished } from 'vitest';
-import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { readinessPort, readinessSetting } from './support/balancers.ts';
 import { property, state, useHosts, waitUntilHealthy } from './support/cluster.ts';
@@ -78,7 +77,7 @@ async function disableDaemon(): Promise<void> {
 }
 
 describe('a held port', () => {
-  longer('keeps a waiting request through three crashes and the rollback', async () => {
+  it('keeps a waiting request through three crashes and the rollback', async () => {
     const before = await deployGood(host, shop());
     const socket = await socketOn(3000);
     const app = writeApp(host, { ...shop(), gated: true, last: 'process.exit(1);' });
@@ -95,7 +94,7 @@ describe('a held port', () => {
     expect([(await answer).stdout.trim(), await socketOn(3000)]).toEqual([greetingOf(before), socket]);
   });
 
-  longer('follows `socket` and `port` through deployments and a rollback, while the data stays', async () => {
+  it('follows `socket` and `port` through deployments and a rollback, while the data stays', async () => {
     await deployGood(host, shop());
     writeFileSync(uploads('starts'), '');
     await waitForAnswer(host, await deployGood(host, shop({ socket: false })));
@@ -107,7 +106,7 @@ describe('a held port', () => {
     expect(readFileSync(uploads('starts'), 'utf8')).toBe('...');
   });
 
-  longer('closes while the service is stopped, so that no connection starts it', async () => {
+  it('closes while the service is stopped, so that no connection starts it', async () => {
     const app = await deployGood(host, shop());
     for (const stop of [
       ['systemctl', 'stop', unit],
@@ -122,7 +121,7 @@ describe('a held port', () => {
     }
   });
 
-  longer('is not confused with the port of another root program', async () => {
+  it('is not confused with the port of another root program', async () => {
     const before = await deployGood(host, shop());
     const server = "http.createServer((_, response) => response.end('other')).listen(3005)";
     await host.ok(['systemd-run', '--unit=other', '/usr/lib/claudecluster/node', '-e', server]);
@@ -136,7 +135,7 @@ describe('a held port', () => {
 });
 
 describe('a secret', () => {
-  longer('reaches a check command, is masked in the log, and is rolled back if the service rejects it', async () => {
+  it('reaches a check command, is masked in the log, and is rolled back if the service rejects it', async () => {
     const exec = ['sh', '-c', 'test -n "$$TOKEN" && curl --silent "127.0.0.1:$PORT"'];
     const app = await deployGood(host, shop({ socket: false, health: { exec } }));
     expectCommitted(await setSecret(host, 'shop', 'PRINTED', 'by-accident'));
@@ -147,7 +146,7 @@ describe('a secret', () => {
     expect(await variablesOfShop()).toContain(`TOKEN=${token}`);
   });
 
-  longer('and the host key cannot be read by another release, its job or the daemon', async () => {
+  it('and the host key cannot be read by another release, its job or the daemon', async () => {
     await deployGood(host, shop());
     const hidden = [
       '/var/lib/claudecluster/secrets/host.key',
@@ -179,7 +178,7 @@ describe('a job', () => {
     await until('the job to start', () => existsSync(uploads('began')));
   }
 
-  longer('that ends without the daemon keeps its result across a power cut', async () => {
+  it('that ends without the daemon keeps its result across a power cut', async () => {
     await startJob();
     await host.ok(['systemctl', 'stop', 'claudecluster']);
     expect((await host.run(['systemctl', 'restart', job])).code).not.toBe(0);
@@ -191,7 +190,7 @@ describe('a job', () => {
     expect(readFileSync(uploads('began'), 'utf8')).toBe('once\n');
   });
 
-  longer('fails if it is aborted, and has an unknown result if it is stopped by hand', async () => {
+  it('fails if it is aborted, and has an unknown result if it is stopped by hand', async () => {
     await startJob();
     await host.ok(['claudecluster', 'updates', 'abort', '--service', 'shop']);
     expect((await waitForResult(host, 'shop')).jobs?.releaseCommand?.state).toBe('failed');
@@ -233,7 +232,7 @@ it('a service has its port, data, secret and readiness without the daemon, also 
   await waitForReadiness(503);
 });
 
-longer('`services remove` lists and deletes the data directories, unless it is told to keep them', async () => {
+it('`services remove` lists and deletes the data directories, unless it is told to keep them', async () => {
   const first = "fs.mkdirSync('files/locked/inner', { recursive: true }); fs.chmodSync('files/locked', 0o500);";
   const wiki = { first, manifest: { name: 'wiki', port: 3002, socket: true, data: ['files'] } };
   const [files, other] = [dataOf(host, 'wiki', '.claudecluster-data/files'), dataOf(host, 'wiki', 'other')];
@@ -260,7 +259,7 @@ longer('`services remove` lists and deletes the data directories, unless it is t
   expect(await host.ok(['find', '/run/claudecluster-secrets', '-name', 'wiki'])).toBe('');
 });
 
-longer.each(['ready', 'job@shop', 'remove-data@shop', 'verify@shop', 'sweep'])(
+it.each(['ready', 'job@shop', 'remove-data@shop', 'verify@shop', 'sweep'])(
   'claudecluster-%s has a strict sandbox',
   async (name) => {
     const printed = await host.ok(['systemd-analyze', 'security', '--no-pager', `claudecluster-${name}.service`]);

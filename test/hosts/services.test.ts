@@ -2,7 +2,6 @@
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { beforeAll, describe, expect, it, onTestFinished } from 'vitest';
-import { longer } from '../support/longer.ts';
 import { patience } from '../support/patience.ts';
 import { waitFor } from '../support/wait.ts';
 import { property, state, useHosts, waitUntilHealthy } from './support/cluster.ts';
@@ -108,7 +107,7 @@ describe('a good release', () => {
     expect(await host.ok(['systemctl', 'show', unit])).not.toMatch(/^Environment(Files)?=./m);
   });
 
-  longer('is checked by its own command, which rejects a later release', async () => {
+  it('is checked by its own command, which rejects a later release', async () => {
     await deployGood(host, { example: 'shell' });
     const exec = ['sh', '-c', 'id -un; exit 7'];
     const result = await deploy(host, writeApp(host, { example: 'shell', manifest: { ready, health: { exec } } }));
@@ -121,7 +120,7 @@ describe('a good release', () => {
     expectCommitted(await change(host, 'services', 'remove', 'load-report'));
   });
 
-  longer('runs in its Python virtual environment, and keeps its state across releases', async () => {
+  it('runs in its Python virtual environment, and keeps its state across releases', async () => {
     const app = writeApp(host, { example: 'python', manifest: { run: '.venv/bin/serve' } });
     const python = `${app.dir}/.venv/bin/python`;
     await host.ok(['python3', '-m', 'venv', '--without-pip', `${app.dir}/.venv`]);
@@ -139,7 +138,7 @@ describe('a good release', () => {
     expect([await answerOf(host, 8000), readFileSync(dataOf(host, 'visits', 'visits'), 'utf8')]).toEqual(['', '3']);
   });
 
-  longer('gets its limits, and is killed after its stop time if it ignores SIGTERM', async () => {
+  it('gets its limits, and is killed after its stop time if it ignores SIGTERM', async () => {
     const before = await servingShop();
     const first = "process.on('SIGTERM', () => console.log('ignoring SIGTERM')); process.on = () => {};";
     const limits = { memory: '256M', cpu: '150%', tasks: 64, openFiles: 512 };
@@ -155,7 +154,7 @@ describe('a good release', () => {
     expect(await settings()).toEqual(['infinity', 'infinity', '1024', '30s']);
   });
 
-  longer('has a log that `logs -f` follows across a deployment', async () => {
+  it('has a log that `logs -f` follows across a deployment', async () => {
     const before = await servingShop();
     const follow = [
       '--setenv=HOME=/root',
@@ -190,7 +189,7 @@ describe('a release is rolled back and blocked', () => {
     expect(await deploy(host, app)).toMatchObject({ code: 3, text: expect.stringContaining('--again') });
   });
 
-  longer('if it is the first one and crashes, which leaves nothing running', async () => {
+  it('if it is the first one and crashes, which leaves nothing running', async () => {
     const manifest = { name: 'fresh', port: 3002 };
     const result = await deploy(host, writeApp(host, { first: crashes, manifest }));
     expect(result, result.text).toMatchObject({
@@ -205,21 +204,21 @@ describe('a release is rolled back and blocked', () => {
     expect(await answerOf(host, 3002)).toBe(greetingOf(fixed));
   });
 
-  longer('if it hangs', async () => {
+  it('if it hangs', async () => {
     const first = 'createServer(() => {}).listen(process.env.PORT); await new Promise(() => {});';
     await deployBad({ first, manifest: { ready } }, /did not become healthy/);
   });
 
-  longer('if it forks into the background, and its children are ended', async () => {
+  it('if it forks into the background, and its children are ended', async () => {
     await deployBad({ manifest: { run: 'setsid --fork node server.js forked' } }, /exit code 0|background/);
     expect((await host.run(['pgrep', '--list-full', '--full', 'server.js forked'])).stdout).toBe('');
   });
 
-  longer('if it writes into its own release, which is read-only', async () => {
+  it('if it writes into its own release, which is read-only', async () => {
     expect(await deployBad({ first: "fs.writeFileSync('cache', '');" }, /exit code 1/)).toContain('EROFS');
   });
 
-  longer('if it uses all memory', async ({ annotate }) => {
+  it('if it uses all memory', async ({ annotate }) => {
     await servingShop();
     // On a machine with cgroup v1, a host's systemd has no memory controller. Then the whole host runs out of memory.
     const isEnforced = /^\d+$/.test(await property(host, unit, 'MemoryCurrent'));
@@ -232,7 +231,7 @@ describe('a release is rolled back and blocked', () => {
     await deployBad({ first, manifest: { ready: '3m', limits: { memory: '128M' } } }, /SIGKILL|memory/);
   });
 
-  longer("if it crashes into an operator's start limit", async () => {
+  it("if it crashes into an operator's start limit", async () => {
     await servingShop();
     const file = join(host.root, `etc/systemd/system/${unit}.d/start-limit.conf`);
     mkdirSync(dirname(file), { recursive: true });
@@ -248,7 +247,7 @@ describe('a release is rolled back and blocked', () => {
 });
 
 describe('a release is rolled back but not blocked', () => {
-  longer('if another process answers on its port', async () => {
+  it('if another process answers on its port', async () => {
     const before = await servingShop();
     const server = "http.createServer((_, response) => response.end('other')).listen(3003)";
     await host.ok(['systemd-run', '--unit=other', '/usr/lib/claudecluster/node', '-e', server]);
@@ -269,26 +268,26 @@ describe('a release is rolled back but not blocked', () => {
     expectCommitted(await deploy(host, app));
   });
 
-  longer('if the host reboots during the trial', async () => {
+  it('if the host reboots during the trial', async () => {
     const { before } = await startTrial();
     await host.reboot();
     await expectRollback(await waitForResult(host, 'shop'), before, false, /rebooted/);
   });
 
-  longer('if the host loses power during the trial', async () => {
+  it('if the host loses power during the trial', async () => {
     const { before } = await startTrial();
     await host.cutPower();
     await host.boot();
     await expectRollback(await waitForResult(host, 'shop'), before, false, /rebooted/);
   });
 
-  longer('if it is stopped by hand during the trial', async () => {
+  it('if it is stopped by hand during the trial', async () => {
     const { before } = await startTrial();
     await host.ok(['systemctl', 'stop', unit]);
     await expectRollback(await waitForResult(host, 'shop'), before, false, /by hand/);
   });
 
-  longer('if the disk fills up during the trial', async () => {
+  it('if the disk fills up during the trial', async () => {
     const { before } = await startTrial();
     try {
       const filled = await host.run(['dd', 'if=/dev/zero', 'of=/var/lib/claudecluster/filler', 'bs=4M']);
@@ -302,7 +301,7 @@ describe('a release is rolled back but not blocked', () => {
 });
 
 describe('an operator', () => {
-  longer('restarts a release by hand during its trial, and it is still committed', async () => {
+  it('restarts a release by hand during its trial, and it is still committed', async () => {
     const { app } = await startTrial({ ready: '3m' });
     // As many crashes would end the trial.
     for (const start of [2, 3, 4]) {
@@ -314,7 +313,7 @@ describe('an operator', () => {
     expect(await answerOf(host)).toBe(greetingOf(app));
   });
 
-  longer('stops a service by hand, and `start` brings it back', async () => {
+  it('stops a service by hand, and `start` brings it back', async () => {
     const before = await servingShop();
     await host.ok(['systemctl', 'stop', unit]);
     expect((await waitForState(host, 'shop', 'stopped')).nodes[0]?.reason).toContain('by hand');
@@ -322,7 +321,7 @@ describe('an operator', () => {
     expect(await answerOf(host)).toBe(greetingOf(before));
   });
 
-  longer('stops a service with `stop`, and it stays stopped across a reboot', async () => {
+  it('stops a service with `stop`, and it stays stopped across a reboot', async () => {
     const before = await servingShop();
     expectCommitted(await change(host, 'stop', 'shop'));
     await host.reboot();

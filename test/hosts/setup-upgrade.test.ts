@@ -7,7 +7,6 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { ClusterStatus } from '../../src/cluster/control/status.ts';
 import type { ScheduleView } from '../../src/deploy/service-api.ts';
-import { isShortRun } from '../support/longer.ts';
 import { patience } from '../support/patience.ts';
 import { waitFor } from '../support/wait.ts';
 import { clientOf } from '../versions/support/build.ts';
@@ -38,7 +37,7 @@ const last = `
     response.setHeader('content-type', 'text/plain').end('text '.repeat(1000));
   });`;
 
-describe.skipIf(isShortRun).each([
+describe.each([
   ['one server', 1],
   ['three servers', 3],
 ])('%s of 0.5.0 with a domain, a worker, a schedule and a build', { timeout: timeoutMs }, (_, count) => {

@@ -5,7 +5,6 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFailed, onTestFinished } from 'vitest';
 import type { SetupPlan } from '../../src/cli/setup/plan-setup.ts';
 import type { ClusterStatus } from '../../src/cluster/control/status.ts';
-import { isShortRun, longer } from '../support/longer.ts';
 import { patience } from '../support/patience.ts';
 import { waitFor } from '../support/wait.ts';
 import { offerPackages } from './support/debian-archive.ts';
@@ -90,7 +89,7 @@ async function offerPackage(host: Host, name: string): Promise<void> {
 const hasPackage = async (host: Host, name: string): Promise<boolean> =>
   (await host.run(['dpkg', '--status', name])).code === 0;
 
-describe.skipIf(isShortRun)('setup of one server that grows', { timeout: timeoutMs * patience }, () => {
+describe('setup of one server that grows', { timeout: timeoutMs * patience }, () => {
   withHosts();
   let site: Site;
 
@@ -192,7 +191,7 @@ describe.skipIf(isShortRun)('setup of one server that grows', { timeout: timeout
   });
 });
 
-describe.skipIf(isShortRun)('setup of three servers', { timeout: timeoutMs * patience }, () => {
+describe('setup of three servers', { timeout: timeoutMs * patience }, () => {
   withHosts();
   const hosts = ['root@host1', 'admin@host2', 'root@host3'];
 
@@ -238,24 +237,21 @@ describe.skipIf(isShortRun)('setup of three servers', { timeout: timeoutMs * pat
 
 const dependencies = ['etcd-server', 'etcd-client', 'haproxy', 'restic', 'rsync'];
 
-longer(
-  "setup installs the package's dependencies on a host without package lists, and starts none of them",
-  async () => {
-    const { fleet, laptop } = await startWithLaptop(1);
-    onTestFinished(fleet.stop);
-    const host = fleet.hosts[0] as Host;
-    const undress = `dpkg --purge ${dependencies.join(' ')}; rm -f /etc/systemd/system/etcd.service
+it("setup installs the package's dependencies on a host without package lists, and starts none of them", async () => {
+  const { fleet, laptop } = await startWithLaptop(1);
+  onTestFinished(fleet.stop);
+  const host = fleet.hosts[0] as Host;
+  const undress = `dpkg --purge ${dependencies.join(' ')}; rm -f /etc/systemd/system/etcd.service
     systemctl daemon-reload`;
-    await offerPackages(host, dependencies);
-    await host.ok(['sh', '-ec', undress]);
+  await offerPackages(host, dependencies);
+  await host.ok(['sh', '-ec', undress]);
 
-    const { code, stdout, stderr } = await laptop.run(['claudecluster', 'setup', 'admin@host1', '--yes']);
-    expect(code, stdout + stderr).toBe(0);
-    expect((await host.ok(['dpkg', '--get-selections', ...dependencies])).match(/\binstall\b/g)).toEqual(
-      dependencies.map(() => 'install'),
-    );
-    const states = await host.run(['systemctl', 'is-active', 'etcd', 'haproxy', 'claudecluster']);
-    expect(states.stdout.trim().split('\n')).toEqual(['inactive', 'inactive', 'active']);
-    expect(await host.ok(['ls', '/var/cache'])).not.toContain('claudecluster-setup');
-  },
-);
+  const { code, stdout, stderr } = await laptop.run(['claudecluster', 'setup', 'admin@host1', '--yes']);
+  expect(code, stdout + stderr).toBe(0);
+  expect((await host.ok(['dpkg', '--get-selections', ...dependencies])).match(/\binstall\b/g)).toEqual(
+    dependencies.map(() => 'install'),
+  );
+  const states = await host.run(['systemctl', 'is-active', 'etcd', 'haproxy', 'claudecluster']);
+  expect(states.stdout.trim().split('\n')).toEqual(['inactive', 'inactive', 'active']);
+  expect(await host.ok(['ls', '/var/cache'])).not.toContain('claudecluster-setup');
+});

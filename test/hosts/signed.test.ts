@@ -2,12 +2,11 @@
 import { execFileSync } from 'node:child_process';
 import { chmodSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { beforeAll, describe, expect, inject } from 'vitest';
+import { beforeAll, describe, expect, inject, it } from 'vitest';
 import type { KeyRing } from '../../src/release/signed/keys.ts';
 import { readPrivateKey, signRelease } from '../../src/release/signed/sign.ts';
 import { type BuildOptions, makeBuild, readVersion } from '../support/builds.ts';
 import { cliOk } from '../support/cli.ts';
-import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import {
   installedOn,
@@ -91,7 +90,7 @@ beforeAll(async () => {
 });
 
 describe('a release that is pushed', () => {
-  longer.each<[what: string, how: Signed, why: string]>([
+  it.each<[what: string, how: Signed, why: string]>([
     ['unsigned', { by: [] }, 'is not signed'],
     ['signed by one of two', { by: ['ann'] }, 'is signed by too few keys'],
     ["signed by a stranger's keys", { ring: 'strangers-keys' }, 'is signed by too few keys'],
@@ -137,13 +136,13 @@ describe('an unsigned release that root imported on the leader', () => {
     await there.ok(['/usr/lib/claudecluster/helper', 'seed', '/root/there']);
   });
 
-  longer('cannot be staged on another node', async () => {
+  it('cannot be staged on another node', async () => {
     const { code, stdout } = await other.run(['claudecluster', 'node', 'stage', hash, '--from', there.name]);
     expect([code, stdout]).toEqual([3, expect.stringContaining('is not signed')]);
     expect((await other.run(['test', '-e', `/var/lib/claudecluster/releases/${hash}`])).code).toBe(1);
   });
 
-  longer('cannot be staged on a new node, which inherits the policy and the keys', async () => {
+  it('cannot be staged on a new node, which inherits the policy and the keys', async () => {
     // Join as a voter, because a worker may not fetch this release at all.
     const token = (await at(0).ok(['claudecluster', 'token', 'create', '--role', 'voter'])).trim();
     const joined = await joinCluster(at(3), at(0), token);
@@ -155,14 +154,14 @@ describe('an unsigned release that root imported on the leader', () => {
     await at(3).ok(['claudecluster', 'leave']);
   });
 
-  longer('is refused by update', async () => {
+  it('is refused by update', async () => {
     const before = runs();
     const ran = await there.run(['claudecluster', 'update', hash, '--yes']);
     expect([ran.code === 0, ran.stdout + ran.stderr]).toEqual([false, expect.stringContaining('is not signed')]);
     expect(runs()).toEqual(before);
   });
 
-  longer('is not activated by a direct request to the root helper', async () => {
+  it('is not activated by a direct request to the root helper', async () => {
     const before = installedOn(there);
     const id = 'f'.repeat(16);
     const { cluster } = JSON.parse(await at(0).ok(['claudecluster', 'status', '--json'])) as {
@@ -179,7 +178,7 @@ describe('an unsigned release that root imported on the leader', () => {
 });
 
 describe('a rollback by the guard', () => {
-  longer('restores the previous release even if its signature has expired', async () => {
+  it('restores the previous release even if its signature has expired', async () => {
     const soon = 90_000;
     const expiring = await build('expires-soon', { agoMs: dayMs - soon, serial: Math.floor(Date.now() / 1_000) });
     const { outcome, ran } = await update(at(0), expiring.name);

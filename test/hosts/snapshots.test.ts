@@ -3,7 +3,6 @@ import { execFileSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { isShortRun } from '../support/longer.ts';
 import { type Bucket, startBucket } from '../support/s3.ts';
 import { waitFor } from '../support/wait.ts';
 import { initCluster, useHosts, waitUntilHealthy } from './support/cluster.ts';
@@ -17,7 +16,7 @@ const first = `fs.mkdirSync('uploads/db', { recursive: true });
   new (await import('node:sqlite')).DatabaseSync('uploads/db/app').exec('create table if not exists orders (id)');`;
 const states = '/var/lib/private/claudecluster-services';
 
-describe.skipIf(isShortRun)('the snapshots of a service on an installed host', () => {
+describe('the snapshots of a service on an installed host', () => {
   const { at, fleet } = useHosts(1, { voters: 0, also: withSsh });
   let bucket: Bucket;
   let app: App;

@@ -4,7 +4,6 @@ import { existsSync, mkdirSync, readdirSync, readlinkSync, statSync, writeFileSy
 import { basename, join } from 'node:path';
 import { expect, it } from 'vitest';
 import { hashServiceTreeSync } from '../../src/release/tree-hash.js';
-import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { state, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import type { Host } from './support/host.ts';
@@ -68,7 +67,7 @@ const moments: [string, (host: Host) => boolean][] = [
   ['switch', (host) => isOnTrial(host, 'shop')],
 ];
 
-longer.each(moments)('a power cut during the %s leaves intact releases, and the upload resumes', async (_, isDue) => {
+it.each(moments)('a power cut during the %s leaves intact releases, and the upload resumes', async (_, isDue) => {
   const { leads: host } = await roles();
   expectCommitted(await deploy(host, appWithLibrary(host)));
   const app = appWithLibrary(host, 200 * MB);

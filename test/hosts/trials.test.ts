@@ -1,8 +1,7 @@
-/** Failures on a host during a trial. The tests share one cluster of three; CI's short run skips them. */
+/** Failures on a host during a trial. The tests share one cluster of three. */
 import { chmodSync, existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect } from 'vitest';
-import { longer } from '../support/longer.ts';
+import { expect, it } from 'vitest';
 import { waitFor } from '../support/wait.ts';
 import { type ArchiveOptions, makeArchive } from './support/archive.ts';
 import { installedOn, property, state, statusOf, update, useHosts, waitUntilHealthy } from './support/cluster.ts';
@@ -23,7 +22,7 @@ const runs = async (host: Host, release: string): Promise<boolean> => {
 };
 const trialIsOpen = (host: Host): boolean => existsSync(state(host, 'trial.json'));
 
-longer('a package upgrade does not affect a running trial', async () => {
+it('a package upgrade does not affect a running trial', async () => {
   const { leads, victim } = await roles();
   const { running } = await putOnTrial(victim, leads, 'upgraded-meanwhile');
   const onTrial = installedOn(victim);
@@ -34,7 +33,7 @@ longer('a package upgrade does not affect a running trial', async () => {
   await waitUntilHealthy(leads, 3);
 });
 
-longer('the leader hands over and rolls back a build that crashes after becoming healthy', async () => {
+it('the leader hands over and rolls back a build that crashes after becoming healthy', async () => {
   const { leads, other } = await roles();
   const before = installedOn(leads);
   const { outcome } = await update(
@@ -47,7 +46,7 @@ longer('the leader hands over and rolls back a build that crashes after becoming
   await waitUntilHealthy(other, 3);
 });
 
-longer('a host rolls back a build that exhausts its memory', async () => {
+it('a host rolls back a build that exhausts its memory', async () => {
   const { leads, victim } = await roles();
   const eats = 'const held = []; setInterval(() => held.push(Buffer.alloc(20 << 20, 1)), 20);';
   victim.limitMemory(1_000);
@@ -60,7 +59,7 @@ longer('a host rolls back a build that exhausts its memory', async () => {
   await waitUntilHealthy(leads, 3);
 });
 
-longer('a host that reboots during a trial rolls back automatically', async () => {
+it('a host that reboots during a trial rolls back automatically', async () => {
   const { leads, victim } = await roles();
   const { before, running } = await putOnTrial(victim, leads, 'rebooted', { behaviour: 'hang' });
   const onTrial = installedOn(victim);
@@ -74,7 +73,7 @@ longer('a host that reboots during a trial rolls back automatically', async () =
   await waitUntilHealthy(leads, 3);
 });
 
-longer('a node that is restarted manually during a trial is checked again and commits', async () => {
+it('a node that is restarted manually during a trial is checked again and commits', async () => {
   const { leads, victim } = await roles();
   const { running } = await putOnTrial(victim, leads, 'restarted-by-hand');
   const healthy = join(state(victim), 'node/run/healthy.json');
@@ -86,7 +85,7 @@ longer('a node that is restarted manually during a trial is checked again and co
   await waitUntilHealthy(leads, 3);
 });
 
-longer('a guard that is killed after a rollback still restarts the daemon', async () => {
+it('a guard that is killed after a rollback still restarts the daemon', async () => {
   const { leads, victim } = await roles();
   const real = join(victim.root, 'usr/bin/systemctl');
   renameSync(real, `${real}.real`);
@@ -111,7 +110,7 @@ longer('a guard that is killed after a rollback still restarts the daemon', asyn
   await waitUntilHealthy(leads, 3);
 });
 
-longer('a host whose clock jumps by an hour in a trial keeps its deadlines', async () => {
+it('a host whose clock jumps by an hour in a trial keeps its deadlines', async () => {
   const { leads, victim } = await roles();
   const clock = join(victim.root, 'etc/clock');
   writeFileSync(clock, '+0\n');
@@ -141,7 +140,7 @@ longer('a host whose clock jumps by an hour in a trial keeps its deadlines', asy
   await waitUntilHealthy(leads, 3);
 });
 
-longer('a host that cannot send to the leader either commits or rolls back', async () => {
+it('a host that cannot send to the leader either commits or rolls back', async () => {
   const { leads, victim } = await roles();
   const { before, running } = await putOnTrial(victim, leads, 'one-way');
   const onTrial = installedOn(victim);
@@ -153,7 +152,7 @@ longer('a host that cannot send to the leader either commits or rolls back', asy
   expect(installedOn(victim), `${outcome}\n${await logs()}`).toBe(outcome === 'committed' ? onTrial : before);
 });
 
-longer('a trial is rolled back after all hosts lose power', async () => {
+it('a trial is rolled back after all hosts lose power', async () => {
   const { leads, victim } = await roles();
   const { before, running } = await putOnTrial(victim, leads, 'dark', { behaviour: 'hang' });
   const lostSight = running.catch(() => undefined);

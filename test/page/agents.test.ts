@@ -17,7 +17,6 @@ import type { UpdatePlan } from '../../src/cluster/update/request.ts';
 import { makeBuild } from '../support/builds.ts';
 import { repoRoot, spawnCli } from '../support/cli.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
-import { longer } from '../support/longer.ts';
 import { daemonOf, killHard } from '../support/processes.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
@@ -111,74 +110,66 @@ describe('MCP over HTTP', () => {
     expect([await knock({}), await knock(other.tls), (await knock(again.tls)) !== 403]).toEqual([null, 403, true]);
   });
 
-  longer(
-    'completes an update despite the loss of the leader, and serves the result as a resource',
-    async () => {
-      const { StreamableHTTPClientTransport } = await import('@modelcontextprotocol/client');
-      const client = new Client({ name: 'test', version: '1' });
-      await client.connect(new StreamableHTTPClientTransport(new URL(plain)));
-      const { dir } = await makeBuild({ to: join(work, 'next'), note: 'for agents' });
-      const name = 'initiate_rolling_update';
-      const dry = await client.callTool({ name, arguments: { release: dir, dryRun: true } });
-      const { plan } = dry.structuredContent as { plan: UpdatePlan };
-      const output: string[] = [];
-      const running = client.callTool(
-        { name, arguments: { release: plan.target.buildHash, plan: plan.planHash } },
-        { onprogress: ({ message }) => void output.push(message ?? ''), resetTimeoutOnProgress: true, timeout: 60_000 },
-      );
-      await waitFor('a trial', () => output.some((line) => line.includes('on trial')), { timeoutMs: 120_000 });
-      const { leader } = (await cluster.status()).cluster;
-      const { base = '?' } = cluster.nodes.find(({ nodeId }) => nodeId === leader) ?? {};
-      killHard(daemonOf(base)?.pid);
-      expect((await running).structuredContent).toMatchObject({ outcome: 'committed', running: false });
-      const { resources } = await client.listResources();
-      expect(resources.map(({ uri }) => uri)).toContain('claudecluster://cluster');
-      const last = resources.find(({ uri }) => uri.startsWith('claudecluster://updates/'));
-      const read = await client.readResource({ uri: last?.uri ?? '' });
-      expect(JSON.parse((read.contents[0] as { text: string }).text)).toMatchObject({ outcome: 'committed' });
-      const { messages } = await client.getPrompt({ name: 'what-went-wrong' });
-      expect(JSON.stringify(messages)).toContain('get_update');
-      await client.close();
-    },
-    300_000,
-  );
+  it('completes an update despite the loss of the leader, and serves the result as a resource', async () => {
+    const { StreamableHTTPClientTransport } = await import('@modelcontextprotocol/client');
+    const client = new Client({ name: 'test', version: '1' });
+    await client.connect(new StreamableHTTPClientTransport(new URL(plain)));
+    const { dir } = await makeBuild({ to: join(work, 'next'), note: 'for agents' });
+    const name = 'initiate_rolling_update';
+    const dry = await client.callTool({ name, arguments: { release: dir, dryRun: true } });
+    const { plan } = dry.structuredContent as { plan: UpdatePlan };
+    const output: string[] = [];
+    const running = client.callTool(
+      { name, arguments: { release: plan.target.buildHash, plan: plan.planHash } },
+      { onprogress: ({ message }) => void output.push(message ?? ''), resetTimeoutOnProgress: true, timeout: 60_000 },
+    );
+    await waitFor('a trial', () => output.some((line) => line.includes('on trial')), { timeoutMs: 120_000 });
+    const { leader } = (await cluster.status()).cluster;
+    const { base = '?' } = cluster.nodes.find(({ nodeId }) => nodeId === leader) ?? {};
+    killHard(daemonOf(base)?.pid);
+    expect((await running).structuredContent).toMatchObject({ outcome: 'committed', running: false });
+    const { resources } = await client.listResources();
+    expect(resources.map(({ uri }) => uri)).toContain('claudecluster://cluster');
+    const last = resources.find(({ uri }) => uri.startsWith('claudecluster://updates/'));
+    const read = await client.readResource({ uri: last?.uri ?? '' });
+    expect(JSON.parse((read.contents[0] as { text: string }).text)).toMatchObject({ outcome: 'committed' });
+    const { messages } = await client.getPrompt({ name: 'what-went-wrong' });
+    expect(JSON.stringify(messages)).toContain('get_update');
+    await client.close();
+  }, 300_000);
 
-  longer(
-    'returns a task to a client that supports tasks, and the result later',
-    async () => {
-      const { StreamableHTTPClientTransport } = await import('@modelcontextprotocol/client');
-      const { createTaskSessionFromClient, resultFromTaskOutcome } = await import(
-        '@modelcontextprotocol/ext-tasks/client'
-      );
-      const clientInfo = { name: 'test', version: '1' };
-      const client = new Client(clientInfo, { versionNegotiation: { mode: 'auto' } });
-      await client.connect(new StreamableHTTPClientTransport(new URL(plain)));
-      const asked: string[] = [];
-      const session = createTaskSessionFromClient(client, {
-        endpointId: 'cluster',
-        rawDispatch: (request) => {
-          const { method, params } = request as { method: string; params: { name?: string } };
-          asked.push(method);
-          return post(method, params);
-        },
-        v2RequestFraming: { protocolVersion, clientInfo, clientCapabilities: {} },
-      });
-      const { dir } = await makeBuild({ to: join(work, 'task'), note: 'as a task' });
-      const name = 'initiate_rolling_update';
-      const call = async (input: Record<string, string | boolean>) => {
-        const { outcome } = await (await session.callTool(name, input)).settle();
-        return (resultFromTaskOutcome(outcome) as { structuredContent: object }).structuredContent;
-      };
-      const { plan } = (await call({ release: dir, dryRun: true })) as { plan: UpdatePlan };
-      expect(asked).toEqual(['tools/call']);
-      const ended = await call({ release: plan.target.buildHash, plan: plan.planHash });
-      expect(ended).toMatchObject({ outcome: 'committed', running: false });
-      expect(asked.filter((method) => method === 'tasks/get').length).toBeGreaterThan(2);
-      await session.close();
-      await client.close();
-    },
-    300_000,
-  );
+  it('returns a task to a client that supports tasks, and the result later', async () => {
+    const { StreamableHTTPClientTransport } = await import('@modelcontextprotocol/client');
+    const { createTaskSessionFromClient, resultFromTaskOutcome } = await import(
+      '@modelcontextprotocol/ext-tasks/client'
+    );
+    const clientInfo = { name: 'test', version: '1' };
+    const client = new Client(clientInfo, { versionNegotiation: { mode: 'auto' } });
+    await client.connect(new StreamableHTTPClientTransport(new URL(plain)));
+    const asked: string[] = [];
+    const session = createTaskSessionFromClient(client, {
+      endpointId: 'cluster',
+      rawDispatch: (request) => {
+        const { method, params } = request as { method: string; params: { name?: string } };
+        asked.push(method);
+        return post(method, params);
+      },
+      v2RequestFraming: { protocolVersion, clientInfo, clientCapabilities: {} },
+    });
+    const { dir } = await makeBuild({ to: join(work, 'task'), note: 'as a task' });
+    const name = 'initiate_rolling_update';
+    const call = async (input: Record<string, string | boolean>) => {
+      const { outcome } = await (await session.callTool(name, input)).settle();
+      return (resultFromTaskOutcome(outcome) as { structuredContent: object }).structuredContent;
+    };
+    const { plan } = (await call({ release: dir, dryRun: true })) as { plan: UpdatePlan };
+    expect(asked).toEqual(['tools/call']);
+    const ended = await call({ release: plan.target.buildHash, plan: plan.planHash });
+    expect(ended).toMatchObject({ outcome: 'committed', running: false });
+    expect(asked.filter((method) => method === 'tasks/get').length).toBeGreaterThan(2);
+    await session.close();
+    await client.close();
+  }, 300_000);
 
   it("passes the conformance suite, except for tests that need the suite's own tools", async () => {
     const main = join(repoRoot, 'node_modules/@modelcontextprotocol/conformance/dist/index.js');

@@ -2,7 +2,6 @@
 import { expect, it, vi } from 'vitest';
 import { fakeServiceView } from '../../src/client/testing/services.ts';
 import { fakeSession } from '../../src/client/testing/world.ts';
-import { longer } from '../support/longer.ts';
 import { everyLook, flawsOf, useBrowser } from './browser.ts';
 import { type Moment, scene } from './scenes.ts';
 
@@ -65,24 +64,20 @@ it('five services and the page of one pass axe during a bad deployment', async (
 });
 
 const moments = ['calm', 'canary', 'failing', 'failed'] as const;
-longer.each([1, 5, 50].flatMap((count) => moments.map((moment) => [count, moment] as const)))(
+it.each([1, 5, 50].flatMap((count) => moments.map((moment) => [count, moment] as const)))(
   '%i services pass axe in every look: %s',
   async (count, moment) => expect(await flawsOfScene(count, moment, everyLook)).toEqual([]),
   180_000,
 );
 
-longer(
-  'the empty page, the question of a rollback and a report pass axe in every look',
-  async () => {
-    const flaws = await flawsOf((await visit(fakeSession())).page, 'empty', everyLook);
-    const { page } = await visit(scene(1, 'failed'), { path: '/services/shop' });
-    await page.getByRole('link', { name: 'Roll back to 1.7.0' }).click();
-    await page.getByRole('link', { name: 'Cancel' }).waitFor();
-    flaws.push(...(await flawsOf(page, 'rollback', everyLook)));
-    await page.getByRole('link', { name: 'Cancel' }).click();
-    await page.getByRole('link', { name: 'Report' }).click();
-    await page.getByRole('heading', { name: 'Timeline' }).waitFor();
-    expect([...flaws, ...(await flawsOf(page, 'deployment', everyLook))]).toEqual([]);
-  },
-  180_000,
-);
+it('the empty page, the question of a rollback and a report pass axe in every look', async () => {
+  const flaws = await flawsOf((await visit(fakeSession())).page, 'empty', everyLook);
+  const { page } = await visit(scene(1, 'failed'), { path: '/services/shop' });
+  await page.getByRole('link', { name: 'Roll back to 1.7.0' }).click();
+  await page.getByRole('link', { name: 'Cancel' }).waitFor();
+  flaws.push(...(await flawsOf(page, 'rollback', everyLook)));
+  await page.getByRole('link', { name: 'Cancel' }).click();
+  await page.getByRole('link', { name: 'Report' }).click();
+  await page.getByRole('heading', { name: 'Timeline' }).waitFor();
+  expect([...flaws, ...(await flawsOf(page, 'deployment', everyLook))]).toEqual([]);
+}, 180_000);

@@ -13,7 +13,6 @@ import { freePorts } from '../../src/cli/dev/create.ts';
 import { makeBuild } from '../support/builds.ts';
 import { repoRoot, spawnCli } from '../support/cli.ts';
 import { type DevCluster, type DevNode, startDevCluster } from '../support/dev-cluster.ts';
-import { longer } from '../support/longer.ts';
 import { daemonOf, processesUsing } from '../support/processes.ts';
 import { reconfigure } from '../support/reconfigure.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
@@ -127,73 +126,61 @@ describe('monitoring a real cluster', () => {
     expect([...fired], 'alerts of an update that went well').toEqual([]);
   }, 400_000);
 
-  longer(
-    "a login on a voter's page survives a restart of that voter",
-    async () => {
-      const { url } = JSON.parse((await cluster.cli(['ui', '--at', wall, '--json'])).stdout) as { url: string };
-      const tab = await browser?.newPage();
-      await tab?.goto(url);
-      await tab?.getByText(/^deployer in /).waitFor();
-      const [{ base, nodeId }] = cluster.nodes as [DevNode];
-      const before = daemonOf(base)?.pid ?? 0;
-      process.kill(before, 'SIGTERM');
-      const isBack = async (): Promise<boolean> => {
-        const node = (await cluster.status()).nodes.find((one) => one.nodeId === nodeId);
-        return node?.healthy === true && daemonOf(base)?.pid !== before;
-      };
-      await waitFor('that voter to be back', isBack, { timeoutMs: 30_000 });
-      await tab?.reload();
-      await tab?.getByText(/^deployer in /).waitFor();
-      await tab?.getByRole('heading', { name: 'No services yet' }).waitFor();
-      await tab?.screenshot({ path: `${screenshots}voter.png`, fullPage: true });
-      await tab?.getByRole('button', { name: 'Log out' }).click();
-      await tab?.getByText('anonymous viewer').waitFor();
-    },
-    60_000,
-  );
+  it("a login on a voter's page survives a restart of that voter", async () => {
+    const { url } = JSON.parse((await cluster.cli(['ui', '--at', wall, '--json'])).stdout) as { url: string };
+    const tab = await browser?.newPage();
+    await tab?.goto(url);
+    await tab?.getByText(/^deployer in /).waitFor();
+    const [{ base, nodeId }] = cluster.nodes as [DevNode];
+    const before = daemonOf(base)?.pid ?? 0;
+    process.kill(before, 'SIGTERM');
+    const isBack = async (): Promise<boolean> => {
+      const node = (await cluster.status()).nodes.find((one) => one.nodeId === nodeId);
+      return node?.healthy === true && daemonOf(base)?.pid !== before;
+    };
+    await waitFor('that voter to be back', isBack, { timeoutMs: 30_000 });
+    await tab?.reload();
+    await tab?.getByText(/^deployer in /).waitFor();
+    await tab?.getByRole('heading', { name: 'No services yet' }).waitFor();
+    await tab?.screenshot({ path: `${screenshots}voter.png`, fullPage: true });
+    await tab?.getByRole('button', { name: 'Log out' }).click();
+    await tab?.getByText('anonymous viewer').waitFor();
+  }, 60_000);
 
-  longer(
-    'a failed update shows its last output and fires one alert',
-    async () => {
-      const { dir } = await makeBuild({ to: join(work, 'bad'), note: 'for the page', behaviour: 'crash' });
-      const { code } = await cluster.cli(['update', dir, '--yes', '--json']);
-      expect(code).toBe(4);
-      await page.getByText('this build crashes at start').first().waitFor({ timeout: 30_000 });
-      // Anonymous viewers see the outcome, but neither the release's output nor any buttons.
-      const passerBy = await browser?.newPage();
-      await passerBy?.goto(`${wall}cluster`);
-      await passerBy?.getByText(/^u-\S+ to [^:]*: rolled-back$/).waitFor();
-      expect(await passerBy?.getByRole('button').count()).toBe(0);
-      expect(await passerBy?.getByText('this build crashes at start').count()).toBe(0);
-      expect((await fetch(`${wall}steer`, { method: 'POST' })).status).toBe(403);
-      const file = join(work, 'report.html');
-      expect((await cluster.cli(['updates', 'report', '--html', file])).code).toBe(0);
-      const report = await browser?.newPage({ viewport: { width: 1_000, height: 760 } });
-      await report?.goto(`file://${file}`);
-      await report?.getByText('this build crashes at start').first().waitFor();
-      await report?.screenshot({ path: `${screenshots}report.png` });
-      await waitFor('the alert', async () => (await alerts()).includes('UpdateFailed'), { timeoutMs: 60_000 });
-      expect([...fired]).toEqual(['UpdateFailed']);
-    },
-    200_000,
-  );
+  it('a failed update shows its last output and fires one alert', async () => {
+    const { dir } = await makeBuild({ to: join(work, 'bad'), note: 'for the page', behaviour: 'crash' });
+    const { code } = await cluster.cli(['update', dir, '--yes', '--json']);
+    expect(code).toBe(4);
+    await page.getByText('this build crashes at start').first().waitFor({ timeout: 30_000 });
+    // Anonymous viewers see the outcome, but neither the release's output nor any buttons.
+    const passerBy = await browser?.newPage();
+    await passerBy?.goto(`${wall}cluster`);
+    await passerBy?.getByText(/^u-\S+ to [^:]*: rolled-back$/).waitFor();
+    expect(await passerBy?.getByRole('button').count()).toBe(0);
+    expect(await passerBy?.getByText('this build crashes at start').count()).toBe(0);
+    expect((await fetch(`${wall}steer`, { method: 'POST' })).status).toBe(403);
+    const file = join(work, 'report.html');
+    expect((await cluster.cli(['updates', 'report', '--html', file])).code).toBe(0);
+    const report = await browser?.newPage({ viewport: { width: 1_000, height: 760 } });
+    await report?.goto(`file://${file}`);
+    await report?.getByText('this build crashes at start').first().waitFor();
+    await report?.screenshot({ path: `${screenshots}report.png` });
+    await waitFor('the alert', async () => (await alerts()).includes('UpdateFailed'), { timeoutMs: 60_000 });
+    expect([...fired]).toEqual(['UpdateFailed']);
+  }, 200_000);
 
-  longer(
-    'an offline voter fires exactly the expected alerts',
-    async () => {
-      const { leader } = (await cluster.status()).cluster;
-      const { nodeId, base } = cluster.nodes.find((node) => node.nodeId !== leader) ?? { nodeId: '', base: '?' };
-      for (let round = 0; round < 5; round += 1) {
-        for (const { pid } of processesUsing(`${base}/`)) process.kill(pid, 'SIGKILL');
-      }
-      await page.getByText(`${nodeId} is offline`).first().waitFor({ timeout: 60_000 });
-      const both = async () => {
-        const names = await alerts();
-        return names.length >= 3 && names;
-      };
-      const names = await waitFor('both alerts', both, { timeoutMs: 120_000, everyMs: 500 });
-      expect(names).toEqual(['NoMargin', 'NodeAway', 'UpdateFailed']);
-    },
-    200_000,
-  );
+  it('an offline voter fires exactly the expected alerts', async () => {
+    const { leader } = (await cluster.status()).cluster;
+    const { nodeId, base } = cluster.nodes.find((node) => node.nodeId !== leader) ?? { nodeId: '', base: '?' };
+    for (let round = 0; round < 5; round += 1) {
+      for (const { pid } of processesUsing(`${base}/`)) process.kill(pid, 'SIGKILL');
+    }
+    await page.getByText(`${nodeId} is offline`).first().waitFor({ timeout: 60_000 });
+    const both = async () => {
+      const names = await alerts();
+      return names.length >= 3 && names;
+    };
+    const names = await waitFor('both alerts', both, { timeoutMs: 120_000, everyMs: 500 });
+    expect(names).toEqual(['NoMargin', 'NodeAway', 'UpdateFailed']);
+  }, 200_000);
 });

@@ -1,7 +1,6 @@
 /** The cases that every clustered service must pass, on one cluster of three hosts. */
 import { rmSync, writeFileSync } from 'node:fs';
 import { beforeEach, expect, it } from 'vitest';
-import { longer } from '../../support/longer.ts';
 import { patience } from '../../support/patience.ts';
 import { waitFor } from '../../support/wait.ts';
 import { statusOf, useHosts, waitUntilHealthy } from './cluster.ts';
@@ -182,7 +181,7 @@ export function proveQuorum(product: QuorumProduct): Proof {
     },
   );
 
-  longer(title('while a host is down, a deployment is refused and names it'), async () => {
+  it(title('while a host is down, a deployment is refused and names it'), async () => {
     await observe(async ({ leader, victim, cutPower, restore, hostsWith }) => {
       await cutPower(victim);
       const { code, refusals, text } = await deploy(leader, rig().release(leader));
@@ -193,7 +192,7 @@ export function proveQuorum(product: QuorumProduct): Proof {
     });
   });
 
-  longer(title('a bad change is rolled back on one follower, and blocked'), async () => {
+  it(title('a bad change is rolled back on one follower, and blocked'), async () => {
     await observe(async ({ leader, followers, hostsWith }) => {
       const before = await versions();
       const { code, outcome, blocked, text } = await deploy(leader, rig().release(leader, { edit: product.spoil }));
@@ -203,7 +202,7 @@ export function proveQuorum(product: QuorumProduct): Proof {
     });
   });
 
-  longer(title('a member that is down goes first'), async () => {
+  it(title('a member that is down goes first'), async () => {
     await observe(async ({ leader, followers: [one, two], hostsWith }) => {
       await two.ok(['systemctl', 'stop', unitOf(rig().name)]);
       expectCommitted(await deploy(leader, rig().release(leader)));
@@ -211,7 +210,7 @@ export function proveQuorum(product: QuorumProduct): Proof {
     });
   });
 
-  longer(
+  it(
     title('a member that dies during a deployment ends it before the next stop'),
     async () => {
       await observe(async ({ leader, followers: [one, two], roles, cutPower, restore, hostsWith }) => {
@@ -242,7 +241,7 @@ export function proveQuorum(product: QuorumProduct): Proof {
     400_000 * patience,
   );
 
-  longer(title("a deployment is committed although the cluster's leader is killed during a trial"), async () => {
+  it(title("a deployment is committed although the cluster's leader is killed during a trial"), async () => {
     await observe(async ({ leader, hostsWith }) => {
       const { cluster } = await statusOf(leader);
       const ours = rig().hosts.find(({ name }) => name === cluster.leader) as Host;
@@ -259,7 +258,7 @@ export function proveQuorum(product: QuorumProduct): Proof {
     });
   });
 
-  longer(title('while the `status` of a member hangs, a deployment is refused and names it'), async () => {
+  it(title('while the `status` of a member hangs, a deployment is refused and names it'), async () => {
     await observe(async ({ leader, victim, hostsWith }) => {
       const flag = dataOf(victim, rig().name, 'hang');
       writeFileSync(flag, '');
@@ -270,7 +269,7 @@ export function proveQuorum(product: QuorumProduct): Proof {
     });
   });
 
-  longer(
+  it(
     title('a release whose `status` hangs on the last member is reverted, one member at a time'),
     async () => {
       await observe(async ({ leader }) => {
@@ -283,7 +282,7 @@ export function proveQuorum(product: QuorumProduct): Proof {
     400_000 * patience,
   );
 
-  longer(title('after `stop`, `start` starts all members together with their data'), async () => {
+  it(title('after `stop`, `start` starts all members together with their data'), async () => {
     await observe(
       async ({ leader, hostsWith }) => {
         expectCommitted(await change(leader, 'stop', rig().name));

@@ -1,6 +1,5 @@
 /** The situations in which no request to a domain may fail. They are the same on one host and on three. */
-import { afterAll, expect } from 'vitest';
-import { longer } from '../../support/longer.ts';
+import { afterAll, expect, it } from 'vitest';
 import { patience } from '../../support/patience.ts';
 import { waitFor } from '../../support/wait.ts';
 import { type Hosts, statusOf, waitUntilHealthy } from './cluster.ts';
@@ -45,7 +44,7 @@ export function testSituations({ fleet, nodes, site, other }: Setting): void {
   const first = (): Host => nodes()[0] as Host;
   const tallies: Tally[] = [];
   const situation = (name: string, work: () => Promise<unknown>, check?: (tally: Tally) => void): void =>
-    longer(`no request fails during ${name}`, { timeout: 400_000 * patience }, async () => {
+    it(`no request fails during ${name}`, { timeout: 400_000 * patience }, async () => {
       const tally = await expectNoFailure(fleet(), { hosts: nodes(), tls: site(), webSocket: other, ...load }, work);
       tallies.push(tally);
       check?.(tally);
