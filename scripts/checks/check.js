@@ -29,6 +29,10 @@ const configuration = [
   'test/support/temp-root.ts',
 ];
 
+// Imports do not show which files a test reads or starts, so its text has to tell.
+const readsSources = /^(?!.*(packaging|contrib)\/).*import\.meta\.|repositoryPaths/m;
+const readsOtherFiles = /repoRoot|\/manual\.ts'|\b(docs|contrib|packaging)\/|\.proto\b/;
+
 /** Returns the files that import each file. esbuild needs a tenth of the time of `vitest related`. */
 async function readImporters() {
   const { metafile } = await build({
@@ -59,8 +63,8 @@ async function readImporters() {
 export async function affectedTests(changed) {
   if (changed.some((file) => configuration.includes(file))) return unitTestFiles();
   const importers = await readImporters();
-  // Imports do not show which files a test reads or starts, so such tests always run.
-  const readers = unitTestFiles(/import\.meta\.|repoRoot|\/manual\.ts'|['`](docs|contrib|packaging)\/|\.proto\b/);
+  const isOnlySource = changed.every((file) => /^(src|sim|test|bench)\/.*\.ts$/.test(file));
+  const readers = [...unitTestFiles(readsSources), ...(isOnlySource ? [] : unitTestFiles(readsOtherFiles))];
   // The loop also visits the files that it adds.
   const affected = new Set([...changed, ...readers]);
   for (const file of affected) for (const importer of importers.get(file) ?? []) affected.add(importer);
