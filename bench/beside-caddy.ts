@@ -5,7 +5,8 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { Agent, request as startRequest } from 'node:https';
 import { join } from 'node:path';
 import { finished } from 'node:stream/promises';
-import { type Asked, freePorts } from '../test/support/proxy.ts';
+import { freePorts } from '../test/support/ports.ts';
+import type { Asked } from '../test/support/proxy.ts';
 import type { BenchContext } from './harness.ts';
 
 export const domain = 'shop.test';

@@ -2,11 +2,10 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Browser, chromium } from 'playwright-core';
 import { findProgram } from '../scripts/lib/setup.js';
-import { systemClock } from '../src/adapters/system-clock.ts';
-import { freePorts } from '../src/cli/dev/create.ts';
 import { livePath } from '../src/web/ui/live-path.ts';
 import { makeBuild } from '../test/support/builds.ts';
 import type { DevCluster } from '../test/support/dev-cluster.ts';
+import { freePorts } from '../test/support/ports.ts';
 import { reconfigure } from '../test/support/reconfigure.ts';
 import { nowMs } from '../test/support/wait.ts';
 import { answer } from './fork.ts';
@@ -51,7 +50,7 @@ export const page: Benchmark = {
   },
   async open(bench) {
     const cluster = await benchCluster(bench, heartbeatMs);
-    const ports = await freePorts(6, systemClock);
+    const ports = await freePorts(6);
     await reconfigure(
       cluster,
       (at) =>

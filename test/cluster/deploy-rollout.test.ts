@@ -7,8 +7,6 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { json as readJson } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
-import { systemClock } from '../../src/adapters/system-clock.ts';
-import { freePorts } from '../../src/cli/dev/create.ts';
 import type { DeployReport } from '../../src/client/services/result.ts';
 import type { LogLine } from '../../src/services/messages.ts';
 import { createFaultInjector } from '../faults/support/fault-injector.ts';
@@ -27,6 +25,7 @@ import {
 import { dist, jsonLines, spawnCli } from '../support/cli.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
 import { longer } from '../support/longer.ts';
+import { freePorts } from '../support/ports.ts';
 import { processesUsing } from '../support/processes.ts';
 import { reconfigure } from '../support/reconfigure.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
@@ -330,7 +329,7 @@ let metricsPorts: number[] | undefined;
 /** The first call restarts all daemons. */
 async function serveMetrics(): Promise<number[]> {
   if (metricsPorts !== undefined) return metricsPorts;
-  const ports = await freePorts(hosts.length, systemClock);
+  const ports = await freePorts(hosts.length);
   await reconfigure(cluster, (at) => `metrics: { listen: "127.0.0.1:${ports[at]}" }`);
   metricsPorts = ports;
   return ports;

@@ -6,12 +6,12 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { createEtcdStore } from '../../src/adapters/etcd/store.ts';
 import { systemClock as clock } from '../../src/adapters/system-clock.ts';
 import { identify } from '../../src/base/boot.ts';
-import { freePorts } from '../../src/cli/dev/create.ts';
 import { confirmMember, prepareEtcdStart } from '../../src/cluster/members/bootstrap.ts';
 import { bootstrapPaths } from '../../src/cluster/members/bootstrap-files.ts';
 import { etcdArgv } from '../../src/daemon/etcd/argv.ts';
 import { createEtcdMember, type EtcdMember } from '../../src/daemon/etcd/member.ts';
 import { ClusterError } from '../../src/errors.ts';
+import { freePorts } from '../support/ports.ts';
 import { removeDir } from '../support/temp.ts';
 import { silent, until } from './support/etcd.ts';
 import { type TestTls, writeTestTls } from './support/test-ca.ts';
@@ -25,7 +25,7 @@ describe('the etcd process of a node', { timeout: 40_000 }, () => {
   beforeAll(async () => {
     dir = mkdtempSync(join(tmpdir(), 'claudecluster-member-'));
     files = writeTestTls(join(dir, 'tls'));
-    const [first, second] = await freePorts(2, clock);
+    const [first, second] = await freePorts(2);
     client = `127.0.0.1:${first}`;
     peer = `127.0.0.1:${second}`;
     const initialCluster = [{ name: 'n1', peer }];

@@ -8,7 +8,6 @@ import { pipeline } from 'node:stream/promises';
 import { connect as connectTls } from 'node:tls';
 import { Client, Metadata } from '@grpc/grpc-js';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { systemClock } from '../../src/adapters/system-clock.ts';
 import type { TaskRegistry } from '../../src/agent/node/task-registry.ts';
 import { createCa } from '../../src/api/ca.ts';
 import { createChannel } from '../../src/api/channel.ts';
@@ -19,10 +18,10 @@ import { loadProto } from '../../src/api/proto.ts';
 import { loadStandardProtos } from '../../src/api/standard-services.ts';
 import { channelCredentials, type Tls } from '../../src/api/tls.ts';
 import { openTransferPipe } from '../../src/api/transfer-client.ts';
-import { freePorts } from '../../src/cli/dev/create.ts';
 import type { UpdateEvent } from '../../src/cluster/update/record.ts';
 import { ClusterError } from '../../src/errors.ts';
 import { createFixture, type Fixture, health, tlsFor } from '../support/grpc-fixture.ts';
+import { freePorts } from '../support/ports.ts';
 import { alive } from '../support/processes.ts';
 
 let fixture: Fixture;
@@ -345,7 +344,7 @@ describe('connections', () => {
   });
 
   it('are retried frequently while the server is down, and recover after it restarts', async () => {
-    const [port] = await freePorts(1, systemClock);
+    const [port] = await freePorts(1);
     const first = await fixture.serve({ listen: `127.0.0.1:${port}` });
     const agent = poolFor(fixture.operator).getConnection(first.address);
     await agent.healthCheck(3000);

@@ -14,7 +14,6 @@ import { loadTls, type Tls } from '../../src/api/tls.ts';
 import { checkTrust, fingerprint, readTrust } from '../../src/api/trust.ts';
 import { nodePaths } from '../../src/base/paths.ts';
 import { keys } from '../../src/base/store-keys.ts';
-import { freePorts } from '../../src/cli/dev/create.ts';
 import { createClusterFiles } from '../../src/cli/host/new-cluster.ts';
 import { writeNodeFiles } from '../../src/cli/host/node-files.ts';
 import { type PrepareRecoveryDeps, prepareRecovery, switchOver } from '../../src/cli/host/recover.ts';
@@ -29,6 +28,7 @@ import { requireSnapshotTool } from '../../src/operator/recover/restore.ts';
 import type { RaftMember } from '../../src/ports/raft.ts';
 import type { Store } from '../../src/ports/store.ts';
 import { hostPaths } from '../../src/systemd/host-paths.ts';
+import { freePorts } from '../support/ports.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 import { silent } from './support/etcd.ts';
 
@@ -38,11 +38,7 @@ const { data, run, log } = nodePaths(paths.own);
 let deps: PrepareRecoveryDeps;
 const output: string[] = [];
 beforeAll(async () => {
-  const [node, client, peer] = (await freePorts(3, clock)).map((port) => `127.0.0.1:${port}`) as [
-    string,
-    string,
-    string,
-  ];
+  const [node, client, peer] = (await freePorts(3)).map((port) => `127.0.0.1:${port}`) as [string, string, string];
   const addresses = { nodeId: 'n1', node, join: '127.0.0.1:7421', etcdClient: client, etcdPeer: peer };
   const owner = { uid: process.getuid?.() ?? 0, gid: process.getgid?.() ?? 0 };
   writeNodeFiles(paths, owner, (await createClusterFiles('c1', addresses)).files);

@@ -2,13 +2,12 @@
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { ask } from '../../scripts/lib/web-client.ts';
-import { systemClock } from '../../src/adapters/system-clock.ts';
-import { freePorts } from '../../src/cli/dev/create.ts';
 import type { HostLogLine } from '../../src/client/services/logs.ts';
 import { application, clientOf, eventually } from '../support/applications.ts';
 import { dist } from '../support/cli.ts';
 import { startDevCluster } from '../support/dev-cluster.ts';
 import { hostsOfDomain } from '../support/domains.ts';
+import { freePorts } from '../support/ports.ts';
 import { reconfigure } from '../support/reconfigure.ts';
 import { startAgent } from '../versions/support/agent.ts';
 
@@ -27,7 +26,7 @@ const shop = (version: string) =>
 it('the access log, the metrics and an agent count each request once, for the release that served it', async () => {
   const cluster = await startDevCluster({ nodes: 1, workers: 1 });
   onTestFinished(() => cluster.stop());
-  const ports = await freePorts(2, systemClock);
+  const ports = await freePorts(2);
   await reconfigure(cluster, (at) => `metrics: { listen: "127.0.0.1:${ports[at]}" }`);
   const client = clientOf(cluster);
   await client.deploy(shop('1.0.0'));

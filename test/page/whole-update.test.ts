@@ -8,11 +8,10 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Browser, Page } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { systemClock } from '../../src/adapters/system-clock.ts';
-import { freePorts } from '../../src/cli/dev/create.ts';
 import { makeBuild } from '../support/builds.ts';
 import { repoRoot, spawnCli } from '../support/cli.ts';
 import { type DevCluster, type DevNode, startDevCluster } from '../support/dev-cluster.ts';
+import { freePorts } from '../support/ports.ts';
 import { daemonOf, processesUsing } from '../support/processes.ts';
 import { reconfigure } from '../support/reconfigure.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
@@ -34,7 +33,7 @@ let wall: string;
 
 beforeAll(async () => {
   cluster = await startDevCluster({ nodes: 3, heartbeatMs: 1000 });
-  const [own = 0, forWall = 0, ...ports] = await freePorts(5, systemClock);
+  const [own = 0, forWall = 0, ...ports] = await freePorts(5);
   address = `127.0.0.1:${own}`;
   wall = `http://127.0.0.1:${forWall}/`;
   await reconfigure(cluster, (at) => {

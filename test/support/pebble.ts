@@ -2,10 +2,10 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
-import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
 import { Agent, request } from 'undici';
 import { createCa, issueCert } from '../../src/api/ca.ts';
+import { freePorts } from './ports.ts';
 import { waitFor } from './wait.ts';
 
 export interface PebbleOptions {
@@ -33,15 +33,6 @@ export interface Pebble {
   /** What the CA has done so far, from its log. */
   counts(): { orders: number; certificates: number };
   stop(): Promise<void>;
-}
-
-/** Returns TCP ports that are free on loopback. */
-async function freePorts(count: number): Promise<number[]> {
-  const servers = Array.from({ length: count }, () => createServer().listen(0, '127.0.0.1'));
-  await Promise.all(servers.map((server) => once(server, 'listening')));
-  const ports = servers.map((server) => (server.address() as AddressInfo).port);
-  await Promise.all(servers.map((server) => once(server.close(), 'close')));
-  return ports;
 }
 
 export async function startPebble(options: PebbleOptions): Promise<Pebble> {

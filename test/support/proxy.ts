@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { closeSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import * as http from 'node:http';
 import * as https from 'node:https';
-import { type AddressInfo, createServer, type Socket } from 'node:net';
+import type { AddressInfo, Socket } from 'node:net';
 import { join } from 'node:path';
 import { systemClock } from '../../src/adapters/system-clock.ts';
 import { hostAndPort } from '../../src/base/address.ts';
@@ -22,6 +22,7 @@ import type { HealthCheckSpec } from '../../src/ports/services.ts';
 import { ensureHostKey } from '../../src/services/secrets/host-key.ts';
 import { sealSecret } from '../../src/services/secrets/seal.ts';
 import type { Upstream } from '../../src/services/service-host.ts';
+import { freePorts } from './ports.ts';
 import { tempDir } from './temp.ts';
 
 /** Set HAPROXY to test another version. */
@@ -71,14 +72,6 @@ export const sealCertificate = (
 export function siteOf(fields: Partial<Site>): Site {
   const site = { domains: [], forwardTo: [], acceptFrom: [], certificates: [], challenges: [], ...fields };
   return { v: 2, digest: digestOf(JSON.stringify(site)), ...site };
-}
-
-export async function freePorts(count: number): Promise<number[]> {
-  const servers = Array.from({ length: count }, () => createServer().listen(0, '127.0.0.1'));
-  await Promise.all(servers.map((server) => once(server, 'listening')));
-  const ports = servers.map((server) => (server.address() as AddressInfo).port);
-  await Promise.all(servers.map((server) => once(server.close(), 'close')));
-  return ports;
 }
 
 /** The files of a host whose proxy does not run. */

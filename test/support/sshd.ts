@@ -2,9 +2,8 @@
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
-import { createServer } from 'node:net';
 import { join } from 'node:path';
-import { listenAt } from '../../src/base/address.ts';
+import { freePorts } from './ports.ts';
 import { processesUsing } from './processes.ts';
 import { removeDir, tempDir } from './temp.ts';
 import { waitFor } from './wait.ts';
@@ -21,11 +20,6 @@ export interface Sshd {
   stop(): Promise<void>;
 }
 
-async function freePort(): Promise<number> {
-  const server = createServer();
-  return listenAt(server, '127.0.0.1:0', '').finally(() => server.close());
-}
-
 /**
  * The destinations are `server`; `behind-jump`; `changed-key`; `unknown-key`; `denied`; `no-forwarding`; `locked`, whose
  * key has a passphrase; and `down`.
@@ -40,7 +34,8 @@ export async function startSshd(targets: string[]): Promise<Sshd> {
     execFileSync('ssh-keygen', ['-q', '-t', 'ed25519', '-a', '1', '-N', secret, '-f', at(name)]);
     return readFileSync(at(`${name}.pub`), 'utf8');
   };
-  const [hostKey, otherKey, port] = [newKey('host'), newKey('other'), await freePort()];
+  const [hostKey, otherKey] = [newKey('host'), newKey('other')];
+  const [port = 0, closedPort] = await freePorts(2);
   writeFileSync(at('authorized'), `${newKey('user')}${newKey('locked', passphrase)}restrict ${newKey('restricted')}`);
   writeFileSync(at('known'), `known ${hostKey}changed ${otherKey}`);
   writeFileSync(
@@ -62,7 +57,7 @@ export async function startSshd(targets: string[]): Promise<Sshd> {
     `Host behind-jump\n ProxyJump server
     Host changed-key\n HostKeyAlias changed
     Host unknown-key\n HostKeyAlias unknown
-    Host down\n Port ${await freePort()}
+    Host down\n Port ${closedPort}
     Host denied\n IdentityFile ${at('other')}
     Host no-forwarding\n IdentityFile ${at('restricted')}
     Host locked\n IdentityFile ${at('locked')}

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
 import { longer } from '../../../test/support/longer.ts';
-import { freePorts } from '../../../test/support/proxy.ts';
+import { freePorts } from '../../../test/support/ports.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { waitFor } from '../../../test/support/wait.ts';
 import { startRelay } from '../../sandbox/databases/relay.ts';

@@ -3,7 +3,6 @@
  * certificate authority, so that P9 also holds in development. Starts nothing.
  */
 import { existsSync, mkdirSync, readFileSync, renameSync, symlinkSync, writeFileSync } from 'node:fs';
-import { createServer, type Server } from 'node:net';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { type Ca, createCa, crossSignCa, issueCert } from '../../api/ca.ts';
@@ -15,9 +14,10 @@ import { shellWord } from '../../base/shell.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { VersionInfo } from '../../ports/release-info.ts';
-import { dropReservations, reservePort } from '../../supervisor/services/port-reservations.ts';
+import { dropReservations, dropStaleReservations, reservePort } from '../../supervisor/services/port-reservations.ts';
 import { claimsIn } from '../../supervisor/services/ports.ts';
 import { refuseForeignDirectory } from './directory.ts';
+import { reserveFreePorts } from './free-ports.ts';
 import {
   bootstrapOf,
   clientConfigText,
@@ -102,7 +102,8 @@ export async function createDevCluster(deps: CreateDeps, request: CreateRequest)
   mkdirSync(dir, { recursive: true, mode: 0o700 });
   writeFileSync(paths.making, '');
   dropReservations(dir);
-  const ports = await freePorts(portsNeeded(voters, workers), deps.clock, (port) => reservePort(dir, port));
+  await dropStaleReservations(deps.clock);
+  const ports = await reserveFreePorts(dir, portsNeeded(voters, workers), deps.clock);
   const clusterId = `dev-${deps.clock.randomId(4)}`;
   const laidOut = layOut(dir, { clusterId, voters, workers, heartbeatMs, ports });
   const cluster = certificateLifeMs === undefined ? laidOut : { ...laidOut, certificateLifeMs };
@@ -133,48 +134,12 @@ function writeWrapper(file: string, execPath: string, bundle: string, config: st
   writeFileSync(file, wrapperText(execPath, bundle, config), { mode: 0o755 });
 }
 
-/** Below Linux's ephemeral range (from 32768), so that no outgoing connection takes a chosen port. */
-const firstPort = 20_000;
-const portLimit = 32_000;
-
-/** Finds `count` distinct free ports, keeping each bound until all are found. Throws ClusterError 'unavailable'. */
-export async function freePorts(
-  count: number,
-  clock: Clock,
-  mayUse: (port: number) => boolean = () => true,
-): Promise<number[]> {
-  const held = new Map<number, Server>();
-  try {
-    for (let tries = 0; held.size < count; tries++) {
-      if (tries > 50 * count) {
-        throw new ClusterError('unavailable', `cannot find ${count} free ports on 127.0.0.1`, {
-          seen: `found ${held.size} between ${firstPort} and ${portLimit - 1}`,
-        });
-      }
-      const port = firstPort + (Number.parseInt(clock.randomId(4), 16) % (portLimit - firstPort));
-      const server = held.has(port) || !mayUse(port) ? null : await bind(port);
-      if (server) held.set(port, server);
-    }
-    return [...held.keys()];
-  } finally {
-    await Promise.all([...held.values()].map((server) => new Promise((done) => server.close(done))));
-  }
-}
-
 /** Reserves the ports that a cluster has already. It may have moved, or come from a release without reservations. */
-export function renewReservations({ nodes }: DevCluster, dir: string): void {
+export async function renewReservations({ nodes }: DevCluster, dir: string, clock: Clock): Promise<void> {
   const addresses = nodes.flatMap(({ address, etcd }) => (etcd ? [address, etcd.client, etcd.peer] : address));
-  dropReservations();
+  await dropStaleReservations(clock);
   for (const port of [...addresses.map((one) => one.split(':').at(-1)), ...namesIn(claimsIn(dir))])
     reservePort(dir, Number(port));
-}
-
-function bind(port: number): Promise<Server | null> {
-  return new Promise((done) => {
-    const server = createServer();
-    server.once('error', () => done(null));
-    server.listen({ host: '127.0.0.1', port, exclusive: true }, () => done(server));
-  });
 }
 
 /** Longer than any development cluster lives. */

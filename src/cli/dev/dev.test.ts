@@ -24,8 +24,9 @@ import { loadClientConfig } from '../../config/client.ts';
 import { loadNodeConfig } from '../../config/node.ts';
 import { assignPort } from '../../supervisor/services/ports.ts';
 import { fakeClock, fakeSession, fakeStatus, fakeWorld, newVersion, run } from '../testing/fakes.ts';
-import { type CreateRequest, createDevCluster, freePorts, readDevCluster, renewReservations } from './create.ts';
+import { type CreateRequest, createDevCluster, readDevCluster, renewReservations } from './create.ts';
 import { claimDirectory, removeCluster } from './directory.ts';
+import { reserveFreePorts } from './free-ports.ts';
 import { bootstrapOf, layOut, nodeConfigText, portsNeeded, wrapperText } from './layout.ts';
 import { followLogs, logTails } from './logs.ts';
 import { canonical, processesOf } from './processes.ts';
@@ -108,7 +109,7 @@ describe('the layout of a local cluster', () => {
 
 describe('the ports of a local cluster', () => {
   it('are free, distinct, and outside the ephemeral range', async () => {
-    const ports = await freePorts(12, systemClock);
+    const ports = await reserveFreePorts(temp(), 12, systemClock);
     expect(new Set(ports).size).toBe(12);
     for (const port of ports) expect(port >= 20_000 && port < 32_000).toBe(true);
     const server = createServer();
@@ -117,12 +118,15 @@ describe('the ports of a local cluster', () => {
   });
 
   it('skip a port that is in use', async () => {
-    const clock = fakeClock();
+    const dir = temp();
+    const ports = await reserveFreePorts(dir, 2, systemClock);
+    const draws = ports.map((port) => (port - 20_000).toString(16));
+    const clock = { ...systemClock, randomId: () => draws.shift() ?? '' };
     const held = createServer();
-    await new Promise<void>((done) => held.listen({ host: '127.0.0.1', port: 20_001, exclusive: true }, done));
-    const [port] = await freePorts(1, clock);
+    await new Promise<void>((done) => held.listen({ host: '127.0.0.1', port: ports[0], exclusive: true }, done));
+    const [port] = await reserveFreePorts(dir, 1, clock);
     await new Promise((done) => held.close(done));
-    expect(port).toBe(20_002);
+    expect(port).toBe(ports[1]);
   });
 });
 
@@ -145,7 +149,7 @@ describe('two local clusters that draw the same random numbers', () => {
     const [from, to] = [temp(), temp()];
     const ports = await portsOf(from, 2000);
     renameSync(from, to);
-    renewReservations(readDevCluster(to) ?? layout(), to);
+    await renewReservations(readDevCluster(to) ?? layout(), to, systemClock);
     expect(new Set([...ports, ...(await portsOf(temp(), 2000))]).size).toBe(12);
   });
 });

@@ -56,7 +56,7 @@ export async function devUp(ctx: Context, request: UpRequest): Promise<DevCluste
       await ctx.stderr.write(`the cluster in ${request.dir} already exists: ignoring ${unused.join(' and ')}\n`);
     }
     await completeCertificates(known, request.dir);
-    renewReservations(known, request.dir);
+    await renewReservations(known, request.dir, ctx.clock);
     return start(ctx, known, request, () => request.dir);
   }
   const undo = claimDirectory(request.dir);

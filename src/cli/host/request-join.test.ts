@@ -3,6 +3,7 @@ import { afterAll, beforeAll, beforeEach, expect, it } from 'vitest';
 import { auditInMemory } from '../../../test/support/audit.ts';
 import { tlsFor } from '../../../test/support/grpc-fixture.ts';
 import { letIssue } from '../../../test/support/issuing.ts';
+import { freePorts } from '../../../test/support/ports.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { waitFor } from '../../../test/support/wait.ts';
 import { systemClock } from '../../adapters/system-clock.ts';
@@ -13,7 +14,6 @@ import { memoryStore } from '../../cluster/testing/memory-store.ts';
 import { runJoinListener } from '../../daemon/admission/listener.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Logger } from '../../ports/logger.ts';
-import { freePorts } from '../dev/create.ts';
 import { addressesOf } from './host-check.ts';
 import { fetchTrust, type JoinOptions, requestJoin } from './request-join.ts';
 
@@ -28,7 +28,7 @@ beforeAll(async () => {
   const { store } = memoryStore();
   const made = await createToken({ store, clock: systemClock }, { role: 'voter', uses: 1, ttlMs: 600_000, by: 'ann' });
   token = tokenText(fingerprint(readTrust(data).root), made);
-  const [port = 0] = await freePorts(1, systemClock);
+  const [port = 0] = await freePorts(1);
   at = `127.0.0.1:${port}`;
   // Like every released voter, this one refuses a new voter without etcd.
   const admit = async (request: JoinRequest): Promise<never> => {

@@ -4,12 +4,12 @@ import { connect as connectTls } from 'node:tls';
 import { afterAll, beforeAll, beforeEach, expect, it } from 'vitest';
 import { auditInMemory } from '../../../test/support/audit.ts';
 import { tlsFor } from '../../../test/support/grpc-fixture.ts';
+import { freePorts } from '../../../test/support/ports.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { waitFor } from '../../../test/support/wait.ts';
 import { systemClock } from '../../adapters/system-clock.ts';
 import type { AuditEvent } from '../../agent/audit/line.ts';
 import { createCa } from '../../api/ca.ts';
-import { freePorts } from '../../cli/dev/create.ts';
 import { createToken } from '../../cluster/members/tokens.ts';
 import { memoryStore } from '../../cluster/testing/memory-store.ts';
 import { ClusterError } from '../../errors.ts';
@@ -26,7 +26,7 @@ const audited: AuditEvent[] = [];
 beforeAll(async () => {
   const { store } = memoryStore();
   await createToken({ store, clock: systemClock }, { role: 'worker', uses: 1, ttlMs: 600_000, by: 'ann' });
-  [port = 0] = await freePorts(1, systemClock);
+  [port = 0] = await freePorts(1);
   const tls = await tlsFor(await createCa('c1'), 'node', 'n1');
   const admit = async (): Promise<never> => {
     admitted += 1;

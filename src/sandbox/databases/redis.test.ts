@@ -3,7 +3,7 @@ import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, it, onTestFinished } from 'vitest';
-import { freePorts } from '../../../test/support/proxy.ts';
+import { freePorts } from '../../../test/support/ports.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { createDatabaseProbe } from '../../agent/services/database-probe.ts';
 import { newPassword } from '../../services/database-access.ts';

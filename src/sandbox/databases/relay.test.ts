@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { connect, createServer, type Socket } from 'node:net';
 import { buffer } from 'node:stream/consumers';
 import { expect, it, onTestFinished } from 'vitest';
-import { freePorts } from '../../../test/support/proxy.ts';
+import { freePorts } from '../../../test/support/ports.ts';
 import { startRelay } from './relay.ts';
 
 const bytes = randomBytes(8 << 20);

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, it, onTestFinished } from 'vitest';
 import { longer } from '../../../test/support/longer.ts';
-import { freePorts } from '../../../test/support/proxy.ts';
+import { freePorts } from '../../../test/support/ports.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { newPassword } from '../../services/database-access.ts';
 import { databaseUrl, postgresRoot, socketDirectory } from '../../services/postgres.ts';

@@ -20,6 +20,8 @@ export function supervisorPaths(nodeBase: string) {
     keyFile: join(nodeBase, 'service-key', 'host.key'),
     /** It identifies HAProxy's processes. */
     proxyMark: join(run, 'proxy'),
+    /** The supervisor holds it from before HAProxy starts until it has ended. */
+    proxyLock: join(run, 'proxy.lock'),
     assetsMark: join(run, 'assets'),
   };
 }

@@ -20,8 +20,7 @@ import { reservePort } from './port-reservations.ts';
  */
 export function assignPort(nodeBase: string, name: string, clock: Clock): number {
   const [dir, owner] = claimOf(nodeBase, name);
-  const isOwn = (port: number): boolean => !isInLocalCluster(nodeBase) || reservePort(dirname(nodeBase), port);
-  return claimPort(dir, owner, clock, undefined, isOwn);
+  return claimPort(dir, owner, clock, undefined, (port) => reservePort(dirname(dir), port));
 }
 
 const isInLocalCluster = (nodeBase: string): boolean => existsSync(join(dirname(nodeBase), 'dev.json'));

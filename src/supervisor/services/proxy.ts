@@ -2,6 +2,7 @@
 import { closeSync, existsSync, rmSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { orElse, quietly } from '../../base/files.ts';
+import { lockHolder, tryLock } from '../../base/lock.ts';
 import { whenAborted } from '../../base/signals.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { openLogPipe } from '../../guard/proxy/access-log.ts';
@@ -51,14 +52,21 @@ function findHaproxy(): string | undefined {
 }
 
 /** Why the node cannot run its proxy. Throws errno errors. */
-export function findProxyProblem(base: string, program = findHaproxy): HostFacts['proxyProblem'] {
+export function findProxyProblem(
+  base: string,
+  program = findHaproxy,
+  sockets = listeningSockets,
+): HostFacts['proxyProblem'] {
   const settings = proxyAddresses(base);
   if (settings === null) return noPorts;
   if (program() === undefined) return notInstalled;
-  if (isProxyNeeded(proxyPaths(base))) return undefined;
   const own = [settings.http, settings.https, settings.peer];
-  const taken = listeningSockets().find(({ port }) => own.includes(`127.0.0.1:${port}`));
-  return taken && { seen: `another program listens on port ${taken.port}`, next: 'stop it (`ss -ltnp` names it)' };
+  const taken = sockets().find(({ port }) => own.includes(`127.0.0.1:${port}`));
+  // The node's own HAProxy may start or end during this probe, and outlives its last site. So a socket is that of
+  // another program only if it listens both before and after a moment without a proxy.
+  if (!taken || isProxyNeeded(proxyPaths(base)) || lockHolder(supervisorPaths(base).proxyLock)) return undefined;
+  if (!sockets().some(({ inode }) => inode === taken.inode)) return undefined;
+  return { seen: `another program listens on port ${taken.port}`, next: 'stop it (`ss -ltnp` names it)' };
 }
 
 /** No instance runs yet, so it deletes the routes that an earlier supervisor has left. */
@@ -102,6 +110,8 @@ export function createSupervisedProxy({ base, clock, logger, env }: ProxyDeps): 
   };
 
   const keepRunning = async (signal: AbortSignal, onStart: () => void): Promise<void> => {
+    // The proxy must also start on a full disk.
+    const lock = orElse(() => tryLock(supervisorPaths(base).proxyLock, 'run the proxy'), null);
     for (let pauseMs = backoff.minMs; !signal.aborted; pauseMs = Math.min(2 * pauseMs, backoff.maxMs)) {
       const sinceMs = clock.nowMs();
       const why = await runOnce(signal, onStart).catch((thrown: unknown) => {
@@ -116,6 +126,7 @@ export function createSupervisedProxy({ base, clock, logger, env }: ProxyDeps): 
       if (clock.nowMs() - sinceMs >= backoff.maxMs) pauseMs = backoff.minMs;
       await clock.sleep(pauseMs, signal);
     }
+    if (lock?.held) lock.release();
     onStart();
   };
 

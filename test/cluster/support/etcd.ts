@@ -4,11 +4,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { connectEndpoint, type EtcdTls } from '../../../src/adapters/etcd/connect.ts';
 import { systemClock } from '../../../src/adapters/system-clock.ts';
-import { freePorts } from '../../../src/cli/dev/create.ts';
 import { etcdArgv } from '../../../src/daemon/etcd/argv.ts';
 import { createEtcdMember, type EtcdMember } from '../../../src/daemon/etcd/member.ts';
 import type { Logger } from '../../../src/ports/logger.ts';
 import { patience } from '../../support/patience.ts';
+import { freePorts } from '../../support/ports.ts';
 import { removeDir } from '../../support/temp.ts';
 import { type TestTls, writeTestTls } from './test-ca.ts';
 
@@ -49,7 +49,7 @@ export async function startTestEtcd(count: number, flags: string[] = []): Promis
   const dir = mkdtempSync(join(tmpdir(), 'claudecluster-etcd-'));
   const tlsFiles = writeTestTls(join(dir, 'tls'));
   const tls = { ca: readFileSync(tlsFiles.ca), cert: readFileSync(tlsFiles.cert), key: readFileSync(tlsFiles.key) };
-  const ports = await freePorts(count * 2, systemClock);
+  const ports = await freePorts(count * 2);
   const clusterId = `test-${systemClock.randomId(4)}`;
   const plan = Array.from({ length: count }, (_, index) => ({
     name: `n${index + 1}`,

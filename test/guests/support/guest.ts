@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { freePorts } from '../../support/proxy.ts';
+import { freePorts } from '../../support/ports.ts';
 import { waitFor } from '../../support/wait.ts';
 import { guestImage } from './image.ts';
 import { type Architecture, startQemu } from './qemu.ts';
