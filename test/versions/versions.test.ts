@@ -22,23 +22,18 @@ for (const release of chosenReleases()) {
     /** Declares a case that short runs, such as CI, skip. */
     const longer: VersionTest = isShortRun ? (title) => void it.skip(title) : version;
 
-    const newestInShortRun = it.skipIf(isShortRun && release.name !== chosenReleases().at(-1)?.name);
+    it('the old release starts with the files that dev up of this build writes, and rejects a CI file if it has no services', async () => {
+      const { dir, version: old } = await buildOf(release);
+      const made = await startDevCluster({ nodes: 1, release: dir });
+      try {
+        expect((await made.status()).nodes).toMatchObject([{ healthy: true, release: { buildHash: old.buildHash } }]);
+        if (release.hasServices !== true) await expectAppDeployerRejected(made);
+      } finally {
+        await made.stop();
+      }
+    });
 
-    newestInShortRun(
-      'the old release starts with the files that dev up of this build writes, and rejects a CI file if it has no services',
-      async () => {
-        const { dir, version: old } = await buildOf(release);
-        const made = await startDevCluster({ nodes: 1, release: dir });
-        try {
-          expect((await made.status()).nodes).toMatchObject([{ healthy: true, release: { buildHash: old.buildHash } }]);
-          if (release.hasServices !== true) await expectAppDeployerRejected(made);
-        } finally {
-          await made.stop();
-        }
-      },
-    );
-
-    longer('a crashing build rolls back on a node of each version in a mixed cluster', 'old', async (c) => {
+    version('a crashing build rolls back on a node of each version in a mixed cluster', 'old', async (c) => {
       const mixed = await c.update('old', await c.build(), ['--only', c.follower]);
       await mixed.ends('committed');
       for (const nodeId of [c.follower, c.other]) {

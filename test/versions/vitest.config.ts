@@ -5,10 +5,11 @@ import { patience } from '../support/patience.ts';
  * Runs this build and earlier releases in one cluster, with real processes. Each release has one cluster, and its cases
  * run in sequence. There are no retries, because a single failure may be a real defect.
  */
-export default defineConfig({
+export default defineConfig(({ mode }) => ({
   test: {
     name: 'versions',
-    include: ['test/versions/**/*.test.ts'],
+    // The other files are about older releases than the last.
+    include: [mode === 'ci' ? 'test/versions/{versions,stored}.test.ts' : 'test/versions/**/*.test.ts'],
     globalSetup: ['test/versions/support/build-all.ts'],
     fileParallelism: false,
     testTimeout: 300_000 * patience,
@@ -16,4 +17,4 @@ export default defineConfig({
     retry: 0,
     reporters: ['verbose'],
   },
-});
+}));

@@ -1,7 +1,7 @@
 /**
  * An earlier release, built from its own commit with its own tools and dependencies, and kept in `.cache/versions`. The
  * source is a clone that shares this one's objects, so that the stamp names the commit; the dependencies are installed
- * once for each lock file that differs from this clone's.
+ * once for each lock file whose packages differ from this clone's.
  */
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
@@ -80,10 +80,16 @@ async function make(
   }
 }
 
+/** The entry '' is the project itself, whose version changes with each release. */
+function dependenciesOf(dir: string): string {
+  const { packages } = JSON.parse(readFileSync(join(dir, 'package-lock.json'), 'utf8'));
+  return JSON.stringify({ ...packages, '': undefined });
+}
+
 /** The node_modules that the source's own lock file asks for. */
 async function modulesFor(source: string): Promise<string> {
   const lock = readFileSync(join(source, 'package-lock.json'));
-  if (lock.equals(readFileSync(join(repoRoot, 'package-lock.json')))) return join(repoRoot, 'node_modules');
+  if (dependenciesOf(source) === dependenciesOf(repoRoot)) return join(repoRoot, 'node_modules');
   const dir = join(cache, 'modules', createHash('sha256').update(lock).digest('hex').slice(0, 16));
   const modules = join(dir, 'node_modules');
   // npm writes it last: a half-made directory has none.

@@ -1,4 +1,4 @@
-/** Selects the releases to test: all of `releases.json`, or some by name. CI takes the oldest and the newest. */
+/** Selects the releases to test: all of `releases.json`, or some by name. CI takes only the last. */
 import { readFileSync } from 'node:fs';
 import { z } from 'zod';
 import type { Release } from './build.ts';
@@ -19,6 +19,14 @@ export function allReleases(): Release[] {
   return schema.parse(JSON.parse(readFileSync(new URL('../releases.json', import.meta.url), 'utf8'))) as Release[];
 }
 
+export const lastRelease = (): Release => allReleases().at(-1) as Release;
+
+/** This release and all later ones. */
+export function releasesFrom(name: string): Release[] {
+  const { commit } = releaseNamed(name);
+  return allReleases().slice(allReleases().findIndex((one) => one.commit === commit));
+}
+
 export function releaseNamed(name: string): Release {
   return chosenReleases({ VERSIONS: name })[0] as Release;
 }
@@ -32,5 +40,5 @@ export function chosenReleases(env: NodeJS.ProcessEnv = process.env): Release[] 
     throw new Error(`VERSIONS: no release ${unknown.join(', ')}; there are ${all.map(({ name }) => name).join(', ')}`);
   }
   if (names.length > 0) return all.filter(({ name }) => names.includes(name));
-  return env.MODE === 'ci' ? all.filter((_, index) => index === 0 || index === all.length - 1) : all;
+  return env.MODE === 'ci' ? [lastRelease()] : all;
 }
