@@ -37,19 +37,20 @@ const staticChecks = [
 /** @type {Part} */
 const simTests = { name: 'sim/tests', argv: ['npx', 'vitest', 'run', '--project', 'sim'], cases: 'all' };
 
+/** @type {{ name: string, commit: string }[]} Oldest first. */
+const releases = JSON.parse(readFileSync(join(root, 'test/versions/releases.json'), 'utf8'));
+export const lastRelease = releases.reduce((_, later) => later);
+
 /** The number of seeds in CI and in the proof. Those called "twice" compare the traces of two runs. */
 const simulations = [
   { name: 'services', flags: ['--services'], inCi: 500, fresh: 5000 },
   { name: 'updates', flags: [], inCi: 300, fresh: 5000 },
-  { name: 'mixed', flags: ['--mixed'], inCi: 200, fresh: 2500 },
+  { name: 'mixed', flags: ['--mixed'], ciFlags: ['--before', lastRelease.name], inCi: 200, fresh: 2500 },
   { name: 'reboots', flags: ['--reboots'], inCi: 40, fresh: 1500 },
   { name: 'services-twice', flags: ['--services', '--times', '2'], inCi: 0, fresh: 200 },
   { name: 'updates-twice', flags: ['--times', '2'], inCi: 0, fresh: 500 },
   { name: 'mixed-twice', flags: ['--mixed', '--times', '2'], inCi: 0, fresh: 200 },
 ];
-
-/** @type {{ name: string, commit: string }[]} Oldest first. */
-export const releases = JSON.parse(readFileSync(join(root, 'test/versions/releases.json'), 'utf8'));
 
 /** @type {(name: string) => Part} */
 const shortList = (name) => ({ name, argv: npm(`test:${name}`, '--mode', 'ci'), cases: 'some' });
@@ -88,7 +89,10 @@ export const ciPlan = {
     ...staticChecks,
     ...simulations
       .filter(({ inCi }) => inCi > 0)
-      .map(({ name, flags, inCi }) => ({ name: `sim/${name}`, argv: npm('sim', ...flags, '--seeds', String(inCi)) })),
+      .map(({ name, flags, ciFlags = [], inCi }) => ({
+        name: `sim/${name}`,
+        argv: npm('sim', ...flags, ...ciFlags, '--seeds', String(inCi)),
+      })),
   ],
 };
 

@@ -7,7 +7,7 @@ import { parseArgs } from 'node:util';
 import { isMain, messageOf } from '../script-support.js';
 import { commitsSince, filesChangedSince, shipsTheSame, treeOf } from './changes.js';
 import { whyNeeded } from './needed.js';
-import { releaseParts, releases, setupPart } from './parts.js';
+import { lastRelease, releaseParts, setupPart } from './parts.js';
 import { duration, interruption, root, runPart, select, table, whatFailed } from './run-part.js';
 
 /** @typedef {import('./run-part.js').Part} Part */
@@ -238,7 +238,7 @@ if (isMain(import.meta.url)) {
     parts: releaseParts(),
     repo: root,
     version: JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')).version,
-    lastRelease: releases.at(-1)?.commit ?? '',
+    lastRelease: lastRelease.commit,
     dir: join(process.env.XDG_STATE_HOME || join(homedir(), '.local/state'), 'claudecluster-release-proof'),
     signal: interruption(),
     print: console.log,
