@@ -204,6 +204,8 @@ export class SimClusterChecker implements ClusterChecker {
         world.exempt('progress', 'the last host has lost its label');
       else if (failure?.excused && this.beforeOutage.has(id))
         world.exempt('progress', 'the other members have failed during a trial');
+      else if (failure?.kind === 'quorum' && world.host(failure.nodeId).instance(service).app?.flaw === 'no status')
+        world.exempt('progress', 'a running member without a status must not stop');
       else if (this.mistaken.get(target.buildHash) === undeclaredQuorum) world.exempt('progress', undeclaredQuorum);
       else world.violateIfCalm({ service, id }, 'progress', `${id} ends ${outcome} without a fault: ${failure?.seen}`);
     }

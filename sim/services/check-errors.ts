@@ -257,7 +257,7 @@ export class SimErrorChecker implements ErrorChecker {
   }
 
   /** Other faults may take the evidence away, and so may a later deployment. */
-  private expectUnblocking({ service, id }: UpdateRecord, release: Release): void {
+  private expectUnblocking({ service, id, tasks }: UpdateRecord, release: Release): void {
     const { world } = this;
     const sinceMs = this.downSinceMs.get(service);
     const deployments = world.checker.requests.size;
@@ -265,7 +265,12 @@ export class SimErrorChecker implements ErrorChecker {
     world.finishAfter(evidenceMs, () => {
       if (world.checker.requests.size !== deployments || this.downSinceMs.get(service) !== sinceMs) return;
       world.count('dependency down for both');
-      this.mustBeUnblocked.set(release, world.impact.whyFaulty(service, id, 'dependency down'));
+      const judges = tasks
+        .filter(({ failure }) => failure?.errors)
+        .map(({ nodeId }) => world.host(nodeId).instance(service));
+      const hasNoWitness = judges.length > 0 && judges.every((one) => one.app?.flaw && one.illness() !== '');
+      const exemption = hasNoWitness && 'the previous release is down on the hosts that rolled back';
+      this.mustBeUnblocked.set(release, world.impact.whyFaulty(service, id, 'dependency down') || exemption);
     });
   }
 
