@@ -95,7 +95,8 @@ async function setUpAdmin(): Promise<void> {
   await type(`cd ../admin; claudecluster setup --yes; printf ${login} | claudecluster secrets set admin LOGIN --yes`);
   await type(`claudecluster deploy ../admin --yes; claudecluster run admin -- sh -c '${redis} SET kept rose'`);
   await type('claudecluster nodes reboot --if-needed --at "0 4 29 2 *" --accept-downtime --yes');
-  await eventually(() => visitAdmin('/', '--user', login)).toBe(`admin ${admin.version}`);
+  const admits = async (): Promise<boolean> => (await visitAdmin('/', '--user', login)) === `admin ${admin.version}`;
+  await waitFor('admin to accept the password', admits, { timeoutMs: 120_000, everyMs: 2_000 });
   storedByOlder = await readStored();
   expect(storedByOlder).toMatchObject({
     pages: [expect.stringMatching(/^HTTP\S+ 401/), `admin ${admin.version}`, 'tulip'],
