@@ -72,7 +72,17 @@ export const features = {
   },
   package: {
     files: ['packaging/', 'scripts/', 'package-lock.json'],
-    parts: ['cluster/build', '/install', 'npm-install', 'needrestart', 'upgrade', 'last-release', 'journey', 'arm64'],
+    parts: [
+      'cluster/build',
+      'hosts/install',
+      'npm-install',
+      'needrestart',
+      'services-upgrade',
+      'hosts/upgrade',
+      'last-release',
+      'journey',
+      'arm64',
+    ],
   },
   setup: {
     files: ['/setup/', 'commands/setup', 'ssh', 'debian-packages'],
