@@ -15,6 +15,8 @@ as_user() { "$@"; }
 if [ "$(id -u)" -eq 0 ]; then
   chown -R 65534:65534 "$scratch"
   as_user() { setpriv --reuid 65534 --regid 65534 --clear-groups env "HOME=$scratch/home" "$@"; }
+  # With a directory of root in PATH, a shell reports "Permission denied" for a program that is missing.
+  PATH=$(as_user sh -fc 'IFS=:; for dir in $PATH; do [ ! -x "$dir" ] || echo "$dir"; done' | paste -s -d :)
 fi
 if ! as_user node --version; then
   echo 'An ordinary user cannot start Node.js here. Install it for all users, or pass --without test,demo.'
