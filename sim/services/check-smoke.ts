@@ -8,7 +8,7 @@ import type { UpdateRecord } from '../../src/cluster/update/record.ts';
 import { describeFailingPages } from '../../src/deploy/model/pages.ts';
 import type { Upstream } from '../../src/services/service-host.ts';
 import { isInReach } from './check-overlap.ts';
-import type { App, Instance, SmokeChecker, World } from './types.ts';
+import type { App, Host, Instance, SmokeChecker, World } from './types.ts';
 
 /** Some of the releases that fail all requests. The others are left to the verdict on errors. */
 const failsPage = ({ host }: Instance, { release: { failing, onlyOn, spec } }: App): boolean =>
@@ -24,8 +24,8 @@ export class SimSmokeChecker implements SmokeChecker {
   /** The deployment in which the committed release last answered on each host. */
   private readonly answeredIn = new Map<Instance, string | undefined>();
   private readonly failed = new Set<string>();
-  /** The deployments whose release has failed because of its migration, on a host that answered before it. */
-  private readonly broken = new Set<string>();
+  /** By deployment: each request that its release failed because of its migration, on a host that answered before it. */
+  private readonly broken = new Map<string, { host: Host; bootId: string }[]>();
   private readonly world: World;
 
   constructor(world: World) {
@@ -33,7 +33,7 @@ export class SimSmokeChecker implements SmokeChecker {
   }
 
   answer(instance: Instance, unit: Upstream): PageResponse {
-    const { world, web, service, name, checker } = instance;
+    const { world, web, service, name, checker, host } = instance;
     const app = web.apps.get(unit);
     const { id } = world.checker.running.get(service) ?? {};
     const { action, options } = world.checker.requestOf(id ?? '') ?? {};
@@ -46,7 +46,11 @@ export class SimSmokeChecker implements SmokeChecker {
     const migration = world.jobs.runs.find(({ updateId, kind }) => updateId === id && kind === 'releaseCommand');
     if (migration?.result === 'succeeded' && isHarmful(world, migration.release)) {
       this.failed.add(migration.release);
-      if (isNew && this.answeredIn.get(instance) === id) this.broken.add(migration.updateId);
+      if (isNew && this.answeredIn.get(instance) === id)
+        this.broken.set(migration.updateId, [
+          ...(this.broken.get(migration.updateId) ?? []),
+          { host, bootId: host.bootId },
+        ]);
       world.reach('page broken', instance);
       return { status: 500, end: 'whole' };
     }
@@ -81,7 +85,10 @@ export class SimSmokeChecker implements SmokeChecker {
       violate('commits or blocks a release whose migration broke both releases');
     if (operatorMust?.includes('failing since the migration')) return;
     if (describeFailingPages(record) === null) return void violate('does not report the page that its migration broke');
-    if (!this.broken.has(id)) return;
+    const [first, second] = this.broken.get(id) ?? [];
+    if (first === undefined) return;
+    if (second === undefined && first.bootId !== first.host.bootId)
+      return void world.exempt('smoke', 'only a warning after a reboot at the first failed request');
     const isDown = world.instancesOf(service).every((one) => one.illness() !== '' || !isInReach(one));
     violate(
       'does not blame the migration that broke both releases',
