@@ -19,6 +19,7 @@ export const isOverlapping = (release: Release | undefined): boolean =>
 /** What has happened in the running deployment of a service. */
 interface Progress {
   id: string;
+  beganAtMs: number;
   /** It is a rollback in which all hosts switch together. */
   isUrgent: boolean;
   /** The hosts that this or another change has held since its start. */
@@ -61,7 +62,16 @@ export class SimOverlapChecker implements OverlapChecker {
     const sets = { asked: new Set<Instance>(), proven: new Set<Instance>(), switched: new Set<Instance>() };
     const isUrgent = deployment?.action === 'rollback' && this.isPlainReturn(service, target.buildHash);
     if (isUrgent) world.count('urgent rollback');
-    this.running.set(service, { id, isUrgent, held: new Set(), steady, old, ...sets, committed: new Set() });
+    this.running.set(service, {
+      id,
+      beganAtMs: this.nowMs,
+      isUrgent,
+      held: new Set(),
+      steady,
+      old,
+      ...sets,
+      committed: new Set(),
+    });
   }
 
   ends({ service }: UpdateRecord): void {
@@ -147,11 +157,13 @@ export class SimOverlapChecker implements OverlapChecker {
       const hasSuccessor = world.checker.running.has(instance.service) || ended.at(-1)?.id !== updateId;
       if (ended.some(({ id }) => id === updateId) && hasSuccessor) return;
       world.count('traffic moved back');
+      const followsStop = ended.findLast(({ id }) => id !== updateId)?.deployment?.action === 'stop';
+      const wasStopping = followsStop && (this.routedAtMs.get(old) ?? 0) < progress.beganAtMs;
       if (instance.web.apps.get(old.unit) !== old || instance.proxy.route?.serves !== old.unit)
         world.violate(
           'old process',
           `${instance.name} has not moved the traffic back to the old process`,
-          world.impact.whyAffected(instance),
+          wasStopping ? 'an earlier `stop` is ending the old process' : world.impact.whyAffected(instance),
         );
     });
   }

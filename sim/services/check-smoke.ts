@@ -85,8 +85,12 @@ export class SimSmokeChecker implements SmokeChecker {
       violate('commits or blocks a release whose migration broke both releases');
     if (operatorMust?.includes('failing since the migration')) return;
     if (describeFailingPages(record) === null) return void violate('does not report the page that its migration broke');
-    const [first, second] = this.broken.get(id) ?? [];
+    const requests = this.broken.get(id) ?? [];
+    const [first, second] = requests;
     if (first === undefined) return;
+    const failedHosts = record.tasks.filter(({ failure }) => failure !== null).map(({ nodeId }) => world.host(nodeId));
+    if (failedHosts.length > 0 && !requests.some(({ host }) => failedHosts.includes(host)))
+      return void world.exempt('smoke', 'only a warning if another host ends the deployment during the smoke test');
     if (second === undefined && first.bootId !== first.host.bootId)
       return void world.exempt('smoke', 'only a warning after a reboot at the first failed request');
     const isDown = world.instancesOf(service).every((one) => one.illness() !== '' || !isInReach(one));
