@@ -17,20 +17,12 @@ import {
 } from '../../services/postgres.ts';
 import { type DatabaseServer, type ServerOptions, type Started, startProgram } from '../databases/program.ts';
 import type { TcpEndpoint } from '../databases/relay.ts';
+import { initialSettings, writeDefaults } from './defaults.ts';
 import { loginOptions, loginStatement, prepareLogin, randomLoopback } from './login.ts';
 import { type Programs, programsFor } from './programs.ts';
 
 export type Server = Programs & DatabaseServer<TcpEndpoint>;
 
-/** For a small server that the application shares. ALTER SYSTEM overrides them. */
-const defaults = `
-shared_buffers = 64MB
-min_wal_size = 32MB
-max_wal_size = 256MB
-jit = off
-log_checkpoints = off
-timezone = 'UTC'
-`;
 const defaultPort = 5432;
 const socketName = (port: number): string => `.s.PGSQL.${port}`;
 /** PostgreSQL refuses root. In a user namespace, root has another id and keeps its files. */
@@ -64,7 +56,7 @@ async function create(root: string, { bin }: Programs, options: ServerOptions): 
     '--no-sync',
     ...format,
   ]);
-  appendFileSync(join(partial, 'postgresql.conf'), defaults);
+  appendFileSync(join(partial, 'postgresql.conf'), initialSettings);
   const sql = `CREATE ROLE ${applicationName} LOGIN\nCREATE DATABASE ${applicationName} OWNER ${applicationName}\n`;
   await run('postgres', ['--single', '-D', partial, '-F', '-c', 'exit_on_error=on', 'postgres'], sql);
   if (options.settings?.fsync !== 'off') await run('initdb', ['-D', partial, '--sync-only']);
@@ -120,6 +112,11 @@ export async function startServer(state: string, options: ServerOptions = {}): P
   const { access, signal } = options;
   const [root, programs] = [postgresRoot(state), programsFor(state)];
   if (!hasDatabase(state)) await create(root, programs, options);
+  try {
+    writeDefaults(root, programs);
+  } catch (thrown) {
+    options.onLines?.([`the database starts with its former defaults: ${String(thrown)}`]);
+  }
   const tcp = access && { host: randomLoopback(), port: access.port };
   // As arguments, these take precedence over every file.
   const settings = Object.entries({ ...options.settings, ...(await prepareReach(state, tcp, options)) });
