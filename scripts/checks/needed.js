@@ -179,6 +179,8 @@ export const features = {
       'plan-errors',
       'services/errors',
       'failing-requests',
+      'hanging-pages',
+      'logged-pages',
       'hangs',
       '/count',
     ],

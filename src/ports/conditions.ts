@@ -50,7 +50,7 @@ export const describeCondition = ({ service, summary, detail }: Condition): stri
  */
 export interface InstanceFindings {
   /** Requests keep failing. */
-  errors?: Tally;
+  errors?: FailedRequests;
   /** Why its database does not accept connections. */
   databaseDown?: string;
   redisDown?: string;
@@ -70,4 +70,9 @@ export interface LowDisk {
   total: number;
   /** It is at or below the reserve, so deployments are refused. */
   critical: boolean;
+}
+
+export interface FailedRequests extends Tally {
+  /** Part of `failures`: a page that used to be quick hung until its visitor gave up. Absent if none did. */
+  hung?: number;
 }

@@ -204,6 +204,11 @@ export interface RequestEntry {
   /** Of the response, with its headers. */
   bytes: number;
   durationMs: number;
+  /**
+   * 'upload': its body is large, incomplete or of unknown length. 'navigation': a browser loads a page. 'stream': it asks
+   * for server-sent events. An older proxy does not log it.
+   */
+  kind?: 'upload' | 'navigation' | 'stream' | 'other' | undefined;
 }
 
 /** The daemon's access to the proxy of its host. */

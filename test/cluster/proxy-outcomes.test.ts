@@ -8,7 +8,7 @@ import type { Outcomes } from '../../src/ports/traffic.ts';
 import { noRequests } from '../../src/services/errors.ts';
 import { longer } from '../support/longer.ts';
 import { slotRoute } from '../support/proxy.ts';
-import { eventually, openWebSocket, shop, startShop } from './support/proxies.ts';
+import { eventually, follow, openWebSocket, shop, startShop } from './support/proxies.ts';
 
 async function setUp(method = 'GET') {
   const { proxy, first, service, ports } = await startShop();
@@ -52,6 +52,36 @@ describe.each(['GET', 'POST'])("in the proxy's counters of %s requests", (method
     first.held[1]?.destroy();
     await expectCounts({ requests: 2, cut: 1 });
   });
+});
+
+it('the access log tells abandoned pages and forms from uploads and streams', async () => {
+  const { proxy, first } = await setUp();
+  const entries = follow(proxy);
+  let arrived = 0;
+  first.server.removeAllListeners('request').on('request', (request) => {
+    request.on('error', () => {}).on('data', (chunk: Buffer) => (arrived += chunk.length));
+    arrived += 1;
+  });
+  const cases: [kind: string, headers: Record<string, string>, sentBytes: number][] = [
+    ['other', {}, 0],
+    ['navigation', { accept: 'text/html,application/xhtml+xml,*/*;q=0.8' }, 0],
+    ['stream', { accept: 'text/event-stream' }, 0],
+    ['other', { 'content-length': '20' }, 20],
+    ['other', { 'content-length': '60000' }, 60_000],
+    ['upload', { 'content-length': '20' }, 19],
+    ['upload', { 'content-length': '100000' }, 100_000],
+    ['upload', { 'transfer-encoding': 'chunked' }, 20],
+  ];
+  for (const [at, [kind, headers, sentBytes]] of cases.entries()) {
+    const path = `/case/${at}`;
+    const options = proxy.options(shop, { method: sentBytes > 0 ? 'POST' : 'GET', path, headers });
+    const request = https.request({ ...options, agent: false }).on('error', () => {});
+    arrived = 0;
+    request.write(Buffer.alloc(sentBytes));
+    await eventually(() => arrived).toBe(1 + sentBytes);
+    request.destroy();
+    await eventually(() => entries.filter((entry) => entry.path === path)).toMatchObject([{ path, status: 499, kind }]);
+  }
 });
 
 longer('a slow upload waits until it is complete', async () => {

@@ -129,6 +129,7 @@ describe("the proxy's counters and access log", () => {
       ...{ service: 'shop', upstream: 'web.1', handledBy: 'instance', fromPeer: false, client: '192.0.2.7' },
       ...{ method: 'PUT', host: shop, path: expect.stringMatching(/^\/a%0A\S+$/), query: 'c=%[src]&d', status: 200 },
       ...{ atMs: expect.closeTo(Date.now(), -6), bytes: expect.closeTo(100, -2), durationMs: expect.any(Number) },
+      kind: 'other',
     });
     expect(entries[1]).toMatchObject({ status: 200, query: '' });
   });

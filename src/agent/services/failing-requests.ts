@@ -1,11 +1,15 @@
 /** Decides from the access log whether the requests of a service keep failing (design/traffic.md). It has no effects. */
+import type { FailedRequests } from '../../ports/conditions.ts';
 import type { Tally } from '../../ports/traffic.ts';
 import { shareOf } from '../../services/errors.ts';
 import type { RequestEntry } from '../../services/service-host.ts';
+import type { HangingPages } from './hanging-pages.ts';
+import { pageOf, remember } from './logged-pages.ts';
 
 /** `repairs` are the successes of pages that have failed. A 4xx is neither a success nor a failure. */
 interface Step extends Tally {
   fromMs: number;
+  hung: number;
   successes: number;
   repairs: number;
 }
@@ -18,25 +22,15 @@ const begin = { steps: 5, share: 0.05, spareFailures: 10 };
 const end = { share: 0.025, repairs: 3, successes: 30, most: 100, afterHintMs: 600_000, silenceMs: 86_400_000 };
 /** A visitor asks for a failing page again within this time. A scanner asks once. */
 const repeatMs = 600_000;
-const pagesMax = 500;
 
 const clientGaveUp = 499;
 const unsupportedRequest = [501, 505];
-const noAnswer = [502, 503, 504];
+const noAnswer = [clientGaveUp, 502, 503, 504];
 const scannedFor = /\/\.|%(?:00|2e|c0)|\/(?:wp-|cgi-bin)|\.(?:php|aspx?|jsp|cgi|sql|bak|zip|ini|ya?ml)\b/i;
 /** These often work while the application is broken. */
 const trivialPaths = ['/robots.txt', '/favicon.ico'];
 
-const stepFrom = (fromMs: number): Step => ({ fromMs, requests: 0, failures: 0, successes: 0, repairs: 0 });
-
-/** /orders/17 and /orders/18 are one page. The copy lets go of the batch of the log that the path is a slice of. */
-const pageOf = ({ method, path }: RequestEntry): string =>
-  [method, ...path.slice(0, 80).split('/')].map((part) => (/^[a-z_-]*\d[\w-]*$/i.test(part) ? '#' : part)).join('/');
-
-function remember<T>(pages: Map<string, T>, page: string, value: T): void {
-  pages.set(page, value);
-  if (pages.size > pagesMax) pages.delete(pages.keys().next().value ?? '');
-}
+const stepFrom = (fromMs: number): Step => ({ fromMs, requests: 0, failures: 0, hung: 0, successes: 0, repairs: 0 });
 
 /** Limits the steps of the worst minute, so that the usual few failures around a short burst do not make it last. */
 function sumWithoutBurst(failures: number[]): number {
@@ -46,13 +40,15 @@ function sumWithoutBurst(failures: number[]): number {
 }
 
 /** Returns the shortest run of the latest steps that shows lasting failures. */
-function findLasting(steps: Step[], lastMs: number): Tally | undefined {
+function findLasting(steps: Step[], lastMs: number): FailedRequests | undefined {
   const sum = { requests: 0, failures: 0 };
   const failures: number[] = [];
+  let hung = 0;
   let bad = 0;
   for (const [before, step] of steps.toReversed().entries()) {
     sum.requests += step.requests;
     sum.failures += step.failures;
+    hung += step.hung;
     if (step.failures > 0) failures.push(step.failures);
     if (shareOf(step) < begin.share) continue;
     bad += 1;
@@ -60,7 +56,7 @@ function findLasting(steps: Step[], lastMs: number): Tally | undefined {
     const isSteady = bad > before / (sum.failures > begin.spareFailures * bad ? 1.5 : 3);
     const tooMany = Math.min(sum.requests / 2, begin.spareFailures + begin.share * sum.requests);
     if (bad < begin.steps || !isSteady || lastMs - step.fromMs < lastingMs || sum.failures < tooMany) continue;
-    if (sumWithoutBurst(failures) >= tooMany) return sum;
+    if (sumWithoutBurst(failures) >= tooMany) return hung > 0 ? { ...sum, hung } : sum;
   }
   return undefined;
 }
@@ -68,7 +64,8 @@ function findLasting(steps: Step[], lastMs: number): Tally | undefined {
 /** Times are monotonic. */
 export class FailingRequests {
   /** The requests that began the condition. They stay until it ends, so that traffic causes no write to the store. */
-  found: Tally | undefined;
+  found: FailedRequests | undefined;
+  private readonly hanging: HangingPages;
   private open: Step | undefined;
   private steps: Step[] = [];
   /** While it holds: the requests up to the last step with failures, and those since. */
@@ -78,7 +75,8 @@ export class FailingRequests {
   private readonly worked = new Map<string, true>();
   private readonly failed = new Map<string, { firstMs: number; lastMs: number }>();
 
-  constructor(nowMs: number, found?: Tally) {
+  constructor(hanging: HangingPages, nowMs: number, found?: FailedRequests) {
+    this.hanging = hanging;
     this.found = found;
     this.failing = { requests: 0, failures: 0, ...found };
     this.clean = stepFrom(nowMs);
@@ -86,14 +84,18 @@ export class FailingRequests {
 
   hear(entry: RequestEntry, nowMs: number, healthPath?: string): void {
     const { handledBy, status, path } = entry;
-    if ((handledBy !== 'instance' && handledBy !== 'unavailable') || status === clientGaveUp) return;
+    if (handledBy !== 'instance' && handledBy !== 'unavailable') return;
+    const hasHung = status === clientGaveUp && this.hanging.noteAbandoned(entry);
+    if (status === clientGaveUp && !hasHung) return;
+    const hasFailed = hasHung || status >= 500;
     const page = pageOf(entry);
     const isTrivial = path !== '/' && (path === healthPath || trivialPaths.includes(path));
-    if (status < 500 && isTrivial && !this.failed.has(page)) return;
+    if (!hasFailed && isTrivial && !this.failed.has(page)) return;
     this.advance(nowMs);
     this.open ??= stepFrom(nowMs - (nowMs % stepMs));
     this.open.requests += 1;
-    if (status >= 500) this.open.failures += Number(this.noteFailure(entry, page, nowMs));
+    this.open.hung += Number(hasHung);
+    if (hasFailed) this.open.failures += Number(this.noteFailure(entry, page, nowMs));
     else if (status < 400) {
       this.open.successes += 1;
       // A daemon that has restarted does not know which pages failed.

@@ -15,6 +15,8 @@ vi.mock('./database-probe.ts', () => ({ createDatabaseProbe: () => async () => (
 const [minute, hour, day] = [60, 3_600, 86_400];
 const wordOf = (n: number): string => n.toString(26).replace(/\d/g, (digit) => 'qrstuvwxyz'.charAt(Number(digit)));
 
+const quickRequest = { method: 'GET', path: '/', query: '', handledBy: 'instance', kind: 'other', durationMs: 20 };
+
 /** Times are in seconds. `changes` has each value that a heartbeat would write to the store. */
 function setUp(unexplainedKills?: () => number) {
   const findingsDir = tempDir('findings');
@@ -40,7 +42,11 @@ function setUp(unexplainedKills?: () => number) {
       findings = start();
     },
     ask(status: number, path = '/', handledBy = 'instance', release = instance.installed) {
-      findings.hear({ method: 'GET', path, status, handledBy } as RequestEntry, release);
+      findings.hear({ ...quickRequest, path, status, handledBy } as RequestEntry, release);
+    },
+    wait(seconds: number, status: number, request: Partial<RequestEntry> = {}) {
+      const entry = { ...quickRequest, ...request, status, durationMs: seconds * 1_000 };
+      findings.hear(entry as RequestEntry, instance.installed);
     },
     async pass(seconds: number, act?: (second: number) => unknown, every = 1) {
       for (let second = 0; second < seconds; second += 1, now += 1) {
@@ -126,16 +132,64 @@ describe('requests that keep failing', () => {
   });
 });
 
+describe('pages that hang', () => {
+  it.each<[string, Partial<RequestEntry>, number]>([
+    ['the home page', {}, 0],
+    ['a page in a browser', { path: '/events', kind: 'navigation' }, 1],
+    ['an API', { path: '/graphql', method: 'POST' }, 3],
+    ['a page behind an older proxy', { path: '/cart', kind: undefined }, 3],
+  ])('are found after five visits to a quiet site, until they answer again: %s', async (_, request, answers) => {
+    const { pass, wait, changes, reboot } = setUp();
+    times(answers, () => wait(0.1, 200, request));
+    await pass(day);
+    await pass(25 * minute, () => wait(15, 499, request), 5 * minute);
+    reboot();
+    await pass(hour);
+    expect(changes).toEqual([{ errors: { requests: 5, failures: 5, hung: 5 } }]);
+    await pass(3 * minute, () => wait(0.1, 200, request), minute);
+    expect(changes).toEqual([errors, {}]);
+  });
+
+  it('are found if each visitor opens another page', async () => {
+    const { pass, wait, changes } = setUp();
+    const visit = (second: number) => wait(15, 499, { path: second ? `/${wordOf(second)}` : '/', kind: 'navigation' });
+    await pass(5 * minute, visit, minute);
+    expect(changes).toEqual([errors]);
+  });
+
+  it('are found among pages that work, and after a crawler', async () => {
+    const { pass, ask, wait, changes } = setUp();
+    await pass(hour, (second) => [ask(200, '/pay'), ask(200, `/${wordOf(second)}`)]);
+    await pass(90, (second) =>
+      times(10, (n) => (n ? ask(200, `/${wordOf(10 * second + n)}`) : wait(11, 499, { path: '/pay' }))),
+    );
+    expect(changes).toEqual([errors]);
+  });
+
+  it.each<[string, Partial<RequestEntry>, number[]]>([
+    ['a report that was never quick', { kind: 'navigation' }, [8]],
+    ['a long poll that had news at first', {}, [0]],
+    ['a long poll that has answered late', {}, [0, 0, 0, 25, 0, 0, 0]],
+    ['a long poll by its name', { query: 'EIO=4&transport=polling' }, [0, 0, 0]],
+    ['a possible upload behind an older proxy', { method: 'POST', kind: undefined }, [0, 0, 0]],
+  ])('do not include %s', async (_, request, answers) => {
+    const { pass, wait, changes } = setUp();
+    for (const seconds of answers) wait(seconds, 200, { path: '/inbox', ...request });
+    await pass(hour, () => wait(30, 499, { path: '/inbox', ...request }), 10);
+    expect(changes).toEqual([]);
+  });
+});
+
 it.each([
   [1, 1 / 600],
   [2, 1 / minute],
   [3, 0.2],
   [4, 2],
 ])(
-  'a healthy week with scanners and deployments has no finding: seed %s',
+  'a healthy week with scanners, deployments and waiting clients has no finding: seed %s',
   { timeout: 120_000 },
   async (seed, perSecond) => {
-    const [{ pass, ask, changes, instance, reboot }, random] = [setUp(), createRandom(seed)];
+    const [{ pass, ask, wait, changes, instance, reboot }, random] = [setUp(), createRandom(seed)];
     const visitors = (share: number, handledBy?: string, release?: string) => (): void =>
       times(Math.floor(perSecond + random.next()), () => {
         const status = random.chance(share) ? 500 : random.pick([200, 200, 200, 200, 302, 304, 404, 499]);
@@ -153,7 +207,32 @@ it.each([
         usual();
         ask(random.pick(statuses), random.pick([`/${wordOf(second)}`, '/wp-login.php', '/.git/config']));
       });
+    /** The path answers quickly at first. Then clients use it in another way for ten minutes. */
+    const use = (quick: Partial<RequestEntry>, visit: () => [number, number, Partial<RequestEntry>?]) => () => {
+      times(20, () => wait(0.1, 200, quick));
+      return pass(10 * minute, () => {
+        usual();
+        const [seconds, status, change] = visit();
+        if (random.chance(0.3)) wait(seconds, status, { ...quick, ...change });
+      });
+    };
+    const longPolls = [
+      use({ path: '/inbox' }, () => [random.int(0, 30), random.pick([200, 204, 499])]),
+      use({ path: '/chat' }, () => (random.chance(0.5) ? [0.1, 200] : [30, 499])),
+      use({ path: '/jobs' }, () => [60, 499, { query: 'index=7' }]),
+      use({ path: '/poll' }, () => [30, 499]),
+    ];
+    const streams = [
+      use({ path: '/feed' }, () => [random.int(10, 300), 499, { kind: 'stream' }]),
+      use({ path: '/live' }, () => [random.int(0, hour), random.pick([101, 200])]),
+    ];
+    const slowUploads = use({ path: '/photos', method: 'POST' }, () => [random.int(10, 300), 499, { kind: 'upload' }]);
+    const impatientTyping = use({ path: '/search', query: 'q=a' }, () => [3 * random.next(), 499]);
     const events = [
+      ...longPolls,
+      ...streams,
+      slowUploads,
+      impatientTyping,
       scan([404, 404, 400, 500]),
       scan([500]),
       () => during({ onTrial: true, installed: 'bad' }, random.int(10, 120), visitors(1)),

@@ -9,13 +9,12 @@ import { orElse, quietly } from '../../base/files.ts';
 import { parseOrNull } from '../../base/parse-as.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { InstanceFindings } from '../../ports/conditions.ts';
-import type { Tally } from '../../ports/traffic.ts';
 import { byKind, type Engine, engines } from '../../services/databases.ts';
-import { isTally } from '../../services/errors.ts';
 import { describeOutOfMemory, saysOutOfMemory } from '../../services/out-of-memory.ts';
 import type { RequestEntry, ServiceHost, ServiceProcess } from '../../services/service-host.ts';
 import { createDatabaseProbe, type DatabaseCheck } from './database-probe.ts';
 import { FailingRequests } from './failing-requests.ts';
+import { HangingPages } from './hanging-pages.ts';
 import { type InstanceStatus, never } from './instance-status.ts';
 
 export interface FindingsDeps {
@@ -44,8 +43,9 @@ const checkEveryMs = { well: 30_000, failing: 5_000 };
 /** A database is down after `failures` over `forMs`. Only `passes` in a row reset that, so a crash loop counts too. */
 const down = { failures: 4, forMs: 30_000, passes: 3 };
 
+const count = z.int().nonnegative();
 const savedSchema = z.object({
-  errors: z.custom<Tally>(isTally).optional(),
+  errors: z.object({ requests: count, failures: count, hung: count.exactOptional() }).optional(),
   databaseDown: z.string().optional(),
   redisDown: z.string().optional(),
   kill: z.object({ process: z.string(), why: z.string(), wallMs: z.number() }).optional(),
@@ -57,7 +57,8 @@ export function createFindings({ host, clock, findingsDir }: FindingsDeps, name:
   const file = openFile(findingsDir && join(findingsDir, `${name}.json`));
   const { saved } = file;
   const wallMs = (): number => Date.parse(clock.wallIso());
-  let requests = new FailingRequests(clock.nowMs(), saved.errors);
+  const hanging = new HangingPages();
+  let requests = new FailingRequests(hanging, clock.nowMs(), saved.errors);
   let kill = saved.kill;
   let killedMs = kill ? clock.nowMs() - Math.max(0, wallMs() - kill.wallMs) : never;
   let killedRuns: string[] = [];
@@ -82,7 +83,7 @@ export function createFindings({ host, clock, findingsDir }: FindingsDeps, name:
       const nowMs = clock.nowMs();
       latest = instance;
       const isOff = state === 'stopped' || state === 'absent';
-      if (requests.found && (isOff || site === undefined)) requests = new FailingRequests(nowMs);
+      if (requests.found && (isOff || site === undefined)) requests = new FailingRequests(hanging, nowMs);
       if (!onTrial && committed !== installed + secrets) {
         if (committed !== undefined) requests.noteChange();
         committed = installed + secrets;
@@ -114,6 +115,8 @@ export function createFindings({ host, clock, findingsDir }: FindingsDeps, name:
       };
     },
     hear(entry, release) {
+      // On a quiet site, the visits during a trial may be the only ones before a hang.
+      hanging.learn(entry);
       if (latest === undefined || (release ?? latest.installed) !== latest.installed || !isSettled(latest)) return;
       const health = latest.spec?.health;
       requests.hear(entry, clock.nowMs(), health?.kind === 'http' ? health.path : undefined);

@@ -99,7 +99,14 @@ const summarySchema = z.object({
   urlAwaits: z.enum(['database', 'processes']).optional().catch(undefined),
   redisPort: z.int().min(1).max(65_535).optional().catch(undefined),
   redisUrlAwaits: z.enum(['database', 'processes']).optional().catch(undefined),
-  errors: z.object({ requests: z.int().nonnegative(), failures: z.int().nonnegative() }).optional().catch(undefined),
+  errors: z
+    .object({
+      requests: z.int().nonnegative(),
+      failures: z.int().nonnegative(),
+      hung: z.int().nonnegative().exactOptional(),
+    })
+    .optional()
+    .catch(undefined),
   databaseDown: text(120).optional().catch(undefined),
   redisDown: text(120).optional().catch(undefined),
   databaseLog: text(300).optional().catch(undefined),

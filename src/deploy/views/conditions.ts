@@ -5,7 +5,13 @@
 import { type ConditionParts, clusterConditions, condition } from '../../cluster/control/conditions.ts';
 import type { ClusterStatus } from '../../cluster/control/status.ts';
 import { isDueToAbsence, isDueToReboot } from '../../cluster/reboot/expected.ts';
-import { type Condition, type ConditionCode, type Severity, severities } from '../../ports/conditions.ts';
+import {
+  type Condition,
+  type ConditionCode,
+  type FailedRequests,
+  type Severity,
+  severities,
+} from '../../ports/conditions.ts';
 import type { QuorumView } from '../../ports/quorum.ts';
 import { type Engine, engines, unitOf } from '../../services/databases.ts';
 import { percentOf } from '../../services/errors.ts';
@@ -121,7 +127,7 @@ const instanceRules: InstanceRule[] = [
       !view.stopped &&
       node.errors && {
         what: 'requests keep failing',
-        detail: `${node.errors.failures} of ${node.errors.requests}, or ${percentOf(node.errors)}, got errors`,
+        detail: `${node.errors.failures} of ${node.errors.requests}, or ${percentOf(node.errors)}, ${describeFailures(node.errors)}`,
         values: { ...node.errors },
         next: logs(view, node),
       },
@@ -273,4 +279,9 @@ function* ofSnapshots({ name, snapshots }: ServiceView): Generator<Condition> {
       detail,
     });
   }
+}
+
+function describeFailures({ failures, hung = 0 }: FailedRequests): string {
+  if (hung === 0) return 'got errors';
+  return `${hung < failures ? 'got errors or ' : ''}hung until their visitors gave up`;
 }

@@ -25,6 +25,18 @@ export function openLogPipe({ accessLog }: ProxyPaths): number {
 
 const ownBackends: Record<string, RequestEntry['handledBy']> = { router: 'unavailable', assets: 'assets' };
 
+/** A larger body can take seconds on a slow line. */
+const formBytesMax = 64 * 1024;
+
+function kindOf(ending: string): RequestEntry['kind'] {
+  const [, received, head, announced, kind] = ending.split('/');
+  if (kind === undefined) return undefined;
+  const bodyBytes = Number(announced) || 0;
+  const isIncomplete = bodyBytes > 0 && Number(received) - Number(head) < bodyBytes;
+  if (isIncomplete || bodyBytes > formBytesMax) return 'upload';
+  return kind === 'upload' || kind === 'navigation' || kind === 'stream' ? kind : 'other';
+}
+
 /** Returns null for HAProxy's own messages, for unknown domains, and for a request that has another line. */
 export function parseEntry(line: string): RequestEntry | null {
   const fields = line.replace(/[^\t -~]/g, '?').split('\t');
@@ -35,8 +47,10 @@ export function parseEntry(line: string): RequestEntry | null {
   // The backend `assets` can replace the response that comes back through `again`.
   if (server === 'again' && !(backend === 'assets' && /^[LP]H/.test(ending))) return null;
   const { upstream } = parseBackend(backend);
-  // The client ended it, at any step before the response's data.
-  const status = /^C[^DL]/.test(ending) ? 499 : Number(code) > 0 ? Number(code) : 502;
+  // The client ended it, at any step before the response's data. An upload that ends or stalls is in that step too.
+  const hasStatus = Number(code) > 0;
+  const gaveUp = /^C[^DL]/.test(ending) || (/^[Cc]/.test(ending) && !hasStatus);
+  const status = gaveUp ? 499 : hasStatus ? Number(code) : 502;
   const own = server === '<lua.maintenance>' ? 'maintenance' : (ownBackends[backend] ?? 'proxy');
   const elsewhere = /^[Ss][^DL]/.test(ending) ? 'unavailable' : 'peer';
   return {
@@ -44,6 +58,7 @@ export function parseEntry(line: string): RequestEntry | null {
     handledBy: upstream !== null ? 'instance' : backend.endsWith('.peers') ? elsewhere : own,
     ...{ fromPeer: forwarded !== '-', client, method, host, path, query: query.slice(1), status },
     ...{ bytes: Number(bytes), durationMs: Math.max(Number(duration), 0) },
+    kind: kindOf(ending),
   };
 }
 

@@ -24,10 +24,23 @@ import { checked } from './maps.ts';
 import { bind, isOnce, isRepeatable, onceHeader, type ProxyInput, page, peerTls, section } from './sections.ts';
 import { standings } from './wait-script.ts';
 
+/** Older daemons count the fields, and read only the first two letters of this one. So it has the later additions. */
+const ending = ['%ts', '%U', '%[var(txn.head_bytes)]', '%[var(txn.body_bytes)]', '%[var(txn.kind)]'].join('/');
+
+/** These rules come first, because `%U` counts the headers as they arrived. */
+const describeRequest = [
+  'http-request set-var(req.arrived) req.body_len',
+  'http-request set-var(txn.head_bytes) req.len,sub(req.arrived)',
+  'http-request set-var(txn.body_bytes) req.hdr_val(content-length)',
+  'http-request set-var(txn.kind) str(navigation) if { req.fhdr(accept) -m beg text/html,application/xhtml }',
+  'http-request set-var(txn.kind) str(stream) if { req.fhdr(accept) -m sub text/event-stream }',
+  'http-request set-var(txn.kind) str(upload) if { req.fhdr(transfer-encoding) -m found }',
+];
+
 /** A line of the access log, for access-log.ts. The client's texts come last, because a long line is cut. */
 export const logFields = [
   ...['%[date(0,ms)]', '%[var(txn.service)]', '%b', '%s', '%[var(txn.forwarded)]'],
-  ...['%ts', '%ST', '%B', '%Ta', '%[var(txn.client)]', '%[var(txn.host)]', '%HM', '%HPO', '%HQ'],
+  ...[ending, '%ST', '%B', '%Ta', '%[var(txn.client)]', '%[var(txn.host)]', '%HM', '%HPO', '%HQ'],
 ];
 
 const findService = [
@@ -49,6 +62,7 @@ const logRequests = ({ binds }: ProxyInput): string[] => [
   `log ${bind(binds.accessLog)} len 2048 format raw local0`,
   `log-format "${logFields.join('\\t')}"`,
   'option dontlognull',
+  ...describeRequest,
 ];
 
 /** Sets txn.backend to the first that is healthy: the canary for its share of clients, or this host's instance. */
