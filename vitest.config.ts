@@ -18,6 +18,7 @@ const inCi = [
   'leadership',
   'mcp',
   'membership',
+  'migration-locks',
   'migration-pages',
   'migration-rehearsal',
   'parts',

@@ -4,7 +4,7 @@
  */
 import type { Identity, Role } from './identity.ts';
 
-const hidden = ['evidence', 'logTail'];
+const hidden = ['evidence', 'logTail', 'invalidIndexes'];
 
 const mayRead: readonly Role[] = ['operator', 'deployer', 'app-deployer'];
 

@@ -1,4 +1,5 @@
 /** Tool results: readable text together with structured content, and errors that say what to do next. */
+
 import type { CallToolResult } from '@modelcontextprotocol/server';
 import { awaitCertificates } from '../client/await-certificates.ts';
 import type { Context } from '../client/context.ts';
@@ -7,6 +8,7 @@ import { errorLines } from '../client/render/error.ts';
 import { reportLines } from '../client/render/report.ts';
 import { type Line, line, paintAll, span } from '../client/render/text.ts';
 import { durationMs, reportOf } from '../client/report.ts';
+import { lockWaitLines } from '../client/services/database-text.ts';
 import { jobStateLine, outputLines } from '../client/services/job-text.ts';
 import { deployResultLines } from '../client/services/result-text.ts';
 import type { Session } from '../client/session.ts';
@@ -30,6 +32,7 @@ export function recordLines(record: UpdateRecord): Line[] {
     ...recordedJobs(record).flatMap((job) => [
       [span(`${job.nodeId}: `), ...jobStateLine(job)],
       ...outputLines(job.lines),
+      ...(job.database?.lockWait ? lockWaitLines(record.service, job.database.lockWait) : []),
     ]),
     ...tasks.map(({ nodeId, phase }) => line(`${nodeId}: ${phase}`)),
   ];

@@ -1,5 +1,6 @@
 /** What the record of a deployment has beyond that of any rollout. Programs read it, so its names never change. */
 
+import type { JobDatabase, LockWait } from './job-database.ts';
 import type { Access } from './proxy.ts';
 import type { OneWay } from './quorum.ts';
 import type {
@@ -90,7 +91,7 @@ export interface Deployment {
   secrets?: { revision: string; before: string };
   /** The series of passed checks that a few healthy hosts had at the start, by nodeId (`InstanceReport`). */
   passingSince?: [string, number][];
-  /** Those of them whose series still lasted when the deployment failed. */
+  /** Those of them whose series still lasted when the deployment failed, if nothing suggests that visitors suffered. */
   served?: string[];
   /** For 'restart': only this process restarts. */
   process?: string;
@@ -165,6 +166,7 @@ interface JobState {
   why: string;
   lines: string[];
   lineCount: number;
+  database?: JobDatabase | undefined;
 }
 
 export interface JobRecord extends JobState {
@@ -316,7 +318,12 @@ export type JobStep = { kind: 'job'; nodeId: string; job: JobKind } & (
 );
 
 /** The progress of a job in an event, with its new lines of output and the number of lines left out before them. */
-export type JobProgress = Omit<JobState, 'lineCount'> & { kind: JobKind; omitted: number };
+export type JobProgress = Omit<JobState, 'lineCount' | 'database'> & {
+  kind: JobKind;
+  omitted: number;
+  /** Present if it has changed. Null: the wait is over. */
+  lockWait?: LockWait | null;
+};
 
 /** The names that a deployment with `--take-domain` takes from one service. */
 export interface DomainMove {

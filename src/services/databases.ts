@@ -58,6 +58,9 @@ export const redis: Engine = {
   forSeveralHosts: 'a managed Redis',
 };
 
+/** Why a database is down, as hosts report it. */
+export const tooManyConnections = 'it has too many connections';
+
 export const engines = [postgres, redis];
 
 export const byKind = <T>(make: (engine: Engine) => T): Record<DatabaseKind, T> => ({

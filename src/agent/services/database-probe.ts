@@ -3,7 +3,7 @@ import { connect } from 'node:net';
 import { statFields } from '../../base/boot.ts';
 import { readOrEmpty } from '../../base/files.ts';
 import { databaseAddress } from '../../services/database-access.ts';
-import type { DatabaseKind } from '../../services/databases.ts';
+import { type DatabaseKind, tooManyConnections } from '../../services/databases.ts';
 import { applicationName } from '../../services/postgres.ts';
 import type { HostDatabases } from '../../services/service-host.ts';
 
@@ -17,8 +17,8 @@ const [notRunning, silent] = ['it is not running', 'it does not answer'];
 /** By SQLSTATE, or by the first words of Redis. */
 const refusals: Record<string, string> = {
   '57P03': 'it is starting, recovering or shutting down',
-  '53300': 'it has too many connections',
-  '-ERR max': 'it has too many connections',
+  '53300': tooManyConnections,
+  '-ERR max': tooManyConnections,
 };
 
 /** The StartupMessage of protocol 3.0, after its length. */

@@ -48,12 +48,14 @@ async function requestAll(
   const { clock, host } = deps;
   const untilMs = clock.nowMs() + withinMs;
   try {
-    for (const { page, patient } of pages) {
+    for (const [at, { page, patient }] of pages.entries()) {
       if (clock.nowMs() >= untilMs) break;
       let last = closed;
       const ask: Ask = async (timeoutMs) => {
         const { status, end } = (await askerOf(deps, name, host.process(name), page, spec)(timeoutMs)) ?? closed;
         last = { status, end };
+        // The leader may not wait for the further attempts.
+        found.results[at] = last;
         return last;
       };
       // One failed page shows that the process is not just warming up.
@@ -66,7 +68,6 @@ async function requestAll(
         await clock.sleep(pauseMs);
         await ask(pageTimeoutMs);
       }
-      found.results.push(last);
     }
   } catch {
     // The files of the service are unreadable, which says nothing about its pages.

@@ -14,6 +14,7 @@ import { type Reading, readingLine } from '../render/meter.ts';
 import { type Line, line, paint, span } from '../render/text.ts';
 import type { Session } from '../session.ts';
 import { describeWait, waitCode } from '../waits.ts';
+import { lockWaitLines } from './database-text.ts';
 import { jobStateLine, outputLines } from './job-text.ts';
 import { liveShareLines, liveShareOf } from './requests-text.ts';
 import {
@@ -148,6 +149,8 @@ async function showHosts(
       else if (record.deployment?.snapshots) await readRecord();
       rows.unshift(...snapshotLines(record, job.kind, width));
     }
+    if (job.lockWait !== undefined)
+      rows.push(...lockWaitLines(record.service, job.lockWait).map((text) => labelled('', width, text)));
     if (!isUnfinished(job)) {
       printed.add(job.kind);
       rows.push(labelled(nodeId, width, jobStateLine(job)));

@@ -4,7 +4,7 @@ import { findMissingProgram } from '../../base/missing-program.ts';
 import { shellWord } from '../../base/shell.ts';
 import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
 import { isUnfinished, type JobMoment, recordedJobs, runsAt } from '../../deploy/model/jobs.ts';
-import { describeFailingPages, failingPages } from '../../deploy/model/pages.ts';
+import { describeFailingPages, failingPages, hasHangingPage } from '../../deploy/model/pages.ts';
 import type { HostFailure } from '../../deploy/model/record.ts';
 import { nameSome, releaseNamesOf } from '../../deploy/model/task-rules.ts';
 import type { ServiceView } from '../../deploy/service-api.ts';
@@ -17,6 +17,7 @@ import { assignedPorts } from '../../services/port-claims.ts';
 import { minuteOf } from '../render/report.ts';
 import { type Line, line, short, span } from '../render/text.ts';
 import { durationMs } from '../report.ts';
+import { databaseLines, lockWaitLines } from './database-text.ts';
 import { errorLine, isErrorLine, plainOutput } from './error-line.ts';
 import { jobStateLine, outputLines, restoreLines, schemaNote, snapshotsBefore } from './job-text.ts';
 import { noteLine } from './plan-text.ts';
@@ -43,7 +44,7 @@ export function deployResultLines(record: UpdateRecord, options: ResultOptions =
   const width = labelWidth(record);
   const jobLinesAt = (moment: JobMoment): Line[] =>
     jobs.flatMap((job) =>
-      runsAt(moment, job.kind) ? [...snapshotLines(record, job.kind, width), ...jobLines(job, width)] : [],
+      runsAt(moment, job.kind) ? [...snapshotLines(record, job.kind, width), ...jobLines(record, job, width)] : [],
     );
   return [
     ...jobLinesAt('before-hosts'),
@@ -62,8 +63,9 @@ export const snapshotLines = (record: UpdateRecord, job: JobKind, width: number)
     labelled(nodeId, width, [span('✓ ', 'good'), span(`snapshot ${id.slice(0, 8)} saved`)]),
   );
 
-function jobLines(job: RecordedJob, width: number): Line[] {
+function jobLines({ service }: UpdateRecord, job: RecordedJob, width: number): Line[] {
   const output = outputLines(job.lines, job.lineCount - job.lines.length);
+  if (job.database?.lockWait) output.push(...lockWaitLines(service, job.database.lockWait));
   return [labelled(job.nodeId, width, jobStateLine(job)), ...output.map((text) => labelled('', width, text))];
 }
 
@@ -266,7 +268,7 @@ function summaryLines(record: UpdateRecord, now: ServiceView | null, commandMs: 
   }
   if (record.failure?.kind === 'job') rows.push(...jobFailureLines(record, record.failure));
   else if (outcome !== 'committed') rows.push(...setbackLines(record));
-  rows.push(...missingProgramLines(record));
+  rows.push(...missingProgramLines(record), ...databaseLines(record));
   const cutOff = listText(record.tasks.filter((task) => task.loopbackOnly).map(({ nodeId }) => nodeId));
   if (cutOff && outcome === 'committed')
     rows.push(
@@ -284,9 +286,9 @@ function summaryLines(record: UpdateRecord, now: ServiceView | null, commandMs: 
   const schema = schemaNote(record);
   if (schema !== null) rows.push(noteLine(schema));
   const failing = describeFailingPages(record);
-  const then = record.deployment?.isFirst
-    ? '. It may lack a `database`, a `releaseCommand` or a secret'
-    : ', then deploy a release that works with the new schema';
+  let then = ', then deploy a release that works with the new schema';
+  if (record.deployment?.isFirst) then = '. It may lack a `database`, a `releaseCommand` or a secret';
+  else if (hasHangingPage(record)) then = ', and whether queries wait for a lock (docs/guides/migrations.md#locks)';
   const remedy =
     failingPages(record).length === 0
       ? 'Check them once it runs again.'

@@ -88,3 +88,16 @@ export function createBystanderObserver(deps: Deps) {
     return known.requests;
   };
 }
+
+/** Whether a request to the host's release has failed, or was left waiting, in the last `forMs`. Never rejects. */
+export async function hasFailedVisitors(
+  deps: Deps,
+  service: string,
+  node: InstanceObservation,
+  forMs: number,
+): Promise<boolean> {
+  if (node.instance === undefined) return false;
+  const period = { release: node.instance.installed, forMs: Math.min(hourMs, Math.max(0, forMs)) };
+  const seen = (await askRequests(deps, service, node, period))?.seen;
+  return Boolean(seen?.failures || seen?.cut || seen?.abandoned || seen?.waiting);
+}

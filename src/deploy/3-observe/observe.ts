@@ -31,10 +31,11 @@ import {
   shouldServe,
   startsBeside,
   timingOf,
+  willRevert,
 } from '../model/task-rules.ts';
 import { observeSnapshots } from '../snapshots/migration.ts';
 import { observePages } from './observe-pages.ts';
-import { createBystanderObserver } from './observe-requests.ts';
+import { createBystanderObserver, hasFailedVisitors } from './observe-requests.ts';
 import { createReportCache } from './report-cache.ts';
 import { createPoller } from './silent-hosts.ts';
 
@@ -91,6 +92,7 @@ export function createInstanceObserver(
     const snapshots = saves && (await observeSnapshots(deps, record, members, timers));
     const pages = record.pagesRound && (await observePages(deps, record, nodes));
     const bystanders = await observeBystanders(record, nodes);
+    await markFailedVisitors(deps, record, nodes);
     const epoch = leadership.leader === selfNodeId && raft.isLeader() ? leadership.epoch : 0;
     return {
       self: selfNodeId,
@@ -110,7 +112,7 @@ export function createInstanceObserver(
 function statesOf(
   report: InstanceReport | undefined,
   summary: InstanceSummary | undefined,
-): Pick<InstanceObservation, 'instanceState' | 'webState' | 'runsNothing' | 'healthyBeside'> {
+): Pick<InstanceObservation, 'instanceState' | 'webState' | 'runsNothing' | 'healthyBeside' | 'failsVisitors'> {
   const instanceState = (report ?? summary)?.state ?? 'absent';
   const webState = report === undefined ? summarisedWeb(summary) : reportedWeb(report);
   const { beside } = report ?? summary ?? {};
@@ -119,6 +121,7 @@ function statesOf(
     ...(webState !== instanceState && { webState }),
     ...(summary?.processes?.length === 0 && { runsNothing: true }),
     ...(beside?.state === 'healthy' && { healthyBeside: beside.release }),
+    ...((summary?.errors || summary?.databaseDown || summary?.redisDown) && { failsVisitors: true }),
   };
 }
 
@@ -185,6 +188,26 @@ function hostsToPoll(record: DeploymentRecord, members: NodeInfo[], timers: Time
 function bystanders(record: DeploymentRecord, inFlight: string[]): string[] {
   const isEnding = record.state !== 'running' || record.requested === 'abort';
   return isEnding && inFlight.length === 0 ? (record.deployment.passingSince ?? []).map(([nodeId]) => nodeId) : [];
+}
+
+/** Asks the proxies of those hosts too, but never delays a rollback or a revert for it. */
+async function markFailedVisitors(
+  deps: DeploymentsDeps,
+  record: DeploymentRecord,
+  nodes: InstanceObservation[],
+): Promise<void> {
+  const { service, deployment, tasks, startedAt } = record;
+  if (deployment.domains === undefined || record.failure?.errors) return;
+  const hasHostsToRevert = record.revertBegun
+    ? tasks.some(isOpen)
+    : willRevert(record) && tasks.some(({ phase }) => phase === 'committed');
+  if (hasHostsToRevert || tasks.some(({ phase }) => inFlightPhases.includes(phase))) return;
+  const forMs = Date.parse(deps.clock.wallIso()) - Date.parse(startedAt);
+  const mark = async (nodeId: string): Promise<void> => {
+    const node = findNode({ nodes }, nodeId);
+    if (node && (await hasFailedVisitors(deps, service, node, forMs))) node.failsVisitors = true;
+  };
+  await Promise.all(bystanders(record, []).map(mark));
 }
 
 /** Heartbeats do not show the rotation, so the next host, the latest ones and a few that should serve are asked. */

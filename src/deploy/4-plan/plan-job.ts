@@ -91,8 +91,9 @@ function planUnfinished(observation: ServiceObservation, record: DeploymentRecor
   if (ignoredMs >= 2 * gateTimeoutMs + timingOf(record, currentTask(record, nodeId)).stopMs)
     return unknown('its host did not stop it');
   const stops = asksToStop(record) || ignoredMs >= gateTimeoutMs;
+  const activity = job.database?.lockWait ? 'running, and queries wait for a lock' : 'running';
   if (status.state === 'running' && !stops)
-    return hasProgress(job, status) ? note(status) : wait(`job-${kind}`, 'running', 0);
+    return hasProgress(job, status) ? note(status) : wait(`job-${kind}`, activity, 0);
   if (isDue(waited(observation, `last:job:${nodeId}`))) return { ...step, does: stops ? 'stop' : 'start' };
   return wait(`job-${kind}`, stops ? 'stopping it' : 'starting it', 0);
 }

@@ -24,7 +24,7 @@ import { waitReason } from './waits.ts';
 const maxHosts = 8;
 /** The time for all pages; at the end it is added to `ready`, ms. */
 const pagesMs = 60_000;
-/** The time for a host that does not respond, and for all hosts after an abort, ms. */
+/** The time for a host that does not respond, and for a round that an abort cuts short, ms. */
 const briefMs = 12_000;
 
 /** Another leader asks again. It cannot know what one of release 0.6.0 has done in between. */
@@ -111,7 +111,10 @@ function followRound(
   const { pages: answers = [] } = observation;
   const [key, moment] = [keyOfRound(round), momentOfRound(round)];
   const isRequesting = answers.some(({ done }) => !done);
-  const limitMs = isRequesting && record.requested !== 'abort' ? roundLimitMs(record, round) : briefMs;
+  // A page needs its whole timeout to show that it hangs, so an abort cuts the last round short only after a failure.
+  const hasFailure = answers.some(({ results }) => results.some(isFailure));
+  const isCutShort = record.requested === 'abort' && (moment === 'before' || hasFailure);
+  const limitMs = isRequesting && !isCutShort ? roundLimitMs(record, round) : briefMs;
   const when = record.deployment.isFirst ? 'after the first start' : `${moment} the migration`;
   if ((isRequesting || answers.length < round.hosts.length) && waited(observation, key) < limitMs)
     return waitFor(observation, key, null, waitReason('pages', record.service), when, limitMs);

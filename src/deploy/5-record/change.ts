@@ -10,7 +10,9 @@ import { plainTally } from '../../services/errors.ts';
 import { errorLimitsFor, errorsReported, servedBefore, sumOfShares, wasDown } from '../4-plan/plan-errors.ts';
 import { afterFloor, beforeFloor } from '../4-plan/plan-one-way.ts';
 import { deploymentStepWaitReason, deploymentWords } from '../4-plan/words.ts';
-import { failingPages, mayBeMigrationsFault, resultsOn } from '../model/pages.ts';
+import { mayHaveLeftStatements, ranOutOfConnections } from '../model/database-trouble.ts';
+import { recordedJobs } from '../model/jobs.ts';
+import { describeFailingPages, failingPages, mayBeMigrationsFault, resultsOn } from '../model/pages.ts';
 import {
   type DeploymentRecord,
   type DeploymentStep,
@@ -151,6 +153,13 @@ function noteRequests(
   });
 }
 
+/** A health check may pass while pages fail, or while queries wait for a lock or a connection. */
+function mayHaveFailedVisitors(record: DeploymentRecord, failure: DeploymentRecord['failure']): boolean {
+  if (failingPages(record).length > 0 || describeFailingPages(record) !== null) return true;
+  if (recordedJobs(record).some((job) => job.database?.mostWaiting || mayHaveLeftStatements(job))) return true;
+  return ranOutOfConnections({ ...record, failure });
+}
+
 /** Records what the hosts report at a step. The state before a change may differ from the plan's. */
 function noteInstances(
   record: DeploymentRecord,
@@ -178,9 +187,10 @@ function noteInstances(
     return { ...record, tasks: record.tasks.map((task) => (keepsOld(task) ? { ...task, keptOld: true } : task)) };
   }
   if (step.kind === 'finish' && step.outcome !== 'committed' && deployment.passingSince !== undefined) {
-    // A health check may pass while pages fail.
-    if (failingPages(record).length > 0) return record;
-    const unbroken = deployment.passingSince.filter(([nodeId, since]) => reportOf(nodeId)?.passingSince === since);
+    if (mayHaveFailedVisitors(record, step.failure ?? record.failure)) return record;
+    const unbroken = deployment.passingSince.filter(
+      ([nodeId, since]) => reportOf(nodeId)?.passingSince === since && !findNode(observation, nodeId)?.failsVisitors,
+    );
     return { ...record, deployment: { ...deployment, served: unbroken.map(([nodeId]) => nodeId) } };
   }
   if (step.kind !== 'activate' && step.kind !== 'stepDown') return record;

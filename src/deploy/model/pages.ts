@@ -43,6 +43,11 @@ export function failingPages({ deployment, target }: Checked): FailingPage[] {
   );
 }
 
+export function hasHangingPage({ deployment }: Checked): boolean {
+  const results = (deployment?.pages?.after ?? []).flatMap((host) => host.results);
+  return results.some((got) => got.end === 'stalled' && isFailure(got));
+}
+
 /** Whether a one-way upgrade keeps the host of this failure from starting its previous release. */
 function cannotRollBack({ deployment, tasks }: Checked, { nodeId, kept }: HostFailure): boolean {
   const { version } = tasks.find((task) => task.nodeId === nodeId)?.from ?? {};

@@ -91,6 +91,8 @@ export interface InstanceObservation extends HostObservation {
   runsNothing?: true;
   /** The release of the process beside `web`, from the same source, if that process is healthy. */
   healthyBeside?: string;
+  /** Its heartbeat or its proxy shows trouble that health checks miss. */
+  failsVisitors?: true;
 }
 
 /** What the planner knows about one host that has reported. */

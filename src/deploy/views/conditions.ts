@@ -2,6 +2,7 @@
  * Decides what is wrong. `status`, `services`, the page, MCP, notifications and the metric only present this list. It
  * follows from the views alone, so it also works with those of an older leader. Pure.
  */
+
 import { type ConditionParts, clusterConditions, condition } from '../../cluster/control/conditions.ts';
 import type { ClusterStatus } from '../../cluster/control/status.ts';
 import { isDueToAbsence, isDueToReboot } from '../../cluster/reboot/expected.ts';
@@ -13,8 +14,9 @@ import {
   severities,
 } from '../../ports/conditions.ts';
 import type { QuorumView } from '../../ports/quorum.ts';
-import { type Engine, engines, unitOf } from '../../services/databases.ts';
+import { type Engine, engines, tooManyConnections, unitOf } from '../../services/databases.ts';
 import { percentOf } from '../../services/errors.ts';
+import { connectionsAdvice } from '../model/database-trouble.ts';
 import { nameSome } from '../model/task-rules.ts';
 import type { InstanceView, ServiceView } from '../service-api.ts';
 import type { SnapshotsView } from '../snapshots/api.ts';
@@ -55,7 +57,12 @@ const show = ({ name }: ServiceView): string => `claudecluster services show ${n
 const logs = ({ name }: ServiceView, { nodeId }: InstanceView): string => `claudecluster logs ${name} --node ${nodeId}`;
 
 /** `claudecluster logs` and `restart` leave the database out. The supervisor of `dev up` restarts it by itself. */
-function repairDatabase(engine: Engine, { name }: ServiceView, { nodeId, databaseLog }: InstanceView): string {
+function repairDatabase(
+  engine: Engine,
+  { name }: ServiceView,
+  { nodeId, databaseLog, databaseDown }: InstanceView,
+): string {
+  if (engine.kind === 'postgres' && databaseDown === tooManyConnections) return connectionsAdvice;
   const unit = unitOf(engine, name);
   return databaseLog
     ? `see ${databaseLog}`

@@ -10,6 +10,7 @@ import { nodePaths } from '../../base/paths.ts';
 import { isCount, isRevision, isText, readFields } from '../../base/strict-fields.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Job } from '../../services/job.ts';
+import { parseJobDatabase } from '../../services/job-database.ts';
 import type { JobStatus } from '../../services/messages.ts';
 import type { NumberedFile } from '../../services/numbered-files.ts';
 import { openRevision } from '../../services/secrets/revisions.ts';
@@ -23,7 +24,7 @@ import { factsOf, maskedTail } from './run.ts';
 import { describeExit, type ServiceExit } from './start.ts';
 
 const keptLines = 50;
-const noOutput = { lines: [], lineCount: 0 };
+const noOutput: ReturnType<JobRunner['output']> = { lines: [], lineCount: 0 };
 
 const marks = createMarkStore({
   kept: { job: 40 },
@@ -112,16 +113,18 @@ export function neverRan(thrown: unknown): ServiceExit {
   return { how: 'never-ran', exitCode: null, signal: null, why: `not started: ${asClusterError(thrown).message}` };
 }
 
-function outputOf(deps: ServiceGuardDeps, id: string): Pick<JobStatus, 'lines' | 'lineCount'> {
-  const { lines, lineCount } = orElse(() => runnerOf(deps).output(id), noOutput);
-  return { lines: maskedTail(deps, lines, keptLines), lineCount };
+function outputOf(deps: ServiceGuardDeps, id: string): Pick<JobStatus, 'lines' | 'lineCount' | 'database'> {
+  const { lines, ...others } = orElse(() => runnerOf(deps).output(id), noOutput);
+  return { lines: maskedTail(deps, lines, keptLines), ...others };
 }
 
 function resultOf(files: InstanceFiles, { id, fields }: NumberedFile): JobStatus | null {
   const copy = readFields(runFile(files, 'last-job.json'));
-  const { state, why, lines, lineCount } = copy.id === id ? copy : fields;
+  const { state, why, lines, lineCount, database: stored } = copy.id === id ? copy : fields;
   if (state !== 'succeeded' && state !== 'failed' && state !== 'unknown') return null;
-  return isText(why, 500) && Array.isArray(lines) && isCount(lineCount) ? { state, why, lines, lineCount } : null;
+  if (!isText(why, 500) || !Array.isArray(lines) || !isCount(lineCount)) return null;
+  const database = parseJobDatabase(stored);
+  return { state, why, lines, lineCount, ...(database && { database }) };
 }
 
 /** Runs in the service's request queue, so it never sees a job between its mark and its start. Throws ClusterError. */

@@ -12,6 +12,7 @@ import { afterJob } from '../../guard/service/jobs.ts';
 import type { JobPlan, ServiceGuardDeps } from '../../guard/service/ports.ts';
 import type { ServiceExit } from '../../guard/service/start.ts';
 import { linkData } from '../../services/data.ts';
+import { parseJobDatabase } from '../../services/job-database.ts';
 import { killedForMemory } from '../../services/out-of-memory.ts';
 import { credentialFile, writeCredential } from '../../systemd/credentials.ts';
 import type { JobOutput } from '../../systemd/events.ts';
@@ -97,9 +98,10 @@ export function exitOfCode(exitCode: number): ServiceExit {
 export function readJobOutput({ jobOutput }: ServicePaths, id: string): JobOutput {
   try {
     const text = readSmall(jobOutput, { uid: 0, gid: 0 }, outputBytesMax, statSync(dirname(jobOutput)).uid);
-    const { id: written, lines, lineCount } = fieldsOf(text) ?? {};
+    const { id: written, lines, lineCount, database: claimed } = fieldsOf(text) ?? {};
+    const database = parseJobDatabase(claimed);
     if (written === id && Array.isArray(lines) && isCount(lineCount))
-      return { lines: lines.filter((line) => typeof line === 'string'), lineCount };
+      return { lines: lines.filter((line) => typeof line === 'string'), lineCount, ...(database && { database }) };
   } catch {
     // The result does not depend on the output.
   }

@@ -18,6 +18,7 @@ import { hostPaths } from '../../systemd/host-paths.ts';
 import { servicePaths } from '../../systemd/service-paths.ts';
 import { explain, type Launch, prepareLaunch, resolveCommand, throughPipe } from '../launch.ts';
 import { acceptDaemon, detachedEnd, serveOneOff, shellCodeOf } from '../one-off/serve.ts';
+import { monitorJob } from '../postgres/job-monitor.ts';
 import { readLines } from '../read-lines.ts';
 
 const linesKept = 50;
@@ -31,19 +32,20 @@ const credentials = process.env.CREDENTIALS_DIRECTORY ?? '/nonexistent';
 const { job, secrets = {} } = readCredential(credentials);
 const mask = createMask(Object.values(withPasswords(secrets, readDatabaseCredentials(credentials))));
 const output: JobOutput = { lines: [], lineCount: 0 };
-let savedCount = 0;
+let isSaved = true;
 let interrupted = false;
 
 function print(raw: string[]): void {
   const lines = raw.map((line) => mask(line));
   output.lines = [...output.lines, ...lines].slice(-linesKept).map((line) => line.slice(0, lineLengthKept));
   output.lineCount += lines.length;
+  isSaved = false;
   process.stdout.write(lines.map((line) => `${line}\n`).join(''));
 }
 
 function save(): void {
-  if (mode === 'run' || savedCount === output.lineCount) return;
-  savedCount = output.lineCount;
+  if (mode === 'run' || isSaved) return;
+  isSaved = true;
   quietly(() => writeJsonAtomic(servicePaths(hostPaths(), name).jobOutput, { id: job?.id, ...output }));
 }
 
@@ -52,7 +54,10 @@ async function run(): Promise<number> {
   // They describe the daemon's socket, which the command does not get.
   for (const key of Object.keys(process.env)) if (key.startsWith('LISTEN_')) delete process.env[key];
   const launch = prepareLaunch(hostPaths(), name);
-  if (job.argv.length > 0) return runLogged(resolveCommand(job.argv, launch), launch);
+  if (job.argv.length > 0) {
+    const argv = resolveCommand(job.argv, launch);
+    return mode === 'run' ? runLogged(argv, launch) : runMonitored(argv, launch);
+  }
   const socket = await acceptDaemon(createServer().listen({ fd: 3 }));
   if (socket === null) throw new Error('the daemon did not send the one-off command');
   const importProgram = [process.execPath, join(hostPaths().package, 'database-import.js')];
@@ -60,6 +65,17 @@ async function run(): Promise<number> {
   if (typeof result === 'number') return result;
   const code = await runLogged(result, launch);
   print([detachedEnd(job.id, code)]);
+  return code;
+}
+
+async function runMonitored(argv: string[], launch: Launch): Promise<number> {
+  const monitor = monitorJob(launch, (found) => {
+    output.database = found;
+    isSaved = false;
+    save();
+  });
+  const code = await runLogged(argv, launch);
+  await monitor?.finish({ hasFailed: code !== 0 || interrupted });
   return code;
 }
 

@@ -5,6 +5,7 @@ import type { TrialView } from '../../ports/agent.ts';
 import { type Adoption, instanceStates } from '../../ports/services.ts';
 import { responseEnds, smokeStates } from '../../ports/smoke.ts';
 import { specPatterns } from '../../release/service-spec.ts';
+import { parseJobDatabase } from '../job-database.ts';
 import { maxSecrets } from '../secrets/format.ts';
 
 import {
@@ -333,6 +334,8 @@ export const jobStatus = z.object({
   /** The last lines of its output, with secrets masked, and the number of all lines so far. */
   lines: tail,
   lineCount: count,
+  /** Only with the service's own PostgreSQL, and from 0.8.0 on. */
+  database: z.unknown().transform(parseJobDatabase).optional(),
 });
 export type JobStatus = z.infer<typeof jobStatus>;
 

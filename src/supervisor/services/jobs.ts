@@ -1,7 +1,9 @@
 /** Runs the jobs of one service, as its job unit does on an installed host. The guard records them. */
+
 import { neverRan } from '../../guard/service/jobs.ts';
 import type { JobPlan, JobRunner } from '../../guard/service/ports.ts';
 import type { ServiceExit } from '../../guard/service/start.ts';
+import { type JobMonitor, monitorJob } from '../../sandbox/postgres/job-monitor.ts';
 import { type Launched, type LaunchOptions, launch } from './launch.ts';
 import { leftoverGraceMs, shutdownGraceMs } from './runner.ts';
 
@@ -15,7 +17,8 @@ interface Job {
   id: string;
   launched: Launched;
   stopMs: number;
-  output: { lines: string[]; lineCount: number };
+  output: ReturnType<JobRunner['output']>;
+  monitor: JobMonitor | null;
   how: ServiceExit['how'];
   /** null once the result is recorded. */
   running: Promise<void> | null;
@@ -30,6 +33,7 @@ export function createJobs({ prepare, ended }: JobDeps): JobRunner & { close(): 
   const follow = async (job: Job): Promise<void> => {
     const exit = { ...(await job.launched.exited), how: job.how };
     await job.launched.end(() => leftoverGraceMs);
+    await job.monitor?.finish({ hasFailed: exit.exitCode !== 0 || exit.how !== 'itself' });
     ended(job.id, exit);
     job.running = null;
   };
@@ -37,7 +41,8 @@ export function createJobs({ prepare, ended }: JobDeps): JobRunner & { close(): 
     if (job === null || job.running === null) return;
     job.how = how;
     await job.launched.end(() => Math.min(job.stopMs, shutdownGraceMs));
-    await job.running;
+    // The check of the database takes seconds, in which the leader must get the job's status.
+    if (job.monitor === null || how === 'by-hand') await job.running;
   };
 
   return {
@@ -54,8 +59,11 @@ export function createJobs({ prepare, ended }: JobDeps): JobRunner & { close(): 
         output.lineCount += lines.length;
         options.onLines(lines.map((line) => `${plan.name}: ${line}`));
       };
+      const monitor = monitorJob({ spec: plan.spec, env: options.env }, (found) => {
+        output.database = found;
+      });
       const launched = launch({ ...options, argv: plan.argv, mark: `${options.mark}/job`, onLines });
-      latest = { id: plan.id, launched, stopMs: plan.spec.stopMs, output, how: 'itself', running: null };
+      latest = { id: plan.id, launched, stopMs: plan.spec.stopMs, output, monitor, how: 'itself', running: null };
       latest.running = follow(latest);
     },
     stop: (id) => end(find(id), 'requested'),
