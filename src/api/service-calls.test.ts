@@ -337,7 +337,13 @@ it("the leader's commands and their results lose no field, and the audit log get
     stopJob: [{ ...fence, kind }, null],
     job: [
       { updateId: fence.updateId, kind },
-      { state: 'failed', why: 'exit code 1', lines: ['no'], lineCount: 9, database: { lockWait: null, mostWaiting: 2, invalidIndexes: [], stillRunning: [] } },
+      {
+        state: 'failed',
+        why: 'exit code 1',
+        lines: ['no'],
+        lineCount: 9,
+        database: { lockWait: null, mostWaiting: 2, invalidIndexes: [], stillRunning: [] },
+      },
     ],
     hostKey: [{}, { publicKey }],
     storeSecrets: [{ epoch: 3, sealed }, { missing: ['TOKEN'] }],
