@@ -46,7 +46,7 @@ const addIndex = (name: string): string =>
 
 /** Resolves with the output, whose last line is the exit code. */
 async function deploy(version: string, operation: string, script = migrate): Promise<string> {
-  write('output', '');
+  rmSync(home('output'), { force: true });
   write('shop/migrate.sh', script);
   write(
     'shop/notes/migrations/0002_change.py',
@@ -77,8 +77,9 @@ beforeAll(async () => {
   // With spare threads, the health check passes while visitors hang.
   project.replace('claudecluster.yaml', '--workers 2', '--threads 80');
   cpSync(project.dir, home('shop'), { recursive: true });
-  await type(`cd shop; claudecluster setup root@host1 --yes; claudecluster secrets set shop --from .env --yes
-    rm .env; claudecluster deploy --yes --version 1.0.0; claudecluster domains export-ca > ~/ca.pem`);
+  await type('cd shop; claudecluster setup root@host1 --yes; claudecluster secrets set shop --from .env --yes');
+  rmSync(home('shop/.env'));
+  await type('cd shop; claudecluster deploy --yes --version 1.0.0; claudecluster domains export-ca > ~/ca.pem');
   return mirror.stop;
 });
 afterAll(() => fleet?.stop());
