@@ -131,9 +131,16 @@ it('lock_timeout fails the migration instead of the site', async () => {
   await moreWrites();
 });
 
-it('the printed command ends the holder, and the deployment commits', async () => {
+it('visitors who give up behind the lock raise service.errors, and the printed command lets the deployment commit', async () => {
+  const visit = `${curl()} -m 12 https://shop.test/notes/`;
+  await type(`for _ in $(seq 20); do ${visit}; done`);
   const deployed = deploy('2.0.3', addField);
   const [, command = ''] = await shown(/To end the holder: (.*)\n/);
+  const isReported = async (): Promise<boolean> => {
+    await type(`for _ in 1 2 3; do ${visit} & done; wait`);
+    return (await type('claudecluster status --json')).includes('"service.errors"');
+  };
+  await waitFor('service.errors', isReported, slowly);
   await type(command);
   expect(await deployed).toContain('exit 0');
   await moreWrites();
