@@ -19,6 +19,7 @@ export type ConditionCode =
   | `service.${'unhealthy' | 'missing' | 'crash-loop' | 'guard-bypassed' | 'damaged' | 'unplaced' | 'proxy'}`
   | `service.${'errors' | 'database-down' | 'redis-down' | 'out-of-memory' | 'old-release' | 'target-missing'}`
   | `service.${'quorum-lost' | 'member-missing' | 'singleton-unknown' | 'singleton-down'}`
+  | 'service.collation-changed'
   | `job.${'failed' | 'stalled'}`
   | `snapshot.${'failed' | 'late' | 'test-failed' | 'test-late'}`
   | 'domain.failing';
@@ -56,6 +57,8 @@ export interface InstanceFindings {
   redisDown?: string;
   /** With either, on a host without systemd: the file with the database's output. */
   databaseLog?: string;
+  /** Its PostgreSQL has recorded another version of a collation than the host has. */
+  collationChanged?: true;
   /** The latest process that was killed for memory, until ten minutes have passed without another. */
   memoryKill?: { process: string; why: string };
 }

@@ -3,6 +3,8 @@
  * an `ImportResult` as JSON, or ends with an `errorLine`. An older host does not find it, and answers with 127.
  */
 export const importCommand = 'claudecluster-database-import';
+/** The same for `database reindex`, which reads nothing and prints a `ReindexResult`. */
+export const reindexCommand = 'claudecluster-database-reindex';
 
 /** Begins the names of the database and the role of an import that has not finished. */
 export const stagingPrefix = 'claudecluster_import_';
@@ -13,5 +15,12 @@ export interface ImportResult {
   replaced: string;
   /** The objects of the dump that the database lacks. */
   leftOut: string[];
+  /** An ICU locale, or C for the order of code points. A host with 0.7.0 omits it, and always uses C. */
+  sortOrder?: string;
   notes: string[];
+}
+
+export interface ReindexResult {
+  /** Those that had a changed collation, with the number of rebuilt indexes. */
+  databases: { name: string; indexes: number }[];
 }

@@ -1,6 +1,7 @@
 /** The paths, names and URLs of the PostgreSQL of a service with `database: postgres`. */
 
 import { createHash } from 'node:crypto';
+import { join } from 'node:path';
 import { type DatabaseAccess, databaseAddress } from './database-access.ts';
 import { hasFiles, pidFileOf, postgres, rootOf } from './databases.ts';
 
@@ -11,6 +12,9 @@ export const superuser = 'postgres';
 export const postgresRoot = (state: string): string => rootOf(postgres, state);
 export const serverLock = (state: string): string => pidFileOf(postgres, state);
 export const hasDatabase = (state: string): boolean => hasFiles(postgres, state);
+
+/** In a directory that the daemon can enter. The service could create it too, so only its existence counts. */
+export const collationMarkIn = (dir: string): string => join(dir, 'collation-changed');
 
 /** The path of a socket has at most 107 bytes, and clients split it at commas. Only `dev up` has paths that do not fit. */
 export function socketDirectory(state: string): string {

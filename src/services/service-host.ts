@@ -244,6 +244,8 @@ export interface HostDatabases {
   processes(name: string): number[];
   /** Grows when the kernel kills a process of any database for memory. Some hosts count all their processes. */
   memoryKills(): number;
+  /** The directory in which the running database leaves marks for the daemon. */
+  marks(name: string): string;
   /** The file with their output. Default: the journal. */
   log?: string;
 }

@@ -64,7 +64,7 @@ it('an import that is refused or fails leaves the old tables, and nothing else',
   for (const [bad = '', advice] of [
     [dump.slice(0, -200), 'a complete file'],
     ['', 'a complete file'],
-    [dumpOf(orders, '-Fp'), 'Plain SQL'],
+    [dumpOf(orders, '-Fp').slice(0, -500), 'a complete file'],
     [`PGDMP\x01\x63${dump.slice(7)}`, 'newer pg_dump'],
     [dumpOf(orders, '--data-only'), 'creates no table'],
   ])
@@ -89,9 +89,14 @@ it('an import whose client is killed leaves the old tables, and nothing else', a
   expect(sql('TABLE old')).toBe('42');
 });
 
-it("a provider's dump imports, app can migrate it, and the old database stays", async () => {
-  const dump =
-    dumpOf(`CREATE ROLE u123; CREATE ROLE anon; CREATE ROLE authenticated; ALTER DATABASE hosted OWNER TO u123;
+it.each(['-Fc', '-Fp'])(
+  "a provider's dump with %s imports, app can migrate it, and the old database stays",
+  async (format) => {
+    psql(provider, 'DROP DATABASE IF EXISTS hosted; DROP ROLE IF EXISTS u123, anon, authenticated', 'postgres');
+    sql('CREATE EXTENSION IF NOT EXISTS earthdistance', 'postgres');
+    sql('CREATE TABLE IF NOT EXISTS old AS SELECT 42');
+    const dump = dumpOf(
+      `CREATE ROLE u123; CREATE ROLE anon; CREATE ROLE authenticated; ALTER DATABASE hosted OWNER TO u123;
     CREATE SCHEMA heroku_ext; CREATE EXTENSION pg_stat_statements SCHEMA heroku_ext; CREATE EXTENSION postgres_fdw;
     CREATE SERVER remote FOREIGN DATA WRAPPER postgres_fdw;
     CREATE SCHEMA vault; CREATE EXTENSION ltree SCHEMA vault; CREATE TABLE vault.secrets AS SELECT 1;
@@ -103,20 +108,29 @@ it("a provider's dump imports, app can migrate it, and the old database stays", 
     CREATE FUNCTION quiet() RETURNS int LANGUAGE sql SET log_min_messages = fatal AS 'SELECT 1';
     CREATE PUBLICATION realtime FOR TABLE products; ALTER DATABASE hosted SET default_transaction_read_only = on;
     CREATE FUNCTION deny() RETURNS event_trigger LANGUAGE plpgsql AS $$BEGIN RAISE 'denied'; END$$;
-    CREATE EVENT TRIGGER validate ON ddl_command_end EXECUTE FUNCTION deny()`);
-  sql("ALTER DATABASE app SET work_mem = '7MB'");
-  const { replaced, leftOut, notes } = JSON.parse(await importDump(dump, 0, '--json'));
-  expect(leftOut.join()).toMatch(/PUBLICATION realtime.*EVENT TRIGGER validate.*EXTENSION vault.*DATA vault secrets/);
-  expect(notes.join()).toMatch(/default_transaction_read_only.*anon/);
-  await importDump(dump, 0);
-  expect(
-    sql(`INSERT INTO products (name) VALUES ('Thé') RETURNING id, slug; TABLE a_count; SHOW work_mem;
+    CREATE EVENT TRIGGER validate ON ddl_command_end EXECUTE FUNCTION deny()`,
+      format,
+      '--create',
+    );
+    sql("ALTER DATABASE app SET work_mem = '7MB'");
+    const { replaced, leftOut, notes } = JSON.parse(await importDump(dump, 0, '--json'));
+    expect(leftOut.join()).toMatch(/PUBLICATION realtime.*EVENT TRIGGER validate.*EXTENSION vault.*DATA vault secrets/);
+    expect(notes.join()).toMatch(/default_transaction_read_only.*anon/);
+    await importDump(dump, 0);
+    expect(
+      sql(`INSERT INTO products (name) VALUES ('Thé') RETURNING id, slug; TABLE a_count; SHOW work_mem;
       SELECT encode(lo_get(77), 'escape'), count(*) FROM pg_policy; ALTER TABLE products ADD price int;
       CREATE TABLE public.added (); DROP FUNCTION in_c, quiet; DROP EXTENSION pg_stat_statements, earthdistance`),
-  ).toBe('4|the\n2\n7MB\nlarge|2');
-  expect([sql(`\\c ${replaced}\nTABLE old`), leftovers()]).toEqual(['42', '']);
-  await client.run(['run', 'shop', '--', 'dropdb', replaced]);
-});
+    ).toBe('4|the\n2\n7MB\nlarge|2');
+    expect([sql(`\\c ${replaced}\nTABLE old`), leftovers()]).toEqual(['42', '']);
+    await client.run(['run', 'shop', '--', 'dropdb', replaced]);
+    sql('DROP POLICY visitors ON products');
+    sql(
+      `SELECT 'DROP DATABASE ' || datname FROM pg_database WHERE datname ~ '^app_before' \\gexec\nDROP ROLE anon, authenticated`,
+      'postgres',
+    );
+  },
+);
 
 it('--skip-failed imports the rest, and doubles no row', async () => {
   const refusesOne = `CREATE FUNCTION f(int) RETURNS int IMMUTABLE RETURN 1 / ($1 = 1 OR current_user <> 'app')::int;

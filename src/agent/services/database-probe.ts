@@ -1,10 +1,11 @@
 /** Looks at a service's PostgreSQL or Redis from outside, without root and without its password. */
+import { lstatSync } from 'node:fs';
 import { connect } from 'node:net';
 import { statFields } from '../../base/boot.ts';
-import { readOrEmpty } from '../../base/files.ts';
+import { orElse, readOrEmpty } from '../../base/files.ts';
 import { databaseAddress } from '../../services/database-access.ts';
 import { type DatabaseKind, tooManyConnections } from '../../services/databases.ts';
-import { applicationName } from '../../services/postgres.ts';
+import { applicationName, collationMarkIn } from '../../services/postgres.ts';
 import type { HostDatabases } from '../../services/service-host.ts';
 
 export interface DatabaseCheck {
@@ -73,10 +74,16 @@ export function greet(kind: DatabaseKind, port: number, timeoutMs = 5_000): Prom
   });
 }
 
+/** The mark ends with PostgreSQL's unit, so the earlier answer holds while that does not run. */
+export function hasChangedCollation(databases: HostDatabases, service: string, before: boolean): boolean {
+  const mark = orElse(() => lstatSync(collationMarkIn(databases.marks(service)), { throwIfNoEntry: false }), undefined);
+  return mark !== undefined || (before && databases.processes(service).length === 0);
+}
+
 /** Returns a function that checks the database. A lost witness shows a crash between two checks. */
 export function createDatabaseProbe(
   kind: DatabaseKind,
-  databases: HostDatabases,
+  databases: Omit<HostDatabases, 'marks'>,
   service: string,
 ): () => Promise<DatabaseCheck> {
   const isWitness = (pid: number): boolean => protocols[kind].witness.test(readOrEmpty(`/proc/${pid}/cmdline`) ?? '');

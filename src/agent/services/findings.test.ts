@@ -1,4 +1,4 @@
-import { readdirSync, writeFileSync } from 'node:fs';
+import { readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { createRandom } from '../../../sim/world/random.ts';
@@ -6,11 +6,15 @@ import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { InstanceFindings } from '../../ports/conditions.ts';
 import { byKind } from '../../services/databases.ts';
+import { collationMarkIn } from '../../services/postgres.ts';
 import type { HostDatabases, RequestEntry } from '../../services/service-host.ts';
 import { type Crashes, createFindings, type Observed } from './findings.ts';
 
 const check = vi.hoisted(() => ({ problem: '', wasKilledForMemory: false }));
-vi.mock('./database-probe.ts', () => ({ createDatabaseProbe: () => async () => ({ ...check }) }));
+vi.mock('./database-probe.ts', async (original) => ({
+  ...(await original<object>()),
+  createDatabaseProbe: () => async () => ({ ...check }),
+}));
 
 const [minute, hour, day] = [60, 3_600, 86_400];
 const wordOf = (n: number): string => n.toString(26).replace(/\d/g, (digit) => 'qrstuvwxyz'.charAt(Number(digit)));
@@ -26,15 +30,20 @@ function setUp(unexplainedKills?: () => number) {
   const clock = { nowMs: () => (now - bootedAt) * 1_000, wallIso: () => new Date(now * 1_000).toISOString() } as Clock;
   const spec = { health: { kind: 'http', path: '/up' }, database: 'postgres' };
   const instance = { state: 'healthy', onTrial: false, installed: 'a', secrets: '', site: {}, spec } as Observed;
+  const pids = [1];
+  const database: HostDatabases = {
+    port: () => 1,
+    processes: () => pids,
+    memoryKills: () => 0,
+    marks: () => findingsDir,
+  };
   const start = () =>
-    createFindings(
-      { host: { databases: byKind(() => ({}) as HostDatabases), unexplainedKills }, clock, findingsDir },
-      'shop',
-    );
+    createFindings({ host: { databases: byKind(() => database), unexplainedKills }, clock, findingsDir }, 'shop');
   let findings = start();
   const [crashes, changes]: [Crashes, InstanceFindings[]] = [[], []];
   return {
     ...{ instance, crashes, changes, clock, findingsDir },
+    pids,
     findings: () => findings,
     reboot() {
       bootedAt = now;
@@ -259,6 +268,20 @@ it.each([
 );
 
 describe('a database', () => {
+  it('has a changed collation until it runs without the mark, also through a reboot', async () => {
+    const { pass, changes, reboot, findingsDir, pids } = setUp();
+    writeFileSync(collationMarkIn(findingsDir), '');
+    await pass(minute);
+    rmSync(collationMarkIn(findingsDir));
+    pids.pop();
+    reboot();
+    await pass(minute);
+    expect(changes).toEqual([{ collationChanged: true }]);
+    pids.push(2);
+    await pass(minute);
+    expect(changes[1]).toEqual({});
+  });
+
   it('is down once, through other reasons, a crash loop and a reboot', async () => {
     const { pass, changes, reboot } = setUp();
     await pass(10);

@@ -12,7 +12,7 @@ import type { InstanceFindings } from '../../ports/conditions.ts';
 import { byKind, type Engine, engines } from '../../services/databases.ts';
 import { describeOutOfMemory, saysOutOfMemory } from '../../services/out-of-memory.ts';
 import type { RequestEntry, ServiceHost, ServiceProcess } from '../../services/service-host.ts';
-import { createDatabaseProbe, type DatabaseCheck } from './database-probe.ts';
+import { createDatabaseProbe, type DatabaseCheck, hasChangedCollation } from './database-probe.ts';
 import { FailingRequests } from './failing-requests.ts';
 import { HangingPages } from './hanging-pages.ts';
 import { type InstanceStatus, never } from './instance-status.ts';
@@ -48,6 +48,7 @@ const savedSchema = z.object({
   errors: z.object({ requests: count, failures: count, hung: count.exactOptional() }).optional(),
   databaseDown: z.string().optional(),
   redisDown: z.string().optional(),
+  collationChanged: z.literal(true).optional(),
   kill: z.object({ process: z.string(), why: z.string(), wallMs: z.number() }).optional(),
 });
 
@@ -60,6 +61,7 @@ export function createFindings({ host, clock, findingsDir }: FindingsDeps, name:
   const hanging = new HangingPages();
   let requests = new FailingRequests(hanging, clock.nowMs(), saved.errors);
   let kill = saved.kill;
+  let collationChanged = saved.collationChanged;
   let killedMs = kill ? clock.nowMs() - Math.max(0, wallMs() - kill.wallMs) : never;
   let killedRuns: string[] = [];
   let latest: Observed | undefined;
@@ -99,18 +101,22 @@ export function createFindings({ host, clock, findingsDir }: FindingsDeps, name:
         }
       }
 
+      const postgres = watches.postgres && databases?.postgres;
+      collationChanged = (postgres && hasChangedCollation(postgres, name, collationChanged === true)) || undefined;
+
       for (const { process, crashes } of explain(all))
         if (crashes) noteExit(process, crashes.why, crashes.atMs.at(-1) ?? never);
       if (nowMs - killedMs >= killKeptMs) kill = undefined;
 
       const [errors, databaseDown, redisDown] = [requests.found, watches.postgres?.problem(), watches.redis?.problem()];
       const databaseLog = databaseDown ? databases?.postgres.log : redisDown && databases?.redis.log;
-      file.save({ errors, databaseDown, redisDown, kill });
+      file.save({ errors, databaseDown, redisDown, collationChanged, kill });
       return {
         ...(errors && { errors }),
         ...(databaseDown && { databaseDown }),
         ...(redisDown && { redisDown }),
         ...(databaseLog && { databaseLog }),
+        ...(collationChanged && { collationChanged }),
         ...(kill && { memoryKill: { process: kill.process, why: kill.why } }),
       };
     },

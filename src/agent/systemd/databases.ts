@@ -26,6 +26,7 @@ export function createHostDatabases(engine: Engine, host: HostPaths, bootId: str
         ? undefined
         : summariseDatabase({ ...servicePaths(host, name), bootId })[`${engine.field}Port`],
     processes: (name) => processesOf(`${slice}/${unitOf(engine, name)}.service`).map(Number),
+    marks: (name) => `${host.run}-${engine.kind}/${name}`,
     memoryKills: () => countMemoryKills(countsByGroup ? `/sys/fs/cgroup/${slice}/memory.events` : undefined),
   };
 }

@@ -1,14 +1,20 @@
-/** `claudecluster database import NAME FILE`. The host's end is in sandbox/postgres/import/. */
+/** `claudecluster database import` and `reindex`. The host's end is sandbox/postgres/serve.ts. */
 import { accessSync, constants, createReadStream, statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { orElse } from '../../base/files.ts';
 import { createTail, errorIn } from '../../base/process-output.ts';
+import { shellWord } from '../../base/shell.ts';
 import { type Context, printRemark, printResult } from '../../client/context.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { line } from '../../client/render/text.ts';
 import type { NodeEndpoint } from '../../client/session.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { type ImportResult, importCommand } from '../../services/database-import.ts';
+import {
+  type ImportResult,
+  importCommand,
+  type ReindexResult,
+  reindexCommand,
+} from '../../services/database-import.ts';
 import type { OneOffInput } from '../../services/one-off-protocol.ts';
 import { type Register, withGlobals, withVia } from '../register.ts';
 import { onService, withNamedService } from '../services/service-argument.ts';
@@ -19,14 +25,31 @@ interface ImportOptions extends SnapshotOptions {
   skipFailed?: boolean;
 }
 
+/** A command that the host provides. */
+interface HostCommand {
+  verb: 'import' | 'reindex';
+  /** The first version that has it. */
+  since: string;
+  argv: string[];
+  input: AsyncIterable<OneOffInput>;
+  /** What to do if it ends without a result. */
+  ifUnknown: string;
+  /** Precedes the host's error. */
+  failure: string;
+  /** Replaces FILE in the host's advice. */
+  file?: string;
+}
+
+const upgrade = 'run `claudecluster setup` to upgrade its package, or restart `dev up`';
+
 export const register: Register = (program) => {
   const example = 'claudecluster database import shop shop.dump';
   const database = withGlobals(program.command('database'))
-    .description("import a dump into a service's PostgreSQL")
+    .description("import a dump into a service's PostgreSQL, or rebuild its indexes")
     .examples(example);
   withNamedService(withVia(withGlobals(database.command('import'))))
     .description('replace the database of a stopped service with a dump, and keep the old one beside it')
-    .argument('<FILE>', 'the output of `pg_dump -Fc`, or - for standard input')
+    .argument('<FILE>', 'the output of `pg_dump -Fc` or `pg_dump --create`, or - for standard input')
     .option('--skip-failed', 'leave out the objects that fail, and name them (default: change nothing)')
     .option('--yes', 'do not ask for confirmation (default: ask on a terminal, refuse without one)')
     .examples(example, 'pg_dump -Fc "$OLD_URL" | claudecluster database import shop - --yes')
@@ -36,9 +59,17 @@ export const register: Register = (program) => {
       ),
       '\nExit codes: 0 done · 1 unexpected error or interrupted · 2 usage · 3 refused · 4 failed, the database is unchanged',
     );
+  withNamedService(withVia(withGlobals(database.command('reindex'))))
+    .description("rebuild the indexes whose collation has changed with the host's libraries")
+    .option('--yes', 'do not ask for confirmation (default: ask on a terminal, refuse without one)')
+    .examples('claudecluster database reindex shop')
+    .runs(
+      onService((ctx: Context, service, options: SnapshotOptions) => inScope(ctx, service, options, reindex)),
+      '\nExit codes: 0 done · 1 unexpected error or interrupted · 2 usage · 3 refused · 4 failed',
+    );
 };
 
-async function* inputOf(open: () => AsyncIterable<Uint8Array>): AsyncGenerator<OneOffInput> {
+async function* inputOf(open: () => AsyncIterable<Uint8Array> | Uint8Array[]): AsyncGenerator<OneOffInput> {
   for await (const stdin of open()) yield { stdin };
   yield { endOfInput: true };
 }
@@ -66,8 +97,20 @@ async function importDump(scope: Scope, file: string, { skipFailed }: ImportOpti
     `The dump replaces the database of ${service} on ${nodeId}. The old one stays under another name.`,
   );
   if (!(await confirm(scope, 'Import it?'))) return exit.done;
-  const argv = [importCommand, ...(skipFailed ? ['--skip-failed'] : [])];
-  const result = await showing(scope, 'importing', runOnHost(scope, node, argv, input));
+  const importing = runOnHost<ImportResult>(scope, node, {
+    verb: 'import',
+    since: '0.7.0',
+    argv: [importCommand, ...(skipFailed ? ['--skip-failed'] : [])],
+    input,
+    ifUnknown: `import again. The database is unchanged, unless \`${commandOf(scope, `run ${service}`)} -- psql -l\` lists a new app_before_…`,
+    failure: 'nothing was imported',
+    file,
+  });
+  const result = await showing(scope, 'importing', importing);
+  if (result.sortOrder === undefined)
+    result.notes.push(
+      `Text now sorts by code point, because ${nodeId} runs services with 0.7.0. To keep the dump's order, ${upgrade}, and import again.`,
+    );
   const { tables, replaced, leftOut, notes } = result;
   return printResult(ctx, options, { service, nodeId, ...result }, [
     ...leftOut.map((object) => line(`Not imported: ${object}`, 'warn')),
@@ -80,22 +123,46 @@ async function importDump(scope: Scope, file: string, { skipFailed }: ImportOpti
   ]);
 }
 
-async function runOnHost(
-  scope: Scope,
-  node: NodeEndpoint,
-  argv: string[],
-  input: AsyncIterable<OneOffInput>,
-): Promise<ImportResult> {
+async function reindex(scope: Scope): Promise<ExitCode> {
+  const { ctx, session, service, options } = scope;
+  const node = await chooseHost(session, service, {});
+  await printRemark(ctx, `Queries of ${service} wait while an index of their table is rebuilt.`);
+  if (!(await confirm(scope, 'Rebuild the indexes?'))) return exit.done;
+  const rebuilding = runOnHost<ReindexResult>(scope, node, {
+    verb: 'reindex',
+    since: '0.8.0',
+    argv: [reindexCommand],
+    input: inputOf(() => []),
+    ifUnknown: 'run this command again',
+    failure: 'cannot reindex',
+  });
+  const { databases } = await showing(scope, 'rebuilding', rebuilding);
+  return printResult(ctx, options, { service, nodeId: node.nodeId, databases }, [
+    ...databases.map(({ name, indexes }) =>
+      line(`Rebuilt ${indexes} ${indexes === 1 ? 'index' : 'indexes'} in the database ${name}.`),
+    ),
+    line(`The indexes of ${service} match the collations of ${node.nodeId}.`),
+  ]);
+}
+
+/** Makes the commands in the host's advice ready to run. */
+function fillIn(advice: string, scope: Scope, file = '-'): string {
+  const filled = advice.replace(/claudecluster ([a-z ]+) NAME|\bFILE\b/g, (found, words?: string) => {
+    if (words !== undefined) return commandOf(scope, `${words} ${scope.service}`);
+    return file === '-' ? found : shellWord(file);
+  });
+  return file === '-' && advice.includes('FILE') ? `${filled}. Save the dump as FILE first` : filled;
+}
+
+async function runOnHost<Result>(scope: Scope, node: NodeEndpoint, command: HostCommand): Promise<Result> {
+  const { verb, since, argv, input } = command;
   const { ctx, session, service } = scope;
   const { nodeId } = node;
   const [stdout, stderr] = [createTail(64 << 20), createTail(64 << 10)];
   const signal = ctx.interrupts();
   let hasStarted = false;
   const unknown = (seen: string): ClusterError =>
-    new ClusterError('unavailable', 'the import ended without a result', {
-      ...{ nodeId, seen },
-      next: `import again. The database is unchanged, unless \`${commandOf(scope, `run ${service}`)} -- psql -l\` lists a new app_before_…`,
-    });
+    new ClusterError('unavailable', `the ${verb} ended without a result`, { nodeId, seen, next: command.ifUnknown });
   const io = {
     ...{ input, signal },
     stdout: async (chunk: Uint8Array) => stdout.add(chunk),
@@ -109,13 +176,12 @@ async function runOnHost(
   });
   if (exitCode === 0) return JSON.parse(stdout.text());
   if (exitCode === 127) {
-    const next = 'run `claudecluster setup` to upgrade its package, or restart `dev up`';
-    throw new ClusterError('refused', `${nodeId} runs services with a version before 0.7.0, which cannot import`, {
-      next,
-    });
+    const message = `${nodeId} runs services with a version before ${since}, which cannot ${verb}`;
+    throw new ClusterError('refused', message, { next: upgrade });
   }
   const error = errorIn(stderr.text());
   if (error === null) throw unknown(stderr.text().trim().slice(-500) || `exit code ${exitCode}`);
   const code = error.code === 'refused' || error.code === 'disk' ? error.code : 'verify-failed';
-  throw new ClusterError(code, `nothing was imported: ${error.message}`, { ...error.detail, nodeId });
+  const next = fillIn(error.detail.next ?? command.ifUnknown, scope, command.file);
+  throw new ClusterError(code, `${command.failure}: ${error.message}`, { ...error.detail, nodeId, next });
 }

@@ -20,6 +20,7 @@ interface SuperviseOptions extends GlobalOptions {
   snapshotStep?: boolean;
   databaseImport?: boolean;
   skipFailed?: boolean;
+  reindex?: boolean;
   files?: string[];
 }
 
@@ -35,6 +36,7 @@ export const register: Register = (program) => {
     .addOption(new Option('--snapshot-step', 'with --services-of: run one step of a snapshot').hideHelp())
     .addOption(new Option('--database-import', 'with --services-of: import the dump on standard input').hideHelp())
     .addOption(new Option('--skip-failed', 'with --database-import: leave out what fails').hideHelp())
+    .addOption(new Option('--reindex', 'with --database-import: rebuild indexes instead').hideHelp())
     .addOption(new Option('--files <arguments...>', 'with --services-of: run the file server').hideHelp())
     .examples('claudecluster supervise --config /srv/node/config.yaml')
     .runs(supervise, '\nOn SIGTERM or SIGINT the supervisor stops the daemon and exits. Logs go to stderr.');
@@ -50,8 +52,8 @@ async function supervise(ctx: Context, options: SuperviseOptions): Promise<ExitC
     return (await serveStep()) === 0 ? exit.done : exit.failed;
   }
   if (options.databaseImport) {
-    const { serveImport } = await import('../../sandbox/postgres/import/serve.ts');
-    return serveImport(options.skipFailed === true);
+    const { serveDatabaseCommand } = await import('../../sandbox/postgres/serve.ts');
+    return serveDatabaseCommand(options);
   }
   if (options.files) {
     const { serveFiles } = await import('../../sandbox/files/server.ts');

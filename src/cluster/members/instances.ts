@@ -110,6 +110,7 @@ const summarySchema = z.object({
   databaseDown: text(120).optional().catch(undefined),
   redisDown: text(120).optional().catch(undefined),
   databaseLog: text(300).optional().catch(undefined),
+  collationChanged: z.literal(true).optional().catch(undefined),
   memoryKill: z
     .object({ process: text(40), why: text(120) })
     .optional()

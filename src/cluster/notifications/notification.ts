@@ -44,6 +44,8 @@ export const notificationTypes = [
   'service.redis-down-ended',
   'service.out-of-memory',
   'service.out-of-memory-ended',
+  'service.collation-changed',
+  'service.collation-changed-ended',
   'service.old-release',
   'service.old-release-ended',
   'service.target-missing',

@@ -146,6 +146,16 @@ const instanceRules: InstanceRule[] = [
       kill && { what: `${kill.process} was killed for memory`, detail: kill.why, values: { process: kill.process } },
   },
   {
+    code: 'service.collation-changed',
+    severity: 'warning',
+    of: ({ collationChanged }, { name }) =>
+      collationChanged && {
+        what: 'a collation of its database has a new version',
+        detail: 'indexes on text may miss rows or admit duplicates',
+        next: `claudecluster database reindex ${name}`,
+      },
+  },
+  {
     code: 'service.old-release',
     severity: 'warning',
     of: (node, view) =>

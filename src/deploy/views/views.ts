@@ -247,6 +247,7 @@ function instanceOf(definition: Definition, node: NodeInfo): InstanceView {
     ...(summary.databaseDown && { databaseDown: summary.databaseDown }),
     ...(summary.redisDown && { redisDown: summary.redisDown }),
     ...(summary.databaseLog && { databaseLog: summary.databaseLog }),
+    ...(summary.collationChanged && { collationChanged: summary.collationChanged }),
     ...(summary.memoryKill && { memoryKill: summary.memoryKill }),
     ...(summary.exposed && { exposed: true }),
     ...(restarts > 0 && { restarts, lastCrash }),

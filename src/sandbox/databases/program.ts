@@ -14,6 +14,8 @@ export interface ServerOptions {
   settings?: Record<string, string>;
   /** Added to the environment of its processes. */
   env?: Record<string, string>;
+  /** The file that exists while a collation of PostgreSQL has changed. Default: nothing checks that. */
+  collationMark?: string | undefined;
   /** Gives up the start. */
   signal?: AbortSignal;
   onLines?(lines: string[]): void;

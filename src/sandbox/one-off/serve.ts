@@ -5,7 +5,7 @@ import { constants } from 'node:os';
 import type { Readable } from 'node:stream';
 import { realTimers, within } from '../../base/within.ts';
 import { runStopMs } from '../../guard/service/runs.ts';
-import { importCommand } from '../../services/database-import.ts';
+import { importCommand, reindexCommand } from '../../services/database-import.ts';
 import { type Command, type FrameKind, readFrames, writeFrame, written } from '../../services/one-off-protocol.ts';
 import { programExists, whyNotRunnable } from '../launch.ts';
 import { preparePipes, type Streams, type Surroundings, signalGroup, startOnTerminal } from './streams.ts';
@@ -15,7 +15,7 @@ export interface OneOffHost extends Surroundings {
   version: string;
   /** A program and its arguments that start the command. Default: none. */
   wrapper?: string[];
-  /** Node.js and the arguments that replace `importCommand`. */
+  /** Node.js and the arguments that replace `importCommand` and `reindexCommand`. */
   importProgram?: string[];
   /** Receives the id of the process that leads the command's session. */
   onSpawn?(pid: number): void;
@@ -82,10 +82,13 @@ export async function serveOneOff(socket: Socket, host: OneOffHost): Promise<num
 }
 
 /** The application's NODE_OPTIONS would load its code into our program. */
-const withOwnProgram = (argv: string[], { importProgram }: OneOffHost): string[] =>
-  argv[0] === importCommand && importProgram
-    ? ['/usr/bin/env', '-u', 'NODE_OPTIONS', ...importProgram, ...argv.slice(1)]
-    : argv;
+function withOwnProgram(argv: string[], { importProgram }: OneOffHost): string[] {
+  if (importProgram === undefined) return argv;
+  const program = ['/usr/bin/env', '-u', 'NODE_OPTIONS', ...importProgram];
+  if (argv[0] === importCommand) return [...program, ...argv.slice(1)];
+  if (argv[0] === reindexCommand) return [...program, '--reindex'];
+  return argv;
+}
 
 /** The daemon sends input only after the frame 'started'. */
 async function passInput(frames: ReturnType<typeof readFrames>, current: () => Streams | undefined): Promise<void> {

@@ -1,4 +1,8 @@
-/** `database-import.js [--skip-failed]` replaces the service's database with the dump on standard input. */
-import { serveImport } from '../postgres/import/serve.ts';
+/**
+ * `database-import.js [--skip-failed]` replaces the service's database with the dump on standard input.
+ * `database-import.js --reindex` rebuilds its indexes after a collation has changed.
+ */
+import { serveDatabaseCommand } from '../postgres/serve.ts';
 
-void serveImport(process.argv.includes('--skip-failed')).then((code) => process.exit(code));
+const flags = { reindex: process.argv.includes('--reindex'), skipFailed: process.argv.includes('--skip-failed') };
+void serveDatabaseCommand(flags).then((code) => process.exit(code));

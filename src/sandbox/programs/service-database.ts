@@ -5,12 +5,18 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import { engines } from '../../services/databases.ts';
+import { collationMarkIn } from '../../services/postgres.ts';
 import { readDatabaseCredentials } from '../../systemd/credentials.ts';
 import { startRelay } from '../databases/relay.ts';
 import { startDatabase } from '../databases/start.ts';
 import { explain } from '../launch.ts';
 
-const { STATE_DIRECTORY = '/nonexistent', CREDENTIALS_DIRECTORY = '/nonexistent', LISTEN_FDS } = process.env;
+const {
+  STATE_DIRECTORY = '/nonexistent',
+  CREDENTIALS_DIRECTORY = '/nonexistent',
+  LISTEN_FDS,
+  RUNTIME_DIRECTORY,
+} = process.env;
 const stopped = new AbortController();
 const onLines = (lines: string[]): void => void process.stderr.write(lines.map((line) => `${line}\n`).join(''));
 
@@ -20,7 +26,8 @@ async function run(): Promise<void> {
   const engine = engines.find(({ kind }) => kind === process.argv[2]);
   if (engine === undefined) throw new Error('the argument must be postgres or redis');
   const access = readDatabaseCredentials(CREDENTIALS_DIRECTORY)[engine.kind];
-  const starting = startDatabase(engine, STATE_DIRECTORY, { access, signal, onLines });
+  const collationMark = RUNTIME_DIRECTORY && collationMarkIn(RUNTIME_DIRECTORY);
+  const starting = startDatabase(engine, STATE_DIRECTORY, { access, signal, onLines, collationMark });
   const relay = LISTEN_FDS && startRelay({ fd: 3 }, async () => (await starting).endpoint());
   const [server] = await Promise.all([starting, relay]);
   // It gives up waiting for a busy systemd, which gets the message anyway.

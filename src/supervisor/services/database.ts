@@ -11,6 +11,7 @@ import { startDatabase } from '../../sandbox/databases/start.ts';
 import { type DatabaseAccess, type DatabaseRunner, openAccess } from '../../services/database-access.ts';
 import { type Engine, hasFiles } from '../../services/databases.ts';
 import { releasePort } from '../../services/port-claims.ts';
+import { collationMarkIn } from '../../services/postgres.ts';
 import { markVariable } from '../../services/process-tracking.ts';
 import type { ServicePaths } from './layout.ts';
 import { assignPort, claimOf } from './ports.ts';
@@ -60,6 +61,7 @@ export function createSupervisedDatabase(engine: Engine, deps: DatabaseDeps): Da
       server = await startDatabase(engine, paths.state, {
         access,
         signal,
+        collationMark: collationMarkIn(paths.base),
         env: { ...env, [markVariable]: `${paths.base}/${engine.kind}` },
         onLines: (lines) => logger.info({ lines }, engine.product),
       }).catch(fail);

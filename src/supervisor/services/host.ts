@@ -102,6 +102,7 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
         return scanProcesses().flatMap((row) => (row.pid === pid || row.parent === pid ? row.pid : []));
       },
       memoryKills: countMemoryKills,
+      marks: (name) => pathsOf(name).base,
       log: supervisorPaths(base).log,
     })),
     proxy: {

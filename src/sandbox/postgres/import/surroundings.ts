@@ -1,6 +1,6 @@
 /** Gives an imported database what the application expects beside the dump's objects. */
 import { applicationName as app } from '../../../services/postgres.ts';
-import type { Archive } from '../load/archive.ts';
+import { type Archive, databaseScript } from '../load/archive.ts';
 import type { Client } from '../load/client.ts';
 
 /** A dump of chosen schemas has no extensions, so those of the replaced database carry over. Throws ClusterError. */
@@ -19,7 +19,7 @@ export async function copyExtensions(client: Client): Promise<void> {
 export async function copySettings({ client, file }: Archive): Promise<string[]> {
   const { database } = client;
   const oidOf = (name: string): string => `(SELECT oid FROM pg_database WHERE datname = '${name}')`;
-  const script = await client.run(['pg_restore', '--create', '--use-list=/dev/null', '--file=-', file]);
+  const script = await databaseScript({ client, file });
   const settings = [...script.matchAll(/^ALTER (?:ROLE .*? IN )?DATABASE .*? (SET "?([\w.]+)"? TO .*;)$/gm)];
   const taken = settings.filter(
     ([line, , name = '']) => line.startsWith('ALTER DATABASE') && /^(search_path|timezone)$/i.test(name),

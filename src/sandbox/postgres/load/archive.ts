@@ -35,6 +35,10 @@ export async function listEntries({ client, file }: Archive, ...options: string[
   });
 }
 
+/** Returns the statements that create the dumped database and its settings. Throws ClusterError. */
+export const databaseScript = ({ client, file }: Archive): Promise<string> =>
+  client.run(['pg_restore', '--create', '--use-list=/dev/null', '--file=-', file]);
+
 async function withList<T>(entries: Entry[], work: (option: string) => Promise<T>): Promise<T> {
   const dir = mkdtempSync(join(tmpdir(), 'claudecluster-entries-'));
   try {

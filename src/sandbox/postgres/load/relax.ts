@@ -9,17 +9,17 @@ import type { Client } from './client.ts';
 const firstUserOid = 16384;
 
 /** The application's path comes first. Its connections may have set any other, so all schemas follow. */
-const pathOfFunction = `concat_ws(', ',
+export const searchPathWith = (ownSchema: string): string => `concat_ws(', ',
   (SELECT string_agg(replace(substr(setting, 13), '"$user"', '${applicationName}'), ', '
       ORDER BY setrole NOT IN (0, '${applicationName}'::regrole), setrole = 0, setdatabase = 0)
     FROM pg_db_role_setting, unnest(setconfig) setting, pg_database d
     WHERE setting ~ '^search_path=.' AND datname = current_database() AND setdatabase IN (0, d.oid)
       AND setrole IN (0, '${applicationName}'::regrole, datdba)),
-  '${applicationName}, public', pronamespace::regnamespace,
+  '${applicationName}, public', ${ownSchema},
   (SELECT string_agg(oid::regnamespace::text, ', ' ORDER BY oid NOT IN (SELECT extnamespace FROM pg_extension), oid)
     FROM pg_namespace WHERE oid >= ${firstUserOid} AND nspname !~ '^pg_'))`;
 
-const setPaths = `UPDATE pg_proc SET proconfig = proconfig || ('search_path=' || ${pathOfFunction})
+const setPaths = `UPDATE pg_proc SET proconfig = proconfig || ('search_path=' || ${searchPathWith('pronamespace::regnamespace')})
   WHERE oid >= ${firstUserOid} AND prolang NOT IN (SELECT oid FROM pg_language WHERE lanname IN ('c', 'internal'))
     AND NOT EXISTS (SELECT FROM unnest(proconfig) setting WHERE setting ~ '^search_path=')`;
 
