@@ -137,7 +137,7 @@ it.each([
   ['service.errors', { errors: { requests: 9, failures: 9 } }],
   ['service.database-down', { databaseDown: 'it has stopped' }],
   ['service.redis-down', { redisDown: 'it has stopped' }],
-  ['service.collation-changed', { collationChanged: true }],
+  ['service.collation-changed', { collationChanged: true as const }],
   ['service.out-of-memory', { memoryKill: { process: 'web', why: 'out of memory' } }],
   ['service.old-release', { release: { buildHash: '8', version: '1.8.0', gitCommit: '' } }],
 ])('%s begins and ends once, despite a flap, a silent host and new leaders', async (code, finding) => {
