@@ -192,7 +192,7 @@ export const features = {
   },
   databases: { files: ['database', 'postgres', 'redis'], parts: ['database', 'redis', 'drivers'] },
   migrations: {
-    files: ['migration', 'rehearsal', 'data/rehearse', 'job', '-pages'],
+    files: ['migration', 'rehearsal', 'data/rehearse', 'queries', 'query-baseline', 'job', '-pages'],
     parts: ['migration', 'rehearsal'],
   },
   snapshots: {

@@ -173,7 +173,9 @@ export const deployOutput = updateOutput.omit({ raftLeaderChanges: true }).exten
       rehearsal: z
         .looseObject({ state: z.string().describe('passed, failed, skipped, impossible or due') })
         .optional()
-        .describe('releaseCommand on a copy of the data. Tell the user of droppedTables, droppedColumns and lostRows'),
+        .describe(
+          'releaseCommand on a copy of the data. Tell the user of droppedTables, droppedColumns, lostRows, requiredColumns, queries and unrecorded',
+        ),
       keepServing: z.number().describe('how many healthy instances keep serving at any time'),
       sendBytes: z.number().optional().describe('the contents that the hosts lack, added up'),
       expectedMs: z.number(),

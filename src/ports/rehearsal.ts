@@ -21,6 +21,8 @@ export interface RehearsedCheck {
   state: 'passed' | 'failed' | 'not-judged';
   /** Such as "status 500"; '' if it has passed. It quotes nothing that the application has sent. */
   seen: string;
+  /** Of a page that has passed with a redirect or a 4xx. Such an answer may have needed no query. */
+  status?: number;
 }
 
 /** Of each list. */
@@ -33,11 +35,45 @@ export interface Losses {
   lostRows: { table: string; before: number; after: number }[];
 }
 
+/** The time for storing the counters of the queries. */
+export const baselineLimitMs = 10_000;
+export const queryErrorsMax = 20;
+
+/** The distinct queries that the role `app` has sent while only the running release was installed. */
+export interface RehearsedQueries {
+  total: number;
+  /** PostgreSQL did not accept them before the migration, so they are not judged. */
+  unprepared: number;
+  /** It accepted them before the migration, and not afterwards. */
+  failed: number;
+  /** The distinct errors of those. They name objects, and quote no query. */
+  errors: string[];
+  /** The beginning of the recording in ISO 8601, and its length. */
+  since: string;
+  periodMs: number;
+}
+
+/** Why a database has no recorded queries. A later release may add reasons. */
+export type Unrecorded =
+  | 'sqlite'
+  | 'awaits-restart'
+  | 'own-modules'
+  | 'no-module'
+  | 'turned-off'
+  | 'no-baseline'
+  | 'unreadable';
+
 export interface Findings extends Losses {
   /** `failure` is '' after a success. `networkError` is a known phrase from the output of a failure. */
   migration: { failure: string; durationMs: number; networkError?: string };
   /** Empty if the migration has failed, or if there is no `web`. */
   checks: RehearsedCheck[];
+  /** The rest is absent if the migration has failed, and before 0.8.0. */
+  queries?: RehearsedQueries;
+  /** Each is an `Unrecorded`. */
+  unrecorded?: string[];
+  /** The columns of existing tables that an INSERT must now fill, because they are NOT NULL and have no default. */
+  requiredColumns?: string[];
 }
 
 export interface RehearsalResult extends Findings {

@@ -79,6 +79,8 @@ export type HostRequest =
   | Forwarded<'assign', 'assign'>
   | Forwarded<'start-job', 'startJob'>
   | Forwarded<'stop-job', 'stopJob'>
+  /** From contract 6 on. Stores the counters of PostgreSQL's queries, if only this release is in use. */
+  | { verb: 'query-baseline'; release: string }
   | { verb: 'floor'; below: string }
   | RunRequest
   | BuildCommand
@@ -246,6 +248,8 @@ export interface HostDatabases {
   memoryKills(): number;
   /** The directory in which the running database leaves marks for the daemon. */
   marks(name: string): string;
+  /** Whether the host knows the request 'query-baseline'. Default: no. */
+  takesBaselines?(): boolean;
   /** The file with their output. Default: the journal. */
   log?: string;
 }

@@ -113,7 +113,9 @@ function testMigrations({ name, store, printSchema, countRows, prepare, duplicat
 
   it('deploys a migration that adds a column', async () => {
     prepare('add');
-    expect(await deployUnderWrites('2.0.2', 0)).toMatch(/✓ releaseCommand.*\n.*✓ 2.0.2 answers.*\n.*✓ 1.0.0 answers/);
+    expect(await deployUnderWrites('2.0.2', 0)).toMatch(
+      /✓ releaseCommand.*\n.*quer.*\n.*✓ 2.0.2 answers.*\n.*✓ 1.0.0 answers/,
+    );
     expect(await inside(printSchema)).toContain('rehearsed');
   });
 }
@@ -279,7 +281,8 @@ class Migration(migrations.Migration):
       );
     },
     duplicates: /Key \(title\)=\(same\) is duplicated/,
-    dropped: /It drops the column notes_note.title\n.*✓ 2.0.1 answers.*\n.*✗ 1.0.0 answers \/notes\/ with 500/,
+    dropped:
+      /It drops the column notes_note.title\n.*would fail.*\n.*✓ 2.0.1 answers.*\n.*✗ 1.0.0 answers \/notes\/ with 500/,
   });
   testIsolation();
 

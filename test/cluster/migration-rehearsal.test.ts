@@ -45,7 +45,7 @@ beforeAll(async () => {
   client = clientOf(cluster);
   expect((await cluster.cli(['secrets', 'set', 'shop', 'TOKEN', '--yes'], { stdin: 'swordfish' })).code).toBe(0);
   await client.deploy(release('1.0.0', sql('CREATE TABLE IF NOT EXISTS users (name text, mail text)')));
-  await inside(`${sql("INSERT INTO users VALUES ('Ann', 'ann@example.com'), ('Anna', 'ann@example.com')")}
+  await inside(`${sql("INSERT INTO users (name, mail) VALUES ('Ann', 'ann@example.com'), ('Anna', 'ann@example.com')")}
     ${lite('CREATE TABLE notes (text); CREATE TABLE tags (text); INSERT INTO notes VALUES (1), (2)')}
     mkdir files/videos; touch files/videos/large files/photo "$(printf 'files/caf\\351')"; mkfifo files/pipe`);
   original = await contents();
@@ -57,6 +57,8 @@ it('refuses a migration that breaks the running release, and names what it takes
   const { stdout } = await client.run(deployArgs(release('2.0.0', migration, 'mail')), 3);
   expect(stdout.replace(/[\d.]+( MB|s\.)/g, 'N$1')).toContain(`Rehearsed on a copy of shop's data (N MB):
   ✓ releaseCommand succeeded in Ns. It drops the table files/notes.db:tags. It drops the column users.name. It deletes rows of files/notes.db:notes (1 of 2)
+  ✗ 1 of the 2 queries that 1.0.0 has run would fail: column "name" of relation "users" does not exist
+  ? Its other queries are not judged: SQLite records none
   ✓ 2.0.0 answers / and /login
   ✗ 1.0.0 answers / with 500: visitors would get errors until the switch, and a rollback would not help`);
   expect([await contents(), hasCopy()]).toEqual([original, false]);
@@ -90,6 +92,16 @@ longer('shows the output of a failed migration only on the terminal and in the l
   const asJson = await client.run([...args, '--json'], 3);
   for (const text of [asJson.stdout + asJson.stderr, readFileSync(summary, 'utf8')])
     expect([/ann@example/.test(text), /fails on the copy/.test(text)]).toEqual([false, true]);
+});
+
+longer('gives the text of a failing query only to the terminal and the log', async () => {
+  const args = deployArgs(release('2.0.8', sql('ALTER TABLE users DROP mail')));
+  const { stdout, stderr } = await client.run(args, 3);
+  expect(stdout).toMatch(/✓ 1.0.0 answers.*its queries since \d{4}-.*Manual queries/s);
+  const asJson = await client.run([...args, '--json'], 3);
+  const { stdout: log } = await client.run(['logs', 'shop', '--job', 'rehearsal']);
+  const outputs = [stderr, log, stdout, asJson.stdout + asJson.stderr];
+  expect(outputs.map((text) => text.includes('INSERT INTO users'))).toEqual([true, true, false, false]);
 });
 
 longer('refuses a new release that fails, and does not judge a page that failed before', async () => {
@@ -127,4 +139,11 @@ longer('deploys after a good rehearsal, and rehearses neither unchanged paths no
   expect(readFileSync(summary, 'utf8')).toContain('✓ 1.0.0 answers / and /login');
   expect((await client.run(deployArgs(release('3.0.1', migration)))).stdout).toContain('nothing has changed in db');
   expect((await client.run(['rollback', 'shop', '--yes'])).stdout).not.toMatch(/rehears/i);
+});
+
+longer('counts no query of an earlier release or of afterCommand, and each one after the deployment', async () => {
+  await client.deploy(release('4.0.0', '', 'name', { afterCommand: sql('SELECT mail FROM users') }));
+  await inside(sql('SELECT max(age) FROM users'));
+  const drop = release('5.0.0', sql('ALTER TABLE users DROP mail'));
+  expect((await client.run(deployArgs(drop))).stdout).toContain('✓ 1 of the 1 query that 4.0.0 has run');
 });

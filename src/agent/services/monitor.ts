@@ -36,6 +36,7 @@ import { createMemberMonitor, type MemberMonitor } from './member-monitor.ts';
 import { createNotes } from './notes.ts';
 import { createOutageDetector } from './outage.ts';
 import { type CheckOutcome, isRateLimit, type Probe } from './probe.ts';
+import { type BaselineKeeper, createBaselineKeeper } from './query-baseline.ts';
 import { createReplicaMonitor } from './replica-monitor.ts';
 import { InstanceRotation, type RotationDeps } from './rotation.ts';
 import type { WatchFiles } from './watch-files.ts';
@@ -59,6 +60,7 @@ export interface Monitor {
   rotation: InstanceRotation;
   member: Pick<MemberMonitor, 'ask' | 'stepDown' | 'lag'>;
   findings: Omit<Findings, 'observe'>;
+  baseline: Omit<BaselineKeeper, 'observe'>;
   /** Combines the disk as it is now with the checks so far. */
   status(): InstanceStatus;
   lastNote(): CheckNote | null;
@@ -104,6 +106,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
   const replicas = createReplicaMonitor(deps, name, filesOf(deps, name));
   const member = createMemberMonitor(deps, name, () => observe());
   const lasting = createFindings(deps, name);
+  const baseline = createBaselineKeeper(deps, name, filesOf(deps, name));
   let checks = noChecks('');
   /** Of the committed release. */
   let reach: Checks['reach'] = null;
@@ -165,6 +168,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     const all = replicas.observe(web);
     crashes = facts.isPrevious ? undefined : process?.recentCrashes;
     rotation.observe({ ...web, state: all.findings.web ?? state });
+    baseline.observe(all);
     const before = summary;
     summary = {
       ...summarise(all, rotation.lastResort),
@@ -291,6 +295,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     rotation,
     member,
     findings: lasting,
+    baseline,
     status,
     summary() {
       const latest = summary ?? observe().summary;

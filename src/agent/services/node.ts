@@ -15,6 +15,7 @@
  * - rotation.ts: what load balancers hear about it
  * - traffic.ts: its requests of the last hour, and its memory
  * - findings.ts, failing-requests.ts, database-probe.ts: lasting errors, a database that is down, kills for memory
+ * - rehearsals.ts, query-baseline.ts: the daemon's part of a rehearsal; which queries belong to the running release
  * - announce.ts: extra heartbeats
  * - transfers.ts, compare-releases.ts: fetching, receiving and serving releases
  * - one-off.ts; builds.ts, build-relay.ts, build-messages.ts: a client's one-off command; its build
@@ -199,7 +200,9 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
       const heldBy = hold.deployment() ?? reboot.holder() ?? ownUpdateOf(deps);
       const report = { ...readReport(deps, service, monitor), heldBy, ...(staging && { staging }) };
       // The end of a deployment follows such a report, and `claudecluster services` may follow that at once.
+      const counting = monitor?.baseline.pending();
       if (report.trial === null) await announcer.flush();
+      if (counting) await counting;
       return reboot.holder() === null ? report : { ...report, rebooting: true };
     },
     async facts(service, { requires, withData = true, withProxy, packages = [] }) {

@@ -68,7 +68,10 @@ export function createUnheldCommands(
     },
     async job(service, { updateId, kind }) {
       const status = await host.job(service, updateId, kind);
-      monitorOf(service)?.findings.noteResult(`${updateId} ${kind}`, kind, status.why);
+      const monitor = monitorOf(service);
+      monitor?.findings.noteResult(`${updateId} ${kind}`, kind, status.why);
+      const counting = monitor?.baseline.noteJob(kind, status.state);
+      if (counting) await counting;
       return status;
     },
     async startRun(service, { epoch, id, schedule, timeoutMs }) {

@@ -12,6 +12,7 @@ import { processesOf } from '../../systemd/unit-processes.ts';
 
 /** An older package holds no port, even if a newer one has left its record. */
 const portContract = 5;
+const baselineContract = 6;
 
 /** Hosts with cgroup v1 lack it, and so do some containers. */
 export const hasMemoryController = (): boolean => existsSync('/sys/fs/cgroup/system.slice/memory.events');
@@ -20,9 +21,11 @@ export function createHostDatabases(engine: Engine, host: HostPaths, bootId: str
   // systemd puts the instances of a template into this slice. Its counters outlast a restart of their units.
   const slice = `system.slice/system-claudecluster\\x2d${engine.kind}.slice`;
   const countsByGroup = hasMemoryController();
+  const contract = (): number => orElse(() => readHostPackage(host.package), null)?.contract ?? 0;
   return {
+    takesBaselines: () => contract() >= baselineContract,
     port: (name) =>
-      (orElse(() => readHostPackage(host.package), null)?.contract ?? 0) < portContract
+      contract() < portContract
         ? undefined
         : summariseDatabase({ ...servicePaths(host, name), bootId })[`${engine.field}Port`],
     processes: (name) => processesOf(`${slice}/${unitOf(engine, name)}.service`).map(Number),

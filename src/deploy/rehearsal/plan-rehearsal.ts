@@ -84,13 +84,17 @@ function judge(input: DeployInput, host: Host, { output: _, release: __, ...find
     );
   if (failure) return refused('the releaseCommand fails on the copy', `fix it, or the data; its output is in ${log}`);
   if (fails('new')) return refused('the new release fails on the migrated copy', `fix it; its output is in ${log}`);
-  if (!fails('running')) return { rehearsal: { ...rehearsal, state: 'passed' } };
+  const { queries } = findings;
+  if (!fails('running') && !queries?.failed) return { rehearsal: { ...rehearsal, state: 'passed' } };
 
   const isExcluded = [target.settings.oneWay?.below, floorOn(input, nodeId)].some((floor) => isBelowFloor(from, floor));
   if (isExcluded || request.options?.acceptBreaking)
     return { rehearsal: { ...rehearsal, state: 'passed', acceptedBy: isExcluded ? 'oneWay' : 'acceptBreaking' } };
   const accept = deployCommand(request.service, '--accept-breaking');
   const next = `only add in releaseCommand, and remove in afterCommand or a later release. To accept the errors: ${accept}`;
-  const seen = `the releaseCommand breaks the running release ${from.version}`;
+  const evidence = queries?.failed
+    ? `, judged by its queries since ${queries.since.slice(0, 19).replace('T', ' ')} UTC. Manual queries as \`app\` count too; ${log} lists the failing ones`
+    : '';
+  const seen = `the releaseCommand breaks the running release ${from.version}${evidence}`;
   return { rehearsal, refusals: [refusal('rehearsal', nodeId, seen, 'a schema that both releases can use', next)] };
 }

@@ -14,6 +14,21 @@ const fails = (release: RehearsedCheck['release'], state: RehearsedCheck['state'
   checks: [{ release, state, check: '/', seen: 'status 500' }],
 });
 
+const queried = (failed: number, unprepared = 0, total = 39) => ({
+  queries: {
+    total,
+    failed,
+    unprepared,
+    errors: ['no such column'],
+    since: '2027-01-01T10:00:00.000Z',
+    periodMs: 7.2e6,
+  },
+  unrecorded: [],
+});
+const answers = (status: number): Partial<RehearsalResult> => ({
+  checks: [{ release: 'running', state: 'passed', check: '/', seen: '', status }],
+});
+
 async function shopThatFinds(findings: Partial<RehearsalResult> = {}, spec: Partial<ServiceSpec> = {}) {
   const world = await runningShop({ hosts, version: '1.0.0', env: { FILES: 'first' } });
   const host = world.host('h2');
@@ -56,6 +71,10 @@ it.each<[string, Partial<RehearsalResult>, Partial<ServiceSpec>, DeployOptions, 
   ['a broken running release', fails('running'), {}, {}, '--accept-breaking'],
   ['an accepted break', fails('running'), {}, { acceptBreaking: true }, null],
   ['a break that oneWay excludes', fails('running'), { oneWay: { below: '2.0', at: 'release-command' } }, {}, null],
+  ['a failing query', queried(8), {}, {}, 'since 2027-01-01 10:00:00 UTC. Manual queries'],
+  ['an accepted failing query', queried(8), {}, { acceptBreaking: true }, null],
+  ['queries that cannot be prepared', queried(0, 39), {}, {}, null],
+  ['a required column', { requiredColumns: ['users.plan'] }, {}, {}, null],
   ['a check that is not judged', fails('new', 'not-judged'), {}, {}, null],
   ['the result for another release', { release: 'a'.repeat(64) }, {}, {}, 'deploy again'],
   ['the result for an earlier running release', { from: 'a'.repeat(64) }, {}, {}, 'deploy again'],
@@ -63,6 +82,22 @@ it.each<[string, Partial<RehearsalResult>, Partial<ServiceSpec>, DeployOptions, 
   const { plan, start } = await (await shopThatFinds(findings, spec)).plan(options);
   expect(JSON.stringify(plan.refusals)).toContain(refusal ?? '[]');
   if (refusal !== null) await expect(start({})).rejects.toMatchObject({ code: 'refused' });
+});
+
+it.each<[string, Partial<RehearsalResult>]>([
+  ['✗ 8 of the 39 queries that 1 has run would fail: no such column', queried(8)],
+  ['✓ 37 of the 39 queries that 1 has run in the last 2h 00m', queried(0, 2)],
+  ['? 2 of the 39 queries that 1 has run could not be prepared', queried(0, 2)],
+  ['? No query of 1 was recorded', queried(0, 0, 0)],
+  ['not judged: PostgreSQL records them after its next restart', { unrecorded: ['awaits-restart'] }],
+  ['not judged: that needs claudecluster 0.8.0', {}],
+  ['! users.plan becomes NOT NULL without a default', { requiredColumns: ['users.plan'] }],
+  ['✓ 1 answers / with a redirect (302)', answers(302)],
+  ['? 1 answers / with a redirect (302)', { ...answers(302), droppedColumns: ['users.name'] }],
+  ['? 1 answers / with 401', { ...answers(401), droppedTables: ['users'] }],
+])('the plan of a rehearsal says "%s"', async (text, findings) => {
+  const { lines } = await (await shopThatFinds(findings)).plan();
+  expect(paintAll(lines(false), false)).toContain(text);
 });
 
 it('a client cannot leave the rehearsal out, except by its flag', async () => {

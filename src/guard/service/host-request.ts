@@ -65,6 +65,7 @@ const fieldsOfChange: { [V in HostRequest['verb']]: readonly FieldOf<V>[] } = {
   start: fenced,
   assign: ['epoch', 'sequence', 'node', 'singletons'],
   floor: ['below'],
+  'query-baseline': ['release'],
   remove: [],
   'start-beside': [...fenced, 'release', 'bootsMax'],
   'stop-beside': fenced,

@@ -195,6 +195,8 @@ export interface ServiceUnit {
   builds?: BuildRunner;
   /** Default: snapshots are refused. */
   snapshots?: SnapshotRunner;
+  /** Has the service's user store the counters of its PostgreSQL's queries. Throws ClusterError or errno errors. */
+  takeBaseline?(): Promise<void>;
 }
 
 /** The slow operations on a service's releases. All throw ClusterError. */

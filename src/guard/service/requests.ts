@@ -43,6 +43,7 @@ import { raiseFloor, requireNotBarred } from './floor.ts';
 import { readServiceRollback } from './instance.ts';
 import { requireNoJob, startJob, stopJob, unfinishedJob } from './jobs.ts';
 import type { ServiceGuardDeps } from './ports.ts';
+import { outdateBaseline, renewBaseline } from './query-baseline.ts';
 import {
   assign,
   endSuccession,
@@ -89,6 +90,7 @@ const actions: Record<Exclude<HostRequest['verb'], 'assets'>, string> = {
   assign: 'assign',
   remove: 'remove',
   floor: 'record the minimum version of',
+  'query-baseline': 'count the queries of',
   share: 'share the clients of',
   'start-beside': 'start a process of',
   'stop-beside': 'stop a process of',
@@ -110,7 +112,9 @@ const actions: Record<Exclude<HostRequest['verb'], 'assets'>, string> = {
 export async function applyRequest(deps: ServiceGuardDeps, request: HostRequest): Promise<void> {
   // It changes nothing in the base directory. `applyWithAssets` carries it out.
   if (request.verb === 'assets') return;
+  outdateBaseline(deps, request);
   try {
+    if (request.verb === 'query-baseline') return await renewBaseline(deps, request.release);
     if (request.verb === 'import') return await importRelease(deps, request.release);
     if (request.verb === 'remove') return await remove(deps, request.keepData === true);
     if (request.verb === 'floor') return raiseFloor(deps, request.below);

@@ -52,9 +52,10 @@ function resultOf({ fields: { state, why, durationMs, notStarted, outOfMemory } 
 }
 
 /** The releases and the revisions of secrets that must stay, because a run may use them. Throws errno errors. */
-export function unfinishedRuns(files: InstanceFiles): { release: string; secrets: string }[] {
+export function unfinishedRuns(files: InstanceFiles, only?: Kind): { release: string; secrets: string }[] {
   return marks
     .unfinished(files)
+    .filter(({ kind }) => kind === (only ?? kind))
     .flatMap(({ fields: { bootId, release, secrets } }) =>
       bootId === files.bootId && isBuildHash(release) && isRevision(secrets) ? { release, secrets } : [],
     );

@@ -32,6 +32,7 @@ import type { RehearsedRelease } from '../../services/snapshots/steps.ts';
 import { hasPort, specOfProcess } from '../../services/spec.ts';
 import { ensureCopy } from '../../services/writable.ts';
 import { readRevisions } from '../service/files.ts';
+import { hasBaseline } from '../service/query-baseline.ts';
 import { openTrial, readInstalled } from '../trial/trial-view.ts';
 import { createState } from './aside.ts';
 import { writeMark } from './marks.ts';
@@ -115,7 +116,8 @@ export async function rehearse(run: Conductor, task: RehearsalOrder): Promise<Re
   const exclude = spec.snapshots?.exclude ?? [];
   const dumping = { ...oldSpec, data: [...(oldSpec.data ?? []), ...(spec.data ?? [])], snapshots: { exclude } };
   const dirs = { state, release: running.dir, dumps: workDir(run, `${run.id}/dumps`) };
-  const dumped = await step(run, 'dump', { spec: dumping, env: {}, copyUpToBytes: await spareBytesOf(run) }, dirs);
+  const copying = { copyUpToBytes: await spareBytesOf(run), ...(hasBaseline(base, from) && { queriesOf: from }) };
+  const dumped = await step(run, 'dump', { spec: dumping, env: {}, ...copying }, dirs);
   renameSync(partOf(run, dirs.dumps, 'state'), join(copy, 'state'));
   const dumps = checked('dump', dumped.dumps, isDumps);
 
@@ -124,7 +126,7 @@ export async function rehearse(run: Conductor, task: RehearsalOrder): Promise<Re
   const order = { running, next, migration, dumps, domains, hostNetwork, databases, liveState: state };
   const { findings, logs } = await step(run, 'rehearse', order, { copy });
   const output = checked('rehearse', logs, Array.isArray)
-    .slice(0, 4)
+    .slice(0, 5)
     .flatMap((log) => {
       const lines = checked('rehearse', log?.lines, isTexts).slice(-30).map(run.mask);
       const [hash, { version }] = log.release === 'new' ? [release, spec] : [from, oldSpec];

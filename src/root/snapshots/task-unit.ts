@@ -29,5 +29,8 @@ export function withSnapshots(guard: SystemdGuard): SystemdGuard {
       return Job !== '' || !['failed', 'inactive'].includes(ActiveState);
     },
   };
-  return { ...guard, unit: { ...guard.unit, snapshots } };
+  const takeBaseline = async (): Promise<void> => {
+    await systemctl(['start', `claudecluster-query-baseline@${paths.name}.service`]);
+  };
+  return { ...guard, unit: { ...guard.unit, snapshots, takeBaseline } };
 }

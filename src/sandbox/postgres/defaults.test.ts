@@ -1,8 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, onTestFinished } from 'vitest';
-import { longer } from '../../../test/support/longer.ts';
+import { expect, it, onTestFinished } from 'vitest';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { initialSettings, writeDefaults } from './defaults.ts';
 import { programsFor } from './programs.ts';
@@ -26,7 +25,7 @@ function settingsAfter(gigabytes: number[], main: string, altered = ''): string 
   return names.map((name) => String(ask(name)).trim()).join(' ');
 }
 
-longer.each([
+it.each([
   [[1], '100 8192'],
   [[1, 1.85], '200 16384'],
   [[4, 0.5], '100 8192'],
@@ -35,7 +34,7 @@ longer.each([
     expect(settingsAfter(gigabytes, main)).toBe(`${sized} pg_stat_statements 1000`);
 });
 
-longer("the user's settings win over the defaults, wherever they stand", () => {
+it("the user's settings win over the defaults, wherever they stand", () => {
   const edited = ofLastRelease
     .replace('= 100', '= 50')
     .replace('64MB', '32MB')

@@ -46,6 +46,10 @@ function defaultsFor(programs: Programs, memoryBytes: number): Record<string, st
 
 const hostMemoryBytes = (): number => Math.min(totalmem(), process.constrainedMemory() || Number.POSITIVE_INFINITY);
 
+/** A database of 0.7.0 has none at first. */
+export const hasDefaults = (root: string): boolean =>
+  (readOrEmpty(join(root, 'postgresql.conf')) ?? '').includes(defaultsFile);
+
 /** Writes only the files that differ. `root` is the database's directory. Throws errno errors. */
 export function writeDefaults(root: string, programs: Programs, memoryBytes: number = hostMemoryBytes()): void {
   const write = (name: string, text: string): void => writeTextAtomic(join(root, name), text, createDisk(), 0o600);
@@ -53,8 +57,8 @@ export function writeDefaults(root: string, programs: Programs, memoryBytes: num
   const defaults = `# Each start writes this file again. Change a setting with ALTER SYSTEM.\n${lines.join('')}`;
   if (readOrEmpty(join(root, defaultsFile)) !== defaults) write(defaultsFile, defaults);
 
+  if (hasDefaults(root)) return;
   const main = readFileSync(join(root, 'postgresql.conf'), 'utf8');
-  if (main.includes(defaultsFile)) return;
   const own = generatedLines.reduce((text, line) => text.replace(line, '#$&'), main);
   write('postgresql.conf', `include_if_exists = '${defaultsFile}'\n${own}`);
 }

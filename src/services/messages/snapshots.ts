@@ -1,7 +1,7 @@
 /** The schemas of a host's answers in ports/snapshots.ts. They repeat what a repository says, so nothing is trusted. */
 import { z } from 'zod';
 import type { Access, SealedCertificate } from '../../ports/proxy.ts';
-import { lossesMax } from '../../ports/rehearsal.ts';
+import { lossesMax, queryErrorsMax } from '../../ports/rehearsal.ts';
 import type { SealedSecret } from '../../ports/services.ts';
 import { snapshotReasons, type TaskResults, type TaskStatus } from '../../ports/snapshots.ts';
 import { isFloor } from '../../release/floor.ts';
@@ -71,6 +71,16 @@ const rehearsedCheck = z.object({
   check: word,
   state: z.enum(['passed', 'failed', 'not-judged']),
   seen: sentence,
+  status: count.exactOptional(),
+});
+
+const rehearsedQueries = z.object({
+  total: count,
+  unprepared: count,
+  failed: count,
+  errors: z.array(sentence).max(queryErrorsMax),
+  since: z.iso.datetime().max(40),
+  periodMs: count,
 });
 
 const results: { [Does in keyof TaskResults]: z.ZodType<TaskResults[Does]> } = {
@@ -96,6 +106,9 @@ const results: { [Does in keyof TaskResults]: z.ZodType<TaskResults[Does]> } = {
     droppedColumns: z.array(word).max(lossesMax),
     lostRows: z.array(z.object({ table: word, before: count, after: count })).max(lossesMax),
     checks: z.array(rehearsedCheck).max(100),
+    queries: rehearsedQueries.exactOptional(),
+    unrecorded: z.array(word).max(10).exactOptional(),
+    requiredColumns: z.array(word).max(lossesMax).exactOptional(),
     output: z.array(clipped(500)).max(120),
   }),
 };

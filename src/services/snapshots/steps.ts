@@ -68,7 +68,14 @@ export interface Steps {
   /** Runs the manifest's command, and copies the databases into the empty `dumps`. It can only read `release`. */
   dump: {
     /** With `copyUpToBytes`, it skips Redis, and copies the other files to `dumps/state` if all fits once loaded. */
-    order: { spec: ServiceSpec | null; env: Record<string, string>; copyUpToBytes?: number; redis?: Accesses['redis'] };
+    order: {
+      spec: ServiceSpec | null;
+      env: Record<string, string>;
+      copyUpToBytes?: number;
+      /** It then also writes the recorded queries. This is the release that has their baseline, if any has. */
+      queriesOf?: string;
+      redis?: Accesses['redis'];
+    };
     dirs: 'state' | 'dumps' | 'release';
     result: { dumps: Dumps; leaveOut: string[]; notes: string[]; bytes?: number };
   };

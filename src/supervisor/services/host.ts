@@ -103,6 +103,7 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
       },
       memoryKills: countMemoryKills,
       marks: (name) => pathsOf(name).base,
+      takesBaselines: () => true,
       log: supervisorPaths(base).log,
     })),
     proxy: {

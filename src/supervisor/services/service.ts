@@ -21,11 +21,12 @@ import { watchTrial } from '../../guard/service/watch.ts';
 import { snapshotTaskStatus } from '../../guard/snapshots/requests.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
-import { rehearsalJob } from '../../ports/rehearsal.ts';
+import { baselineLimitMs, rehearsalJob } from '../../ports/rehearsal.ts';
 import type { Slot } from '../../ports/services.ts';
 import { prune } from '../../release/prune.ts';
 import { discard, emptyTrash } from '../../release/trash.ts';
 import { verifyRelease } from '../../release/verify.ts';
+import { takeBaseline } from '../../sandbox/postgres/queries/recorded.ts';
 import { assetsBeside, assetsOf } from '../../services/assets.ts';
 import { removeData } from '../../services/data.ts';
 import { stopDatabases } from '../../services/database-access.ts';
@@ -135,6 +136,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
     runs,
     builds,
     snapshots,
+    takeBaseline: () => takeBaseline(paths.state, AbortSignal.timeout(baselineLimitMs)),
     proxy: createServiceProxy(proxy.host, service),
     restart: async () => runner.restart(),
     restartReplicas: async (names) => restartReplicas(names),

@@ -15,6 +15,7 @@ import { createClient } from '../../postgres/load/client.ts';
 import { copyFiles, measureFiles } from './files.ts';
 import { databaseSizes, dumpPostgres } from './postgres.ts';
 import { type Application, runCommand } from './programs.ts';
+import { dumpQueries } from './queries.ts';
 import { dumpRedis } from './redis.ts';
 import { checkPages } from './sqlite-check.ts';
 import { copyDatabase, regularFile } from './sqlite-copy.ts';
@@ -148,6 +149,7 @@ export const dump: Step<'dump'> = async (input, { signal, onProgress }) => {
     notes,
   };
   if (bytes === null) return result;
+  if (postgres) await dumpQueries(input.dirs, input.order.queriesOf ?? null, signal);
   onProgress({ step: 'copying files' });
   // Otherwise Python would compile all its modules again.
   leftOut.delete(bytecode);

@@ -15,14 +15,17 @@ import { hasPort, hasWeb } from '../../../services/spec.ts';
 import { createClient } from '../../postgres/load/client.ts';
 import { loadPostgres } from './postgres.ts';
 import { runCommand } from './programs.ts';
+import { beginQueryCheck } from './queries.ts';
 import { enterRelease, isIsolated, networkErrorIn, type WebTrial, withDatabases, withWeb } from './start.ts';
-import { compareTables, readTables } from './tables.ts';
+import { compareTables, findRequiredColumns, readTables } from './tables.ts';
 import { placeSqlite } from './unpack.ts';
+
+type Answer = Pick<RehearsedCheck, 'seen' | 'status'>;
 
 /** One start of `web`. */
 interface Round {
-  /** By check: '', or why it has failed. */
-  seen: Map<string, string>;
+  /** By check. */
+  answers: Map<string, Answer>;
   /** The last result of the health check, and the time until then. */
   health: { seen: string; ms: number };
   output: string[];
@@ -38,19 +41,25 @@ const skipsPages = ({ smoke, env }: ServiceSpec): boolean => smoke === false || 
 const pagesOf = (spec: ServiceSpec): string[] =>
   skipsPages(spec) || !hasPort(spec) ? [] : ['/', ...(spec.smoke || [])];
 
-/** Returns '' or what the page got, by the rules of the smoke test. null: the port does not speak HTTP. */
-async function askPage({ spec, env }: RehearsedRelease, domains: string[], page: string): Promise<string | null> {
+/** Judges the page by the rules of the smoke test. null: the port does not speak HTTP. */
+async function askPage({ spec, env }: RehearsedRelease, domains: string[], page: string): Promise<Answer | null> {
   const target = pageTargetOf(spec, domains);
   const request = { domain: 'localhost', addresses: ['127.0.0.1'], ...target, port: Number(env.PORT), page };
-  const ask = (timeoutMs: number) => requestAtAny(requestLoopbackPage, { ...request, timeoutMs });
+  let status = 0;
+  const ask = async (timeoutMs: number): Promise<PageResponse> => {
+    const got = await requestAtAny(requestLoopbackPage, { ...request, timeoutMs });
+    status = got.status ?? 0;
+    return got;
+  };
   if (target === null && (await ask(pageTimeoutMs)).status === null) return null;
   const listed = (spec.smoke || []).includes(page);
   const result = await testPage({ clock, spec, listed, ask, askOld: async () => answered });
-  return typeof result === 'string' ? '' : describeResponse(result.got);
+  if (typeof result !== 'string') return { seen: describeResponse(result.got) };
+  return { seen: '', ...(status >= 300 && { status }) };
 }
 
 async function tryRelease(copy: string, release: RehearsedRelease, pages: string[], trial: WebTrial): Promise<Round> {
-  const round: Round = { seen: new Map(), health: { seen: '', ms: 0 }, output: [] };
+  const round: Round = { answers: new Map(), health: { seen: '', ms: 0 }, output: [] };
   const { spec } = release;
   if (!isStarted(spec)) return round;
   const givesUp = (seen: string, ms: number): boolean => {
@@ -58,11 +67,11 @@ async function tryRelease(copy: string, release: RehearsedRelease, pages: string
     return trial.givesUp?.(seen, ms) === true;
   };
   round.output = await withWeb(enterRelease(copy, release), { ...trial, givesUp }, async (failure, isRunning) => {
-    round.seen.set(healthCheck, failure);
+    round.answers.set(healthCheck, { seen: failure });
     // The health check may need the network although the pages do not.
     for (const page of isRunning && hasPort(spec) ? new Set(pages) : []) {
-      const seen = await askPage(release, trial.domains, page);
-      if (seen !== null) round.seen.set(page, seen);
+      const answer = await askPage(release, trial.domains, page);
+      if (answer !== null) round.answers.set(page, answer);
     }
   });
   return round;
@@ -70,11 +79,19 @@ async function tryRelease(copy: string, release: RehearsedRelease, pages: string
 
 /** A page that the release could not be asked for has the result of its start. */
 function judge(release: RehearsedCheck['release'], pages: string[], now: Round, before: Round): RehearsedCheck[] {
-  const seenIn = ({ seen }: Round, check: string): string => seen.get(check) ?? seen.get(healthCheck) ?? '';
-  const unasked = now.seen.get(healthCheck) ? pages.filter((page) => before.seen.get(page) === '') : [];
-  return [...new Set([...now.seen.keys(), ...unasked])].map((check) => {
-    const seen = now.seen.get(check) ?? 'no response';
-    return { release, check, seen, state: seen === '' ? 'passed' : seenIn(before, check) ? 'not-judged' : 'failed' };
+  const hadFailed = (check: string): boolean =>
+    Boolean((before.answers.get(check) ?? before.answers.get(healthCheck))?.seen);
+  const unasked = now.answers.get(healthCheck)?.seen
+    ? pages.filter((page) => before.answers.get(page)?.seen === '')
+    : [];
+  return [...new Set([...now.answers.keys(), ...unasked])].map((check) => {
+    const answer = now.answers.get(check) ?? { seen: 'no response' };
+    return {
+      release,
+      check,
+      ...answer,
+      state: answer.seen === '' ? 'passed' : hadFailed(check) ? 'not-judged' : 'failed',
+    };
   });
 }
 
@@ -108,6 +125,7 @@ export const rehearse: Step<'rehearse'> = async ({ order, dirs: { copy } }, { si
     logs.push({ release: 'running', failed: false, lines: before.output });
     const server = order.databases.postgres ? createClient(state, signal) : null;
     const tables = await readTables(state, dumps.sqlite, server);
+    const finishQueryCheck = await beginQueryCheck(copy, dumps, server);
 
     onProgress({ step: 'running releaseCommand' });
     const sinceMs = clock.nowMs();
@@ -115,14 +133,20 @@ export const rehearse: Step<'rehearse'> = async ({ order, dirs: { copy } }, { si
     signal.throwIfAborted();
     logs.push({ release: 'new', failed: failure !== '', lines: output });
     const networkError = failure && networkErrorIn(output);
+    const durationMs = Math.round(clock.nowMs() - sinceMs);
+    const migrated = failure ? tables : await readTables(state, dumps.sqlite, server);
     const findings: Findings = {
-      migration: { failure, durationMs: Math.round(clock.nowMs() - sinceMs), ...(networkError && { networkError }) },
-      ...compareTables(tables, failure ? tables : await readTables(state, dumps.sqlite, server)),
+      migration: { failure, durationMs, ...(networkError && { networkError }) },
+      ...compareTables(tables, migrated),
       checks: [],
     };
     if (failure !== '') return findings;
 
-    const wasHealthy = !before.seen.get(healthCheck);
+    // A release may change the schema at its start, which the running one in production does not repeat.
+    const verdict = await finishQueryCheck();
+    logs.push({ release: 'running', failed: verdict.lines.length > 0, lines: verdict.lines });
+
+    const wasHealthy = !before.answers.get(healthCheck)?.seen;
     const isAsBefore = (seen: string, ms: number): boolean =>
       !wasHealthy && seen === before.health.seen && ms > repeatMs;
     const isOverdue = (_: string, ms: number): boolean => ms > repeatMs + 3 * before.health.ms;
@@ -135,7 +159,7 @@ export const rehearse: Step<'rehearse'> = async ({ order, dirs: { copy } }, { si
       findings.checks.push(...checks);
       logs.push({ release: name, failed: checks.some((one) => one.state === 'failed'), lines: round.output });
     }
-    return findings;
+    return { ...findings, ...verdict.findings, requiredColumns: findRequiredColumns(tables, migrated) };
   };
   const findings = await withDatabases(state, order.databases, signal, run);
   return { findings, logs };

@@ -1,4 +1,4 @@
-/** Finds what a migration takes away from the databases of a copy. It reads only names and counts. */
+/** Finds what a migration takes away from the databases of a copy, or newly demands. It reads only names and counts. */
 import { join } from 'node:path';
 import { type Losses, lossesMax } from '../../../ports/rehearsal.ts';
 import { applicationName } from '../../../services/postgres.ts';
@@ -11,6 +11,8 @@ import { withSqlite } from './sqlite-driver.ts';
 interface Table {
   name: string;
   columns: string[];
+  /** The columns that an INSERT must fill. */
+  required: string[];
   rows: number;
 }
 
@@ -18,9 +20,12 @@ interface Table {
 export type Tables = Map<string, Table[] | null>;
 
 /** Rows may move between partitions, so only their parent counts. */
-const postgresTables = `SELECT format('SELECT json_build_object(''name'', %L, ''columns'', %L::text[], ''rows'', count(*)) FROM %s',
+const postgresTables = `SELECT format('SELECT json_build_object(''name'', %L, ''columns'', %L::text[], ''required'', %L::text[], ''rows'', count(*)) FROM %s',
     concat_ws('.', nullif(nspname, 'public'), relname),
     ARRAY(SELECT attname FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped ORDER BY attnum),
+    ARRAY(SELECT attname FROM pg_attribute JOIN pg_type t ON t.oid = atttypid
+      WHERE attrelid = c.oid AND attnum > 0 AND (attnotnull OR typnotnull)
+        AND NOT atthasdef AND attidentity = '' AND typdefault IS NULL ORDER BY attnum),
     c.oid::regclass)
   FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
   WHERE relkind IN ('r', 'p') AND NOT relispartition AND nspname !~ '^(pg_|information_schema$)' ORDER BY 1 \\gexec`;
@@ -34,10 +39,12 @@ const readSqlite = (file: string): Promise<Table[]> =>
   withSqlite(file, 'shared', async ({ query }) => {
     const tables: Table[] = [];
     for (const name of (await query(sqliteTables)).map(String)) {
-      const columns = await query(`SELECT name FROM pragma_table_xinfo('${name.replaceAll("'", "''")}')`);
+      const selectColumns = `SELECT name FROM pragma_table_xinfo('${name.replaceAll("'", "''")}')`;
+      const columns = await query(selectColumns);
+      const required = await query(`${selectColumns} WHERE "notnull" AND dflt_value IS NULL AND NOT pk AND NOT hidden`);
       // An index may need a collation of the application.
       const [rows] = await query(`SELECT count(*) FROM ${identifier(name)} NOT INDEXED`).catch(() => []);
-      tables.push({ name, columns: columns.map(String), rows: Number(rows) });
+      tables.push({ name, columns: columns.map(String), required: required.map(String), rows: Number(rows) });
     }
     return tables;
   });
@@ -54,6 +61,17 @@ export async function readTables(state: string, sqlite: string[], server: Client
     tables.set(prefix, await readSqlite(join(state, path)).catch(() => null));
   }
   return tables;
+}
+
+/** The running release writes to no new table. */
+export function findRequiredColumns(before: Tables, after: Tables): string[] {
+  const found = [...before].flatMap(([prefix, tables]) => {
+    const requiredNow = new Map(after.get(prefix)?.map(({ name, required }) => [name, required]));
+    return (tables ?? []).flatMap(({ name, required }) =>
+      (requiredNow.get(name) ?? []).filter((one) => !required.includes(one)).map((one) => `${prefix}${name}.${one}`),
+    );
+  });
+  return found.slice(0, lossesMax);
 }
 
 export function compareTables(before: Tables, after: Tables): Losses {

@@ -1,0 +1,135 @@
+import { execFileSync } from 'node:child_process';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, beforeEach, expect, it } from 'vitest';
+import { removeDir, tempDir } from '../../../../test/support/temp.ts';
+import { clientVariables, postgresRoot } from '../../../services/postgres.ts';
+import { findRequiredColumns, readTables } from '../../snapshots/data/tables.ts';
+import { createClient } from '../load/client.ts';
+import { type Server, startServer } from '../server.ts';
+import { findFailing, findPreparable } from './prepare.ts';
+import { readRecording, takeBaseline } from './recorded.ts';
+
+const { signal } = new AbortController();
+const state = tempDir('queries');
+let server: Server;
+let release = '';
+
+const psql = (input: string, user = 'app'): string =>
+  execFileSync(join(server.bin, 'psql'), ['-XqAt', '-vON_ERROR_STOP=1'], {
+    input,
+    env: clientVariables(state, user),
+    encoding: 'utf8',
+    stdio: 'pipe',
+  }).trim();
+
+async function restart() {
+  await server?.stop();
+  server = await startServer(state, { settings: { fsync: 'off' } });
+}
+
+async function recorded(of: string | null = release) {
+  const recording = await readRecording(state, of, signal);
+  return 'queries' in recording ? recording.queries.map(({ text }) => text).sort() : recording.unrecorded;
+}
+
+async function rehearse(migration: string) {
+  const recording = await readRecording(state, release, signal);
+  const client = createClient(state, signal);
+  const { queries, total } = await findPreparable(client, 'queries' in recording ? recording.queries : []);
+  psql(migration);
+  return { total, prepared: queries.length, errors: (await findFailing(client, queries)).map(({ error }) => error) };
+}
+
+beforeAll(restart, 120_000);
+afterAll(() => server.stop().finally(() => removeDir(state)));
+beforeEach(async ({ task }) => {
+  release = task.id;
+  psql('DROP TABLE IF EXISTS users; CREATE TABLE users (id serial, name text, seen timestamptz)');
+  await takeBaseline(state, signal);
+}, 60_000);
+
+const slowly = { timeout: 120_000 };
+
+it('finds every form of query that needs a dropped column, and executes none', slowly, async () => {
+  const queries = [
+    "INSERT INTO users (name) VALUES ('Ann')",
+    "/* it's a \\ $$ :name; é */ UPDATE users SET name = 'Bob' WHERE id IN (1, 2)",
+    "DELETE FROM users WHERE name = 'Zoe' AND seen < now() - interval '1 day'",
+    "SELECT json_build_object('n', name), extract(year FROM seen), DATE '2020-01-01' FROM users LIMIT 1",
+    '(SELECT name FROM users) UNION (SELECT name FROM users)',
+    'PREPARE mine (int) AS SELECT name FROM users WHERE id = $1; EXECUTE mine (1)',
+  ];
+  psql(`BEGIN; ${queries.join(';\n')}; COMMIT; INSERT INTO users DEFAULT VALUES; CREATE TEMP TABLE t (); TABLE t`);
+  expect(await rehearse('ALTER TABLE users DROP name')).toEqual({
+    total: queries.length + 2,
+    prepared: queries.length + 1,
+    errors: queries.map(() => expect.stringMatching(/column "name".* does not exist/)),
+  });
+  expect(psql("SELECT count(*), nextval('users_id_seq') FROM users")).toBe('2|3');
+});
+
+it('passes harmless changes, and names the columns that an INSERT must now fill', slowly, async () => {
+  const tables = () => readTables(state, [], createClient(state, signal));
+  psql('SELECT name FROM users; TABLE users');
+  const before = await tables();
+  const migration = `CREATE TABLE fresh (id int NOT NULL); CREATE INDEX ON users (name);
+    ALTER TABLE users DROP seen, ADD plan int NOT NULL, ALTER name SET NOT NULL, ADD age int,
+      ADD points int NOT NULL DEFAULT 0, ADD number int GENERATED ALWAYS AS IDENTITY`;
+  expect(await rehearse(migration)).toEqual({ total: 2, prepared: 2, errors: [] });
+  expect(findRequiredColumns(before, await tables())).toEqual(['users.name', 'users.plan']);
+});
+
+it('prepares a query in its own database, with the search path of `app`', slowly, async () => {
+  psql('CREATE DATABASE "job queue" OWNER app; ALTER DATABASE "job queue" SET search_path = jobs', 'postgres');
+  psql('\\c "job queue"\nCREATE SCHEMA jobs; CREATE TABLE due (at date); SELECT at FROM due');
+  expect((await rehearse('DROP DATABASE "job queue"')).errors).toEqual([expect.stringContaining('job queue')]);
+});
+
+it(
+  'counts only the queries of `app` since the baseline, and keeps them for the retry of a deployment',
+  slowly,
+  async () => {
+    psql('SELECT name FROM users; SELECT id FROM users');
+    await takeBaseline(state, signal);
+    psql('SELECT id FROM users');
+    psql('SELECT seen FROM users', 'postgres');
+    await restart();
+    expect(await recorded()).toEqual(['SELECT id FROM users']);
+    psql('SELECT name FROM users');
+    await takeBaseline(state, signal);
+    expect(await recorded()).toEqual(['SELECT id FROM users']);
+    expect([await recorded('the next release'), await recorded(null)]).toEqual([[], 'no-baseline']);
+  },
+);
+
+it("adds no extension, keeps the user's statistics, and survives their reset", slowly, async () => {
+  psql('SELECT max(seen) FROM users');
+  await takeBaseline(state, signal);
+  const create = 'CREATE EXTENSION pg_stat_statements;';
+  const calls = "SELECT calls FROM pg_stat_statements WHERE query ~ 'max.seen.';";
+  expect(psql(`${create} ${calls}\n\\c template1\n${create}`, 'postgres')).toBe('1');
+  psql('SELECT pg_stat_statements_reset()', 'postgres');
+  psql('SELECT max(seen) FROM users');
+  expect(await recorded()).toEqual(['SELECT max(seen) FROM users']);
+});
+
+it('says why no queries are recorded, and gives a running database of 0.7.0 our defaults', slowly, async () => {
+  const main = join(postgresRoot(state), 'postgresql.conf');
+  writeFileSync(main, readFileSync(main, 'utf8').replace(/^include.*\n/, ''));
+  const interval = () => expect.poll(() => psql('SHOW client_connection_check_interval'), slowly);
+  psql("ALTER SYSTEM SET pg_stat_statements.track = 'none'; SELECT pg_reload_conf()", 'postgres');
+  await interval().toBe('0');
+  expect(await recorded()).toBe('turned-off');
+  await takeBaseline(state, signal);
+  await interval().toBe('1s');
+
+  psql('ALTER SYSTEM SET shared_preload_libraries = auto_explain', 'postgres');
+  await restart();
+  await takeBaseline(state, signal);
+  expect(await recorded()).toBe('own-modules');
+  psql('ALTER SYSTEM RESET ALL', 'postgres');
+  expect(await recorded()).toBe('awaits-restart');
+  await restart();
+  expect(await recorded()).toBe('no-baseline');
+});

@@ -1,0 +1,110 @@
+/**
+ * Finds the queries that the running release has sent (design/snapshots.md). pg_stat_statements counts the calls of all
+ * releases, so a *baseline* stores its counters after each deployment. The statistics are the user's, and stay as they are.
+ */
+import { join } from 'node:path';
+import { createDisk, quietly, writeJsonAtomic } from '../../../base/files.ts';
+import { isCount, readFields } from '../../../base/strict-fields.ts';
+import type { Unrecorded } from '../../../ports/rehearsal.ts';
+import { applicationName, postgresRoot } from '../../../services/postgres.ts';
+import { canRecordQueries, hasDefaults, writeDefaults } from '../defaults.ts';
+import { type Client, createClient } from '../load/client.ts';
+import { programsFor } from '../programs.ts';
+
+export interface RecordedQuery {
+  database: string;
+  /** null if PostgreSQL has lost it, or if it exceeds `textBytesMax`. */
+  text: string | null;
+}
+
+/** The times are on the wall clock. */
+export type Recording = { queries: RecordedQuery[]; sinceMs: number; untilMs: number } | { unrecorded: Unrecorded };
+
+interface Entry extends RecordedQuery {
+  id: string;
+  /** With the total time, so that it differs also if an entry was reset and has reached the same count again. */
+  calls: string;
+}
+
+interface Statistics {
+  entries: Entry[];
+  resetAtMs: number;
+}
+
+/** Of all texts together. The longest are left out. */
+const textBytesMax = 16 * 2 ** 20;
+/** Both files are in the database's directory, so a restore drops them with the statistics. */
+const baselineFile = (state: string): string => join(postgresRoot(state), 'claudecluster-baseline.json');
+const rehearsedFile = (state: string): string => join(postgresRoot(state), 'claudecluster-rehearsed.json');
+
+/** The extension exists only within this transaction, and in no database of the application. */
+const statisticsScript = (withTexts: boolean): string => `BEGIN;
+  SET LOCAL lock_timeout = '5s';
+  CREATE SCHEMA IF NOT EXISTS claudecluster;
+  CREATE EXTENSION IF NOT EXISTS pg_stat_statements SCHEMA claudecluster;
+  SELECT extnamespace::regnamespace AS home FROM pg_extension WHERE extname = 'pg_stat_statements' \\gset
+  SELECT json_build_object(
+    'resetAtMs', (SELECT floor(1000 * extract(epoch FROM stats_reset)) FROM :home.pg_stat_statements_info),
+    'entries', coalesce(json_agg(entry), '[]'))
+  FROM (
+    SELECT dbid || ' ' || queryid AS id, calls || ' ' || total_exec_time AS calls, datname AS database,
+      CASE WHEN sum(octet_length(query)) OVER (ORDER BY octet_length(query)) <= ${textBytesMax} THEN query END AS text
+    FROM :home.pg_stat_statements(${withTexts}) JOIN pg_database ON oid = dbid
+    WHERE userid = '${applicationName}'::regrole AND toplevel AND calls > 0 AND datname !~ '^${applicationName}_before_'
+  ) entry;
+  ROLLBACK;`;
+
+async function readStatistics(server: Client, withTexts: boolean): Promise<Statistics | null> {
+  const isLoaded = await server.sql("SELECT 1 FROM pg_settings WHERE name = 'pg_stat_statements.max'");
+  return isLoaded && server.major >= 14 ? JSON.parse(await server.sql(statisticsScript(withTexts))) : null;
+}
+
+/** From now on, only further calls count. Throws ClusterError or errno errors. */
+export async function takeBaseline(state: string, signal: AbortSignal): Promise<void> {
+  const server = createClient(state, signal);
+  const atMs = Date.now();
+  const statistics = await readStatistics(server, false);
+  const counters = statistics?.entries.map(({ id, calls }) => `${id} ${calls}`) ?? null;
+  writeJsonAtomic(baselineFile(state), { v: 1, atMs, counters }, createDisk());
+  // The first baseline follows the upgrade from 0.7.0, whose server may keep running for months.
+  if (hasDefaults(postgresRoot(state))) return;
+  writeDefaults(postgresRoot(state), programsFor(state));
+  await server.sql('SELECT pg_reload_conf()');
+}
+
+async function explainMissingModule(state: string, server: Client): Promise<Unrecorded> {
+  if (!canRecordQueries(programsFor(state))) return 'no-module';
+  const isListed = await server.sql(`SELECT setting ~ 'pg_stat_statements' FROM pg_file_settings
+    WHERE name = 'shared_preload_libraries' ORDER BY seqno DESC LIMIT 1`);
+  return isListed === 'f' ? 'own-modules' : 'awaits-restart';
+}
+
+const isTurnedOff = `SELECT current_setting('pg_stat_statements.track') = 'none' OR current_setting('compute_query_id') = 'off'`;
+const setOf = (stored: unknown): Set<unknown> => new Set(Array.isArray(stored) ? stored : []);
+
+/**
+ * Returns the queries that were called since the baseline, and those that an earlier call has found for this release.
+ * A failed deployment brings a new baseline, and its retry would otherwise know no query. Throws ClusterError.
+ * @param release the buildHash for which the baseline was taken; null if it is outdated
+ */
+export async function readRecording(state: string, release: string | null, signal: AbortSignal): Promise<Recording> {
+  const server = createClient(state, signal);
+  const statistics = await readStatistics(server, true);
+  if (statistics === null) return { unrecorded: await explainMissingModule(state, server) };
+  if ((await server.sql(isTurnedOff)) === 't') return { unrecorded: 'turned-off' };
+
+  const baseline = readFields(baselineFile(state));
+  const baselineMs = isCount(baseline.atMs) ? baseline.atMs : 0;
+  // A module that was not loaded at the baseline has since read the counters of earlier releases from its file.
+  const hasOlderCounters = baseline.counters === null && statistics.resetAtMs < baselineMs;
+  if (release === null || hasOlderCounters) return { unrecorded: 'no-baseline' };
+
+  const stored = readFields(rehearsedFile(state));
+  const earlier = stored.release === release ? stored : {};
+  const unchanged = setOf(baseline.counters);
+  const known = setOf(earlier.ids);
+  const used = statistics.entries.filter(({ id, calls }) => known.has(id) || !unchanged.has(`${id} ${calls}`));
+  const sinceMs = Math.max(statistics.resetAtMs, isCount(earlier.sinceMs) ? earlier.sinceMs : baselineMs);
+  quietly(() => writeJsonAtomic(rehearsedFile(state), { v: 1, release, sinceMs, ids: used.map(({ id }) => id) }));
+  return { queries: used.map(({ database, text }) => ({ database, text })), sinceMs, untilMs: Date.now() };
+}
