@@ -45,7 +45,8 @@ beforeAll(async () => {
   client = clientOf(cluster);
   expect((await cluster.cli(['secrets', 'set', 'shop', 'TOKEN', '--yes'], { stdin: 'swordfish' })).code).toBe(0);
   await client.deploy(release('1.0.0', sql('CREATE TABLE IF NOT EXISTS users (name text, mail text)')));
-  await inside(`${sql("INSERT INTO users (name, mail) VALUES ('Ann', 'ann@example.com'), ('Anna', 'ann@example.com')")}
+  await inside(`${sql("INSERT INTO users VALUES ('Ann', 'ann@example.com'), ('Anna', 'ann@example.com')")}
+    ${sql('SELECT name FROM users')}
     ${lite('CREATE TABLE notes (text); CREATE TABLE tags (text); INSERT INTO notes VALUES (1), (2)')}
     mkdir files/videos; touch files/videos/large files/photo "$(printf 'files/caf\\351')"; mkfifo files/pipe`);
   original = await contents();
@@ -57,7 +58,7 @@ it('refuses a migration that breaks the running release, and names what it takes
   const { stdout } = await client.run(deployArgs(release('2.0.0', migration, 'mail')), 3);
   expect(stdout.replace(/[\d.]+( MB|s\.)/g, 'N$1')).toContain(`Rehearsed on a copy of shop's data (N MB):
   ✓ releaseCommand succeeded in Ns. It drops the table files/notes.db:tags. It drops the column users.name. It deletes rows of files/notes.db:notes (1 of 2)
-  ✗ 1 of the 2 queries that 1.0.0 has run would fail: column "name" of relation "users" does not exist
+  ✗ 2 of the 3 queries that 1.0.0 has run would fail: INSERT has more expressions than target columns; column "name" does not exist
   ? Its other queries are not judged: SQLite records none
   ✓ 2.0.0 answers / and /login
   ✗ 1.0.0 answers / with 500: visitors would get errors until the switch, and a rollback would not help`);
@@ -143,7 +144,7 @@ longer('deploys after a good rehearsal, and rehearses neither unchanged paths no
 
 longer('counts no query of an earlier release or of afterCommand, and each one after the deployment', async () => {
   await client.deploy(release('4.0.0', '', 'name', { afterCommand: sql('SELECT mail FROM users') }));
-  await inside(sql('SELECT max(age) FROM users'));
+  await inside(sql('SELECT name FROM users; SELECT max(age) FROM users'));
   const drop = release('5.0.0', sql('ALTER TABLE users DROP mail'));
-  expect((await client.run(deployArgs(drop))).stdout).toContain('✓ 1 of the 1 query that 4.0.0 has run');
+  expect((await client.run(deployArgs(drop))).stdout).toContain('✓ 2 of the 2 queries that 4.0.0 has run');
 });

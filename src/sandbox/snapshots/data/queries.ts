@@ -54,7 +54,7 @@ export async function beginQueryCheck(
       total,
       unprepared: total - preparable.length,
       failed: failing.length,
-      errors: [...new Set(failing.map(({ error }) => error.slice(0, 300)))].slice(0, queryErrorsMax),
+      errors: [...new Set(failing.map(({ error }) => error.slice(0, 300)))].sort().slice(0, queryErrorsMax),
       since: new Date(recording.sinceMs).toISOString(),
       periodMs: Math.max(0, recording.untilMs - recording.sinceMs),
     };
