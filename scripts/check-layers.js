@@ -53,6 +53,7 @@ const rootFolders = ['root', 'systemd', 'guard', 'services', 'release', 'base', 
  * @type {Record<string, string[]>}
  */
 const rootLibraries = {
+  'database-restart.ts': ['yaml'],
   'helper.ts': ['yaml', 'semver', 'zod'],
   'host-reboot.ts': ['yaml'],
   'service-helper.ts': ['yaml', 'semver'],

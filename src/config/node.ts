@@ -145,6 +145,8 @@ const nodeConfigSchema = z.strictObject({
   exec: z.boolean().optional(),
   /** Allow `claudecluster nodes reboot` for this host. Only root's program reads it. Default: true. */
   reboot: z.boolean().optional(),
+  /** Restart a database after an update of its package. Only root's program reads it. Default: true. */
+  restartDatabases: z.boolean().optional(),
   /** Size and number of the audit log's files. */
   audit: z
     .strictObject({

@@ -20,6 +20,7 @@ export type ConditionCode =
   | `service.${'errors' | 'database-down' | 'redis-down' | 'out-of-memory' | 'old-release' | 'target-missing'}`
   | `service.${'quorum-lost' | 'member-missing' | 'singleton-unknown' | 'singleton-down'}`
   | 'service.collation-changed'
+  | 'service.database-outdated'
   | `job.${'failed' | 'stalled'}`
   | `snapshot.${'failed' | 'late' | 'test-failed' | 'test-late'}`
   | 'domain.failing';
@@ -59,8 +60,17 @@ export interface InstanceFindings {
   databaseLog?: string;
   /** Its PostgreSQL has recorded another version of a collation than the host has. */
   collationChanged?: true;
+  databaseOutdated?: OutdatedDatabase;
   /** The latest process that was killed for memory, until ten minutes have passed without another. */
   memoryKill?: { process: string; why: string };
+}
+
+/** A package has replaced the code of a running database, and its restart has been due for ten minutes. */
+export interface OutdatedDatabase {
+  kind: 'postgres' | 'redis';
+  obstacle: string;
+  /** What to do on its host. */
+  next: string;
 }
 
 /** A file system with our data or a service's. The same rules hold as for `InstanceFindings`. */

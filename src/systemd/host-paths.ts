@@ -52,6 +52,8 @@ export const answersOf = (run: string): string => join(run, 'answers');
 export const rebootMarkOf = (run: string): string => join(run, 'rebooting');
 /** Why the host needed a reboot at root's last scan. A restart of the daemon must not end that condition. */
 export const rebootNeedOf = (run: string): string => join(run, 'reboot-need');
+/** Root writes it after it has restarted a database, which may end that need. */
+export const databaseRestartMarkOf = (run: string): string => join(run, 'database-restarted');
 
 /** The sandbox units: for operators' commands, for self-tests, and for rsync sending or receiving a release. */
 export type Sandbox = 'task' | 'self-test' | 'send' | 'receive';

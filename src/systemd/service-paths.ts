@@ -52,6 +52,7 @@ export const placeholderUnit = (name: string): string => `claudecluster-port@${n
 export const jobUnit = (name: string): string => `claudecluster-job@${name}.service`;
 export const runJobUnit = (name: string): string => `claudecluster-run-job@${name}.service`;
 export const sweepUnit = 'claudecluster-sweep.service';
+export const databaseRestartUnit = 'claudecluster-database-restart.service';
 export const readyUnit = 'claudecluster-ready.service';
 export const proxyUnits = {
   socket: 'claudecluster-proxy.socket',

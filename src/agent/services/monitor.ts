@@ -4,6 +4,7 @@ import { orElse } from '../../base/files.ts';
 import { readOutage } from '../../guard/service/counts.ts';
 import { summariseDamage } from '../../guard/service/damage.ts';
 import { summariseDatabase } from '../../guard/service/database-record.ts';
+import { summariseOutdated } from '../../guard/service/database-restart.ts';
 import { specOf } from '../../guard/service/files.ts';
 import { readServiceRollback } from '../../guard/service/instance.ts';
 import type { InstanceFiles } from '../../guard/service/ports.ts';
@@ -174,6 +175,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
       ...summarise(all, rotation.lastResort),
       ...summariseDamage(deps.host.baseOf(name)),
       ...summariseDatabase(filesOf(deps, name)),
+      ...summariseOutdated(filesOf(deps, name), nowMs),
       ...replicas.assigned(),
       ...lasting.observe(all, [{ process: webProcess, crashes }, ...replicas.crashes()]),
       ...(ofMember?.summary && { member: ofMember.summary }),

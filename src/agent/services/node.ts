@@ -42,6 +42,7 @@ import { checkServiceName } from '../../base/service-names.ts';
 import { whenAborted } from '../../base/signals.ts';
 import { within } from '../../base/within.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
+import { isDisturbedByRestart } from '../../guard/service/database-restart.ts';
 import { readRevisions } from '../../guard/service/files.ts';
 import { readInstance } from '../../guard/service/instance.ts';
 import { readLocalRollback } from '../../guard/service/local-rollback-mark.ts';
@@ -125,6 +126,7 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
       monitorOf(entry.service)?.findings.hear(entry, release?.buildHash);
     },
     isHeld: (service) => hold.deployment()?.service === service,
+    isDisturbed: (service, sinceMs) => isDisturbedByRestart(filesOf(given, service), sinceMs),
     lagOf: (service) => monitorOf(service)?.member.lag(),
     describe: (service, release) => describeRelease(given.host.baseOf(service), release),
   });

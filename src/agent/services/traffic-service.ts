@@ -20,6 +20,8 @@ export interface Sample {
   beside: Pick<BesideProcess, 'release' | 'slot' | 'incarnation' | 'share'> | null;
   /** A deployment may be stopping `web`. */
   isHeld: boolean;
+  /** The host has restarted a database, so these requests count for the service, but for no release. */
+  isDisturbed: boolean;
 }
 
 type Timed = Counts & Outcomes & { responseSumMs: number };
@@ -88,7 +90,8 @@ export class ServiceRecord {
       // If the release has changed since the last sample, the suspect gets the counts. The failures of a release that
       // was rolled back must not spoil the baseline of the next trial.
       const earlier = upstream && before.get(upstream);
-      const release = (earlier?.isSuspect ? earlier : upstream && this.owners.get(upstream))?.release ?? noRelease;
+      const owner = earlier?.isSuspect ? earlier : upstream && this.owners.get(upstream);
+      const release = owner && !sample.isDisturbed ? owner.release : noRelease;
       addTo(this.totalOf(release, toMs), counts).responseSumMs += responseSumMs;
       if (!keepsServing(sample, upstream, earlier?.incarnation)) delete counts.cut;
       addPeriod(this.hour, { waiting: 0, ...counts, release, fromMs, toMs });
@@ -163,11 +166,11 @@ export class ServiceRecord {
     for (const [key, { seenMs }] of this.marks) if (toMs - seenMs >= workerKeptMs) this.marks.delete(key);
   }
 
-  private noteWaiting({ web, toMs }: Sample): void {
+  private noteWaiting({ web, toMs, isDisturbed }: Sample): void {
     const { waiting: requests = 0, abandoned = 0 } = this.pending.get(web?.slot ?? 'web') ?? {};
     this.unanswered.waiting = requests;
     this.unanswered.abandoned += abandoned;
-    this.waited.push({ atMs: toMs, release: web?.release, requests });
+    this.waited.push({ atMs: toMs, release: isDisturbed ? noRelease : web?.release, requests });
     while (toMs - (this.waited[1]?.atMs ?? toMs) >= stallMs) this.waited.shift();
   }
 

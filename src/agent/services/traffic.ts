@@ -41,6 +41,8 @@ export interface RecorderDeps {
   describe(service: string, buildHash: string): ReleaseRef;
   /** Whether a deployment of the service has the host hold. Default false. */
   isHeld?(service: string): boolean;
+  /** Whether the restart of a database has disturbed the service since then. Default false. */
+  isDisturbed?(service: string, sinceMs: number): boolean;
   /** The lag in the latest answer of a member's `status`. Default: none. */
   lagOf?(service: string): number | undefined;
 }
@@ -112,7 +114,8 @@ export function createTrafficRecorder(deps: RecorderDeps): TrafficRecorder {
     for (const [name, instance] of withSites()) {
       const [web, beside] = [orElse(() => host.process(name), null), orElse(() => host.beside?.(name) ?? null, null)];
       const [counters, isHeld] = [all.get(name) ?? {}, deps.isHeld?.(name) ?? false];
-      if (recordOf(name).record({ fromMs, toMs, counters, instance, web, beside, isHeld })) isIdle = false;
+      const isDisturbed = deps.isDisturbed?.(name, fromMs ?? toMs) ?? false;
+      if (recordOf(name).record({ fromMs, toMs, counters, instance, web, beside, isHeld, isDisturbed })) isIdle = false;
       const watch = watches.get(name);
       if (watch === undefined || web?.release !== watch.release) continue;
       void watch

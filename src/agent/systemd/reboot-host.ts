@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { orElse, readOrEmpty } from '../../base/files.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { RebootFacts } from '../../ports/reboots.ts';
-import { type HostPaths, rebootMarkOf, rebootNeedOf } from '../../systemd/host-paths.ts';
+import { databaseRestartMarkOf, type HostPaths, rebootMarkOf, rebootNeedOf } from '../../systemd/host-paths.ts';
 import { callOnDemand } from '../../systemd/on-demand.ts';
 import type { RebootHost } from '../services/reboot.ts';
 import { readAnswer } from './helper-client.ts';
@@ -27,7 +27,8 @@ export function createInstalledRebootHost(paths: HostPaths, clock: Pick<Clock, '
   const isSupported = (): boolean => existsSync(join(paths.package, 'host-reboot.js'));
   const ask = async <T>(verb: string): Promise<T> =>
     readAnswer<T>(await callOnDemand(join(paths.run, 'reboot.sock'), 'claudecluster-reboot', { verb }, answerMs));
-  const readStamp = (): string => changedByUpgrades.map((path) => orElse(() => statSync(path).ctimeMs, 0)).join();
+  const stamped = [...changedByUpgrades, databaseRestartMarkOf(paths.run)];
+  const readStamp = (): string => stamped.map((path) => orElse(() => statSync(path).ctimeMs, 0)).join();
   let last = { need: readOrEmpty(rebootNeedOf(paths.run)) ?? '', stamp: '', untilMs: 0 };
   let comparedMs = clock.nowMs();
   const scan = async (): Promise<string> => {

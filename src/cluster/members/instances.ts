@@ -111,6 +111,10 @@ const summarySchema = z.object({
   redisDown: text(120).optional().catch(undefined),
   databaseLog: text(300).optional().catch(undefined),
   collationChanged: z.literal(true).optional().catch(undefined),
+  databaseOutdated: z
+    .object({ kind: z.enum(['postgres', 'redis']), obstacle: text(200), next: text(400) })
+    .optional()
+    .catch(undefined),
   memoryKill: z
     .object({ process: text(40), why: text(120) })
     .optional()

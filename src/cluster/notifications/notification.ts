@@ -42,6 +42,8 @@ export const notificationTypes = [
   'service.database-down-ended',
   'service.redis-down',
   'service.redis-down-ended',
+  'service.database-outdated',
+  'service.database-outdated-ended',
   'service.out-of-memory',
   'service.out-of-memory-ended',
   'service.collation-changed',

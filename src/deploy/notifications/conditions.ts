@@ -5,11 +5,12 @@ import type { Condition } from '../../ports/conditions.ts';
 import type { ServiceView } from '../service-api.ts';
 import { isDeploying } from '../views/conditions.ts';
 
-/** The hosts have waited before they report the first four. A host that returns needs some time to catch up. */
+/** The hosts have waited before they report those with 'found'. A host that returns needs some time to catch up. */
 const rules = [
   { code: 'service.errors', holds: 'found', end: 'requests no longer keep failing' },
   { code: 'service.database-down', holds: 'found', end: 'its database accepts connections again' },
   { code: 'service.redis-down', holds: 'found', end: 'its Redis server accepts connections again' },
+  { code: 'service.database-outdated', holds: 'found', end: 'its database no longer needs a restart' },
   { code: 'service.out-of-memory', holds: 'found', end: 'no process has been killed for memory for ten minutes' },
   { code: 'service.collation-changed', holds: 'found', end: "its indexes match the host's collations again" },
   { code: 'service.old-release', holds: 'behind', end: 'no host is left on another release' },

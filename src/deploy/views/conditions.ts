@@ -14,7 +14,7 @@ import {
   severities,
 } from '../../ports/conditions.ts';
 import type { QuorumView } from '../../ports/quorum.ts';
-import { type Engine, engines, tooManyConnections, unitOf } from '../../services/databases.ts';
+import { byKind, type Engine, engines, tooManyConnections, unitOf } from '../../services/databases.ts';
 import { percentOf } from '../../services/errors.ts';
 import { connectionsAdvice } from '../model/database-trouble.ts';
 import { nameSome } from '../model/task-rules.ts';
@@ -137,6 +137,17 @@ const instanceRules: InstanceRule[] = [
         detail: `${node.errors.failures} of ${node.errors.requests}, or ${percentOf(node.errors)}, ${describeFailures(node.errors)}`,
         values: { ...node.errors },
         next: logs(view, node),
+      },
+  },
+  {
+    code: 'service.database-outdated',
+    severity: 'warning',
+    of: ({ nodeId, databaseOutdated: found }) =>
+      found && {
+        what: `its ${byKind(({ noun }) => noun)[found.kind]} needs a restart after a package update`,
+        detail: found.obstacle,
+        values: { kind: found.kind },
+        next: `on ${nodeId}, ${found.next}`,
       },
   },
   {

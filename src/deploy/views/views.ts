@@ -248,6 +248,7 @@ function instanceOf(definition: Definition, node: NodeInfo): InstanceView {
     ...(summary.redisDown && { redisDown: summary.redisDown }),
     ...(summary.databaseLog && { databaseLog: summary.databaseLog }),
     ...(summary.collationChanged && { collationChanged: summary.collationChanged }),
+    ...(summary.databaseOutdated && { databaseOutdated: summary.databaseOutdated }),
     ...(summary.memoryKill && { memoryKill: summary.memoryKill }),
     ...(summary.exposed && { exposed: true }),
     ...(restarts > 0 && { restarts, lastCrash }),

@@ -12,6 +12,7 @@ import type { GuardDeps, GuardResult } from '../trial/guard.ts';
 import type { Trial } from '../trial/trial-file.ts';
 import { openTrial, readInstalled } from '../trial/trial-view.ts';
 import { readWatched, writeCrashExcuse } from './crash-excuse.ts';
+import { isDisturbedByRestart } from './database-restart.ts';
 import { environmentCause, findStartCause } from './external-cause.ts';
 import {
   changeProgress,
@@ -226,7 +227,7 @@ export function afterExit(deps: ServiceGuardDeps, exit: ServiceExit, replica?: s
     writeRunFile(deps, processFile(replica), { ...latest, state: 'exited', why, recycled: true });
     return;
   }
-  const counts = how === 'itself' && trial?.id !== latest.trialId;
+  const counts = how === 'itself' && trial?.id !== latest.trialId && !isDisturbedByRestart(deps, deps.clock.nowMs());
   if (counts) explainCrash(deps, latest, slot);
   const atMs = [...(latest.recentCrashes?.atMs ?? []), deps.clock.nowMs()].slice(-crashCounting.max);
   writeRunFile(deps, processFile(replica), {

@@ -11,6 +11,7 @@ import { keepHeapSmall } from '../../base/small-heap.ts';
 import { ClusterError } from '../../errors.ts';
 import { applyWithAssets } from '../../guard/assets/keep.ts';
 import { readStreams } from '../../guard/proxy/streams.ts';
+import { awaitDatabaseRestart } from '../../guard/service/database-restart.ts';
 import {
   parseQueueRequest,
   type QueueRequest,
@@ -110,6 +111,7 @@ function removeDataAsService(name: string, state: string): void {
 
 async function work(guard: SystemdGuard, request: QueueRequest): Promise<object> {
   await admitRequest(guard, request);
+  await awaitDatabaseRestart(guard, request.verb);
   switch (request.verb) {
     case 'variables': {
       const { values, problem } = readEnvFile(guard.paths.envFile);

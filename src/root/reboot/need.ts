@@ -3,6 +3,7 @@ import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { orElse } from '../../base/files.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
+import { findReplacedCode } from '../replaced-code.ts';
 
 const read = (...path: string[]): string => orElse(() => readFileSync(join(...path), 'utf8'), '');
 const list = (...path: string[]): string[] => orElse(() => readdirSync(join(...path)), []);
@@ -34,21 +35,14 @@ function newerKernel(root: string, bootedAtMs: number): string {
     : `kernel ${plain(newest)} is installed, and ${plain(running)} runs`;
 }
 
-/** Only the system's code counts: no pruned release, temporary file or shared memory. */
-const replacedCode = /^\S+ ..x. \S+ \S+ \d+ +(\/(?:usr|opt|s?bin|lib\w*)\/.*?)(?:\.dpkg-\w+)? \(deleted\)$/gm;
-const ourUnit = /\/claudecluster[^/\n]*\.service$/m;
-
 function replacedFiles(root: string): string[] {
   const ownNode = join(hostPaths().package, 'node');
   const sizeOf = (...path: string[]): number => orElse(() => statSync(join(root, ...path)).size, -1);
   const names = new Set<string>();
-  for (const pid of list(root, 'proc')) {
-    if (!/^\d+$/.test(pid) || !ourUnit.test(read(root, 'proc', pid, 'cgroup'))) continue;
-    for (const [, path = ''] of read(root, 'proc', pid, 'maps').matchAll(replacedCode)) {
-      // Every upgrade of our package writes its Node.js again, mostly in the same version.
-      const isSame = path === ownNode && [-1, sizeOf(path)].includes(sizeOf('proc', pid, 'exe'));
-      if (!isSame) names.add(plain(basename(path)));
-    }
+  for (const { pid, path } of findReplacedCode(root)) {
+    // Every upgrade of our package writes its Node.js again, mostly in the same version.
+    const isSame = path === ownNode && [-1, sizeOf(path)].includes(sizeOf('proc', pid, 'exe'));
+    if (!isSame) names.add(plain(basename(path)));
   }
   return [...names].sort();
 }

@@ -1,16 +1,16 @@
 /** Root's answers to the daemon about a reboot. A request is one word, and root checks for itself what it can. */
-import { existsSync, readdirSync, readFileSync, readlinkSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
-import { parse } from 'yaml';
-import { orElse, quietly } from '../../base/files.ts';
+import { existsSync, rmSync, writeFileSync } from 'node:fs';
+import { quietly } from '../../base/files.ts';
 import { isRecord } from '../../base/strict-fields.ts';
-import { readUserTextOrNull } from '../../base/user-text.ts';
 import { ClusterError } from '../../errors.ts';
 import { drainProxy } from '../../guard/proxy/leave.ts';
 import { type RebootFacts, rebootHoldMs } from '../../ports/reboots.ts';
 import { hostPaths, rebootMarkOf, rebootNeedOf } from '../../systemd/host-paths.ts';
 import { installedProxy } from '../../systemd/proxy.ts';
+import { databaseRestartUnit } from '../../systemd/service-paths.ts';
 import type { Systemctl } from '../../systemd/systemctl.ts';
+import { findOutdated } from '../database-restart/outdated.ts';
+import { isDpkgLocked, listUnits, readPermission, workOnData } from '../interruptions.ts';
 import { findNeed } from './need.ts';
 
 export interface RebootRequestDeps {
@@ -32,9 +32,11 @@ export async function answerRebootRequest(deps: RebootRequestDeps, request: unkn
   return {};
 }
 
-function scan({ root, bootedAtMs }: RebootRequestDeps): { need: string } {
+async function scan({ root, systemctl, bootedAtMs }: RebootRequestDeps): Promise<{ need: string }> {
   const need = findNeed(root, bootedAtMs());
   quietly(() => writeFileSync(rebootNeedOf(hostPaths(root).run), need));
+  // The tarball has no trigger, and a failed run of apt leaves that of the package pending.
+  if (findOutdated(root).length > 0) await systemctl(['start', '--no-block', databaseRestartUnit]).catch(() => '');
   return { need };
 }
 
@@ -58,9 +60,9 @@ async function reboot(deps: RebootRequestDeps): Promise<void> {
 
 async function inspect({ root, systemctl }: RebootRequestDeps): Promise<Pick<RebootFacts, 'forbidden' | 'busy'>> {
   const { nodeConfig } = hostPaths(root);
-  const config = orElse((): unknown => parse(readUserTextOrNull(nodeConfig) ?? ''), null);
-  if (!isRecord(config)) return { forbidden: { seen: `${nodeConfig} is invalid`, next: 'repair that file' } };
-  if (config.reboot !== undefined && config.reboot !== true) {
+  const permission = readPermission(nodeConfig, 'reboot');
+  if (permission === 'invalid') return { forbidden: { seen: `${nodeConfig} is invalid`, next: 'repair that file' } };
+  if (permission === 'forbidden') {
     const next = 'reboot that host yourself and name only the others, or remove the setting';
     return { forbidden: { seen: `\`reboot\` in ${nodeConfig} forbids it`, next } };
   }
@@ -68,36 +70,13 @@ async function inspect({ root, systemctl }: RebootRequestDeps): Promise<Pick<Reb
   return busy ? { busy } : {};
 }
 
-/** By the unit's name. An import of a database is a one-off command. */
-const workOfUnits = {
-  'claudecluster-job@': 'a migration',
-  'claudecluster-snapshot@': 'a snapshot, restore or rehearsal',
-  'claudecluster-run-': 'a job or one-off command',
-  'claudecluster-build-': 'a build',
-};
+const workOfUnits = { ...workOnData, 'claudecluster-build-': 'a build' };
 
 async function runningWork(systemctl: Systemctl): Promise<string | undefined> {
-  const patterns = Object.keys(workOfUnits).map((prefix) => `${prefix}*.service`);
-  // It lists the units that are active, have failed, or wait for their start.
-  const rows = (await systemctl(['list-units', '--plain', '--no-legend', '--full', ...patterns])).split('\n');
+  const units = await listUnits(systemctl, Object.keys(workOfUnits));
   for (const [prefix, what] of Object.entries(workOfUnits)) {
-    const row = rows.find((one) => one.startsWith(prefix) && one.split(/\s+/)[2] !== 'failed');
-    if (row !== undefined) return `${what} of ${/@([a-z0-9-]+)/.exec(row)?.[1]}`;
+    const found = units.find(({ unit }) => unit.startsWith(prefix));
+    if (found !== undefined) return `${what} of ${found.service}`;
   }
   return undefined;
-}
-
-/** Taking a lock to test it could make apt fail. apt holds the first one between its runs of dpkg. */
-function isDpkgLocked(root: string): boolean {
-  const locks = [...readFileSync(join(root, 'proc/locks'), 'utf8').matchAll(/ (\d+) \w+:\w+:(\d+) /g)];
-  const openFiles = (dir: string): string[] =>
-    orElse(() => readdirSync(dir), []).map((fd) => orElse(() => readlinkSync(join(dir, fd)), ''));
-  return ['/dpkg/lock-frontend', '/dpkg/lock'].some((file) => {
-    const inode = orElse(() => String(statSync(join(root, 'var/lib', file), { bigint: true }).ino), '');
-    // On btrfs and overlayfs, the table names another device than stat does.
-    return locks.some(
-      ([, pid = '', locked]) =>
-        locked === inode && openFiles(join(root, 'proc', pid, 'fd')).some((path) => path.endsWith(file)),
-    );
-  });
 }

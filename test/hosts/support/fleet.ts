@@ -63,7 +63,6 @@ export async function startFleet(
   count: number,
   { packages, diskMiB, privateNetworks, also, debians, by = 'ipv4' }: FleetOptions,
 ): Promise<Fleet> {
-  const tree = await hostTree(also);
   const id = `cc${randomBytes(2).toString('hex')}`;
   const dir = mkdtempSync(join(tmpdir(), `claudecluster-hosts-${id}-`));
   const lan = `${id}-lan`;
@@ -140,7 +139,7 @@ export async function startFleet(
         name: 'laptop',
         address: addressBy.ipv4(201),
         dir,
-        tree,
+        tree: await hostTree(also),
         packages,
         names,
       });
