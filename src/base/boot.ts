@@ -1,5 +1,6 @@
 /** Identifies this boot and its processes through /proc. The guard imports it, so it uses only Node.js builtins. */
 import { readdirSync, readFileSync } from 'node:fs';
+import { uptime } from 'node:os';
 
 /**
  * The id of this boot, or '' if /proc does not provide it (all boots then look the same). In a container, a sandboxed
@@ -59,6 +60,13 @@ export function readStat(pid: number): Stat | null {
   const startTime = fields[19];
   if (state === undefined || group === undefined || startTime === undefined) return null;
   return { state, group: Number(group), session: Number(session), startTime };
+}
+
+const tickMs = 10;
+
+/** When a process started, by the wall clock. For one that has ended, it is the time of the kernel's boot. */
+export function startWallMs(pid: number): number {
+  return Date.now() - uptime() * 1_000 + Number(readStat(pid)?.startTime ?? 0) * tickMs;
 }
 
 /** The identity of a pid, or null if there is no such process or it is a zombie. */

@@ -256,6 +256,8 @@ export interface HostDatabases {
 
 /** All methods that return a promise throw ClusterError. */
 export interface ServiceHost {
+  /** A package has just replaced a running database that the service needs. Never throws. Default false. */
+  usesReplacedServer?(name: string): boolean;
   /** The services that have a base directory. */
   names(): string[];
   /** The base directory, which the daemon can read. */

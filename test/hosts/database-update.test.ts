@@ -51,6 +51,16 @@ async function passTenMinutes(service: string): Promise<void> {
     systemctl start ${restarter}`);
 }
 
+async function expectUnblamed(): Promise<void> {
+  const shop = (await listServices(at(0))).find(({ name }) => name === 'shop');
+  expect(shop).toMatchObject({
+    release: { version: '1.1.0' },
+    deployment: { action: 'deploy' },
+    watchedUntil: expect.any(String),
+  });
+  expect(shop?.nodes[0]?.restarts).toBeUndefined();
+}
+
 const readStarts = (): Promise<string[]> =>
   Promise.all(databases.map((one) => show(one, 'ActiveEnterTimestampMonotonic')));
 let starts: string[] = [];
@@ -75,6 +85,8 @@ beforeAll(async () => {
         curl -skN --rate 8/s -b /root/${service}.cookies -w ' %{http_code}\\n' '${site}/order#[1-1000000]'`);
     await expectOrders(service);
   }
+  // A first deployment is not watched.
+  expectCommitted(await deploy(at(0), writeShop(at(0), '1.1.0', watched)));
 }, 600_000 * patience);
 
 beforeEach(async ({ onTestFailed }) => {
@@ -115,12 +127,11 @@ it('after the security update, each database waits for dpkg and for its own work
   expect(await restarted()).toEqual(['postgres@shop', 'postgres@till']);
   await expectOrders('shop');
   await eventually(status).not.toContain('needs a restart');
+  await expectUnblamed();
   expect(await sql('shop', 'SHOW server_version')).toContain(await sh('dpkg-query --show postgresql-15 | cut -f 2'));
 });
 
 it('databases restart one at a time, and `watch` ignores the crashes and failed requests', async () => {
-  await eventually(() => sh('claudecluster services show shop')).toContain('healthy');
-  expectCommitted(await deploy(at(0), writeShop(at(0), '1.1.0', watched)));
   await sh('claudecluster run till -- sh -c \'redis-cli -u "$REDIS_URL" SET job queued\'');
   await install('postgresql-15', 'redis-tools', 'redis-server');
   await finished();
@@ -135,13 +146,7 @@ it('databases restart one at a time, and `watch` ignores the crashes and failed 
   expect(times).toEqual(times.toSorted((one, two) => one - two));
   expect(await sh('claudecluster run till -- sh -c \'redis-cli -u "$REDIS_URL" GET job\'')).toBe('queued');
   await expectOrders('shop');
-  const shop = (await listServices(at(0))).find(({ name }) => name === 'shop');
-  expect(shop).toMatchObject({
-    release: { version: '1.1.0' },
-    deployment: { action: 'deploy' },
-    watchedUntil: expect.any(String),
-  });
-  expect(shop?.nodes[0]?.restarts).toBeUndefined();
+  await expectUnblamed();
 });
 
 it('the update of a loaded extension restarts only its database, after the trial', async () => {

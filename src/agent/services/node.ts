@@ -126,7 +126,8 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
       monitorOf(entry.service)?.findings.hear(entry, release?.buildHash);
     },
     isHeld: (service) => hold.deployment()?.service === service,
-    isDisturbed: (service, sinceMs) => isDisturbedByRestart(filesOf(given, service), sinceMs),
+    isDisturbed: (service, sinceMs) =>
+      isDisturbedByRestart(filesOf(given, service), sinceMs) || given.host.usesReplacedServer?.(service) === true,
     lagOf: (service) => monitorOf(service)?.member.lag(),
     describe: (service, release) => describeRelease(given.host.baseOf(service), release),
   });

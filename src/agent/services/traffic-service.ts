@@ -20,7 +20,7 @@ export interface Sample {
   beside: Pick<BesideProcess, 'release' | 'slot' | 'incarnation' | 'share'> | null;
   /** A deployment may be stopping `web`. */
   isHeld: boolean;
-  /** The host has restarted a database, so these requests count for the service, but for no release. */
+  /** The host is updating a database, so these requests count for the service, but for no release. */
   isDisturbed: boolean;
 }
 

@@ -26,6 +26,7 @@ async function setUp({ hasSite = true, trafficFile = '', clock = steppedClock(),
   const proxy = { counters: vi.fn(async () => ({ shop: structuredClone(state.counters) })), streams, followRequests };
   const memory = vi.fn(async () => new Map([['shop', 5e7]]));
   const [warn, onRequest] = [vi.fn(), vi.fn()];
+  const isDisturbed = vi.fn(() => false);
   const sleep = vi.fn(clock.sleep);
   const recorder = createTrafficRecorder({
     ...(trafficFile && { trafficFile }),
@@ -36,6 +37,7 @@ async function setUp({ hasSite = true, trafficFile = '', clock = steppedClock(),
     describe: (_, buildHash) => ({ buildHash, version: buildHash.slice(0, 1), gitCommit: '' }),
     onRequest,
     isHeld: () => state.isHeld,
+    isDisturbed,
   });
   const end = new AbortController();
   onTestFinished(() => end.abort());
@@ -56,9 +58,20 @@ async function setUp({ hasSite = true, trafficFile = '', clock = steppedClock(),
   };
   const both = () => [old, next].map((release) => plainTally(recorder.lastHour('shop', release)));
   const report = async () => nodeTrafficSchema.parse(await recorder.report({ service: 'shop' }))[0];
-  const mocks = { proxy, memory, warn, sleep, onRequest };
+  const mocks = { proxy, memory, warn, sleep, onRequest, isDisturbed };
   return { ...mocks, recorder, clock, instance, state, end, log, serve, sample, both, report };
 }
+
+it('requests during the restart of a database count for the service, but for no release', async () => {
+  const { serve, sample, both, report, isDisturbed } = await setUp();
+  isDisturbed.mockReturnValueOnce(true);
+  serve(40, 30);
+  await sample();
+  serve(10, 1);
+  await sample();
+  expect(both()[0]).toEqual(tally(10, 1));
+  expect((await report())?.lastHour).toMatchObject(tally(50, 31));
+});
 
 describe('the requests of a host count for the release that had them', () => {
   it('during a canary share, a switch between slots, and a rollback', async () => {

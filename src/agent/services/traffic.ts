@@ -41,7 +41,7 @@ export interface RecorderDeps {
   describe(service: string, buildHash: string): ReleaseRef;
   /** Whether a deployment of the service has the host hold. Default false. */
   isHeld?(service: string): boolean;
-  /** Whether the restart of a database has disturbed the service since then. Default false. */
+  /** Whether the update of a database's package has disturbed the service since then. Default false. */
   isDisturbed?(service: string, sinceMs: number): boolean;
   /** The lag in the latest answer of a member's `status`. Default: none. */
   lagOf?(service: string): number | undefined;

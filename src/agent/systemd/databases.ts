@@ -2,13 +2,13 @@
 import { existsSync } from 'node:fs';
 import { orElse } from '../../base/files.ts';
 import { summariseDatabase } from '../../guard/service/database-record.ts';
-import { type Engine, unitOf } from '../../services/databases.ts';
+import type { Engine } from '../../services/databases.ts';
 import { countMemoryKills } from '../../services/process-tracking.ts';
 import type { HostDatabases } from '../../services/service-host.ts';
+import { databaseProcesses, sliceOf } from '../../systemd/database-processes.ts';
 import { readHostPackage } from '../../systemd/host-package.ts';
 import type { HostPaths } from '../../systemd/host-paths.ts';
 import { servicePaths } from '../../systemd/service-paths.ts';
-import { processesOf } from '../../systemd/unit-processes.ts';
 
 /** An older package holds no port, even if a newer one has left its record. */
 const portContract = 5;
@@ -18,8 +18,7 @@ const baselineContract = 6;
 export const hasMemoryController = (): boolean => existsSync('/sys/fs/cgroup/system.slice/memory.events');
 
 export function createHostDatabases(engine: Engine, host: HostPaths, bootId: string): HostDatabases {
-  // systemd puts the instances of a template into this slice. Its counters outlast a restart of their units.
-  const slice = `system.slice/system-claudecluster\\x2d${engine.kind}.slice`;
+  const slice = sliceOf(engine);
   const countsByGroup = hasMemoryController();
   const contract = (): number => orElse(() => readHostPackage(host.package), null)?.contract ?? 0;
   return {
@@ -28,8 +27,8 @@ export function createHostDatabases(engine: Engine, host: HostPaths, bootId: str
       contract() < portContract
         ? undefined
         : summariseDatabase({ ...servicePaths(host, name), bootId })[`${engine.field}Port`],
-    processes: (name) => processesOf(`${slice}/${unitOf(engine, name)}.service`).map(Number),
     marks: (name) => `${host.run}-${engine.kind}/${name}`,
+    processes: (name) => databaseProcesses(engine, name),
     memoryKills: () => countMemoryKills(countsByGroup ? `/sys/fs/cgroup/${slice}/memory.events` : undefined),
   };
 }

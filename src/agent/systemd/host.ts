@@ -41,6 +41,7 @@ import { countMemoryKills } from '../../services/process-tracking.ts';
 import { quorumLimitsMs, type ServiceHost, type ServiceProcess } from '../../services/service-host.ts';
 import { isSlot } from '../../services/spec.ts';
 import { readAdoption } from '../../systemd/adoption-record.ts';
+import { usesReplacedServer } from '../../systemd/database-processes.ts';
 import {
   eventFile,
   isRunActive,
@@ -130,6 +131,7 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
       if (request.verb === 'remove')
         await discard(of(name).inbox, of(name).inbox).then(() => void emptyTrash(of(name).inbox));
     },
+    usesReplacedServer: (name) => usesReplacedServer(host, name),
     process: (name) => currentProcess(of(name), bootId, clock.nowMs()),
     replicas(name) {
       const paths = of(name);

@@ -29,7 +29,8 @@ export interface OutdatedRecord extends OutdatedDatabase {
 
 /** A pool notices a lost connection only when it uses it, and a process that has crashed must start again. */
 const reconnectMs = 30_000;
-const overdueMs = 600_000;
+/** A restart that has waited this long becomes a condition. */
+export const overdueMs = 600_000;
 const outdatedExpiresMs = 120_000;
 const requestWaitMs = 60_000;
 const requestPollMs = 200;

@@ -181,6 +181,8 @@ export interface ServiceUnit {
   facts(spec: ServiceSpec, slot?: Slot): UnitFacts;
   /** Of `web` in place, or of a slot. The ports may include those of the service's other processes. Default: none. */
   holdings?(slot?: Slot): Holdings;
+  /** A package has just replaced a running database that the service needs. Never throws. Default false. */
+  usesReplacedServer?(): boolean;
   /** The paths of the locks that lie in the state directory, or in the writable copy of `release`. Never throws. */
   lockedFiles?(locks: string[], release?: string): string[];
   /** The value of PORT for `web`, or for a slot. It stays the same, and throws if none is free. Default: the manifest's. */

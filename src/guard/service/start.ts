@@ -227,7 +227,7 @@ export function afterExit(deps: ServiceGuardDeps, exit: ServiceExit, replica?: s
     writeRunFile(deps, processFile(replica), { ...latest, state: 'exited', why, recycled: true });
     return;
   }
-  const counts = how === 'itself' && trial?.id !== latest.trialId && !isDisturbedByRestart(deps, deps.clock.nowMs());
+  const counts = how === 'itself' && trial?.id !== latest.trialId && !isDatabaseUpdating(deps);
   if (counts) explainCrash(deps, latest, slot);
   const atMs = [...(latest.recentCrashes?.atMs ?? []), deps.clock.nowMs()].slice(-crashCounting.max);
   writeRunFile(deps, processFile(replica), {
@@ -252,6 +252,10 @@ export function afterExit(deps: ServiceGuardDeps, exit: ServiceExit, replica?: s
   } else if (latest.counted)
     changeProgress(deps, trial, ({ bootsUsed }) => ({ bootsUsed: Math.max(0, bootsUsed - 1) }));
 }
+
+/** Many applications exit when they lose their database. Three such processes would look like a crash loop (P10). */
+const isDatabaseUpdating = (deps: ServiceGuardDeps): boolean =>
+  isDisturbedByRestart(deps, deps.clock.nowMs()) || deps.unit.usesReplacedServer?.() === true;
 
 /** Judges a crash as a trial does, but without the log, because reading it would delay the next start. */
 function explainCrash(deps: ServiceGuardDeps, { release, secrets, port }: ProcessRecord, slot?: Slot): void {

@@ -6,6 +6,7 @@ import { ClusterError } from '../../errors.ts';
 import { specFile } from '../../release/service-tree.ts';
 import { addServiceRelease } from '../../services/testing/service-tree.ts';
 import { summariseDamage } from './damage.ts';
+import { readProcess, writeRunFile } from './files.ts';
 import { applyRequest } from './requests.ts';
 import { hashNeededReleases } from './verify.ts';
 import { watchTrial } from './watch.ts';
@@ -126,6 +127,20 @@ it.each([
   expect(host.view().crashExcuse).toEqual(excuse);
   await host.deps.clock.sleep(600_000);
   expect(host.view().crashExcuse).toBeUndefined();
+});
+
+it('crashes do not count from the update of a database until 30 s after its restart', async () => {
+  const host = await installedHost();
+  const { clock, unit } = host.deps;
+  await commitWatched(host);
+  unit.usesReplacedServer = () => true;
+  host.start('itself');
+  unit.usesReplacedServer = () => false;
+  writeRunFile(host.deps, 'database-restart.json', { unit: 'postgres', state: 'ended', atMs: clock.nowMs() });
+  host.start('itself');
+  await clock.sleep(30_000);
+  host.start('itself');
+  expect(readProcess(host.deps)?.recentCrashes?.atMs).toHaveLength(1);
 });
 
 it('a taken port explains no crash of a process without a port', async () => {

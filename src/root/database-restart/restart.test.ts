@@ -41,7 +41,8 @@ function setUp() {
   };
   const systemd = { running: '', shown: 'ActiveState=activating\nJob=7', restarted: [] as string[] };
   const systemctl = async ([verb, , unit = '']: string[]): Promise<string> => {
-    if (verb === 'list-units') return systemd.running && `claudecluster-${systemd.running}.service loaded active running`;
+    if (verb === 'list-units')
+      return systemd.running && `claudecluster-${systemd.running}.service loaded active running`;
     if (verb === 'show') return systemd.shown;
     systemd.restarted.push(unit);
     rmSync(join(root, processOf(unit)), { recursive: true });
@@ -108,7 +109,10 @@ it.for<[string, string, (world: World) => unknown]>([
   await world.runFor(598_000);
   expect(world.finding()).toBeUndefined();
   await world.clock.pass(2_000);
-  expect(world.finding()).toMatchObject({ obstacle: expect.stringContaining(obstacle), next: expect.stringContaining(next) });
+  expect(world.finding()).toMatchObject({
+    obstacle: expect.stringContaining(obstacle),
+    next: expect.stringContaining(next),
+  });
   expect(world.systemd.restarted).toEqual([]);
 });
 
@@ -170,7 +174,8 @@ it('a job waits up to a minute for the restart of its database, and a rollback d
 it('the restart of a database waits for the trial of a service that uses its service, and excuses it', async () => {
   const { replace, runFor, systemd, host, clock, isDisturbed } = setUp();
   const { base } = filesOf(host, 'till');
-  const release = await addServiceRelease(base, { spec: { format: 2, uses: { SHOP_URL: 'shop' } } });
+  mkdirSync(join(base, 'releases'));
+  const release = addServiceRelease(base, { v: 2, uses: { SHOP_URL: 'shop' } });
   symlinkSync(`releases/${release}`, join(base, 'dist'));
   writeFileSync(join(base, 'trial.json'), trial);
   replace(shop, server);

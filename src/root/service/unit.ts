@@ -30,6 +30,7 @@ import { claimedPort, claimPort } from '../../services/port-claims.ts';
 import { childrenStopMs, hasPort } from '../../services/spec.ts';
 import { copyOf, ensureCopy } from '../../services/writable.ts';
 import { readDatabaseCredentials, writeCredential } from '../../systemd/credentials.ts';
+import { usesReplacedServer } from '../../systemd/database-processes.ts';
 import { eventFile, formatPlan, readHeldPort, readUnitStart } from '../../systemd/events.ts';
 import type { HostPaths } from '../../systemd/host-paths.ts';
 import { createJournalReader } from '../../systemd/journal.ts';
@@ -125,6 +126,7 @@ export function createSystemdGuard(
       // The owner of the daemon's directory is the daemon's user. Looking it up by name would start a process.
       readNote: () => readSmall(paths.note, statSync(host.own), noteBytesMax),
       facts: (spec, slot) => readFacts(paths, spec, slot, spec.port ?? claimedPort(claims, ownerOf(slot))),
+      usesReplacedServer: () => usesReplacedServer(host, service),
       holdings: (slot) => readHoldings(holderOf(paths, slot), hostNet),
       lockedFiles: (locks, release) =>
         findLockedFiles(locks, { state: paths.state, copy: release && copyOf(base, release) }, rootClock),
