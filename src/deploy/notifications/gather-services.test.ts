@@ -136,7 +136,7 @@ it('a thousand instances that stay unhealthy cause one notification, and one mor
 it.each([
   ['service.errors', { errors: { requests: 9, failures: 9 } }],
   ['service.database-down', { databaseDown: 'it has stopped' }],
-  ['service.database-outdated', { databaseOutdated: { kind: 'postgres', obstacle: 'dpkg', next: 'wait' } }],
+  ['service.database-outdated', { databaseOutdated: { kind: 'redis' as const, obstacle: 'dpkg', next: 'wait' } }],
   ['service.redis-down', { redisDown: 'it has stopped' }],
   ['service.collation-changed', { collationChanged: true as const }],
   ['service.out-of-memory', { memoryKill: { process: 'web', why: 'out of memory' } }],

@@ -48,12 +48,17 @@ function setUp() {
     rmSync(join(root, processOf(unit)), { recursive: true });
     return '';
   };
-  const clock = steppedClock();
+  const stepped = steppedClock();
+  let skippedMs = 0;
+  const clock = { ...stepped, nowMs: () => stepped.nowMs() + skippedMs };
   const disk = { ...createDisk(), create: (path: string, text: string) => writeFileSync(path, text), fsyncDir() {} };
   const host: RestartHost = { root, bootId: 'boot', clock, disk, systemctl, isRunnable: async () => true, log() {} };
+  /** It skips the rounds between the first one and those of the last ten seconds. */
   const runFor = async (ms: number): Promise<void> => {
     void restartOutdated(host);
-    await clock.pass(ms);
+    await clock.pass(0);
+    skippedMs = Math.max(0, ms - 10_000);
+    await clock.pass(ms - skippedMs);
   };
   const finding = () => summariseOutdated(filesOf(host, 'shop'), clock.nowMs()).databaseOutdated;
   const isDisturbed = (name: string): boolean => isDisturbedByRestart(filesOf(host, name), clock.nowMs());
