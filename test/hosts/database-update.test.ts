@@ -1,7 +1,7 @@
 /** Debian 12's security updates of PostgreSQL and Redis, on one host under writes. Each test continues from the one before. */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { beforeAll, beforeEach, expect, it } from 'vitest';
+import { beforeEach, expect, it } from 'vitest';
 import { patience } from '../support/patience.ts';
 import { useHosts } from './support/cluster.ts';
 import { downloadUpdates } from './support/debian-archive.ts';
@@ -71,7 +71,12 @@ async function restarted(): Promise<string[]> {
   return databases.filter((_, index) => now[index] !== starts[index]);
 }
 
-beforeAll(async () => {
+beforeEach(async ({ onTestFailed }) => {
+  starts = await readStarts();
+  onTestFailed(async () => void process.stdout.write(`${await log()}\n${await status()}\n`));
+});
+
+it('Django and Sequelize take orders', { timeout: 600_000 * patience }, async () => {
   const updates = ['postgresql-15', 'postgresql-client-15', 'libpq5', 'redis-server', 'redis-tools', extension];
   await downloadUpdates(at(0), updates, '12');
   await sh('pg_dropcluster --stop 15 main; systemctl mask --now redis-server haproxy');
@@ -87,11 +92,6 @@ beforeAll(async () => {
   }
   // A first deployment is not watched.
   expectCommitted(await deploy(at(0), writeShop(at(0), '1.1.0', watched)));
-}, 600_000 * patience);
-
-beforeEach(async ({ onTestFailed }) => {
-  starts = await readStarts();
-  onTestFailed(async () => void process.stdout.write(`${await log()}\n${await status()}\n`));
 });
 
 it('the client, an unused extension and another major version restart nothing', async () => {
@@ -110,7 +110,8 @@ it('the client, an unused extension and another major version restart nothing', 
 
 it('after the security update, each database waits for dpkg and for its own work, and then its triggers work', async () => {
   await sh(`claudecluster run shop --detach -- sleep 3600
-    systemd-run --unit=upgrade apt-get install -y --reinstall -o 'DPkg::Post-Invoke::=sleep 3600' /srv/updates/postgresql-15_*.deb`);
+    systemd-run --unit=upgrade apt-get install -y --reinstall -o 'DPkg::Post-Invoke::=touch /root/installed; sleep 3600' /srv/updates/postgresql-15_*.deb`);
+  await eventually(() => sh('ls /root')).toContain('installed');
   await eventually(log).toContain('postgres@till.service runs replaced code: the restart waits for dpkg');
   expect(await restarted()).toEqual([]);
   await sh('systemctl stop upgrade');
