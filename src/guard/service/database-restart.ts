@@ -78,6 +78,7 @@ const startingVerbs: QueueRequest['verb'][] = [
   'start-run',
   'start-one-off',
   'start-snapshot-task',
+  'query-baseline',
 ];
 
 /** Delays a request that starts work until the database is back. Throws ClusterError 'unavailable' after a minute. */
