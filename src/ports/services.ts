@@ -171,6 +171,8 @@ export interface ServiceSpec {
   workspace?: string;
   database?: 'postgres';
   redis?: true;
+  /** The manifest names one of the `connectionVariables` of a database, which older hosts do not set. */
+  connectionVariables?: true;
   /** `dump` runs before each snapshot. A path of `exclude` lies in a `data` directory, or else in the state directory. */
   snapshots?: { dump?: string[]; exclude?: string[] };
   /**

@@ -16,7 +16,7 @@ const addressValues = [
 const harmless =
   /^\w+=(|\*|true|false|on|off|yes|no|(0\.0\.0\.0|::|\[::\])?(:\d+)?|file:\.\/.*|sqlite3?:\/\/\/[^/].*)$|^(HOST(NAME)?|\w*(BIND|LISTEN)\w*)=(127\.0\.0\.1|localhost|::1)$|^\w+_UR[LI]=\/[\w/]*$/i;
 /** These differ between the services. */
-const ownVariable = /\$\{?(PORT|STATE_DIRECTORY|CLAUDECLUSTER_SERVICE)\b/;
+const ownVariable = /\$\{?(PORT|STATE_DIRECTORY|CLAUDECLUSTER_(SERVICE|(DATABASE|REDIS)_[A-Z]+))\b/;
 
 const isAddress = (name: string, value: string): boolean =>
   !harmless.test(`${name}=${value}`) && (addressName.test(name) || addressValues.some((one) => one.test(value)));

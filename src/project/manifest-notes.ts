@@ -1,6 +1,7 @@
 /** Points out what a valid manifest probably does not do as its author expects. */
 
 import { expandArgv, findScript } from '../services/expand.ts';
+import { notesOnConnectionVariables } from './connection-variables.ts';
 import { namesText, visible } from './field-types.ts';
 import { type Command, commandsOf, type Manifest } from './manifest.ts';
 
@@ -49,6 +50,7 @@ function notesOnPort(manifest: Manifest): string[] {
 
 export const notesOnManifest = (manifest: Manifest): string[] => [
   ...notesOnPort(manifest),
+  ...notesOnConnectionVariables(manifest),
   ...(manifest.watchMs !== undefined && manifest.afterCommand !== undefined
     ? ['With an `afterCommand`, `watch` only notifies. The previous release may not work after that command.']
     : []),

@@ -11,9 +11,10 @@ import { ClusterError } from '../errors.ts';
 import type { ProcessSpec, ServiceSpec } from '../ports/services.ts';
 import { smokeVariable } from '../ports/smoke.ts';
 import { findNestedPath, specBytesMax } from '../release/service-spec.ts';
-import { enginesOf, fieldsFor, packagesOf, urlVariablesOf } from '../services/databases.ts';
+import { enginesOf, fieldsFor, packagesOf, providedVariablesOf } from '../services/databases.ts';
 import { hasPort } from '../services/spec.ts';
 import { type BuildSettings, resolveBuild } from './build-fields.ts';
+import { markConnectionVariables } from './connection-variables.ts';
 import { applyEnvironment, checkEnvironment, locateProblem, serviceIn } from './environments.ts';
 import { inside, type Place, type Problem, refuse, visible } from './field-types.ts';
 import { fieldsNotWithUnit, type ManifestFields, manifestFields } from './manifest-fields.ts';
@@ -263,12 +264,12 @@ function toManifest(
   const taken = [fields, ...Object.values(fields.processes ?? {})].flatMap((one) =>
     Object.keys({ ...one.env?.env, ...one.env?.expand }),
   );
-  taken.push(...urlVariablesOf(enginesOf(fields)));
+  taken.push(...providedVariablesOf(enginesOf(fields)));
   const parts = resolveParts(fields, value, at, { environment, taken });
   const provided = [...Object.keys(parts.uses ?? {}), ...(hasPort({ port, ...fields }) ? ['PORT'] : [])];
   // The order of the keys is part of the release's hash.
   const { run, health, stopMs, limits, stopSignal, ...others } = processes;
-  return {
+  return markConnectionVariables({
     name,
     run,
     port,
@@ -304,7 +305,7 @@ function toManifest(
     ...(initialData.length > 0 && { initialData }),
     ...parts,
     ...(fields.rehearse !== undefined && { rehearse: fields.rehearse }),
-  };
+  });
 }
 
 function resolveDomain(

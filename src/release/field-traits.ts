@@ -30,7 +30,12 @@ export const fieldTraits = {
   port: { since: { port: 3 }, inherited: 'always', changedBy: 'anyone', withUnit: true },
   health: { since: { health: 3 }, inherited: 'always', changedBy: 'anyone', withUnit: true },
   hosts: { since: { hosts: 3 }, inherited: 'as list', changedBy: 'anyone', withUnit: true },
-  env: { since: { env: 3, expand: 4 }, inherited: 'always', changedBy: 'anyone', withUnit: true },
+  env: {
+    since: { env: 3, expand: 4, connectionVariables: 7 },
+    inherited: 'always',
+    changedBy: 'anyone',
+    withUnit: true,
+  },
   requires: { since: { requires: 3 }, inherited: 'as list', changedBy: 'anyone', withUnit: true },
   ready: { since: { readyMs: 3 }, inherited: 'always', changedBy: 'anyone', withUnit: true },
   soak: { since: { soakMs: 3 }, inherited: 'always', changedBy: 'anyone', withUnit: true },
@@ -107,7 +112,11 @@ export function keysAbove(protocol: number, release: WithKeys): { field: FieldNa
 }
 
 /** What messages call a key that is newer than the rest of its field. */
-const partNames: { [Key in SpecKey]?: string } = { expand: 'expand in env', workspace: 'workspace' };
+const partNames: { [Key in SpecKey]?: string } = {
+  expand: 'expand in env',
+  workspace: 'workspace',
+  connectionVariables: 'CLAUDECLUSTER_DATABASE_* or CLAUDECLUSTER_REDIS_*',
+};
 
 /** The same as `keysAbove`, by the names that users know. */
 export const fieldsAbove = (protocol: number, release: WithKeys): string[] => [

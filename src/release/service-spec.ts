@@ -348,6 +348,7 @@ const specFields: Record<keyof ServiceSpec, Check> = {
   workspace: optional(isDataPath),
   database: optional(oneOf('postgres')),
   redis: optional(oneOf(true)),
+  connectionVariables: optional(oneOf(true)),
   snapshots: optional(shaped({ dump: optional(isArgv), exclude: optional(isData) })),
   static: optional(shaped({ dir: either(oneOf('.'), isDataPath), fallback: optional(isDataPath) })),
   assets: optional(isAssets),

@@ -23,6 +23,8 @@ export interface Engine {
   urlVariable: string;
   /** It satisfies `requires` for these. */
   urlVariables: string[];
+  /** The parts of the URL, which satisfy `requires` too. */
+  connectionVariables: string[];
   /** In its directory. The first line is the pid of the server. */
   pidFile: string;
   /** In the summary of an instance. */
@@ -39,6 +41,7 @@ export const postgres: Engine = {
   package: 'postgresql',
   urlVariable: 'DATABASE_URL',
   urlVariables: ['DATABASE_URL', 'JDBC_DATABASE_URL'],
+  connectionVariables: ['HOST', 'PORT', 'USER', 'PASSWORD', 'NAME'].map((part) => `CLAUDECLUSTER_DATABASE_${part}`),
   pidFile: 'postmaster.pid',
   awaitsKey: 'urlAwaits',
   forSeveralHosts: 'Patroni or a managed database',
@@ -53,6 +56,7 @@ export const redis: Engine = {
   package: 'redis-server',
   urlVariable: 'REDIS_URL',
   urlVariables: ['REDIS_URL'],
+  connectionVariables: ['HOST', 'PORT', 'USER', 'PASSWORD'].map((part) => `CLAUDECLUSTER_REDIS_${part}`),
   pidFile: 'redis.pid',
   awaitsKey: 'redisUrlAwaits',
   forSeveralHosts: 'a managed Redis',
@@ -79,6 +83,8 @@ export const fieldsFor = (wanted: Engine[]): Pick<ServiceSpec, Engine['field']> 
 
 export const packagesOf = (some: Engine[]): string[] => some.map((engine) => engine.package);
 export const urlVariablesOf = (some: Engine[]): string[] => some.flatMap((engine) => engine.urlVariables);
+export const providedVariablesOf = (some: Engine[]): string[] =>
+  some.flatMap((engine) => [...engine.urlVariables, ...engine.connectionVariables]);
 export const lineOf = ({ field, value }: Engine): string => `\`${field}: ${value}\``;
 export const unitOf = ({ kind }: Engine, service: string): string => `claudecluster-${kind}@${service}`;
 export const rootOf = ({ kind }: Engine, state: string): string => join(state, `.claudecluster-${kind}`);

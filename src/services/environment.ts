@@ -94,11 +94,18 @@ export function serviceEnvironment({
   return { ...all, PATH: [join(dir, nodeDirectory, 'bin'), all.PATH].filter(Boolean).join(':') };
 }
 
+const redisVariables = ({ port, password }: DatabaseAccess): Variables => ({
+  // With an empty user, redis-cli and some libraries fail to log in. Without a path, an application can append /1.
+  REDIS_URL: `redis://default:${password}@${databaseAddress}:${port}`,
+  CLAUDECLUSTER_REDIS_HOST: databaseAddress,
+  CLAUDECLUSTER_REDIS_PORT: String(port),
+  CLAUDECLUSTER_REDIS_USER: 'default',
+  CLAUDECLUSTER_REDIS_PASSWORD: password,
+});
+
 const variablesOf: Record<DatabaseKind, (state: string, access: DatabaseAccess | undefined) => Variables> = {
   postgres: postgresVariables,
-  // With an empty user, redis-cli and some libraries fail to log in. Without a path, an application can append /1.
-  redis: (_, access) =>
-    access ? { REDIS_URL: `redis://default:${access.password}@${databaseAddress}:${access.port}` } : {},
+  redis: (_, access) => (access ? redisVariables(access) : {}),
 };
 
 const databaseVariables = (used: Engine[], state: string, access: Accesses): Variables =>
@@ -106,7 +113,7 @@ const databaseVariables = (used: Engine[], state: string, access: Accesses): Var
 
 /** The variables of a release's databases with placeholders, for `requires`. The host checks it before they have ports. */
 export function promisedVariables(paths: DatabasePaths, spec: DatabaseFields): Variables {
-  const placeholders = byKind(() => ({ port: 0, password: '' }));
+  const placeholders = byKind(() => ({ port: 0, password: 'placeholder' }));
   return databaseVariables(usedEngines(paths, spec), paths.state, placeholders);
 }
 

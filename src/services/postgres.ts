@@ -45,4 +45,10 @@ export const postgresVariables = (state: string, access: DatabaseAccess | undefi
   DATABASE_URL: databaseUrl(state, access),
   ...(access && { JDBC_DATABASE_URL: jdbcUrl(access) }),
   ...clientVariables(state),
+  // Drivers take a directory as the host of a Unix socket, whose name has the default port.
+  CLAUDECLUSTER_DATABASE_HOST: access ? databaseAddress : socketDirectory(state),
+  CLAUDECLUSTER_DATABASE_PORT: String(access?.port ?? 5432),
+  CLAUDECLUSTER_DATABASE_USER: applicationName,
+  CLAUDECLUSTER_DATABASE_PASSWORD: access?.password ?? '',
+  CLAUDECLUSTER_DATABASE_NAME: applicationName,
 });

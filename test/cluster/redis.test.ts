@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { readOrEmpty } from '../../src/base/files.ts';
+import { engines } from '../../src/services/databases.ts';
 import { type Application, application, type Client, clientOf, eventually } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
 import { tempDir } from '../support/temp.ts';
@@ -69,6 +70,40 @@ it('a restore brings the jobs back, and a copy gets none', { timeout: 300_000 },
   await client.deploy(shop('3.0.0', { ...fields, name: 'copy' }));
   expect(await confirm('snapshots', 'restore', 'copy', '--copy-of', 'shop')).toContain('Redis of shop is not copied');
   expect(await jobs('copy')).toBe('0');
+});
+
+it('the parts of both URLs reach every program, lead a rehearsal to its copy, and are masked', {
+  timeout: 300_000,
+}, async () => {
+  const names = engines.flatMap((engine) => engine.connectionVariables);
+  const env = Object.fromEntries(names.map((name) => [name.replace('CLAUDECLUSTER_', ''), { expand: `$${name}` }]));
+  const psql =
+    'PGPASSWORD=$DATABASE_PASSWORD psql -h $DATABASE_HOST -p $DATABASE_PORT -U $DATABASE_USER $DATABASE_NAME -qAtc';
+  const redis = 'REDISCLI_AUTH=$REDIS_PASSWORD redis-cli -e -h $REDIS_HOST -p $REDIS_PORT --user $REDIS_USER';
+  const visit = (who: string, then = 'true'): string[] => [
+    'sh',
+    '-ec',
+    `echo "${who} has $DATABASE_HOST $DATABASE_PASSWORD $REDIS_PASSWORD"; ${redis} RPUSH visits ${who}
+    ${psql} "CREATE TABLE IF NOT EXISTS visits (who text); INSERT INTO visits VALUES ('${who}')"; ${then}`,
+  ];
+  const manifest = {
+    database: 'postgres',
+    redis: true,
+    env,
+    requires: names,
+    rehearse: true,
+    releaseCommand: visit('job'),
+    run: visit('web', 'exec node server.js'),
+    health: { exec: ['sh', '-ec', `${psql} 'SELECT 1'; ${redis} PING`] },
+    snapshots: { dump: visit('dump') },
+  };
+  await client.deploy(shop('4.0.0', manifest));
+  await confirm('snapshots', 'save', 'shop');
+  for (const read of [`${psql} 'TABLE visits'`, `${redis} LRANGE visits 0 -1`])
+    expect(await shell(read)).toBe('job\nweb\ndump');
+  const { stdout: log } = await client.run(['logs', 'shop']);
+  expect(log.match(/job has .*/g)).toHaveLength(2);
+  expect(new Set(log.match(/(?<=(?:job|web) has ).*/g))).toEqual(new Set(['127.0.0.1 *** ***']));
 });
 
 it('a removal stops Redis and keeps its files', async () => {

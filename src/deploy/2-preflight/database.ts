@@ -1,7 +1,7 @@
 /** The refusals and notes of `database: postgres` and `redis: true`. Pure. */
 
 import { type Refusal, refusal } from '../../base/refusal.ts';
-import { type Engine, engines, enginesOf, lineOf, rootOf, urlVariablesOf } from '../../services/databases.ts';
+import { type Engine, engines, enginesOf, lineOf, providedVariablesOf, rootOf } from '../../services/databases.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { withoutMark } from '../1-gather/data-hosts.ts';
 import { boundHostOf, databaseHostOf } from '../1-gather/database-host.ts';
@@ -91,7 +91,7 @@ function refuseOtherUrl(input: DeployInput, engine: Engine): Refusal[] {
 export function missingVariables(input: DeployInput, nodeId: string): string[] {
   const { facts, target } = input;
   const kept = boundHostOf(input) === nodeId ? recordedEngines(input.definition) : [];
-  const provided = urlVariablesOf([...enginesOf(target.settings), ...kept]);
+  const provided = providedVariablesOf([...enginesOf(target.settings), ...kept]);
   return facts.get(nodeId)?.missing.filter((name) => !provided.includes(name)) ?? [];
 }
 

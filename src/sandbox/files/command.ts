@@ -18,6 +18,8 @@ export function siteCommand(
   const argv = [node, '--v8-pool-size=1', '--max-semi-space-size=2', ...program, ...site];
   return {
     argv: argv.map((word) => word.split('$').join('$$')),
-    env: Object.fromEntries(Object.entries(env).filter(([name]) => /^(PORT$|CLAUDECLUSTER_)/.test(name))),
+    env: Object.fromEntries(
+      Object.entries(env).filter(([name]) => /^(PORT$|CLAUDECLUSTER_(?!DATABASE_|REDIS_))/.test(name)),
+    ),
   };
 }

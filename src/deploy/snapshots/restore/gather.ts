@@ -4,7 +4,7 @@ import { ClusterError } from '../../../errors.ts';
 import type { NodeInfo } from '../../../ports/membership.ts';
 import type { SnapshotInfo, TaskResults } from '../../../ports/snapshots.ts';
 import { protocol6Needs } from '../../../release/service-spec.ts';
-import { enginesOf, urlVariablesOf } from '../../../services/databases.ts';
+import { enginesOf, providedVariablesOf } from '../../../services/databases.ts';
 import { readMembers } from '../../hosts.ts';
 import { type Definition, readDefinition, unlessRemoved } from '../../model/definition.ts';
 import { readSecrets } from '../../secrets/sets.ts';
@@ -94,8 +94,8 @@ export async function gatherPlan(
   if (withheld.some((name) => contents.variables.includes(name)))
     throwFirst(refuseOutdated(involved, protocol6Needs, `restoring an environment file without its ${withheld[0]}`));
   if (contents.dumps.redis) throwFirst(refuseOutdated(involved, protocol6Needs, 'restoring a snapshot with Redis'));
-  const urls = urlVariablesOf([...restoredEngines(input), ...enginesOf(choice.release?.settings)]);
-  const given = new Set([...input.secrets, ...secrets, ...variables, ...urls]);
+  const provided = providedVariablesOf([...restoredEngines(input), ...enginesOf(choice.release?.settings)]);
+  const given = new Set([...input.secrets, ...secrets, ...variables, ...provided]);
   const facts = await deps.agents(node).call(service, 'facts', {
     requires: choice.release?.settings.requires.filter((name) => !given.has(name)) ?? [],
     withData: false,

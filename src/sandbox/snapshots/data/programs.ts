@@ -33,9 +33,12 @@ export interface Ending {
 
 /** A step cannot tell which variables are secrets, so it masks all that come neither from the manifest nor from us. */
 function maskOf({ spec, env }: Application): (text: string) => string {
-  const ours = /^(CLAUDECLUSTER_\w+|PYTHON\w+|PG(HOST|USER|DATABASE)|PATH|HOME|LANG|PORT|STATE_DIRECTORY)$/;
+  const ours =
+    /^(CLAUDECLUSTER_(?!\w+_PASSWORD$)\w+|PYTHON\w+|PG(HOST|USER|DATABASE)|PATH|HOME|LANG|PORT|STATE_DIRECTORY)$/;
   const given = Object.entries(env).filter(([name, value]) => !ours.test(name) && spec.env[name] !== value);
-  return createMask(given.map(([, value]) => value));
+  // `expand` passes on values such as the database's address, which an error must still show.
+  const harmless = Object.entries(env).flatMap(([name, value]) => (ours.test(name) ? [value] : []));
+  return createMask(given.map(([, value]) => value).filter((value) => !harmless.includes(value)));
 }
 
 const announceSocket = ['/bin/sh', '-c', 'export LISTEN_FDS=1 LISTEN_PID=$$; exec "$@"', 'claudecluster'];
