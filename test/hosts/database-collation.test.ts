@@ -31,7 +31,7 @@ it('a database that starts with a changed collation has a condition until its re
   await sh('claudecluster stop shop --yes');
   await sh('claudecluster database import shop /root/shop.sql --yes');
   await sh('claudecluster start shop --yes');
-  expect.soft(await sql('TABLE people ORDER BY name')).toBe('Dean\nde la Cruz\nZoe');
+  expect.soft(await sql('TABLE people ORDER BY name')).toBe('Dean\nde la Cruz\nZoe\n');
   expect(await namesRepair()).toBe(false);
 
   await sql("UPDATE pg_database SET datcollversion = '1' WHERE datname = 'app'");
