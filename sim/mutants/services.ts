@@ -213,7 +213,11 @@ const scheduleMutants: Mutant[] = [
     'const isOverdue =',
     'const isOverdue = answer === null ||',
   ]),
-  mutant('a run starts in the release on trial', 'run release', [runs, 'openTrial(base)?.knownGood ??', '']),
+  mutant('a run starts in the release on trial', 'run release', [
+    'guard/service/unstarted.ts',
+    'openTrial(base)?.knownGood ??',
+    '',
+  ]),
   mutant('a deployment may delete the release of a run', 'run release', [
     'guard/service/requests.ts',
     '...unfinishedRuns(deps)',

@@ -351,7 +351,14 @@ export interface ServiceView extends Gate {
   /** Its proxies answer clients with 503. `since` is ISO 8601. */
   maintenance?: { message: string; by: string; since: string };
   /** Its latest restore. `awaitsResume`: workers, schedules and pruning wait for `snapshots resume`. */
-  restore?: { phase: RestoreView['phase']; isRunning: boolean; awaitsResume: boolean; pruningWaits?: true };
+  restore?: {
+    phase: RestoreView['phase'];
+    isRunning: boolean;
+    awaitsResume: boolean;
+    pruningWaits?: true;
+    /** After `--no-start`: the host with the restored data. */
+    awaitsStartOn?: string;
+  };
   /** A one-way upgrade has set it, and no version below it starts. */
   minimumVersion?: string;
   /** Until this time, ISO 8601, the leader rolls the committed release back if it fails. */

@@ -132,19 +132,35 @@ export type SnapshotOrder = {
   | { does: 'fetch'; snapshot: string; release: boolean; secrets: boolean; without?: string[]; skipFailed?: boolean }
 );
 
+/** The release of restored data that has not started, and the revision of its secrets. Default: the committed one. */
+export interface UnstartedRelease {
+  release: string;
+  secrets?: string;
+}
+
 /** These need no repository. `aside` is the id of a 'fetch'. */
 export type AsideOrder =
   /**
    * Ends jobs, runs and the database of the stopped service, and exchanges its state directory with the one aside in one
    * step. It does nothing if the service has that data already. With `asItIs`, from contract 5 on, its present data
-   * counts as the restored data, and the other as the replaced data.
+   * counts as the restored data, and the other as the replaced data. From contract 6 on, one-off commands and saves then
+   * use `unstarted` until the next start or swap.
    */
-  { does: 'swap'; aside: string; to: 'restored' | 'replaced'; asItIs?: boolean } | { does: 'discard'; aside: string };
+  | { does: 'swap'; aside: string; to: 'restored' | 'replaced'; asItIs?: boolean; unstarted?: UnstartedRelease }
+  | { does: 'discard'; aside: string };
 
 export type SnapshotTask = SnapshotOrder | AsideOrder | RehearsalOrder;
 
+/** For people: the parts of a snapshot, and the signs of a database outside it. */
+export interface Coverage {
+  holds: string[];
+  warning?: string;
+}
+
 export interface TestResult {
   snapshot: SnapshotInfo;
+  /** From contract 6 on. */
+  coverage?: Coverage;
   /** `web` passed its health check on the copy. Otherwise `why` says why only the data is verified. */
   started: boolean;
   why: string;

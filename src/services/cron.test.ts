@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { cronProblem, dueTimes, timeZoneProblem } from './cron.ts';
+import { cronProblem, dueTimes, longestGapMs, timeZoneProblem } from './cron.ts';
 
 const minuteMs = 60_000;
 const hourMs = 60 * minuteMs;
@@ -111,4 +111,16 @@ describe('a change of daylight saving time', () => {
         expect(next(ms + 1_500)).toBe(ms + minuteMs);
     }
   });
+});
+
+it.each([
+  ['* * * * *', 1 / 60],
+  ['@hourly', 1],
+  ['17 3 * * *', 24],
+  ['0 1,22 * * *', 21],
+  ['0 9-17 * * 1-5', 64],
+  ['@monthly', 31 * 24],
+  ['0 0 29 2 *', 1461 * 24],
+])('the longest gap of "%s" is %d hours', (at, hours) => {
+  expect(longestGapMs(at, Date.parse('2027-02-03T12:30:00Z'))).toBe(hours * hourMs);
 });

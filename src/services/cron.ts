@@ -6,6 +6,7 @@ import { Cron, CronDate, CronPattern } from 'croner';
 
 const mode = '5-part';
 const minuteMs = 60_000;
+const dayMs = 86_400_000;
 
 const inUtc = (at: string): Cron => new Cron(at, { mode, utcOffset: 0 });
 
@@ -72,4 +73,25 @@ export function dueTimes({ at, timeZone }: { at: string; timeZone?: string | und
     }
     return Infinity;
   };
+}
+
+/** Returns the longest time between two due times in UTC, during the year after `nowMs`. `at` must be valid. */
+export function longestGapMs(at: string, nowMs: number): number {
+  const next = dueTimes({ at });
+  const midnightOf = (ms: number): number => ms - (ms % dayMs);
+  const firstMs = next(midnightOf(nowMs) - 1);
+  let longestMs = 0;
+  let lastMs = firstMs;
+  // All due days have the same times, so one day shows the gaps between them.
+  for (let dueMs = next(lastMs); dueMs < midnightOf(firstMs) + dayMs; dueMs = next(lastMs)) {
+    longestMs = Math.max(longestMs, dueMs - lastMs);
+    lastMs = dueMs;
+  }
+  const spanMs = lastMs - firstMs;
+  while (lastMs < firstMs + 366 * dayMs) {
+    const dueMs = next(lastMs);
+    longestMs = Math.max(longestMs, dueMs - lastMs);
+    lastMs = dueMs + spanMs;
+  }
+  return longestMs;
 }

@@ -130,3 +130,30 @@ it('a removed service is restored from its restore file', async () => {
   expect(await page()).toContain('1.0.0');
   await snapshots('discard');
 });
+
+it('a bare server starts nothing with --no-start, also after a restart or a failed start, until `start` serves the domain', async () => {
+  const inShop = async (script: string): Promise<string> =>
+    (await client.run(['run', 'shop', '--', 'sh', '-ec', script])).stdout;
+  await cluster.stop();
+  for (const name of ['starts', 'worker']) rmSync(file(name), { force: true });
+  await startCluster({});
+  const [newest] = JSON.parse((await snapshots('list', ['--from', file('shop.restore'), '--json'])).stdout).snapshots;
+  const { stdout } = await snapshots('restore', [newest.id, '--from', file('shop.restore'), '--no-start']);
+  expect(stdout).toContain(`point the DNS records of ${domain} to`);
+  await eventually(
+    'all processes to end',
+    () => processesUsing(cluster.dir).map(({ pid }) => killHard(pid)).length === 0,
+  );
+  await startCluster({ dir: cluster.dir });
+  await inShop('echo $TOKEN > db/orders');
+  expect((await client.run(['services'])).stdout).toContain('restored with --no-start');
+  expect(linesOf('starts')).toEqual([]);
+
+  writeFileSync(file('crash'), '');
+  await client.run(['start', 'shop', '--yes'], 4);
+  rmSync(file('crash'));
+  expect(await inShop('cat db/orders')).toBe('swordfish\n');
+  await client.run(['start', 'shop', '--yes']);
+  expect(await page()).toContain('1.0.0');
+  expect([linesOf('starts').at(-1), linesOf('worker')]).toEqual(['1.0.0 on swordfish', []]);
+});

@@ -55,6 +55,21 @@ it('the snapshot before a bad migration brings data and release back, and the re
   await client.runsOn(bad, [node.nodeId]);
 });
 
+it("with --no-start, `run` changes the data in the snapshot's release, and `start` starts that release", async () => {
+  const release = (): Promise<string> => inShop(['pwd', '-P']);
+  const second = await release();
+  const { stdout } = await snapshots('restore', '--no-start');
+  expect(stdout).toContain('holds the state directory with db; 1 SQLite file');
+  await inShop(sql("delete from orders where item = 'tea'"));
+  const restored = await release();
+  expect((await client.show('shop')).nodes).toMatchObject([{ state: 'stopped' }]);
+  await client.run(['start', 'shop', '--yes']);
+  await client.runsOn({ name: 'shop', version: '1.0.0' }, [node.nodeId]);
+  expect([await orders(), await release()]).toEqual(['milk', restored]);
+  await snapshots('restore', '--undo', '--no-start');
+  expect([await orders(), await release()]).toEqual(['lost lost', second]);
+});
+
 it('a save outlives the daemon', async () => {
   const [began, go] = [join(dir, 'began'), join(dir, 'go')];
   const dump = ['sh', '-c', `touch ${began}; until [ -e ${go} ]; do sleep 0.1; done`];

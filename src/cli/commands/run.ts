@@ -112,8 +112,9 @@ export async function chooseHost(
     .sort((one, other) => rank(one) - rank(other) || one.nodeId.localeCompare(other.nodeId));
   // A first deployment that has failed leaves no instance, but it may leave a database.
   const tried = release === null ? releases.find(({ failure }) => failure?.nodeId)?.failure : null;
+  const chosen = wanted ?? restore?.awaitsStartOn ?? best?.nodeId ?? tried?.nodeId;
   // A host that no longer runs the service may still have a detached command.
-  const node = nodes.find(({ nodeId }) => nodeId === (wanted ?? best?.nodeId ?? tried?.nodeId));
+  const node = nodes.find(({ nodeId }) => nodeId === chosen);
   if (node !== undefined) return node;
   if (wanted === undefined) throw new ClusterError('refused', `no host that is online has ${service}`, { next });
   const hosts = listText(instances.map(({ nodeId }) => nodeId));

@@ -72,6 +72,7 @@ export const register: Register = (program) => {
       '--copy-of <service>',
       "take another service's data, saved first unless ID or --from is given (default: its own)",
     )
+    .option('--no-start', 'leave it stopped, so that `run` can change the data before `start` (default: start it)')
     .option('--skip-failed', 'leave out the objects that PostgreSQL cannot restore, and name them (default: fail)')
     .option('--from <file>', fromHelp)
     .option('--node, --host <node>', 'the host that gets the data (default: the only one, or ask)')
@@ -82,6 +83,7 @@ export const register: Register = (program) => {
       'claudecluster snapshots restore shop 4f1c09ab                 return to an earlier state',
       'claudecluster snapshots restore shop --undo',
       'claudecluster snapshots restore shop-staging --copy-of shop   fill staging from production',
+      'claudecluster snapshots restore shop-staging --copy-of shop --no-start',
       'claudecluster snapshots restore shop --from ~/shop.restore    on a new cluster',
     )
     .runs(onService(restore), restoreExitCodes);

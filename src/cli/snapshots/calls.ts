@@ -41,7 +41,8 @@ export function inScope<T>(
 /** A command line to suggest. It reaches the same cluster: after a lost server, another one is usually selected. */
 export function commandOf({ options: { cluster, config } }: Pick<Scope, 'options'>, words: string): string {
   const flag = config ? ` --config ${shellWord(config)}` : cluster ? ` --cluster ${cluster}` : '';
-  return `claudecluster ${words}${flag}`;
+  // The words after -- belong to the command that `run` starts.
+  return `claudecluster ${words.replace(/ -- |$/, (rest) => flag + rest)}`;
 }
 
 export function call<Action extends SnapshotAction>(
@@ -54,9 +55,9 @@ export function call<Action extends SnapshotAction>(
   });
 }
 
-export const tooOld = (feature: string): ClusterError =>
+export const tooOld = (feature: string, version = '0.7.0'): ClusterError =>
   new ClusterError('refused', `claudecluster on the leader is too old for ${feature}`, {
-    wanted: '0.7.0 or newer',
+    wanted: `${version} or newer`,
     next: 'run `claudecluster setup`',
   });
 

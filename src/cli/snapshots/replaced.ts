@@ -31,9 +31,10 @@ export function replacedLines(scope: Scope, all: ReplacedData[]): Line[] {
   ];
 }
 
-export const undoPlanLines = ({ service, data, release, why }: UndoPlan, now: string): Line[] => [
+export const undoPlanLines = ({ service, data, release, why, noStart }: UndoPlan, now: string): Line[] => [
   line(`Return ${service} to this data${release ? `, with ${releaseText(release)}` : ''}`, 'bold'),
   ...tableOf([data], now),
+  ...(release ? [line(noStart ? 'It stays stopped.' : 'It starts on that data, unless you pass --no-start.')] : []),
   ...(release ? [] : [noteLine(`${why}, so nothing starts until you run ${deployCommand(service, '--rebuild')}`)]),
 ];
 

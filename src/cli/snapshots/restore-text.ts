@@ -4,7 +4,7 @@ import { minuteOf } from '../../client/render/report.ts';
 import { type Line, line, releaseText, span } from '../../client/render/text.ts';
 import { refusalLines } from '../../client/render/update-plan.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
-import { ageText, idText } from '../../client/services/snapshot-text.ts';
+import { ageText, coverageLines, idText } from '../../client/services/snapshot-text.ts';
 import { listText } from '../../client/services/words.ts';
 import type { ServiceView } from '../../deploy/service-api.ts';
 import type { RestorePlan, RestoreView } from '../../deploy/snapshots/api.ts';
@@ -43,6 +43,7 @@ export function restorePlanLines(plan: RestorePlan, now: string, login: string |
     ...Object.entries(facts).flatMap(([name, text]) =>
       text ? [[span(`  ${name.padEnd(10)}`, 'dim'), span(text)]] : [],
     ),
+    ...coverageLines(plan.coverage),
     ...(isNew ? [] : effects.map((text) => line(text))),
     ...plan.notes.map(noteLine),
   ];
@@ -60,6 +61,7 @@ export function nextSteps(scope: Scope, view: RestoreView, now: ServiceView | nu
   const domains = listText([
     ...(now?.internal ? [] : (now?.urls ?? [])).map((url) => new URL(url).hostname),
     ...(now?.redirects ?? []),
+    ...(now?.restore?.awaitsStartOn ? (view.domains ?? []) : []),
   ]);
   // The replaced data is the way out of an unhealthy restore, so only a success suggests deleting it.
   const hasReplaced = view.phase === 'restored' && view.replaced !== null;
@@ -84,7 +86,8 @@ export function outcomeLines(service: string, view: RestoreView, steps: string[]
   const saved = `the data of snapshot ${idText(view.snapshot)}${copyOf ? ` of ${copyOf}` : ''}`;
   const data = isUndo ? 'its data from before the restore' : saved;
   // A new copy has not started, and its next step says so.
-  const health = isUndo || (copyOf && view.next) ? '' : ', and passed its health check';
+  const checked = isUndo || (copyOf && view.next) ? '' : ', and passed its health check';
+  const health = view.noStart ? '. The restore did not start it' : checked;
   const subject = `The ${isUndo ? 'undo' : 'restore'} of ${service} on ${nodeId}`;
   const headlines: Partial<Record<RestoreView['phase'], Line>> = {
     restored: line(`${service} on ${nodeId} has ${data}${health}.`, 'good'),
@@ -95,6 +98,7 @@ export function outcomeLines(service: string, view: RestoreView, steps: string[]
   return [
     headlines[phase] ?? line(`${subject} continues in the cluster (${phase}).`),
     ...(replaced === null ? [] : [line(`The replaced data is in ${replaced}`)]),
+    ...(phase === 'failed' ? [] : coverageLines(view.coverage)),
     ...view.notes.map(noteLine),
     ...(steps.length === 0 ? [] : [line('Next:', 'bold'), ...steps.map((step) => line(`  ${step}`))]),
   ];

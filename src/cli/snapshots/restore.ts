@@ -32,6 +32,8 @@ interface RestoreOptions extends SnapshotOptions {
   undo?: boolean;
   copyOf?: string;
   skipFailed?: true;
+  /** false with --no-start. */
+  start?: boolean;
   dryRun?: boolean;
   sudoPasswordFile?: string;
 }
@@ -61,11 +63,13 @@ export async function restore(ctx: Context, service: string, id: string | undefi
     throw new ClusterError('usage', 'cannot ask for confirmation of the restore', {
       next: 'pass --yes to confirm, or --dry-run to see the plan',
     });
+  const stays: Pick<RestoreChoice, 'noStart'> = options.start === false ? { noStart: true } : {};
   return inScope(ctx, service, options, async (scope) => {
-    if (undo) return swapBack(scope, id, dryRun);
+    if (undo) return swapBack(scope, id, stays, dryRun);
     const choice: RestoreChoice = {
       ...(await repositoryOf(scope, copyOf)),
       ...named,
+      ...stays,
       ...(copyOf && { copyOf }),
       ...(skipFailed && { skipFailed }),
     };
@@ -103,12 +107,19 @@ export async function repositoryOf(
   };
 }
 
+/** An older leader refuses the fields that it does not know. */
+function explainOldLeader(thrown: unknown): never {
+  const { code, message, detail } = asClusterError(thrown);
+  const text = code === 'usage' ? message + detail.seen : '';
+  if (text.includes('noStart')) throw tooOld('--no-start', '0.8.0');
+  throw /copyOf|skipFailed/.test(text) ? tooOld('--copy-of and --skip-failed') : thrown;
+}
+
 function planOf(scope: Scope, choice: RestoreChoice): Promise<RestorePlan> {
-  return showing(scope, 'reading the repository', call(scope, 'planRestore', choice)).catch((thrown: unknown) => {
+  const planning = call(scope, 'planRestore', choice).catch(explainOldLeader);
+  return showing(scope, 'reading the repository', planning).catch((thrown: unknown) => {
     const { code, message, detail } = asClusterError(thrown);
     const { from } = scope.options;
-    if (code === 'usage' && /copyOf|skipFailed/.test(message + detail.seen))
-      throw tooOld('--copy-of and --skip-failed');
     if (from === undefined || detail.next === undefined) throw thrown;
     // The leader does not know the name of the file.
     const list = commandOf(scope, `snapshots list ${choice.copyOf ?? scope.service} --from ${shellWord(from)}`);
@@ -130,7 +141,7 @@ async function chooseAndPlan(scope: Scope, choice: RestoreChoice): Promise<Resto
     if (choice.nodeId === undefined && hosts.length > 1)
       return chooseAndPlan(scope, { ...choice, nodeId: await ask(`Which of ${listText(hosts)} gets the data? `) });
     if (choice.snapshot !== undefined || (choice.nodeId !== undefined && !hosts.includes(choice.nodeId))) throw thrown;
-    const { copyOf, skipFailed: _, ...repository } = choice;
+    const { copyOf, skipFailed: _skip, noStart: _stays, ...repository } = choice;
     const { snapshots } = await call({ ...scope, service: copyOf ?? service }, 'list', repository);
     const newest = snapshots.filter(
       (one) => one === snapshots.find(({ cluster, nodeId }) => cluster === one.cluster && nodeId === one.nodeId),
@@ -170,13 +181,21 @@ async function applyPlan(scope: Scope, options: RestoreOptions, choice: RestoreC
   return conclude(scope, await start(scope, () => call(scope, 'restore', { ...pinned, id })));
 }
 
-async function swapBack(scope: Scope, given: string | undefined, isDryRun = false): Promise<ExitCode> {
+async function swapBack(
+  scope: Scope,
+  given: string | undefined,
+  stays: Pick<RestoreChoice, 'noStart'>,
+  isDryRun = false,
+): Promise<ExitCode> {
   const { ctx, service, options } = scope;
   const last = await call(scope, 'restoreStatus', {});
   if (last === null) throw new ClusterError('refused', `${service} has no restore to undo`);
   const cancels = last.phase === 'fetching' && given === undefined && !isDryRun;
   const named = given === undefined ? {} : { data: findReplaced(scope, last, given).id };
-  const plan = cancels || last.replacedData === undefined ? null : await call(scope, 'planUndo', named);
+  const plan =
+    cancels || last.replacedData === undefined
+      ? null
+      : await call(scope, 'planUndo', { ...named, ...stays }).catch(explainOldLeader);
   if (isDryRun && plan === null) throw tooOld('--undo with --dry-run');
   // With --json, an undo prints one document.
   if (plan && (isDryRun || !options.json))
@@ -186,7 +205,9 @@ async function swapBack(scope: Scope, given: string | undefined, isDryRun = fals
     : `Stop ${service}, and swap back to the replaced data? The present data is kept.`;
   if (isDryRun || !(await confirm(scope, question))) return exit.done;
   const id = ctx.clock.randomId(8);
-  const view = await start(scope, () => call(scope, 'undo', { id, ...(plan && { data: plan.data.id }) }));
+  const view = await start(scope, () =>
+    call(scope, 'undo', { id, ...stays, ...(plan && { data: plan.data.id }) }),
+  ).catch(explainOldLeader);
   if (view.id === id) return conclude(scope, view);
   return printResult(ctx, options, { service, ...view }, `The restore is cancelled. ${service} keeps its data.\n`);
 }

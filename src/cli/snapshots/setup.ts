@@ -5,14 +5,14 @@ import { parseCount } from '../../client/duration.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { line } from '../../client/render/text.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
-import { idText, policyText } from '../../client/services/snapshot-text.ts';
+import { coverageLines, idText, policyText } from '../../client/services/snapshot-text.ts';
 import { nameSome } from '../../deploy/model/task-rules.ts';
 import type { RepositoryAccess, SnapshotCalls } from '../../deploy/snapshots/api.ts';
 import { asClusterError, ClusterError, isTransient } from '../../errors.ts';
 import type { RepositoryKeys } from '../../ports/snapshots.ts';
 import { findManifest } from '../../project/manifest.ts';
 import { pathBelow } from '../../project/project.ts';
-import { cronProblem } from '../../services/cron.ts';
+import { cronProblem, longestGapMs } from '../../services/cron.ts';
 import { checkRegion, readBucketKeys } from './bucket-keys.ts';
 import {
   call,
@@ -158,6 +158,14 @@ async function afterFailure(scope: Scope, error: ClusterError, file: string, acc
   return new ClusterError(error.code, error.message, { ...error.detail, next }, error);
 }
 
+function riskText(scope: Scope, atRiskMs: number): string {
+  const minutes = atRiskMs / 60_000;
+  const [count, unit] = minutes < 60 ? [minutes, 'minute'] : [Math.ceil(minutes / 60), 'hour'];
+  const loss = `If the server is lost, you lose up to ${count} ${unit}${count === 1 ? '' : 's'} of writes.`;
+  if (minutes <= 60) return loss;
+  return `${loss} To save hourly: ${commandOf(scope, `snapshots setup ${scope.service} --at @hourly`)}`;
+}
+
 function report(scope: Scope, view: Setup['result'], restoreFile: string | null): Promise<ExitCode> {
   const { ctx, service, options } = scope;
   const isInProject =
@@ -170,9 +178,12 @@ function report(scope: Scope, view: Setup['result'], restoreFile: string | null)
     isInProject && 'move the restore file out of the project: `deploy` refuses to upload it, and git could publish it',
   ].filter((note) => note !== false);
   const advice = `Copy ${restoreFile} to a password manager. If the server is lost, only this file opens the snapshots.`;
-  return printResult(ctx, options, { service, ...view, restoreFile, notes }, [
+  const atRiskMs = longestGapMs(view.at, Date.parse(ctx.clock.wallIso()));
+  return printResult(ctx, options, { service, ...view, restoreFile, notes, atRiskMs }, [
     line(`Snapshots of ${service} go to ${view.repository}`, 'good'),
     line(policyText(view)),
+    line(riskText(scope, atRiskMs)),
+    ...coverageLines(view.coverage, 'Each snapshot'),
     ...(restoreFile === null ? [] : [line(advice, 'warn')]),
     ...notes.map(noteLine),
     line(`Take one now: ${commandOf(scope, `snapshots save ${service}`)}`),

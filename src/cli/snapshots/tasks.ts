@@ -4,7 +4,7 @@ import { formatBytes } from '../../client/duration.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { type Line, line } from '../../client/render/text.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
-import { idText, testText } from '../../client/services/snapshot-text.ts';
+import { coverageLines, idText, testText } from '../../client/services/snapshot-text.ts';
 import type { TaskRef } from '../../deploy/snapshots/api.ts';
 import type { TaskStatus } from '../../ports/snapshots.ts';
 import { call, commandOf, follow, type Scope, start } from './calls.ts';
@@ -62,7 +62,11 @@ function taskLines(scope: Scope, does: Does, task: TaskRef & Status): Line[] {
     return [line(`${subject} failed: ${task.why}`, 'bad'), ...(task.next ? [line(`Next: ${task.next}`)] : [])];
   const { result } = task;
   const id = idText(result.snapshot);
-  if ('started' in result) return [line(`Tested snapshot ${id} of ${instance}: ${testText(result)}.`, 'good')];
+  if ('started' in result)
+    return [
+      line(`Tested snapshot ${id} of ${instance}: ${testText(result)}.`, 'good'),
+      ...coverageLines(result.coverage),
+    ];
   const saved = `Saved snapshot ${id} of ${instance} (${formatBytes(result.snapshot.bytes)}).`;
   return [line(saved, 'good'), ...result.notes.map(noteLine)];
 }

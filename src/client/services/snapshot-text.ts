@@ -1,15 +1,22 @@
 /** The state of a service's snapshots, in the words that commands, the page and MCP share. */
 import type { ServiceView } from '../../deploy/service-api.ts';
 import type { SnapshotsView } from '../../deploy/snapshots/api.ts';
-import type { SnapshotInfo, TestResult } from '../../ports/snapshots.ts';
+import type { Coverage, SnapshotInfo, TestResult } from '../../ports/snapshots.ts';
 import { formatBytes } from '../duration.ts';
 import { minuteOf } from '../render/report.ts';
-import { type Line, line, table } from '../render/text.ts';
+import { type Line, line, span, table } from '../render/text.ts';
 
 export const idText = ({ id }: SnapshotInfo): string => id.slice(0, 8);
 
 export const testText = ({ started, why }: TestResult): string =>
   started ? 'data verified, application started' : `data verified, not started${why && ` (${why})`}`;
+
+/** An older leader or package reports no coverage. */
+export function coverageLines(coverage: Coverage | undefined, subject = 'The snapshot'): Line[] {
+  if (coverage === undefined) return [];
+  const holds = line(`${subject} holds ${coverage.holds.join('; ')}.`);
+  return coverage.warning === undefined ? [holds] : [holds, [span('Warning: ', 'warn'), span(coverage.warning)]];
+}
 
 export const policyText = ({ at, keep }: SnapshotsView): string =>
   `Schedule: ${at} (UTC), and before each migration. Keeps all for 48 hours, then ${keep.daily} daily, ${keep.weekly} weekly, ${keep.monthly} monthly, and unscheduled ones for ${keep.days} days.`;

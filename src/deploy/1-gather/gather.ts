@@ -48,7 +48,7 @@ import { changeSecrets, readSecrets, type SecretSet } from '../secrets/sets.ts';
 import type { DeployRequest } from '../service-api.ts';
 import type { createDueTimes } from '../snapshots/due.ts';
 import { openAttempts } from '../snapshots/first-attempt.ts';
-import { refuseDuringRestore } from '../snapshots/restore/state.ts';
+import { omittedStart, refuseDuringRestore } from '../snapshots/restore/state.ts';
 import type { HostRecord } from '../snapshots/stored.ts';
 import { placementAfter } from './data-hosts.ts';
 import { findDataPaths } from './data-paths.ts';
@@ -91,8 +91,9 @@ export async function gather(
     checkOwnUpdate(deps.store),
   ]);
   const definition = stragglers === null ? unlessRemoved(stored.definition) : stored.definition;
+  const isUsersStart = request.action === 'start' && stragglers === null && request.restore === undefined;
   const input: DeployInput = {
-    request,
+    request: isUsersStart ? { ...request, ...omittedStart(definition) } : request,
     stragglers,
     self: deps.selfNodeId,
     members,

@@ -22,7 +22,7 @@ import { refuseQuorum } from '../quorum/preflight.ts';
 import { refuseOldSecrets } from '../secrets/recovered.ts';
 import type { PlannedHost } from '../service-api.ts';
 import { refuseWithSnapshots } from '../snapshots/plan-migration.ts';
-import { hasOtherData, restoredHostOf, undoCommand } from '../snapshots/restore/state.ts';
+import { awaitedStart, hasOtherData, restoredHostOf, undoCommand } from '../snapshots/restore/state.ts';
 import { mayRollBack } from '../watch/state.ts';
 import { hostsLine } from './data-notes.ts';
 import { missingVariables, refuseDatabase } from './database.ts';
@@ -184,6 +184,10 @@ function refuseRelease({ request, blocked, target, sources, definition, reports 
     return definition?.stopped === true
       ? [refusal('stopped', null, `${service} is stopped`, 'a running service', `\`claudecluster start ${service}\``)]
       : [];
+  }
+  if (action === 'rollback' && awaitedStart(definition)) {
+    const next = `run \`claudecluster start ${service}\` first, or swap back with ${undoCommand(service)}`;
+    return [refusal('snapshots', null, `${service} was restored with --no-start`, 'a service that has started', next)];
   }
   if (action === 'start' && request.restore === undefined && hasOtherData(definition, target.version.buildHash)) {
     const next = `swap back with ${undoCommand(service)}, or migrate that data with ${deployCommand(service)}`;

@@ -25,7 +25,7 @@ import type { ServiceRelease } from '../../services/messages.ts';
 import { overlaps } from '../../services/spec.ts';
 import type { DeploymentSummary, ServiceView } from '../service-api.ts';
 import type { SnapshotSettings } from '../snapshots/api.ts';
-import { type Restores, storedRestoresSchema } from '../snapshots/restore/state.ts';
+import { awaitedStart, type Restores, storedRestoresSchema } from '../snapshots/restore/state.ts';
 import { storedWatchSchema, type Watch } from '../watch/state.ts';
 import type { LocalRollback } from './local-rollbacks.ts';
 import { type Pace, paceSchema } from './pace.ts';
@@ -311,10 +311,12 @@ function digestsOf(spec: ServiceSpec): Record<string, string> {
 const digestOf = (value: unknown): string => createHash('sha256').update(JSON.stringify(value)).digest('hex');
 
 /** Returns the list with `release` first. The current, the previous and the adopted release are never dropped. */
-export function releasesWith({ releases, current, previous }: Definition, release: KnownRelease): KnownRelease[] {
+export function releasesWith(definition: Definition, release: KnownRelease): KnownRelease[] {
+  const { releases, current, previous } = definition;
+  const needed = [current, previous, awaitedStart(definition)?.release];
   const all = [release, ...releases.filter(({ version }) => version.buildHash !== release.version.buildHash)];
   return all.filter(
-    ({ version, isOriginal }, at) => at < keptReleases || isOriginal || [current, previous].includes(version.buildHash),
+    ({ version, isOriginal }, at) => at < keptReleases || isOriginal || needed.includes(version.buildHash),
   );
 }
 

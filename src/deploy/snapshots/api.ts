@@ -1,7 +1,7 @@
 /** What clients ask the leader about snapshots. One call carries all requests, and only operators may make it. */
 import type { Refusal } from '../../base/refusal.ts';
 import type { SealedSecret } from '../../ports/services.ts';
-import type { Retention, SnapshotInfo, TaskProgress, TaskStatus, TestResult } from '../../ports/snapshots.ts';
+import type { Coverage, Retention, SnapshotInfo, TaskProgress, TaskStatus, TestResult } from '../../ports/snapshots.ts';
 
 /** `repository` is for display. `keys` is sealed for the service's recipients. */
 export interface RepositoryAccess {
@@ -29,6 +29,8 @@ export interface RestoreChoice {
   copyOf?: string;
   /** Leaves out the objects that PostgreSQL cannot restore. */
   skipFailed?: true;
+  /** Leaves the service stopped, until a user starts it. */
+  noStart?: true;
 }
 
 export interface RestorePlan {
@@ -46,7 +48,10 @@ export interface RestorePlan {
   secrets: string[];
   /** The paths that the snapshot lacks. Absent from a leader of 0.6.0. */
   excluded?: string[];
+  /** Absent from a leader before 0.8.0. */
+  coverage?: Coverage;
   copyOf?: string;
+  noStart?: true;
   neededBytes: number;
   spareBytes: number;
   /** The client installs them, and plans again. They are also among the refusals. */
@@ -69,6 +74,11 @@ export interface RestoreView extends TaskRef {
   /** Of all restores of the service, newest first. Absent from a leader of 0.6.0. */
   replacedData?: ReplacedData[];
   copyOf?: string;
+  /** It ends as 'restored' after the swap. */
+  noStart?: true;
+  /** The domains that a new service takes when it starts. */
+  domains?: string[];
+  coverage?: Coverage;
   notes: string[];
 }
 
@@ -88,6 +98,7 @@ export interface UndoPlan {
   /** The release that will run. If there is none, `why` has the reason. */
   release: { version: string; buildHash: string } | null;
   why: string;
+  noStart?: true;
 }
 
 /** Every request also has `action`, `service` and `by`. */
@@ -96,7 +107,7 @@ export interface SnapshotCalls {
   setup: {
     request: { access?: RepositoryAccess; at?: string; keep?: Partial<Retention>; dryRun?: true };
     /** `expiring` has the snapshots that the next scheduled one deletes because of this request, newest first. */
-    result: SnapshotsView & { created: boolean; expiring?: SnapshotInfo[] };
+    result: SnapshotsView & { created: boolean; expiring?: SnapshotInfo[]; coverage?: Coverage };
   };
   /** The repository stays as it is, and the next setup has the same settings. */
   off: { request: object; result: { repository: string } };
@@ -109,9 +120,9 @@ export interface SnapshotCalls {
   /** The leader continues without the client, and so does the next leader. */
   restore: { request: RestoreChoice & TaskRef & { snapshot: string }; result: RestoreView };
   /** `data` is the id of replaced data. Default: that of the latest restore which is not undone. */
-  planUndo: { request: { data?: string }; result: UndoPlan };
+  planUndo: { request: { data?: string; noStart?: true }; result: UndoPlan };
   /** Swaps that data back, with the release that ran on it. */
-  undo: { request: { id: string; data?: string }; result: RestoreView };
+  undo: { request: { id: string; data?: string; noStart?: true }; result: RestoreView };
   restoreStatus: { request: object; result: RestoreView | null };
   /** Deletes the data that restores have replaced: all, or `only` that with these ids. */
   discard: { request: { only?: string[] }; result: { paths: string[] } };

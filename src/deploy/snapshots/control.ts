@@ -4,7 +4,7 @@
  * - round.ts does that for the scheduler, at the times of due.ts
  * - plan-migration.ts and migration.ts do it as a step of a deployment, with removal.ts and first-attempt.ts
  * - pruning.ts keeps a setup or an older host from deleting snapshots unannounced
- * - views.ts describes the results
+ * - views.ts describes the results, and expected-coverage.ts the next snapshot
  */
 
 import { isDeepStrictEqual } from 'node:util';
@@ -25,6 +25,7 @@ import { nameSome } from '../model/task-rules.ts';
 import { nextDueMs } from '../schedules/plan-schedule.ts';
 import { ownersOf } from '../secrets/pins.ts';
 import type { RepositoryAccess, SnapshotCalls, SnapshotRequest, SnapshotSettings, SnapshotsView } from './api.ts';
+import { expectedCoverage } from './expected-coverage.ts';
 import type { TaskHost } from './keys.ts';
 import { expiringOf, knownSettings, longerOf, type Policy, policyBefore } from './pruning.ts';
 import { pruningScope, refuseDuringRestore } from './restore/state.ts';
@@ -129,6 +130,7 @@ async function setUp(
   const all = listed.filter(({ cluster }) => cluster === own || pruningScope(definition) !== 'own');
   const nextMs = nextDueMs(settings, Date.parse(deps.clock.wallIso()));
   const expiring = expiringOf(all, before, settings.keep, nextMs);
+  const coverage = readers[0] && (await expectedCoverage(deps, definition, readers[0]));
   if (!request.dryRun)
     await amendDefinition(deps, service, epoch, (now) => {
       const { snapshotsOff: _off, formerSnapshots: _former, ...rest } = now;
@@ -136,7 +138,12 @@ async function setUp(
     });
   const shown = request.dryRun ? { ...definition, snapshots: settings } : await existing(service);
   const [view] = await viewSnapshots(deps, [shown], members);
-  return { ...(view?.snapshots as SnapshotsView), created: created.includes(true), expiring };
+  return {
+    ...(view?.snapshots as SnapshotsView),
+    created: created.includes(true),
+    expiring,
+    ...(coverage && { coverage }),
+  };
 }
 
 /** Returns the settings in the repository's newest snapshot, if it has one. Throws ClusterError. */

@@ -8,7 +8,8 @@ export const hourMs = 60 * minuteMs;
 const dayMs = 24 * hourMs;
 /** A user often saves right after the setup, which makes this first snapshot unnecessary. */
 const firstAfterMs = 5 * minuteMs;
-const lateAfterMs = { save: 6 * hourMs, test: dayMs };
+/** A snapshot is late when the next one is due, within these limits. It may wait an hour for a deployment. */
+const lateAfterMs = { least: 2 * hourMs, most: 6 * hourMs, test: dayMs };
 /** The pause after a failure doubles from `first` to `most`. */
 const retryMs = { save: { first: 10 * minuteMs, most: 4 * hourMs }, test: { first: hourMs, most: dayMs } };
 
@@ -29,17 +30,27 @@ export function createDueTimes(): (at: string, record: HostRecord) => DueTimes {
   };
 }
 
-type DueTimes = Record<TaskKind, number>;
+interface DueTimes extends Record<TaskKind, number> {
+  saveLate: number;
+  /** The pause after a failed snapshot ends by this scheduled time, so that frequent ones resume soon after an outage. */
+  saveRetry: number;
+}
 
 function dueTimesOf(at: string, { createdMs, save, test }: HostRecord): DueTimes {
-  if (save.doneMs === undefined) return { save: createdMs + firstAfterMs, test: Infinity };
+  const dueMs = save.doneMs === undefined ? createdMs + firstAfterMs : nextDueMs({ at }, save.doneMs);
+  const ofSave = {
+    save: dueMs,
+    saveLate: Math.min(Math.max(nextDueMs({ at }, dueMs), dueMs + lateAfterMs.least), dueMs + lateAfterMs.most),
+    saveRetry: save.failure ? nextDueMs({ at }, save.failure.atMs + retryMs.save.first) : Infinity,
+  };
+  if (save.doneMs === undefined) return { ...ofSave, test: Infinity };
   // A test follows a scheduled snapshot if it can, because that is the service's quiet hour.
   const fromMs = test.doneMs === undefined ? createdMs : test.doneMs + 6.5 * dayMs;
-  return { save: nextDueMs({ at }, save.doneMs), test: Math.min(nextDueMs({ at }, fromMs), fromMs + dayMs) };
+  return { ...ofSave, test: Math.min(nextDueMs({ at }, fromMs), fromMs + dayMs) };
 }
 
 export const isLate = (times: DueTimes, kind: TaskKind, nowMs: number): boolean =>
-  nowMs > times[kind] + lateAfterMs[kind];
+  nowMs > (kind === 'save' ? times.saveLate : times.test + lateAfterMs.test);
 
 /** Returns what the host should begin now, and since when. */
 export function dueTask(
@@ -51,7 +62,8 @@ export function dueTask(
     if (does === 'test' && record.last === null) return [];
     const { doneMs = record.createdMs, failure } = record[does];
     const { first, most } = retryMs[does];
-    const sinceMs = failure ? failure.atMs + Math.min(most, first * 2 ** (failure.count - 1)) : times[does];
+    const ownMs = failure ? failure.atMs + Math.min(most, first * 2 ** (failure.count - 1)) : times[does];
+    const sinceMs = does === 'save' ? Math.min(ownMs, times.saveRetry) : ownMs;
     if (sinceMs <= nowMs) return { does, sinceMs };
     // A clock that was far ahead must not suspend snapshots.
     return (failure?.atMs ?? doneMs) > nowMs + hourMs ? { does, sinceMs: nowMs } : [];

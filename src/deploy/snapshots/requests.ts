@@ -21,7 +21,8 @@ const nodeId = z.string().min(1).max(200);
 const snapshot = z.string().regex(/^[0-9a-f]{1,64}$/, "the hex digits of a snapshot's id");
 const count = z.int().min(0).max(10_000).exactOptional();
 const keep = z.strictObject({ daily: count, weekly: count, monthly: count, days: count });
-const choice = { access, copyOf: serviceNameSchema.exactOptional(), skipFailed: z.literal(true).exactOptional() };
+const flag = z.literal(true).exactOptional();
+const choice = { access, copyOf: serviceNameSchema.exactOptional(), skipFailed: flag, noStart: flag };
 
 /** An unknown field is refused, because the caller relies on its effect. */
 const request = <Action extends SnapshotAction, Shape extends z.ZodRawShape>(action: Action, shape: Shape) =>
@@ -32,7 +33,7 @@ export const snapshotRequestSchema: z.ZodType<SnapshotRequest> = z.discriminated
     access,
     at: z.string().max(200).exactOptional(),
     keep: keep.exactOptional(),
-    dryRun: z.literal(true).exactOptional(),
+    dryRun: flag,
   }),
   request('off', {}),
   request('list', { access, nodeId: nodeId.exactOptional() }),
@@ -41,8 +42,8 @@ export const snapshotRequestSchema: z.ZodType<SnapshotRequest> = z.discriminated
   request('task', { id, nodeId }),
   request('planRestore', { ...choice, snapshot: snapshot.exactOptional(), nodeId: nodeId.exactOptional() }),
   request('restore', { ...choice, snapshot, id, nodeId }),
-  request('planUndo', { data: id.exactOptional() }),
-  request('undo', { id, data: id.exactOptional() }),
+  request('planUndo', { data: id.exactOptional(), noStart: flag }),
+  request('undo', { id, data: id.exactOptional(), noStart: flag }),
   request('restoreStatus', {}),
   request('discard', { only: z.array(id).max(1_000).exactOptional() }),
   request('resume', {}),
@@ -61,6 +62,7 @@ export function describeSnapshotRequest({ json }: { json: string }): { what: str
     'snapshot' in value && value.snapshot?.slice(0, 8),
     'copyOf' in value && `as a copy of ${value.copyOf}`,
     'skipFailed' in value && 'without failed objects',
+    'noStart' in value && 'without a start',
     'nodeId' in value && `on ${value.nodeId}`,
     'access' in value && `with ${value.access?.repository}`,
     'at' in value && `at "${value.at}"`,

@@ -6,7 +6,7 @@ import { concurrency, isOnline } from '../hosts.ts';
 import type { Definition } from '../model/definition.ts';
 import { dueTask, hourMs } from './due.ts';
 import { obtainKey, storedKey, type TaskHost } from './keys.ts';
-import { isRestoring } from './restore/state.ts';
+import { awaitedStart, isRestoring } from './restore/state.ts';
 import { snapshotHostsOf } from './rules.ts';
 import { changeRecord, type HostRecord, recordFor } from './stored.ts';
 import { beginTask, recordStatus, snapshotsOf } from './take.ts';
@@ -92,6 +92,8 @@ function planRound(
       if (isNew || (isOnline(node) && !chores.has(key) && !storedKey(record, settings.keys)))
         chores.set(key, () => enrol(deps, definition, host, nowMs));
       if (isNew || !isOnline(node) || isRestoring(definition) || !isFree(key)) return [];
+      // `snapshots.dump` would overwrite a restored dump that the user has yet to load.
+      if (awaitedStart(definition)?.nodeId === node.nodeId) return [];
       const task = dueTask(deps.snapshotTimes(settings.at, record), record, nowMs);
       // A dump would block a migration. But a deployment may be paused for days.
       if (task === null || (definition.running !== null && nowMs - task.sinceMs < hourMs)) return [];

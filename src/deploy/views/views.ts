@@ -31,7 +31,7 @@ import type { DeploymentRecord } from '../model/record.ts';
 import { nameSome } from '../model/task-rules.ts';
 import { viewSchedules } from '../schedules/views.ts';
 import type { InstanceView, ServiceDetail, ServiceReleaseRow, ServiceView } from '../service-api.ts';
-import { awaitsResume, isRestoring, pruningWaits, restoreNotes } from '../snapshots/restore/state.ts';
+import { awaitedStart, awaitsResume, isRestoring, pruningWaits, restoreNotes } from '../snapshots/restore/state.ts';
 import { viewSnapshots } from '../snapshots/views.ts';
 import { awaitsRetry, watchedUntil } from '../watch/state.ts';
 import { whyNoRollback } from '../watch/watcher.ts';
@@ -115,6 +115,7 @@ export function viewOf(
   const { byData: _, ...hosts } = definition.hosts;
   const data = dataViewOf(definition, members);
   const until = watchedUntil(definition);
+  const awaited = awaitedStart(definition);
   const current = findRelease(definition, definition.current);
   const included = new Set(manageable(scopeOf(definition), members));
   const singletons = singletonViews(definition, members, assignments?.get(name));
@@ -174,6 +175,7 @@ export function viewOf(
         isRunning: isRestoring(definition),
         awaitsResume: awaitsResume(definition),
         ...(pruningWaits(definition) && { pruningWaits: true }),
+        ...(awaited && { awaitsStartOn: awaited.nodeId }),
       },
     }),
     ...(notes.length > 0 ? { notes } : {}),

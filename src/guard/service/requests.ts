@@ -70,6 +70,7 @@ import {
 import { isOutgoing, readBeside, readSlots, readTarget, versionsInSlots } from './slots.ts';
 import { readSmokeState } from './smoke.ts';
 import { drainMs, hasExecTrial, markOutgoing, restartInstance, routeTraffic, tryRouting } from './traffic.ts';
+import { forgetUnstarted, readUnstarted } from './unstarted.ts';
 import { hashBeforeImport, isMismatch, verifiesQuickly, verifyForUse, verifyRollbackTargets } from './verify.ts';
 
 type Request<V> = HostRequest & { verb: V };
@@ -160,7 +161,7 @@ export function asRequestError(thrown: unknown, message: string): ClusterError {
 async function prune(deps: ServiceGuardDeps, ...protect: string[]): Promise<unknown> {
   // After a rollback, a replica may still finish its task in the release that failed.
   const users = [unfinishedJob(deps), ...unfinishedRuns(deps), ...readReplicas(deps).values()];
-  const inUse = [...users, ...versionsInSlots(deps)].flatMap((one) => one?.release ?? []);
+  const inUse = [...users, ...versionsInSlots(deps), readUnstarted(deps.base)].flatMap((one) => one?.release ?? []);
   return deps.releases.prune([emptyRelease, ...protect, ...inUse, ...releasesOfTasks(deps)]);
 }
 
@@ -305,6 +306,7 @@ async function commitRelease(
     throw new ClusterError('refused', `${deps.service} wrote into its own release`, { seen, next }, thrown);
   }
   if (!isStopped(deps.base)) quietly(() => removeDurable(stopMark(deps.base), deps.disk));
+  if (!isStopped(deps.base)) quietly(() => forgetUnstarted(deps));
   // Before the commit, a rollback must not hand a new, empty database to a release that never had one.
   quietly(() => healthy && keepDatabases(enginesOf(specOf(deps.base, healthy.release)), deps));
   // Only a committed process can be the proxy's last resort.
@@ -381,6 +383,7 @@ async function operate(
   if (process !== undefined && process !== webProcess) return restartProcess(deps, updateId, process);
   // They restart after `web`.
   if (action === 'restart' && process === undefined) markForRestart(deps, updateId);
+  if (action !== 'stop' || !isStopped(base)) forgetUnstarted(deps);
   if (action === 'stop') writeJsonAtomic(stopMark(base), { v: 1 }, disk);
   else removeDurable(stopMark(base), disk);
   if (action === 'stop') await endBeside(deps);

@@ -10,6 +10,7 @@ import type { RunPlan } from './ports.ts';
 import { applyRequest } from './requests.ts';
 import { afterRun, runStatus, timedOut } from './runs.ts';
 import type { ServiceExit } from './start.ts';
+import { recordUnstarted } from './unstarted.ts';
 
 const idOf = (number: number): string => number.toString(16).padStart(16, '0');
 const exited = (exitCode: number, how: ServiceExit['how'] = 'itself'): ServiceExit => ({ how, exitCode, signal: null });
@@ -200,3 +201,23 @@ it.each([{ argv: ['sh'] }, { id: '../../etc/passwd' }, { schedule: 'a\nExecStart
     expect(parseQueueRequest(JSON.stringify({ ...request, ...change }))).toBeTypeOf('string');
   },
 );
+
+it.each(['start', 'deploy'])('a one-off command gets the release of unstarted data, until a %s', async (end) => {
+  const host = await withRuns();
+  const { deps, base, launch } = host;
+  const operate = (verb: 'stop' | 'start', updateId: string) => applyRequest(deps, { verb, updateId, epoch: 1 });
+  const restored = addServiceRelease(base, { version: '2.5.0' });
+  await operate('stop', 'd-4');
+  recordUnstarted(deps, { release: restored, secrets: host.store('restored') });
+  await operate('stop', 'd-5');
+  for (let count = 0; count < 12; count += 1) host.store(`later ${count}`);
+  await host.oneOff(1);
+  expect(launch.mock.lastCall?.[0].release).toBe(restored);
+  expect(Object.values(launch.mock.lastCall?.[0].secrets ?? {})).toEqual(['restored']);
+
+  const next = end === 'start' ? host.release : addServiceRelease(base, { version: '4.0.0' });
+  await (end === 'start' ? operate('start', 'd-6') : host.deploy(next, 'd-6'));
+  await operate('stop', 'd-7');
+  await host.oneOff(2);
+  expect(launch.mock.lastCall?.[0].release).toBe(next);
+});

@@ -17,12 +17,12 @@ import type { NumberedFile } from '../../services/numbered-files.ts';
 import { isOutOfMemory } from '../../services/out-of-memory.ts';
 import type { RunRequest } from '../../services/service-host.ts';
 import { endedTrialFile } from '../trial/trial-file.ts';
-import { openTrial, readInstalled } from '../trial/trial-view.ts';
-import { isStopped, readRevisions, runDirOf, specOf } from './files.ts';
+import { isStopped, runDirOf, specOf } from './files.ts';
 import { type JobInput, lastJobFields, lostResult, outcomeOf, prepareCommand } from './jobs.ts';
 import { createMarkStore, type Mark } from './marks.ts';
 import type { InstanceFiles, RunPlan, RunRunner, ServiceGuardDeps } from './ports.ts';
 import type { ServiceExit } from './start.ts';
+import { committedRelease, releaseOfData } from './unstarted.ts';
 
 /** The time from SIGTERM to SIGKILL when a run is stopped or times out. */
 export const runStopMs = 10_000;
@@ -133,13 +133,13 @@ export async function applyRunRequest(deps: ServiceGuardDeps, request: RunReques
 /** The database of a failed first deployment may need a superuser's command before any release can be committed. */
 function chooseRelease(files: InstanceFiles, verb: RunRequest['verb']): JobInput {
   const { base } = files;
-  // A rollback switches `dist` before it ends its trial, so the trial is read first.
-  const committed = openTrial(base)?.knownGood ?? readInstalled(base) ?? emptyRelease;
-  if (committed === emptyRelease && verb === 'start-one-off') {
+  if (verb !== 'start-one-off') return committedRelease(base);
+  const ofData = releaseOfData(base);
+  if (ofData.release === emptyRelease) {
     for (const { release, secrets = '' } of [lastJobFields(files), readFields(join(base, endedTrialFile))])
       if (isBuildHash(release) && isRevision(secrets) && specOf(base, release)?.database) return { release, secrets };
   }
-  return { release: committed, secrets: readRevisions(base).committed };
+  return ofData;
 }
 
 function notDeployed({ service }: ServiceGuardDeps): ClusterError {

@@ -15,6 +15,7 @@ import type { ServiceGuardDeps } from './ports.ts';
 import { asRequestError } from './requests.ts';
 import { unfinishedRuns } from './runs.ts';
 import { versionsInSlots } from './slots.ts';
+import { readUnstarted } from './unstarted.ts';
 
 type Deps = Pick<ServiceGuardDeps, 'base' | 'runDir' | 'bootId' | 'service' | 'disk' | 'keyFile'>;
 type Handlers = {
@@ -65,7 +66,7 @@ function store(deps: Deps, { revision, secrets }: SealedSecrets): string[] {
   if (missing.length > 0) return missing;
   createServiceBase(base, disk);
   const { installed, committed } = readRevisions(base);
-  const inUse = [unfinishedJob(deps), ...unfinishedRuns(deps), ...versionsInSlots(deps)].flatMap(
+  const inUse = [unfinishedJob(deps), ...unfinishedRuns(deps), ...versionsInSlots(deps), readUnstarted(base)].flatMap(
     (one) => one?.secrets ?? [],
   );
   writeRevision(base, { revision, secrets: own }, [installed, committed, ...inUse], disk);

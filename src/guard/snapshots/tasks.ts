@@ -1,4 +1,5 @@
 /** The steps of each task. */
+
 import { type Fields, isRecord } from '../../base/strict-fields.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type {
@@ -8,7 +9,7 @@ import type {
   SnapshotTask,
   TaskResults,
 } from '../../ports/snapshots.ts';
-import { emptyRelease, readServiceVersion, readSpec } from '../../release/service-tree.ts';
+import { readServiceVersion, readSpec } from '../../release/service-tree.ts';
 import { releasePath } from '../../release/store.ts';
 import { compareRelease, loadList } from '../../release/stored-list.ts';
 import { deleteTrees } from '../../release/trash.ts';
@@ -18,12 +19,12 @@ import { recordRepository } from '../../services/disks/layout.ts';
 import { readEnvFile } from '../../services/env-file.ts';
 import { serviceEnvironment } from '../../services/environment.ts';
 import { openRevision } from '../../services/secrets/revisions.ts';
+import { coverageOfSnapshot } from '../../services/snapshots/coverage.ts';
 import { isDumps, isSnapshotInfo, listedSnapshotsMax } from '../../services/snapshots/format.ts';
 import { openRepositoryKeys } from '../../services/snapshots/open-keys.ts';
 import type { MetaFile, Steps } from '../../services/snapshots/steps.ts';
 import { specOfProcess } from '../../services/spec.ts';
-import { readRevisions } from '../service/files.ts';
-import { openTrial, readInstalled } from '../trial/trial-view.ts';
+import { forgetUnstarted, recordUnstarted, releaseOfData } from '../service/unstarted.ts';
 import { createState, discardAside, putAside, rehearseSwap, swap } from './aside.ts';
 import { accessOnly, accessToCopy, environmentOnCopy, rehearse } from './copy.ts';
 import { checkRelease, importRelease, listOf } from './import-release.ts';
@@ -97,10 +98,10 @@ async function save(run: Conductor, task: Task<'save'>): Promise<TaskResults['sa
   const { cluster, nodeId, reason, settings, platform } = task;
   const repository = repositoryOf(run, task);
   const at = run.clock.wallIso();
-  // A rollback switches `dist` before it ends its trial, so the trial is read first.
-  const hash = task.final?.release ?? openTrial(base)?.knownGood ?? readInstalled(base) ?? emptyRelease;
+  const ofData = releaseOfData(base);
+  const hash = task.final?.release ?? ofData.release;
   writeMark(run, run.id, { release: hash });
-  const secrets = openRevision(run, readRevisions(base).committed);
+  const secrets = openRevision(run, ofData.secrets);
   const variables = readEnvFile(envFile).values;
   // Short values of the file are settings, and masking them would garble the texts.
   run.hide([...Object.values(secrets), ...Object.values(variables).filter(({ length }) => length >= 8)]);
@@ -180,11 +181,14 @@ async function test(run: Conductor, task: Task<'test'>): Promise<TaskResults['te
     throw new ClusterError('verify-failed', `in snapshot ${snapshot.id.slice(0, 8)}, ${damage}`, {
       next: 'repair or delete the file, or list it under `snapshots.exclude`; then save a new snapshot',
     });
-  if (spec === null || env === null) return { snapshot, started: false, why: 'the snapshot has no release' };
+  const names = { secrets: Object.keys(secrets), variables: Object.keys(variablesOf(files)) };
+  const coverage = coverageOfSnapshot({ ...found.contents, ...names });
+  if (spec === null || env === null) return { snapshot, coverage, started: false, why: 'the snapshot has no release' };
   const domains = found.contents.settings?.domains ?? [];
   const { started, why, output } = await step(run, 'start', { spec, env, hostNetwork, domains, databases }, { copy });
   return {
     snapshot,
+    coverage,
     started: started === true,
     why: withOutput(run, run.mask(String(why ?? '')).slice(0, 700), output),
   };
@@ -253,6 +257,8 @@ const tasks: { [One in Does]: (run: Conductor, task: Task<One>) => Promise<TaskR
       await stopDatabases(run.databases);
       run.signal.throwIfAborted();
     });
+    if (task.unstarted) recordUnstarted(run, task.unstarted);
+    else forgetUnstarted(run);
     return { path };
   },
   async discard(run, { aside }) {

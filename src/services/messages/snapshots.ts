@@ -31,6 +31,8 @@ const snapshot = z.object({
   final: z.literal(true).exactOptional(),
 });
 
+const coverage = z.object({ holds: z.array(clipped(1_000)).max(20), warning: clipped(1_000).exactOptional() });
+
 const contents = z.object({
   v: z.literal(1),
   service: word,
@@ -85,7 +87,7 @@ const rehearsedQueries = z.object({
 
 const results: { [Does in keyof TaskResults]: z.ZodType<TaskResults[Does]> } = {
   open: z.object({ created: z.boolean() }),
-  test: z.object({ snapshot, started: z.boolean(), why: sentence }),
+  test: z.object({ snapshot, started: z.boolean(), why: sentence, coverage: coverage.exactOptional() }),
   save: z.object({ snapshot, notes }),
   list: z.object({ snapshots: z.array(snapshot).max(listedSnapshotsMax) }),
   describe: z.object({ contents, neededBytes: count, spareBytes: count }),

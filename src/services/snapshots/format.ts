@@ -44,6 +44,7 @@ const settings = shaped({
 });
 const reason = oneOf(...snapshotReasons);
 const final = absentOr(shaped({ release: isBuildHash }));
+const unstarted = absentOr(shaped({ release: isBuildHash, secrets: absentOr(isRevision) }));
 
 const fieldsOfTask: Record<SnapshotTask['does'], Record<string, Check>> = {
   open: { ...ofRepository, create: isFlag },
@@ -59,7 +60,7 @@ const fieldsOfTask: Record<SnapshotTask['does'], Record<string, Check>> = {
     without: absentOr(listOf(8, isLine)),
     skipFailed: absentOr(isFlag),
   },
-  swap: { aside: isRunId, to: oneOf('restored', 'replaced'), asItIs: absentOr(isFlag) },
+  swap: { aside: isRunId, to: oneOf('restored', 'replaced'), asItIs: absentOr(isFlag), unstarted },
   discard: { aside: isRunId },
   rehearse: { release: isBuildHash, secrets: isRevision, domains: listOf(2 * domainsMax, isDomain) },
 };

@@ -3,7 +3,7 @@ import { generationOfEpoch } from '../../../cluster/complete-recovery.ts';
 import { ClusterError } from '../../../errors.ts';
 import type { NodeInfo } from '../../../ports/membership.ts';
 import type { SnapshotInfo, TaskResults } from '../../../ports/snapshots.ts';
-import { protocol6Needs } from '../../../release/service-spec.ts';
+import { laterNeeds, protocol6Needs } from '../../../release/service-spec.ts';
 import { enginesOf, providedVariablesOf } from '../../../services/databases.ts';
 import { readMembers } from '../../hosts.ts';
 import { type Definition, readDefinition, unlessRemoved } from '../../model/definition.ts';
@@ -64,6 +64,7 @@ export async function gatherPlan(
   const { node, access } = await findSource(deps, cluster, request);
   await onlineNode(deps, node.nodeId);
   const involved = participants(members, node.nodeId);
+  if (request.noStart) throwFirst(refuseOutdated(involved, laterNeeds[7], '--no-start'));
   const flag = copyOf ? '--copy-of' : request.skipFailed && '--skip-failed';
   throwFirst(flag ? refuseOutdated(involved, protocol6Needs, flag) : refuseOutdated(involved));
 
@@ -80,6 +81,7 @@ export async function gatherPlan(
     ...cluster,
     node,
     isNamed: request.snapshot !== undefined,
+    noStart: request.noStart === true,
     isFromFile: request.access !== undefined,
     tombstone: definition === null ? stored.definition : null,
     others: (await deps.definitions()).filter(({ name }) => name !== service),

@@ -14,6 +14,7 @@ export type RestoreInput = Cluster &
     passedOver: PassedOver | undefined;
     /** The service that wrote the snapshot, if it is another one. */
     copyOf: string | undefined;
+    noStart: boolean;
     /** The keys come from a restore file. */
     isFromFile: boolean;
     /** The definition of a removed service knows where its data was kept. */

@@ -6,7 +6,7 @@ import { nameSome } from '../../model/task-rules.ts';
 import { isEntitled } from '../rules.ts';
 import { candidatesOf, idsOf, snapshotText } from './choose.ts';
 import { additionsOf, excludedOf, type RestoreInput } from './input.ts';
-import { resumeCommand, undoCommand } from './state.ts';
+import { resumeCommand, startAdvice, undoCommand } from './state.ts';
 
 type Notes = (string | false | undefined)[];
 
@@ -57,10 +57,20 @@ function takeOverNotes({ service, contents, node, members }: RestoreInput): stri
 
 function stopNotes(input: RestoreInput): string[] {
   const others = idsOf(candidatesOf(input)).filter((nodeId) => nodeId !== input.node.nodeId);
+  return others.length > 0 ? [`${input.service} also stops on ${nameSome(others)}, where it keeps its data`] : [];
+}
+
+export function startNotes({ service, definition, copyOf, noStart }: RestoreInput, hasRelease: boolean): string[] {
+  if (!hasRelease) {
+    const advice = `\`run\` needs a release, and a deployment starts it on this data. To change the data first, deploy ${service} before you restore with --no-start`;
+    return noStart ? [advice] : [];
+  }
+  if (noStart) return [`with --no-start, no process, worker or schedule runs. Afterwards, ${startAdvice(service)}`];
   return [
-    ...(others.length > 0 ? [`${input.service} also stops on ${nameSome(others)}, where it keeps its data`] : []),
-    ...(input.definition?.stopped ? [`${input.service} is stopped now, and the restore starts it`] : []),
-  ];
+    definition?.stopped && `${service} is stopped now, and the restore starts it, unless you pass --no-start`,
+    copyOf &&
+      `${service} starts on the data of ${copyOf}, so its workers and schedules may contact real customers. To clean the copy first, pass --no-start`,
+  ].flatMap((note) => note || []);
 }
 
 function additionNotes(input: RestoreInput): Notes {

@@ -3,7 +3,7 @@ import { deployCommand } from '../../../base/service-names.ts';
 import { enginesOf } from '../../../services/databases.ts';
 import type { Definition } from '../../model/definition.ts';
 import { databasesOn } from '../../model/definition.ts';
-import { type Aside, hasReplacedData, type Restore, type Restores, undoCommand } from './state.ts';
+import { type Aside, hasReplacedData, type Restore, type Restores, startAdvice, undoCommand } from './state.ts';
 
 export type Restoring = Definition & { restore: Restores };
 
@@ -41,10 +41,17 @@ export function advance(definition: Restoring, outcome: Outcome, task: string): 
   const mayHaveSwapped = latest.phase === 'swapping' && next.phase !== 'swapping' && !hasOldData(next);
   const asides = asidesAfter(definition.restore, next, mayHaveSwapped);
   if (!['fetching', 'stopping', 'swapping'].includes(next.phase)) next.source = undefined;
-  // Another service's data belongs to no release of this one, so a `deploy` migrates it if it does not start.
-  const unstarted = mayHaveSwapped && { unstarted: { release: latest.copyOf ? null : latest.release } };
+  const unstarted = mayHaveSwapped && { unstarted: unstartedAfter(next) };
   const after = { ...definition, restore: { ...definition.restore, latest: next, asides, ...unstarted } };
   return mayHaveSwapped ? withSettings(after, latest) : after;
+}
+
+function unstartedAfter({ copyOf, release, noStart, phase, nodeId }: Restore): Restores['unstarted'] {
+  return {
+    // Another service's data belongs to no release of this one, so a `deploy` migrates it if it does not start.
+    release: copyOf ? null : release,
+    ...(noStart && phase === 'restored' && release !== null && { awaitsStart: { nodeId, release } }),
+  };
 }
 
 const hasOldData = ({ phase, isReverting }: Restore): boolean =>
@@ -59,6 +66,7 @@ function afterSuccess(definition: Restoring, outcome: Extract<Outcome, { kind: '
   if (phase === 'starting') return { phase: isReverting ? 'failed' : 'restored' };
   if (isReverting) return restart(latest);
   const replaced = outcome.path ?? null;
+  if (release !== null && latest.noStart) return { phase: 'restored', replaced, next: startAdvice(definition.name) };
   if (release !== null) return { phase: 'starting', replaced };
   if (latest.copyOf && definition.current === null)
     return { phase: 'restored', replaced, next: `start it with ${deployCommand(definition.name)}` };

@@ -1,4 +1,5 @@
 /** Chooses the release of a restore, and finds every reason not to begin. Pure. */
+
 import { type Refusal, refusal } from '../../../base/refusal.ts';
 import { deployCommand } from '../../../base/service-names.ts';
 import type { NodeInfo } from '../../../ports/membership.ts';
@@ -8,6 +9,7 @@ import { publicNames } from '../../../release/parts.ts';
 import { findNestedPath } from '../../../release/service-spec.ts';
 import { engines, enginesOf, packagesOf } from '../../../services/databases.ts';
 import type { HostFacts } from '../../../services/messages.ts';
+import { coverageOfSnapshot } from '../../../services/snapshots/coverage.ts';
 import { isBelowFloor } from '../../2-preflight/one-way.ts';
 import { namesOf, ownerOf } from '../../domains/rules.ts';
 import { missingTargetNotes } from '../../domains/targets.ts';
@@ -16,7 +18,7 @@ import { hasWeb, selects } from '../../model/processes.ts';
 import type { RestorePlan } from '../api.ts';
 import { candidatesOf, snapshotText } from './choose.ts';
 import { additionsOf, excludedOf, type RestoreInput, restoredEngines } from './input.ts';
-import { restorePlanNotes } from './notes.ts';
+import { restorePlanNotes, startNotes } from './notes.ts';
 import { refuseDuringRestore } from './state.ts';
 
 /** Bounds the size of the definition. */
@@ -117,12 +119,19 @@ export function planRestore(input: RestoreInput, choice: ReleaseChoice, facts: H
     ...names,
     domains: publicNames(names.domains),
     ...(copyOf && { copyOf }),
+    ...(input.noStart && { noStart: true }),
+    coverage: coverageOfSnapshot(contents),
     secrets: additionsOf(input).secrets,
     excluded: excludedOf(contents),
     neededBytes,
     spareBytes,
     missingPackages: choice.packages.filter((name) => facts.missingPackages?.includes(name)),
-    notes: [...releaseNotes(input, choice), ...restorePlanNotes(input), ...missingTargetNotes(caller, [node], targets)],
+    notes: [
+      ...releaseNotes(input, choice),
+      ...startNotes(input, choice.release !== null),
+      ...restorePlanNotes(input),
+      ...missingTargetNotes(caller, [node], targets),
+    ],
     refusals: [],
   };
   return { ...plan, refusals: [...refuseBusy(definition), ...refusalsOf(input, plan, facts)] };

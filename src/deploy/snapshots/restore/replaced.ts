@@ -1,6 +1,6 @@
 /** The sets of data that restores have replaced: their list, the plan of the return to one, and their deletion. */
 import { ClusterError } from '../../../errors.ts';
-import { protocol6Needs } from '../../../release/service-spec.ts';
+import { laterNeeds, protocol6Needs } from '../../../release/service-spec.ts';
 import { amendDefinition } from '../../5-record/amend-definition.ts';
 import { readMembers, readNodes } from '../../hosts.ts';
 import { type Definition, findRelease } from '../../model/definition.ts';
@@ -31,11 +31,11 @@ function viewOf(definition: Definition, aside: Aside): ReplacedData {
 export const listReplaced = (definition: Definition): ReplacedData[] =>
   (definition.restore?.asides.filter(hasReplacedData) ?? []).map((one) => viewOf(definition, one)).reverse();
 
-/** Without `id`, it takes the latest restore that is not undone. Throws ClusterError. */
+/** Without `data`, it takes the latest restore that is not undone. Throws ClusterError. */
 export async function planUndo(
   deps: RestoreDeps,
   definition: Definition,
-  id: string | undefined,
+  { data: id, noStart }: SnapshotRequest<'planUndo' | 'undo'>,
 ): Promise<{ plan: UndoPlan; aside: Aside }> {
   const { name: service, current, floor } = definition;
   throwFirst([...refuseBusy(definition), whyUnsupported(definition)]);
@@ -56,6 +56,7 @@ export async function planUndo(
     throw new ClusterError('refused', `that data is on ${nodeId}, which no longer runs ${service}`, { next });
   }
   if (aside !== last) throwFirst(refuseOutdated(participants(members, nodeId), protocol6Needs, '--undo with an ID'));
+  if (noStart) throwFirst(refuseOutdated(participants(members, nodeId), laterNeeds[7], '--no-start'));
   const { staged } = await deps.agents(node).call(service, 'report', {});
   // 0.6.0 forgot the release of data that it could not swap back.
   const { release: hash = current } = aside.undo ?? aside.held ?? {};
@@ -64,7 +65,7 @@ export async function planUndo(
   const release =
     known && barred === '' ? { version: known.version.version, buildHash: known.version.buildHash } : null;
   const why = barred && `the release that ran on this data ${barred}`;
-  return { aside, plan: { service, data: viewOf(definition, aside), release, why } };
+  return { aside, plan: { service, data: viewOf(definition, aside), release, why, ...(noStart && { noStart }) } };
 }
 
 /** Throws ClusterError. */

@@ -1,24 +1,27 @@
 /** Carries out the current attempt of a stored restore, and records its outcome. Any leader can repeat any attempt. */
+
 import type { Refusal } from '../../../base/refusal.ts';
 import { generationOfEpoch } from '../../../cluster/complete-recovery.ts';
 import { asClusterError, ClusterError, isTransient } from '../../../errors.ts';
 import type { NodeInfo } from '../../../ports/membership.ts';
 import type { SealedSecret } from '../../../ports/services.ts';
-import type { SnapshotOrder, TaskProgress } from '../../../ports/snapshots.ts';
+import type { SnapshotOrder, TaskProgress, UnstartedRelease } from '../../../ports/snapshots.ts';
 import { bestEffort } from '../../../rollout/attempt.ts';
 import { releaseFailureKinds } from '../../../rollout/record.ts';
 import { type GatherDeps, gather, inspectTimeoutMs } from '../../1-gather/gather.ts';
 import { preflight } from '../../2-preflight/preflight.ts';
 import { amendDefinition } from '../../5-record/amend-definition.ts';
 import type { LeaderCertificates } from '../../domains/certificates/certificates.ts';
-import { isOnline, readNodes } from '../../hosts.ts';
+import { isOnline, readMembers, readNodes } from '../../hosts.ts';
 import { asKnownRelease, findRelease, readDefinition, releasesWith } from '../../model/definition.ts';
 import { staysStopped } from '../../model/task-rules.ts';
+import { deliverSecrets } from '../../secrets/hosts.ts';
 import type { DeployRequest } from '../../service-api.ts';
 import type { TaskHost } from '../keys.ts';
+import { isEntitled } from '../rules.ts';
 import { orderFor, pollTask, runTask, startTask, stopTask } from '../tasks.ts';
 import { advance, directionOf, isAbandoned, type Outcome, type Restoring } from './phases.ts';
-import { isRestoring, type Restore } from './state.ts';
+import { awaitedStart, isRestoring, type Restore } from './state.ts';
 import { addSecrets, takeOver } from './take-over.ts';
 
 export interface RestoreDeps extends GatherDeps {
@@ -124,7 +127,7 @@ async function attemptPhase(deps: RestoreDeps, definition: Restoring, watch: Wat
         deps,
         place,
         id,
-        { does: 'swap', aside, to, ...(asItIs && { asItIs }) },
+        { does: 'swap', aside, to, ...(asItIs && { asItIs }), ...unstartedOf(definition) },
         { onProgress, signal, timeoutMs: patienceMs },
       );
     if (phase === 'swapping') return { kind: 'done', ...(await swap(directionOf(restore.latest))) } satisfies Outcome;
@@ -158,6 +161,7 @@ async function attemptPhase(deps: RestoreDeps, definition: Restoring, watch: Wat
         );
     }
     const refused = release === null ? undefined : await prepareStart(deps, definition, node, epoch, release);
+    if (!refused && restore.latest.noStart) await stageSecrets(deps, place, signal);
     return refused ? failureOf(refused) : ({ kind: 'done', notes } satisfies Outcome);
   } catch (thrown) {
     const { code, message, detail } = asClusterError(thrown);
@@ -167,6 +171,25 @@ async function attemptPhase(deps: RestoreDeps, definition: Restoring, watch: Wat
     if (status.state !== 'none') throw thrown;
     return { kind: 'refused', why: message, next: detail.next ?? `check ${nodeId}` } satisfies Outcome;
   }
+}
+
+/** A swap that leaves the service with its former data keeps the release of that data. */
+function unstartedOf(definition: Restoring): { unstarted?: UnstartedRelease } {
+  const { phase, isReverting, noStart, release: restored } = definition.restore.latest;
+  const bringsData = phase === 'swapping' && !isReverting;
+  const release = bringsData ? noStart && restored : awaitedStart(definition)?.release;
+  if (!release) return {};
+  return { unstarted: { release, ...(definition.secrets && { secrets: definition.secrets.revision }) } };
+}
+
+/** A start would deliver them, but `run` needs them earlier. The fetch may have changed their revision. */
+async function stageSecrets(deps: GatherDeps, host: TaskHost, signal: AbortSignal): Promise<void> {
+  const { definition } = await readDefinition(deps.store, host.service);
+  if (definition?.secrets === undefined) return;
+  const members = await readMembers(deps);
+  const entitled = members.some((node) => node.nodeId === host.node.nodeId && isEntitled(definition, node));
+  const { revision } = definition.secrets;
+  await deliverSecrets(deps, { ...host, revision, entitled, members: async () => members, signal });
 }
 
 const failureOf = ({ seen, next }: Pick<Refusal, 'seen' | 'next'>): Outcome => ({ kind: 'failed', why: seen, next });

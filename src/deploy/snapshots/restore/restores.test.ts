@@ -80,7 +80,9 @@ async function setUp({
   const starts: string[] = [];
   /** The answers that replace those of the next tasks, after their effect. An error refuses the start. */
   const faults: Partial<Record<SnapshotTask['does'], object[]>> = {};
+  const orders: SnapshotTask[] = [];
   const perform = (id: string, task: SnapshotTask): object => {
+    orders.push(task);
     if (task.does === 'list') return { snapshots };
     if (task.does === 'save') return { snapshot: info('f'), notes: [] };
     if (task.does === 'describe') return { contents, neededBytes: 10, spareBytes: disk.spareBytes };
@@ -146,6 +148,7 @@ async function setUp({
     disk,
     starts,
     faults,
+    orders,
     until,
     choice,
     begin,
@@ -507,6 +510,70 @@ describe('a restore on a new cluster', () => {
     await world.deploy('2.0.0', spec);
     expect(world.runs()).toBe('absent 2.0.0 absent');
     expect(h2.node('h2').services?.shop).toMatchObject({ secrets: expect.any(String), processes: [{ name: 'web' }] });
+  });
+});
+
+describe('a restore with --no-start', () => {
+  type Rig = Awaited<ReturnType<typeof setUp>>;
+  const begin = ({ world, choice }: Rig, more: object = {}) =>
+    world.control.snapshots({ ...choice, action: 'restore', snapshot: 'a', id: newId(), noStart: true, ...more });
+  const restore = (rig: Rig) => begin(rig).then(() => rig.until());
+  const start = async ({ world }: Rig): Promise<void> => {
+    await world.control.start({ ...shop, action: 'start', isOperator: true });
+    await world.clock.pass(60_000);
+  };
+
+  it.each([
+    ['in place', { runs: '2' }, {}, '1 on saved'],
+    ['as a copy', { runs: '2' }, { copyOf: 'live' }, '2 on saved'],
+    ['as a new service', {}, {}, '1 on saved'],
+  ])('%s starts nothing across leaders, until `start`', async (_, before, more, started) => {
+    const rig = await setUp(before);
+    await begin(rig, more);
+    await rig.until('swapping');
+    rig.world.elect('h3', 2);
+    expect(await rig.until()).toMatchObject({ phase: 'restored', next: expect.stringContaining('start shop') });
+    rig.world.elect('h1', 3);
+    await rig.world.clock.pass(120_000);
+    expect([rig.starts, rig.disk.data]).toEqual([[], 'saved']);
+    await start(rig);
+    expect([rig.starts, (await rig.until()).next]).toEqual([[started], '']);
+  });
+
+  it('holds scheduled snapshots back, whose dump command would overwrite the restored dump', async () => {
+    const rig = await setUp({ runs: '2' });
+    const saves = () => rig.orders.filter(({ does }) => does === 'save').length;
+    await restore(rig);
+    await rig.world.clock.pass(7 * 60_000);
+    expect(saves()).toBe(0);
+    await start(rig);
+    expect(saves()).toBe(1);
+  });
+
+  it('keeps its release after a later restore has failed, and refuses a rollback', async () => {
+    const rig = await setUp({ runs: '2' });
+    await restore(rig);
+    rig.faults.swap = [failed];
+    expect([(await rig.restore()).phase, rig.starts]).toEqual(['failed', []]);
+    expect(rig.orders.findLast(({ does }) => does === 'swap')).toMatchObject({ unstarted: { release: rig.release } });
+    expect((await rig.world.plan({ action: 'rollback', release: '1' })).refusals[0]?.seen).toContain('--no-start');
+    await start(rig);
+    expect(rig.starts).toEqual(['1 on saved']);
+  });
+
+  it('is named by the plan of a copy', async () => {
+    const { world, choice } = await setUp({ runs: '2' });
+    const { notes } = await world.control.snapshots({ ...choice, action: 'planRestore', copyOf: 'live' });
+    expect(notes.join()).toContain('pass --no-start');
+  });
+
+  it.each([
+    ['h2', { lastContract: 5 }],
+    ['h3', { protocol: { min: 1, max: 6 } }],
+  ])('is refused if %s is too old', async (nodeId, info) => {
+    const rig = await setUp({ runs: '2' });
+    rig.world.host(nodeId).info = info;
+    await expect(begin(rig)).rejects.toThrow(`on ${nodeId} is too old for --no-start`);
   });
 });
 

@@ -13,6 +13,7 @@ import { refusedBy } from '../../../base/refusal.ts';
 import { generationOfEpoch } from '../../../cluster/complete-recovery.ts';
 import { asClusterError, ClusterError } from '../../../errors.ts';
 import { webProcess } from '../../../ports/services.ts';
+import { publicNames } from '../../../release/parts.ts';
 import { createStallLogger } from '../../../rollout/stalls.ts';
 import { postgres, redis } from '../../../services/databases.ts';
 import { amendDefinition } from '../../5-record/amend-definition.ts';
@@ -36,6 +37,7 @@ import { refuseBusy } from './plan-restore.ts';
 import { discard, listReplaced, planUndo } from './replaced.ts';
 import { continueRestore, type RestoreDeps, recordOutcome, type Watch } from './restorer.ts';
 import {
+  awaitedStart,
   awaitsResume,
   isRestoring,
   pruningWaits,
@@ -63,7 +65,8 @@ export function createRestores(deps: RestoreDeps): LeaderRestores {
     const definition = unlessRemoved((await readDefinition(deps.store, service)).definition);
     if (definition?.restore === undefined) return null;
     const { latest, asides } = definition.restore;
-    const { id, nodeId, snapshot, phase, why, next, notes, aside, to, copyOf } = latest;
+    const { id, nodeId, snapshot, phase, why, next, notes, aside, to, copyOf, noStart, coverage } = latest;
+    const hasStartedSince = noStart && phase === 'restored' && definition.restore.unstarted === undefined;
     const replaced = asides.some((one) => one.id === aside) ? latest.replaced : null;
     const progress = watches.get(service)?.progress;
     return {
@@ -72,11 +75,14 @@ export function createRestores(deps: RestoreDeps): LeaderRestores {
       snapshot,
       phase,
       why,
-      next,
+      next: hasStartedSince ? '' : next,
       replaced,
       notes,
       replacedData: listReplaced(definition),
       ...(copyOf && { copyOf }),
+      ...(noStart && { noStart }),
+      ...(coverage && { coverage }),
+      ...(latest.domains && { domains: publicNames(latest.domains) }),
       ...(progress && { progress }),
       ...(to === 'replaced' && { isUndo: true }),
     };
@@ -94,7 +100,7 @@ export function createRestores(deps: RestoreDeps): LeaderRestores {
         return plan;
       },
       restore: (request) => once(request, (epoch) => beginRestore(deps, request, epoch, lastPlanned)),
-      planUndo: async ({ service, data }) => (await planUndo(deps, await existing(deps, service), data)).plan,
+      planUndo: async (request) => (await planUndo(deps, await existing(deps, request.service), request)).plan,
       undo: (request) => once(request, (epoch) => beginUndo(deps, request, epoch)),
       restoreStatus: ({ service }) => statusOf(service),
       discard: async (request) => discard(deps, request, await ownEpoch(deps)),
@@ -126,7 +132,7 @@ async function beginRestore(
   const gathered = await gatherPlan(deps, request, epoch, known);
   const { plan, input, choice } = gathered;
   if (plan.refusals.length > 0) throw refusedBy(plan);
-  const { nodeId, snapshot, isNew, excluded, copyOf } = plan;
+  const { nodeId, snapshot, isNew, excluded, copyOf, coverage } = plan;
   const release = plan.release?.buildHash ?? null;
   await begin(deps, request, epoch, input.definition, {
     nodeId,
@@ -139,6 +145,7 @@ async function beginRestore(
     why: release === null ? choice.why : '',
     source: { ...sourceOf(gathered), ...(request.skipFailed && { skipFailed: true }) },
     ...(copyOf && { copyOf }),
+    ...(coverage && { coverage }),
     ...(isNew && !copyOf && namesOf(input.contents.settings)),
   });
 }
@@ -171,7 +178,7 @@ async function beginUndo(deps: RestoreDeps, request: SnapshotRequest<'undo'>, ep
     const next = `nothing has changed; \`claudecluster snapshots restore ${service}\` begins again`;
     return recordOutcome(deps, definition as Restoring, epoch, { kind: 'failed', why: `${by} cancelled it`, next });
   }
-  const { plan, aside } = await planUndo(deps, definition, data);
+  const { plan, aside } = await planUndo(deps, definition, request);
   await begin(deps, request, epoch, definition, {
     nodeId: aside.nodeId,
     snapshot: (aside.undo ?? (definition as Restoring).restore.latest).snapshot,
@@ -181,13 +188,15 @@ async function beginUndo(deps: RestoreDeps, request: SnapshotRequest<'undo'>, ep
     why: plan.why,
     phase: aside.undo && (definition.stopped || definition.current === null) ? 'stopping' : 'fetching',
     to: 'replaced',
+    // A new service takes its domains only when it starts.
+    ...(definition.current === null && awaitedStart(definition) && namesOf((definition as Restoring).restore.latest)),
   });
 }
 
 /** Writes the record, unless the service has changed since `planned` was read. */
 async function begin(
   { store, clock, journalOf, logger }: RestoreDeps,
-  { service, id, by }: { service: string; id: string; by: string },
+  { service, id, by, noStart }: SnapshotRequest<'restore' | 'undo'>,
   epoch: number,
   planned: Definition | null,
   parts: Partial<Restore> & Pick<Restore, 'nodeId' | 'snapshot' | 'release' | 'phase' | 'to' | 'aside' | 'why'>,
@@ -199,11 +208,12 @@ async function begin(
   const { restore, current, stopped } = definition;
   const latest: Restore = {
     ...parts,
+    ...(noStart && { noStart }),
     id,
     by,
     startedAt: clock.wallIso(),
     generation: generationOfEpoch(epoch),
-    releaseBefore: restore?.unstarted ? restore.unstarted.release : current,
+    releaseBefore: awaitedStart(definition)?.release ?? (restore?.unstarted ? restore.unstarted.release : current),
     wasStopped: stopped || current === null,
     attempt: 0,
     task: id,
@@ -233,7 +243,7 @@ async function resume(deps: RestoreDeps, service: string, epoch: number): Promis
     restore ? { definition: { ...stored, restore: { ...restore, ...ended } } } : null,
   );
   if (!awaitsResume(definition)) return { resumed: ['pruning'] };
-  const settings = findRelease(definition, definition.current)?.settings;
+  const settings = findRelease(definition, awaitedStart(definition)?.release ?? definition.current)?.settings;
   const hasWorkers = processesOf(settings).some(([name]) => name !== webProcess);
   return { resumed: [...(hasWorkers ? ['workers'] : []), ...(settings?.schedule ? ['schedules'] : []), 'pruning'] };
 }

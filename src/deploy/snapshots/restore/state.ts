@@ -22,8 +22,7 @@ export interface Restore extends Omit<RestoreView, 'progress' | 'isUndo' | 'repl
   release: string | null;
   releaseBefore: string | null;
   wasStopped: boolean;
-  /** The domains that a new service takes. */
-  domains?: string[];
+  /** These belong to `domains`. */
   redirects?: string[];
   routes?: Gate['routes'];
   access?: Gate['access'];
@@ -68,12 +67,18 @@ export interface Aside {
 /** Otherwise it is an abandoned download, or the empty directory of a new service. */
 export const hasReplacedData = ({ path, undo }: Aside): boolean => path !== null || undo !== undefined;
 
+/** After `--no-start`: the host with the data, and the buildHash of the release that `run` and `start` use. */
+export interface AwaitedStart {
+  nodeId: string;
+  release: string;
+}
+
 export interface Restores {
   latest: Restore;
   /** Oldest first. */
   asides: Aside[];
   /** No release has become healthy since the latest swap, whose data belongs to this one. */
-  unstarted?: { release: string | null } | undefined;
+  unstarted?: { release: string | null; awaitsStart?: AwaitedStart } | undefined;
   /** The service came from a snapshot. Until `resumedAt`, ISO 8601, its old server may be alive. */
   takesOver?: true;
   resumedAt?: string;
@@ -97,6 +102,16 @@ type Restored = { name: string; restore?: Restores } | null;
 
 export const isRestoring = (definition: Restored): boolean =>
   ['fetching', 'stopping', 'swapping', 'starting'].includes(definition?.restore?.latest.phase ?? '');
+
+export const awaitedStart = (definition: Restored): AwaitedStart | undefined =>
+  definition?.restore?.unstarted?.awaitsStart;
+
+/** After `--no-start`, a user's `start` is the start that the restore has left out. Returns the fields that say so. */
+export function omittedStart(definition: Restored): { restore: string; release: string } | undefined {
+  const awaited = awaitedStart(definition);
+  if (awaited === undefined || definition?.restore === undefined || isRestoring(definition)) return undefined;
+  return { restore: definition.restore.latest.id, release: awaited.release };
+}
 
 /** Whether workers, the application's schedules and pruning wait for the user. */
 export const awaitsResume = (definition: Restored): boolean =>
@@ -123,6 +138,8 @@ export function keptAtRemoval(restore: Restores | undefined): { restore?: Restor
 }
 
 export const undoCommand = (service: string): string => `\`claudecluster snapshots restore ${service} --undo\``;
+export const startAdvice = (service: string): string =>
+  `prepare the data with \`claudecluster run ${service} -- COMMAND\`, then run \`claudecluster start ${service}\``;
 export const resumeCommand = (service: string): string => `\`claudecluster snapshots resume ${service}\``;
 
 /** @param own the id of the restore that asks */
@@ -163,6 +180,8 @@ export function restoreNotes(definition: NonNullable<Restored>): string[] {
     return [`${by} is restoring snapshot ${snapshot.id.slice(0, 8)} on ${nodeId} (${phase})`];
   const notes: string[] = [];
   if (why !== '' && restore.unstarted) notes.push(`the last restore did not finish: ${why}. Next: ${next}`);
+  if (awaitedStart(definition))
+    notes.push(`restored with --no-start, so nothing runs, not even scheduled snapshots. Next: ${startAdvice(name)}`);
   if (awaitsResume(definition))
     notes.push(`workers, schedules and pruning wait. Once the old server is off, run ${resumeCommand(name)}`);
   else if (pruningWaits(definition))
