@@ -140,7 +140,11 @@ it('visitors who give up behind the lock raise service.errors, and the printed c
     await type(`for _ in 1 2 3; do ${visit} & done; wait`);
     return (await type('claudecluster status --json')).includes('"service.errors"');
   };
-  await waitFor('service.errors', isReported, slowly);
+  const problem = await waitFor('service.errors', isReported, slowly).then(
+    () => '',
+    () => type('claudecluster logs shop --requests; claudecluster status --json'),
+  );
+  expect.soft(problem, problem).toBe('');
   await type(command);
   expect(await deployed).toContain('exit 0');
   await moreWrites();
