@@ -37,6 +37,13 @@ export const manualStopCause: ExternalCause = {
   next: 'deploy again',
 };
 
+/** Older leaders reject a report with a new code, so it has the one for an intervention on the host. */
+const replacedServerCause: ExternalCause = {
+  code: 'by-hand',
+  seen: 'a package has replaced the running PostgreSQL',
+  next: 'wait until the host has restarted the database, then deploy again',
+};
+
 type StartFacts = Pick<TrialFacts, 'modified' | 'facts' | 'port' | 'portWasTaken' | 'crashes' | 'note' | 'logTail'>;
 
 /** Returns what on the host keeps a process from running, or null. */
@@ -45,6 +52,7 @@ export function findStartCause(input: StartFacts): ExternalCause | null {
   const environment = environmentCause(input.facts);
   if (environment !== null) return environment;
   if (input.facts.diskFull) return diskFullCause;
+  if (input.facts.usesReplacedServer) return replacedServerCause;
   if (failedOnPort(input)) {
     const seen = `another process listens on ${input.port === null ? 'its port' : `port ${input.port}`}`;
     return {
@@ -56,9 +64,12 @@ export function findStartCause(input: StartFacts): ExternalCause | null {
   return null;
 }
 
-/** The process ran and answered, and the proxy counted without the daemon. Only a full disk can make it fail requests. */
-export const findErrorsCause = ({ facts, modified }: Pick<TrialFacts, 'facts' | 'modified'>): ExternalCause | null =>
-  facts.diskFull && !modified ? diskFullCause : null;
+/** The process ran and answered, and the proxy counted without the daemon. Only these causes can make it fail requests. */
+export function findErrorsCause({ facts, modified }: Pick<TrialFacts, 'facts' | 'modified'>): ExternalCause | null {
+  if (modified) return null;
+  if (facts.diskFull) return diskFullCause;
+  return facts.usesReplacedServer ? replacedServerCause : null;
+}
 
 /** Returns null if the failure counts against the release. */
 export function findExternalCause(input: TrialFacts): ExternalCause | null {

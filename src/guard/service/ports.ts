@@ -32,6 +32,8 @@ export interface UnitFacts extends Pick<HostFacts, 'missing' | 'envFile' | 'envP
   diskFull: boolean;
   /** Another program listens on the service's port. Default: as in the daemon's last check. */
   portTaken?: boolean;
+  /** From `ServiceUnit.usesReplacedServer`. */
+  usesReplacedServer?: true;
 }
 
 /** What a process has for itself alone: its ports, and the inodes of the files that it has locked exclusively. */

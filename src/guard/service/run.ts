@@ -344,7 +344,8 @@ export function maskedTail(deps: ServiceGuardDeps, lines: string[], count: numbe
 /** The secrets of `revision`, by default the committed one, satisfy `requires`. Never throws. */
 export function factsOf(deps: ServiceGuardDeps, release: string, revision?: string, slot?: Slot): UnitFacts {
   const spec = specOf(deps.base, release);
-  const facts = spec === null ? noFacts : orElse(() => deps.unit.facts(spec, slot), noFacts);
+  const ofUnit = spec === null ? noFacts : orElse(() => deps.unit.facts(spec, slot), noFacts);
+  const facts: UnitFacts = deps.unit.usesReplacedServer?.() ? { ...ofUnit, usesReplacedServer: true } : ofUnit;
   if (facts.missing.length === 0) return facts;
   const secrets = readRevision(deps.base, revision ?? readRevisions(deps.base).committed) ?? [];
   return { ...facts, missing: facts.missing.filter((name) => !secrets.some((secret) => secret.name === name)) };

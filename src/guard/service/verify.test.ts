@@ -143,6 +143,14 @@ it('crashes do not count from the update of a database until 30 s after its rest
   expect(readProcess(host.deps)?.recentCrashes?.atMs).toHaveLength(1);
 });
 
+it('a trial that fails beside a replaced database is excused', async () => {
+  const host = await installedHost();
+  await host.activate(host.v2);
+  host.deps.unit.usesReplacedServer = () => true;
+  crashThreeTimes(host);
+  expect(host.view().lastRollback?.excuse?.seen).toBe('a package has replaced the running PostgreSQL');
+});
+
 it('a taken port explains no crash of a process without a port', async () => {
   const host = await installedHost();
   await commitWatched(host, null);
