@@ -8,7 +8,7 @@ import { type BuildReport, deployReportOf } from '../client/services/result.ts';
 import type { Session } from '../client/session.ts';
 import { showProgress, watchCommand } from '../client/show-progress.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
-import { asClusterError, type ClusterError } from '../errors.ts';
+import { asClusterError, ClusterError } from '../errors.ts';
 import { type ConsentOptions, isConfirmed } from './consent.ts';
 
 export interface RolloutOptions extends ConsentOptions, Record<string, unknown> {
@@ -95,6 +95,10 @@ export async function runRolloutCommand<Plan extends RolloutPlan, Flags>(
     const error = asClusterError(thrown);
     attempt.error = error;
     const outcome = json && attempt.record === null ? command.outcomeOf(error) : null;
+    if (!json && attempt.build?.state === 'failed') {
+      // The build's output stands right above the error.
+      throw new ClusterError(error.code, error.message, { ...error.detail, evidence: [] }, error);
+    }
     if (outcome === null) throw thrown;
     // The last JSON line has an outcome even if the release is invalid, or the push or the start failed.
     await jsonLine(ctx, { ...unstartedReport(), outcome, error });

@@ -84,12 +84,12 @@ export async function planDeployment(
       services.plan(request).catch((thrown) => explainOlderLeader(request, thrown)),
     );
   const first = await ask(given);
-  const request =
+  const { request, notes: advice } =
     first.rehearsal?.state === 'due'
       ? await rehearse(session, given, first.rehearsal.nodeId, { ...view, meter })
-      : given;
+      : { request: given, notes: [] };
   const fromLeader = markUnchanged(request === given ? first : await ask(request));
-  const plan = { ...fromLeader, notes: [...notes, ...fromLeader.notes] };
+  const plan = { ...fromLeader, notes: [...notes, ...fromLeader.notes, ...advice] };
   return {
     plan,
     lines: (detailed) => deployPlanLines(areNotesShown ? fromLeader : plan, { detailed, options: request.options }),

@@ -173,6 +173,8 @@ export interface JobRecord extends JobState {
   nodeId: string;
   /** The size of the output in the deployment's events, in characters. */
   shown?: number;
+  /** After a failure: the last lines that read like errors. Under this name, every leader hides them from viewers. */
+  evidence?: string[];
 }
 
 export type RecordedJob = JobRecord & { kind: JobKind };

@@ -12,6 +12,7 @@ import { visible } from './field-types.ts';
 import { type IsIgnored, ignoreFile } from './ignore-rules.ts';
 import { dataPathsOf, watchAccessRules } from './initial-data.ts';
 import { type Manifest, manifestNames } from './manifest.ts';
+import type { LeftOut } from './missed-files.ts';
 import { packageManagers } from './package-managers.ts';
 import { isNamed, readProjectFile } from './project.ts';
 import { listTree, readTree, type Tree } from './read-tree.ts';
@@ -25,7 +26,7 @@ export async function draftSource(
   manifest: Manifest,
   { output = '', install }: BuildSettings,
   isGitIgnored: IsIgnored,
-): Promise<{ draft: Draft; notes: string[]; secretNotes: string[] }> {
+): Promise<{ draft: Draft; notes: string[]; secretNotes: string[]; leftOut: LeftOut }> {
   const { project, root, home, archive } = tree;
   const isListed = readWorkspaceRules(project, home, ['.npmrc']);
   const needed = [ignoreFile, ...[ignoreFile, ...manifestNames].map((name) => posix.join(home, name))];
@@ -33,11 +34,20 @@ export async function draftSource(
   const isInstalled = (path: string): boolean =>
     ['node_modules', nodeDirectory].includes(posix.basename(path)) ||
     (path.endsWith('/') && ['pyvenv.cfg', 'conda-meta'].some((mark) => existsSync(join(root, path, mark))));
+  const leftOut: LeftOut = { root, paths: new Map() };
   const isIgnored = (path: string): boolean => {
     // The build host needs these to pack the release.
     if (needed.includes(path)) return false;
-    // .env never travels, and its note is due although git ignores it.
-    return isListed(path) || (path !== envFile && isGitIgnored(path)) || isInstalled(path);
+    if (isInstalled(path)) return true;
+    if (posix.basename(path) === '.env' && !path.endsWith('/')) {
+      leftOut.paths.set(path, 'env');
+      // It never travels, and its note is due although git ignores it.
+      return isListed(path) || (path !== envFile && isGitIgnored(path));
+    }
+    if (isListed(path)) leftOut.paths.set(path, 'listed');
+    else if (isGitIgnored(path)) leftOut.paths.set(path, 'git');
+    else return false;
+    return true;
   };
   const paths = dataPathsOf(manifest, posix.join(home, output));
   const { data } = paths;
@@ -63,7 +73,8 @@ export async function draftSource(
   // By these placeholders, packing finds the directories again, even if the build writes into them.
   for (const path of [...checkedOut.filter((dir) => existsSync(join(root, dir))), ...subdirectories.paths])
     if (!draft.entries.has(`${path}/.gitkeep`)) addEntry(draft, fileInMemory(`${path}/.gitkeep`, Buffer.alloc(0)));
-  return { draft, notes: [...notes, ...secretNotes], secretNotes };
+  for (const path of checkedOut) leftOut.paths.set(`${path}/`, 'data');
+  return { draft, notes: [...notes, ...secretNotes], secretNotes, leftOut };
 }
 
 function refuseMissingInputs({ entries }: Draft, home: string, inputs: string[]): void {

@@ -241,7 +241,7 @@ it.each([
   ['domain: a%2eb.test', 'a name such as shop.example.com'],
   ['domain: a_b.test', 'a name such as shop.example.com'],
   [`domain: [${Array.from({ length: 21 }, (_, at) => `n${at}.test`)}]`, 'at most 20 names'],
-  ['domain: a.test\nenv: {PORT: 80}', 'the host chooses it'],
+  ['domain: a.test\nprocesses: {web: {env: {PORT: 80}}}', 'the host chooses it'],
   ['domain: a.test\nhealth: http://127.0.0.1:9000/up', 'two releases cannot share a port'],
   ['domain: a.test\nport: 80\noverlap: true', 'each release needs its own PORT'],
   ['domains: a.test', 'did you mean domain?'],

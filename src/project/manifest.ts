@@ -247,7 +247,8 @@ function toManifest(
 ): Manifest | null {
   const { name, port = null, env: { env = {}, expand = {} } = {} } = fields;
   const processes = resolveProcesses(fields, value, at);
-  refuseOwnPort(env.PORT ?? expand.PORT, fields, at);
+  // The port that a host chooses is only for `web`, so `env` may have one for jobs, runs and workers.
+  if (fields.port !== undefined) refuseOwnPort(env.PORT ?? expand.PORT, fields, at);
   if ('unit' in value) checkUnit(value, processes.health, at);
   const { drain, settle, socket, data = [], writable = [], releaseCommand, afterCommand, unit } = fields;
   const nested = findNestedPath([...data, ...writable]);

@@ -37,6 +37,7 @@ import {
   type Variant,
 } from './manifest.ts';
 import { notesOnManifest, notesOnScript } from './manifest-notes.ts';
+import { adviseOnMissedFile } from './missed-files.ts';
 import { chooseNode } from './node-version.ts';
 import { askGit, findRepository, type Git, pathBelow, readPackageJson } from './project.ts';
 import { notesOnAssets } from './propose-assets.ts';
@@ -87,6 +88,8 @@ export interface PackOptions {
 export interface PackedService extends Stamped {
   /** With it, these files are not the release, but the source that a host builds it from. */
   recipe?: BuildRecipe;
+  /** With `recipe`: says why the source lacks a file that these lines of a failed build name, or returns null. */
+  adviseOnMissed?: (complaints: string[]) => string | null;
   /** The names of all environments in the manifest. */
   environments: string[];
   /** Sentences for the user. */
@@ -269,6 +272,7 @@ async function packProject(project: string, options: FullOptions): Promise<Omit<
     return {
       ...stampDraft(draft, await specOf(draft), await commit),
       recipe: hasOlderVoter(nodes) ? withOneScript(recipe) : recipe,
+      adviseOnMissed: (complaints) => adviseOnMissedFile(found.leftOut, complaints),
       environments,
       notes: [...notes, ...nodeNotes, ...found.notes, ...notesOnOlderHosts(draft, manifest, nodes)],
       secretNotes: found.secretNotes,

@@ -110,4 +110,4 @@ export function isRunActive(paths: ServicePaths, id: string): boolean {
   return !existsSync(runEvent(paths, id, 'ended')) && orElse(() => lstatSync(link).isSymbolicLink(), false);
 }
 
-export type JobOutput = Pick<JobStatus, 'lines' | 'lineCount' | 'database'>;
+export type JobOutput = Pick<JobStatus, 'lines' | 'lineCount' | 'evidence' | 'database'>;

@@ -2,6 +2,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { documentFor } from '../../src/api/redact.ts';
 import { application, deployArgs, type Variant } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
 import { longer } from '../support/longer.ts';
@@ -84,3 +85,12 @@ for (const [name, shared, flags] of [
     const args = deploy('2.0.0', 'fulname', { releaseCommand: rename('fullname') });
     expect(await exits(0, [...args, ...flags])).not.toContain('failing');
   });
+
+it('a failed migration has the PORT of `env`, and its report has the exception from before a long trace', async () => {
+  const releaseCommand = ['sh', '-c', 'echo PG::UndefinedTable: users$PORT; seq 700; exit 1'];
+  const { deploy } = serviceOf('desk', { ...behindProxy('desk'), env: { PORT: '3333' }, releaseCommand });
+  expect(await exits(4, deploy('1.0.0', 'name'))).toContain('Its last error: PG::UndefinedTable: users3333');
+  const record = await exits(0, ['deployments', 'show', 'desk', '--json']);
+  expect(record).toContain('UndefinedTable');
+  expect(documentFor({ role: 'viewer' }, JSON.parse(record))).not.toContain('UndefinedTable');
+});

@@ -1,4 +1,4 @@
-import { existsSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { status } from '@grpc/grpc-js';
 import { afterAll, expect, it, vi } from 'vitest';
@@ -138,6 +138,33 @@ it('a failed build plans nothing, exits with 3, and has its last lines in the re
   expect(world.json()).toMatchObject([{ outcome: 'refused', error, build: { state: 'failed' } }]);
   expect(readFileSync(join(world.cwd, 'summary.md'), 'utf8')).toMatch(/^### ❌ Build failed: `shop`.*\| error TS2322/s);
   expect([world.finishBuild.mock.calls, world.plan.mock.calls]).toEqual([[], []]);
+});
+
+it.each([
+  ["Error: Cannot find module './conf.local'", 'src/conf.local.ts was not uploaded, because git ignores it'],
+  ["a.ts(1,8): error TS2307: Cannot find module '../gen/api.js' or its types.", 'src/gen/api.ts was not uploaded'],
+  ["Module not found: Can't resolve '@/gen/api'", 'src/gen/api.ts was not uploaded'],
+  ["ModuleNotFoundError: No module named 'src.local'", 'src/local.py was not uploaded'],
+  ['cat: NOTES: No such file or directory', 'NOTES was not uploaded, because .claudeclusterignore'],
+  ["ENOENT: no such file or directory, open '/var/lib/claudecluster/build/app/.env'", '.env was not uploaded'],
+  ["Cannot find module './gen/other'", 'fix it'],
+  ["Cannot find module 'lib/conf.local'", 'fix it'],
+  ["Cannot find package 'pg' imported from /app/src/gen/api.ts", 'fix it'],
+  ['wrote src/gen/api.ts', 'fix it'],
+])('a failed build prints its end once, and says if the upload ignored what it misses: %s', async (text, next) => {
+  const world = cluster();
+  mkdirSync(join(world.cwd, 'src/gen'), { recursive: true });
+  for (const path of ['src/conf.local.ts', 'src/gen/api.ts', 'src/local.py', 'NOTES', '.env'])
+    writeFileSync(join(world.cwd, path), '');
+  writeFileSync(join(world.cwd, '.gitignore'), '*local*\ngen\n.env\n');
+  writeFileSync(join(world.cwd, '.claudeclusterignore'), 'NOTES\n');
+  world.build.mockImplementation(async (_node, _ticket, _source, { log }) => {
+    await log(Buffer.from(`${text}\n${'  at a frame\n'.repeat(100)}its last line`));
+    throw new ClusterError('release-invalid', 'the build failed', { next: 'fix it' });
+  });
+  expect((await run(['deploy', '--yes'], world)).code).toBe(3);
+  expect(world.err()).toContain(`next:   ${next}`);
+  expect(world.err().match(/its last line/g)).toHaveLength(1);
 });
 
 it('a finished build waits for the next leader, but not for ever', async () => {

@@ -4,7 +4,11 @@ import { type Context, type GlobalOptions, printRemark, printResult, withSession
 import { parseCount } from '../../client/duration.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { line } from '../../client/render/text.ts';
+import { jobErrorLine } from '../../client/services/error-line.ts';
 import { jobsLines, nextText, runLine, type ServiceJobs } from '../../client/services/jobs-text.ts';
+import { collectLogs } from '../../client/services/logs.ts';
+import { adviseOnOutput } from '../../client/services/output-advice.ts';
+import type { Session } from '../../client/session.ts';
 import type { ScheduleRequest } from '../../deploy/schedules/api.ts';
 import type { RunView, ServiceControl } from '../../deploy/service-api.ts';
 import { asClusterError, ClusterError, isTransient } from '../../errors.ts';
@@ -14,6 +18,7 @@ import { type EnvOption, envOption, onService, serviceOf, withNamedService } fro
 const runExitCodes = `
 Exit codes: 0 succeeded, or started with --detach · 1 unexpected error · 2 usage · 3 refused · 4 failed
             5 the result is unknown · 6 interrupted or connection lost (the run continues)`;
+const searchedLines = 2_000;
 const pollMs = 500;
 /** A change of the leader takes less, ms. */
 const outageMs = 60_000;
@@ -91,7 +96,9 @@ async function change(ctx: Context, wanted: Omit<ScheduleRequest, 'by'>, options
 async function run(ctx: Context, service: string, schedule: string, options: GlobalOptions & { detach?: boolean }) {
   const id = ctx.clock.randomId(8);
   const request = requestOf(ctx, { service, schedule, action: 'run', id });
-  const result = await withSession(ctx, options, async ({ services }) => {
+  const result = await withSession(ctx, options, async (session) => {
+    const { services } = session;
+    const askedMs = ctx.clock.nowMs();
     const { runs } = await services.changeSchedule(request).catch((thrown: unknown) => {
       const error = asClusterError(thrown);
       if (error.code !== 'unavailable') throw error;
@@ -104,11 +111,32 @@ async function run(ctx: Context, service: string, schedule: string, options: Glo
       ctx,
       `${schedule} runs on ${started.nodeId}. Log: claudecluster logs ${service} --job ${schedule}`,
     );
-    return waitForResult(ctx, services, service, started);
+    const ended = await waitForResult(ctx, services, service, started);
+    if (ended.state === 'failed') await explainFailure(ctx, session, { service, ...ended }, askedMs);
+    return ended;
   });
   await printResult(ctx, options, { service, ...result }, [runLine(service, result)]);
   if (options.detach || result.state === 'succeeded') return exit.done;
   return result.state === 'running' ? exit.detached : result.state === 'lost' ? exit.operator : exit.failed;
+}
+
+/** A run's record has no output, because viewers and notifications get it. So this reads the log, with the user's rights. */
+async function explainFailure(
+  ctx: Context,
+  session: Session,
+  run: RunView & { service: string },
+  askedMs: number,
+): Promise<void> {
+  const { service, schedule: job, nodeId } = run;
+  if (!nodeId) return;
+  const sinceMs = Math.ceil(ctx.clock.nowMs() - askedMs) + pollMs;
+  const logs = await collectLogs(session, { service, job, nodes: [nodeId], sinceMs, limit: searchedLines }).catch(
+    () => null,
+  );
+  const output = logs?.lines.map(({ text }) => text) ?? [];
+  const cause = jobErrorLine(output);
+  if (cause !== '') await printRemark(ctx, `Its last error: ${cause}`);
+  for (const advice of adviseOnOutput(output)) await printRemark(ctx, `Note: ${advice}`);
 }
 
 /** Returns the run as it was last seen if the user interrupts, or if the cluster no longer shows it. */

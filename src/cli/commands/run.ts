@@ -1,10 +1,12 @@
 /** `claudecluster run [NAME] -- CMD…` */
 import { constants } from 'node:os';
 import { PassThrough } from 'node:stream';
+import { createTail } from '../../base/process-output.ts';
 import { checkServiceName } from '../../base/service-names.ts';
 import { type Context, type GlobalOptions, printRemark, printResult, withSession } from '../../client/context.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { line } from '../../client/render/text.ts';
+import { adviseOnOutput } from '../../client/services/output-advice.ts';
 import { locateService } from '../../client/services/partial.ts';
 import { listText } from '../../client/services/words.ts';
 import type { NodeEndpoint, Session } from '../../client/session.ts';
@@ -14,6 +16,9 @@ import { isRunId } from '../../services/job.ts';
 import type { OneOffInput, OneOffIo, OneOffRequest, WindowSize } from '../../services/one-off-protocol.ts';
 import { type Register, withGlobals, withVia } from '../register.ts';
 import { type EnvOption, serviceOf, withService } from '../services/service-argument.ts';
+
+/** The end of a failed command's output that is searched for a known error. */
+const adviceBytes = 256 * 1024;
 
 interface RunOptions extends GlobalOptions, EnvOption {
   node?: string;
@@ -164,9 +169,19 @@ async function attach(
     );
   };
   const stdout = terminal ? keepingColumns(outputs.stdout) : outputs.stdout;
+  const tail = createTail(adviceBytes);
+  const keeping =
+    (write: OneOffIo['stdout']): OneOffIo['stdout'] =>
+    (chunk) => {
+      tail.add(chunk);
+      return write(chunk);
+    };
   try {
-    const io = { ...outputs, stdout, input, started };
-    return await session.run(node, { ...command, ...(terminal && { terminal }) }, io);
+    const io = { ...outputs, stdout: keeping(stdout), stderr: keeping(outputs.stderr), input, started };
+    const exitCode = await session.run(node, { ...command, ...(terminal && { terminal }) }, io);
+    if (exitCode !== exit.done)
+      for (const advice of adviseOnOutput(tail.text().split('\n'))) await printRemark(ctx, `Note: ${advice}`);
+    return exitCode;
   } catch (thrown) {
     // The reason is the name of a signal, unless standard output has failed.
     const signals: Record<string, number | undefined> = constants.signals;

@@ -83,16 +83,15 @@ export async function changeService(ctx: Context, change: ServiceChange, options
       },
       async plan(session, flags) {
         const target = await change.prepare(session, attempt);
-        // A program that reads JSON may publish all that it gets.
-        const output = (lines: string[]) =>
+        const print = (lines: string[]) =>
           ctx.stderr.write(
-            options.json
-              ? ''
-              : paintAll(
-                  lines.map((text) => line(`  ${text}`)),
-                  false,
-                ),
+            paintAll(
+              lines.map((text) => line(`  ${text}`)),
+              false,
+            ),
           );
+        // A program that reads JSON may publish all that it gets.
+        const output = options.json ? undefined : print;
         const extras = { notes: attempt.notes, areNotesShown: true, meter, clock: ctx.clock, output };
         return target && planDeployment(session, { ...target, action, by: ctx.user, ...flags }, extras);
       },

@@ -5,6 +5,9 @@ import { clean } from '../render/text.ts';
 const lineLengthMax = 2_000;
 const lastLinesMax = 20;
 const lastLineLengthMax = 400;
+const complaintsMax = 50;
+const complaint =
+  /no such file|not found|(not|n't) exist|no module named|no matching files|no required module|is not in (std|GOROOT)|no rule to make|missing|(cannot|can't|could not|couldn't|failed to|unable to) (find|resolve|open|read|load|cd)/i;
 
 export interface BuildLog {
   /** Returns the lines that the chunk completes. It may end inside a line or a character. */
@@ -13,6 +16,8 @@ export interface BuildLog {
   end(): string[];
   /** The last lines that are not empty, for an error. */
   last(): string[];
+  /** The last lines that report something as missing, however much has followed them. */
+  complaints(): string[];
 }
 
 /** A progress bar redraws its line after a carriage return, so only its last state counts. */
@@ -24,11 +29,13 @@ export function createBuildLog(): BuildLog {
   const decoder = new TextDecoder();
   let pending = '';
   let last: string[] = [];
+  let complaints: string[] = [];
   const finish = (raw: string[]): string[] => {
     const lines = raw.map((one) =>
       clean(stripVTControlCharacters(shorten(lastState(one), lineLengthMax)).replaceAll('\t', '    ')).trimEnd(),
     );
     last = [...last, ...lines.filter(Boolean)].slice(-lastLinesMax);
+    complaints = [...complaints, ...lines.filter((text) => complaint.test(text))].slice(-complaintsMax);
     return lines;
   };
   return {
@@ -38,6 +45,7 @@ export function createBuildLog(): BuildLog {
       return finish(raw);
     },
     end: () => finish([pending + decoder.decode()].filter(Boolean)),
+    complaints: () => complaints,
     last: () => last.map((text) => shorten(text, lastLineLengthMax)),
   };
 }

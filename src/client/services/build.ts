@@ -81,7 +81,7 @@ export async function buildApplication(
 async function runBuild(
   { clock }: Pick<Context, 'clock'>,
   session: Session,
-  { spec, source }: PackedService,
+  { spec, source, adviseOnMissed }: PackedService,
   { id, node }: BuildTicket,
   { meter, output, record, signal }: BuildView,
 ): Promise<Built & { durationMs: number }> {
@@ -130,7 +130,10 @@ async function runBuild(
     await end('failed');
     const { code, message, detail } = asClusterError(thrown);
     const evidence = log.last();
-    throw new ClusterError(code, message, { nodeId, ...detail, ...(evidence.length > 0 && { evidence }) }, thrown);
+    const missed = code === 'release-invalid' ? adviseOnMissed?.(log.complaints()) : null;
+    const next = [missed, detail.next].filter(Boolean).join('.\nOtherwise: ');
+    const found = { ...(evidence.length > 0 && { evidence }), ...(next && { next }) };
+    throw new ClusterError(code, message, { nodeId, ...detail, ...found }, thrown);
   }
 }
 

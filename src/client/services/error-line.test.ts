@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { errorLine, withoutRepeats } from './error-line.ts';
+import { errorLine, jobErrorLine, withoutRepeats } from './error-line.ts';
 
 it.each([
   [
@@ -44,4 +44,13 @@ it.each([
   ['cause a b a b', 'cause a b a b'],
 ])('the last lines "%s" are shown as "%s"', (output, wanted) => {
   expect(withoutRepeats(output.split(' ')).join(' ')).toBe(wanted);
+});
+
+it("a job's error is Rake's exception, not a frame or an exception that it has rescued", () => {
+  const trace = Array<string>(300).fill("/gems/active_support/error.rb:147:in `initialize'");
+  const exception = 'PG::UndefinedTable: relation "users" does not exist';
+  const output = ['rails aborted!', 'StandardError: An error has occurred:', exception, ...trace];
+  output.push('Caused by:', 'LoadError: cannot load such file', ...trace, 'Tasks: TOP => db:migrate');
+  expect([jobErrorLine(output), errorLine(output)]).toEqual([exception, exception]);
+  expect(jobErrorLine(['step 1', 'step 2'])).toBe('');
 });

@@ -1,28 +1,9 @@
 /** Finds the line of an application's last output that says why it failed. */
 import { stripVTControlCharacters } from 'node:util';
+import { createErrorCollector, errorSigns, isNoise } from '../../services/error-signs.ts';
 import { clean, fit, line, paint } from '../render/text.ts';
 
 const maxLength = 200;
-
-/** Lines that runtimes and wrappers print around an error. */
-const noise = [
-  /^at .*[:(]/,
-  /^File ".*", line \d/,
-  /^from .*:\d+:in /,
-  /^(Node\.js v\d|Traceback \(|Require stack:|goroutine \d|exit status \d|npm (ERR!|error) |note: run with )/,
-  /^(throw|raise) /,
-  /^\(Use `node --trace-/,
-  /^(- \/|\.\.\. \d+ )/,
-  /^(code|errno|syscall|requireStack): /,
-  /^\S+:\d+( \+0x[0-9a-f]+)?$/,
-  /^[^\p{L}\p{N}]*$/u,
-];
-
-/** The most reliable sign comes first. */
-const signs = [
-  /^(Caused by: |Exception in thread ".*" )?[\w.$]*(Error|Exception)( \[\w+\])?:|^(panic|fatal error):|\([\w:]*Error\)$/i,
-  /\b(error|fatal|panic|exception|failed|cannot|unable|denied|refused|not found|no such|missing|not set)\b/i,
-];
 
 /** It would take half of the line, and the report names the release already. */
 const releaseDirectory = /(file:\/\/)?\/[^\s'"]*\/releases\/[0-9a-f]{64}\//g;
@@ -43,14 +24,19 @@ export function errorLine(output: readonly string[], seen = ''): string {
 }
 
 /** Whether a line reads like an error. The last line of a process that still runs usually does not. */
-export const isErrorLine = (text: string): boolean => signs.some((sign) => sign.test(plainOutput(text).trim()));
+export const isErrorLine = (text: string): boolean => errorSigns.some((sign) => sign(plainOutput(text).trim()));
+
+/** Like `errorLine`, but '' unless a line reads like an error. The last line of a job may only be its progress. */
+export const jobErrorLine = (output: readonly string[]): string => errorLine(createErrorCollector()(output));
 
 function findError(output: readonly string[]): string {
   const lines = output
     .flatMap((text) => text.split('\n'))
     .map((text) => plainOutput(text.slice(0, 5 * maxLength)).trim())
-    .filter((text) => !noise.some((pattern) => pattern.test(text)));
-  const [found = lines.at(-1) ?? ''] = signs.flatMap((sign) => lines.findLast((text) => sign.test(text)) ?? []);
+    .filter((text) => !isNoise(text));
+  const [found = lines.at(-1) ?? ''] = errorSigns.flatMap(
+    (sign) => lines.findLast((text, at) => sign(text, lines[at - 1])) ?? [],
+  );
   return paint(fit(line(found.replace(/^Error: /, '').replace(releaseDirectory, '')), maxLength), false);
 }
 

@@ -4,6 +4,7 @@ import type { Clock } from '../../ports/clock.ts';
 import type { Meter } from '../meter.ts';
 import type { Session } from '../session.ts';
 import { despiteElection } from './build.ts';
+import { adviseOnOutput } from './output-advice.ts';
 
 export interface RehearsalView {
   clock: Clock;
@@ -13,13 +14,13 @@ export interface RehearsalView {
   signal?: AbortSignal;
 }
 
-/** Returns the request with the ticket of a rehearsal that has ended. Throws ClusterError. */
+/** Returns the request with the ticket of a rehearsal that has ended, and notes for the plan. Throws ClusterError. */
 export async function rehearse(
   { services }: Session,
   request: DeployRequest,
   nodeId: string,
   view: RehearsalView & { meter: Meter },
-): Promise<DeployRequest> {
+): Promise<{ request: DeployRequest; notes: string[] }> {
   const rehearsal = { id: view.clock.randomId(8), nodeId };
   const ask = () => services.followRehearsal({ ...rehearsal, service: request.service });
   let subject = `on ${nodeId}`;
@@ -32,6 +33,8 @@ export async function rehearse(
       subject = `on ${nodeId}: ${step}`;
     }
   });
-  if (output.length > 0) await view.output?.(output);
-  return { ...request, rehearsal };
+  if (output.length > 0) await view.output?.([...output, ...adviseOnOutput(output).map((text) => `Note: ${text}`)]);
+  // A plan may be published, and a path may come from a customer's row.
+  const notes = view.output ? [] : adviseOnOutput(output, { hidesPath: true });
+  return { request: { ...request, rehearsal }, notes };
 }

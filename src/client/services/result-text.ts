@@ -18,11 +18,11 @@ import { minuteOf } from '../render/report.ts';
 import { type Line, line, short, span } from '../render/text.ts';
 import { durationMs } from '../report.ts';
 import { databaseLines, lockWaitLines } from './database-text.ts';
-import { errorLine, isErrorLine, plainOutput } from './error-line.ts';
+import { errorLine, isErrorLine, jobErrorLine, plainOutput } from './error-line.ts';
 import { jobStateLine, outputLines, restoreLines, schemaNote, snapshotsBefore } from './job-text.ts';
 import { noteLine } from './plan-text.ts';
 import { shareLines, trialLines } from './requests-text.ts';
-import { deployReportOf, droppedHosts } from './result.ts';
+import { adviceOf, deployReportOf, droppedHosts } from './result.ts';
 import { actionText, hostsText, listText, realRelease, secondsText, versionText } from './words.ts';
 
 export interface ResultOptions {
@@ -268,7 +268,7 @@ function summaryLines(record: UpdateRecord, now: ServiceView | null, commandMs: 
   }
   if (record.failure?.kind === 'job') rows.push(...jobFailureLines(record, record.failure));
   else if (outcome !== 'committed') rows.push(...setbackLines(record));
-  rows.push(...missingProgramLines(record), ...databaseLines(record));
+  rows.push(...missingProgramLines(record), ...adviceOf(record).map(noteLine), ...databaseLines(record));
   const cutOff = listText(record.tasks.filter((task) => task.loopbackOnly).map(({ nodeId }) => nodeId));
   if (cutOff && outcome === 'committed')
     rows.push(
@@ -320,7 +320,8 @@ function removalLines({ service, deployment }: UpdateRecord): Line[] {
   ];
 }
 
-function jobFailureLines(record: UpdateRecord, { seen, next }: HostFailure): Line[] {
+function jobFailureLines(record: UpdateRecord, { seen, next, evidence }: HostFailure): Line[] {
+  const cause = jobErrorLine(evidence);
   const version = targetText(record);
   // A job that has ended has a line of its own.
   const isShown = recordedJobs(record).some((job) => !isUnfinished(job) && job.state !== 'succeeded');
@@ -330,6 +331,7 @@ function jobFailureLines(record: UpdateRecord, { seen, next }: HostFailure): Lin
       : `No host was changed, and ${version} is not blocked.`;
   return [
     ...(isShown ? [] : [line(seen)]),
+    ...(cause === '' ? [] : [[span('Its last error: ', 'bad'), span(cause)]]),
     line(verdict, 'bad'),
     ...(next && record.operatorMust === null ? [[span('Next: ', 'dim'), span(next)]] : []),
   ];

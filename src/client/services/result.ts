@@ -6,6 +6,7 @@ import type { Deployment } from '../../ports/deployment.ts';
 import type { FailingPage } from '../../ports/smoke.ts';
 import type { Comparison } from '../../ports/traffic.ts';
 import { refusedReport, reportOf, type UpdateReport } from '../report.ts';
+import { adviseOnOutput } from './output-advice.ts';
 import type { ShownPlan } from './plan-text.ts';
 import { findLostPages, hadTooFew, judgedRequests, lackedPrevious } from './requests-text.ts';
 import { realRelease } from './words.ts';
@@ -29,6 +30,8 @@ export interface DeployReport
   action: Deployment['action'];
   /** This deployment blocked its target. */
   blocked: boolean;
+  /** Remedies for errors in the failure's evidence. */
+  advice?: string[];
   /** After a migration or a first deployment: the pages that failed at the end. */
   failingPages?: FailingPage[];
   /** A page worked before the migration, and fails with both releases. */
@@ -52,6 +55,7 @@ export function deployReportOf(record: UpdateRecord, pushedBytes: number, elapse
   for (const nodeId of droppedHosts(record)) {
     report.nodes.push({ nodeId, before: null, after: null, phase: 'pending', durationsMs: {}, bytesTransferred: 0 });
   }
+  const advice = adviceOf(record);
   const requests = judgedRequests(record);
   const { ignoreErrors, canaryShare, canaryRequests } = deployment ?? {};
   return {
@@ -59,6 +63,7 @@ export function deployReportOf(record: UpdateRecord, pushedBytes: number, elapse
     action: deployment?.action ?? 'deploy',
     ...report,
     blocked: deployment?.blocked === true,
+    ...(advice.length > 0 && { advice }),
     ...pagesReportOf(record),
     ...(deployment?.jobs ? { jobs: deployment.jobs } : {}),
     ...(deployment?.urls ? { urls: deployment.urls } : {}),
@@ -76,6 +81,12 @@ export function deployReportOf(record: UpdateRecord, pushedBytes: number, elapse
     ...(canaryShare && { canaryShare }),
     ...(canaryRequests && { canaryRequests }),
   };
+}
+
+export function adviceOf({ failure, deployment }: UpdateRecord): string[] {
+  // The evidence of other failures is our own, as when a host's disk has become read-only.
+  if (failure === null || ['internal', 'operator'].includes(failure.kind) || failure.phase === 'pending') return [];
+  return adviseOnOutput(failure.evidence, { isAdopted: deployment?.settings?.unit !== undefined });
 }
 
 export function pagesReportOf(record: UpdateRecord): Pick<DeployReport, 'failingPages' | 'brokenByMigration'> {

@@ -8,6 +8,7 @@ import { findNode, noAnswer, waited } from '../../rollout/observation.ts';
 import { failureOf } from '../../rollout/plan.ts';
 import { currentTask } from '../../rollout/record.ts';
 import { waitFor } from '../../rollout/waits.ts';
+import { tailWithErrors } from '../../services/error-signs.ts';
 import type { JobStatus } from '../../services/messages.ts';
 import { hasProgress, notStarted } from '../5-record/change-job.ts';
 import { isUnfinished, type JobMoment, jobAt, jobRules, recordedJobs, runsAt } from '../model/jobs.ts';
@@ -98,9 +99,11 @@ function planUnfinished(observation: ServiceObservation, record: DeploymentRecor
   return wait(`job-${kind}`, stops ? 'stopping it' : 'starting it', 0);
 }
 
-function finishAfter(record: DeploymentRecord, { kind, nodeId, state, why, lines }: RecordedJob): DeploymentStep {
+function finishAfter(record: DeploymentRecord, job: RecordedJob): DeploymentStep {
+  const { kind, nodeId, state, why } = job;
   if (state === 'succeeded') return { kind: 'finish', outcome: 'committed', operatorMust: null };
   const { outcomeOnFailure: outcome, adviceOnFailure, adviceOnUnknownResult } = jobRules[kind];
+  const lines = tailWithErrors(job.lines, job.evidence ?? []);
   const finish = (cause: 'operator' | 'job', seen: string, next: string): DeploymentStep => {
     const failure = failureOf(currentTask(record, nodeId), cause, seen, `${kind} to succeed`, next, lines);
     return { kind: 'finish', outcome, operatorMust: state === 'unknown' ? next : null, failure };

@@ -3,6 +3,7 @@
 import type { JobProgress, JobRecord, JobStep } from '../../ports/deployment.ts';
 import type { LockWait } from '../../ports/job-database.ts';
 import type { Change } from '../../rollout/strategy.ts';
+import { collectedErrorsMax } from '../../services/error-signs.ts';
 import type { JobStatus } from '../../services/messages.ts';
 import { describeLockWait } from '../model/database-trouble.ts';
 import { isUnfinished, migration } from '../model/jobs.ts';
@@ -77,6 +78,8 @@ export function recordJob(
     shown: shown + eventSize + lines.join('').length,
     ...(database && { database: { ...database, lockWait } }),
   };
+  if (state === 'failed' && status.evidence !== undefined)
+    job.evidence = status.evidence.slice(-collectedErrorsMax).map((line) => line.slice(0, limits.lineLength));
   const migrated = kind === migration && state === 'succeeded' ? { migratedBy: record.target.version } : {};
   let text = `${kind} ${stateTexts[state]} on ${nodeId}${why === '' ? '' : `: ${why}`}`;
   const progress: JobProgress = { kind, state, why, lines, omitted: added - lines.length };

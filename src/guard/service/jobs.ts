@@ -9,6 +9,7 @@ import { orElse } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { isCount, isRevision, isText, readFields } from '../../base/strict-fields.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
+import { collectedErrorsMax } from '../../services/error-signs.ts';
 import type { Job } from '../../services/job.ts';
 import { parseJobDatabase } from '../../services/job-database.ts';
 import type { JobStatus } from '../../services/messages.ts';
@@ -113,18 +114,22 @@ export function neverRan(thrown: unknown): ServiceExit {
   return { how: 'never-ran', exitCode: null, signal: null, why: `not started: ${asClusterError(thrown).message}` };
 }
 
-function outputOf(deps: ServiceGuardDeps, id: string): Pick<JobStatus, 'lines' | 'lineCount' | 'database'> {
-  const { lines, ...others } = orElse(() => runnerOf(deps).output(id), noOutput);
-  return { lines: maskedTail(deps, lines, keptLines), ...others };
+function outputOf(
+  deps: ServiceGuardDeps,
+  id: string,
+): Pick<JobStatus, 'lines' | 'lineCount' | 'evidence' | 'database'> {
+  const { lines, evidence = [], ...others } = orElse(() => runnerOf(deps).output(id), noOutput);
+  const errors = maskedTail(deps, evidence, collectedErrorsMax);
+  return { lines: maskedTail(deps, lines, keptLines), ...(errors.length > 0 && { evidence: errors }), ...others };
 }
 
 function resultOf(files: InstanceFiles, { id, fields }: NumberedFile): JobStatus | null {
   const copy = readFields(runFile(files, 'last-job.json'));
-  const { state, why, lines, lineCount, database: stored } = copy.id === id ? copy : fields;
+  const { state, why, lines, lineCount, evidence, database: stored } = copy.id === id ? copy : fields;
   if (state !== 'succeeded' && state !== 'failed' && state !== 'unknown') return null;
   if (!isText(why, 500) || !Array.isArray(lines) || !isCount(lineCount)) return null;
   const database = parseJobDatabase(stored);
-  return { state, why, lines, lineCount, ...(database && { database }) };
+  return { state, why, lines, lineCount, ...(Array.isArray(evidence) && { evidence }), ...(database && { database }) };
 }
 
 /** Runs in the service's request queue, so it never sees a job between its mark and its start. Throws ClusterError. */

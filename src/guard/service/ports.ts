@@ -62,7 +62,7 @@ export interface JobRunner {
   /** True from `start` until `afterJob`, unless the job is lost. */
   isRunning(id: string): Promise<boolean>;
   /** At least its last 50 lines. The guard masks and shortens them. */
-  output(id: string): Pick<JobStatus, 'lines' | 'lineCount' | 'database'>;
+  output(id: string): Pick<JobStatus, 'lines' | 'lineCount' | 'evidence' | 'database'>;
 }
 
 export interface RunPlan extends Omit<JobPlan, 'argv'> {

@@ -1,10 +1,15 @@
 /** Shortens stack traces, so that the last lines of a failed release still contain the error before them. Pure. */
+import { parseDeniedWrite } from '../../services/denied-write.ts';
+import { tailWithErrors } from '../../services/error-signs.ts';
 
 /** How many lines the guard reads for its evidence. A trace of Rails or Java has 50 to 200. */
 export const logTailLines = 300;
 
 /** Most runtimes print the innermost frame first, and Python prints it last. */
 const keptAtEachEnd = 3;
+
+/** The evidence has 30 lines, and ends with the response to the health check. */
+const linesWithWrite = 24;
 
 const pythonFrame = /^\s+File ".*", line \d/;
 /** JavaScript and Java; Ruby, whose error line begins like a frame. */
@@ -29,5 +34,7 @@ export function shortenStackTraces(lines: readonly string[]): string[] {
     }
   }
   endTrace();
-  return kept;
+  // A server may report the death of its workers at length, after the write that caused it.
+  const write = kept.findLast((line) => parseDeniedWrite(line) !== null);
+  return write === undefined ? kept : tailWithErrors(kept, [write], linesWithWrite);
 }

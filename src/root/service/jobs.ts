@@ -94,14 +94,21 @@ export function exitOfCode(exitCode: number): ServiceExit {
   return signal === undefined ? { how: 'itself', exitCode, signal: null } : { how: 'itself', exitCode: null, signal };
 }
 
+const textsIn = (values: unknown[]): string[] => values.filter((value) => typeof value === 'string');
+
 /** The service can replace the file, so it is untrusted. Never throws. */
 export function readJobOutput({ jobOutput }: ServicePaths, id: string): JobOutput {
   try {
     const text = readSmall(jobOutput, { uid: 0, gid: 0 }, outputBytesMax, statSync(dirname(jobOutput)).uid);
-    const { id: written, lines, lineCount, database: claimed } = fieldsOf(text) ?? {};
+    const { id: written, lines, lineCount, evidence, database: claimed } = fieldsOf(text) ?? {};
     const database = parseJobDatabase(claimed);
     if (written === id && Array.isArray(lines) && isCount(lineCount))
-      return { lines: lines.filter((line) => typeof line === 'string'), lineCount, ...(database && { database }) };
+      return {
+        lines: textsIn(lines),
+        lineCount,
+        ...(Array.isArray(evidence) && { evidence: textsIn(evidence) }),
+        ...(database && { database }),
+      };
   } catch {
     // The result does not depend on the output.
   }

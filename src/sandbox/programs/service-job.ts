@@ -11,6 +11,7 @@ import { join } from 'node:path';
 import { quietly, writeJsonAtomic } from '../../base/files.ts';
 import { realTimers, within } from '../../base/within.ts';
 import { withPasswords } from '../../services/database-access.ts';
+import { createErrorCollector } from '../../services/error-signs.ts';
 import { createMask } from '../../services/secrets/mask.ts';
 import { readCredential, readDatabaseCredentials } from '../../systemd/credentials.ts';
 import type { JobOutput } from '../../systemd/events.ts';
@@ -32,12 +33,14 @@ const credentials = process.env.CREDENTIALS_DIRECTORY ?? '/nonexistent';
 const { job, secrets = {} } = readCredential(credentials);
 const mask = createMask(Object.values(withPasswords(secrets, readDatabaseCredentials(credentials))));
 const output: JobOutput = { lines: [], lineCount: 0 };
+const collectErrors = createErrorCollector();
 let isSaved = true;
 let interrupted = false;
 
 function print(raw: string[]): void {
   const lines = raw.map((line) => mask(line));
   output.lines = [...output.lines, ...lines].slice(-linesKept).map((line) => line.slice(0, lineLengthKept));
+  if (mode !== 'run') output.evidence = collectErrors(lines).map((line) => line.slice(0, lineLengthKept));
   output.lineCount += lines.length;
   isSaved = false;
   process.stdout.write(lines.map((line) => `${line}\n`).join(''));

@@ -334,6 +334,8 @@ export const jobStatus = z.object({
   /** The last lines of its output, with secrets masked, and the number of all lines so far. */
   lines: tail,
   lineCount: count,
+  /** The last lines that read like errors, however much has followed them. From 0.8.0 on. */
+  evidence: tail.exactOptional(),
   /** Only with the service's own PostgreSQL, and from 0.8.0 on. */
   database: z.unknown().transform(parseJobDatabase).optional(),
 });

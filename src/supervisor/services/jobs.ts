@@ -4,6 +4,7 @@ import { neverRan } from '../../guard/service/jobs.ts';
 import type { JobPlan, JobRunner } from '../../guard/service/ports.ts';
 import type { ServiceExit } from '../../guard/service/start.ts';
 import { type JobMonitor, monitorJob } from '../../sandbox/postgres/job-monitor.ts';
+import { createErrorCollector } from '../../services/error-signs.ts';
 import { type Launched, type LaunchOptions, launch } from './launch.ts';
 import { leftoverGraceMs, shutdownGraceMs } from './runner.ts';
 
@@ -54,8 +55,10 @@ export function createJobs({ prepare, ended }: JobDeps): JobRunner & { close(): 
         return ended(plan.id, neverRan(thrown));
       }
       const output: Job['output'] = { lines: [], lineCount: 0 };
+      const collectErrors = createErrorCollector();
       const onLines = (lines: string[]): void => {
         output.lines = [...output.lines, ...lines].slice(-keptLines);
+        output.evidence = collectErrors(lines);
         output.lineCount += lines.length;
         options.onLines(lines.map((line) => `${plan.name}: ${line}`));
       };

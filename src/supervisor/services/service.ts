@@ -98,8 +98,10 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
       throw asClusterError(thrown, 'disk');
     }
   };
+  const portOfJob = ({ env, expand }: Planned['spec']): number | null =>
+    'PORT' in { ...env, ...expand } ? null : (ports.get(undefined) ?? null);
   const prepareJob = (plan: Omit<Planned, 'port'> & { release: string }, writer = {}): Promise<LaunchOptions> =>
-    runner.prepare(plan.release, { ...plan, port: ports.get(undefined) ?? null }, writer);
+    runner.prepare(plan.release, { ...plan, port: portOfJob(plan.spec) }, writer);
   const databases = byKind((engine) =>
     createSupervisedDatabase(engine, { nodeBase: deps.base, service, paths, clock, logger, env }),
   );

@@ -5,6 +5,7 @@ import { createTail } from '../../../base/process-output.ts';
 import { createGroupStopper } from '../../../base/tasks/run.ts';
 import { realTimers, within } from '../../../base/within.ts';
 import { ClusterError } from '../../../errors.ts';
+import { createErrorCollector, tailWithErrors } from '../../../services/error-signs.ts';
 import { createMask } from '../../../services/secrets/mask.ts';
 import { explain, type Launch, resolveCommand, throughPipe } from '../../launch.ts';
 
@@ -27,7 +28,7 @@ export type Application = Omit<Launch, 'secrets'>;
 export interface Ending {
   /** Such as "exit code 1"; '' after a success. */
   failure: string;
-  /** The last lines, masked. */
+  /** The last lines and the errors before them, masked. */
   output: string[];
 }
 
@@ -53,7 +54,7 @@ export async function runCommand(
   signal: AbortSignal,
   { socket, graceMs = 0 }: { socket?: number; graceMs?: number } = {},
 ): Promise<Ending> {
-  const [tail, mask] = [createTail(128 * 1024), maskOf(application)];
+  const [tail, mask] = [createTail(1024 ** 2), maskOf(application)];
   try {
     signal.throwIfAborted();
     const argv = throughPipe(resolveCommand(command, { ...application, secrets: {} }));
@@ -75,9 +76,10 @@ export async function runCommand(
     kill();
     // The next command may need the port of a child.
     await within(realTimers, graceMs, closed);
-    const lines = mask(tail.text()).split('\n').filter(Boolean).slice(-30);
+    const all = mask(tail.text()).split('\n').filter(Boolean);
+    const lines = tailWithErrors(all, createErrorCollector()(all));
     const failure = child.signalCode === null ? `exit code ${child.exitCode}` : `killed by ${child.signalCode}`;
-    const output = lines.map((line) => line.slice(0, 300).replace(/\p{C}/gu, ' '));
+    const output = lines.map((line) => line.slice(0, 400).replace(/\p{C}/gu, ' '));
     return { failure: child.exitCode === 0 ? '' : failure, output };
   } catch (thrown) {
     return { failure: mask(explain(thrown)), output: [] };

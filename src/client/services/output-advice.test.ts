@@ -1,0 +1,62 @@
+import { expect, it } from 'vitest';
+import { shortenStackTraces } from '../../guard/service/stack-traces.ts';
+import { adviseOnOutput } from './output-advice.ts';
+
+const release = `/var/lib/claudecluster/services/shop/releases/${'a'.repeat(64)}`;
+
+it.each([
+  `Error: EROFS: read-only file system, open '${release}/log/a'`,
+  "Error: EROFS: read-only file system, copyfile '/etc/passwd' -> 'log/a'",
+  `worker.1: Error: ENOENT: no such file or directory, mkdir '${release}/log/a'`,
+  "OSError: [Errno 30] Read-only file system: '/var/lib/claudecluster/build/app/log/a'",
+  "-e:1:in `write': Read-only file system @ rb_sysopen - log/a (Errno::EROFS)\r",
+  `Errno::EROFS: Read-only file system @ dir_s_mkdir - ${release}/log/a`,
+  'PHP Warning:  file_put_contents(log/a): Failed to open stream: Read-only file system in a.php on line 1',
+  'PHP Warning:  touch(): Unable to create file log/a because Read-only file system in a.php on line 1',
+  'panic: open ./log/a: read-only file system',
+  'java.io.FileNotFoundException: log/a (Read-only file system)',
+  `java.nio.file.AccessDeniedException: ${release}/log/a`,
+  'sh: 1: cannot create log/a: Read-only file system',
+  'bash: line 1: log/a: Read-only file system',
+  'mkdir: cannot create directory ‘log/a’: Read-only file system',
+  'Error: unable to open database "log/a": unable to open database file',
+])('a write to the release gets its path and both fields: %s', (text) => {
+  const withoutSandbox = text.replace(/read-only file system/i, 'Permission denied');
+  for (const line of [text, withoutSandbox])
+    expect(adviseOnOutput([line]).join()).toMatch(/cannot write log\/a[,.] .*release is read-only.*`data`.*`writable`/);
+});
+
+it.each([
+  [`java.nio.file.FileSystemException: ${release}/tmp: Read-only file system`, 'cannot write tmp,'],
+  ['PHP Warning:  mkdir(): Read-only file system in a.php on line 1', 'cannot write a directory,'],
+  ['Error: stepping, attempt to write a readonly database (8)', 'SQLite cannot write its database'],
+  ["touch: cannot touch '/var/log/a': Read-only file system", 'Use $STATE_DIRECTORY'],
+  ['   - Missing environment variable "PORT"', '`PORT: 3333`'],
+])('the advice fits %s', (text, wanted) => {
+  expect(adviseOnOutput([text]).join()).toContain(wanted);
+});
+
+it.each([
+  'ERROR:  permission denied for table users',
+  'Error: listen EACCES: permission denied 0.0.0.0:80',
+  'Permission denied - bind(2) for "0.0.0.0" port 80 (Errno::EACCES)',
+  "Error: EACCES: permission denied, open '/etc/shadow'",
+  'sh: 1: ./start: Permission denied',
+  'bash: line 1: bin/rails: Permission denied',
+  'git@example.com: Permission denied (publickey).',
+  "Error: ENOENT: no such file or directory, open 'log/a'",
+  '- Missing environment variable "DB_PORT"',
+])('another error gets no advice: %s', (text) => {
+  expect(adviseOnOutput([text])).toEqual([]);
+});
+
+const denied = 'open log/ann: read-only file system';
+
+it('a reader who does not get the output gets the fields without the path', () => {
+  expect(adviseOnOutput([denied], { hidesPath: true }).join()).toMatch(/^it cannot write a file,.*`writable`/);
+});
+
+it("a trial's evidence keeps the write, although a long report follows it", () => {
+  const evidence = shortenStackTraces([denied, ...Array<string>(200).fill('worker exits')]).slice(-30);
+  expect(adviseOnOutput(evidence).join()).toContain('log/ann');
+});

@@ -1,0 +1,42 @@
+/** Finds the remedy in the output of a process, a job or a run that has failed. Only its readers get this advice. Pure. */
+import { type DeniedWrite, findDeniedWrite } from '../../services/denied-write.ts';
+import { plainOutput } from './error-line.ts';
+
+const pathLengthMax = 200;
+const fields = 'in the manifest: under `data` if its files must survive deployments, or under `writable` for a cache';
+
+const missingPort = /Missing environment variable "PORT"|KeyError: 'PORT'|key not found: "PORT"/;
+const portAdvice =
+  'the host gives PORT only to `web`, and a fixed `port` also to jobs and runs. Set any number, such as `PORT: 3333`, in `env`, or in the `env` of a worker.';
+
+interface AdviceOptions {
+  /** An adopted unit has neither field. Default: false. */
+  isAdopted?: boolean;
+  /** For a reader who does not get the output. Default: false. */
+  hidesPath?: boolean;
+}
+
+function adviseOnWrite({ path, target }: DeniedWrite, { isAdopted, hidesPath }: AdviceOptions): string {
+  const named = path === null || hidesPath ? null : plainOutput(path.slice(0, pathLengthMax));
+  const subject = named ?? { file: 'a file', directory: 'a directory', sqlite: 'its database' }[target];
+  if (isAdopted)
+    return `it cannot write ${subject}. The release is read-only, except for what stays on the host (docs/reference/adoption-rules.md).`;
+  if (target === 'sqlite')
+    return `SQLite cannot write ${subject}. The release is read-only, so keep the file in a directory that you list ${fields}.`;
+  if (path?.startsWith('/'))
+    return `it cannot write ${subject}, which is read-only for a service. Use $STATE_DIRECTORY, or a directory that you list ${fields}.`;
+
+  const problem = `it cannot write ${subject}, because the release is read-only`;
+  if (target === 'directory') return `${problem}. List that directory ${fields}.`;
+  if (path === null || path.includes('/')) return `${problem}. List its directory ${fields}.`;
+  return `${problem}. It must be a directory, or in one, that you list ${fields}.`;
+}
+
+/** Returns sentences for notes. */
+export function adviseOnOutput(output: readonly string[], options: AdviceOptions = {}): string[] {
+  const write = findDeniedWrite(output);
+  return [
+    ...(write === null ? [] : [adviseOnWrite(write, options)]),
+    ...(output.some((text) => missingPort.test(text)) ? [portAdvice] : []),
+  ];
+}

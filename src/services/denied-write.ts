@@ -1,0 +1,69 @@
+/** Recognises a write to the read-only release in an application's output, which is untrusted. Pure. */
+import { stripVTControlCharacters } from 'node:util';
+
+export interface DeniedWrite {
+  /** Relative if it is in the release. Null if the message has none. */
+  path: string | null;
+  /** 'sqlite': SQLite uses the same words for other causes, such as a missing directory. */
+  target: 'file' | 'directory' | 'sqlite';
+}
+
+const lineLengthMax = 1_000;
+
+/** The release, its copy with `writable`, the link to it, and the path at which it was built. */
+const releaseTop = /^\/.*?\/((releases|writable)\/[0-9a-f]{64}|services\/[\w-]+\/dist|claudecluster\/build\/app)\//;
+
+const readOnly = /read-only file system/i;
+const sqlite = /attempt to write a readonly database|unable to open database file|SQLITE_(READONLY|CANTOPEN)/;
+/** A sandbox mounts the release read-only. Without one, only the modes of its files prevent the write. */
+const reason = '(?:[Rr]ead-only file system|[Pp]ermission denied)';
+const mayBeDenied = new RegExp(`${reason}|AccessDeniedException|, mkdir '`);
+
+/** The first match counts, and its group is the path. */
+const messages = [
+  // Node.js and Python name the target of a copy last.
+  `${reason}(?:, \\w+|:) (?:'[^']*' -> )?'([^']+)'`,
+  // A recursive mkdir of Node.js reports a read-only file system like this.
+  `ENOENT: no such file or directory, mkdir '([^']+)'`,
+  // Ruby
+  `${reason} (?:@ \\w+ )?- (?!\\w+\\(2\\))\\(?(?:[^,]+, )?(.+?)\\)?(?: \\(Errno::\\w+\\))?$`,
+  // PHP, and its Monolog
+  `\\w\\(([^()]+)\\): [Ff]ailed to open stream: ${reason}`,
+  `Unable to create file (.+) because ${reason}`,
+  `"([^"]+)" (?:and it )?could not be (?:opened|created).*${reason}`,
+  // Java
+  `Exception: ([^:]+) \\(${reason}\\)`,
+  'java\\.nio\\.file\\.AccessDeniedException: (.+)',
+  // coreutils, dash and Go
+  `(?:cannot|failed to) (?:create|touch|remove|move).* ['‘]([^'’]+)['’]: ${reason}`,
+  `\\b(?:cannot create|temporary file|open|mkdir|remove|chmod) ([^\\s:]+): ${reason}`,
+  // bash says the same about a script that is not executable.
+  'line \\d+: (?!\\./|.*bin/|.*\\.sh:)([^:]+): Permission denied',
+  `(?:^|[\\s'"‘])([^\\s:'"‘’()]+)['"’]?: [Rr]ead-only file system`,
+].map((source) => new RegExp(source));
+
+const fromRelease = (path: string): string => path.replace(releaseTop, '').replace(/^\.\//, '');
+
+export function parseDeniedWrite(raw: string): DeniedWrite | null {
+  const text = stripVTControlCharacters(raw.slice(0, lineLengthMax)).trim();
+  if (sqlite.test(text)) {
+    const named = /unable to open database "([^"]+)"/.exec(text)?.[1];
+    return { path: named === undefined ? null : fromRelease(named), target: 'sqlite' };
+  }
+  if (!mayBeDenied.test(text)) return null;
+
+  const target = /mkdir|create directory/.test(text) ? 'directory' : 'file';
+  const [named] = messages.flatMap((message) => message.exec(text)?.[1] ?? []);
+  const path = named === undefined ? null : fromRelease(named);
+  if (readOnly.test(text)) return { path, target };
+  // PHP's mkdir names no path.
+  if (path === null) return text.includes('mkdir(): ') ? { path, target } : null;
+  // Everybody may read the release, so only there does a lack of permission prove a write.
+  return path.startsWith('/') ? null : { path, target };
+}
+
+/** Returns the last one, and prefers one with a path. */
+export function findDeniedWrite(output: readonly string[]): DeniedWrite | null {
+  const writes = output.flatMap((text) => parseDeniedWrite(text) ?? []);
+  return writes.findLast(({ path }) => path !== null) ?? writes.at(-1) ?? null;
+}
