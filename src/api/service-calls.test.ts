@@ -342,6 +342,7 @@ it("the leader's commands and their results lose no field, and the audit log get
         why: 'exit code 1',
         lines: ['no'],
         lineCount: 9,
+        evidence: ['Error: no'],
         database: { lockWait: null, mostWaiting: 2, invalidIndexes: [], stillRunning: [] },
       },
     ],
