@@ -7,7 +7,7 @@ import { waitFor } from '../support/wait.ts';
 import { djangoPackages, djangoProject } from './support/django.ts';
 import { npmProject, type Project, projectOn, typeIn } from './support/project.ts';
 
-const { at } = useHosts(1, { also: djangoPackages, privateNetworks: true });
+const { at } = useHosts(1, { also: [...djangoPackages, 'haproxy', 'restic'], privateNetworks: true });
 
 const deploy = (project: Project, version: string, exitCode = 0, ...flags: string[]) =>
   typeIn(at(0), project, ['claudecluster', 'deploy', '--yes', '--version', version, ...flags], exitCode);
@@ -120,7 +120,8 @@ describe('Sequelize with a column that only a worker writes', () => {
     project.write(
       'app.js',
       `const Sequelize = require('sequelize');
-      const database = new Sequelize(process.env.DATABASE_URL, { logging: false });
+      const { DB_NAME, DB_USER, DB_PASSWORD, DB_HOST: host, DB_PORT: port } = process.env;
+      const database = new Sequelize(DB_NAME, DB_USER, DB_PASSWORD, { dialect: 'postgres', host, port, logging: false });
       const columns = (value) => Object.fromEntries(require('./columns.json').map((name) => [name, value]));
       const Mail = database.define('mail', columns(Sequelize.TEXT));
       ({
@@ -145,6 +146,9 @@ run: node app.js web
 domain: mail.test
 soak: 1s
 database: postgres
+health: /
+env:
+${['NAME', 'USER', 'PASSWORD', 'HOST', 'PORT'].map((part) => `  DB_${part}: {expand: $CLAUDECLUSTER_DATABASE_${part}}`).join('\n')}
 processes: {worker: {run: node app.js worker}}
 releaseCommand: node app.js migrate
 rehearse: true`,
@@ -169,5 +173,11 @@ rehearse: true`,
     expect(await tryDrop('3.0.0', 0)).toMatch(/drops the column mails.receipt\n.*✓ (\d+) of the \1 quer.* 2.0.3/);
     await awaitWrites('mail', 'mails');
     expect(await project.sh('claudecluster logs mail --process worker')).not.toContain('does not exist');
+  });
+
+  it("reaches the copy in a snapshot's test through the parts of the URL", async () => {
+    await project.sh(`claudecluster snapshots setup mail --repository /var/backups/mail --restore-file /root/mail.restore --yes
+      claudecluster snapshots save mail`);
+    expect(await project.sh('claudecluster snapshots test mail --json')).toMatch(/"started": ?true/);
   });
 });
