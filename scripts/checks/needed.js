@@ -148,7 +148,18 @@ export const features = {
     ],
   },
   proposals: {
-    files: ['propos', 'framework', 'find-start', 'workspace', 'first-manifest', 'offer-manifest'],
+    files: [
+      'propos',
+      'framework',
+      'find-start',
+      'command-files',
+      'build-outputs',
+      'typescript-output',
+      'pyproject',
+      'workspace',
+      'first-manifest',
+      'offer-manifest',
+    ],
     parts: [
       'generated',
       'managers',

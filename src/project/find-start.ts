@@ -10,6 +10,7 @@ import { readPackageJson, readProjectFile, readStart } from './project.ts';
 import type { Framework, ProposedBuild } from './proposal-parts.ts';
 import { resolveScripts } from './propose-command.ts';
 import { isBrowserScript } from './propose-site.ts';
+import { readPyproject } from './pyproject.ts';
 import { findTraits } from './traits.ts';
 import { looksExecutable } from './windows-modes.ts';
 
@@ -19,6 +20,8 @@ export interface Guess {
   line?: string | undefined;
   /** Default: true for a known server, and if the command or its files mention PORT. */
   listens?: true;
+  /** The program, if nothing suggests it but that it is the only executable. */
+  loneFile?: string;
 }
 
 const firstPresent = (dir: string, paths: string[]): string | undefined =>
@@ -95,16 +98,10 @@ function isWrittenByBuild(dir: string, main: string): boolean {
   );
 }
 
-/** The text of `[project<suffix>]`, or of Poetry's table. */
-export function pyprojectTable(dir: string, suffix: string): string {
-  const tables = readProjectFile(dir, 'pyproject.toml').split(/^\[/m);
-  return tables.find((table) => ['project', 'tool.poetry'].some((name) => table.startsWith(`${name}${suffix}]`))) ?? '';
-}
-
 export function fromPyproject(dir: string, build: ProposedBuild | null): Guess | null {
   const source = firstPresent(dir, ['pyproject.toml', build === null ? '' : 'requirements.txt']);
   if (source === undefined) return null;
-  const script = /^\s*["']?([\w.-]+)["']?\s*=/m.exec(pyprojectTable(dir, '.scripts'))?.[1];
+  const script = readPyproject(dir).scripts.find((name) => /^[\w.-]+$/.test(name));
   const installed = script && firstPresent(dir, [`.venv/bin/${script}`, build === null ? `venv/bin/${script}` : '']);
   const main = firstPresent(dir, ['server.py', 'app.py', 'main.py']);
   const line = installed ?? (main && `python3 ${main}`) ?? (script && `.venv/bin/${script}`);
@@ -124,5 +121,5 @@ export function fromExecutable(dir: string): Guess | null {
       : (statSync(join(dir, name)).mode & 0o100) !== 0;
   const [only, ...others] = files.map(({ name }) => name).filter(isExecutable);
   if (only === undefined || others.length > 0) return null;
-  return { source: only, line: `./${only.replace(/[^\p{L}\p{N}_.+-]/gu, '\\$&')}` };
+  return { source: only, loneFile: only, line: `./${only.replace(/[^\p{L}\p{N}_.+-]/gu, '\\$&')}` };
 }

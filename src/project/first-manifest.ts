@@ -6,10 +6,12 @@ import { namesText, visible } from './field-types.ts';
 import { fromStartScript, isPhp, readProcfile } from './find-start.ts';
 import { detectBundle, detectFramework } from './frameworks.ts';
 import { findJars } from './jar.ts';
-import { findDevelopmentServer, findMissingFile, forProduction } from './production-command.ts';
+import { findDevelopmentServer, forProduction } from './production-command.ts';
 import { readProjectFile } from './project.ts';
+import { findRefusal } from './propose.ts';
 import { resolveScripts } from './propose-command.ts';
 import { findPreview } from './propose-site.ts';
+import { readToml } from './toml.ts';
 
 const create = (run: string): string => `create it with two lines such as \`name: shop\` and \`run: ${run}\``;
 const orStatic = ' (for a site without a server, write `static: DIRECTORY` and a `domain` instead of `run`)';
@@ -36,23 +38,21 @@ function explainRefusal(dir: string): string | undefined {
   const written = resolveScripts(dir, readProcfile(dir).lines.get('web') ?? fromStartScript(dir)?.line ?? '').line;
   const [framework, bundle, preview] = [detectFramework(dir, written, true), detectBundle(dir), findPreview(dir)];
   const { line } = forProduction(dir, written, framework);
-  const [server, file] = [findDevelopmentServer(dir, line, framework), findMissingFile(dir, line)];
+  const server = findDevelopmentServer(dir, line, framework);
   const fields =
     'create the manifest with `name`, a `build` for production, and `static: DIRECTORY` with a `domain` for a site or `run` for a server';
   if (server)
     return `\`${visible(server)}\` seems to be for development, and the command for production is unknown: ${fields}`;
-  if (file)
-    return `\`${visible(line)}\` needs ${file}, which does not exist: correct the command, build the project, or give it a script \`build\` and a lock file`;
   if (preview)
     return `${preview}/ holds a preview, which may have drafts: delete it, build the site for production and deploy again`;
   if (bundle && !bundle.needsServer)
     return `${bundle.row.name} builds into ${isDataPath(bundle.output) ? `${bundle.output}/` : 'a directory that its configuration computes'}: ${fields}`;
-  if (readProjectFile(dir, '_config.yml') || readProjectFile(dir, 'config.toml').includes('base_url'))
+  if (readProjectFile(dir, '_config.yml') || 'base_url' in readToml(dir, 'config.toml'))
     return `build the site and deploy again, or ${fields}`;
   return undefined;
 }
 
-export function adviseOnManifest(dir: string): string {
+function adviseOnProject(dir: string): string {
   if (isPhp(dir)) return php;
   if (readProjectFile(dir, 'package.json').includes('"@sveltejs/adapter-auto"'))
     return 'run `npx sv add sveltekit-adapter=adapter:node`, so that SvelteKit builds a server, and deploy again';
@@ -66,4 +66,9 @@ export function adviseOnManifest(dir: string): string {
   if (known === undefined)
     return `create it with \`name: shop\`, and \`run\` with the command that starts the application${orStatic}`;
   return known[1] + (names.includes('index.html') || known === languages.at(-1) ? orStatic : '');
+}
+
+export function adviseOnManifest(dir: string): string {
+  const refusal = findRefusal(dir);
+  return refusal === null ? adviseOnProject(dir) : `${refusal.reason}: ${refusal.remedy ?? adviseOnProject(dir)}`;
 }

@@ -3,6 +3,7 @@ import { posix } from 'node:path';
 import { z } from 'zod';
 import { parseAs } from '../base/parse-as.ts';
 import { readPackageJson, readProjectFile } from './project.ts';
+import { readToml } from './toml.ts';
 
 /** In a path, it stands for a setting that the configuration computes. No manifest accepts it. */
 export const computed = '?';
@@ -24,8 +25,12 @@ export function dependsOn(dir: string, ...names: string[]): boolean {
 
 /** A name that ends with .js stands for its variants too. TOML and YAML come back in the notation of JavaScript. */
 export function readConfig(dir: string, name: string): string {
-  if (/\.(toml|ya?ml)$/.test(name))
-    return [...readProjectFile(dir, name).matchAll(/^([\w-]+) *[:=] *["']?([^\s"'#]+)/gm)]
+  if (name.endsWith('.toml'))
+    return Object.entries(readToml(dir, name))
+      .flatMap(([key, value]) => (typeof value === 'string' && value !== '' ? `{${key}: "${value}"}` : []))
+      .join('\n');
+  if (/\.ya?ml$/.test(name))
+    return [...readProjectFile(dir, name).matchAll(/^([\w-]+) *: *["']?([^\s"'#]+)/gm)]
       .map(([, key, value]) => `{${key}: "${value}"}`)
       .join('\n');
   return [...new Set(['.js', '.mjs', '.cjs', '.ts', '.mts'].map((ending) => name.replace(/\.js$/, ending)))]
@@ -61,6 +66,8 @@ export interface Layout {
   mayLackHashed?: boolean;
   /** The files are no whole site. */
   needsServer?: boolean;
+  /** A directory that the build removes at its end. */
+  deleted?: string;
   /** The page for the routes of a single-page application. */
   fallback?: string | undefined;
 }
@@ -92,6 +99,19 @@ export function viteLayout(config: Config): Layout | null {
     mayLackHashed: !/type=["']?module/.test(page),
     fallback: get('appType') === 'mpa' || get('input') === computed ? undefined : 'index.html',
   };
+}
+
+export function reactRouterLayout(config: Config): Layout {
+  const { text, get } = config;
+  const top = get('buildDirectory', 'build');
+  const layout = { output: `${top}/client`, base: get('base'), hashed: hashedByVite(config) };
+  if (!/\bssr["']?\s*:\s*false\s*[,}]/.test(text)) return { ...layout, needsServer: true };
+  const site = { ...layout, deleted: `${top}/server` };
+  const prerendered = /\bprerender\b(?:\s*:\s*(true|false|\[[^\]]*]))?/.exec(text);
+  const paths = prerendered === null ? 'false' : prerendered[1];
+  // A prerendered home page takes index.html. If a function chooses the pages, the fallback's name is unknown.
+  if (paths === undefined) return site;
+  return { ...site, fallback: /^true$|["']\/["']/.test(paths) ? '__spa-fallback.html' : 'index.html' };
 }
 
 export function vitePressLayout({ dir, call }: Config): Layout {

@@ -43,8 +43,15 @@ export const nextJs: Detect = (dir, line, isSource) => {
       `cp -r .next/static ${buildOutput}/${at}.next/`,
       `if [ -d public ]; then cp -r public ${buildOutput}/${at}; fi`,
     ];
-    const fields = { ...framework.fields, writable: [`${at}.next`] };
-    return { ...framework, start: `node ${at}server.js`, fields, afterInstall, buildOutput };
+    const serverIn = (home: string): Framework => ({
+      ...framework,
+      start: `node ${home}server.js`,
+      fields: { ...framework.fields, writable: [`${home}.next`] },
+      afterInstall,
+    });
+    const notes = [`${buildOutput} lacks the files for migrations and workers, so the release has the whole project.`];
+    const inWholeProject = { ...serverIn(`${buildOutput}/${at}`), cache: '.next/cache', notes };
+    return { ...serverIn(at), buildOutput, inWholeProject };
   }
   const smaller =
     'The standalone build is smaller. To deploy it, add `.next/standalone --manifest FILE` to the command.';
@@ -79,6 +86,16 @@ export const django: Detect = (dir, line, isSource, domain) => {
     migrate: `${python} manage.py migrate`,
   };
 };
+
+/** Settings are code, and a proposal runs none, so only Django's own check on a host can tell their values. */
+export function notesOnDjango(dir: string, isSource: boolean): string[] {
+  if (!/django/i.test(readProjectFile(dir, 'manage.py')) && !requiresPython(dir, 'django')) return [];
+  const check = `${pythonIn(dir, isSource)} manage.py check --deploy --fail-level WARNING`;
+  return [
+    'With DEBUG on, Django shows visitors your code and settings, and a known SECRET_KEY lets them forge signed data. The proposal sets neither. Turn DEBUG off, read SECRET_KEY from a secret, and list that in `requires`.',
+    `To stop a release with unsafe settings, run \`${check}\` in \`releaseCommand\`. See docs/guides/frameworks.md#django.`,
+  ];
+}
 
 export const flaskOrFastApi: Detect = (dir, line, isSource) => {
   for (const module of ['app', 'main', 'wsgi', 'server', 'app.main']) {

@@ -126,7 +126,7 @@ const starting = (start: string): Files => ({ ...scripts({ start }), 'a.js': '',
 const compiled = {
   ...scripts({ start: 'node dist/index.js', build: 'tsc' }),
   'src/index.ts': '',
-  'tsconfig.json': '{"outDir": "./dist"}',
+  'tsconfig.json': '{"compilerOptions": {"outDir": "./dist"}}',
 };
 
 it.each<[Files, string]>([
@@ -137,7 +137,7 @@ it.each<[Files, string]>([
   [starting('node --watch a.js'), 'node a.js'],
   [starting('tsx watch a.ts'), 'node_modules/.bin/tsx a.ts'],
   [starting('node a.js --serve vite'), 'node a.js --serve vite'],
-  [{ Procfile: 'web: bin/shop --serve' }, 'bin/shop --serve'],
+  [{ Procfile: 'web: bin/shop --serve', 'bin/shop': '' }, 'bin/shop --serve'],
   [
     { Procfile: 'web: flask run', 'app.py': 'app = Flask()', 'requirements.txt': '' },
     '.venv/bin/python -m gunicorn --bind 127.0.0.1:$PORT app:app',

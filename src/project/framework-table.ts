@@ -11,6 +11,7 @@ import {
   hashedByVite,
   type Layout,
   nextLayout,
+  reactRouterLayout,
   viteLayout,
   vitePressLayout,
 } from './framework-config.ts';
@@ -195,12 +196,7 @@ export const frameworkTable: Row[] = [
     development: 'remix vite:dev',
     build: 'react-router build',
     buildAlias: 'remix vite:build',
-    layout: (config) => ({
-      output: `${config.get('buildDirectory', 'build')}/client`,
-      base: config.get('base'),
-      hashed: hashedByVite(config),
-      needsServer,
-    }),
+    layout: reactRouterLayout,
   },
   {
     name: 'Angular',

@@ -54,12 +54,14 @@ export const detectFramework: Detect = (...project) => {
     const found = typeof server === 'function' ? server(...project) : server && describeServer(row, server, ...project);
     if (!found) continue;
     const lacksBuild = build && /^(node|next) /.test(found.start ?? '') && buildScriptOf(dir) === undefined;
-    return {
+    const complete = (framework: Framework): Framework => ({
       ...(development && { development: callOf(development) }),
       ...(addressVariable && { addressVariable }),
-      ...found,
-      ...(lacksBuild && { afterInstall: [`npx ${build}`, ...(found.afterInstall ?? [])] }),
-    };
+      ...framework,
+      ...(lacksBuild && { afterInstall: [`npx ${build}`, ...(framework.afterInstall ?? [])] }),
+      ...(framework.inWholeProject && { inWholeProject: complete(framework.inWholeProject) }),
+    });
+    return complete(found);
   }
   return null;
 };

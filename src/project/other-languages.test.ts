@@ -51,7 +51,7 @@ it('a jar of Spring Boot listens on the port that the host chooses, and gets the
 });
 
 it('a jar does not replace the command of a project that has one', () => {
-  expect(propose({ 'a.jar': jar, 'start.sh': script }).run).toEqual(['./start.sh']);
+  expect(propose({ 'a.jar': jar, 'start.sh': '#!/bin/sh\njava -Xmx1g -jar a.jar' }).run).toEqual(['./start.sh']);
   expect(propose({ 'a.jar': jar, 'package.json': '{}', 'index.js': '' }).run).toEqual(['node', 'index.js']);
 });
 

@@ -104,7 +104,9 @@ it('a program that the build did not make, and a link out of the output, are ref
 
 it('a note says that .claudeclusterignore also removes the packages that the build installs', async () => {
   const { finish } = await prepare('run: node a.js', { '.claudeclusterignore': 'node_modules' });
-  expect((await finish({ 'node_modules/a': '' })).notes).toEqual([expect.stringContaining('has no node_modules')]);
+  expect((await finish({ 'node_modules/a': '', 'a.js': '' })).notes).toEqual([
+    expect.stringContaining('has no node_modules'),
+  ]);
 });
 
 it('a virtual environment works in another directory: its scripts, `activate`, and editable installs', async () => {
@@ -135,4 +137,21 @@ it('a virtual environment is refused if the hosts have different versions of Pyt
   await expect(finish({ '.venv/pyvenv.cfg': 'home = /usr/bin\nversion_info = 3.11.2' })).rejects.toMatchObject({
     detail: { wanted: 'Python 3.13 on n1', next: expect.stringContaining('limit `hosts`') },
   });
+});
+
+it.each([
+  ['node dist/main', 'dist/src/main.js'],
+  ['node bin/server.js', 'build/bin/server.js'],
+  ['java -jar target/shop-1.jar', 'target/shop-2.jar'],
+  ['bin/shop', 'bin/server'],
+])('if the build does not write the file of `%s`, the refusal names %s', async (run, written) => {
+  const { finish } = await prepare(`run: ${run}`);
+  await expect(finish({ [written]: '', 'node_modules/a/main.js': '' })).rejects.toMatchObject({
+    detail: { seen: expect.stringMatching(`but it has ${written}$`) },
+  });
+});
+
+it('a script in `data` need not exist after the build', async () => {
+  const { finish } = await prepare('run: node app/main.js\ndata: [app]');
+  expect((await finish({ 'main.js': '' })).notes).toEqual([]);
 });

@@ -38,6 +38,7 @@ import {
 } from './manifest.ts';
 import { notesOnManifest, notesOnScript } from './manifest-notes.ts';
 import { adviseOnMissedFile } from './missed-files.ts';
+import { checkNetlifyFile, findNetlifyFilesAbove, netlifyFile } from './netlify-config.ts';
 import { chooseNode } from './node-version.ts';
 import { askGit, findRepository, type Git, pathBelow, readPackageJson } from './project.ts';
 import { notesOnAssets } from './propose-assets.ts';
@@ -246,6 +247,8 @@ async function packProject(project: string, options: FullOptions): Promise<Omit<
     ...notesOnScript(build?.install?.script ?? '', 'install'),
     ...notesOnScript(build?.script ?? ''),
   ];
+  const netlifyFiles = [netlifyFile, ...(manifest.static && archive === null ? findNetlifyFilesAbove(own) : [])];
+  notes.push(...netlifyFiles.flatMap((path) => checkNetlifyFile(own, path, manifest)));
   if (manifest.domain && !('assets' in loaded.written) && nodes.every(({ outdatedFor5 }) => outdatedFor5 === null))
     notes.push(...notesOnAssets(project, { build, site: manifest.static?.dir }));
   const specOf = async (draft: Draft, dataDirectories: string[] = []): Promise<ServiceSpec> => ({

@@ -1,12 +1,12 @@
 /** Judges whether a project's command can run on a host, and corrects it where the right command is known. */
-import { existsSync, readdirSync } from 'node:fs';
-import { join, posix } from 'node:path';
-import { configOf, readConfig } from './framework-config.ts';
+import { findWriters } from './build-outputs.ts';
+import { filesOfScript } from './command-files.ts';
 import { frameworkTable } from './framework-table.ts';
 import { buildScriptOf, callOf, readScripts, withCalledScripts } from './package-scripts.ts';
 import { readProjectFile } from './project.ts';
 import type { Framework } from './proposal-parts.ts';
 import { resolveScripts } from './propose-command.ts';
+import { compilerOf, movedByCompiler } from './typescript-output.ts';
 
 /** These show a directory as it is. */
 export const plainPreview = '(?:live|lite|five)-server|browser-sync';
@@ -72,33 +72,20 @@ export function forProduction(
   const line = found && start ? written.replace(found, () => start) : unwatched;
   const notes = line === written ? [] : [`\`${written}\` is for development, so the proposal runs \`${line}\`.`];
   const file = mainFileOf(line);
-  const moved = file && movedByCompiler(dir, file);
-  if (!file || !moved) return { line, notes };
+  const moved = file && findMoved(dir, file);
+  if (!file || !moved || !line.includes(file)) return { line, notes };
   const note = `tsc also compiles files outside src, so it writes ${moved} instead of ${file}.`;
   return { line: line.replace(file, moved), notes: [...notes, note] };
 }
 
-/** The script that a single command passes to its interpreter. */
+/** The script that the line starts last. */
 const mainFileOf = (line: string): string | undefined =>
-  /^(?:\w+=\S* +)*(?:node|tsx|ts-node|python[\d.]*)(?: +--[\w-]+=\S+| +--enable-source-maps)* +([\w.][\w./-]*)(?: [^;&|]*)?$/.exec(
-    line,
-  )?.[1];
+  filesOfScript(line).findLast(({ kind }) => kind === 'script')?.path;
 
-/** Returns the script of the command if the project lacks it. */
-export function findMissingFile(dir: string, line: string): string | undefined {
-  const file = mainFileOf(line);
-  // The installation writes these.
-  if (file === undefined || /(^|\/)(node_modules|\.venv)\//.test(file)) return undefined;
-  return ['', '.js', '.ts'].some((ending) => existsSync(join(dir, `${file}${ending}`))) ? undefined : file;
-}
-
-/** Without `rootDir`, one file such as drizzle.config.ts moves the whole output of src into a subdirectory. */
-function movedByCompiler(dir: string, file: string): string | undefined {
-  if (readScripts(dir).get(buildScriptOf(dir) ?? '') !== 'tsc') return undefined;
-  const { text, get } = configOf(dir, readConfig(dir, 'tsconfig.json'), '');
-  if (!get('outDir') || /"(rootDir|include|files|extends)"|"exclude"[^\]]*\*/.test(text)) return undefined;
-  const source = `src/${posix.relative(get('outDir'), file)}`;
-  const hasOthers = readdirSync(dir).some((name) => /^[^.].*(?<!\.d)\.ts$/.test(name) && !text.includes(name));
-  const isCompiled = !source.includes('..') && existsSync(join(dir, source.replace(/(\.js)?$/, '.ts')));
-  return hasOthers && isCompiled ? posix.join(get('outDir'), source) : undefined;
+/** Any further command of the build could move the file back. */
+function findMoved(dir: string, file: string): string | undefined {
+  const script = buildScriptOf(dir);
+  const [only, ...others] = script === undefined ? [] : findWriters(dir, `npm run ${script}`);
+  const compiler = only !== undefined && others.length === 0 ? compilerOf(dir, only) : null;
+  return compiler === null ? undefined : movedByCompiler(dir, compiler, file);
 }

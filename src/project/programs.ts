@@ -4,8 +4,9 @@ import { ClusterError } from '../errors.ts';
 import { findScript } from '../services/expand.ts';
 import { startDirectory } from '../services/spec.ts';
 import { runsOn, targetText } from './binary-target.ts';
+import { filesOfCommand, filesOfScript } from './command-files.ts';
 import { type Draft, type DraftEntry, follow, isFile } from './draft.ts';
-import { visible } from './field-types.ts';
+import { namesText, visible } from './field-types.ts';
 import { ignoreFile } from './ignore-rules.ts';
 import { commandsOf, type Manifest } from './manifest.ts';
 import { describeHosts, type Host } from './target-nodes.ts';
@@ -21,7 +22,10 @@ export function preparePrograms(draft: Draft, manifest: Manifest, hosts: Host[])
     const [program = ''] = argv;
     prepareProgram(draft, field, fromTop(program), manifest.built !== undefined);
     for (const started of programsIn(argv)) checkTarget(draft, field, fromTop(started), hosts);
-    return variables.includes('PATH') ? [] : notesOnPath(draft, field, program, fromTop);
+    return [
+      ...checkBuiltScripts(draft, manifest, field, argv),
+      ...(variables.includes('PATH') ? [] : notesOnPath(draft, field, program, fromTop)),
+    ];
   });
 }
 
@@ -36,6 +40,47 @@ function fileIn(draft: Draft, program: string): DraftEntry | null {
   return found !== null && found !== 'host' && isFile(found) ? found : null;
 }
 
+/** Returns the end of a sentence that names the files which could be meant, or ''. They start at `home`. */
+function butSimilar({ entries }: Draft, path: string, home = ''): string {
+  const nameOf = (file: string): string => posix.parse(file).name.toLowerCase();
+  const rankOf = (file: string): number => {
+    if (nameOf(file) === nameOf(path)) return /\.tsx?$/.test(file) ? 2 : 3;
+    const isOfKind = [posix.extname(path), ...(posix.extname(path) ? [] : ['.js'])].includes(posix.extname(file));
+    const isBeside = path.includes('/') && posix.dirname(file) === posix.dirname(path);
+    return Number(isOfKind && (isBeside || /^(main|index|server|app)$/.test(nameOf(file))));
+  };
+  const similar = [...entries.values()]
+    .filter((entry) => isFile(entry) && !/(^|\/)(node_modules|\.?venv|vendor|\.claudecluster[^/]*)\//.test(entry.path))
+    .map((entry) => ({ file: entry.path, rank: rankOf(entry.path) }))
+    .filter(({ file, rank }) => rank > 0 && !/\.(html|css|json|md|map)$/.test(file))
+    .sort((one, two) => two.rank - one.rank || one.file.length - two.file.length)
+    .slice(0, 3)
+    .map(({ file }) => visible(posix.relative(`/${home}`, `/${file}`), 100));
+  return similar.length === 0 ? '' : `, but it has ${namesText(similar)}`;
+}
+
+/** Checks the files that a command passes to an interpreter, because nobody else sees a build's output. Returns notes. */
+function checkBuiltScripts(draft: Draft, manifest: Manifest, field: string, argv: string[]): string[] {
+  if (manifest.built === undefined || manifest.unit !== undefined) return [];
+  const home = startDirectory(manifest);
+  const script = argv[findScript(argv)];
+  const changing = [...(manifest.data ?? []).map((dir) => posix.join(home, dir)), ...(manifest.writable ?? [])];
+  const mayExist = (path: string): boolean =>
+    path.includes('*') || follow(draft, path) !== null || changing.some((dir) => `${path}/`.startsWith(`${dir}/`));
+  const missing = (script === undefined ? filesOfCommand(argv) : filesOfScript(script)).find(
+    ({ kind, spellings }) => kind === 'script' && !spellings.some((path) => mayExist(posix.join(home, path))),
+  );
+  if (missing === undefined) return [];
+  const similar = butSimilar(draft, posix.join(home, missing.path), home);
+  const seen = `the release has no such file after the build${similar}`;
+  // A loader, a shell or a program of the project may find the file elsewhere, and a service works without its jobs.
+  const isCertain =
+    field === 'run' && /^(node|java|(.*\/)?python[\d.]*)$/.test(argv[0] ?? '') && !('NODE_OPTIONS' in manifest.env);
+  if (!isCertain || similar === '') return [`\`${field}\` starts ${visible(missing.path, 200)}: ${seen}.`];
+  const next = `correct the path in \`run\`, or let \`build\` make that file, and check ${ignoreFile}`;
+  throw cannotRun(field, missing.path, { seen, next });
+}
+
 function prepareProgram(draft: Draft, field: string, program: string, isBuilt: boolean): void {
   if (!isRelative(program)) return;
   const path = posix.normalize(program);
@@ -44,7 +89,7 @@ function prepareProgram(draft: Draft, field: string, program: string, isBuilt: b
   const entry = parent === null ? undefined : draft.entries.get(posix.join(parent.path, posix.basename(path)));
   if (entry === undefined || entry.kind === 'directory' || path.endsWith('/')) {
     const next = `${isBuilt ? 'let `build` make it, inside any `buildOutput`' : 'build it first'}, and check ${ignoreFile} and \`data\``;
-    throw cannotRun(field, program, { seen: 'the release has no such file', next });
+    throw cannotRun(field, program, { seen: `the release has no such file${butSimilar(draft, path)}`, next });
   }
   const file = fileIn(draft, program);
   if (file === null) return;

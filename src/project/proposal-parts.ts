@@ -29,6 +29,8 @@ export interface Framework {
   worker?: string | undefined;
   /** The subdirectory in which they leave the server. `start` then replaces the start script too. */
   buildOutput?: string;
+  /** The same server without `buildOutput`, for a project whose other commands need its files. */
+  inWholeProject?: Framework;
   /** Further fields of the manifest. */
   fields?: Record<string, unknown>;
   notes?: string[];

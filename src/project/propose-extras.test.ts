@@ -25,6 +25,7 @@ const node = (names: string[], scripts: Files = {}, code = ''): Files => ({
   'server.js': code,
 });
 const hono = node(['hono', 'drizzle-orm', 'postgres'], {
+  build: 'tsup',
   'db:generate': 'drizzle-kit generate',
   'db:migrate': 'drizzle-kit migrate',
   worker: 'node dist/worker.js',
@@ -123,7 +124,7 @@ it.each<[string, ProposalOptions]>([
 });
 
 it("a Procfile's migration and worker win over the scripts", () => {
-  const { text } = propose({ ...hono, Procfile: 'web: ./a\nrelease: ./b\nmail: ./c' }, all);
+  const { text } = propose({ ...hono, a: '', b: '', c: '', Procfile: 'web: ./a\nrelease: ./b\nmail: ./c' }, all);
   expect(extrasIn(text)).toEqual({ ...postgres, releaseCommand: './b' });
 });
 

@@ -6,6 +6,8 @@ import { isDataPath } from '../release/service-spec.ts';
 import { readScripts } from './package-scripts.ts';
 import { readPackageJson, readProjectFile } from './project.ts';
 import type { Framework } from './proposal-parts.ts';
+import { readPyproject } from './pyproject.ts';
+import { keysAt, readToml } from './toml.ts';
 
 export type ExtraName = 'database' | 'redis' | 'data' | 'releaseCommand' | 'worker';
 
@@ -67,16 +69,12 @@ function listDependencies(dir: string): string[] {
   const names = (text: string, pattern: RegExp): string[] =>
     [...text.matchAll(pattern)].map(([, name = '']) => name.toLowerCase());
   const gems = read('Gemfile').replace(/^group(?!.*production).*[\s\S]*?^end|^.*\bgroups?:(?!.*production).*/gm, '');
-  const python = [
-    'requirements.txt',
-    'requirements/base.txt',
-    'requirements/production.txt',
-    'pyproject.toml',
-    'Pipfile',
-  ];
+  const python = ['requirements.txt', 'requirements/base.txt', 'requirements/production.txt'];
   return [
     ...Object.keys(readPackageJson(dir)?.dependencies ?? {}),
     ...names(python.map(read).join('\n'), /(?:^|[[,]\s*["'])([\w-]+)/gm),
+    ...readPyproject(dir).dependencies,
+    ...keysAt(readToml(dir, 'Pipfile'), 'packages').map((name) => name.toLowerCase()),
     ...names(gems, /^\s*gem[ (]["']([\w-]+)/gm),
     ...names(read('go.mod'), /(\S+) v\d\S*\s*$/gm),
   ];

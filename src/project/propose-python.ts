@@ -5,6 +5,8 @@ import { join } from 'node:path';
 import { findPipNeeds } from './install-needs.ts';
 import { readProjectFile } from './project.ts';
 import { allInBuild, type Steps } from './propose-steps.ts';
+import { readPyproject } from './pyproject.ts';
+import { allEntries, valueAt } from './toml.ts';
 
 /** The one whose version the hosts report. */
 export const hostsPython = '/usr/bin/python3';
@@ -17,9 +19,9 @@ function toolOf(dir: string): 'uv' | 'poetry' | 'pip' | null {
   if (has(dir, 'requirements.txt')) return 'pip';
   if (has(dir, '.venv') || has(dir, 'venv')) return null;
   // `uv init` and `poetry new` write no lock file.
-  const text = readProjectFile(dir, 'pyproject.toml');
-  if (/^\[tool\.poetry\b/m.test(text)) return 'poetry';
-  return /^\[project]/m.test(text) && /^\[project\.scripts]|^dependencies\s*=\s*\[\s*[^\]\s]/m.test(text) ? 'uv' : null;
+  const { table, scripts, dependencies } = readPyproject(dir);
+  if (valueAt(table, 'tool.poetry') !== undefined) return 'poetry';
+  return scripts.length > 0 || dependencies.length > 0 ? 'uv' : null;
 }
 
 /** An environment that uv creates again has no pip. */
@@ -40,15 +42,15 @@ export function pythonSteps(
     const { files, obstacles } = findPipNeeds(dir);
     return hasOlderHosts || obstacles.length > 0 ? allInBuild(install) : { install, installFiles: files, build: [] };
   }
-  const text = readProjectFile(dir, 'pyproject.toml');
-  const hasBackend = /^\[build-system]/m.test(text);
+  const { table, hasLocalPackage } = readPyproject(dir);
+  const hasBackend = 'build-system' in table;
   // uv would look for the developer's version, which .python-version names.
   const [all, withoutProject] =
     tool === 'uv'
       ? [`sync${isLocked ? ' --frozen' : ''} --no-dev --python ${hostsPython}`, '--no-install-project']
       : ['install --only main', '--no-root'];
-  const setting = /^package(?:-mode)?\s*=\s*(true|false)/m.exec(text)?.[1];
-  const isPackage = setting !== 'false' && (tool === 'uv' ? hasBackend || setting === 'true' : needsOwnPackage(dir));
+  const setting = valueAt(table, tool === 'uv' ? 'tool.uv.package' : 'tool.poetry.package-mode');
+  const isPackage = setting !== false && (tool === 'uv' ? hasBackend || setting === true : needsOwnPackage(dir));
   const tools = (at: string, args: string): string[] => [
     create,
     `python3 -m venv ${at}`,
@@ -58,8 +60,9 @@ export function pythonSteps(
   const once = (args: string): string[] => [...tools('.tools', args), 'rm -r .tools'];
   const dependencies = `${all} ${withoutProject}`;
   // Only uv with a lock file does without the project's metadata, which may come from any file.
-  const readsMetadata = !(tool === 'uv' && isLocked) && /^dynamic\s*=|^license\b.*\bfile/m.test(text);
-  if (hasOlderHosts || readsMetadata || localPackage.test(text))
+  const namesFiles = ['dynamic', 'license.file', 'license-files'].some((key) => valueAt(table, `project.${key}`));
+  const readsMetadata = !(tool === 'uv' && isLocked) && namesFiles;
+  if (hasOlderHosts || readsMetadata || hasLocalPackage)
     return allInBuild(once(isPackage || tool === 'uv' ? all : dependencies));
   if (!isPackage) return { install: once(dependencies), installFiles: [], build: [] };
   // `build` needs the tool too, and the release does not. `--inexact` keeps a server that the proposal adds.
@@ -67,22 +70,16 @@ export function pythonSteps(
   return { install: tools(home, dependencies), installFiles: [], build: [`${home}/bin/${tool} ${project}`] };
 }
 
-/** Matches a pyproject.toml that may take a dependency from the source. */
-const localPackage =
-  /[{,]\s*(path|file)\s*=\s*["'](?!LICEN|README)|\bfile:|\bworkspace\b|^find-links|^\[tool\.(uv\.sources|poetry\.dependencies)\./m;
-
 /** The project's scripts, and its package in src/, are found only if the project itself is installed too. */
 function needsOwnPackage(dir: string): boolean {
-  const text = readProjectFile(dir, 'pyproject.toml');
-  const name = /^name\s*=\s*["']([\w.-]+)/m.exec(text)?.[1]?.replace(/[.-]/g, '_').toLowerCase();
-  return (
-    /^\[(project|tool\.poetry)\.scripts]|\bfrom\s*=\s*["']/m.test(text) ||
-    (name !== undefined && has(dir, `src/${name}`))
-  );
+  const { table, name, scripts } = readPyproject(dir);
+  const isElsewhere = allEntries(valueAt(table, 'tool.poetry.packages')).some(([key]) => key === 'from');
+  const isInSrc = name !== undefined && has(dir, `src/${name.replace(/[.-]/g, '_').toLowerCase()}`);
+  return scripts.length > 0 || isElsewhere || isInSrc;
 }
 
 /** Whether the project's dependencies include this package of Python. */
 export const requiresPython = (dir: string, name: string): boolean =>
-  ['requirements.txt', 'pyproject.toml'].some((file) =>
-    new RegExp(`^[^#\\n]*\\b${name}\\b`, 'im').test(readProjectFile(dir, file)),
+  [readProjectFile(dir, 'requirements.txt'), ...readPyproject(dir).dependencies].some((text) =>
+    new RegExp(`^[^#\\n]*\\b${name}\\b`, 'im').test(text),
   );

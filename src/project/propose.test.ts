@@ -97,7 +97,7 @@ it.each<[string, Files, object]>([
     { name: 'api', run: ['.venv/bin/serve'] },
   ],
   ['a default port in Python', { Procfile: 'web: python3 a.py', 'a.py': 'get("PORT", "5001")' }, { port: 5001 }],
-  ['a single executable', { 'my tool': '#!/bin/sh' }, { run: ['./my tool'], port: null }],
+  ['a single executable', { 'my tool': '#!/bin/sh\npython3 -m http.server' }, { run: ['./my tool'], port: null }],
 ])('a valid manifest is proposed for %s', (_, files, manifest) => {
   expect(parseManifest(propose(files).text)).toMatchObject(manifest);
 });
@@ -225,7 +225,7 @@ it.each<[string, Files, object]>([
   ],
   [
     'a Procfile for Python',
-    { Procfile: 'web: gunicorn a\nrelease: python manage.py migrate', 'requirements.txt': '' },
+    { Procfile: 'web: gunicorn a\nrelease: python manage.py migrate', 'manage.py': '', 'requirements.txt': '' },
     { install: pip, run: ['.venv/bin/gunicorn', 'a'], releaseCommand: ['.venv/bin/python', 'manage.py', 'migrate'] },
   ],
   [
@@ -304,7 +304,11 @@ it.each<[string, Files, object]>([
     python({ 'uv.lock': '', 'pyproject.toml': '[build-system]' }),
     { install: expect.stringContaining('--no-install-project'), script: expect.stringContaining('--inexact') },
   ],
-  ['a local package for uv', python({ 'uv.lock': '', 'pyproject.toml': 'a = { path = "lib" }' }), inBuild],
+  [
+    'a local package for uv',
+    python({ 'uv.lock': '', 'pyproject.toml': '[tool.uv.sources]\na = { path = "lib" }' }),
+    inBuild,
+  ],
 ])('a proposal gives the source to each step that needs it, for a project with %s', (_, files, expected) => {
   expect(proposeSource(files)).toMatchObject(expected);
 });
@@ -350,7 +354,9 @@ it.each([
   ['node-red', 'node-red -D uiHost=127.0.0.1'],
   ['bin/serve --name puma --allow 0.0.0.0/0', 'bin/serve --name puma --allow 0.0.0.0/0'],
 ])('only behind the proxy, the proposal for `%s` is `%s`', (line, proxied) => {
-  const runOf = (domain: string[]) => proposeSource({ Procfile: `web: ${line}` }, false, domain).run?.join(' ');
+  const files = { 'bin/migrate': '', 'bin/rails': '', 'bin/serve': '', 'config/puma.rb': '' };
+  const runOf = (domain: string[]) =>
+    proposeSource({ ...files, Procfile: `web: ${line}` }, false, domain).run?.join(' ');
   expect(runOf(['shop.example.com'])).toContain(proxied);
   expect(runOf([])).toContain(line);
 });
@@ -359,7 +365,7 @@ it.each<[string, Files, RegExp]>([
   ['Django', django, /gunicorn --bind 127.0.0.1:\$PORT shop.wsgi/],
   ['FastAPI', { 'main.py': 'app = FastAPI()' }, /--host 127.0.0.1 /],
   ['Astro', { 'dist/server/entry.mjs': '' }, /HOST: 127.0.0.1/],
-  ['Fastify', packageJson({ start: 'fastify start app.js' }), /FASTIFY_ADDRESS: 127.0.0.1/],
+  ['Fastify', { ...packageJson({ start: 'fastify start app.js' }), 'app.js': '' }, /FASTIFY_ADDRESS: 127.0.0.1/],
   ['standalone Next.js', { ...next, 'server.js': '__NEXT_PRIVATE_STANDALONE_CONFIG' }, /HOSTNAME: 127.0.0.1/],
   ['Next.js with middleware', { ...next, 'src/middleware.ts': '' }, /next start\n/],
 ])('%s with a domain listens on loopback if it can', (_, files, setting) => {
@@ -378,6 +384,7 @@ it.each([
 ])('a Django project with the Procfile %j gets the advice to migrate: %s', (Procfile, isAdvised) => {
   const { notes } = propose({
     'manage.py': `os.environ.setdefault('DJANGO_SETTINGS_MODULE', 'shop.settings')`,
+    migrate: '',
     Procfile,
   });
   expect(notes.some((note) => /manage.py migrate.*uncomment `releaseCommand`/.test(note))).toBe(isAdvised);

@@ -6,6 +6,7 @@ import { visible } from './field-types.ts';
 import { readProjectFile } from './project.ts';
 import { hostsPython } from './propose-python.ts';
 import { describeHosts, type Host } from './target-nodes.ts';
+import { readToml, textAt } from './toml.ts';
 
 const minorOf = (version = ''): string => version.split('.', 2).join('.');
 
@@ -30,15 +31,13 @@ const allows = (range: string, python: string): boolean =>
   );
 
 function readRequirements(dir: string, tool: string): { file: string; key: string; range: string }[] {
-  const tables = readProjectFile(dir, 'pyproject.toml').split(/^\[/m);
-  const table = (name: string): string => tables.find((text) => text.startsWith(`${name}]`)) ?? '';
   return [
-    { file: 'pyproject.toml', key: 'requires-python', text: table('project') },
+    { file: 'pyproject.toml', table: 'project.', key: 'requires-python' },
     tool === 'uv'
-      ? { file: 'uv.lock', key: 'requires-python', text: readProjectFile(dir, 'uv.lock') }
-      : { file: 'pyproject.toml', key: 'python', text: table('tool.poetry.dependencies') },
-  ].flatMap(({ file, key, text }) => {
-    const range = new RegExp(`^[ \\t]*${key} *= *["']([^"'\\n]{1,200})["']`, 'm').exec(text)?.[1];
+      ? { file: 'uv.lock', table: '', key: 'requires-python' }
+      : { file: 'pyproject.toml', table: 'tool.poetry.dependencies.', key: 'python' },
+  ].flatMap(({ file, table, key }) => {
+    const range = textAt(readToml(dir, file), table + key)?.slice(0, 200);
     return range === undefined ? [] : { file, key, range };
   });
 }

@@ -84,3 +84,44 @@ it('a note names the hosts that would ignore the rules', async () => {
   expect((await pack({ 'dist/_headers': '' }, [node])).notes.join()).toContain('upgrade n1');
   expect((await pack({}, [node])).notes).toEqual([]);
 });
+
+it('a note names the redirects that an existing page hides', async () => {
+  const { notes } = await pack({ 'dist/_redirects': '/ /en/ 302\n/index.html /en/ 302!\n/old /\n/* / 200' });
+  expect(notes).toEqual([expect.stringContaining('wins over the rule for /. ')]);
+});
+
+const password = '[[headers]]\nfor = "/staff/*"\n[headers.values]\nBasic-Auth = "a:hidden"\n';
+const siteWith = (fields: string) => ({ 'claudecluster.yaml': `name: site\ndomain: example.com\n${fields}` });
+
+it.each<[string, Record<string, string | Buffer>]>([
+  ['a password', { 'netlify.toml': password }],
+  ['a password from PowerShell', { 'netlify.toml': Buffer.from(windows(password), 'utf16le') }],
+  ['a password and a typing error', { 'netlify.toml': `${password}[` }],
+  ['a password, in the served directory', { 'dist/netlify.toml': password }],
+  ['a password, before a build', { 'netlify.toml': password, ...siteWith('static: .\nbuild: make\nbuildOutput: o') }],
+  ['a role', { 'netlify.toml': '[[context.production.redirects]]\nfrom = "/a"\nconditions = {Role = ["a"]}' }],
+])('a site whose netlify.toml has %s is refused', async (_, files) => {
+  await expect(pack(files)).rejects.toThrow(/netlify\.toml uses (Basic-Auth|Role)$/);
+});
+
+it('a netlify.toml above the project counts only if it publishes the project', async () => {
+  const packBelow = (base: string) => {
+    const top = writeProject(root, { 'netlify.toml': `build.base = "${base}"\n${password}`, 'web/index.html': '' });
+    return packService({ path: `${top}/web`, manifestText: 'name: site\nstatic: .\nport: 8080', env: {} });
+  };
+  await expect(packBelow('web')).rejects.toThrow('../netlify.toml uses');
+  expect((await packBelow('admin')).notes.join()).not.toContain('netlify');
+});
+
+it('with `access`, the release lacks netlify.toml, and notes name its rules without their values', async () => {
+  const manifest = siteWith('static: dist\naccess: {allow: [192.0.2.1]}');
+  const { notes, paths } = await pack({ ...manifest, 'dist/netlify.toml': password });
+  expect(notes.join()).toMatch(/do not apply Basic-Auth.*headers for \/staff\/\*/);
+  expect(notes.join()).not.toContain('a:hidden');
+  expect(paths).not.toContain('netlify');
+});
+
+it('a comment or a query parameter in netlify.toml is no login', async () => {
+  const { notes } = await pack({ 'netlify.toml': '# Basic-Auth\n[[redirects]]\nfrom = "/a"\nquery = {role = ":r"}' });
+  expect(notes).toEqual([expect.stringContaining('redirects for /a.')]);
+});

@@ -3,11 +3,19 @@ import { existsSync } from 'node:fs';
 import { join, posix } from 'node:path';
 import { readUserText } from '../base/user-text.ts';
 import { ClusterError } from '../errors.ts';
-import { isRuleSource, rulesBytesMax, rulesFile, type SiteRules } from '../services/site-rules.ts';
+import {
+  isNetlifyConfig,
+  isRuleSource,
+  redirectStatuses,
+  rulesBytesMax,
+  rulesFile,
+  type SiteRules,
+} from '../services/site-rules.ts';
 import { startDirectory } from '../services/spec.ts';
 import { addEntry, type Draft, fileInMemory, follow, isFile } from './draft.ts';
 import { namesText, visible } from './field-types.ts';
 import type { Manifest } from './manifest.ts';
+import { checkNetlifyFile, netlifyFile } from './netlify-config.ts';
 import { type Line, linesOf, parseHeaders, parseRedirects, protectionIn, type Skip } from './rule-syntax.ts';
 import { servedDirectories } from './site-fields.ts';
 import type { TargetNode } from './target-nodes.ts';
@@ -55,6 +63,21 @@ function notesOnSkipped(path: string, reason: string, lines: Line[]): string[] {
   return notes;
 }
 
+/** Cloudflare Pages applies such a rule, while Netlify and the hosts serve the file. */
+function notesOnShadowed({ redirects }: SiteRules, hasPage: (path: string) => boolean): string[] {
+  const paths = redirects
+    .filter(({ from, status, force }) => {
+      // A rewrite with a splat is meant for the paths that have no file.
+      const path = redirectStatuses.includes(status) ? from.replace(/\*$/, '') : from;
+      return !force && hasPage(path);
+    })
+    .map(({ from }) => visible(from, 40));
+  if (paths.length === 0) return [];
+  return [
+    `_redirects: an existing file wins over the rule for ${namesText(paths, 8)}. To apply the rule, end its status with !, as in \`302!\`.`,
+  ];
+}
+
 /** @param sources the paths of the files in `top` */
 function addRules(draft: Draft, top: string, sources: string[]): string[] {
   const hasPage = (path: string): boolean =>
@@ -71,6 +94,7 @@ function addRules(draft: Draft, top: string, sources: string[]): string[] {
     else rules.redirects = rules.redirects.concat(parseRedirects(lines, skip, hasPage));
     notes.push(...[...skipped].flatMap(([reason, some]) => notesOnSkipped(path, reason, some)));
   }
+  notes.push(...notesOnShadowed(rules, hasPage));
   const entry = fileInMemory(posix.join(top, rulesFile), Buffer.from(JSON.stringify(rules)));
   if (entry.sizeBytes > rulesBytesMax)
     throw new ClusterError('release-invalid', `static: too many rules in ${namesText(sources)}`, {
@@ -80,6 +104,19 @@ function addRules(draft: Draft, top: string, sources: string[]): string[] {
     });
   for (const path of [...sources, entry.path]) draft.entries.delete(path);
   addEntry(draft, entry);
+  return notes;
+}
+
+/** Returns notes. The project's own file is checked before, because a release may lack it. */
+function removeNetlifyFiles(draft: Draft, manifest: Manifest, isServed: (path: string) => boolean): string[] {
+  const paths = [...draft.entries.values()]
+    .filter(({ kind, path }) => kind !== 'directory' && isNetlifyConfig(path) && isServed(path))
+    .map(({ path }) => path);
+  const own = manifest.built?.output ? null : posix.join(startDirectory(manifest), netlifyFile);
+  const notes = paths
+    .filter((path) => path !== own && /\.(toml|txt)$/i.test(path) && fileAt(draft, path) !== null)
+    .flatMap((path) => checkNetlifyFile(draft.root, path, manifest));
+  for (const path of paths) draft.entries.delete(path);
   return notes;
 }
 
@@ -102,6 +139,7 @@ export function convertRuleFiles(draft: Draft, manifest: Manifest): string[] {
   const unused = [...found.filter((path) => isServed(path) && !sources.includes(path)), ...besideManifest];
   const names = namesText(unused.map((path) => visible(path)));
   return [
+    ...removeNetlifyFiles(draft, manifest, isServed),
     ...(top && sources.length > 0 ? addRules(draft, top, sources) : []),
     ...(names ? [`Skipped ${names}: rules apply only at the top of the directory that \`static\` names.`] : []),
   ];

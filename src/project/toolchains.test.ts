@@ -83,7 +83,7 @@ it.each<[string, Files, RegExp[]]>([
 });
 
 it.each<[string, Files, Files]>([
-  ['Go', { ...go, 'main.go': server, Procfile: 'web: out/shop' }, { 'out/shop': readStart('/bin/sh', 1024) }],
+  ['Go', { ...go, 'main.go': server, Procfile: 'web: bin/shop' }, { 'bin/shop': readStart('/bin/sh', 1024) }],
   ['Ruby', rack, { 'vendor/bundle/a': '' }],
 ])('a script that has built a project in %s deploys it as it is', (_, source, built) => {
   expect(propose(source, true)).toMatch(/^packages:/m);

@@ -35,6 +35,9 @@ export const placeholders = /:([A-Za-z]\w*)/g;
 
 export const isRuleSource = (path: string): boolean => /(^|\/)_(headers|redirects)$/i.test(path);
 
+/** It may have passwords, and so may an editor's copy of it. */
+export const isNetlifyConfig = (path: string): boolean => /(^|\/)netlify\.toml(~|\.(txt|bak|old|orig))?$/i.test(path);
+
 /** A second splat, or one beside a placeholder, would let a long request keep the server busy. */
 export const isPattern = (path: string): boolean =>
   path.startsWith('/') && path.length <= 1_000 && !/\*.*\*|\/:[^/]*\*/s.test(path);

@@ -192,7 +192,12 @@ const npmProject = {
 
 it('deploy asks about the database, the migration and the worker, also with --domain', async () => {
   const scripts = { start: 'node a.js', migrate: 'node m.js', worker: 'node w.js' };
-  const files = { ...npmProject, 'package.json': JSON.stringify({ scripts, dependencies: { pg: '8' } }) };
+  const files = {
+    ...npmProject,
+    'm.js': '',
+    'w.js': '',
+    'package.json': JSON.stringify({ scripts, dependencies: { pg: '8' } }),
+  };
   const answering = (...answers: string[]) =>
     cluster({ canAsk: true, ask: async () => true, askLine: async () => answers.shift() ?? null }, files);
   const [world, cancelled] = [answering('', 'y', 'Yes'), answering('y')];

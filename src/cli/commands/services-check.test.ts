@@ -13,7 +13,7 @@ afterAll(() => removeDir(root));
 const check = (cwd: string, ...args: string[]) => run(['services', 'check', ...args], fakeWorld(undefined, { cwd }));
 
 it('services check shows the proposal for a missing manifest, saves nothing, and still fails', async () => {
-  const cwd = writeProject(root, { Procfile: 'web: node a.js\nworker: node b.js', 'a.js': '' });
+  const cwd = writeProject(root, { Procfile: 'web: node a.js\nworker: node b.js', 'a.js': '', 'b.js': '' });
   rmSync(join(cwd, 'claudecluster.yaml'));
   const { code, out } = await check(cwd);
   expect([code, existsSync(join(cwd, 'claudecluster.yaml'))]).toEqual([3, false]);

@@ -4,7 +4,7 @@
  */
 import { realpathSync, statSync } from 'node:fs';
 import { errno } from '../../base/files.ts';
-import { isRuleSource } from '../../services/site-rules.ts';
+import { isNetlifyConfig, isRuleSource } from '../../services/site-rules.ts';
 
 export interface PublicFile {
   /** The decoded URL path. */
@@ -31,6 +31,7 @@ export const encodePath = (path: string): string => path.split('/').map(encodeUR
 /** Dotfiles, which include a release's metadata and its Node.js, rules, and manifests with their variants and backups. */
 export const isHidden = (path: string): boolean =>
   isRuleSource(path) ||
+  isNetlifyConfig(path) ||
   /\/\.(?!well-known\/)/.test(path) ||
   path.split('/').some((name) => /claudecluster/i.test(name) && /\.ya?ml/i.test(name));
 

@@ -86,8 +86,8 @@ describe('a static site', () => {
   });
 
   it('neither serves nor applies the rule files of an older release', async () => {
-    const { says } = await site({ _headers: '', 'a/_headers': '', _redirects: '/old /new' });
-    for (const path of ['/_headers', '/a/%5Fheaders', '/_redirects', '/old'])
+    const { says } = await site({ _headers: '', 'a/_headers': '', 'netlify.toml': '', _redirects: '/old /new' });
+    for (const path of ['/_headers', '/a/%5Fheaders', '/netlify.toml', '/_redirects', '/old'])
       expect(await says(path)).toBe('404 Not Found');
   });
 
