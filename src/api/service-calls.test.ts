@@ -420,8 +420,8 @@ it("the leader's commands and their results lose no field, and the audit log get
     ],
     prepareBuild: [{ epoch: 3, order, secrets: revision }, null],
     pages: [
-      { id: 'a', pages: [{ page: '/', patient: true }], withinMs: 1 },
-      { release: hash, results: [{ status: 500, end: 'whole' }], done: true },
+      { id: 'a', pages: [{ page: '/', patient: true }], calls: ['/'], withinMs: 1 },
+      { release: hash, results: [{ status: 500, end: 'whole' }], redirected: '/', done: true },
     ],
     buildResult: [{ id: order.id }, { release: hash, notes: ['A note.'] }],
     member: [

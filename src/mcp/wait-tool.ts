@@ -80,7 +80,7 @@ function outputOf(record: UpdateRecord, view: Pick<View, 'waiting'> | null, nowM
     ? `ask the user, and only with their consent call approve_upgrade ${JSON.stringify({ service: record.service, updateId: id })}`
     : `call wait_update {"updateId":"${id}"} again`;
   const pages = pagesReportOf(record);
-  const needsUser = operatorMust !== null || pages.failingPages !== undefined;
+  const needsUser = operatorMust !== null || Object.keys(pages).length > 0;
   return {
     ...pages,
     updateId: id,

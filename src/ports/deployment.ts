@@ -99,6 +99,8 @@ export interface Deployment {
   assigns?: true;
   /** If only some hosts have `web`: how many of those change at once. */
   webAtOnce?: number;
+  /** It adds `access`, and these names were public before it. */
+  publicBefore?: string[];
   /** For 'remove': the `data` directories stay on the hosts. */
   keepData?: true;
   /** Failed requests do not count against the release, and it is not watched. */

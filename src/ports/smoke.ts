@@ -35,11 +35,15 @@ export interface HostPages {
   /** The buildHash of that process. */
   release: string;
   results: PageResult[];
+  /** A page that redirects a call in plain HTTP to HTTPS. */
+  redirected?: string;
 }
 
 /** The pages that a deployment requests around a migration, on a few hosts. */
 export interface PageChecks {
   paths: string[];
+  /** For an internal service: after a success, these pages and the health path get a call in plain HTTP. */
+  calls?: string[];
   /** Just before the `releaseCommand`. */
   before?: HostPages[];
   /** Just before the deployment ends. */

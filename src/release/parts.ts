@@ -19,6 +19,9 @@ export function loopbackAddressOf(service: string): string {
 }
 export const loopbackNetwork = '127.128.0.0/9';
 
+/** It has the prefix of the route that a request took. Frameworks would add an X-Forwarded-Prefix to their links. */
+export const routeHeader = 'x-forwarded-route';
+
 /** The Host of checks. Without a public name, it is the one that callers send. */
 export const checkedHost = (service: string, names: string[]): string =>
   publicNames(names)[0] ?? loopbackAddressOf(service);

@@ -125,9 +125,16 @@ export const instanceCommands = {
     request: z.object({
       id: z.string().max(200),
       pages: z.array(z.object({ page: pagePath, patient: z.boolean() })).max(pagesMax),
+      /** Protocol 7: `PageChecks.calls`. */
+      calls: z.array(pagePath).max(pagesMax).exactOptional(),
       withinMs: durationMs,
     }),
-    result: z.object({ release: hashOrNone, results: z.array(pageResult).max(pagesMax), done: z.boolean() }),
+    result: z.object({
+      release: hashOrNone,
+      results: z.array(pageResult).max(pagesMax),
+      redirected: pagePath.exactOptional(),
+      done: z.boolean(),
+    }),
     timeoutMs: 10_000,
     readOnly: true,
   },

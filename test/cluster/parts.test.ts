@@ -31,7 +31,10 @@ async function run(words: string | string[], code = 0, stdin = ''): Promise<stri
 function part(name: string, version: string, manifest: Variant['manifest']): string[] {
   const app = application('node', version, {
     manifest: { name, port: undefined, ...manifest },
-    after: `server.removeAllListeners('request').on('request', async ({ url }, response) => {
+    after: `server.removeAllListeners('request').on('request', async ({ url, headers }, response) => {
+      if (process.env.FORCE_SSL && headers['x-forwarded-proto'] !== 'https')
+        return response.writeHead(301, { location: 'https://' + headers.host + url }).end();
+      if (process.env.SSO && url === '/') return response.writeHead(302, { location: 'https://login.test/' }).end();
       if (url === process.env.BROKEN) response.statusCode = 500;
       if (url !== '/call') return response.end([name, version, url].join(' '));
       const answer = await fetch(process.env.API_URL);
@@ -152,6 +155,30 @@ longer('no view names a domain of an internal service', async () => {
   await run('maintenance on api');
   expect(await visit('/call', 'ann:two')).toBe(503);
   await run('maintenance off api --json');
+});
+
+longer('a deployment warns if an internal service redirects plain calls to HTTPS', async () => {
+  const strict = (version: string, more = {}) =>
+    part('strict', version, { internal: true, env: { FORCE_SSL: '1' }, ...more });
+  expect(await run(strict('1.0.0'))).toContain('Warning: strict redirects plain calls to HTTPS (GET /)');
+  expect(await run(strict('2.0.0', { env: { SSO: '1' } }))).not.toContain('Warning');
+  expect(await run([...strict('3.0.0', { smoke: 'off', releaseCommand: 'node -v' }), '--json'])).toMatch(
+    /"redirectedCall":"\/\w/,
+  );
+});
+
+longer('a failed deployment that adds `access` warns that the site is public again', async () => {
+  const domain = 'blog.localhost';
+  const blog = (version: string, more = {}) => part('blog', version, { domain, ...more });
+  const closed = { access: { allow: ['192.0.2.1'] } };
+  const failing = { ...closed, releaseCommand: 'node missing.js' };
+  await run(blog('1.0.0'));
+  await firstAnswer(domain);
+  expect(await run(blog('2.0.0', { ...closed, env: { BROKEN: '/' } }), 4)).toContain(`${domain} is public again`);
+  await eventually('the public site', async () => (await visit('/', undefined, domain)) === 'blog 1.0.0 /');
+  expect(await run([...blog('3.0.0', failing), '--json'], 4)).toContain(`"publicAgain":["${domain}"]`);
+  expect(await run(blog('4.0.0', closed))).not.toContain('public again');
+  expect(await run(blog('5.0.0', failing), 4)).not.toContain('public again');
 });
 
 longer('only a successful deployment removes `access`, and a rollback keeps it', async () => {

@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { hostAndPort } from '../../src/base/address.ts';
 import { createDisk } from '../../src/base/files.ts';
-import { baseOf, siteFile } from '../../src/guard/proxy/files.ts';
-import { applySiteCommand } from '../../src/guard/proxy/store.ts';
+import { baseOf, cookieFile, siteFile } from '../../src/guard/proxy/files.ts';
+import { applySiteCommand, reloadProxy } from '../../src/guard/proxy/store.ts';
 import type { Access, Site } from '../../src/ports/proxy.ts';
 import { internalName, loopbackAddressOf } from '../../src/release/parts.ts';
 import { writeRevision } from '../../src/services/secrets/revisions.ts';
@@ -69,7 +69,10 @@ describe('a route', () => {
     for (const method of ['GET', 'POST'])
       for (const [path, answer] of Object.entries(wanted))
         expect(await got(proxy, path, { method }), path).toBe(answer);
-    expect(api.first.requests.at(-1)).toMatchObject({ url: '/api/v21', headers: { host: shop } });
+    expect(api.first.requests.at(-1)).toMatchObject({
+      url: '/api/v21',
+      headers: { host: shop, 'x-forwarded-route': '/api' },
+    });
     await counted(proxy).toMatchObject({ requests: 2, failures: 0 });
     expect(sumOf(await api.service.counters()).requests).toBe(6);
     expect(await got(proxy, '/', { method: 'POST', headers: { 'x-forwarded-service': 'api' } })).toBe('shop 1');
@@ -106,6 +109,26 @@ describe('a caller', () => {
     });
     for (const name of ['api', internalName('api'), loopbackAddressOf('api')])
       expect(await got(proxy, '/', { plain: true }, name), name).toBe(404);
+  });
+
+  it("passes on its visitor's scheme and address, which a visitor cannot", async () => {
+    const host = await startShop();
+    const api = await addApi(host);
+    await host.proxy.site('shop', { ...host.site, routes });
+    const seen = () =>
+      ['x-forwarded-proto', 'x-forwarded-for', 'x-real-ip'].map((name) => api.first.requests.at(-1)?.headers[name]);
+    for (const method of ['GET', 'POST'])
+      for (const [proto, client, ...wanted] of [
+        ['https', '192.0.2.1', 'https', '192.0.2.1', '192.0.2.1'],
+        ['HTTPS,http', '2001:db8::1,::ffff:127.0.0.1', 'https', '2001:db8::1,::ffff:127.0.0.1', '2001:db8::1'],
+        ['undefined', 'undefined', 'http', '127.0.0.1', '127.0.0.1'],
+      ]) {
+        const headers = { 'x-forwarded-proto': proto, 'x-forwarded-for': client };
+        await call(host.proxy, 'api', { method, headers });
+        expect(seen()).toEqual(wanted);
+        await got(host.proxy, '/api', { method, headers });
+        expect(seen()).toEqual(['https', '127.0.0.1', '127.0.0.1']);
+      }
   });
 });
 
@@ -240,5 +263,80 @@ describe('access', () => {
       ]);
       expect(await call(a.proxy, 'api', { method, headers: { host: 'localhost' } })).toBe('api b 1');
     }
+  });
+});
+
+describe('the login cookie', () => {
+  const name = '__Host-claudecluster-access';
+  const setBy = async (proxy: TestProxy, asked: Asked) => (await proxy.ask(shop, asked)).headers['set-cookie'];
+  const logIn = async (proxy: TestProxy, asked: Asked = {}) =>
+    (await setBy(proxy, { auth, ...asked }))?.[0]?.split(';')[0] ?? '';
+  const withToken = (cookie: string, method = 'GET'): Asked => ({
+    method,
+    headers: { cookie, authorization: 'Bearer t' },
+  });
+
+  it('admits a Bearer token until the password changes, and never reaches an application', async () => {
+    const host = await startShop();
+    const { proxy } = host;
+    const api = await addApi(host);
+    await protect(host);
+    const cookie = await logIn(proxy);
+    for (const method of ['GET', 'POST']) {
+      expect(await setBy(proxy, { auth, method })).toEqual([
+        `${cookie}; Path=/; Secure; HttpOnly; SameSite=Lax; Max-Age=34560000`,
+      ]);
+      for (const path of ['/api', '/api/hooks'])
+        for (const [sent, passed] of [
+          [cookie, undefined],
+          [`${cookie}; b=2`, 'b=2'],
+          [`a=1; ${cookie}`, 'a=1'],
+          [`a="x, y; ${cookie}; b=2`, 'a="x, y; b=2'],
+          [`${cookie}; b=${'x'.repeat(30_000)}`, `b=${'x'.repeat(30_000)}`],
+        ] as const) {
+          expect(await got(proxy, path, withToken(sent, method))).toBe('api 1');
+          const { headers } = api.first.requests.at(-1) ?? {};
+          expect([headers?.authorization, headers?.cookie]).toEqual(['Bearer t', passed]);
+        }
+    }
+    for (const wrong of [`${name}=`, `${name}=${'0'.repeat(64)}`, cookie.slice(0, -1), `${cookie}0`])
+      expect(await got(proxy, '/', withToken(wrong)), wrong).toBe(401);
+
+    await protect(host, rules, {}, 'ann:new');
+    expect(await got(proxy, '/', withToken(cookie))).toBe(401);
+    await protect(host);
+    expect(await got(proxy, '/', withToken(cookie))).toBe(401);
+    const latest = await logIn(proxy);
+    await protect(host, { allow: ['192.0.2.1'] });
+    for (const one of [latest, `${name}=none`]) expect(await got(proxy, '/', withToken(one))).toBe(403);
+    await proxy.site('api', {});
+    await proxy.site('shop', host.site);
+    expect(await got(proxy, '/', withToken(latest))).toBe('shop 1');
+    expect(host.first.requests.at(-1)?.headers).not.toHaveProperty('cookie');
+  });
+
+  it("is set only for the password, on a private response, and beside the application's cookies", async () => {
+    const host = await startShop(behindProxy);
+    await protect(host, { password: 'LOGIN', allow: ['192.0.2.3'], except: ['/open'] });
+    for (const asked of [{}, { auth: 'ann:wrong' }, from(3), { auth, path: '/open' }])
+      expect(await setBy(host.proxy, asked)).toBeUndefined();
+    host.first.server.prependListener('request', (_, response) => response.setHeader('set-cookie', 'own=1'));
+    expect((await host.proxy.ask(shop, { auth })).headers).toMatchObject({
+      'cache-control': 'private',
+      'set-cookie': ['own=1', expect.stringContaining(name)],
+    });
+  });
+
+  it("works after an upgrade's reload, also on a connection to the old worker", async () => {
+    const host = await startShop();
+    const { proxy } = host;
+    await protect(host);
+    const agent = keepAlive();
+    const cookie = await logIn(proxy, { agent });
+    rmSync(cookieFile(proxy.host, 'shop'));
+    await reloadProxy(proxy.host);
+    expect(await got(proxy, '/', { agent, ...withToken(cookie) })).toBe('shop 1');
+    expect(host.first.requests.at(-1)?.headers).not.toHaveProperty('cookie');
+    expect(await logIn(proxy)).toBe(cookie);
   });
 });

@@ -9,11 +9,15 @@ export interface PageRequest {
   page: string;
   domain: string;
   timeoutMs: number;
+  /** For X-Forwarded-Proto. Default: https. */
+  proto?: 'http' | 'https';
 }
 
 export interface PageResponse extends PageResult {
   /** The start of an error page, as in a health check. It may contain secrets. */
   excerpt?: string[];
+  /** The host name in a redirect to an HTTPS address. */
+  httpsHost?: string;
 }
 
 /** Never rejects. */
@@ -24,7 +28,14 @@ const flowing = { share: 0.3, ms: 3_600, bytes: 16 << 20 };
 const streamTypes = /^(?:text\/event-stream|multipart\/x-mixed-replace)/i;
 const excerptBytes = 800;
 
-export const requestLoopbackPage: RequestPage = ({ address = '127.0.0.1', port, page, domain, timeoutMs }) =>
+export const requestLoopbackPage: RequestPage = ({
+  address = '127.0.0.1',
+  port,
+  page,
+  domain,
+  timeoutMs,
+  proto = 'https',
+}) =>
   new Promise((resolve) => {
     const headers = {
       host: domain,
@@ -34,7 +45,7 @@ export const requestLoopbackPage: RequestPage = ({ address = '127.0.0.1', port, 
       connection: 'keep-alive',
       'x-forwarded-for': '127.0.0.1',
       'x-real-ip': '127.0.0.1',
-      'x-forwarded-proto': 'https',
+      'x-forwarded-proto': proto,
       'x-forwarded-host': domain,
     };
     // The parser must accept whatever the proxy does.
@@ -43,11 +54,12 @@ export const requestLoopbackPage: RequestPage = ({ address = '127.0.0.1', port, 
     let status: number | null = null;
     let start = Buffer.alloc(0);
     let bytes = 0;
+    let httpsHost: string | undefined;
     const finish = (end: PageResponse['end'], isComplete = false): void => {
       clearTimeout(timer);
       const text = (status ?? 0) < 400 ? '' : start.toString().replace(/[^\P{Cc}\t\n]/gu, '');
       const excerpt = [`body: ${text}${isComplete && bytes === start.length ? '' : '…'}`];
-      resolve({ status, end, ...(text.trim() !== '' && { excerpt }) });
+      resolve({ status, end, ...(text.trim() !== '' && { excerpt }), ...(httpsHost && { httpsHost }) });
       asked.destroy();
     };
     const timer = setTimeout(finish, timeoutMs, 'stalled');
@@ -55,6 +67,8 @@ export const requestLoopbackPage: RequestPage = ({ address = '127.0.0.1', port, 
     asked.on('response', (response) => {
       const flowsAtMs = performance.now() + Math.min(flowing.share * timeoutMs, flowing.ms);
       status = response.statusCode ?? null;
+      if (status !== null && status >= 300 && status < 400)
+        httpsHost = /^https:\/\/([^:/?#]+)/i.exec(response.headers.location ?? '')?.[1];
       response.on('error', () => finish('cut'));
       response.on('end', () => finish('whole', true));
       response.on('data', (chunk: Buffer) => {

@@ -3,6 +3,7 @@ import { within } from '../../base/within.ts';
 import { isStopped, specOf } from '../../guard/service/files.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import type { PageResult } from '../../ports/smoke.ts';
+import { loopbackAddressOf } from '../../release/parts.ts';
 import type { InstanceCommands } from '../../services/messages.ts';
 import { isFailure } from '../../services/page-results.ts';
 import type { Handlers } from './commands.ts';
@@ -14,6 +15,8 @@ type Command = InstanceCommands['pages'];
 /** A call waits this long, so that quick pages need no second one, ms. */
 const callWaitMs = 500;
 const pauseMs = 1_000;
+/** A redirect to HTTPS comes before the application's work, so a slow page has none, ms. */
+const redirectMs = 3_000;
 /** What a visitor gets from a process that has crashed. */
 const closed: PageResult = { status: null, end: 'cut' };
 
@@ -42,7 +45,7 @@ async function requestAll(
   deps: SmokeDeps,
   name: string,
   spec: ServiceSpec,
-  { pages, withinMs }: Command['request'],
+  { pages, calls, withinMs }: Command['request'],
   found: Command['result'],
 ): Promise<void> {
   const { clock, host } = deps;
@@ -69,8 +72,30 @@ async function requestAll(
         await ask(pageTimeoutMs);
       }
     }
+    const redirected = calls && (await findRedirectedCall(deps, name, spec, calls));
+    if (redirected) found.redirected = redirected;
   } catch {
     // The files of the service are unreadable, which says nothing about its pages.
   }
   found.done = true;
+}
+
+/** Returns the first of these pages, or else the health path, that sends a caller in plain HTTP to HTTPS. */
+async function findRedirectedCall(
+  deps: SmokeDeps,
+  name: string,
+  spec: ServiceSpec,
+  pages: string[],
+): Promise<string | undefined> {
+  const { health, port } = spec;
+  const ofHealth = health.kind === 'http' && (health.port ?? port) === port ? [health.path] : [];
+  for (const page of new Set([...pages, ...ofHealth])) {
+    const targetFor = async (proto: 'http' | 'https'): Promise<string | undefined> =>
+      (await askerOf(deps, name, deps.host.process(name), page, spec, proto)(redirectMs))?.httpsHost;
+    const target = await targetFor('http');
+    if (target === undefined) continue;
+    // A page may send everybody to another site, such as a login.
+    if (target === loopbackAddressOf(name) || target !== (await targetFor('https'))) return page;
+  }
+  return undefined;
 }

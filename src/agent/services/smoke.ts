@@ -17,7 +17,7 @@ import { pageResult, type SmokeReport, smokeReport } from '../../services/messag
 import { describeResponse, isAnswered, isBroken, isFailure } from '../../services/page-results.ts';
 import type { CheckNote, ServiceHost, ServiceProcess } from '../../services/service-host.ts';
 import { openTrialOf } from './hold.ts';
-import type { RequestPage } from './page-request.ts';
+import type { PageRequest, RequestPage } from './page-request.ts';
 import { type Ask, pageTargetOf, pageTimeoutMs, requestAtAny, testPage } from './smoke-page.ts';
 
 export interface SmokeDeps {
@@ -198,6 +198,7 @@ export function askerOf(
   process: ServiceProcess | null,
   page: string,
   spec: ServiceSpec,
+  proto: PageRequest['proto'] = 'https',
 ): Ask {
   const isSame = (now?: ServiceProcess | null): boolean =>
     now?.state === 'running' && now.incarnation === process?.incarnation;
@@ -206,7 +207,7 @@ export function askerOf(
     const { owner } = await host.listener(name, process.port, process.slot);
     const target = pageTargetOf(spec, host.proxy?.site(name)?.domains);
     if (owner !== 'service' || target === null) return null;
-    return requestAtAny(requestPage, { ...target, page, port: process.port, timeoutMs });
+    return requestAtAny(requestPage, { ...target, page, port: process.port, timeoutMs, proto });
   };
   return (timeoutMs) => ask(timeoutMs).catch(() => null);
 }

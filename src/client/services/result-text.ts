@@ -3,8 +3,9 @@
 import { findMissingProgram } from '../../base/missing-program.ts';
 import { shellWord } from '../../base/shell.ts';
 import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
+import { describePublicAgain } from '../../deploy/domains/access.ts';
 import { isUnfinished, type JobMoment, recordedJobs, runsAt } from '../../deploy/model/jobs.ts';
-import { describeFailingPages, failingPages, hasHangingPage } from '../../deploy/model/pages.ts';
+import { describeFailingPages, failingPages, hasHangingPage, redirectedCall } from '../../deploy/model/pages.ts';
 import type { HostFailure } from '../../deploy/model/record.ts';
 import { nameSome, releaseNamesOf } from '../../deploy/model/task-rules.ts';
 import type { ServiceView } from '../../deploy/service-api.ts';
@@ -295,6 +296,7 @@ function summaryLines(record: UpdateRecord, now: ServiceView | null, commandMs: 
       : `Check \`claudecluster logs ${service}\`${then}.`;
   if (failing !== null) rows.push([span('Warning: ', 'bad'), span(`${failing}. ${remedy}`)]);
   rows.push(...restoreLines(record, failing !== null));
+  rows.push(...proxyWarnings(record).map((text) => [span('Warning: ', 'bad'), span(text)]));
   if (outcome === 'committed') rows.push(...removalLines(record));
   return operatorMust === null ? rows : [...rows, [span('Action required: ', 'bad'), span(operatorMust)]];
 }
@@ -305,6 +307,20 @@ function missingProgramLines({ failure }: UpdateRecord): Line[] {
   const program = findMissingProgram(failure.evidence.join('\n')) ?? (/code 127\b/.test(failure.seen) && 'a program');
   const remedy = 'add its Debian package to `packages` in the manifest, and run `claudecluster setup`';
   return program ? [noteLine(`If the hosts lack ${program}, ${remedy}.`)] : [];
+}
+
+export function proxyWarnings(record: UpdateRecord): string[] {
+  const { service } = record;
+  const reopened = describePublicAgain(record);
+  if (reopened !== null)
+    return [
+      `${reopened}. Deploy a working release with \`access\`. Until then, \`claudecluster maintenance on ${service}\` closes the site.`,
+    ];
+  const page = redirectedCall(record);
+  if (page === undefined) return [];
+  return [
+    `${service} redirects plain calls to HTTPS (GET ${page}), but \`uses\` reaches it only over HTTP. Turn that redirect off (force_ssl in Rails, SECURE_SSL_REDIRECT in Django), or let its callers send \`X-Forwarded-Proto: https\`.`,
+  ];
 }
 
 function removalLines({ service, deployment }: UpdateRecord): Line[] {

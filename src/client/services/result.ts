@@ -1,7 +1,8 @@
 /** The final report of a deployment: the last line of `deploy --json`. */
 
 import type { UpdateRecord } from '../../cluster/update/record.ts';
-import { failingPages, findBreakage } from '../../deploy/model/pages.ts';
+import { publicAgain } from '../../deploy/domains/access.ts';
+import { failingPages, findBreakage, redirectedCall } from '../../deploy/model/pages.ts';
 import type { Deployment } from '../../ports/deployment.ts';
 import type { FailingPage } from '../../ports/smoke.ts';
 import type { Comparison } from '../../ports/traffic.ts';
@@ -36,6 +37,10 @@ export interface DeployReport
   failingPages?: FailingPage[];
   /** A page worked before the migration, and fails with both releases. */
   brokenByMigration?: true;
+  /** A page of an internal service that redirects a call in plain HTTP to HTTPS. */
+  redirectedCall?: string;
+  /** The names that are public again, because the deployment that adds `access` did not succeed. */
+  publicAgain?: string[];
   /** The time of the whole command that began it, without the waits for the user's answers. */
   commandMs?: number;
   /** Only from a command that deploys a manifest with `build`. Its time is part of `commandMs`. */
@@ -89,11 +94,17 @@ export function adviceOf({ failure, deployment }: UpdateRecord): string[] {
   return adviseOnOutput(failure.evidence, { isAdopted: deployment?.settings?.unit !== undefined });
 }
 
-export function pagesReportOf(record: UpdateRecord): Pick<DeployReport, 'failingPages' | 'brokenByMigration'> {
+export function pagesReportOf(
+  record: UpdateRecord,
+): Pick<DeployReport, 'failingPages' | 'brokenByMigration' | 'redirectedCall' | 'publicAgain'> {
   const failing = failingPages(record);
+  const redirected = redirectedCall(record);
+  const names = publicAgain(record);
   return {
     ...(failing.length > 0 && { failingPages: failing }),
     ...(findBreakage(record) && { brokenByMigration: true }),
+    ...(redirected && { redirectedCall: redirected }),
+    ...(names && { publicAgain: names }),
   };
 }
 

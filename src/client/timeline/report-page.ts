@@ -13,6 +13,7 @@ import { paint, paintAll, releaseText } from '../render/text.ts';
 import type { Tree } from '../render/tree.ts';
 import type { UpdateReport } from '../report.ts';
 import { jobStateLine, outputLines, schemaNote } from '../services/job-text.ts';
+import { proxyWarnings } from '../services/result-text.ts';
 import { timelineChart } from './chart.ts';
 import type { Timeline } from './timeline.ts';
 
@@ -65,7 +66,12 @@ export function jobsSection(record: UpdateRecord): Tree {
   });
   const schema = schemaNote(record);
   const failing = describeFailingPages(record);
-  return [...jobs, schema && html`<p>${schema}</p>`, failing && html`<p><strong>Warning:</strong> ${failing}.</p>`];
+  const warnings = [...(failing ? [`${failing}.`] : []), ...proxyWarnings(record)];
+  return [
+    ...jobs,
+    schema && html`<p>${schema}</p>`,
+    ...warnings.map((text) => html`<p><strong>Warning:</strong> ${text}</p>`),
+  ];
 }
 
 function failureOf({ nodeId, kind, phase, seen, wanted, next, evidence }: Failure): Tree {

@@ -14,6 +14,7 @@ import {
 import { emptyRelease, emptyReleaseRef } from '../../services/base-directory.ts';
 import { type DeployInput, judgesRequests, lacksSecrets, migratedByOf, releaseFor } from '../1-gather/input.ts';
 import { usesAssignments } from '../assignments/stored.ts';
+import { plannedAccess } from '../domains/access.ts';
 import { plannedAssets } from '../domains/assets.ts';
 import { namesOf } from '../domains/rules.ts';
 import { isOnline, summaryOf } from '../hosts.ts';
@@ -88,7 +89,7 @@ function optionalPartsOf(input: DeployInput, plan: DeployPlan): Partial<Deployme
   // The plan may not show it, but a revert to a release that does not overlap drains its hosts.
   const rotation = rotationOf(input);
   const parts: Partial<Deployment> = { ...plannedRollbacks(input.reports), ...oneWayPartsOf(input, plan) };
-  Object.assign(parts, namesOf(input), plannedAssets(input, plan), plannedPages(input, plan));
+  Object.assign(parts, namesOf(input), plannedAssets(input, plan), plannedPages(input, plan), plannedAccess(input));
   if (plan.urls !== undefined) parts.urls = plan.urls;
   if (input.request.restore !== undefined) parts.restore = input.request.restore;
   if (plan.moves) parts.moves = plan.moves;

@@ -20,7 +20,12 @@ export async function observePages(
 ): Promise<Answers> {
   const [round, checks] = [currentRound(record), record.deployment.pages];
   if (round === undefined || checks === undefined || checks[momentOfRound(round)] !== undefined) return [];
-  const order = { id: `${record.id} ${round.epoch} ${keyOfRound(round)}`, withinMs: roundLimitMs(record, round) };
+  const calls = round.ending?.outcome === 'committed' && checks.calls;
+  const order = {
+    id: `${record.id} ${round.epoch} ${keyOfRound(round)}`,
+    withinMs: roundLimitMs(record, round),
+    ...(calls && { calls }),
+  };
   const ask = async (nodeId: string): Promise<Answers> => {
     const node = findNode({ nodes }, nodeId);
     const before = resultsOn(checks.before, nodeId);

@@ -48,7 +48,7 @@ export function planPagesBefore(
   jobHost: string,
 ): DeploymentStep | null {
   const { pages } = record.deployment;
-  if (pages === undefined || pages.before !== undefined) return null;
+  if (pages === undefined || pages.paths.length === 0 || pages.before !== undefined) return null;
   const round = currentRound(record);
   return round ? followRound(observation, record, round, pages) : beginRound(observation, record, pages, [jobHost]);
 }
@@ -79,6 +79,8 @@ export function planPagesAtEnd(
 
 function needsPages({ deployment, tasks }: DeploymentRecord, isCommitted: boolean): boolean {
   const { action, jobs, migratedBy, pages } = deployment;
+  if (isCommitted && pages?.calls) return true;
+  if (pages?.paths.length === 0) return false;
   if (deployment.isFirst) return isCommitted;
   if (jobs === undefined) return action === 'rollback' || migratedBy !== undefined;
   if (!isCommitted || jobs.afterCommand || tasks.some(({ failure }) => failure !== null)) return true;
@@ -115,10 +117,11 @@ function followRound(
   const hasFailure = answers.some(({ results }) => results.some(isFailure));
   const isCutShort = record.requested === 'abort' && (moment === 'before' || hasFailure);
   const limitMs = isRequesting && !isCutShort ? roundLimitMs(record, round) : briefMs;
-  const when = record.deployment.isFirst ? 'after the first start' : `${moment} the migration`;
+  let when = record.deployment.isFirst ? 'after the first start' : `${moment} the migration`;
+  if (pages.paths.length === 0) when = 'as a caller would';
   if ((isRequesting || answers.length < round.hosts.length) && waited(observation, key) < limitMs)
     return waitFor(observation, key, null, waitReason('pages', record.service), when, limitMs);
-  const found = answers.flatMap(({ done: _, ...host }) => (host.results.length > 0 ? host : []));
+  const found = answers.flatMap(({ done: _, ...host }) => (host.results.length > 0 || host.redirected ? host : []));
   return { kind: 'pages', pages: { ...pages, [moment]: found }, round };
 }
 

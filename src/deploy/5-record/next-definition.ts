@@ -21,7 +21,7 @@ import { jobAt, migration } from '../model/jobs.ts';
 import { withRollbacks } from '../model/local-rollbacks.ts';
 import { paceAfter } from '../model/pace.ts';
 import type { DeploymentRecord } from '../model/record.ts';
-import { isDone } from '../model/task-rules.ts';
+import { isDone, keepsTarget, mayKeepTarget } from '../model/task-rules.ts';
 import { withAttemptsOf } from '../snapshots/first-attempt.ts';
 import { knownSettings } from '../snapshots/pruning.ts';
 import { keepsDataOn, keptDataOf } from '../snapshots/removal.ts';
@@ -207,21 +207,16 @@ function afterSecrets(before: Definition, record: DeploymentRecord): Definition 
 function afterFailure(before: Definition, record: DeploymentRecord): Definition {
   const attempts = new Map(before.attempts);
   const missed = new Set(before.missed);
-  const isAborted = record.tasks.some(({ direction, failure }) => direction === 'back' && failure?.kind === 'operator');
   let names = namesOf(before);
-  for (const { nodeId, phase, direction, failure } of record.tasks) {
-    const isKept =
-      direction === 'forward'
-        ? phase === 'committed' && !record.revertBegun && record.failure !== null
-        : isAborted && phase !== 'committed';
+  for (const task of record.tasks) {
+    const { nodeId, phase, direction } = task;
+    const isKept = keepsTarget(record, task);
     if (isKept) attempts.set(nodeId, maxAttempts);
     else if (direction === 'back' && phase === 'rolled-back') attempts.set(nodeId, 1);
     // The release that stays may have no port of its own.
     if (isKept && names.domains === undefined) names = namesOf(record.deployment);
     // It may also rely on its protection.
-    const mayStay =
-      isKept || failure?.kept || failure?.phase === 'rolling-back' || (direction === 'back' && phase !== 'committed');
-    if (mayStay)
+    if (mayKeepTarget(record, task))
       names = namesOf({ ...names, ...gateOf({ ...before, running: { id: '', port: null, ...record.deployment } }) });
     if (before.stopped) missed.add(nodeId);
   }

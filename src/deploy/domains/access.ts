@@ -3,10 +3,12 @@ import { BlockList, isIPv4 } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
 import { isWithin } from '../../base/paths.ts';
 import { type Refusal, refusal } from '../../base/refusal.ts';
+import type { Deployment } from '../../ports/deployment.ts';
 import type { Access } from '../../ports/proxy.ts';
 import { publicNames } from '../../release/parts.ts';
 import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
-import { nameSome } from '../model/task-rules.ts';
+import type { DeploymentRecord } from '../model/record.ts';
+import { mayKeepTarget, nameSome } from '../model/task-rules.ts';
 
 function parseNetwork(network: string): { address: string; bits: number; family: 'ipv4' | 'ipv6' } {
   const [address = '', bits = isIPv4(address) ? 32 : 128] = network.split('/');
@@ -78,4 +80,27 @@ export function accessNotes(input: DeployInput): string[] {
     if (before[prefix] !== routes[prefix])
       notes.push(`${prefix} will ${routes[prefix] ? `go to ${routes[prefix]}` : `no longer go to ${before[prefix]}`}`);
   return notes;
+}
+
+export function plannedAccess({ access, definition }: DeployInput): Pick<Deployment, 'publicBefore'> {
+  const names = publicNames(definition?.domains);
+  return access && !definition?.access && names.length > 0 ? { publicBefore: names } : {};
+}
+
+/** A client's record may be that of an update. */
+type Ended = Pick<DeploymentRecord, 'outcome' | 'tasks' | 'revertBegun' | 'failure'> & {
+  deployment?: Deployment | undefined;
+};
+
+/** Returns the names that have lost their new `access`, because its deployment did not succeed. */
+export function publicAgain(record: Ended): string[] | undefined {
+  const { outcome, tasks, deployment } = record;
+  if (outcome === null || outcome === 'committed' || deployment?.publicBefore === undefined) return undefined;
+  return tasks.some((task) => mayKeepTarget(record, task)) ? undefined : deployment.publicBefore;
+}
+
+export function describePublicAgain(record: Ended): string | null {
+  const names = publicAgain(record);
+  if (names === undefined) return null;
+  return `${nameSome(names)} ${names.length === 1 ? 'is' : 'are'} public again, because the deployment that adds \`access\` did not succeed`;
 }

@@ -128,3 +128,7 @@ export function describeFailingPages(record: Checked): string | null {
   const cause = deployment?.action === 'rollback' ? 'rollback, which does not undo a migration' : job;
   return `${service} is failing after the ${cause}: ${seen}${more}`;
 }
+
+/** Returns a page of an internal service that redirects a call in plain HTTP to HTTPS. */
+export const redirectedCall = ({ deployment }: Checked): string | undefined =>
+  deployment?.pages?.after?.find(({ redirected }) => redirected)?.redirected?.slice(0, maxPathLength);

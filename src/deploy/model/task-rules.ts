@@ -191,3 +191,20 @@ export const staysStopped = ({ state, startsAtBoot }: InstanceReport): boolean =
 /** Whether the host has reported that the task's release failed there, and has its old one. */
 export const isBackOnOldRelease = ({ phase, failure }: HostTask): boolean =>
   phase === 'rolled-back' || failure?.beside === true;
+
+type Unsuccessful = Pick<DeploymentRecord, 'tasks' | 'revertBegun' | 'failure'>;
+
+/** Whether an abort leaves the task's host on the new release. */
+export function keepsTarget(record: Unsuccessful, { phase, direction }: HostTask): boolean {
+  if (direction === 'forward') return phase === 'committed' && !record.revertBegun && record.failure !== null;
+  return (
+    phase !== 'committed' && record.tasks.some((one) => one.direction === 'back' && one.failure?.kind === 'operator')
+  );
+}
+
+/** The same, or its rollback is impossible or not confirmed. */
+export function mayKeepTarget(record: Unsuccessful, task: HostTask): boolean {
+  const { phase, direction, failure } = task;
+  if (failure?.kept || failure?.phase === 'rolling-back') return true;
+  return direction === 'back' ? phase !== 'committed' : keepsTarget(record, task);
+}

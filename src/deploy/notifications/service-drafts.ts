@@ -8,6 +8,7 @@ import { crashCounting } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { awaitsApproval, crossesFloor } from '../4-plan/plan-one-way.ts';
 import { waitCode } from '../4-plan/waits.ts';
+import { describePublicAgain } from '../domains/access.ts';
 import { describeBreakage, describeFailingPages, failingPages } from '../model/pages.ts';
 import type { DeploymentRecord } from '../model/record.ts';
 import { nameSome } from '../model/task-rules.ts';
@@ -65,7 +66,7 @@ export function deploymentEnded(record: DeploymentRecord): NotificationDraft[] {
   const { title, data: about } = describe(record);
   const breakage = describeBreakage(record);
   const failing = breakage ?? describeFailingPages(record);
-  const warning = failing === null ? '' : `. ${failing}`;
+  const warning = [failing, describePublicAgain(record)].map((text) => (text === null ? '' : `. ${text}`)).join('');
   const pages = breakage ? 'broken-by-migration' : failingPages(record).length > 0 && 'failing';
   const data = { ...about, outcome, ...(pages && { pages }) };
   const drafts: NotificationDraft[] = [

@@ -176,6 +176,15 @@ export const siteFile = (paths: ProxyPaths, name: string): string =>
 /** A weak password can be guessed from its hash, so that is kept like a key. */
 export const passwordFile = ({ dir }: ProxyPaths, name: string): string => join(dir, `${name}.password`);
 
+/** It has the password's hash and the cookie. An older package changes only `passwordFile`, which ends the cookie. */
+export const cookieFile = ({ dir }: ProxyPaths, name: string): string => join(dir, `${name}.cookie`);
+
+export function readLogin(paths: ProxyPaths, name: string): { password: string; cookie: string } {
+  const password = readOrEmpty(passwordFile(paths, name)) ?? '';
+  const [madeFor, cookie = ''] = (readOrEmpty(cookieFile(paths, name)) ?? '').split(' ');
+  return { password, cookie: madeFor === password ? cookie : '' };
+}
+
 /** '' if the service has no stored site. */
 export function siteStamp(paths: ProxyPaths, name: string): string {
   const stats = orElse(() => statSync(siteFile(paths, name)), null);

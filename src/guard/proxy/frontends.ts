@@ -13,6 +13,7 @@ import { findAsset, isAsset, isMiss, receiveMiss } from './assets.ts';
 import { isGzipOfGet, receiveGzip, wantsGzip } from './compression.ts';
 import {
   asVisitor,
+  believeCaller,
   checkAccess,
   findGatedService,
   findPassedService,
@@ -21,7 +22,17 @@ import {
   loopbackBinds,
 } from './gate.ts';
 import { checked } from './maps.ts';
-import { bind, isOnce, isRepeatable, onceHeader, type ProxyInput, page, peerTls, section } from './sections.ts';
+import {
+  bind,
+  isOnce,
+  isRepeatable,
+  onceHeader,
+  type ProxyInput,
+  page,
+  peerTls,
+  section,
+  unmapped,
+} from './sections.ts';
 import { standings } from './wait-script.ts';
 
 /** Older daemons count the fields, and read only the first two letters of this one. So it has the later additions. */
@@ -82,9 +93,6 @@ const useDirectly = [
   'default_backend hop',
 ];
 
-/** A dual-stack socket reports IPv4 addresses with this prefix. `ipmask` would also turn ::1 into 0.0.0.1. */
-const unmapped = 'regsub(^::ffff:,)';
-
 /** One response leads both to HTTPS and, from a name of `redirect`, to the first domain. */
 function redirects(httpsPort: number | null): string[] {
   const findTarget = [
@@ -137,10 +145,12 @@ export function publicFrontend(input: ProxyInput): string {
     ...redirects(httpsPort),
     ...checkAccess(input),
     refuseInMaintenance,
+    'http-request set-var(req.forwarded_for) var(txn.client)',
+    ...believeCaller(input),
     "http-request del-header '^(x[-_](forwarded[-_]|real[-_]ip$)|forwarded$|proxy$)' -m reg",
     ...followRoute(input, refuseInMaintenance),
     ...asVisitor(input),
-    'http-request add-header x-forwarded-for %[var(txn.client)]',
+    'http-request add-header x-forwarded-for %[var(req.forwarded_for)]',
     'http-request add-header x-real-ip %[var(txn.client)]',
     'http-request add-header x-forwarded-proto %[var(txn.proto)]',
     'http-request add-header x-forwarded-host %[req.fhdr(host)]',

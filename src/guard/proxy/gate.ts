@@ -6,9 +6,16 @@
  * `public` has found. It deletes those of clients.
  */
 import { isNetwork } from '../../base/address.ts';
-import { coversLoopback, loopbackAddressOf, loopbackNetwork, loopbackPortOf } from '../../release/parts.ts';
+import {
+  coversLoopback,
+  loopbackAddressOf,
+  loopbackNetwork,
+  loopbackPortOf,
+  routeHeader,
+} from '../../release/parts.ts';
+import { findCookie, hasValidCookie, removeCookie, setCookie } from './login-cookie.ts';
 import { calledServices, checked, hasGate, networksId } from './maps.ts';
-import { type ProxyInput, page } from './sections.ts';
+import { type ProxyInput, page, unmapped } from './sections.ts';
 
 /** The service that answers, if the Host does not say so. */
 const serviceHeader = 'x-forwarded-service';
@@ -59,11 +66,23 @@ export const findPassedService = (input: ProxyInput): string[] => [
   `http-request set-var(txn.service) var(txn.passed) unless ${isGated}`,
 ];
 
+/** A caller may speak for its own visitor. Libraries for proxies append their own hop to both headers. */
+export const believeCaller = (input: ProxyInput): string[] =>
+  ifNeeded(input, [
+    `http-request set-var(req.caller_proto) req.hdr(x-forwarded-proto,1),lower if ${isLocal} { req.hdr(x-forwarded-proto,1) -i -m str http https }`,
+    `http-request set-var(req.forwarded_for) req.fhdr(x-forwarded-for) if ${isLocal} { req.hdr_ip(x-forwarded-for,-1) -m found }`,
+    ...[1, 2, 3, 4].map(
+      (nth) =>
+        `http-request set-var(txn.client) req.hdr_ip(x-forwarded-for,-${nth}),${unmapped} if ${isLocal} { var(txn.client) -m ip 127.0.0.0/8 ::1 }`,
+    ),
+  ]);
+
 /** An application with a domain may accept only that Host, and only HTTPS. */
 export const asVisitor = (input: ProxyInput): string[] =>
   ifNeeded(input, [
     `http-request set-header host %[var(txn.local),field(2,/)] if { var(txn.local) -m sub / }`,
     `http-request set-var(txn.proto) str(https) if { var(txn.local) -m sub / }`,
+    'http-request set-var(txn.proto) var(req.caller_proto)',
   ]);
 
 /** An old worker leaves this to the new one, which gets all of its requests. `router` has no such way. */
@@ -79,9 +98,10 @@ export function checkAccess(input: ProxyInput, isLast = false): string[] {
   );
   const knowsPassword = `{ req.fhdr_cnt(authorization) eq 1 } { req.fhdr(authorization) -i -m beg 'basic ' } { 'req.fhdr(authorization),word(2," "),b64dec,sha2(256),hex,strcmp(txn.private)' eq 0 }`;
   const shared = 'public|s-maxage|private=';
-  return ifNeeded(input, [
+  const isResponsible = isLast ? '' : ' !{ stopping }';
+  const rules = ifNeeded(input, [
     `http-request set-var(req.path) path if ${isGated}`,
-    `http-request set-var(txn.private) var(txn.gate),field(2,/) if { var(txn.gate) -m sub / } !${is('txn.admitted', 'caller')}${isLast ? '' : ' !{ stopping }'}`,
+    `http-request set-var(txn.private) var(txn.gate),field(2,/) if { var(txn.gate) -m sub / } !${is('txn.admitted', 'caller')}${isResponsible}`,
     `http-request return ${page(503, 'This host cannot check the password. Its operator can see why with: claudecluster status')} if ${is('txn.private', 'closed')}`,
     // Some frameworks take their path from these headers, and an upgraded connection carries any request.
     `http-request del-header '^x[-_](original[-_]ur[il]|rewrite[-_]url)$' -m reg if ${isPrivate}`,
@@ -89,7 +109,10 @@ export function checkAccess(input: ProxyInput, isLast = false): string[] {
     `http-request set-var(req.known) bool(1) if ${isPrivate} ${knowsPassword}`,
     // The application has logins of its own, and the target of a route has no right to this secret.
     `http-request del-header authorization if ${has('req.known')}`,
-    `http-request set-var(txn.admitted) str(password) if ${has('req.known')}`,
+    findCookie,
+    `http-request set-var(req.remembered) bool(1) if ${isPrivate} ${hasValidCookie}`,
+    `http-request set-var(txn.login) bool(1) if ${has('req.known')} !${has('req.remembered')}`,
+    `http-request set-var(txn.admitted) str(password) if ${has('req.known')} || ${has('req.remembered')}`,
     `http-request unset-var(txn.private) if ${isPrivate} { ${byPrefix('except')} -m found } !${isAmbiguous}`,
     ...allow,
     `http-request return ${page(403, 'This site is private.')} if ${isStranger} ${is('txn.private', 'none')}`,
@@ -98,7 +121,11 @@ export function checkAccess(input: ProxyInput, isLast = false): string[] {
     `http-after-response replace-value cache-control '(?i)^(${shared})' private if ${isPrivate}`,
     `http-after-response replace-header cache-control (.*) 'private, \\1' if ${isPrivate} !{ res.hdr(cache-control) -i -m str private }`,
     `http-after-response set-header cache-control private if ${isPrivate} !{ res.fhdr(cache-control) -m found }`,
+    // A shared cache may keep the response for a path of `except`.
+    setCookie(`${has('txn.login')} ${isPrivate}`),
   ]);
+  // Browsers still send the cookie after `access` is removed, and it admits again if that returns.
+  return [...rules, ...removeCookie(isResponsible)];
 }
 
 /**
@@ -110,6 +137,7 @@ export const followRoute = (input: ProxyInput, inMaintenance?: string): string[]
     `http-request set-var(txn.routed) ${byPrefix('route')} if ${isGated} !${has('txn.passed')}`,
     `http-request return ${page(400, 'This path has a segment of two dots.')} if ${has('txn.routed')} ${leavesPrefix}`,
     `http-request return ${page(503, 'The service for this path does not run on this host.')} if ${is('txn.routed', '-')}`,
+    `http-request set-header ${routeHeader} %[${byPrefix('prefix')}] if ${has('txn.routed')}`,
     `http-request set-var(txn.routed) var(txn.passed) if ${isGated}`,
     'http-request set-var(txn.service) var(txn.routed)',
     ...(inMaintenance === undefined ? [] : [inMaintenance.replace(' if ', ` if ${has('txn.routed')} `)]),

@@ -19,6 +19,8 @@ export interface ServedService {
   assetPrefixes: string[];
   /** The SHA-256 of user:password, in upper-case hex. */
   password?: string | undefined;
+  /** The value of the login cookie for that password. */
+  cookie?: string | undefined;
 }
 
 export type ProxyMap = Map<string, string>;
@@ -93,11 +95,12 @@ export const calledServices = (services: ServedService[]): string[] =>
 export const networksId = (networks: string[] = []): string =>
   createHash('sha256').update(networks.join()).digest('hex').slice(0, 16);
 
-/** `SERVICE`, and with `access` `SERVICE/PASSWORD/NETWORKS`. It is one entry, so it is never half applied. */
-function gateOf({ name, site: { access, closed }, password = '' }: ServedService): string {
+/** `SERVICE`, and with `access` `SERVICE/PASSWORD/COOKIE/NETWORKS`. It is one entry, so it is never half applied. */
+function gateOf({ name, site: { access, closed }, password = '', cookie = '' }: ServedService): string {
   if (access === undefined) return name;
   const hash = access.password === undefined ? 'none' : /^[\dA-F]{64}$/.exec(password)?.[0];
-  return `${name}/${(closed === undefined && hash) || 'closed'}/${networksId(access.allow)}`;
+  const admitting = access.password !== undefined && /^[\da-f]{64}$/.test(cookie) ? cookie : 'none';
+  return `${name}/${(closed === undefined && hash) || 'closed'}/${admitting}/${networksId(access.allow)}`;
 }
 
 /** Routes, exceptions and loopback addresses. '-' stands for a missing target. */
@@ -112,8 +115,10 @@ function targetEntries(services: ServedService[]): ProxyMap {
     // A route must not lead around the target's own `access`. That ends when this site takes all of the target's names.
     const isOpen = (target: SiteRecord | undefined): boolean =>
       target !== undefined && (!target.access || target.domains.every((one) => site.domains.includes(one)));
-    for (const [prefix, target] of Object.entries(site.routes ?? {}))
+    for (const [prefix, target] of Object.entries(site.routes ?? {})) {
+      entries.set(keyOf('prefix', prefix), prefix);
       entries.set(keyOf('route', prefix), isOpen(siteOf(target)) ? target : '-');
+    }
   }
   for (const target of calledServices(services)) {
     const [key, site] = [`${loopbackAddressOf(target)}/target`, siteOf(target)];

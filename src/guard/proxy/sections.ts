@@ -29,3 +29,6 @@ export const isOnce = `{ req.fhdr(${onceHeader}) -m found }`;
 /** GET and HEAD. HAProxy cannot repeat a body. */
 export const isRepeatable = 'METH_GET { req.body_size eq 0 }';
 export const isWebSocket = '{ req.fhdr(upgrade) -i -m sub websocket }';
+
+/** A dual-stack socket reports IPv4 addresses with this prefix. `ipmask` would also turn ::1 into 0.0.0.1. */
+export const unmapped = 'regsub(^::ffff:,)';

@@ -9,12 +9,13 @@ import { createServiceBase } from '../../services/base-directory.ts';
 import type { SiteCommands } from '../../services/messages.ts';
 import { isPublicKey } from '../../services/secrets/format.ts';
 import { readHostKey } from '../../services/secrets/host-key.ts';
-import { openRevision } from '../../services/secrets/revisions.ts';
+import { readRevision } from '../../services/secrets/revisions.ts';
 import { openSecret, sealSecret, wrapKey } from '../../services/secrets/seal.ts';
 import { isPeerCertificate, isRestricted, isSite, parseLogin } from '../../services/site.ts';
 import { ensurePeerKey, leafExpiry, leafId, pemOf, preparePeer, storePeerCertificate } from './certificates.ts';
 import {
   baseOf,
+  cookieFile,
   type ProxyHost,
   type ProxyPaths,
   type ProxySetup,
@@ -27,6 +28,7 @@ import {
   writeIfChanged,
   writeRecord,
 } from './files.ts';
+import { cookieOf } from './login-cookie.ts';
 import { digestOf } from './render.ts';
 import { syncProxy, withProxyLock, writeProxyFiles } from './sync.ts';
 
@@ -88,16 +90,28 @@ type Parts = Pick<Site, 'routes' | 'access' | 'secrets' | 'uses' | 'host'>;
 const partsOf = ({ routes, access, secrets, uses, host }: Parts): Parts =>
   JSON.parse(JSON.stringify({ routes, access, secrets, uses, host }));
 
-/** Writes the hash of the site's password. Returns the reason if the host cannot check it. */
+function removeLogin(paths: ProxyPaths, service: string): void {
+  rmSync(cookieFile(paths, service), { force: true });
+  rmSync(passwordFile(paths, service), { force: true });
+}
+
+/** Writes the hash of the site's password, and its cookie. Returns the reason if the host cannot check the password. */
 function preparePassword(paths: ProxyPaths, service: string, { access, secrets = '' }: Parts): string | undefined {
-  const [file, name] = [passwordFile(paths, service), access?.password];
-  const files = { base: baseOf(paths, service), service, keyFile: paths.keyFile };
-  const secret = name && orElse(() => openRevision(files, secrets, [name])[name], undefined);
-  const login = parseLogin(secret ?? '');
-  if (login === null) rmSync(file, { force: true });
-  else writeIfChanged(file, createHash('sha256').update(login).digest('hex').toUpperCase());
-  if (login !== null || name === undefined) return undefined;
-  const why = secret === undefined ? 'has not reached this host' : 'does not have the form user:password';
+  const name = access?.password;
+  const secret = orElse(() => {
+    const sealed = readRevision(baseOf(paths, service), secrets)?.find((one) => one.name === name);
+    return sealed ? openSecret(service, sealed, readHostKey(paths.keyFile)) : null;
+  }, null);
+  const login = parseLogin(secret?.value ?? '');
+  if (secret !== null && login !== null) {
+    const hash = createHash('sha256').update(login).digest('hex').toUpperCase();
+    writeIfChanged(passwordFile(paths, service), hash);
+    writeIfChanged(cookieFile(paths, service), `${hash} ${cookieOf(secret)}`);
+    return undefined;
+  }
+  removeLogin(paths, service);
+  if (name === undefined) return undefined;
+  const why = secret === null ? 'has not reached this host' : 'does not have the form user:password';
   return `visitors get 503, because the secret ${name} ${why}; run \`claudecluster secrets set ${service} ${name}\``;
 }
 
@@ -112,7 +126,7 @@ function prepareSite(paths: ProxyPaths, name: string): void {
   const stamp = siteStamp(paths, name);
   if (stamp === '') {
     writeRecord(paths, `${name}.site`, null);
-    rmSync(passwordFile(paths, name), { force: true });
+    removeLogin(paths, name);
     return;
   }
   const stored = readStored(paths, name);
@@ -257,6 +271,8 @@ export function prepareProxy(host: ProxyHost, setup: ProxySetup): Promise<void> 
 export function reloadProxy(host: ProxyHost, setup?: ProxySetup): Promise<void> {
   return withProxyLock(host, lockWaitMs, () => {
     if (setup !== undefined) writeRecord(host, 'setup', setup);
+    // After an upgrade, the files of this boot are those of the older package.
+    prepareAll(host);
     return applyStored(host, 'always');
   });
 }

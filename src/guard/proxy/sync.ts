@@ -4,7 +4,7 @@
  */
 import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { errno, quietly, readOrEmpty } from '../../base/files.ts';
+import { errno, quietly } from '../../base/files.ts';
 import { tryLock, unlockInBackground } from '../../base/lock.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { assetsRoot, readKeptAssets } from '../../services/assets.ts';
@@ -13,7 +13,7 @@ import {
   createDirectories,
   isDiskFull,
   type ProxyHost,
-  passwordFile,
+  readLogin,
   readRecord,
   servedNames,
   writeIfChanged,
@@ -83,8 +83,8 @@ export function writeProxyFiles(host: ProxyHost): Rendered | null {
     const assetPrefixes = readKeptAssets(assetsRoot(host.services), name)
       .flatMap(({ prefixes }) => prefixes)
       .sort();
-    const password = site?.access && (readOrEmpty(passwordFile(host, name)) ?? undefined);
-    return site === null ? [] : [{ name, site, password, assetPrefixes, route: readRecord(host, `${name}.route`) }];
+    const login = site?.access && readLogin(host, name);
+    return site === null ? [] : [{ name, site, ...login, assetPrefixes, route: readRecord(host, `${name}.route`) }];
   });
   const peer = readRecord(host, 'peer');
   const rendered = render({ ...setup, services, peer });

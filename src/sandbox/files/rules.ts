@@ -2,6 +2,7 @@
 import { lstatSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { orElse } from '../../base/files.ts';
+import { isWithin } from '../../base/paths.ts';
 import {
   isHeader,
   isPattern,
@@ -90,13 +91,33 @@ function compile(rules: SiteRules): Rules {
   };
 }
 
-/** Returns null if the directory has no rules. Throws an Error if they are damaged. */
-export function readRules(dir: string): Rules | null {
+/** A rule may be written with or without the base path. With it, a redirect may also lead out of the site. */
+function withBase({ headers, redirects }: SiteRules, base: string): SiteRules {
+  const inSite = (to: string): string =>
+    /^\/(?!\/)/.test(to) && !isWithin(to.replace(/[?#].*/, ''), base) ? base + to : to;
+  return {
+    headers: headers.flatMap((rule) => {
+      const moved = { ...rule, from: base + rule.from };
+      return isWithin(rule.from, base) ? [rule, moved] : [moved];
+    }),
+    redirects: redirects.flatMap((rule) => {
+      const moved = { ...rule, from: base + rule.from, to: inSite(rule.to) };
+      const to = redirectStatuses.includes(rule.status) ? rule.to : moved.to;
+      return isWithin(rule.from, base) ? [{ ...rule, to }, moved] : [moved];
+    }),
+  };
+}
+
+/**
+ * Returns null if the directory has no rules. Throws an Error if they are damaged.
+ * @param base the URL path of the directory, such as /docs
+ */
+export function readRules(dir: string, base = ''): Rules | null {
   const file = join(dir, rulesFile);
   const stats = lstatSync(file, { throwIfNoEntry: false });
   if (stats === undefined) return null;
   const text = stats.isFile() && stats.size <= rulesBytesMax ? readFileSync(file, 'utf8') : '';
   const rules = orElse(() => JSON.parse(text), null);
-  if (orElse(() => isValid(rules), false)) return compile(rules);
+  if (orElse(() => isValid(rules), false)) return compile(base === '' ? rules : withBase(rules, base));
   throw new Error(`${file} is damaged. Remove it if the project has it, and deploy again`);
 }

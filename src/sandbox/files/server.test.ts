@@ -319,3 +319,46 @@ it("another release's assets lack its documents, and follow the current release'
   for (const name of leaving) expect((await load(name)).says, name).toBe('404 Not Found');
   expect(await load('key.js')).toMatchObject({ says: '200', link: 'a' });
 });
+
+describe('a static site under the route /docs', () => {
+  const generated = { 'index.html': 'home', 'a/index.html': 'a', 'b.js': 'b', '404.html': 'lost', '.env': 'secret' };
+  const docusaurus = '<script src=/docs/b.js></script><a href="/docs/docs/">';
+  const redirects = '/old /a/\n/docs/out /pricing\n/docs/in /docs/a/\n/a/index.html /404.html 403!\n/* /index.html 200';
+
+  it.each<[string, Files, Record<string, string>, string?]>([
+    [
+      'is served as its generator wrote it',
+      generated,
+      { '?q': '/docs/?q', '/': '200 home', '/a': '/docs/a/', '/b.js': '200 b', '/c': '404 lost', '/.env': '404 lost' },
+    ],
+    ['has its fallback', generated, { '/c/d': '200 home', '/c.js': '404 Not Found' }, '/index.html'],
+    [
+      'may have a directory docs of its own',
+      { ...generated, 'index.html': docusaurus, 'docs/index.html': 'intro' },
+      { '/': `200 ${docusaurus}`, '/docs/': '200 intro', '/b.js': '200 b' },
+    ],
+    [
+      'publishes nothing else if its files are in docs',
+      { ...generated, 'index.html': '<a href="/docs/">', 'docs/index.html': 'manual' },
+      { '/': '200 manual', '/a/': '404 lost' },
+    ],
+    ['may be one page', { ...generated, 'docs.html': 'page' }, { '': '200 page', '/a/': '404 lost' }],
+    ['may be one redirect', { ...generated, ...rules('/docs/* /new/:splat') }, { '/a': '/new/a' }],
+    [
+      'applies rules with and without the prefix',
+      { ...generated, ...rules(redirects) },
+      { '/old': '/docs/a/', '/out': '/pricing', '/in': '/docs/a/', '/a/': '403 lost', '/c': '200 home' },
+    ],
+  ])('%s', async (_, files, wanted, fallback) => {
+    const { get } = await site(files, fallback);
+    for (const [path, answer] of Object.entries(wanted)) {
+      const { location, says } = await get(`/docs${path}`, { 'x-forwarded-route': '/docs' });
+      expect(location ?? says, path).toBe(answer);
+    }
+  });
+
+  it('applies headers with and without the prefix', async () => {
+    const { get } = await site({ ...generated, ...rules('', '/b.js\n  One: 1\n/docs/*\n  Two: 2') });
+    expect(await get('/docs/b.js', { 'x-forwarded-route': '/docs' })).toMatchObject({ one: '1', two: '2' });
+  });
+});

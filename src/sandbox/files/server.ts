@@ -6,6 +6,7 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import { Server as Listener } from 'node:net';
 import { errno } from '../../base/files.ts';
+import { routeHeader } from '../../release/parts.ts';
 import { stopSignals } from '../../release/service-spec.ts';
 import { createAssetsResolver } from './assets.ts';
 import { decodePath } from './find.ts';
@@ -64,7 +65,11 @@ export function createFileServer(resolver: Resolver): { server: Server; stop(): 
 function startSite([reach, dir, fallback]: string[]): ReturnType<typeof createFileServer> {
   if (dir === undefined) throw new Error(usage);
   const { server, stop } = createFileServer(createSiteResolver('.', dir, fallback));
-  if (reach === 'public') server.timeout = publicIdleMs;
+  if (reach === 'public') {
+    server.timeout = publicIdleMs;
+    // Without our proxy, the header comes from a visitor.
+    server.prependListener('request', ({ headers }) => delete headers[routeHeader]);
+  }
   server.listen({ port: Number(process.env.PORT), host: reach === 'public' ? undefined : '127.0.0.1', backlog });
   return { server, stop };
 }

@@ -3,11 +3,17 @@ import { realpathSync, statSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
 import { relative, resolve } from 'node:path';
 import { orElse } from '../../base/files.ts';
+import { isWithin } from '../../base/paths.ts';
+import { routeHeader } from '../../release/parts.ts';
+import { specPatterns } from '../../release/service-spec.ts';
 import { type RedirectRule, redirectStatuses } from '../../services/site-rules.ts';
+import { isBasePath } from './base-path.ts';
 import { decodePath, encodePath, findFile, isHidden, type PublicFile } from './find.ts';
 import { mediaTypeOf, unknownType } from './names.ts';
 import type { Answer, Resolver } from './respond.ts';
 import { readRules } from './rules.ts';
+
+const prefixesMax = 64;
 
 /** A route may have a dot, as in /users/j.doe, so the extension alone does not decide. */
 function asksForPage(path: string, { headers }: IncomingMessage): boolean {
@@ -41,13 +47,33 @@ export function createSiteResolver(start: string, dir: string, fallback?: string
   if (!orElse(() => statSync(root).isDirectory(), false))
     throw new Error(`the release has no directory ${shown}. ${next}`);
   if (realpathSync(root) !== root) throw new Error(`${shown} is a link, or lies behind one. ${next}`);
-  const find = (name: string): PublicFile | null => findFile([root], name);
-  if (fallback !== undefined && find(fallback) === null)
+  if (fallback !== undefined && findFile([root], fallback) === null)
     throw new Error(
       `the release has no public file ${shown}${fallback}. Correct \`static.fallback\`, and deploy again`,
     );
 
-  const rules = readRules(root);
+  const atTop = resolverAt('', root, fallback);
+  const byPrefix = new Map<string, Resolver>();
+  return (path, request) => {
+    const prefix = String(request.headers[routeHeader] ?? '');
+    if (!specPatterns.pathPrefix.test(prefix) || !isWithin(path, prefix)) return atTop(path, request);
+    let resolver = byPrefix.get(prefix);
+    if (resolver === undefined) {
+      resolver = isBasePath(root, prefix, fallback) ? resolverAt(prefix, root, fallback) : atTop;
+      if (byPrefix.size >= prefixesMax) byPrefix.clear();
+      byPrefix.set(prefix, resolver);
+    }
+    return resolver(path, request);
+  };
+}
+
+/** @param base the URL path of `root`, such as /docs, or '' */
+function resolverAt(base: string, root: string, fallback: string | undefined): Resolver {
+  const find = (path: string): PublicFile | null => {
+    const file = path.startsWith(`${base}/`) ? findFile([root], path.slice(base.length)) : null;
+    return file && { ...file, name: base + file.name };
+  };
+  const rules = readRules(root, base);
   const defaultHealthPath = (fallback ?? '/').replace(/\/index\.html$/, '/');
 
   const findPage = (path: string): PublicFile | null =>
@@ -57,7 +83,7 @@ export function createSiteResolver(start: string, dir: string, fallback?: string
     find(path.endsWith('/') ? `${path.slice(0, -1)}.html` : `${path}/index.html`);
   const notFound: Resolver = (path, request) => ({
     status: 404,
-    file: asksForPage(path, request) ? find('/404.html') : null,
+    file: asksForPage(path, request) ? find(`${base}/404.html`) : null,
   });
 
   const withoutRules: Resolver = (path, request) => {
@@ -65,7 +91,7 @@ export function createSiteResolver(start: string, dir: string, fallback?: string
     if (file !== null) return { status: 200, file };
     if (findTwin(path) !== null)
       return redirectTo(encodePath(path.endsWith('/') ? path.slice(0, -1) : `${path}/`), 301, request);
-    const page = fallback !== undefined && isRoute(path, request) ? find(fallback) : null;
+    const page = fallback !== undefined && isRoute(path, request) ? find(base + fallback) : null;
     return page === null ? notFound(path, request) : { status: 200, file: page };
   };
 

@@ -197,6 +197,8 @@ async function expectMoveToTcp(): Promise<void> {
 
 async function expectStoredKept(): Promise<void> {
   expect(await readStored()).toEqual(storedByOlder);
+  const [cookie = 'none=1'] = /__Host-[^;]+/.exec(await visitAdmin('/', '--include', '--user', login)) ?? [];
+  expect(await visitAdmin('/token', '--cookie', cookie, '--oauth2-bearer', 'own')).toBe('tulip');
   await bootingAgain([host], async (down) => {
     await type('claudecluster nodes reboot --accept-downtime --yes --detach');
     await waitFor('the shutdown', () => down[0], { timeoutMs: 180_000, everyMs: 2_000 });
