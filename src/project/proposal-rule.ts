@@ -57,7 +57,8 @@ function predict(origin: Origin, { path, spellings, kind }: StartedFile): Predic
 
 function remedyFor({ dir, script }: Origin, path: string): string {
   const compiled = compiledElsewhere(dir, path);
-  if (compiled) return `the compiler probably writes ${visible(compiled, 200)}, so start that file`;
+  if (compiled)
+    return `the compiler probably writes ${visible(compiled, 200)}, so correct the command and deploy again`;
   if (path.startsWith('.venv/')) return 'list the packages in requirements.txt, or create that virtual environment';
   if (isOfPackage(path)) return 'add its package to the dependencies, and update the lock file';
   if (exists(dir, 'pom.xml')) return 'run `mvn package` and deploy again';
