@@ -175,7 +175,17 @@ export const features = {
     ],
   },
   domains: {
-    files: ['proxy', 'domain', 'acme', 'slot', 'part-fields', 'contrib/examples/parts/'],
+    files: [
+      'firewall',
+      'open-ports',
+      'assigned-ports',
+      'proxy',
+      'domain',
+      'acme',
+      'slot',
+      'part-fields',
+      'contrib/examples/parts/',
+    ],
     parts: ['proxy', 'domain', 'acme', 'sites', 'parts', 'firewall'],
   },
   'load balancers': {

@@ -21,6 +21,7 @@ export type ConditionCode =
   | `service.${'quorum-lost' | 'member-missing' | 'singleton-unknown' | 'singleton-down'}`
   | 'service.collation-changed'
   | 'service.database-outdated'
+  | 'service.exposed'
   | `job.${'failed' | 'stalled'}`
   | `snapshot.${'failed' | 'late' | 'test-failed' | 'test-late'}`
   | 'domain.failing';
@@ -61,8 +62,25 @@ export interface InstanceFindings {
   /** Its PostgreSQL has recorded another version of a collation than the host has. */
   collationChanged?: true;
   databaseOutdated?: OutdatedDatabase;
+  openPorts?: OpenPorts;
   /** The latest process that was killed for memory, until ten minutes have passed without another. */
   memoryKill?: { process: string; why: string };
+}
+
+/** What our nftables table does for an assigned port. 'failed': it is turned on, but does not close the port. */
+export type FirewallState = 'closed' | 'off' | 'failed';
+
+/**
+ * Why our table does not close a port: it is 'off' or has 'failed', a node without the package has 'no-firewall', the
+ * manifest has 'fixed' the port, or the application has opened its 'own'.
+ */
+export const openPortCauses = ['off', 'failed', 'no-firewall', 'fixed', 'own'] as const;
+export const openPortsMax = 8;
+
+/** An instance behind the proxy listens beyond loopback on these ports. `cause` is that of the first. */
+export interface OpenPorts {
+  ports: number[];
+  cause: (typeof openPortCauses)[number];
 }
 
 /** A package has replaced the code of a running database, and its restart has been due for ten minutes. */

@@ -1,5 +1,6 @@
 /** What the record of a deployment has beyond that of any rollout. Programs read it, so its names never change. */
 
+import type { OpenPorts } from './conditions.ts';
 import type { JobDatabase, LockWait } from './job-database.ts';
 import type { Access } from './proxy.ts';
 import type { OneWay } from './quorum.ts';
@@ -244,6 +245,8 @@ export interface InstanceNotes {
   loopbackOnly?: true;
   /** Other machines can reach its `web` around the proxy. */
   exposed?: true;
+  /** Protocol 7. */
+  openPorts?: OpenPorts;
   /**
    * In a deployment that overlaps: whether `web` starts beside the old process on this host, or the instance changes in
    * place. Absent if the host retires. `revertsBeside` says the same for its revert, and is absent while unknown.

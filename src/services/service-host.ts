@@ -3,6 +3,7 @@
  * (systemd/), or the service supervisor of `dev up` (supervisor/). Services run and roll back without the daemon.
  */
 
+import type { FirewallState } from '../ports/conditions.ts';
 import type { ProxySettings } from '../ports/proxy.ts';
 import type { MemberStatus } from '../ports/quorum.ts';
 import type { Adoption, JobKind, SiteSummary, Slot } from '../ports/services.ts';
@@ -282,6 +283,8 @@ export interface ServiceHost {
   unexplainedKills?: (() => number) | undefined;
   /** Default: this host has no proxy. */
   proxy?: HostProxy;
+  /** For an assigned port. Reads only a small file, and never throws. Default: this host manages no firewall. */
+  firewall?(port: number): FirewallState;
   /** Passes a health check on to the guard. Never throws. */
   note(name: string, note: CheckNote): void;
   /** Who listens on the TCP port, and which ports the service itself listens on. */

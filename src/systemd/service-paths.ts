@@ -54,6 +54,9 @@ export const runJobUnit = (name: string): string => `claudecluster-run-job@${nam
 export const sweepUnit = 'claudecluster-sweep.service';
 export const databaseRestartUnit = 'claudecluster-database-restart.service';
 export const readyUnit = 'claudecluster-ready.service';
+export const firewallUnit = 'claudecluster-firewall.service';
+/** At a shutdown, the units that are ordered after it stop first. */
+export const workersTarget = 'claudecluster-workers.target';
 export const proxyUnits = {
   socket: 'claudecluster-proxy.socket',
   service: 'claudecluster-proxy.service',

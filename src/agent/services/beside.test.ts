@@ -329,6 +329,21 @@ describe('an instance with a domain', () => {
       await commit();
     }
   });
+
+  it('reports the ports of a private service that the firewall does not close', async () => {
+    const { report, reachOf, clock, host } = await setUp({ access: { allow: ['203.0.113.7/32'] } });
+    const openPortsWith = async (state: string): Promise<unknown> => {
+      Object.assign(host, { firewall: (port: number) => (port === 9464 ? 'failed' : state) });
+      await clock.pass(330_000);
+      return (await report()).openPorts;
+    };
+    reachOf.mockReturnValue('outside');
+    for (const cause of ['off', 'failed'])
+      expect(await openPortsWith(cause)).toEqual({ ports: [host.process()?.port], cause });
+    expect(await openPortsWith('closed')).toBeUndefined();
+    host.listener.mockResolvedValue({ owner: 'service', ownPorts: [4001, 4002, 9464] });
+    expect(await openPortsWith('closed')).toEqual({ ports: [9464], cause: 'own' });
+  });
 });
 
 describe('failed requests', () => {

@@ -46,7 +46,7 @@ export interface InstanceStatus extends DiskFacts {
   /** What the checks have shown beside the state. */
   findings: Pick<
     InstanceReport,
-    'passingSince' | 'unanswered' | 'outageIn' | 'loopbackOnly' | 'web' | 'beside' | 'exposed' | 'member'
+    'passingSince' | 'unanswered' | 'outageIn' | 'loopbackOnly' | 'web' | 'beside' | 'exposed' | 'openPorts' | 'member'
   >;
   /** The rest is absent unless the instance has other processes than `web`. `process` then has its incarnation. */
   processes?: ProcessSummary[];
@@ -83,6 +83,8 @@ export interface Checks {
   ownerSeenMs: number;
   /** From where its port could be reached when the owner was last confirmed. */
   reach: ReturnType<typeof reachOf>;
+  /** With `access` or `internal`: see `findOtherPorts`. */
+  otherPorts?: number[];
   /** The next check must not wait for its interval. */
   isDue?: boolean;
 }
@@ -244,7 +246,7 @@ const withoutStartReason = (one: { state: InstanceState }): object =>
 
 export function summarise(now: InstanceStatus, lastResort: boolean): InstanceSummary {
   const { installed, spec, state, reason, process, onTrial, secrets, adopted, site } = now;
-  const { beside, exposed } = now.findings;
+  const { beside, exposed, openPorts } = now.findings;
   const port = spec === null || now.findings.web === 'absent' ? null : (process?.port ?? spec.port);
   return {
     release: installed,
@@ -262,6 +264,7 @@ export function summarise(now: InstanceStatus, lastResort: boolean): InstanceSum
     ...(now.findings.outageIn !== undefined && { outageIn: now.findings.outageIn }),
     ...(beside && { beside: { release: beside.release, state: beside.state } }),
     ...(exposed && { exposed }),
+    ...(openPorts && { openPorts }),
     ...(site && { site: site.summary }),
   };
 }

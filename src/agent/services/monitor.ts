@@ -35,6 +35,7 @@ import {
 } from './instance-status.ts';
 import { createMemberMonitor, type MemberMonitor } from './member-monitor.ts';
 import { createNotes } from './notes.ts';
+import { findOpenPorts, findOtherPorts } from './open-ports.ts';
 import { createOutageDetector } from './outage.ts';
 import { type CheckOutcome, isRateLimit, type Probe } from './probe.ts';
 import { type BaselineKeeper, createBaselineKeeper } from './query-baseline.ts';
@@ -144,7 +145,6 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
       checks = known === null ? noChecks(process?.incarnation ?? '', isInherited) : takeOver(known);
     }
     const other = beside.observe(facts, watchingSinceMs);
-    const isPortAssigned = facts.spec?.domain !== undefined && facts.spec.port === null && !facts.isPrevious;
     const [state, reason] = judge(facts, checks, { nowMs, watchingSinceMs, crash: onTrial ? '' : crash, stopped });
     if (onTrial || state !== 'unhealthy') crash = '';
     else if (process?.state === 'exited') crash = reason;
@@ -161,7 +161,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
       ...(state === 'healthy' && checks.silentSinceMs !== null && { unanswered: checks.seen }),
       ...(outageIn !== undefined && { outageIn }),
       ...(hasLostReach(checks, facts) && ({ loopbackOnly: true } as const)),
-      ...(isPortAssigned && checks.reach === 'outside' && ({ exposed: true } as const)),
+      ...findOpenPorts(deps, facts, checks),
       ...(other && { beside: other }),
       ...(ofMember && { member: ofMember.report }),
     };
@@ -227,6 +227,10 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     const port = process?.port ?? null;
     if (result.seen === '' && !ownsSocket && port !== null)
       mine.reach = orElse(() => deps.reachOf?.(port) ?? null, null);
+    // A port that was found may belong to the previous release, so each check confirms it.
+    const isPrivate = before.spec?.access !== undefined || before.spec?.internal;
+    if (isPrivate && result.seen === '' && (!ownsSocket || mine.otherPorts?.length))
+      mine.otherPorts = await findOtherPorts(deps, name, before);
     // The check passes over loopback, but a load balancer on another machine would reach no host.
     const isCutOff = onTrial && hasLostReach(mine, before) && rotation.report().asked;
     const seen =

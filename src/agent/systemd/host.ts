@@ -51,6 +51,7 @@ import {
   readUnitStart,
   type UnitStart,
 } from '../../systemd/events.ts';
+import { readFirewall } from '../../systemd/firewall.ts';
 import { readHostPackage } from '../../systemd/host-package.ts';
 import type { HostPaths } from '../../systemd/host-paths.ts';
 import { findListener } from '../../systemd/listeners.ts';
@@ -132,6 +133,7 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
         await discard(of(name).inbox, of(name).inbox).then(() => void emptyTrash(of(name).inbox));
     },
     usesReplacedServer: (name) => usesReplacedServer(host, name),
+    firewall: (port) => readFirewall(host, port),
     process: (name) => currentProcess(of(name), bootId, clock.nowMs()),
     replicas(name) {
       const paths = of(name);

@@ -1,4 +1,5 @@
 /** Runs the steps of a plan, with the same commands that an operator would run on the hosts. */
+
 import { readFileSync } from 'node:fs';
 import pMap from 'p-map';
 import { z } from 'zod';
@@ -9,6 +10,7 @@ import { listSavedClusters, saveCluster, selectCluster } from '../../client/save
 import { secondsText } from '../../client/services/words.ts';
 import { parseToken } from '../../cluster/members/tokens.ts';
 import { asClusterError, ClusterError, isTransient } from '../../errors.ts';
+import { firewallUnit } from '../../systemd/service-paths.ts';
 import { hostOf } from '../host/host-check.ts';
 import { installWithApt } from './apt.ts';
 import { keyFile, lockFile } from './host-facts.ts';
@@ -72,7 +74,8 @@ function batchesOf(plan: SetupPlan): Step[][] {
   const kindOf = (step: Step | undefined): string | null => {
     if (step === undefined) return null;
     const { isNode, role } = hostOfStep(plan, step);
-    const isHarmless = step.do === 'join' ? role === 'worker' : ['install', 'packages'].includes(step.do) && !isNode;
+    const isHarmless =
+      step.do === 'join' ? role === 'worker' : ['install', 'packages', 'close-ports'].includes(step.do) && !isNode;
     return isHarmless ? step.do : null;
   };
   const batches: Step[][] = [];
@@ -126,6 +129,9 @@ async function execute(run: Run, step: Step, host: PlannedHost, shell: RootShell
       await say(`installing ${step.packages.join(', ')}`);
       for (const text of await installWithApt(shell, step)) await say(text);
       return;
+    case 'close-ports':
+      await say('closing the assigned ports');
+      return closePorts(run, host, shell);
     case 'init':
       await say('creating the cluster');
       return outputOf(
@@ -160,6 +166,17 @@ async function execute(run: Run, step: Step, host: PlannedHost, shell: RootShell
     case 'save':
       return save(run, step.newCertificate);
   }
+}
+
+/** A container may have no right to use nftables. That fails only the setup of a user who has asked for it. */
+async function closePorts(run: Run, { nodeId, isNode }: PlannedHost, shell: RootShell): Promise<void> {
+  const script = `systemctl enable --quiet --now ${firewallUnit} && /usr/lib/claudecluster/firewall sync`;
+  const { code, stderr } = await shell(['sh', '-c', script]);
+  if (code === 0) return;
+  const seen = lastLines(stderr, 1);
+  const next = `close TCP ports ${run.plan.closePorts} in another firewall, and run on that host: systemctl disable --now ${firewallUnit}`;
+  if (isNode) throw new ClusterError('operator-needed', 'the assigned ports stay open', { seen, next });
+  await report(run, `${nodeId}: warning: the assigned ports stay open (${seen}). Next: ${next}`);
 }
 
 const readStatus = (run: Run): Promise<StatusView> => askHost(shellOn(run, run.voter), ['status'], statusSchema);

@@ -8,6 +8,9 @@ import { parseOrNull } from '../../base/parse-as.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { NodeRole } from '../../ports/membership.ts';
+import { closedPortsFile } from '../../systemd/firewall.ts';
+import { hostPaths } from '../../systemd/host-paths.ts';
+import { firewallUnit } from '../../systemd/service-paths.ts';
 import { installedPackage } from './host-package.ts';
 import type { Login } from './logins.ts';
 import { outputOf } from './root-shell.ts';
@@ -64,6 +67,8 @@ export interface HostFacts {
   /** Null unless the installation is complete. */
   package: (Build & { id: string }) | null;
   isFromTarball: boolean;
+  /** Our nftables table is in place, and returns at boot. */
+  closesPorts: boolean;
   /** A command of another run of setup has not ended. */
   isBusy: boolean;
   /** It has a recovery key that the user may not have. */
@@ -96,6 +101,7 @@ show upgrades apt-config shell enable APT::Periodic::Enable every APT::Periodic:
 show package cat /usr/lib/claudecluster/release/version.json
 has tarball /usr/lib/claudecluster/tarball/files
 [ ! -s ${keyFile} ] || show key true
+! systemctl is-enabled --quiet ${firewallUnit} || has firewall ${closedPortsFile(hostPaths())}
 has founding /etc/claudecluster/operator/founding
 [ ! -e /etc/claudecluster/operator/promotion.json ] || show promoting echo yes
 [ ! -e /etc/claudecluster/config.yaml ] || show config cat /etc/claudecluster/config.yaml
@@ -154,6 +160,7 @@ function parseFacts(destination: string, output: string, nowMs: number): HostFac
     unattendedUpgrades: upgrades ? (apt('reboot') === 'true' ? 'reboots' : 'on') : 'off',
     package: build && { ...build, id: '' },
     isFromTarball: sections.has('tarball'),
+    closesPorts: sections.has('firewall'),
     isBusy: sections.has('busy'),
     hasKey: isNode && sections.has('key'),
     hasInterruptedInit: sections.has('founding'),

@@ -69,7 +69,8 @@ describe('the plan of setup for bare hosts', () => {
 
   it('shows the key before any host joins, and joins voters before workers', () => {
     expect(stepsOf(planOf({ hosts: bare(4) })).slice(3)).toEqual([
-      ...['install host4', 'init host1', 'show-key host1'],
+      ...['install host4', 'close-ports host1', 'close-ports host2', 'close-ports host3', 'close-ports host4'],
+      ...['init host1', 'show-key host1'],
       ...['join host2', 'join host3', 'join host4', 'save host1'],
     ]);
   });
@@ -173,7 +174,13 @@ describe('the plan of setup for a running cluster', () => {
 
   it('moves a single server from loopback before the second one joins', () => {
     const plan = planOf(adding(running('voter'), bareHost(2)));
-    expect(stepsOf(plan)).toEqual(['install host2', 'readvertise host1', 'join host2', 'save host1']);
+    expect(stepsOf(plan)).toEqual([
+      'install host2',
+      'close-ports host2',
+      'readvertise host1',
+      'join host2',
+      'save host1',
+    ]);
     expect(addressesOf(plan)).toEqual(['10.0.0.1', '10.0.0.2']);
     expect(plan.notes).toEqual([expect.stringContaining('replace 127.0.0.1:7420 with 10.0.0.1:7420')]);
   });
@@ -195,7 +202,7 @@ describe('the plan of setup for a running cluster', () => {
 
   it('promotes the worker when the third host joins', () => {
     const plan = planOf(adding(running('voter', 'worker'), bareHost(3)));
-    expect(stepsOf(plan)).toEqual(['install host3', 'promote host2', 'join host3', 'save host1']);
+    expect(stepsOf(plan)).toEqual(['install host3', 'close-ports host3', 'promote host2', 'join host3', 'save host1']);
     expect(rolesOf(plan)).toEqual(['host1 voter', 'host2 voter', 'host3 voter']);
   });
 
@@ -214,8 +221,8 @@ describe('the plan of setup for a running cluster', () => {
     const survey = running('voter');
     Object.assign(survey.hosts[0] ?? {}, { package: older });
     Object.assign(survey.cluster.nodes[0] ?? {}, { release: older });
-    expect(stepsOf(planOf(adding(survey, bareHost(2)))).slice(0, 5)).toEqual([
-      ...['install host1', 'install host2', 'update host1', 'readvertise host1', 'join host2'],
+    expect(stepsOf(planOf(adding(survey, bareHost(2)))).slice(0, 6)).toEqual([
+      ...['install host1', 'install host2', 'close-ports host2', 'update host1', 'readvertise host1', 'join host2'],
     ]);
   });
 
@@ -243,7 +250,7 @@ describe('the plan of setup for a running cluster', () => {
   it.each<[string, Partial<HostFacts>, NodeView | null, string[]]>([
     [
       'was admitted, and has no files',
-      { node: null },
+      { node: null, closesPorts: true },
       recordOf(3, 'voter', { status: 'offline', release: null }),
       ['join host3', 'save host1'],
     ],
@@ -344,7 +351,9 @@ describe('the plan of setup for a further host', () => {
 
   it('names the ports to close', () => {
     const plan = planOf(adding(running('voter'), bareHost(2)));
-    expect(JSON.stringify(planLines(plan, false))).toContain('Close TCP ports 11000-19999');
+    expect(JSON.stringify(planLines(plan, false))).toContain(
+      'Close TCP ports 11000-19999 to other machines on host1, or add --close-ports',
+    );
     expect(plan.closePorts).toBe('11000-19999');
   });
 });

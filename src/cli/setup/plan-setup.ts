@@ -23,6 +23,7 @@ export type Step = { nodeId: string } & (
   | { do: 'install'; arch: string; replaces: string | null }
   | { do: 'packages'; packages: string[]; forDatabase?: true; forRedis?: true }
   | { do: 'init' | 'show-key' | 'start' | 'leave' | 'promote' | 'readvertise' | 'public-address' | 'join' }
+  | { do: 'close-ports' }
   | { do: 'update'; acceptsDowntime: boolean }
   | { do: 'save'; newCertificate: boolean }
 );
@@ -54,6 +55,8 @@ export interface SetupPlan {
   services: PlannedService[];
   /** The TCP ports on which an application may be reachable around the proxy, as FIRST-LAST. */
   closePorts: string;
+  /** The hosts on which our nftables table will not close them. */
+  portsOpenOn: string[];
   problems: Problem[];
   notes: string[];
   planHash: string;
@@ -67,6 +70,8 @@ export interface PlanInput {
   own: Build & { id: string };
   /** Wall clock. */
   nowMs: number;
+  /** Also close the assigned ports on hosts that are nodes already. Default false. */
+  closePorts?: boolean | undefined;
 }
 
 /** The operator's certificate lasts a year, and setup may not run often. */
@@ -135,7 +140,18 @@ export function planSetup(input: PlanInput): SetupPlan {
     steps,
   };
   const planHash = createHash('sha256').update(JSON.stringify(decided)).digest('hex');
-  return { ...decided, isAssumed: survey.isAssumed, services, closePorts: assignedPorts, problems, notes, planHash };
+  const closing = new Set(steps.flatMap((step) => (step.do === 'close-ports' ? step.nodeId : [])));
+  const portsOpenOn = members.flatMap(({ nodeId, host }) => (host.closesPorts || closing.has(nodeId) ? [] : nodeId));
+  return {
+    ...decided,
+    isAssumed: survey.isAssumed,
+    services,
+    closePorts: assignedPorts,
+    portsOpenOn,
+    problems,
+    notes,
+    planHash,
+  };
 }
 
 function addressNotes(
@@ -209,7 +225,7 @@ function stepsOf(
   const [first] = members;
   if (first === undefined) return [];
   const each = (
-    verb: 'init' | 'show-key' | 'start' | 'readvertise' | 'public-address',
+    verb: 'close-ports' | 'init' | 'show-key' | 'start' | 'readvertise' | 'public-address',
     applies: (member: Member, planned?: PlannedHost) => unknown,
   ): Step[] => members.flatMap((member, at) => (applies(member, hosts[at]) ? { do: verb, nodeId: member.nodeId } : []));
   const stays = ({ change }: Member): boolean => change === 'none' || change === 'promote';
@@ -229,6 +245,14 @@ function stepsOf(
   const acceptsDowntime = records.filter(({ role }) => role === 'voter').length < 3;
   const update: Step[] =
     mayUpdate && (isOutdated || cluster?.update) ? [{ do: 'update', nodeId: first.nodeId, acceptsDowntime }] : [];
+  // On an existing node, another machine may depend on an assigned port.
+  const closesPorts = ({ host }: Member): boolean =>
+    !host.closesPorts && (host.node === null || input.closePorts === true);
+  const ownPackages = (member: Member): string[] => [
+    // The package's installation includes restic.
+    ...(installs(member) ? [] : ['restic']),
+    ...(closesPorts(member) ? ['nftables'] : []),
+  ];
   const steps: Step[] = [
     ...members.filter(installs).map(
       ({ nodeId, host }): Step => ({
@@ -238,8 +262,8 @@ function stepsOf(
         replaces: host.package && releaseText(host.package),
       }),
     ),
-    // The package's installation includes restic.
-    ...members.flatMap((member) => packagesStep(survey, member, installs(member) ? [] : ['restic'])),
+    ...members.flatMap((member) => packagesStep(survey, member, ownPackages(member))),
+    ...each('close-ports', closesPorts),
     ...each('init', ({ change }) => change === 'init'),
     ...each('show-key', ({ change, host }) => change === 'init' || host.hasKey),
     // During an update, a node is down because it restarts.

@@ -15,6 +15,8 @@ function stepText(step: Step, names: string, { name, target, hosts }: SetupPlan)
         : `Replace the package ${step.replaces} with ${releaseText(target)} on ${names}`;
     case 'packages':
       return `Install ${step.packages.join(', ')} on ${names}`;
+    case 'close-ports':
+      return `Close the assigned ports of services to other machines on ${names}, with nftables`;
     case 'init':
       return `Create the cluster on ${names}`;
     case 'show-key':
@@ -47,13 +49,15 @@ function stepLines(plan: SetupPlan): Line[] {
   return [...groups.values()].map(({ step, names }) => line(`  - ${stepText(step, listText(names), plan)}`));
 }
 
-function portLines({ hosts, closePorts }: SetupPlan): Line[] {
+function portLines({ hosts, closePorts, portsOpenOn }: SetupPlan): Line[] {
   const exposed = hosts.some(({ address }) => !isPrivate(address) && !isLoopback(address));
   const advice = exposed ? ' They use public addresses, so close these to everyone else.' : '';
   return [
     line('Open TCP ports 80 and 443 to the internet, and that of ssh to this computer.'),
-    line(`Close TCP ports ${closePorts} to other machines, and the \`port\` of any service with a domain.`),
-    line('An application that listens on all addresses serves plain HTTP there. setup changes no firewall.'),
+    ...(portsOpenOn.length > 0
+      ? [line(`Close TCP ports ${closePorts} to other machines on ${listText(portsOpenOn)}, or add --close-ports.`)]
+      : []),
+    line('A fixed `port` stays open. If its service has a domain, close it in your own firewall.'),
     ...(hosts.length > 1
       ? [line(`Between the hosts, keep ${listText(portsOf.voter.map(String))} open.${advice}`)]
       : []),

@@ -84,6 +84,20 @@ it('the host keeps the recovery key until the user has it', async () => {
   expect((await setup([1])).out()).not.toContain(recoveryKey);
 });
 
+it('a new host that cannot close its ports is set up with a warning, and only --close-ports tries again', async () => {
+  hosts.lacksNftables = true;
+  const first = await setup([1]);
+  expect([first.result, first.err()]).toEqual([0, expect.stringContaining('stay open (this kernel has no nftables)')]);
+  const flags = { yes: true, closePorts: true };
+  expect((await setup([], flags)).result).toMatchObject({ message: 'the assigned ports stay open' });
+  hosts.lacksNftables = false;
+  const host = Object.assign(hosts.facts.get('root@host1') ?? {}, { debianPackages: ['restic'] });
+  expect((await setup([])).out()).toContain('Nothing was changed');
+  expect((await setup([], flags)).result).toBe(0);
+  expect(host).toMatchObject({ closesPorts: true, debianPackages: ['restic', 'nftables'] });
+  expect((await setup([], flags)).out()).toContain('Nothing was changed');
+});
+
 it('a join that fails names its host, and its token is revoked', async () => {
   await setup([1]);
   hosts.refusesJoin = true;
@@ -173,7 +187,7 @@ it("setup takes the cluster's name and the packages of its environments from the
   expect((await setup([1])).result).toBe(0);
   expect([saved()[0]?.name, hosts.facts.get('root@host1')?.debianPackages]).toEqual([
     'prod',
-    ['restic', 'ffmpeg', 'make'],
+    ['restic', 'nftables', 'ffmpeg', 'make'],
   ]);
 });
 

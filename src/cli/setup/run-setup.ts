@@ -30,6 +30,7 @@ import { type Hosts, survey } from './survey.ts';
 export interface SetupOptions extends ConsentOptions {
   name?: string;
   clusterId?: string;
+  closePorts?: boolean;
   sudoPasswordFile?: string;
 }
 
@@ -117,7 +118,8 @@ async function gatherAndPlan(
     return arch === '' ? async () => ({ code: 0, stdout: '', stderr: '' }) : hosts.shell(destination);
   };
   const reached = await runProbes(probesOf(peersOf(members)), shellOf, ctx.clock);
-  return planSetup({ survey: found, reached, own: hostPackage, nowMs: Date.parse(ctx.clock.wallIso()) });
+  const nowMs = Date.parse(ctx.clock.wallIso());
+  return planSetup({ survey: found, reached, own: hostPackage, nowMs, closePorts: options.closePorts });
 }
 
 async function confirm(ctx: Context, plan: SetupPlan, options: SetupOptions): Promise<boolean> {

@@ -5,6 +5,7 @@ import { shellWord } from '../../base/shell.ts';
 import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
 import { describePublicAgain } from '../../deploy/domains/access.ts';
 import { isUnfinished, type JobMoment, recordedJobs, runsAt } from '../../deploy/model/jobs.ts';
+import { groupByRemedy, remedyOfOpenPorts } from '../../deploy/model/open-ports.ts';
 import { describeFailingPages, failingPages, hasHangingPage, redirectedCall } from '../../deploy/model/pages.ts';
 import type { HostFailure } from '../../deploy/model/record.ts';
 import { nameSome, releaseNamesOf } from '../../deploy/model/task-rules.ts';
@@ -14,7 +15,6 @@ import type { RecordedJob } from '../../ports/deployment.ts';
 import { checkResponseMark, type JobKind } from '../../ports/services.ts';
 import { publicNames } from '../../release/parts.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
-import { assignedPorts } from '../../services/port-claims.ts';
 import { minuteOf } from '../render/report.ts';
 import { type Line, line, short, span } from '../render/text.ts';
 import { durationMs } from '../report.ts';
@@ -23,7 +23,7 @@ import { errorLine, isErrorLine, jobErrorLine, plainOutput } from './error-line.
 import { jobStateLine, outputLines, restoreLines, schemaNote, snapshotsBefore } from './job-text.ts';
 import { noteLine } from './plan-text.ts';
 import { shareLines, trialLines } from './requests-text.ts';
-import { adviceOf, deployReportOf, droppedHosts } from './result.ts';
+import { adviceOf, deployReportOf, droppedHosts, openPortWarnings } from './result.ts';
 import { actionText, hostsText, listText, realRelease, secondsText, versionText } from './words.ts';
 
 export interface ResultOptions {
@@ -257,6 +257,18 @@ function untouchedLines(record: UpdateRecord, width: number): Line[] {
   ];
 }
 
+/** A public service gets only a note, and none about a `port` that its manifest has asked for. */
+function openPortLines(record: UpdateRecord): Line[] {
+  const warnings = openPortWarnings(record);
+  if (warnings.length > 0) return warnings.map((text) => [span('Warning: ', 'bad'), span(text)]);
+  return groupByRemedy(record.tasks.filter((task) => task.exposed)).map((hosts) => {
+    const names = listText(hosts.map(({ nodeId }) => nodeId));
+    return noteLine(
+      `other machines can reach ${record.service} around the proxy on ${names}, in plain HTTP and during maintenance. Next: ${remedyOfOpenPorts(hosts[0])}.`,
+    );
+  });
+}
+
 function summaryLines(record: UpdateRecord, now: ServiceView | null, commandMs: number, buildMs = 0): Line[] {
   const { service, outcome, operatorMust } = record;
   if (outcome === null) return [line(`The deployment of ${service} is still in progress.`, 'warn')];
@@ -277,13 +289,7 @@ function summaryLines(record: UpdateRecord, now: ServiceView | null, commandMs: 
         `${service} now listens on loopback only on ${cutOff}, so other machines can no longer reach it. If they should, listen on 0.0.0.0.`,
       ),
     );
-  const exposed = listText(record.tasks.filter((task) => task.exposed).map(({ nodeId }) => nodeId));
-  if (exposed && outcome === 'committed')
-    rows.push(
-      noteLine(
-        `other machines can reach ${service} around the proxy on ${exposed}, in plain HTTP and during maintenance. Listen on 127.0.0.1, or close TCP ports ${assignedPorts} in a firewall (docs/operating/proxy.md has a rule).`,
-      ),
-    );
+  if (outcome === 'committed') rows.push(...openPortLines(record));
   const schema = schemaNote(record);
   if (schema !== null) rows.push(noteLine(schema));
   const failing = describeFailingPages(record);

@@ -2,15 +2,17 @@
 
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import { publicAgain } from '../../deploy/domains/access.ts';
+import { describeOpenPorts, groupByRemedy, isExposed, remedyOfOpenPorts } from '../../deploy/model/open-ports.ts';
 import { failingPages, findBreakage, redirectedCall } from '../../deploy/model/pages.ts';
 import type { Deployment } from '../../ports/deployment.ts';
 import type { FailingPage } from '../../ports/smoke.ts';
 import type { Comparison } from '../../ports/traffic.ts';
+import { publicNames } from '../../release/parts.ts';
 import { refusedReport, reportOf, type UpdateReport } from '../report.ts';
 import { adviseOnOutput } from './output-advice.ts';
 import type { ShownPlan } from './plan-text.ts';
 import { findLostPages, hadTooFew, judgedRequests, lackedPrevious } from './requests-text.ts';
-import { realRelease } from './words.ts';
+import { listText, realRelease } from './words.ts';
 
 export interface BuildReport {
   state: 'built' | 'reused' | 'failed';
@@ -41,6 +43,8 @@ export interface DeployReport
   redirectedCall?: string;
   /** The names that are public again, because the deployment that adds `access` did not succeed. */
   publicAgain?: string[];
+  /** Other machines can reach a service with `access` or `internal` around the proxy. */
+  openPortWarnings?: string[];
   /** The time of the whole command that began it, without the waits for the user's answers. */
   commandMs?: number;
   /** Only from a command that deploys a manifest with `build`. Its time is part of `commandMs`. */
@@ -62,6 +66,7 @@ export function deployReportOf(record: UpdateRecord, pushedBytes: number, elapse
   }
   const advice = adviceOf(record);
   const requests = judgedRequests(record);
+  const ofPorts = openPortWarnings(record);
   const { ignoreErrors, canaryShare, canaryRequests } = deployment ?? {};
   return {
     service,
@@ -70,6 +75,7 @@ export function deployReportOf(record: UpdateRecord, pushedBytes: number, elapse
     blocked: deployment?.blocked === true,
     ...(advice.length > 0 && { advice }),
     ...pagesReportOf(record),
+    ...(ofPorts.length > 0 && { openPortWarnings: ofPorts }),
     ...(deployment?.jobs ? { jobs: deployment.jobs } : {}),
     ...(deployment?.urls ? { urls: deployment.urls } : {}),
     ...(deployment?.moves && record.outcome === 'committed' && { moves: deployment.moves }),
@@ -147,4 +153,15 @@ function withoutEmptyRelease(report: UpdateReport): UpdateReport {
     target: realRelease(report.target) ?? { buildHash: '', version: '', gitCommit: '' },
     nodes: report.nodes.map((node) => ({ ...node, before: realRelease(node.before), after: realRelease(node.after) })),
   };
+}
+
+/** Says where other machines can reach a private service around the proxy, with one text for each remedy. */
+export function openPortWarnings({ service, deployment, tasks, outcome }: UpdateRecord): string[] {
+  const isInternal = deployment?.domains !== undefined && publicNames(deployment.domains).length === 0;
+  if (outcome !== 'committed' || !(isInternal || deployment?.access)) return [];
+  return groupByRemedy(tasks.filter(isExposed)).map((hosts) => {
+    const names = listText(hosts.map(({ nodeId }) => nodeId));
+    const seen = `other machines can reach ${service} around the proxy on ${names}, despite \`${isInternal ? 'internal' : 'access'}\``;
+    return `${seen}: ${describeOpenPorts(hosts[0])}. Next: ${remedyOfOpenPorts(hosts[0])}.`;
+  });
 }

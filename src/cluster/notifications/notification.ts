@@ -48,6 +48,8 @@ export const notificationTypes = [
   'service.out-of-memory-ended',
   'service.collation-changed',
   'service.collation-changed-ended',
+  'service.exposed',
+  'service.exposed-ended',
   'service.old-release',
   'service.old-release-ended',
   'service.target-missing',

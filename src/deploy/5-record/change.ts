@@ -171,7 +171,7 @@ function noteInstances(
   const runsOldBeside = ({ nodeId, from }: HostTask): boolean =>
     findNode(observation, nodeId)?.healthyBeside === from?.buildHash;
   if (step.kind === 'commit') {
-    const { loopbackOnly, exposed, smoke } = reportOf(step.nodeId) ?? {};
+    const { loopbackOnly, exposed, openPorts, smoke } = reportOf(step.nodeId) ?? {};
     const smokeTested = smoke?.updateId === record.id && smoke.tested;
     let next = smokeTested ? { ...record, deployment: { smokeTested, ...deployment } } : record;
     // The plan did not know the old release, but its process shows that it can run beside.
@@ -180,6 +180,7 @@ function noteInstances(
       next = changeTask(next, step.nodeId, { revertsBeside: true });
     // Behind the proxy, loopback is the right address.
     if (loopbackOnly && deployment.domains === undefined) return changeTask(next, step.nodeId, { loopbackOnly });
+    if (openPorts) next = changeTask(next, step.nodeId, { openPorts });
     return exposed ? changeTask(next, step.nodeId, { exposed }) : next;
   }
   if (step.kind === 'revert' && deployment.overlap) {

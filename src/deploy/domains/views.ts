@@ -4,9 +4,9 @@ import { deployCommand } from '../../base/service-names.ts';
 import { generationOfEpoch } from '../../cluster/complete-recovery.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import { publicNames } from '../../release/parts.ts';
-import { assignedPorts } from '../../services/port-claims.ts';
 import { type DeploymentsDeps, isOnline, summaryOf } from '../hosts.ts';
 import type { Definition } from '../model/definition.ts';
+import { groupByRemedy, remedyOfOpenPorts } from '../model/open-ports.ts';
 import { nameSome } from '../model/task-rules.ts';
 import type { ServiceView } from '../service-api.ts';
 import { servesHttps } from './addresses.ts';
@@ -85,15 +85,16 @@ export function proxyNotes({ name }: Definition, members: NodeInfo[]): string[] 
       }),
     );
   const problems = [...new Set(members.flatMap((node) => summaryOf(node, name)?.site?.problem ?? []))];
-  const exposed = hostsWith(({ exposed }) => exposed);
+  const exposed = members
+    .map((node) => ({ ...summaryOf(node, name), nodeId: node.nodeId }))
+    .filter((one) => one.exposed);
   return [
     ...problems
       .slice(0, problemsMax)
       .map((problem) => `the proxy on ${hostsWith(({ site }) => site?.problem === problem)}: ${problem}`),
-    ...(exposed === ''
-      ? []
-      : [
-          `other machines can reach ${name} around the proxy on ${exposed}; make it listen on 127.0.0.1, or close TCP ports ${assignedPorts} in a firewall`,
-        ]),
+    ...groupByRemedy(exposed).map((hosts) => {
+      const names = nameSome(hosts.map(({ nodeId }) => nodeId));
+      return `other machines can reach ${name} around the proxy on ${names}; ${remedyOfOpenPorts(hosts[0])}`;
+    }),
   ];
 }

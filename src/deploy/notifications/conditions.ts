@@ -1,7 +1,7 @@
 /** Reports a condition of a service once for all hosts, and its end when no host has it. Pure. */
 import { conditionBegan } from '../../cluster/notifications/conditions.ts';
 import type { NotificationDraft } from '../../cluster/notifications/notification.ts';
-import type { Condition } from '../../ports/conditions.ts';
+import { type Condition, needsAction } from '../../ports/conditions.ts';
 import type { ServiceView } from '../service-api.ts';
 import { isDeploying } from '../views/conditions.ts';
 
@@ -15,6 +15,7 @@ const rules = [
   { code: 'service.collation-changed', holds: 'found', end: "its indexes match the host's collations again" },
   { code: 'service.old-release', holds: 'behind', end: 'no host is left on another release' },
   { code: 'service.target-missing', holds: 'behind', end: 'it reaches the services of its `uses` and `routes` again' },
+  { code: 'service.exposed', holds: 'behind', end: 'no failed firewall leaves its port open any more' },
 ] as const;
 
 /** By code, with a host that had it. */
@@ -27,8 +28,10 @@ export function readConditions(
   hasLasted: (change: 'found' | 'behind' | 'recovered', code: string) => boolean,
 ): { reported: ReportedConditions | undefined; drafts: NotificationDraft[] } {
   const [reported, drafts]: [ReportedConditions, NotificationDraft[]] = [{ ...before }, []];
+  // An open port may be the operator's choice.
+  const notable = conditions.filter((one) => one.code !== 'service.exposed' || needsAction(one));
   for (const { code, holds, end } of rules) {
-    const [found, nodeId] = [conditions.find((one) => one.code === code), before[code]];
+    const [found, nodeId] = [notable.find((one) => one.code === code), before[code]];
     if (found !== undefined) {
       if (nodeId === undefined && !hasLasted(holds, code)) continue;
       if (nodeId === undefined) drafts.push(conditionBegan(code, view.name, found));

@@ -134,6 +134,18 @@ it('a thousand instances that stay unhealthy cause one notification, and one mor
 });
 
 it.each([
+  ['failed', true, ['service.exposed']],
+  ['off', true, []],
+  ['failed', undefined, []],
+] as const)('an open port whose firewall is %s, with internal: %s, notifies %j', async (cause, internal, expected) => {
+  const { shop, leadFor, types } = await setUp();
+  const nodes = instances(2, 'healthy').map((node) => ({ ...node, openPorts: { ports: [12_000], cause } }));
+  Object.assign(shop, { internal, nodes });
+  await leadFor(600_000);
+  expect(await types()).toEqual(expected);
+});
+
+it.each([
   ['service.errors', { errors: { requests: 9, failures: 9 } }],
   ['service.database-down', { databaseDown: 'it has stopped' }],
   ['service.database-outdated', { databaseOutdated: { kind: 'redis' as const, obstacle: 'dpkg', next: 'wait' } }],

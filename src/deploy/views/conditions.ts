@@ -17,6 +17,7 @@ import type { QuorumView } from '../../ports/quorum.ts';
 import { byKind, type Engine, engines, tooManyConnections, unitOf } from '../../services/databases.ts';
 import { percentOf } from '../../services/errors.ts';
 import { connectionsAdvice } from '../model/database-trouble.ts';
+import { describeOpenPorts, isExposed, remedyOfOpenPorts } from '../model/open-ports.ts';
 import { nameSome } from '../model/task-rules.ts';
 import type { InstanceView, ServiceView } from '../service-api.ts';
 import type { SnapshotsView } from '../snapshots/api.ts';
@@ -25,7 +26,7 @@ import type { SnapshotsView } from '../snapshots/api.ts';
 export function conditionsOf(status: ClusterStatus | null, services: readonly ServiceView[]): Condition[] {
   const found = status === null ? [] : clusterConditions(status);
   for (const view of services)
-    for (const part of [ofQuorum, ofHealth, ofDomains, ofTargets, ofInstances, ofProcesses, ofSnapshots])
+    for (const part of [ofQuorum, ofHealth, ofDomains, ofTargets, ofOpenPorts, ofInstances, ofProcesses, ofSnapshots])
       for (const own of part(view)) {
         const one = { ...own, service: view.name };
         const isPlanned = status ? isDueToReboot(one, status.update, view.nodes) : isDueToAbsence(one, view.reboot);
@@ -284,6 +285,21 @@ function* ofTargets({ missingTargets = [] }: ServiceView): Generator<Condition> 
     const parts = { nodeIds, detail: `it ${why}, so requests for it get 503`, values: { target: service } };
     yield condition('service.target-missing', 'warning', `cannot reach ${service}`, next, parts);
   }
+}
+
+/** Another firewall may cover the ports, so only a failure of our own table needs action. */
+function* ofOpenPorts({ access, internal, nodes }: ServiceView): Generator<Condition> {
+  if (!access && !internal) return;
+  const failed = nodes.filter(({ openPorts }) => openPorts?.cause === 'failed');
+  const hosts = failed.length > 0 ? failed : nodes.filter(isExposed);
+  const [first] = hosts;
+  if (first === undefined) return;
+  const summary = `reachable around the proxy on ${namesOf(hosts)}`;
+  yield condition('service.exposed', failed.length > 0 ? 'warning' : 'info', summary, remedyOfOpenPorts(first), {
+    nodeIds: idsOf(hosts),
+    detail: describeOpenPorts(first),
+    values: { port: first.openPorts?.ports[0] ?? null, cause: first.openPorts?.cause ?? null },
+  });
 }
 
 const lateText = (last: { at: string } | null): string =>

@@ -4,18 +4,14 @@
  */
 
 import { rmSync } from 'node:fs';
-import { dirname, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { namesIn, readOrEmpty } from '../../base/files.ts';
-import { nodePaths } from '../../base/paths.ts';
-import { isServiceName } from '../../base/service-names.ts';
+import { readOrEmpty } from '../../base/files.ts';
 import { recordDatabase } from '../../guard/service/database-record.ts';
-import { specOf } from '../../guard/service/files.ts';
 import { recordedReplicas } from '../../guard/service/replicas.ts';
 import { recordedSlots } from '../../guard/service/slots.ts';
 import { databaseAddress, openAccess } from '../../services/database-access.ts';
 import type { Engine } from '../../services/databases.ts';
-import { claimPort, releasePort } from '../../services/port-claims.ts';
+import { releasePort } from '../../services/port-claims.ts';
 import { listeningSockets } from '../../services/sockets.ts';
 import { credentialFile, readDatabaseCredentials, writeDatabaseCredential } from '../../systemd/credentials.ts';
 import { readUnitStart } from '../../systemd/events.ts';
@@ -24,6 +20,7 @@ import type { RootLog } from '../../systemd/program-ports.ts';
 import { eventsOf } from '../../systemd/service-paths.ts';
 import { showUnit } from '../../systemd/systemctl.ts';
 import { writeDropIn } from '../unit-conf.ts';
+import { assignPort } from './assigned-ports.ts';
 import { databaseUnit } from './database.ts';
 import { unitFile } from './derived-unit.ts';
 import type { SystemdGuard } from './unit.ts';
@@ -44,7 +41,7 @@ export async function prepareDatabaseStart(
   const owner = `${service}:${engine.field}`;
   try {
     const access = await openAccess(engine, paths.base, {
-      claim: () => claimPort(claims, owner, clock, hostNet, (port) => !fixedPorts(dirname(paths.base)).includes(port)),
+      claim: () => assignPort(claims, owner, clock),
       release: (port) => releasePort(claims, port),
       hold: (port) => hold(guard, engine, port),
       log,
@@ -96,13 +93,6 @@ function networkSetting(): string {
   const [, effective] = /^CapEff:\s*([0-9a-f]+)$/m.exec(readOrEmpty('/proc/1/status') ?? '') ?? [];
   return effective !== undefined && (BigInt(`0x${effective}`) & capNetAdmin) === 0n ? 'PrivateNetwork=no\n' : '';
 }
-
-/** The `port` of every release on this host. A stopped or staged one does not listen yet. */
-const fixedPorts = (services: string): number[] =>
-  namesIn(services)
-    .filter(isServiceName)
-    .map((name) => join(services, name))
-    .flatMap((base) => namesIn(nodePaths(base).releases).flatMap((release) => specOf(base, release)?.port ?? []));
 
 /** A process that waits for the database has the guard's record, but not yet that of its unit. */
 function runningProcesses(guard: SystemdGuard): Record<string, string> {

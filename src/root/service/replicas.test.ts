@@ -70,6 +70,7 @@ it("a replica's unit has the sandbox and the operator's settings, but not the co
       .replace(/.*(?=DynamicUser)/s, '')
       .match(/^\w+=.*/gm) ?? [];
   expect(unit()).toEqual(expect.arrayContaining([...sandbox, 'ReadWritePaths=/srv', 'TimeoutStopSec=9000ms']));
+  expect(unit()).toContain('After=claudecluster-workers.target');
   expect(unit().filter((line) => /^ExecStart=|--flag|=77|start@|secrets:\//.test(line))).toEqual([
     'Wants=claudecluster-start@shop:worker.1.service',
     'After=claudecluster-start@shop:worker.1.service',

@@ -17,7 +17,14 @@ import { credentialFile, writeCredential } from '../../systemd/credentials.ts';
 import { eventFile, readUnitStart } from '../../systemd/events.ts';
 import { logIdentifier } from '../../systemd/journal.ts';
 import type { RootLog } from '../../systemd/program-ports.ts';
-import { checkUnit, eventsOf, replicaUnit, type ServicePaths, startUnit } from '../../systemd/service-paths.ts';
+import {
+  checkUnit,
+  eventsOf,
+  replicaUnit,
+  type ServicePaths,
+  startUnit,
+  workersTarget,
+} from '../../systemd/service-paths.ts';
 import { showUnit } from '../../systemd/systemctl.ts';
 import { requestDatabase } from './database.ts';
 import { readUnitTemplate, unitFile, writeUnit } from './derived-unit.ts';
@@ -62,6 +69,7 @@ function formatUnit(paths: ServicePaths, replica: string, run: { release: string
 Description=%i: ${replica} (claudecluster process)
 Wants=${guard}
 After=${guard}
+${isSlot(replica) ? 'Before' : 'After'}=${workersTarget}
 [Service]
 Type=exec
 ExecCondition=+/usr/lib/claudecluster/service-event starting %i/${replica}

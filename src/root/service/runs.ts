@@ -16,7 +16,7 @@ import { ensureCopy } from '../../services/writable.ts';
 import { credentialFile, writeCredential } from '../../systemd/credentials.ts';
 import { parseMemory } from '../../systemd/events.ts';
 import { logIdentifier } from '../../systemd/journal.ts';
-import { runEvent, runUnit, type ServicePaths, streamSocket } from '../../systemd/service-paths.ts';
+import { runEvent, runUnit, type ServicePaths, streamSocket, workersTarget } from '../../systemd/service-paths.ts';
 import { showUnit } from '../../systemd/systemctl.ts';
 import { requestDatabase } from './database.ts';
 import { formatSocket, readUnitTemplate, unitFile, writeUnit } from './derived-unit.ts';
@@ -65,6 +65,7 @@ function formatUnit(paths: ServicePaths, { id, name, release, spec, schedule }: 
     '[Unit]',
     `Description=%i: ${schedule === null ? 'one-off command' : `schedule ${name}`} (claudecluster run)`,
     'CollectMode=inactive-or-failed',
+    `After=${workersTarget}`,
     // `systemctl restart` must not repeat it.
     `ConditionPathExists=!${runEvent(paths, id, 'ended')}`,
     ...(schedule === null ? [`Requires=${socket}`, `After=${socket}`] : []),

@@ -18,7 +18,8 @@ import { credentialFile } from '../../systemd/credentials.ts';
 import { eventFile } from '../../systemd/events.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
 import { findListener } from '../../systemd/listeners.ts';
-import { servicePaths } from '../../systemd/service-paths.ts';
+import { portClaims, servicePaths } from '../../systemd/service-paths.ts';
+import { assignPort } from './assigned-ports.ts';
 import { readJobOutput } from './jobs.ts';
 import { withQueueGuard } from './queue-guard.ts';
 import { createSystemdGuard, formatLimits, prepareStart, withBoundedRefresh } from './unit.ts';
@@ -92,6 +93,22 @@ it('unchanged limits need no second reload, and a restart clears the start limit
   expect(formatLimits({ stopMs: 2_000, limits: { cpuPercent: 50 } })).toBe(
     '[Service]\nTimeoutStopSec=2000ms\nCPUQuota=50%\n',
   );
+});
+
+it.each([
+  ['serves', 3000, 'Before'],
+  ['works', null, 'After'],
+])('a main process that %s has its place in the order of a shutdown', async (name, port, order) => {
+  const { guard } = await started(name, { port, health: { kind: 'process' } });
+  const dropIn = readFileSync(join(guard.paths.dropIns, '10-release.conf'), 'utf8');
+  expect(dropIn).toContain(`[Unit]\n${order}=claudecluster-workers.target`);
+});
+
+it('a fixed port ends an idle claim on it, and is not assigned again', async () => {
+  const claim = (): number => assignPort(portClaims(hostPaths(root)), 'other:web.1', { randomId: () => '0' });
+  const port = claim();
+  await started('fixed', { port });
+  expect(claim()).not.toBe(port);
 });
 
 it('a rollback before a start clears the start limit for the rollback target', async () => {
@@ -201,6 +218,7 @@ it.each([
   ['forgotten', 'Result=success ExecMainCode=1 ExecMainStatus=0', 'unknown', /by hand/],
 ])('the job %s, whose unit has %s, is %s', async (name, properties, state, why) => {
   const { guard, unit, release, calls } = await started(name, { releaseCommand: ['true'] });
+  calls.length = 0;
   await applyRequest(guard, {
     verb: 'start-job',
     updateId: 'd-1',

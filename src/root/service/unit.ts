@@ -26,7 +26,7 @@ import { type ServiceSpec, type Slot, webProcess } from '../../ports/services.ts
 import { linkData } from '../../services/data.ts';
 import { envFacts } from '../../services/env-file.ts';
 import { promisedVariables } from '../../services/environment.ts';
-import { claimedPort, claimPort } from '../../services/port-claims.ts';
+import { claimedPort } from '../../services/port-claims.ts';
 import { childrenStopMs, hasPort } from '../../services/spec.ts';
 import { copyOf, ensureCopy } from '../../services/writable.ts';
 import { readDatabaseCredentials, writeCredential } from '../../systemd/credentials.ts';
@@ -49,10 +49,12 @@ import {
   serviceUnit,
   startUnit,
   watchUnit,
+  workersTarget,
 } from '../../systemd/service-paths.ts';
 import { type Systemctl, showUnit, systemctl } from '../../systemd/systemctl.ts';
 import { readSmall } from '../as-owner.ts';
 import { writeDropIn } from '../unit-conf.ts';
+import { assignPort, yieldToFixedPort } from './assigned-ports.ts';
 import { requestDatabase } from './database.ts';
 import { readJobOutput, recordEndedJob, startJobUnit, stopJobUnit } from './jobs.ts';
 import { prepareMounts } from './mounts.ts';
@@ -131,8 +133,9 @@ export function createSystemdGuard(
       lockedFiles: (locks, release) =>
         findLockedFiles(locks, { state: paths.state, copy: release && copyOf(base, release) }, rootClock),
       portOf(spec, slot) {
+        if (spec.port !== null) yieldToFixedPort(claims, spec.port);
         if (spec.port !== null || spec.domain === undefined) return spec.port;
-        return claimPort(claims, ownerOf(slot), rootClock, hostNet);
+        return assignPort(claims, ownerOf(slot), rootClock);
       },
       proxy: createServiceProxy(installedProxy(host), service),
       jobs: {
@@ -337,7 +340,9 @@ async function applySettings(guard: SystemdGuard, plan: StartPlan): Promise<void
   const mounts = (handOver: boolean): string => prepareMounts(paths, release, spec ?? {}, { handOver });
   // The mounts of both units change together, so one reload serves both.
   await writeDropIn({ dropIns: paths.checkDropIns, disk, reload: async () => {} }, mounts(false));
-  await write(paths.dropIns, spec === null ? '' : formatLimits(spec) + sockets + mounts(true));
+  // Without a port, the main process is a worker.
+  const order = plan.run === null ? '' : `[Unit]\n${hasPort(plan.run.spec) ? 'Before' : 'After'}=${workersTarget}\n`;
+  await write(paths.dropIns, spec === null ? '' : formatLimits(spec) + sockets + mounts(true) + order);
   // If another program has the port, the launcher reports the failure in the service's log.
   if (port !== null && held !== port) await run(['start', portUnit(service)]).catch(() => '');
   if (spec !== null) await connectData(paths, release, spec);

@@ -2,6 +2,7 @@
 import { z } from 'zod';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { isPartName, isServiceName, partNameRule, serviceNameRule } from '../../base/service-names.ts';
+import { openPortCauses, openPortsMax } from '../../ports/conditions.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { invalidSpecField, packagesMax, specBytesMax, specPatterns } from '../../release/service-spec.ts';
 import { isRunId } from '../job.ts';
@@ -37,3 +38,8 @@ export const specSchema = z.custom<ServiceSpec>(
   (value) => invalidSpecField(value) === null && JSON.stringify(value).length <= specBytesMax,
   'a valid manifest',
 );
+
+export const openPortsSchema = z.object({
+  ports: z.array(z.int().min(1).max(65_535)).max(openPortsMax),
+  cause: z.enum(openPortCauses).catch('own'),
+});

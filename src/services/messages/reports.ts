@@ -14,6 +14,7 @@ import {
   count,
   hash,
   hashOrNone,
+  openPortsSchema,
   packageNames,
   progressSchema,
   releaseRef,
@@ -263,6 +264,7 @@ export const report = z.object({
   lastBeside: rollback.exactOptional(),
   /** As in `InstanceSummary`. */
   exposed: z.literal(true).exactOptional(),
+  openPorts: openPortsSchema.exactOptional(),
 });
 export type InstanceReport = z.infer<typeof report>;
 

@@ -26,6 +26,8 @@ export interface Fleet {
   /** Blocks incoming and outgoing connections to `port` on `one` until `heal`. */
   shut(one: Host, port: number): void;
   heal(one: Host): void;
+  /** Deletes all its nftables rules, as a real boot does. A test host's network outlives its boots. */
+  flushRules(one: Host): void;
   stop(): Promise<void>;
 }
 
@@ -157,6 +159,7 @@ export async function startFleet(
       nft(one, `add rule inet cut out ip daddr ${other.address} drop`);
     },
     heal: (one) => nft(one, 'delete table inet cut'),
+    flushRules: (one) => nft(one, 'flush ruleset'),
     stop,
   };
 }

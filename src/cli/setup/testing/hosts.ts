@@ -23,6 +23,7 @@ export interface FakeHosts {
   /** The connection is lost after the command with this index has had its effect. */
   cutAt?: number;
   refusesJoin?: boolean;
+  lacksNftables?: boolean;
   /** The cluster of host1 has other CAs than before. */
   isRecovered?: boolean;
   nodes(): string[];
@@ -105,6 +106,7 @@ export function fakeHosts(): FakeHosts {
       'rm -f /run': () => keyFiles.delete(host),
       'SCRIPT /var/log': () =>
         host.debianPackages.push(...argv.slice(argv.findIndex((one) => one.endsWith('.log')) + 1)),
+      'firewall sync': () => Object.assign(host, { closesPorts: true }),
       'install it': () => Object.assign(host, { package: own }),
     };
     const [, handle] = Object.entries(handlers).find(([words]) => command.includes(words)) ?? [];
@@ -127,6 +129,8 @@ export function fakeHosts(): FakeHosts {
 
       if (fake.refusesJoin && argv.includes('join'))
         return { code: 3, stdout: JSON.stringify({ error: { code: 'refused', message: 'no room' } }), stderr: '' };
+      if (fake.lacksNftables && argv.join(' ').includes('firewall sync'))
+        return { code: 1, stdout: '', stderr: 'this kernel has no nftables\n' };
       const output = answer(factsOf(destination), argv, options);
       if (isCut) throw new ClusterError('unavailable', `the connection to ${destination} was lost`);
       return { code: 0, stdout: typeof output === 'string' ? output : JSON.stringify(output), stderr: '' };

@@ -1,0 +1,41 @@
+/** The words for an instance that other machines can reach around the proxy. Pure. */
+import type { OpenPorts } from '../../ports/conditions.ts';
+import { assignedPorts } from '../../services/port-claims.ts';
+
+/** A host before protocol 7 reports only `exposed`. */
+interface Exposure {
+  exposed?: true;
+  openPorts?: OpenPorts;
+}
+
+export const isExposed = ({ exposed, openPorts }: Exposure): boolean => exposed === true || openPorts !== undefined;
+
+export function describeOpenPorts({ openPorts }: Exposure): string {
+  if (openPorts === undefined) return 'it listens beyond loopback';
+  const { ports, cause } = openPorts;
+  const seen = `it listens beyond loopback on ${ports.length === 1 ? 'port' : 'ports'} ${ports.join(', ')}`;
+  return cause === 'failed' ? `${seen}, and the nftables table claudecluster_ports has failed` : seen;
+}
+
+const remedies: Record<OpenPorts['cause'], string> = {
+  off: `run \`claudecluster setup --close-ports\`, listen on 127.0.0.1, or close TCP ports ${assignedPorts} in your own firewall`,
+  failed:
+    'on that host, read `journalctl -u claudecluster-firewall`, then run `systemctl restart claudecluster-firewall`',
+  'no-firewall': `listen on 127.0.0.1, or close TCP ports ${assignedPorts} in your own firewall`,
+  fixed:
+    'listen on 127.0.0.1, or close the port in your own firewall. Without `port`, it gets one that `claudecluster setup --close-ports` closes',
+  own: 'listen on 127.0.0.1, or use your own firewall; claudecluster closes only the ports that it assigns',
+};
+
+export const remedyOfOpenPorts = ({ openPorts }: Exposure): string => remedies[openPorts?.cause ?? 'off'];
+
+/** Groups the hosts that have the same remedy. */
+export function groupByRemedy<Host extends Exposure>(hosts: Host[]): [Host, ...Host[]][] {
+  const groups = new Map<string, [Host, ...Host[]]>();
+  for (const host of hosts) {
+    const group = groups.get(remedyOfOpenPorts(host));
+    if (group === undefined) groups.set(remedyOfOpenPorts(host), [host]);
+    else group.push(host);
+  }
+  return [...groups.values()];
+}
