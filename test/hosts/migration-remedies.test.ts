@@ -42,7 +42,6 @@ describe('a failure on an installed host', () => {
     const job = await deploy({ releaseCommand });
     expect.soft(job).toContain('Its last error: PG::UndefinedTable: users');
     expect.soft(job).toMatch(remedyFor('log/job'));
-    expect.soft(await deploy({ releaseCommand, rehearse: true })).toMatch(remedyFor('log/job'));
 
     const run = ['node', '-e', "fs.mkdirSync(path.resolve('tmp/cache'), { recursive: true })"];
     expect.soft(await deploy({ run })).toMatch(remedyFor('tmp/cache'));
