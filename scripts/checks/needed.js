@@ -172,6 +172,7 @@ export const features = {
       'python',
       'rails',
       'ruby',
+      'wordpress',
     ],
   },
   domains: {

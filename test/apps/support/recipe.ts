@@ -23,19 +23,34 @@ export interface Recipe {
   deploy: string[];
 }
 
-/** Throws if the page has no such section, or if that lacks a manifest or a `deploy` command. */
-export function readRecipe(heading: string): Recipe {
+export interface Section extends Pick<Recipe, 'files'> {
+  text: string;
+  /** The lines of its first `sh` block that is not a file. */
+  lines: string[];
+}
+
+const fileComment = /^(?:#|--|(?:<\?php )?\/\/) (at the end of )?(\S+)\n/;
+
+/** Reads up to the next heading of any level. Throws if the page has no such heading. */
+export function readSection(heading: string): Section {
   const page = readFileSync(join(repoRoot, 'docs/guides/frameworks.md'), 'utf8');
-  const section = page.split(/^## /m).find((text) => text.startsWith(`${heading}\n`)) ?? '';
+  const section = page.split(/^###? /m).find((text) => text.startsWith(`${heading}\n`));
+  if (section === undefined) throw new Error(`docs/guides/frameworks.md has no section "${heading}"`);
   const blocks = [...section.matchAll(/^```(\w+)\n(.*?)^```$/gms)].map(([, language, text = '']) => ({
     language,
     text,
   }));
   const files = blocks.flatMap(({ text }) => {
-    const [, atEnd, path] = /^(?:#|\/\/) (at the end of )?(\S+)\n/.exec(text) ?? [];
+    const [, atEnd, path] = fileComment.exec(text) ?? [];
     return path === undefined ? [] : [{ path, text, isAppended: atEnd !== undefined }];
   });
-  const lines = blocks.find(({ language }) => language === 'sh')?.text.split('\n') ?? [];
+  const commands = blocks.find(({ language, text }) => language === 'sh' && !fileComment.test(text));
+  return { text: section, files, lines: commands?.text.trimEnd().split('\n') ?? [] };
+}
+
+/** Throws if the page has no such section, or if that lacks a manifest or a `deploy` command. */
+export function readRecipe(heading: string): Recipe {
+  const { files, lines } = readSection(heading);
   const isOurs = (line: string): boolean => line.startsWith('claudecluster ');
   const commands = lines.filter(isOurs).map((line) => line.replace(/ +#.*/, '').split(' '));
   const manifest = files.find(({ path }) => path.endsWith('claudecluster.yaml'));
@@ -55,6 +70,6 @@ export function readRecipe(heading: string): Recipe {
   };
 }
 
-export function writeFiles(project: Project, { files }: Recipe): void {
+export function writeFiles(project: Project, { files }: Pick<Recipe, 'files'>): void {
   for (const { path, text, isAppended } of files) project.write(path, isAppended ? project.read(path) + text : text);
 }
