@@ -92,6 +92,10 @@ export const features = {
     files: ['helper', 'request-queue', 'as-owner', 'src/sandbox/task/', 'src/systemd/', 'packaging/files/systemd/'],
     parts: ['hosts/privileges', 'attacker', 'failed-units'],
   },
+  ubuntu: {
+    files: ['lib/hand-over', 'lib/shims/'],
+    parts: ['ubuntu'],
+  },
   'small servers': {
     files: ['memory', 'small-heap', '.slice', 'priority', '/stall'],
     parts: ['least-memory', 'small-server', 'overload', '/stall'],

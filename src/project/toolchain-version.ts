@@ -21,8 +21,12 @@ function compare(one: string, two: string): number {
 
 const minorOf = (version: string): string => version.split('.', 2).join('.');
 
+/** These versions ask the module proxy for `go1.24` instead of `go1.24.0`. Ubuntu 24.04 has 1.22.2. */
+const needsPatchNumber = (version: string): boolean => /^1\.(21\.(\d|10)|22\.[0-3])$/.test(version);
+
 function goRequirements(dir: string, settings: string): Requirement[] {
-  const [, least, patch] = /^go\s+(\d+\.\d+(\.\d+)?)/m.exec(readProjectFile(dir, 'go.mod')) ?? [];
+  const goMod = readProjectFile(dir, 'go.mod');
+  const [, least, patch] = /^go\s+(\d+\.\d+(\.\d+)?)/m.exec(goMod) ?? [];
   if (least === undefined) return [];
   // Since 1.21, Go fetches a newer compiler. Older ones try to compile, unless they cannot parse the line.
   const isRecent = (version: string): boolean => compare(version, '1.21') >= 0;
@@ -31,7 +35,15 @@ function goRequirements(dir: string, settings: string): Requirement[] {
     isRecent(version) && mayFetch
       ? 'let the host reach a module proxy, from which Go fetches that version'
       : 'use hosts with a newer Go';
+  const namesCompiler = patch !== undefined || /^toolchain\s+go/m.test(goMod) || /\bGOTOOLCHAIN=go/.test(settings);
   return [
+    {
+      wanted: `Go ${least} (go.mod)`,
+      isMet: (version) => compare(version, least) >= 0 || !mayFetch || namesCompiler || !needsPatchNumber(version),
+      // The host's build.env may name a compiler.
+      isFatal: () => false,
+      next: () => `write \`go ${least}.0\` in go.mod, because that Go fetches only versions with a patch number`,
+    },
     {
       wanted: `Go ${least} (go.mod)`,
       isMet: (version) => compare(version, least) >= 0,

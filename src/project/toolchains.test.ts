@@ -126,3 +126,14 @@ it('a newer Go is refused only if the build can get no other compiler', () => {
   expect(check(files, '1.24.4', local, [])).toBe('noted');
   expect(check(files, '1.24.4', { ...local, PATH: '/opt/go/bin' })).toBe('fine');
 });
+
+it.each([
+  ['go 1.24\r\n', '1.22.2', 'write `go 1.24.0`'],
+  ['go 1.24', '1.22.5', 'module proxy'],
+  ['go 1.24.0', '1.22.2', 'module proxy'],
+  ['go 1.24\ntoolchain go1.24.2', '1.22.2', 'module proxy'],
+])('a go.mod with %j on a host with Go %s gets the advice %j', (goMod, go, advice) => {
+  const dir = writeProject(root, { 'go.mod': goMod });
+  const notes = checkToolchains(dir, 'go build', { env: {} }, [{ nodeId: 'n1', arch: 'x64', go }]);
+  expect(notes).toEqual([expect.stringContaining(advice)]);
+});

@@ -12,7 +12,7 @@ import { createData } from '../services/data.ts';
 import { withPasswords } from '../services/database-access.ts';
 import { redis } from '../services/databases.ts';
 import { readEnvFile } from '../services/env-file.ts';
-import { defaultPath, memberVariables, serviceEnvironment } from '../services/environment.ts';
+import { installedPath, memberVariables, serviceEnvironment } from '../services/environment.ts';
 import { expandArgv } from '../services/expand.ts';
 import { specOfProcess, startDirectory } from '../services/spec.ts';
 import { readCredential, readDatabaseCredentials } from '../systemd/credentials.ts';
@@ -82,7 +82,7 @@ export function prepareLaunch(
     secrets,
     access,
     proxyHttp,
-    host: { ...unitEnv, ...node, ...memberVariables(base), PATH: `${defaultPath('/usr/bin')}:${fallback}` },
+    host: { ...unitEnv, ...node, ...memberVariables(base), PATH: installedPath(host.package) },
   });
   // The job of an adopted service has the directory and the variables of its unit.
   const { CLAUDECLUSTER_CODE: code } = unitEnv;

@@ -127,6 +127,13 @@ export function defaultPath(nodeDir = dirname(process.execPath)): string {
   return [...new Set(dirs.filter(isAbsolute))].join(':');
 }
 
+/** The PATH of sandboxes on an installed host. The package's `tar` precedes the system's, and its Node.js comes last. */
+export function installedPath(packageDir: string): string {
+  const dirs = defaultPath('/usr/bin').split(':');
+  dirs.splice(dirs.indexOf('/usr/bin'), 0, join(packageDir, 'shims'));
+  return [...dirs, join(packageDir, 'bin')].join(':');
+}
+
 /** The commit comes from the stamp in the release's `dir`, which the hash does not cover. Never throws. */
 export function releaseVariables({ name, version }: ServiceSpec, release: string, dir: string | undefined): Variables {
   const commit = dir === undefined ? '' : orElse(() => readServiceVersion(dir).gitCommit, '');

@@ -9,7 +9,7 @@ import type { ConductorDeps } from '../../guard/snapshots/ports.ts';
 import { rehearsalJob } from '../../ports/rehearsal.ts';
 import { defaultPushBytesMax } from '../../release/disk-space.ts';
 import { byKind } from '../../services/databases.ts';
-import { defaultPath, nodeVariables } from '../../services/environment.ts';
+import { installedPath, nodeVariables } from '../../services/environment.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
 import { logIdentifier } from '../../systemd/journal.ts';
 import { createHostDisk, createRootLog, exitWith, rootClock } from '../../systemd/program-ports.ts';
@@ -46,7 +46,7 @@ async function main([service = '', id = '']: string[]): Promise<number> {
     // The state directories may have a disk of their own.
     store: join(state, '..', '.snapshots', service),
     metaDir: join(taskDirectory(paths, id), 'meta'),
-    variables: { ...nodeVariables(host.nodeConfig), PATH: `${defaultPath('/usr/bin')}:${join(host.package, 'bin')}` },
+    variables: { ...nodeVariables(host.nodeConfig), PATH: installedPath(host.package) },
     reserveBytes: rules.diskReserveBytes,
     imports: { bytesMax: Math.max(rules.pushBytesMax, defaultPushBytesMax), share: true, copies: 'writable' },
     hostNetwork: read('network'),

@@ -74,18 +74,21 @@ async function start({ systemctl }: UnitHost, unit: string): Promise<string> {
   throw new ClusterError('service-manager', 'the sandbox of the snapshot did not start', { next });
 }
 
-/** GNU's chown follows no link, even in a tree that changes meanwhile. */
+/** The script follows no link, even in a tree that changes meanwhile. */
 async function handOver(dirs: string[], owner: string, signal: AbortSignal): Promise<void> {
   const options = { env: { PATH: '/usr/bin:/bin' }, signal };
-  await promisify(execFile)('chown', ['-RPh', owner, '--', ...dirs], options).catch(({ stderr, message }) => {
-    signal.throwIfAborted();
-    // The restic of another task deletes its locks and cached files.
-    const seen = String(stderr || message)
-      .split('\n')
-      .find((line) => line !== '' && !line.endsWith('No such file or directory'));
-    const next = 'check that the disk is writable, and that root can change the owners of its files';
-    if (seen) throw new ClusterError('disk', 'cannot give a directory to the sandbox of the snapshot', { seen, next });
-  });
+  await promisify(execFile)('/usr/lib/claudecluster/hand-over', [owner, ...dirs], options).catch(
+    ({ stderr, message }) => {
+      signal.throwIfAborted();
+      // The restic of another task deletes its locks and cached files.
+      const seen = String(stderr || message)
+        .split('\n')
+        .find((line) => line !== '' && !/No such file or directory( \(os error 2\))?$/.test(line));
+      const next = 'check that the disk is writable, and that root can change the owners of its files';
+      if (seen)
+        throw new ClusterError('disk', 'cannot give a directory to the sandbox of the snapshot', { seen, next });
+    },
+  );
 }
 
 function follow(host: UnitHost, unit: string, sockets: Socket[], input: StepInput, watch: StepWatch): Promise<unknown> {

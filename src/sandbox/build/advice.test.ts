@@ -27,6 +27,9 @@ it.each([
   [1, 'running "protoc": exec: "protoc": executable file not found in $PATH', '`packages`'],
   [1, 'go: download go1.99.0: dial tcp: lookup proxy.test: no such host', 'Go is too old'],
   [5, 'zeitwerk-2.7.1 requires ruby version >= 3.2, which is incompatible', "the host's Ruby"],
+  [1, 'go: download go1.24 for linux/amd64: toolchain not available', 'add `.0`'],
+  [1, 'go: download go1.24.0 for linux/amd64: toolchain not available', 'GOPROXY'],
+  [1, "Command '/usr/bin/chromium-browser' requires the chromium snap to be installed.", 'ubuntu.md#browsers'],
   [137, 'Killed', '`buildMemory`'],
   [134, 'FATAL ERROR: Reached heap limit Allocation failed - JavaScript heap out of memory', '`buildMemory: 4096M`'],
   [

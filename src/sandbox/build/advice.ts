@@ -24,7 +24,15 @@ const symptoms: [RegExp, string][] = [
   // The sandbox cannot filter the modes of openat2, which newer versions of GNU tar need, so it blocks the call.
   [
     /\btar: .*Function not implemented/,
-    `this host's tar cannot unpack in the sandbox: use \`bsdtar\` in its place, ${install('libarchive-tools')}`,
+    `this host's tar cannot unpack in the sandbox: ${install('libarchive-tools')}. \`bsdtar\` then takes its place`,
+  ],
+  [
+    /is not a snap cgroup|requires the \w+ snap to be installed/,
+    "Ubuntu's package only leads to a snap, which cannot run in the sandbox: install the browser as docs/operating/ubuntu.md#browsers says",
+  ],
+  [
+    /go: download go1\.\d+(?![.\w])/,
+    "the host's Go cannot fetch a version without a patch number: add `.0` to the version of `go` in go.mod",
   ],
   [
     /No interpreter found for Python|project's Python requirement|Python version .* is not (allowed|supported) by the project/,

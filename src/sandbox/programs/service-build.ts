@@ -5,7 +5,7 @@ import { errorLine } from '../../base/process-output.ts';
 import { ClusterError } from '../../errors.ts';
 import { buildPath } from '../../services/build-protocol.ts';
 import { readEnvFile } from '../../services/env-file.ts';
-import { defaultPath } from '../../services/environment.ts';
+import { installedPath } from '../../services/environment.ts';
 import { writeFrame } from '../../services/one-off-protocol.ts';
 import { readCredential } from '../../systemd/credentials.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
@@ -28,8 +28,7 @@ async function main(credentials = '/nonexistent'): Promise<unknown> {
     // Closing first could discard the frame, because the daemon's order is still unread.
     return new Promise((resolve) => socket.resume().once('close', resolve));
   }
-  // As for a service, the package's Node.js is the last resort.
-  const env = { PATH: `${defaultPath('/usr/bin')}:${join(hostPaths().package, 'bin')}`, ...values };
+  const env = { PATH: installedPath(hostPaths().package), ...values };
   const { secrets = {} } = readCredential(credentials);
   return serveBuild(socket, {
     workDir: buildPath,

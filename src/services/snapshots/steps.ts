@@ -122,7 +122,7 @@ export const writableMounts = (
 export const notIsolated = (seen: string): ClusterError =>
   new ClusterError('refused', 'this host cannot isolate the copy', {
     seen,
-    next: 'allow namespaces there: a container needs CAP_NET_ADMIN, and `dev up` needs `unshare --user`',
+    next: 'allow namespaces there: a container needs CAP_NET_ADMIN, and `dev up` needs `unshare --map-root-user --net true` to succeed. On Ubuntu, that takes `sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0`',
   });
 
 export type StepName = keyof Steps;
