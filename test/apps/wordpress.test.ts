@@ -27,7 +27,7 @@ const password = 'only-a-test';
 const installForm = `-d 'weblog_title=Notes&user_name=ann&admin_email=ann@blog.test&pw_weak=1' \
   -d admin_password=${password} -d admin_password2=${password}`;
 const uploads = '/wp-content/uploads';
-const asksFirst = /^claudecluster (setup|secrets|deploy|start|snapshots (setup|restore)) /;
+const asksFirst = /^claudecluster (setup|secrets|deploy|start|snapshots (setup|restore))\b/;
 
 describe('WordPress', () => {
   let fleet: Fleet;
