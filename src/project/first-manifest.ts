@@ -1,5 +1,6 @@
 /** Tells the user of a project that gets no proposal how to write its manifest, in the project's own language. */
-import { readdirSync } from 'node:fs';
+import { existsSync, readdirSync } from 'node:fs';
+import { join } from 'node:path';
 import { orElse } from '../base/files.ts';
 import { isDataPath } from '../release/service-spec.ts';
 import { namesText, visible } from './field-types.ts';
@@ -53,6 +54,8 @@ function explainRefusal(dir: string): string | undefined {
 }
 
 function adviseOnProject(dir: string): string {
+  if (['.', 'public', 'wordpress', 'web/wp'].some((top) => existsSync(join(dir, top, 'wp-settings.php'))))
+    return 'follow the recipe in docs/guides/frameworks.md#wordpress, which keeps the installer private';
   if (isPhp(dir)) return php;
   if (readProjectFile(dir, 'package.json').includes('"@sveltejs/adapter-auto"'))
     return 'run `npx sv add sveltekit-adapter=adapter:node`, so that SvelteKit builds a server, and deploy again';

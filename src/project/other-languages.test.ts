@@ -63,6 +63,7 @@ it("a script that deploys a Procfile keeps the hosts' own Java", () => {
 });
 
 it.each<[string, Files, string]>([
+  ['WordPress', { 'public/index.php': '', 'public/wp-settings.php': '' }, 'frameworks.md#wordpress'],
   ['plain PHP', { 'index.php': '' }, 'frameworks.md#php'],
   ['Laravel', { 'composer.json': '', artisan: '#!/usr/bin/env php', 'package.json': '{}' }, '#php'],
   ['PHP for Heroku', { 'composer.json': '', Procfile: 'web: vendor/bin/heroku-php-apache2 web/' }, '#php'],

@@ -1,4 +1,4 @@
-/** WordPress with MariaDB, and with a plugin that Composer loads. Its files come from Debian's package. */
+/** The general recipe for PHP. Its application is Debian's WordPress, with a plugin that Composer loads. */
 import { execFileSync } from 'node:child_process';
 import { expect, it } from 'vitest';
 import type { Host } from '../hosts/support/host.ts';
@@ -61,7 +61,7 @@ describeLifecycle({
       env $(cat .env) php -r '${install}'
       rm -rf vendor public/uploads`);
     const refusal = await host.run(['claudecluster', 'deploy', project.dirOnHost, '--yes']);
-    expect(refusal.stderr).toContain('docs/guides/frameworks.md#php');
+    expect(refusal.stderr).toContain('docs/guides/frameworks.md#wordpress');
     return project;
   },
   versions: {

@@ -32,6 +32,7 @@ it.each([
   ['Error: stepping, attempt to write a readonly database (8)', 'SQLite cannot write its database'],
   ["touch: cannot touch '/var/log/a': Read-only file system", 'Use $STATE_DIRECTORY'],
   ['   - Missing environment variable "PORT"', '`PORT: 3333`'],
+  ['/system.slice/shop.service is not a snap cgroup', 'ubuntu.md#browsers'],
 ])('the advice fits %s', (text, wanted) => {
   expect(adviseOnOutput([text]).join()).toContain(wanted);
 });

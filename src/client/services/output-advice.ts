@@ -9,6 +9,9 @@ const missingPort = /Missing environment variable "PORT"|KeyError: 'PORT'|key no
 const portAdvice =
   'the host gives PORT only to `web`, and a fixed `port` also to jobs and runs. Set any number, such as `PORT: 3333`, in `env`, or in the `env` of a worker.';
 
+const failedSnap = /is not a snap cgroup|requires the \w+ snap to be installed/;
+const snapAdvice = 'a snap cannot run in a service. Install the browser as docs/operating/ubuntu.md#browsers says.';
+
 interface AdviceOptions {
   /** An adopted unit has neither field. Default: false. */
   isAdopted?: boolean;
@@ -38,5 +41,6 @@ export function adviseOnOutput(output: readonly string[], options: AdviceOptions
   return [
     ...(write === null ? [] : [adviseOnWrite(write, options)]),
     ...(output.some((text) => missingPort.test(text)) ? [portAdvice] : []),
+    ...(output.some((text) => failedSnap.test(text)) ? [snapAdvice] : []),
   ];
 }
