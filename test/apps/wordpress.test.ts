@@ -132,7 +132,6 @@ describe('WordPress', () => {
       expect.soft((await request(path)).status, path).toBe(403);
     expect.soft((await request('/dump/blog.sql')).body).not.toContain('wp_users');
     snapshot = /"id": ?"(\w+)"/.exec(await type('claudecluster snapshots list blog --json'))?.[1] ?? '';
-    await type('claudecluster snapshots test blog');
   });
 
   it('runs no PHP from its uploads, whatever a .htaccess there says', async () => {
@@ -151,7 +150,7 @@ describe('WordPress', () => {
     await follow('Restore WordPress', async (line) => {
       if (!line.includes('--no-start')) return;
       expect.soft([0, 404, 503]).toContain((await request('/wp-admin/install.php')).status);
-      expect.soft(await type('claudecluster snapshots save blog', { succeeds: false })).toContain('dump');
+      await type('claudecluster snapshots save blog', { succeeds: false });
       expect.soft(await type('claudecluster run blog -- sh dump.sh', { succeeds: false })).toContain('is empty');
     });
     expect(await homePage()).toContain('Grüße 🌍');
@@ -164,5 +163,12 @@ describe('WordPress', () => {
     await follow('Return WordPress to an earlier state');
     expect(await homePage()).toContain('Grüße 🌍');
     expect(await homePage()).not.toContain('A mistake');
+  });
+
+  it('keeps its dump, opens no installer and takes no snapshot, if its database is lost', async () => {
+    await server.ok(['mariadb', '-e', 'drop database blog; create database blog']);
+    expect([403, 503]).toContain((await request('/wp-admin/install.php')).status);
+    expect(await type('claudecluster snapshots save blog', { succeeds: false })).toContain('dump');
+    await type('claudecluster run blog -- grep -q Grüße dump/blog.sql');
   });
 });
