@@ -49,7 +49,9 @@ export function parseEntry(line: string): RequestEntry | null {
   const { upstream } = parseBackend(backend);
   // The client ended it, at any step before the response's data. An upload that ends or stalls is in that step too.
   const hasStatus = Number(code) > 0;
-  const gaveUp = /^C[^DL]/.test(ending) || (/^[Cc]/.test(ending) && !hasStatus);
+  // HAProxy 3.0 logs a cancelled HTTP/2 request in the data step, with a 400 of its own.
+  const isCancelledStream = ending.startsWith('CD') && code === '400';
+  const gaveUp = isCancelledStream || /^C[^DL]/.test(ending) || (/^[Cc]/.test(ending) && !hasStatus);
   const status = gaveUp ? 499 : hasStatus ? Number(code) : 502;
   const own = server === '<lua.maintenance>' ? 'maintenance' : (ownBackends[backend] ?? 'proxy');
   const elsewhere = /^[Ss][^DL]/.test(ending) ? 'unavailable' : 'peer';

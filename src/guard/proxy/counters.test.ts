@@ -22,6 +22,7 @@ it.each<[string, Record<string, Row>, number, number]>([
 it.each([
   ['shop.web app - -- 200', { handledBy: 'instance', upstream: 'web', status: 200, path: '/?[2J', query: 'a' }],
   ['shop.web app 1 CH 400', { fromPeer: true, status: 499 }],
+  ['shop.web app - CD 400', { status: 499 }],
   ['shop.web app - CD 200', { status: 200 }],
   ['shop.peers 1.b - -- 500', { handledBy: 'peer', upstream: null }],
   ['shop.peers 1.b - SC 503', { handledBy: 'unavailable' }],
