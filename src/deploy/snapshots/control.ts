@@ -28,7 +28,7 @@ import type { RepositoryAccess, SnapshotCalls, SnapshotRequest, SnapshotSettings
 import { expectedCoverage } from './expected-coverage.ts';
 import type { TaskHost } from './keys.ts';
 import { expiringOf, knownSettings, longerOf, type Policy, policyBefore } from './pruning.ts';
-import { pruningScope, refuseDuringRestore } from './restore/state.ts';
+import { awaitedStart, pruningScope, refuseDuringRestore } from './restore/state.ts';
 import { refuseOutdated, snapshotHostsOf, throwFirst, whyUnsupported } from './rules.ts';
 import type { TaskKind } from './stored.ts';
 import { beginTask, recordStatus, snapshotsOf } from './take.ts';
@@ -240,8 +240,10 @@ async function beginOnHosts(
   throwFirst([whyUnsupported(definition), ...refuseDuringRestore(definition)]);
   snapshotsOf(definition);
   const all = snapshotHostsOf(definition, await readMembers(deps));
-  if (all.length === 0)
-    throw new ClusterError('refused', `no host has an instance of ${service}`, { next: 'deploy it first' });
+  if (all.length === 0) {
+    const next = awaitedStart(definition) ? `run \`claudecluster start ${service}\` first` : 'deploy it first';
+    throw new ClusterError('refused', `no host has an instance of ${service}`, { next });
+  }
   const nodes = nodeId === undefined ? all : [named(all, nodeId, service)];
   const purpose = action === 'test' ? 'test' : 'manual';
   await onAny(nodes, (node) => beginTask(deps, definition, { service, node, epoch }, { id, purpose }));

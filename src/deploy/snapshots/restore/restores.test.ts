@@ -540,6 +540,14 @@ describe('a restore with --no-start', () => {
     expect([rig.starts, (await rig.until()).next]).toEqual([[started], '']);
   });
 
+  it('as a new service answers a save with the advice to start it', async () => {
+    const rig = await setUp({});
+    await restore(rig);
+    await expect(rig.world.control.snapshots({ ...shop, action: 'save', id: newId() })).rejects.toMatchObject({
+      detail: { next: expect.stringContaining('claudecluster start shop') },
+    });
+  });
+
   it('holds scheduled snapshots back, whose dump command would overwrite the restored dump', async () => {
     const rig = await setUp({ runs: '2' });
     const saves = () => rig.orders.filter(({ does }) => does === 'save').length;
