@@ -40,7 +40,7 @@ let unfinished: string | undefined;
 
 // The first run on a machine also installs the hosts' Debian and fills the mirror.
 beforeAll(async () => {
-  ({ fleet, laptop } = await startWithLaptop(2, { fetchesRuntime: true }));
+  ({ fleet, laptop } = await startWithLaptop(2, { fetchesRuntime: true, privateNetworks: true }));
   [host1, host2] = fleet.hosts as [Host, Host];
   writeFileSync(join(laptop.home, '.ssh/config'), `Host my-server\n  HostName ${host1.address}\n`);
   await writeVersion('1.0.0');
@@ -197,6 +197,14 @@ describe('the journey of a shop', { timeout: 600_000 * patience }, () => {
     await eventually(() => visit(host1, '/', 'notes.test'), 250).toBe('lost|127.0.0.1');
     await claudecluster('snapshots restore notes --yes');
     await eventually(() => visit(host1, '/', 'notes.test'), 250).toBe('buy milk|127.0.0.1');
+  });
+
+  step('that service listens on all addresses, but only its own host reaches its port', async () => {
+    const [port] = (await host1.ok(['ss', '-Hltn'])).match(/(?<=(\*|0\.0\.0\.0):)1\d{4}/) ?? [];
+    const request = ['curl', '-sS', '--max-time', '30', `http://${host1.address}:${port}/`];
+    expect(await host1.ok(request)).toContain('buy milk');
+    // The user's firewall admits host2, and curl's code 7 is a refused connection.
+    expect((await host2.run(request)).code).toBe(7);
   });
 
   step('the schedule has fired again since the power cut', () => waitForReport(powerCutMs));
