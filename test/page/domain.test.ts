@@ -78,7 +78,7 @@ longer(
     const manual = staticSite(
       { name: 'manual', ...internal },
       {
-        'index.html': '<body><script src="/docs/assets/a.js"></script>',
+        'index.html': '<body><script src="/blog/assets/a.js"></script>',
         'assets/a.js': "document.write('The manual')",
       },
     );
@@ -86,7 +86,7 @@ longer(
       {
         name: 'site',
         domain: 'www.localhost',
-        routes: { '/api': 'api', '/docs': 'manual' },
+        routes: { '/api': 'api', '/blog': 'manual' },
         assets: { '/assets': 'dist/assets' },
         environments: { staging: { domain, access: { password: 'LOGIN' } } },
       },
@@ -112,7 +112,7 @@ longer(
     const answers = ['Bearer t0ken with own=1', 'Bearer t0ken with own=1'];
 
     for (const port of [...ports, ports[0]]) {
-      await tab.goto(`https://${domain}:${port}/docs`);
+      await tab.goto(`https://${domain}:${port}/blog`);
       await tab.getByText('The manual').waitFor();
       await tab.goto(`https://${domain}:${port}/`);
       expect(await callApi()).toEqual(answers);

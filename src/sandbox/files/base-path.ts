@@ -28,12 +28,12 @@ function usesPrefix(root: string, prefix: string, fallback: string): boolean {
 }
 
 /**
- * The answer holds for the whole site. A choice for each file would publish /admin as /docs/admin, around `access`.
+ * The answer holds for the whole site. A choice for each file would publish /admin as /blog/admin, around `access`.
  * Throws errno errors.
  */
 export function isBasePath(root: string, prefix: string, fallback = index): boolean {
   if (!usesPrefix(root, prefix, fallback)) return true;
-  // Docusaurus has a directory `docs` even if it is built for /docs/, so the links of the top pages decide.
+  // Docusaurus has a directory `blog` even if it is built for /blog/, so the links of the top pages decide.
   const all = new Set([index, '/404.html', fallback].flatMap((page) => linksOf(root, page)));
   const links = [...all].filter((path) => isWithin(path, prefix)).slice(0, linksMax);
   const atTop = links.filter((path) => hasPage(root, path.slice(prefix.length)));

@@ -320,45 +320,45 @@ it("another release's assets lack its documents, and follow the current release'
   expect(await load('key.js')).toMatchObject({ says: '200', link: 'a' });
 });
 
-describe('a static site under the route /docs', () => {
+describe('a static site under the route /blog', () => {
   const generated = { 'index.html': 'home', 'a/index.html': 'a', 'b.js': 'b', '404.html': 'lost', '.env': 'secret' };
-  const docusaurus = '<script src=/docs/b.js></script><a href="/docs/docs/">';
-  const redirects = '/old /a/\n/docs/out /pricing\n/docs/in /docs/a/\n/a/index.html /404.html 403!\n/* /index.html 200';
+  const docusaurus = '<script src=/blog/b.js></script><a href="/blog/blog/">';
+  const redirects = '/old /a/\n/blog/out /pricing\n/blog/in /blog/a/\n/a/index.html /404.html 403!\n/* /index.html 200';
 
   it.each<[string, Files, Record<string, string>, string?]>([
     [
       'is served as its generator wrote it',
       generated,
-      { '?q': '/docs/?q', '/': '200 home', '/a': '/docs/a/', '/b.js': '200 b', '/c': '404 lost', '/.env': '404 lost' },
+      { '?q': '/blog/?q', '/': '200 home', '/a': '/blog/a/', '/b.js': '200 b', '/c': '404 lost', '/.env': '404 lost' },
     ],
     ['has its fallback', generated, { '/c/d': '200 home', '/c.js': '404 Not Found' }, '/index.html'],
     [
-      'may have a directory docs of its own',
-      { ...generated, 'index.html': docusaurus, 'docs/index.html': 'intro' },
-      { '/': `200 ${docusaurus}`, '/docs/': '200 intro', '/b.js': '200 b' },
+      'may have a directory blog of its own',
+      { ...generated, 'index.html': docusaurus, 'blog/index.html': 'intro' },
+      { '/': `200 ${docusaurus}`, '/blog/': '200 intro', '/b.js': '200 b' },
     ],
     [
-      'publishes nothing else if its files are in docs',
-      { ...generated, 'index.html': '<a href="/docs/">', 'docs/index.html': 'manual' },
+      'publishes nothing else if its files are in blog',
+      { ...generated, 'index.html': '<a href="/blog/">', 'blog/index.html': 'manual' },
       { '/': '200 manual', '/a/': '404 lost' },
     ],
-    ['may be one page', { ...generated, 'docs.html': 'page' }, { '': '200 page', '/a/': '404 lost' }],
-    ['may be one redirect', { ...generated, ...rules('/docs/* /new/:splat') }, { '/a': '/new/a' }],
+    ['may be one page', { ...generated, 'blog.html': 'page' }, { '': '200 page', '/a/': '404 lost' }],
+    ['may be one redirect', { ...generated, ...rules('/blog/* /new/:splat') }, { '/a': '/new/a' }],
     [
       'applies rules with and without the prefix',
       { ...generated, ...rules(redirects) },
-      { '/old': '/docs/a/', '/out': '/pricing', '/in': '/docs/a/', '/a/': '403 lost', '/c': '200 home' },
+      { '/old': '/blog/a/', '/out': '/pricing', '/in': '/blog/a/', '/a/': '403 lost', '/c': '200 home' },
     ],
   ])('%s', async (_, files, wanted, fallback) => {
     const { get } = await site(files, fallback);
     for (const [path, answer] of Object.entries(wanted)) {
-      const { location, says } = await get(`/docs${path}`, { 'x-forwarded-route': '/docs' });
+      const { location, says } = await get(`/blog${path}`, { 'x-forwarded-route': '/blog' });
       expect(location ?? says, path).toBe(answer);
     }
   });
 
   it('applies headers with and without the prefix', async () => {
-    const { get } = await site({ ...generated, ...rules('', '/b.js\n  One: 1\n/docs/*\n  Two: 2') });
-    expect(await get('/docs/b.js', { 'x-forwarded-route': '/docs' })).toMatchObject({ one: '1', two: '2' });
+    const { get } = await site({ ...generated, ...rules('', '/b.js\n  One: 1\n/blog/*\n  Two: 2') });
+    expect(await get('/blog/b.js', { 'x-forwarded-route': '/blog' })).toMatchObject({ one: '1', two: '2' });
   });
 });
