@@ -18,7 +18,7 @@ import { readUnitStart } from '../../systemd/events.ts';
 import { hostNet } from '../../systemd/listeners.ts';
 import type { RootLog } from '../../systemd/program-ports.ts';
 import { eventsOf } from '../../systemd/service-paths.ts';
-import { showUnit } from '../../systemd/systemctl.ts';
+import { type Systemctl, showUnit } from '../../systemd/systemctl.ts';
 import { writeDropIn } from '../unit-conf.ts';
 import { assignPort } from './assigned-ports.ts';
 import { databaseUnit } from './database.ts';
@@ -68,12 +68,28 @@ async function hold({ paths, disk, systemctl }: SystemdGuard, engine: Engine, po
   // One reload serves both. In the template, this line would log an error for each service without a database.
   await write(databaseUnit(engine, paths), `[Service]\nSockets=${socket}\n${networkSetting()}`, async () => {});
   await write(socket, `[Socket]\nListenStream=${databaseAddress}:${port}\n`, () => systemctl(['daemon-reload']));
+  const isListening = (): boolean => listeningSockets(hostNet).some((one) => one.port === port && one.uid === 0);
+  return openSocket(systemctl, name, isListening);
+}
+
+const stopsTried = 5;
+
+/** `name` is that of the socket and of its placeholder. Returns false if another program has the port. Throws ClusterError. */
+export async function openSocket(systemctl: Systemctl, name: string, isListening: () => boolean): Promise<boolean> {
+  const socket = `${name}.socket`;
   const stateOf = async (): Promise<string> => (await showUnit(systemctl, socket, ['ActiveState'])).ActiveState;
-  // The unit stays active without its port if its address has changed, or if the package of 0.6.0 has removed its file.
-  const isListening = listeningSockets(hostNet).some((one) => one.port === port && one.uid === 0);
-  if (isListening && (await stateOf()) === 'active') return true;
-  // systemd refuses to open a socket whose placeholder is still active.
-  await systemctl(['stop', socket, `${name}.service`]);
+  for (let attempt = 1; ; attempt += 1) {
+    // The unit stays active without its port if its address has changed, or if the package of 0.6.0 has removed its file.
+    if (isListening() && (await stateOf()) === 'active') return true;
+    try {
+      // systemd refuses to open a socket whose placeholder is still active.
+      await systemctl(['stop', socket, `${name}.service`]);
+      break;
+    } catch (thrown) {
+      // Each process that requests the database meanwhile starts the socket, which cancels the stop.
+      if (attempt === stopsTried) throw thrown;
+    }
+  }
   try {
     await systemctl(['start', socket]);
     return true;
