@@ -23,6 +23,7 @@ async function untilOver({ hosts }: Testbed): Promise<void> {
 }
 
 export const claudecluster: UpdateMethod = {
+  id: 'claudecluster',
   name: 'claudecluster',
   commands: ['claudecluster operator create ann --role deployer > ann.yaml', 'scp ann.yaml desk:'],
   files: [],

@@ -14,8 +14,8 @@ export interface Testbed {
   hosts: Host[];
   /** The operator's workstation. */
   desk: Host;
-  /** Starts a client that writes to the store from a separate host. */
-  write(): Promise<WriteProbe>;
+  /** Starts a client that writes to the store from a separate host, with this pause after each write. */
+  write(everyMs: number): Promise<WriteProbe>;
   stop(): Promise<void>;
 }
 
@@ -81,9 +81,9 @@ export async function prepareTestbed(packages: string): Promise<Testbed> {
   return {
     hosts,
     desk,
-    write() {
+    write(everyMs) {
       written += 1;
-      return startWriteProbe(target, { prefix: `/bench/${written}/` }, fleet.nodeInLan);
+      return startWriteProbe(target, { prefix: `/bench/${written}/`, everyMs }, fleet.nodeInLan);
     },
     stop: fleet.stop,
   };

@@ -3,13 +3,11 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Host } from '../../test/hosts/support/host.ts';
 import { nowMs, waitFor } from '../../test/support/wait.ts';
 import { allHealthy, bytesCounted, countBytes, type HostHealth, readHealth, type Testbed } from './hosts.ts';
-import { type Build, methodTimeouts, type UpdateMethod } from './way.ts';
+import type { Build, UpdateMethod } from './way.ts';
 
 export interface GoodUpdateResult {
   /** The duration of the command, s. */
   total: number;
-  /** The same without three restarts and soaks, s. */
-  overhead: number;
   /** The longest gap between two acknowledged writes, ms. */
   gap: number;
   /** Data received by the three hosts, excluding etcd traffic. */
@@ -29,16 +27,19 @@ export async function restartSeconds({ hosts }: Testbed): Promise<number> {
   return took.reduce((sum, one) => sum + one, 0) / took.length;
 }
 
+/** The busy writer finds short gaps, but it takes so much processor time that it slows the update down. */
+const writerPauseMs = { paced: 100, busy: 5 };
+
 /** Measures a successful update. Throws if it fails. */
 export async function measureGoodUpdate(
   testbed: Testbed,
   method: UpdateMethod,
   build: Build,
-  restart: number,
+  writer: keyof typeof writerPauseMs,
 ): Promise<GoodUpdateResult> {
   const { hosts } = testbed;
   await method.untilIdle?.();
-  const probe = await testbed.write();
+  const probe = await testbed.write(writerPauseMs[writer]);
   try {
     await Promise.all(hosts.map(countBytes));
     await sleep(1_000);
@@ -54,7 +55,6 @@ export async function measureGoodUpdate(
     }
     return {
       total,
-      overhead: total - hosts.length * (restart + methodTimeouts.soakSeconds),
       gap: longestGapMs,
       megabytes: bytes.reduce((sum, one) => sum + one, 0) / 1e6,
     };

@@ -1,5 +1,5 @@
 /** The shell script and Ansible methods. Both copy the build over SSH and use a unit without a guard. */
-import { copyFileSync, mkdirSync, writeFileSync } from 'node:fs';
+import { copyFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { Host } from '../../test/hosts/support/host.ts';
@@ -61,6 +61,7 @@ const common = {
 
 export const script: UpdateMethod = {
   ...common,
+  id: 'script',
   name: 'a shell script over ssh',
   commands: sshCommands,
   files: [file('update.sh')],
@@ -78,10 +79,28 @@ export const script: UpdateMethod = {
   },
 };
 
+/** Logs in to each host once for each update. */
+export const sharedScript: UpdateMethod = {
+  ...script,
+  id: 'shared',
+  name: 'the script with shared ssh connections',
+  async update(testbed, build) {
+    const path = join(testbed.desk.root, 'root/.ssh/config');
+    const before = readFileSync(path, 'utf8');
+    writeFileSync(path, `${before}ControlMaster auto\nControlPath ~/.ssh/${build.id}-%h\nControlPersist 60\n`);
+    try {
+      return await script.update(testbed, build);
+    } finally {
+      writeFileSync(path, before);
+    }
+  },
+};
+
 const settings = '[defaults]\ninventory = hosts\n[ssh_connection]\npipelining = True\n';
 
 export const ansible: UpdateMethod = {
   ...common,
+  id: 'ansible',
   name: 'Ansible',
   commands: ['apt install ansible-core', ...sshCommands],
   files: [file('update.yaml')],

@@ -9,24 +9,27 @@ import { claudecluster, useDefaultHeartbeat } from './claudecluster.ts';
 import { type Comparison, measuredOn, packageInto } from './comparison.ts';
 import { prepareTestbed, type Testbed } from './hosts.ts';
 import { type FaultScenario, faultScenarios, measureFault, measureGoodUpdate, restartSeconds } from './measure.ts';
-import { ansible, script } from './scripted.ts';
-import { asTable, type Measured, writeInto } from './table.ts';
-import type { Build, UpdateMethod } from './way.ts';
+import { ansible, script, sharedScript } from './scripted.ts';
+import { asFaultsTable, asTimesTable, type Measured, type Timed, writeInto } from './table.ts';
+import { type Build, methodTimeouts, type UpdateMethod } from './way.ts';
 
 /** claudecluster runs last, because it keeps managing a cluster's release once it has updated it. */
-const methods: UpdateMethod[] = [script, ansible, claudecluster];
+const methods: UpdateMethod[] = [ansible, sharedScript, script, claudecluster];
+const tables = ['times', 'faults'];
 
-const help = `Usage: npm run bench:hosts -- [--only METHOD]… [--quick] [--trace] [--write]
+const help = `Usage: npm run bench:hosts -- [--table NAME] [--only METHOD]… [--runs N] [--quick] [--trace] [--write]
 
   --deploy        compare deployments of applications instead of updates of claudecluster; see --deploy --help
   --quorum        measure the gap between writes to clustered services; see --quorum --help
   --snapshots     measure saving and restoring a service; see --snapshots --help
   --rehearsal     measure the rehearsal of a migration; see --rehearsal --help
-  --only METHOD   one of: ${methods.map(({ name }) => `"${name}"`).join(', ')}
-  --quick         measure only good updates and the build that crashes; not with --write
-  --trace         print the processes of each good update, which slows it down; not with --write
-  --write         put the table into docs/internals/comparisons.md
-Takes about half an hour. Exit codes: 0 measured · 1 measurement failed · 2 usage
+  --table NAME    only "times" (good updates) or "faults" (gaps between writes, and failures)
+  --only METHOD   one of: ${methods.map(({ id }) => id).join(', ')}
+  --runs N        time N good updates with each method (default 3)
+  --quick         of the failures, measure only the build that crashes; not with --write
+  --trace         print the processes of each timed update, which slows it down; not with --write
+  --write         put the tables into docs/internals/comparisons.md
+Takes about 40 minutes. Exit codes: 0 measured · 1 measurement failed · 2 usage
 `;
 
 type BuildFactory = (name: string, behaviour?: 'crash' | 'hang' | 'dies-after=2000') => Promise<Build>;
@@ -44,71 +47,110 @@ async function prepareBuilds(packages: string): Promise<BuildFactory> {
 }
 
 interface Options {
-  only?: string[];
-  write?: boolean;
-  quick?: boolean;
-  trace?: boolean;
+  methods: UpdateMethod[];
+  tables: string[];
+  runs: number;
+  scenarios: FaultScenario[];
+  write: boolean;
+  trace: boolean;
 }
 
-const scenariosOf = ({ quick }: Options): FaultScenario[] => (quick ? faultScenarios.slice(0, 1) : faultScenarios);
+type Run = Options & { testbed: Testbed; make: BuildFactory };
 
-async function measure(
-  method: UpdateMethod,
-  testbed: Testbed,
-  make: BuildFactory,
-  options: Options,
-): Promise<Measured> {
-  const tag = method.name.split(' ').at(-1) ?? '';
-  console.error(`\n${method.name}`);
-  await method.prepare(testbed);
-  let runs = await make(`${tag}-first`);
-  await method.repair(testbed, runs);
+async function measureTimes(method: UpdateMethod, { testbed, make, runs, trace }: Run): Promise<Timed> {
   const restart = await restartSeconds(testbed);
   console.error(`  a restart takes ${restart.toFixed(1)} s`);
-  const good = await make(`${tag}-good`);
-  const endTrace = options.trace ? traceProcesses() : null;
-  const peace = await measureGoodUpdate(testbed, method, good, restart);
-  if (endTrace !== null) console.error(formatTrace(endTrace()));
-  runs = good;
-  console.error(`  ${JSON.stringify(peace)}`);
+  const totals: number[] = [];
+  for (let n = 1; n <= runs; n += 1) {
+    const build = await make(`${method.id}-timed-${n}`);
+    const endTrace = trace ? traceProcesses() : null;
+    const { total } = await measureGoodUpdate(testbed, method, build, 'paced');
+    if (endTrace !== null) console.error(formatTrace(endTrace()));
+    console.error(`  run ${n}: ${total.toFixed(1)} s`);
+    totals.push(total);
+  }
+  return { way: method, totals, floor: testbed.hosts.length * (restart + methodTimeouts.soakSeconds) };
+}
+
+async function measureFaults(method: UpdateMethod, { testbed, make, scenarios }: Run): Promise<Measured> {
+  const good = await make(`${method.id}-good`);
+  const peace = await measureGoodUpdate(testbed, method, good, 'busy');
+  console.error(`  with the busy writer: ${JSON.stringify(peace)}`);
   const seen: Measured = { way: method, peace, troubles: {} };
-  for (const [at, scenario] of scenariosOf(options).entries()) {
-    const build = await make(`${tag}-${at}`, scenario.behaviour);
+  for (const [at, scenario] of scenarios.entries()) {
+    const build = await make(`${method.id}-${at}`, scenario.behaviour);
     const aftermath = await measureFault(testbed, method, scenario, build);
     seen.troubles[scenario.name] = aftermath;
     console.error(`  ${scenario.name}: ${JSON.stringify(aftermath)}`);
-    await method.repair(testbed, runs);
+    await method.repair(testbed, good);
   }
   return seen;
 }
 
-async function compareUpdates(testbed: Testbed, make: BuildFactory, options: Options): Promise<string> {
-  const chosen = methods.filter(({ name }) => options.only?.includes(name) ?? true);
-  const measured: Measured[] = [];
-  for (const method of chosen) measured.unshift(await measure(method, testbed, make, options));
-  const rows = asTable(measured, scenariosOf(options));
-  if (!chosen.includes(claudecluster)) return rows;
+async function describeDefaultHeartbeat({ testbed, make }: Run): Promise<string> {
   await useDefaultHeartbeat(testbed);
-  const { total } = await measureGoodUpdate(testbed, claudecluster, await make('defaults'), 0);
-  return `${rows}\n\nWith its default heartbeat of 5 s, claudecluster's good update takes ${total.toFixed(0)} s, of which 45 s are soak.`;
+  const { total } = await measureGoodUpdate(testbed, claudecluster, await make('defaults'), 'paced');
+  return `With its default heartbeat of 5 s, claudecluster's good update takes ${total.toFixed(0)} s, of which 45 s are soak.`;
+}
+
+function publish({ write }: Options, table: string, paragraphs: string[]): void {
+  const text = [...paragraphs, measuredOn()].join('\n\n');
+  console.log(`${text}\n`);
+  if (write) writeInto(join(repoRoot, 'docs/internals/comparisons.md'), `--table ${table} --write`, text);
+}
+
+async function compareUpdates(run: Run): Promise<void> {
+  const timed: Timed[] = [];
+  const measured: Measured[] = [];
+  for (const method of run.methods) {
+    console.error(`\n${method.name}`);
+    await method.prepare(run.testbed);
+    await method.repair(run.testbed, await run.make(`${method.id}-first`));
+    if (run.tables.includes('times')) timed.unshift(await measureTimes(method, run));
+    // Both scripts take the same steps after a failure.
+    if (run.tables.includes('faults') && method !== sharedScript) measured.unshift(await measureFaults(method, run));
+  }
+  if (timed.length > 0) publish(run, 'times', [asTimesTable(timed, script)]);
+  if (measured.length === 0) return;
+  const notes = run.methods.includes(claudecluster) ? [await describeDefaultHeartbeat(run)] : [];
+  publish(run, 'faults', [asFaultsTable(measured, run.scenarios), ...notes]);
+}
+
+function readOptions(args: string[]): Options {
+  const flag = { type: 'boolean', default: false } as const;
+  const options = {
+    only: { type: 'string', multiple: true },
+    table: { type: 'string' },
+    runs: { type: 'string', default: '3' },
+    write: flag,
+    quick: flag,
+    trace: flag,
+  } as const;
+  const { only, table, runs, write, quick, trace } = parseArgs({ args, options }).values;
+  if (write && (quick || trace)) throw new Error('--write needs a full run without --trace');
+  const unknown = only?.find((wanted) => !methods.some(({ id }) => id === wanted));
+  if (unknown !== undefined) throw new Error(`Unknown method '${unknown}'`);
+  if (table !== undefined && !tables.includes(table)) throw new Error(`Unknown table '${table}'`);
+  if (!/^[1-9]\d?$/.test(runs)) throw new Error(`--runs ${runs}: expected an integer from 1 to 99`);
+  return {
+    methods: methods.filter(({ id }) => only?.includes(id) ?? true),
+    tables: table === undefined ? tables : [table],
+    runs: Number(runs),
+    scenarios: quick ? faultScenarios.slice(0, 1) : faultScenarios,
+    write,
+    trace,
+  };
 }
 
 export const updates: Comparison = {
   help,
   parse(args) {
-    const flag = { type: 'boolean' } as const;
-    const options = { only: { type: 'string', multiple: true }, write: flag, quick: flag, trace: flag } as const;
-    const { values } = parseArgs({ args, options });
-    if (values.write && (values.quick || values.trace)) throw new Error('--write needs a full run without --trace');
-    const unknown = values.only?.find((wanted) => !methods.some(({ name }) => name === wanted));
-    if (unknown !== undefined) throw new Error(`Unknown method '${unknown}'`);
+    const options = readOptions(args);
     return async (packages, defer) => {
       const make = await prepareBuilds(packages);
       const testbed = await prepareTestbed(packages);
       defer(testbed.stop);
-      const table = `${await compareUpdates(testbed, make, values)}\n\n${measuredOn()}`;
-      console.log(table);
-      if (values.write) writeInto(join(repoRoot, 'docs/internals/comparisons.md'), '--write', table);
+      await compareUpdates({ ...options, testbed, make });
     };
   },
 };

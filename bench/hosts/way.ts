@@ -13,6 +13,8 @@ export interface Build {
 }
 
 export interface UpdateMethod {
+  /** For --only. */
+  id: string;
   name: string;
   /** The setup commands that the operator runs once. */
   commands: string[];
