@@ -3,6 +3,7 @@ import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { copyFileSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { echoRoute } from '../../../test/hosts/support/traffic.ts';
 import { cache, hostTree } from '../../../test/hosts/support/tree.ts';
@@ -134,7 +135,9 @@ export const shop: App = {
   },
 };
 
-/** The shop with this many different files of 1 kB, ten in a directory. */
+const fillModules = fileURLToPath(new URL('fill-modules.js', import.meta.url));
+
+/** The shop with this many files in its `node_modules`. */
 export const manyFiles = (count: number): App => ({
   ...shop,
   name: `files-${count}`,
@@ -142,11 +145,28 @@ export const manyFiles = (count: number): App => ({
   drain: 0,
   async create(dir) {
     await shop.create(dir);
-    for (let at = 0; at < count; at += 1) {
-      const parent = join(dir, `node_modules/package-${Math.floor(at / 100)}/part-${Math.floor(at / 10) % 10}`);
-      if (at % 10 === 0) mkdirSync(parent, { recursive: true });
-      const line = `export const digest = '${createHash('sha256').update(`${at}`).digest('hex')}';\n`;
-      writeFileSync(join(parent, `module-${at}.js`), line.repeat(11));
-    }
+    await run(process.execPath, [fillModules, String(count)], { cwd: dir });
+  },
+});
+
+/** The same files, which an `install` writes on the server. */
+export const manyInstalledFiles = (count: number): App => ({
+  ...manyFiles(count),
+  domain: 'files.test',
+  manifest: () => ({
+    install: `node fill-modules.js ${count}`,
+    installFiles: ['fill-modules.js'],
+    run: shop.run,
+    health: '/healthz',
+    domain: 'files.test',
+  }),
+  async create(dir) {
+    copyFileSync(fillModules, join(dir, 'fill-modules.js'));
+    writeFileSync(join(dir, 'package.json'), JSON.stringify({ name: 'shop', version: '1.0.0', type: 'module' }));
+  },
+  async change(dir, version) {
+    const program = `import { createServer } from 'node:http';
+      createServer((_, response) => response.end('shop ${version}')).listen(process.env.PORT, '127.0.0.1');`;
+    writeFileSync(join(dir, 'server.js'), program);
   },
 });

@@ -25,6 +25,8 @@ interface Cost {
   seconds: number;
   /** Of all machines, from the start of the command until they are idle again. */
   cpuSeconds: number;
+  /** The same without the workstation. */
+  hostCpuSeconds: number;
 }
 
 /** Lists the events in the output of `--json`, with the seconds since the command began. */
@@ -53,12 +55,17 @@ export async function measure(
   const byUnit = run.verbose ? countByUnit(machines) : null;
   const showsEvents = run.verbose && method === claudecluster;
   const [beganAt, beganMs, cpuBefore] = [Date.now(), nowMs(), cpuSeconds(machines)];
+  const hostCpuBefore = cpuSeconds(site.hosts);
   const running = runCommand(site, showsEvents ? [...argv, '--json'] : argv);
   const [{ code, stdout, stderr }] = await Promise.all([running, observe?.()]);
   const seconds = (nowMs() - beganMs) / 1_000;
   if (code !== 0) throw new Error(`${argv.join(' ')}: exit code ${code}\n${stdout}${stderr}`);
   await untilIdle(machines);
-  const cost = { seconds, cpuSeconds: cpuSeconds(machines) - cpuBefore };
+  const cost = {
+    seconds,
+    cpuSeconds: cpuSeconds(machines) - cpuBefore,
+    hostCpuSeconds: cpuSeconds(site.hosts) - hostCpuBefore,
+  };
   console.error(`  ${app.name}, ${what}: ${seconds.toFixed(1)} s, CPU ${cost.cpuSeconds.toFixed(1)} s`);
   if (endTrace !== null) console.error(formatTrace(endTrace().filter(({ cpuMs }) => cpuMs > 0)));
   if (byUnit !== null) console.error(byUnit());
@@ -101,7 +108,12 @@ export async function measureCosts(run: Run): Promise<Costs> {
     if (version === 4) grown = Math.max(...(await diskBytes(run)).map((bytes, at) => bytes - (before[at] ?? 0)));
   }
   const middle = (key: keyof Cost): number => median(changes.map((cost) => cost[key]));
-  return { first, change: { seconds: middle('seconds'), cpuSeconds: middle('cpuSeconds') }, diskBytes: grown };
+  const change = {
+    seconds: middle('seconds'),
+    cpuSeconds: middle('cpuSeconds'),
+    hostCpuSeconds: middle('hostCpuSeconds'),
+  };
+  return { first, change, diskBytes: grown };
 }
 
 /** Returns the seconds of claudecluster's rollback after `measureCosts`. */

@@ -1,4 +1,5 @@
 /** `npm run bench:hosts -- --deploy` compares deployments of applications by claudecluster and three other methods. */
+import { copyFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { z } from 'zod';
@@ -7,15 +8,14 @@ import { type Comparison, measuredOn, packageInto } from '../comparison.ts';
 import { writeInto } from '../table.ts';
 import { compareDeployments, deployMethods, parts } from './compare.ts';
 import { compareWithDomain } from './domain.ts';
-import { compareOnServer } from './server.ts';
+import { compareOnServer, serverParts } from './server.ts';
 import { startSite } from './site.ts';
-import { sources } from './sources.ts';
 
 const names = deployMethods.map(({ name }) => name.toLowerCase());
 
 /** Each table has its own hosts, and its own place in the documents. */
 const tables = {
-  server: { hostCount: 1, also: [], parts: Object.keys(sources), compare: compareOnServer },
+  server: { hostCount: 1, also: [], parts: serverParts, compare: compareOnServer },
   domain: { hostCount: 3, also: [], parts: ['node-red'], compare: compareWithDomain },
   methods: { hostCount: 3, also: ['ansible-core', 'capistrano', 'socat'], parts, compare: compareDeployments },
 };
@@ -24,18 +24,22 @@ const allParts = [...new Set(Object.values(tables).flatMap((table) => table.part
 
 const help = `Usage: npm run bench:hosts -- --deploy [--table TABLE]… [--only METHOD]… [--part PART]… [OPTION]…
 
-  --table TABLE   server     one server that builds, with a domain, against a script (6 minutes)
-                  domain     three hosts with a domain, against a script, and a rollback (4 minutes)
+  --table TABLE   server     one server that builds, with a domain, against a script (12 minutes)
+                  domain     three hosts with a domain, against a script, and a rollback (6 minutes)
                   methods    three hosts without a domain, by all methods (half an hour)
   --only METHOD   ${names.join(', ')}. Ratios need the script
   --part PART     node-red   first deployment, one changed file and its processor time
                   next       server: the same for Next.js
+                  memory     server, with node-red or next: claudecluster's peak and idle memory
+                  ssh        server, with node-red or next: a deployment and "status" through ssh
+                  install    server: claudecluster's time with many files from a cached install
                   rollback   methods: node-red, and claudecluster's rollback against three starts and soaks
                   binary     methods: the rows of node-red for one binary of 30 MB
                   files      methods: claudecluster's processor time and memory with many files
                   faults     methods: a crashing version and a killed controller, behind HAProxy
-  --runs N        changes whose median counts (default 3). The disk is measured after the third
-  --files N       the larger application of "files" (default 100000). The smaller one has a tenth
+  --runs N        changes whose median counts (default 7). The disk is measured after the third
+  --files N       the larger application of "files" and "install" (default 100000). The smaller one has a tenth
+  --package FILE  measure this Debian package, such as another commit's (default: package the working tree)
   --verbose       print each deployment's processor time by machine and unit, and its events
   --trace         print each deployment's processes with their memory, which slows it down
   --write         put the tables into docs/internals/comparisons.md and README.md; takes only --table and --verbose
@@ -49,7 +53,7 @@ const flags = z.object({
   only: z.array(z.string().toLowerCase().pipe(z.enum(names))).default(names),
   table: z.array(z.enum(tableNames)).default(tableNames),
   part: z.array(z.enum(allParts)).default(allParts),
-  runs: z.coerce.number().int().min(1).max(50).default(3),
+  runs: z.coerce.number().int().min(1).max(50).default(7),
   files: z.coerce.number().int().positive().multipleOf(10).default(100_000),
 });
 
@@ -63,6 +67,7 @@ export const deployments: Comparison = {
       part: texts,
       runs: text,
       files: text,
+      package: text,
       verbose: flag,
       trace: flag,
       write: flag,
@@ -76,7 +81,8 @@ export const deployments: Comparison = {
     if (chosen.length === 0) throw new Error(`--table ${data.table.join(', ')} has no part ${data.part.join(', ')}`);
     const choice = { ...data, methods, parts: data.part, verbose, trace: rest.trace };
     return async (packages, defer) => {
-      await packageInto(packages, { debOnly: true });
+      if (rest.package === undefined) await packageInto(packages, { debOnly: true });
+      else copyFileSync(rest.package, join(packages, 'this.deb'));
       for (const name of chosen) {
         const site = await startSite(packages, tables[name]);
         let stopping: Promise<void> | undefined;

@@ -4,8 +4,8 @@ import { claudecluster, script } from './methods.ts';
 import { type Column, deploymentTable } from './rows.ts';
 
 const costs = (seconds: number, cpuSeconds: number): Costs => ({
-  first: { seconds: 30, cpuSeconds },
-  change: { seconds, cpuSeconds },
+  first: { seconds: 30, cpuSeconds, hostCpuSeconds: cpuSeconds - 1 },
+  change: { seconds, cpuSeconds, hostCpuSeconds: cpuSeconds - 1 },
   diskBytes: undefined,
 });
 

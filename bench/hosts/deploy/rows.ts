@@ -23,7 +23,7 @@ interface Row {
   cell(column: Column): Cell;
 }
 
-const count = (value: number): string => value.toLocaleString('en');
+export const count = (value: number): string => value.toLocaleString('en');
 const megabytes = (bytes: number | undefined): number | undefined => bytes && bytes / 1e6;
 
 export function withRatio(value: number | undefined, unit: string, base?: number): Cell {
@@ -38,6 +38,7 @@ export const markdownTable = (head: string[], rows: Cell[][]): string =>
 const timesOf = (headline: string): [string, (costs: Costs) => number][] => [
   [headline, ({ change }) => change.seconds],
   ['its processor time on all machines', ({ change }) => change.cpuSeconds],
+  ['the same without the workstation', ({ change }) => change.hostCpuSeconds],
   ['first deployment', ({ first }) => first.seconds],
 ];
 

@@ -8,10 +8,11 @@ import { memoryOf } from '../../../test/hosts/support/memory.ts';
 import { type Mirror, nodeVersions, startMirror } from '../../../test/hosts/support/mirror.ts';
 import { nodeRelease } from '../../../test/hosts/support/mirror-files.ts';
 import { waitFor } from '../../../test/support/wait.ts';
+import { manyInstalledFiles } from './apps.ts';
 import type { Choice, Tables } from './compare.ts';
 import { type Costs, deploy, measureCosts, type Run } from './costs.ts';
 import { buildingScript, claudecluster, script, withApp } from './methods.ts';
-import { costRows, markdownTable, withRatio } from './rows.ts';
+import { costRows, count, markdownTable, withRatio } from './rows.ts';
 import { type Site, sourceOf, writeVersion } from './site.ts';
 import { type Source, sources } from './sources.ts';
 import { measureThroughSsh, type SshCosts } from './through-ssh.ts';
@@ -75,8 +76,24 @@ function sshRows({ change, status, bareLogin }: SshCosts, base: Costs | undefine
   ];
 }
 
+/** Returns the row that shows how one changed file's time grows with the files of a cached `install`. */
+async function measureCachedInstall(site: Site, choice: Choice): Promise<(string | undefined)[]> {
+  const secondsWith = async (files: number): Promise<number> => {
+    const run = { ...choice, site, method: claudecluster, app: manyInstalledFiles(files) };
+    return (await withApp(run, measureCosts)).change.seconds;
+  };
+  const few = await secondsWith(choice.files / 10);
+  const many = await secondsWith(choice.files);
+  const label = `**${count(choice.files)} installed files**: one changed file, against ${count(choice.files / 10)}`;
+  return [label, withRatio(many, 's', few), ''];
+}
+
+export const serverParts = [...Object.keys(sources), 'memory', 'ssh', 'install'];
+
 export async function compareOnServer(site: Site, choice: Choice): Promise<Tables> {
-  const apps = Object.entries(sources).flatMap(([part, app]) => (choice.parts.includes(part) ? [app] : []));
+  const has = (part: string): boolean => choice.parts.includes(part);
+  const installRows: (string | undefined)[][] = [];
+  const apps = Object.entries(sources).flatMap(([part, app]) => (has(part) ? [app] : []));
   const results: { app: Source; base?: Costs; ours?: Costs; memory?: string; ssh?: SshCosts }[] = apps.map((app) => ({
     app,
   }));
@@ -94,10 +111,11 @@ export async function compareOnServer(site: Site, choice: Choice): Promise<Table
       for (const one of results) {
         await withApp({ ...choice, site, method: claudecluster, app: one.app }, async (run) => {
           one.ours = await measureCosts(run);
-          one.memory = await measureMemory(run);
-          if (one === results[0]) one.ssh = await measureThroughSsh(run, run.runs + 2);
+          if (has('memory')) one.memory = await measureMemory(run);
+          if (has('ssh') && one === results[0]) one.ssh = await measureThroughSsh(run, run.runs + 2);
         });
       }
+      if (has('install')) installRows.push(await measureCachedInstall(site, choice));
     }
   } finally {
     await mirror.stop();
@@ -105,9 +123,9 @@ export async function compareOnServer(site: Site, choice: Choice): Promise<Table
   const head = ['', claudecluster.name, script.name];
   const groups = results.map(({ app, ours, base, memory, ssh }) => [
     ...costRows(`**${app.title}**: one changed file`, ours, base),
-    ["claudecluster's memory on the server: peak, idle", memory, ''],
+    ...(memory ? [["claudecluster's memory on the server: peak, idle", memory, '']] : []),
     ...(ssh ? sshRows(ssh, base) : []),
   ]);
   const headlines = groups.flatMap((rows) => rows.slice(0, 1));
-  return { figures: markdownTable(head, groups.flat()), readme: markdownTable(head, headlines) };
+  return { figures: markdownTable(head, [...groups.flat(), ...installRows]), readme: markdownTable(head, headlines) };
 }
