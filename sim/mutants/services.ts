@@ -268,6 +268,11 @@ const domainMutants: Mutant[] = [
     'if (isDrained || ',
     'if (true || ',
   ]),
+  mutant('a retiring process is stored as one that no revert can recall', 'slot states', [
+    'guard/service/slot-states.ts',
+    'stored.mayReturn = true',
+    '{}',
+  ]),
   mutant('a rollback restarts the old release instead of moving the traffic', 'old process', [
     'guard/service/slots.ts',
     'if (former === null || !isSameVersion(former, target)) return inPlace;',

@@ -17,6 +17,7 @@ import { clockOf } from '../world/ports.ts';
 import { nobody, type Proc } from '../world/scheduler.ts';
 import { assignedPort, type Release } from './applications.ts';
 import { SimInstanceChecker } from './check-instance.ts';
+import { SimSlotChecker } from './check-slots.ts';
 import { SimCopies } from './copies.ts';
 import { SimJobRunner } from './jobs.ts';
 import { SimLoad } from './load.ts';
@@ -74,8 +75,12 @@ export class SimInstance implements Instance {
     this.base = `/${this.name}/${service}`;
     this.runDir = `/${this.name}.run`;
     this.checker = new SimInstanceChecker(this);
-    this.disk = this.world.mount(this.name, host, (change, path) => this.checker.diskChanged(change, path));
-    this.tmpfs = this.world.mount(`${this.name}.run`, host);
+    const slotChecker = new SimSlotChecker(this);
+    this.disk = this.world.mount(this.name, host, (change, path) => {
+      this.checker.diskChanged(change, path);
+      slotChecker.fileChanged(path);
+    });
+    this.tmpfs = this.world.mount(`${this.name}.run`, host, (_change, path) => slotChecker.fileChanged(path));
   }
 
   get app(): App | null {

@@ -3,6 +3,7 @@ import { readProcess } from '../../src/guard/service/files.ts';
 import type { ServiceGuardDeps } from '../../src/guard/service/ports.ts';
 import { followWeb } from '../../src/guard/service/replica-requests.ts';
 import { followSlot } from '../../src/guard/service/slot-requests.ts';
+import { placeOf } from '../../src/guard/service/slot-states.ts';
 import { afterExit, beforeReplicaStart, beforeStart, type ServiceExit } from '../../src/guard/service/start.ts';
 import type { Upstream } from '../../src/services/service-host.ts';
 import type { Event, Proc } from '../world/scheduler.ts';
@@ -82,13 +83,14 @@ export class SimWeb implements Web {
     const { world, name, checker } = this.instance;
     const plan = beforeStart(this.guard());
     if (this.proc.dead) return;
-    const { slot, isLeaving } = (world.features.domains && readProcess(this.guard())) || {};
-    this.current = slot ?? 'web';
+    const start = world.features.domains ? readProcess(this.guard()) : null;
+    const waits = placeOf(start) === 'leaving';
+    this.current = start?.slot ?? 'web';
     const inSlot = this.current === 'web' ? 'nothing' : `${world.label(plan.release)} in ${this.current}`;
-    const what = isLeaving ? 'after its slots have ended' : plan.run === null ? inSlot : world.label(plan.release);
+    const what = waits ? 'after its slots have ended' : plan.run === null ? inSlot : world.label(plan.release);
     world.trace.line(`${name} starts ${what} ${plan.notes}`);
     if (plan.run !== null) this.launch('web', world.release(plan.release), plan.run.secrets.PASSWORD);
-    if (!isLeaving) checker.started(plan.release);
+    if (!waits) checker.started(plan.release);
     if (checker.trial !== null) world.reach('start', this.instance);
     followWeb(this.guard()).catch((thrown: unknown) => world.checker.failed(`the replicas of ${name}`, thrown));
   }

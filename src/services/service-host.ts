@@ -21,6 +21,7 @@ import type {
   SecretCommands,
   SiteCommands,
 } from './messages.ts';
+import type { SlotStateName } from './slot-transitions.ts';
 
 /** A request with the fields of the leader's command. The daemon runs the smoke test itself. */
 type Forwarded<Verb, Command extends keyof InstanceCommands> = { verb: Verb } & Omit<
@@ -154,11 +155,10 @@ export interface ServiceProcess {
 /** The process of `web` that gets no new request. Until its first start, it is 'exited' and has no incarnation. */
 export interface BesideProcess extends ServiceProcess {
   slot: Slot;
+  slotState: SlotStateName;
   /** As in `BesideReport`. */
   updateId: string;
   crashes: number;
-  ending?: true;
-  stopping?: true;
   share?: number;
   /** When it was first asked to start: CLOCK_MONOTONIC, ms. */
   askedAtMs: number;

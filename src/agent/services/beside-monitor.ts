@@ -6,6 +6,7 @@
 import { orElse } from '../../base/files.ts';
 import type { BesideReport } from '../../services/messages.ts';
 import type { BesideProcess } from '../../services/service-host.ts';
+import { isEnding } from '../../services/slot-transitions.ts';
 import type { reachOf } from '../../services/sockets.ts';
 import { type CheckResult, examine } from './checks.ts';
 import {
@@ -76,7 +77,7 @@ export function createBesideMonitor(deps: BesideDeps, name: string, committedLim
 
   /** The guard's evidence needs the checks of a process that has never served. A trial's notes come first. */
   const needsNotes = ({ process }: { process: BesideProcess }): boolean =>
-    process.updateId !== '' && process.incarnation !== '' && !process.ending && !isTrialOpen;
+    process.updateId !== '' && process.incarnation !== '' && !isEnding(process) && !isTrialOpen;
 
   const checkOnce = async (before: NonNullable<typeof now>, mine: Checks): Promise<void> => {
     const isNew = before.process.updateId !== '';
@@ -101,10 +102,10 @@ export function createBesideMonitor(deps: BesideDeps, name: string, committedLim
     },
     observe({ beside, ...facts }, watchingSinceMs) {
       now = null;
-      endingSinceMs = beside?.process.ending ? (endingSinceMs ?? clock.nowMs()) : null;
+      endingSinceMs = beside && isEnding(beside.process) ? (endingSinceMs ?? clock.nowMs()) : null;
       if (beside === undefined) return undefined;
       const { process, spec } = beside;
-      const { release, secrets = '', updateId, incarnation, crashes, ending, stopping, share, askedAtMs } = process;
+      const { release, secrets = '', updateId, incarnation, crashes, slotState, share, askedAtMs } = process;
       const nowMs = clock.nowMs();
       [isTrialOpen, watchedSinceMs] = [facts.onTrial, watchingSinceMs];
       if (checks.incarnation !== incarnation) checks = noChecks(incarnation);
@@ -127,20 +128,20 @@ export function createBesideMonitor(deps: BesideDeps, name: string, committedLim
         reason,
         forMs,
         crashes,
-        ...(ending && { ending }),
-        ...(stopping && { stopping }),
+        ...(isEnding(process) && { ending: true }),
+        ...(slotState === 'stopping' && { stopping: true }),
         ...(share && { share }),
       };
     },
     intervalMs() {
       if (now === null) return Number.POSITIVE_INFINITY;
       const { process, spec } = now;
-      if (process.ending) return intervals.socket.trial;
+      if (isEnding(process)) return intervals.socket.trial;
       const isAwaited = now.onTrial && clock.nowMs() - process.askedAtMs < closelyMs + (spec?.readyMs ?? 0);
       return intervalOf({ ...now, onTrial: isAwaited || process.share !== undefined }, checks);
     },
     check(maxAgeMs) {
-      if (now === null || now.process.ending || now.process.incarnation === '') return null;
+      if (now === null || isEnding(now.process) || now.process.incarnation === '') return null;
       if (clock.nowMs() - checks.lastMs < maxAgeMs) return null;
       if (checking?.of !== checks) checking = { of: checks, done: checkOnce(now, checks) };
       return checking.done;

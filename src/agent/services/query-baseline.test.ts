@@ -34,7 +34,7 @@ function setUp(more = {}) {
 
 it.each([
   ['a trial', {}, { onTrial: true }],
-  ['the old web', { beside: () => ({ ...old, ending: true }) }, {}],
+  ['the old web', { beside: () => ({ ...old, slotState: 'stopping' }) }, {}],
   ['an old worker', { replicas: () => new Map([['worker.1', old]]) }, {}],
   ['a newer package', { databases: { postgres: { takesBaselines: () => false } } }, {}],
 ])('the baseline of the queries waits for %s', async (_, host, instance) => {

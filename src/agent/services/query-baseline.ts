@@ -11,6 +11,7 @@ import type { Logger } from '../../ports/logger.ts';
 import type { JobKind } from '../../ports/services.ts';
 import type { JobStatus } from '../../services/messages.ts';
 import type { ServiceHost } from '../../services/service-host.ts';
+import { isEnding } from '../../services/slot-transitions.ts';
 import { type InstanceStatus, never } from './instance-status.ts';
 
 type Observed = Pick<InstanceStatus, 'state' | 'spec' | 'onTrial' | 'installed'>;
@@ -52,7 +53,7 @@ export function createBaselineKeeper(
     const processes = [host.process(name), beside, ...(host.replicas?.(name).values() ?? [])];
     const users = [
       ...processes.filter((one) => one?.state === 'running'),
-      ...(beside && !beside.ending ? [beside] : []),
+      ...(beside && !isEnding(beside) ? [beside] : []),
       ...unfinishedRuns(files, 'scheduled'),
     ];
     return users.some((one) => one?.release !== installed) || unfinishedJob(files) !== null;

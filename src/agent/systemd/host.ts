@@ -20,7 +20,8 @@ import type { QueueRequest, VariablesAnswer } from '../../guard/service/host-req
 import { isRecycling } from '../../guard/service/recycling.ts';
 import { recordedReplicas } from '../../guard/service/replicas.ts';
 import { readRunStatus } from '../../guard/service/runs.ts';
-import { otherSlot, readBeside } from '../../guard/service/slots.ts';
+import { otherSlot } from '../../guard/service/slot-states.ts';
+import { readBeside } from '../../guard/service/slots.ts';
 import { describeExit } from '../../guard/service/start.ts';
 import { readTaskStatus } from '../../guard/snapshots/marks.ts';
 import type { Clock } from '../../ports/clock.ts';

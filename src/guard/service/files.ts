@@ -48,7 +48,7 @@ export interface ProcessRecord extends ServiceProcess {
   taken?: string;
   /** The disk refused the rollback of this trial, so the known-good release runs without being installed. */
   fellBackFrom?: string;
-  /** The next start waits until the slots have ended. */
+  /** Read it through `placeOf`. */
   isLeaving?: true;
 }
 

@@ -19,6 +19,7 @@ import { isStopped, readProcess, readProgress, readRecord, readRevisions, runFil
 import { isBarred, readFloor } from './floor.ts';
 import type { InstanceFiles, UnitFacts } from './ports.ts';
 import { replicasOnTrial } from './replicas.ts';
+import { placeOf } from './slot-states.ts';
 import { readTrialProcess } from './slots.ts';
 
 type Reader = InstanceFiles & { clock: Clock };
@@ -95,7 +96,7 @@ export function stopDelayMs(reader: Reader, trial: Trial): number {
 /** In a slot, the old process stops after the start has been counted. */
 function waitsInSlot(files: InstanceFiles, trial: Trial): boolean {
   const start = readRecord(files);
-  if (start?.trialId !== trial.id || start.slot === undefined || start.isLeaving) return false;
+  if (start?.trialId !== trial.id || placeOf(start) !== 'in-slot') return false;
   return readRecord(files, start.slot)?.series !== start.slotSeries;
 }
 

@@ -9,6 +9,7 @@ import { nodePaths } from '../../base/paths.ts';
 import { readFields } from '../../base/strict-fields.ts';
 import { ClusterError } from '../../errors.ts';
 import type { HostRequest } from '../../services/service-host.ts';
+import { isEnding } from '../../services/slot-transitions.ts';
 import { openTrial, readInstalled } from '../trial/trial-view.ts';
 import { unfinishedJob } from './jobs.ts';
 import type { ServiceGuardDeps } from './ports.ts';
@@ -32,7 +33,7 @@ export async function renewBaseline(deps: ServiceGuardDeps, release: string): Pr
   const { base, disk, unit } = deps;
   if (unit.takeBaseline === undefined) throw new ClusterError('refused', 'this host runs no databases');
   const beside = readBeside(deps);
-  const startsAnother = beside !== null && beside.release !== release && !beside.ending;
+  const startsAnother = beside !== null && beside.release !== release && !isEnding(beside);
   const isDeploying = startsAnother || openTrial(base) !== null || unfinishedJob(deps) !== null;
   if (isDeploying || readInstalled(base) !== release || hasBaseline(base, release)) return;
   await unit.takeBaseline();

@@ -11,6 +11,7 @@ import { readServiceRollback } from './instance.ts';
 import type { ServiceGuardDeps } from './ports.ts';
 import { hasWebMoved, isCurrent, readInstanceStart, readSelection, recordedReplicas } from './replicas.ts';
 import { outdatedSlots, unwantedSlots } from './slot-requests.ts';
+import { placeOf } from './slot-states.ts';
 import { chooseSlot, isOutgoing, isSameVersion, readTarget } from './slots.ts';
 import { drainMs, restartInstance, tryRouting } from './traffic.ts';
 
@@ -59,7 +60,8 @@ export function isKept(deps: ServiceGuardDeps): boolean {
  */
 export async function restartAfterTrial(deps: ServiceGuardDeps): Promise<void> {
   const web = readInstanceStart(deps);
-  const stays = isKept(deps) && web?.state === 'running' && !web.isLeaving && !isOutgoing(deps, readProcess(deps));
+  const stays =
+    isKept(deps) && web?.state === 'running' && placeOf(web) !== 'leaving' && !isOutgoing(deps, readProcess(deps));
   await (stays ? followWeb(deps) : restartInstance(deps, drainMs.rollback, () => hasReturned(deps)));
 }
 
@@ -70,7 +72,7 @@ export async function restartAfterTrial(deps: ServiceGuardDeps): Promise<void> {
 function hasReturned(deps: ServiceGuardDeps): boolean {
   const [web, target] = [readProcess(deps), readTarget(deps)];
   if (web === null || web.trialId !== '' || openTrial(deps.base) !== null) return false;
-  if (web.isLeaving || isOutgoing(deps, web) || !isSameVersion(web, target)) return false;
+  if (placeOf(web) === 'leaving' || isOutgoing(deps, web) || !isSameVersion(web, target)) return false;
   const slotStarts = web.slot !== undefined && readProcess(deps, web.slot)?.series !== web.slotSeries;
   return (web.state === 'running' || slotStarts) && chooseSlot(deps, target)?.slot === web.slot;
 }

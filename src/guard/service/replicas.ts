@@ -20,6 +20,7 @@ import { isSlot, type Replica, selectProcesses } from '../../services/spec.ts';
 import { type ProcessRecord, readProcess, runFile, specOf } from './files.ts';
 import type { InstanceFiles } from './ports.ts';
 import { asOneProcess } from './recycling.ts';
+import { placeOf } from './slot-states.ts';
 
 export interface SelectedReplica extends Replica {
   /** The record of a start that is up to date has the same values. */
@@ -110,14 +111,14 @@ export function readInstanceStart(files: InstanceFiles): (ProcessRecord & { isCo
   if (latest === null) return null;
   const web = asOneProcess(latest);
   const runs = web.state === 'running' || web.idle === 'web';
-  if (web.series === undefined) return { ...web, isComplete: !web.isLeaving };
+  if (web.series === undefined) return { ...web, isComplete: placeOf(web) !== 'leaving' };
   const selection = readSelection(files, web);
   const records = withoutRecycling(
     web,
     orElse(() => readReplicas(files), new Map<string, ProcessRecord>()),
   );
   const isComplete =
-    !web.isLeaving &&
+    placeOf(web) !== 'leaving' &&
     !hasWebMoved(web, selection) &&
     outdatedReplicas(web, records).length === 0 &&
     selection.wanted.every(

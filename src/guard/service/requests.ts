@@ -58,6 +58,7 @@ import { findTrialErrors, findUnhealthy, isSwitched, markHealthy, moveTrafficBac
 import { applyRunRequest, endAllRuns, stopScheduledRuns, unfinishedRuns } from './runs.ts';
 import { requireSoundShare, setShare } from './share.ts';
 import {
+  chooseBeside,
   endBeforeRemoval,
   endBeside,
   prepareWithoutBeside,
@@ -65,7 +66,6 @@ import {
   startBeside,
   stopBeside,
   undoRestart,
-  vouch,
 } from './slot-requests.ts';
 import { isOutgoing, readBeside, readSlots, readTarget, versionsInSlots } from './slots.ts';
 import { readSmokeState } from './smoke.ts';
@@ -236,7 +236,7 @@ async function activateRelease(
     if (beside !== undefined) requireSoundShare(deps);
     await beginCounting(deps, { ...request, isShare: false }, beside === undefined ? null : readBeside(deps));
     if (beside === undefined) await prepareWithoutBeside(deps, updateId, version);
-    else vouch(deps, updateId, version, beside);
+    else chooseBeside(deps, updateId, version, beside);
     if (readInstalled(base) === release) {
       // A trial of secrets alone begins with its file, and would accept the marker of the release's own trial.
       removeDurable(nodePaths(base).healthy, disk);
@@ -378,7 +378,7 @@ async function operate(
   }
   // A restart would stop a process that cannot start again.
   if (action !== 'stop') requireNotBarred(deps, readInstalled(base) ?? emptyRelease);
-  if (beside !== undefined) vouch(deps, updateId, readTarget(deps), beside);
+  if (beside !== undefined) chooseBeside(deps, updateId, readTarget(deps), beside);
   if (!repeated) recordOperation(deps, key, incarnation);
   if (process !== undefined && process !== webProcess) return restartProcess(deps, updateId, process);
   // They restart after `web`.

@@ -40,7 +40,8 @@ import { barredOf, isBarred, keepRelease } from './floor.ts';
 import { noFacts, observeTrial, readRollbackRecords, type ServiceRollbackRecord, trialClock } from './instance.ts';
 import type { ServiceGuardDeps, UnitFacts } from './ports.ts';
 import { readInstanceStart, replicasOnTrial } from './replicas.ts';
-import { type BesideOrder, readSwitch, readTrialProcess, readVouched, recordOf } from './slots.ts';
+import type { BesideOrder } from './slot-states.ts';
+import { mayHaveShare, readSlotStates, readSwitch, readTrialProcess, recordOf } from './slots.ts';
 import { readSmokeState } from './smoke.ts';
 import { shortenStackTraces } from './stack-traces.ts';
 import { tryRouting } from './traffic.ts';
@@ -151,13 +152,13 @@ function findSlotFailure(deps: ServiceGuardDeps): GuardDeps['rollback'] {
     const spec = specOf(deps.base, trial.release);
     if (spec !== null && overlaps(spec)) return { cause: 'operator', why: 'the host rebooted during the trial' };
   }
+  const handover = readSwitch(deps, trial);
   const web = readTrialProcess(deps, trial);
-  const order = readSwitch(deps, trial);
-  if (order === null) {
+  if (handover === null) {
     const hasFailed = web?.slot !== undefined && web.crashes >= trial.bootsMax;
     return hasFailed ? { cause: 'boots', why: describeStarts('web', web) } : undefined;
   }
-  if (readVouched(deps, order) === null) {
+  if (handover.name === 'lost') {
     const cause = web !== null && web.crashes > 0 ? 'boots' : 'operator';
     return { cause, why: `it ended after it got the traffic${web?.why ? `: ${web.why}` : ''}` };
   }
@@ -281,7 +282,8 @@ export async function recordBesideFailure(
   const [lastCheck = ''] = maskedTail(deps, [own?.seen ?? ''], 1);
   const lines = [...logTail, ...maskedExcerpt(deps, own?.excerpt ?? [])].slice(-30);
   const evidence = { cause, why, ...exit, logTail: lines, at: clock.wallIso(), excuse, starts, lastCheck };
-  const held = excuse === null && !order.wasShared && orElse(() => findHeld(deps, order, port), null);
+  const hasHadClients = mayHaveShare(readSlotStates(deps)[slot]);
+  const held = excuse === null && !hasHadClients && orElse(() => findHeld(deps, order, port), null);
   writeRunFile(deps, 'last-beside.json', {
     ...names,
     ...evidence,
@@ -365,9 +367,8 @@ export function acceptNote(deps: ServiceGuardDeps): void {
 function acceptVouched(deps: ServiceGuardDeps): void {
   const trial = openTrial(deps.base);
   if (trial === null || isHealthy(readHealthyMarker(deps.base), trial, deps.bootId)) return;
-  const order = readSwitch(deps, trial);
-  const web = order === null || order.vouched?.isUnchecked ? null : readVouched(deps, order);
-  if (web !== null) markHealthy(deps, web);
+  const handover = readSwitch(deps, trial);
+  if (handover?.name === 'checked') markHealthy(deps, handover.process);
 }
 
 /** Never throws. Without the marker the trial rolls back. */

@@ -4,6 +4,7 @@ import { removeDurable } from '../../base/files.ts';
 import { readFields } from '../../base/strict-fields.ts';
 import { ClusterError } from '../../errors.ts';
 import type { HostRequest } from '../../services/service-host.ts';
+import { allows } from '../../services/slot-transitions.ts';
 import { saveEpoch } from '../epoch.ts';
 import { openTrial } from '../trial/trial-view.ts';
 import { beginCounting } from './counting.ts';
@@ -13,7 +14,8 @@ import { requireNotBarred } from './floor.ts';
 import type { ServiceGuardDeps } from './ports.ts';
 import { findUnhealthy, recordBesideFailure } from './run.ts';
 import { endBeside, notBesideError, writeOrder } from './slot-requests.ts';
-import { type BesideOrder, readBeside, readOpenOrder, readShare, recordOf, type Share } from './slots.ts';
+import { asCanary, type BesideOrder } from './slot-states.ts';
+import { readBeside, readOpenOrder, readShare, recordOf, type Share } from './slots.ts';
 import { drain, routeTraffic, tryRouting } from './traffic.ts';
 
 /** See the command `share`. Throws ClusterError, and errno errors. */
@@ -33,11 +35,11 @@ export async function setShare(deps: ServiceGuardDeps, request: HostRequest & { 
     return routeTraffic(deps);
   }
   const beside = readBeside(deps);
-  const runs = beside?.state === 'running' && beside.incarnation === incarnation && !beside.ending;
+  const runs = beside?.state === 'running' && beside.incarnation === incarnation && allows(beside.slotState, 'share');
   if (trial !== null || order?.updateId !== updateId || !runs)
     throw notBesideError(service, beside, `incarnation ${incarnation}`);
   requireNotBarred(deps, order.release);
-  if (!order.wasShared) writeOrder(deps, { ...order, wasShared: true });
+  if (beside.slotState !== 'canary') writeOrder(deps, asCanary(order));
   const counted = readCounted(deps);
   if (counted?.counts?.incarnation !== incarnation || !isAbout(counted, order))
     await beginCounting(deps, { ...request, release: order.release, isShare: true }, beside);

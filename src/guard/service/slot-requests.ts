@@ -1,5 +1,5 @@
 /**
- * Starts and stops the process beside, vouches for it, and makes the slots follow a start of the instance
+ * Starts and stops the process beside, chooses it for the traffic, and makes the slots follow a start of the instance
  * (design/traffic.md).
  */
 import { orElse, quietly, removeDurable } from '../../base/files.ts';
@@ -12,33 +12,43 @@ import { isWebHere } from '../../services/assignment.ts';
 import { createServiceBase } from '../../services/base-directory.ts';
 import { openRevision } from '../../services/secrets/revisions.ts';
 import type { HostRequest, ServiceProcess } from '../../services/service-host.ts';
+import { allows, stateAfter } from '../../services/slot-transitions.ts';
 import { overlaps } from '../../services/spec.ts';
 import { requireBuildHash } from '../commands/context.ts';
 import { saveEpoch } from '../epoch.ts';
 import { openTrial } from '../trial/trial-view.ts';
 import { endCounting } from './counting.ts';
 import { readCounted } from './counts.ts';
-import { type ProcessRecord, readProcess, readRecord, readRevisions, runFile, specOf, writeRunFile } from './files.ts';
+import { readProcess, readRecord, readRevisions, runFile, specOf, writeRunFile } from './files.ts';
 import { requireNotBarred } from './floor.ts';
 import type { ServiceGuardDeps } from './ports.ts';
 import { recordBesideFailure } from './run.ts';
 import {
+  asChosen,
+  asEnding,
   type BesideOrder,
+  type Health,
+  otherSlot,
+  placeOf,
+  type SlotOrder,
+  type SlotState,
+  type SlotStates,
+  type Version,
+} from './slot-states.ts';
+import {
+  besideOf,
   chooseSlot,
   isSameVersion,
+  mayHaveShare,
   orderFor,
-  otherSlot,
   readBeside,
-  readFormer,
   readOpenOrder,
   readOrder,
-  readRejected,
+  readSlotStates,
   readTarget,
   recordedSlots,
   recordOf,
-  type SlotOrder,
   unorderedSlots,
-  type Version,
 } from './slots.ts';
 import { drain, routeTraffic, tryRouting } from './traffic.ts';
 import { verifiesQuickly, verifyForUse } from './verify.ts';
@@ -98,12 +108,13 @@ export async function startBeside(deps: ServiceGuardDeps, request: Request<'star
 
 /** The process beside, if it may stay for this request. */
 function findKept(deps: ServiceGuardDeps, request: Request<'start-beside'>, version: Version): SlotOrder | null {
-  const order = readOpenOrder(deps);
-  if (order === null || order.mayReturn) {
-    const former = readRejected(deps) === null ? readFormer(deps) : null;
+  const states = readSlotStates(deps);
+  const beside = besideOf(states);
+  if (beside === undefined || !allows(beside.name, 'reuse')) return null;
+  const { former, openOrder: order } = states;
+  if (beside.name === 'standby' || beside.name === 'retiring')
     return former !== null && !request.fresh && isSameVersion(former, version) ? former : null;
-  }
-  if (order.endingSinceMs !== undefined || !isSameVersion(order, version)) return null;
+  if (order === null || !isSameVersion(order, version)) return null;
   const record = recordOf(deps, order);
   const crashes = (record?.crashes ?? 0) - order.crashesBefore;
   if (record?.state === 'stopped' || crashes >= order.bootsMax) return null;
@@ -129,6 +140,11 @@ function newOrder(deps: ServiceGuardDeps, of: SlotOrder): BesideOrder {
   return { slot, series, release, secrets, ...asked, crashesBefore: recordOf(deps, of)?.crashes ?? 0 };
 }
 
+/** The order in which the next state of the process beside is stored. One that has served gets a new order. */
+function orderOf(deps: ServiceGuardDeps, states: SlotStates, { slot, record }: SlotState): BesideOrder | null {
+  return states.openOrder ?? (record && newOrder(deps, { ...record, slot, series: record.series ?? '' }));
+}
+
 /** Throws ClusterError 'disk'. */
 export function writeOrder(deps: ServiceGuardDeps, order: BesideOrder): void {
   writeRunFile(deps, 'beside.json', order);
@@ -139,45 +155,67 @@ export function writeOrder(deps: ServiceGuardDeps, order: BesideOrder): void {
 
 /** See the command `stopBeside`. Throws ClusterError, and errno errors. */
 export async function stopBeside(deps: ServiceGuardDeps, { updateId, cause }: Request<'stop-beside'>): Promise<void> {
-  const { base, clock } = deps;
-  if (openTrial(base) !== null || !(await hasSwitched(deps))) return;
+  if (openTrial(deps.base) !== null || !(await hasSwitched(deps))) return;
   await deps.unit.refresh?.().catch(() => {});
-  const beside = readBeside(deps);
-  if (beside === null) return;
-  const open = readOpenOrder(deps);
-  if (open?.wasShared) {
+  const states = readSlotStates(deps);
+  const beside = besideOf(states);
+  const order = beside && orderOf(deps, states, beside);
+  if (!order) return;
+  if (mayHaveShare(beside)) {
     quietly(() => removeDurable(runFile(deps, 'share.json'), deps.disk));
     await tryRouting(deps);
   }
   // The watcher knows better why a share has failed.
-  const isRecorded = open?.wasShared && readFields(runFile(deps, 'last-beside.json')).trialId === open.id;
-  if (cause !== undefined && open !== null && open.endingSinceMs === undefined && !isRecorded) {
+  const isRecorded = mayHaveShare(beside) && readFields(runFile(deps, 'last-beside.json')).trialId === order.id;
+  if (cause !== undefined && states.openOrder !== null && !('sinceMs' in beside) && !isRecorded) {
     const why = cause === 'errors' && { why: 'it failed too many requests on all hosts together' };
-    await recordBesideFailure(deps, open, { updateId, cause, ...why });
+    await recordBesideFailure(deps, order, { updateId, cause, ...why });
   }
-  // A trial that is rolled back before its start leaves the order open, although the process had the traffic.
-  const hasServed = open !== null && (open.wasShared || open.vouched !== undefined || open.endingSinceMs !== undefined);
-  const former = readFormer(deps) ?? (hasServed && !open.isStopping ? open : null);
-  if (former === null) return endBeside(deps);
+  await finishBeside(deps);
+}
+
+/** Lets the process beside finish its requests, and stops it once it has none or `stop` has passed. */
+async function finishBeside(deps: ServiceGuardDeps): Promise<void> {
+  const { base, clock } = deps;
+  const { name = 'empty' } = besideOf(readSlotStates(deps)) ?? {};
   // A process must not stop while the proxy still sends it requests.
-  await routeTraffic(deps);
-  const { vouched: _vouched, endingSinceMs = clock.nowMs(), ...order } = open ?? newOrder(deps, former);
-  const mayReturn = open === null && readRejected(deps) === null;
-  writeRunFile(deps, 'beside.json', { ...order, endingSinceMs, ...(mayReturn && { mayReturn }) });
-  const leftMs = endingSinceMs + (specOf(base, former.release)?.stopMs ?? 0) - clock.nowMs();
-  const isDrained = await drain(deps, former.slot, Math.min(leftMs, requestWaitMs));
+  if (stateAfter(name, 'finish') !== 'stopping') await routeTraffic(deps);
+  const ending = recordEnding(deps, 'finish');
+  if (ending === null) return;
+  if (ending.state === 'stopping') return stopSlot(deps, ending.slot);
+  const leftMs = ending.sinceMs + (specOf(base, ending.release)?.stopMs ?? 0) - clock.nowMs();
+  const isDrained = await drain(deps, ending.slot, Math.min(leftMs, requestWaitMs));
   if (isDrained || leftMs <= requestWaitMs) await endBeside(deps);
 }
 
 /** Stops the process beside at once. Throws ClusterError 'service-manager'. */
 export async function endBeside(deps: ServiceGuardDeps): Promise<void> {
-  const beside = readBeside(deps);
-  if (beside === null) return;
-  const { slot, series = '' } = beside;
-  const { vouched: _vouched, ...order } = readOpenOrder(deps) ?? newOrder(deps, { ...beside, series });
-  const ending: BesideOrder = { ...order, endingSinceMs: order.endingSinceMs ?? deps.clock.nowMs(), isStopping: true };
-  writeRunFile(deps, 'beside.json', ending);
-  // A full disk has no room for the mark, and a slot without an order ends too.
+  const ending = recordEnding(deps, 'stop');
+  if (ending !== null) await stopSlot(deps, ending.slot);
+}
+
+interface Ending {
+  state: 'retiring' | 'draining' | 'stopping';
+  slot: Slot;
+  release: string;
+  sinceMs: number;
+}
+
+/** Stores the state that the request leads to. Returns null if nothing is beside. */
+function recordEnding(deps: ServiceGuardDeps, request: 'finish' | 'stop'): Ending | null {
+  const states = readSlotStates(deps);
+  const beside = besideOf(states);
+  const order = beside && orderOf(deps, states, beside);
+  if (!order) return null;
+  const state = stateAfter(beside.name, request);
+  if (state !== 'retiring' && state !== 'draining' && state !== 'stopping') return null;
+  const sinceMs = 'sinceMs' in beside ? beside.sinceMs : deps.clock.nowMs();
+  if (state !== beside.name) writeRunFile(deps, 'beside.json', asEnding(order, state, sinceMs));
+  return { state, slot: beside.slot, release: order.release, sinceMs };
+}
+
+async function stopSlot(deps: ServiceGuardDeps, slot: Slot): Promise<void> {
+  // A full disk has no room for the state, and a slot without an order ends too.
   if (orderFor(deps, slot) !== null) removeDurable(runFile(deps, 'beside.json'), deps.disk);
   await deps.unit.restartReplicas?.([slot]);
 }
@@ -186,23 +224,25 @@ export async function endBeside(deps: ServiceGuardDeps): Promise<void> {
  * Lets the process beside have the traffic as soon as `version` is installed. Throws ClusterError 'refused' unless it is
  * this incarnation of that version, and runs.
  */
-export function vouch(
+export function chooseBeside(
   deps: ServiceGuardDeps,
   updateId: string,
   version: Version,
   incarnation: string,
-  isChecked = true,
+  health: Health = 'checked',
 ): void {
-  const open = readOpenOrder(deps);
-  const former = open === null ? readFormer(deps) : null;
-  const order = former === null ? open : newOrder(deps, former);
-  const record = order === null || order.endingSinceMs !== undefined ? null : recordOf(deps, order);
-  const runs = record?.state === 'running' && record.incarnation === incarnation && isSameVersion(record, version);
-  if (order !== null && runs) {
-    writeOrder(deps, vouchedOrder(deps, order, record, updateId, isChecked));
-    return;
-  }
-  throw notBesideError(deps.service, record, `incarnation ${incarnation} of release ${version.release.slice(0, 12)}`);
+  const states = readSlotStates(deps);
+  const beside = besideOf(states);
+  const order = beside !== undefined && allows(beside.name, 'choose') ? orderOf(deps, states, beside) : null;
+  const process = order && recordOf(deps, order);
+  const runs = process?.state === 'running' && process.incarnation === incarnation && isSameVersion(process, version);
+  if (order === null || !runs)
+    throw notBesideError(
+      deps.service,
+      process,
+      `incarnation ${incarnation} of release ${version.release.slice(0, 12)}`,
+    );
+  writeOrder(deps, asChosen(order, { updateId, process, health, serving: readProcess(deps) }));
 }
 
 export const notBesideError = (service: string, found: ServiceProcess | null, wanted: string): ClusterError =>
@@ -212,39 +252,26 @@ export const notBesideError = (service: string, found: ServiceProcess | null, wa
     next: 'deploy again',
   });
 
-function vouchedOrder(
-  deps: ServiceGuardDeps,
-  order: BesideOrder,
-  record: ProcessRecord,
-  updateId: string,
-  isChecked: boolean,
-): BesideOrder {
-  const { incarnation, crashes } = record;
-  const { incarnation: replaces = '', checked } = readProcess(deps) ?? {};
-  const vouched = { updateId, incarnation, crashes, replaces, replacesChecked: checked === replaces };
-  return { ...order, vouched: isChecked ? vouched : { ...vouched, isUnchecked: true } };
-}
-
 /** Before a trial without `beside`. A process that has served this version gets the traffic, and any other one ends. */
 export async function prepareWithoutBeside(deps: ServiceGuardDeps, updateId: string, version: Version): Promise<void> {
-  const former = readFormer(deps);
-  const { replaces, replacesChecked = false } = readOrder(deps)?.vouched ?? {};
-  if (former !== null && former.incarnation === replaces && isSameVersion(former, version))
-    return vouch(deps, updateId, version, former.incarnation, replacesChecked);
+  const { former, handover } = readSlotStates(deps);
+  if (former !== null && former.incarnation === handover?.replaced.incarnation && isSameVersion(former, version))
+    return chooseBeside(deps, updateId, version, former.incarnation, handover.replaced.health);
   await endBeside(deps);
-  if (readOrder(deps)?.vouched !== undefined) removeDurable(runFile(deps, 'beside.json'), deps.disk);
+  if (readSlotStates(deps).handover !== null) removeDurable(runFile(deps, 'beside.json'), deps.disk);
 }
 
-/** Vouches for the process that a restart of this deployment has replaced. Returns false if there is none. */
+/** Chooses the process that a restart of this deployment has replaced. Returns false if there is none. */
 export function undoRestart(deps: ServiceGuardDeps, updateId: string): boolean {
-  const order = readOrder(deps);
-  if (order?.vouched?.updateId !== updateId) return false;
+  const { handover } = readSlotStates(deps);
+  if (handover?.updateId !== updateId) return false;
+  const { order, replaced } = handover;
   const slot = otherSlot(order.slot);
   const old = readProcess(deps, slot);
-  if (old?.state !== 'running' || old.incarnation !== order.vouched.replaces) return false;
+  if (old?.state !== 'running' || old.incarnation !== replaced.incarnation) return false;
   if (!isSameVersion(old, readTarget(deps)) || !isSameVersion(old, order)) return false;
   const back = newOrder(deps, { ...old, slot, series: old.series ?? '' });
-  writeOrder(deps, vouchedOrder(deps, back, old, '', order.vouched.replacesChecked === true));
+  writeOrder(deps, asChosen(back, { updateId: '', process: old, health: replaced.health, serving: readProcess(deps) }));
   return true;
 }
 
@@ -257,8 +284,10 @@ export function outdatedSlots(deps: ServiceGuardDeps): Slot[] {
 }
 
 /** The slots that must end. The process that served before stays, for a rollback. */
-export const unwantedSlots = (deps: ServiceGuardDeps): Slot[] =>
-  recordedSlots(deps).filter((slot) => orderFor(deps, slot) === null && readFormer(deps)?.slot !== slot);
+export function unwantedSlots(deps: ServiceGuardDeps): Slot[] {
+  const states = readSlotStates(deps);
+  return recordedSlots(deps).filter((slot) => !('order' in states[slot]) && states.former?.slot !== slot);
+}
 
 /** Routes the traffic, and continues a start that has waited. Call it after each start of a slot. Throws ClusterError. */
 export async function followSlot(deps: ServiceGuardDeps): Promise<void> {
@@ -266,12 +295,13 @@ export async function followSlot(deps: ServiceGuardDeps): Promise<void> {
   const web = readProcess(deps);
   if (web === null) return;
   // In the second case, a guard may have died between its rollback and its restart.
-  const isDue = web.isLeaving
-    ? unorderedSlots(deps).length === 0
-    : web.slot !== undefined &&
-      web.state === 'exited' &&
-      openTrial(deps.base) === null &&
-      !isSameVersion(web, readTarget(deps));
+  const isDue =
+    placeOf(web) === 'leaving'
+      ? unorderedSlots(deps).length === 0
+      : web.slot !== undefined &&
+        web.state === 'exited' &&
+        openTrial(deps.base) === null &&
+        !isSameVersion(web, readTarget(deps));
   if (isDue) await deps.unit.restart();
 }
 

@@ -10,15 +10,14 @@ import { whyBarred } from './floor.ts';
 import { stopDelayMs } from './instance.ts';
 import type { ServiceGuardDeps } from './ports.ts';
 import { factsOf } from './run.ts';
+import { asLeaving, type BesideOrder, placeOf, type SlotOrder } from './slot-states.ts';
 import {
-  type BesideOrder,
   isSameVersion,
   orderFor,
   readOrder,
   readSwitch,
   readTarget,
   type SlotChoice,
-  type SlotOrder,
   type Target,
   unorderedSlots,
 } from './slots.ts';
@@ -34,9 +33,9 @@ export function waitForSlots(deps: ServiceGuardDeps, target: Target): StartPlan 
   // After a crash in place, the same version starts again at once.
   if (start.slot === undefined && target.spec !== null && isSameVersion(start, target)) return null;
   if (start.slot === undefined && unorderedSlots(deps).length === 0) return null;
-  writeRunFile(deps, 'process.json', { ...start, isLeaving: true });
+  writeRunFile(deps, 'process.json', asLeaving(start));
   // A slot that ends reads the mark afterwards. So it sees the mark, or this start sees its end.
-  if (readRecord(deps)?.isLeaving !== true || unorderedSlots(deps).length === 0) return null;
+  if (placeOf(readRecord(deps)) !== 'leaving' || unorderedSlots(deps).length === 0) return null;
   return runsNothing(start.release, 'the previous release is stopping');
 }
 
@@ -54,7 +53,7 @@ export function slotFields(
   return {
     slot,
     slotSeries: series ?? deps.clock.randomId(8),
-    ...(former !== undefined && !previous?.isLeaving && { formerSeries: former }),
+    ...(former !== undefined && placeOf(previous) === 'in-slot' && { formerSeries: former }),
     ...(checked !== undefined && { checked }),
     ...(taken !== undefined && { taken }),
   };
@@ -104,7 +103,7 @@ function startSlot(deps: ServiceGuardDeps, previous: ProcessRecord | null, order
 function whyNotAgain(deps: ServiceGuardDeps, order: SlotOrder | BesideOrder, { crashes }: ProcessRecord): string {
   const trial = openTrial(deps.base);
   const waits = `${order.slot} has ended, and waits for the rollback`;
-  if (trial !== null && readSwitch(deps, trial)?.series === order.series) return waits;
+  if (trial !== null && readSwitch(deps, trial)?.order.series === order.series) return waits;
   if ('id' in order)
     return crashes - order.crashesBefore >= order.bootsMax ? `${order.slot} has used up its starts` : '';
   const { trialId = '' } = readRecord(deps) ?? {};

@@ -2,8 +2,11 @@ import { rmSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { createSlotHost, type SlotHost } from '../../../test/support/slot-host.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
+import { readHealthyMarker } from '../trial/trial-view.ts';
 import { readProcess } from './files.ts';
+import { readInstanceStart } from './replicas.ts';
 import { applyRequest } from './requests.ts';
+import { readSlotStates } from './slots.ts';
 
 const worker = { run: ['work'], count: 1, health: { kind: 'process' }, env: {}, limits: {}, stopMs: 1000 } as const;
 const withWorker = { processes: { worker: { ...worker, run: [...worker.run] } } };
@@ -214,6 +217,53 @@ it('a process that was healthy beside has met `ready`, also if the daemon does n
   expect(host.view().lastRollback).toMatchObject({ cause: 'commit-deadline' });
 });
 
+it('a process that gets the traffic back without ever having passed a check has not met `ready`', async () => {
+  const host = await switched();
+  await host.commit('d-b');
+  await host.activate(host.a, 'local');
+  await host.runRestarts();
+  expect([host.answer(), host.proxy.route.isChecked]).toEqual(['a', false]);
+  await host.watch();
+  expect(host.view().lastRollback).toMatchObject({ cause: 'healthy-deadline' });
+});
+
+it('a failed check after the switch keeps the marker of the whole instance, with its time', async () => {
+  const host = await createSlotHost();
+  const c = host.add('c', withWorker);
+  await host.startBeside(c, 'd-c');
+  await host.runRestarts();
+  await host.switchTo(c, 'd-c');
+  await host.runRestarts();
+  const incarnation = readInstanceStart(host.deps)?.incarnation ?? '';
+  host.setNote({ healthy: true, incarnation });
+  await host.watch(2);
+  const marker = readHealthyMarker(host.base);
+  expect(marker).toMatchObject({ incarnation });
+  host.setNote({ healthy: false, incarnation });
+  await host.watch(2);
+  expect(readHealthyMarker(host.base)).toEqual(marker);
+});
+
+it('a deployment takes both slots through their named states', async () => {
+  const host = await createSlotHost();
+  const after = async (step: Promise<void>): Promise<string> => {
+    await step;
+    const states = readSlotStates(host.deps);
+    return `${states['web.1'].name} ${states['web.2'].name}`;
+  };
+  expect(await after(host.startBeside(host.b, 'd-b'))).toBe('serving candidate');
+  await host.runRestarts();
+  expect(await after(host.share('d-b', 10))).toBe('serving canary');
+  expect(await after(host.switchTo(host.b, 'd-b'))).toBe('serving chosen');
+  expect(await after(host.runRestarts())).toBe('standby serving');
+  await host.commit('d-b');
+  host.proxy.open['web.1'] = 1;
+  expect(await after(host.stopBeside('d-b'))).toBe('retiring serving');
+  host.proxy.open['web.1'] = 0;
+  expect(await after(host.stopBeside('d-b'))).toBe('stopping serving');
+  expect(await after(host.runRestarts())).toBe('empty serving');
+});
+
 it('a rollback to a process that was healthy at its own switch waits for no check of the proxy', async () => {
   const host = await switched();
   await host.commit('d-b');
@@ -386,10 +436,12 @@ it.each([
   const { slot = 'web.1', release = '', incarnation } = host.beside() ?? {};
   host.proxy.open[slot] = 1;
   await host.stopBeside('d-b');
-  expect(host.beside()?.ending).toBe(true);
+  const endingState = host.beside()?.slotState;
   await host.startBeside(release, 'd-c');
   await host.runRestarts();
-  expect([host.beside()?.ending, host.beside()?.incarnation === incarnation]).toEqual([undefined, isKept]);
+  expect(host.beside()?.incarnation === incarnation).toBe(isKept);
+  expect(['retiring', 'draining', 'stopping']).toContain(endingState);
+  expect(host.beside()?.slotState).toBe(isKept ? 'recalled' : 'candidate');
 });
 
 it('a process that lost the traffic before the instance had restarted finishes its requests too', async () => {

@@ -34,6 +34,7 @@ import { asOneProcess, isRecycling, successionOf } from './recycling.ts';
 import { hasWebMoved, readSelection } from './replicas.ts';
 import { factsOf, isSwitched, markHealthy, runServiceGuard } from './run.ts';
 import { beforeSlotStart, slotFields, waitForSlots } from './slot-start.ts';
+import { placeOf } from './slot-states.ts';
 import { chooseSlot, readTarget as readWebTarget, targetOf } from './slots.ts';
 import { decrypt, nextRecord, retire, runsNothing, type StartPlan } from './start-plan.ts';
 
@@ -111,7 +112,7 @@ function countStart(deps: ServiceGuardDeps): { result: GuardResult; counted: boo
   const trial = openTrial(deps.base);
   const start = readRecord(deps);
   if (trial === null) return { result: runServiceGuard(deps, 'start'), counted: false };
-  if (start?.trialId === trial.id && (start.slot !== undefined || start.recycled) && !start.isLeaving)
+  if (start?.trialId === trial.id && (start.slot !== undefined || start.recycled) && placeOf(start) !== 'leaving')
     return { result: runServiceGuard(deps, 'tick'), counted: false };
   const usedBefore = readProgress(deps.base, trial)?.bootsUsed ?? 0;
   const result = runServiceGuard(deps, 'start', prepareTrial(deps, trial));

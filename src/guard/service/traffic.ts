@@ -12,6 +12,7 @@ import { overlaps } from '../../services/spec.ts';
 import { readHealthyMarker } from '../trial/trial-view.ts';
 import { addMarks, type ProcessRecord, readProcess, specOf } from './files.ts';
 import type { Route, ServedRelease, ServiceGuardDeps } from './ports.ts';
+import { placeOf } from './slot-states.ts';
 import {
   chooseSlot,
   isOnTrial,
@@ -94,7 +95,8 @@ function findServing(deps: ServiceGuardDeps, target: Target): Serving | null {
       : null;
   }
   const web = readProcess(deps);
-  const isReplaced = web !== null && (!isSameVersion(web, target) || web.isLeaving || isOutgoing(deps, web));
+  const isReplaced =
+    web !== null && (!isSameVersion(web, target) || placeOf(web) === 'leaving' || isOutgoing(deps, web));
   if (isReplaced || awaitsCheck(deps, target)) return null;
   // The proxy applies only the latest route, so it may never see the one without `web` between two versions.
   return {

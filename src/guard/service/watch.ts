@@ -16,6 +16,7 @@ import { isKept, restartAfterTrial } from './replica-requests.ts';
 import { replicasOnTrial } from './replicas.ts';
 import { acceptNote, findFailure, isSwitched, moveTrafficBack, runServiceGuard } from './run.ts';
 import { followShare } from './share.ts';
+import { placeOf } from './slot-states.ts';
 import { isSameVersion, readRejected, readTarget, readTrialProcess } from './slots.ts';
 import { awaitsSmoke, readSmokeState } from './smoke.ts';
 import { drain, hasExecTrial, routeTraffic } from './traffic.ts';
@@ -155,7 +156,7 @@ function createRestarter(deps: ServiceGuardDeps): (dueInMs: number | null, check
       (latest.state === 'running' ||
         latest.slot !== undefined ||
         (latest.state === 'stopped' && latest.series !== undefined)) &&
-      !latest.isLeaving &&
+      placeOf(latest) !== 'leaving' &&
       (latest.release !== wanted || !hasInstalledSecrets(deps.base, latest, refused)) &&
       latest.incarnation !== restarted;
     // A guard may also have died after the floor kept the release, while processes waited for the rollback.
@@ -196,7 +197,7 @@ function createRejectedEnder(deps: ServiceGuardDeps): () => Promise<boolean> {
     const web = readProcess(deps);
     const isBetweenTrials = web?.slot !== undefined && openTrial(base) === null;
     const rejected = isBetweenTrials ? readRejected(deps) : null;
-    const awaitsStart = isBetweenTrials && !web.isLeaving && !isSameVersion(web, readTarget(deps));
+    const awaitsStart = isBetweenTrials && placeOf(web) !== 'leaving' && !isSameVersion(web, readTarget(deps));
     // A trial can begin and end between two polls, so the time counts only while there is something to wait for.
     if (rejected === null ? !awaitsStart : rejected.incarnation === ended) {
       sinceMs = undefined;

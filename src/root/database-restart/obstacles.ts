@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { readBeside } from '../../guard/service/slots.ts';
 import { openTrial } from '../../guard/trial/trial-view.ts';
 import type { OutdatedDatabase } from '../../ports/conditions.ts';
+import { isEnding } from '../../services/slot-transitions.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
 import { isDpkgLocked, listUnits, readPermission, workOnData } from '../interruptions.ts';
 import { filesOf, type RestartHost } from './host.ts';
@@ -54,7 +55,7 @@ export async function readWork(
     for (const service of dependents) {
       const files = filesOf(host, service);
       const beside = readBeside(files);
-      if (openTrial(files.base) === null && (beside === null || beside.ending)) continue;
+      if (openTrial(files.base) === null && (beside === null || isEnding(beside))) continue;
       return waitingFor(
         database,
         `a trial of ${service}`,
