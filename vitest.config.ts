@@ -10,6 +10,7 @@ const inCi = [
   'build',
   'cli',
   'deploy-features',
+  'deploy-old-process',
   'deploy-rollout',
   'etcd-member',
   'grpc',

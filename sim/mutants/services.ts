@@ -226,6 +226,7 @@ const scheduleMutants: Mutant[] = [
 ];
 
 const planOverlap = 'deploy/4-plan/plan-overlap.ts';
+const planOldProcesses = 'deploy/4-plan/plan-old-processes.ts';
 const slotRequests = 'guard/service/slot-requests.ts';
 const traffic = 'guard/service/traffic.ts';
 
@@ -279,9 +280,29 @@ const domainMutants: Mutant[] = [
     'return inPlace;',
   ]),
   mutant('the afterCommand starts beside the old process', 'job order', [
-    planOverlap,
+    planOldProcesses,
     'else if (report.beside === undefined) continue;',
     'else if (true) continue;',
+  ]),
+  mutant('old exit: a deployment ends before the old process is told to stop', 'old exit', [
+    planOldProcesses,
+    ' && isTold(observation, nodeId)',
+    '',
+  ]),
+  mutant('old exit: a deployment waits for the exit of the old process', 'old exit', [
+    planOldProcesses,
+    "goal === 'told' && ",
+    'false && ',
+  ]),
+  mutant('old exit: the next deployment begins while the old process exits', 'old exit', [
+    planOldProcesses,
+    'if (hosts.length === 0) return null;',
+    'return null;',
+  ]),
+  mutant('old exit: an old process is killed without a report', 'old exit', [
+    'guard/service/old-process.ts',
+    "if (end === 'killed')",
+    'if (false)',
   ]),
   mutant('a trial that has switched continues after a reboot', 'reboot', [
     'guard/service/run.ts',

@@ -65,7 +65,7 @@ export const shortcuts: Replacement[] = [
       .map((field) => `before?.${field} !== summary.${field}`)
       .concat('before?.assigned?.join() !== summary.assigned?.join()')
       .concat(
-        '([before, summary].some((one) => one?.processes ?? one?.site ?? one?.beside ?? one?.member) && announcedOf(before) !== announcedOf(summary))',
+        '([before, summary].some((one) => one?.processes ?? one?.site ?? one?.beside ?? one?.oldProcess ?? one?.member) && announcedOf(before) !== announcedOf(summary))',
       )
       .concat("(summary.state !== 'starting' && before?.reason !== summary.reason)")
       .join(' || '),

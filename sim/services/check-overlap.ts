@@ -6,6 +6,7 @@ import { emptyRelease } from '../../src/services/base-directory.ts';
 import type { HostRequest } from '../../src/services/service-host.ts';
 import { matchesPlacement } from '../../src/services/spec.ts';
 import type { Release } from './applications.ts';
+import { OldExitChecker } from './check-old-exit.ts';
 import { assignedProcesses } from './check-processes.ts';
 import type { App, Daemon, Instance, OverlapChecker, World } from './types.ts';
 
@@ -43,8 +44,11 @@ export class SimOverlapChecker implements OverlapChecker {
   /** When each process last had the route. */
   private readonly routedAtMs = new WeakMap<App, number>();
 
+  private readonly oldExit: OldExitChecker;
+
   constructor(world: World) {
     this.world = world;
+    this.oldExit = new OldExitChecker(world);
   }
 
   begins({ id, service, target, deployment, kind }: UpdateRecord): void {
@@ -74,8 +78,10 @@ export class SimOverlapChecker implements OverlapChecker {
     });
   }
 
-  ends({ service }: UpdateRecord): void {
-    this.running.delete(service);
+  ends(record: UpdateRecord): void {
+    const progress = this.running.get(record.service);
+    if (progress?.id === record.id) this.oldExit.ends(record, progress.old);
+    this.running.delete(record.service);
   }
 
   tick(): void {
@@ -94,6 +100,7 @@ export class SimOverlapChecker implements OverlapChecker {
     const { world } = this;
     const { name, service, host } = instance;
     const progress = this.running.get(service);
+    this.oldExit.requested(instance, request);
     if (!('updateId' in request) || progress?.id !== request.updateId) return;
     if (request.verb === 'restart') this.switches(instance, progress);
     if (request.verb !== 'start-beside') return;
@@ -172,6 +179,7 @@ export class SimOverlapChecker implements OverlapChecker {
     const { world } = this;
     const { name, service, proxy, web } = instance;
     if (app.unit === 'web' || app.unit === web.current || !isOverlapping(instance.app?.release)) return;
+    this.oldExit.stops(instance);
     const what = `${name} stops ${app.release.spec.version} in ${app.unit}`;
     const sinceMs = this.nowMs - (this.routedAtMs.get(app) ?? -Infinity);
     if (app.flaw === null && proxy.openRequests(app) > 0 && sinceMs < app.release.spec.stopMs)

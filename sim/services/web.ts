@@ -65,10 +65,11 @@ export class SimWeb implements Web {
   }
 
   private exit(unit: Upstream, how: ServiceExit['how']): void {
+    const late = how === 'requested' && this.apps.get(unit)?.release.slowToStop && ({ timedOut: true } as const);
     if (!this.apps.delete(unit)) return;
     const slot = unit === 'web' ? undefined : unit;
     this.instance.world.trace.line(`${this.instance.name}${slot === undefined ? '' : ` ${slot}`} exits: ${how}`);
-    afterExit(this.guard(), { how, exitCode: how === 'itself' ? 1 : 0, signal: null }, slot);
+    afterExit(this.guard(), { how, exitCode: how === 'itself' ? 1 : 0, signal: null, ...late }, slot);
   }
 
   private die(unit: Upstream): void {

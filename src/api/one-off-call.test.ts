@@ -35,7 +35,7 @@ beforeAll(async () => {
     served = acceptDaemon(server).then((socket) => serveOneOff(socket ?? expect.unreachable(), surroundings));
   };
   const host = { names: () => ['shop'], runSocket, request } as ServiceHost;
-  const run = createOneOffs({ nodeId: 'n1', host, clock: jumpingClock() });
+  const run = createOneOffs({ report: async () => ({}), nodeId: 'n1', host, clock: jumpingClock() });
   ({ address } = await fixture.serve({ nodeServices: { run }, audit: auditInMemory(audited) }));
 }, 120_000);
 afterAll(() => fixture.close());

@@ -269,6 +269,7 @@ it("the leader's commands and their results lose no field, and the audit log get
         loopbackOnly: true,
         soakLeftMs: 5,
         exposed: true,
+        oldProcess: { state: 'stopping', stopMs: 30_000 },
         openPorts: { ports: [12_000], cause: 'off' },
         beside: {
           release: hash,

@@ -16,7 +16,7 @@ import { newDeployment } from './2-preflight/new-deployment.ts';
 import { preflight } from './2-preflight/preflight.ts';
 import { createInstanceObserver, idlePollMs, untilDueMs } from './3-observe/observe.ts';
 import { deploymentRules } from './4-plan/plan-deployment.ts';
-import { noteDeploymentWait } from './4-plan/waits.ts';
+import { noteDeploymentStep, noteDeploymentWait } from './4-plan/waits.ts';
 import { deploymentChangeRules } from './5-record/change.ts';
 import { withKnownRoles } from './5-record/stored-form.ts';
 import { createInstanceExecutor } from './6-execute/execute.ts';
@@ -114,6 +114,7 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
     idlePollMs,
     // A host sends a heartbeat as soon as its instance changes.
     heardPollMs: 1_000,
+    noteStep: noteDeploymentStep,
     noteAwait: noteDeploymentWait,
   };
   // A user's deployment ends a straggler's at any moment. The loop then gets the ended record, and stops.

@@ -22,6 +22,7 @@ export type ConditionCode =
   | 'service.collation-changed'
   | 'service.database-outdated'
   | 'service.exposed'
+  | 'service.stop-failed'
   | `job.${'failed' | 'stalled'}`
   | `snapshot.${'failed' | 'late' | 'test-failed' | 'test-late'}`
   | 'domain.failing';
@@ -63,9 +64,23 @@ export interface InstanceFindings {
   collationChanged?: true;
   databaseOutdated?: OutdatedDatabase;
   openPorts?: OpenPorts;
+  oldProcess?: OldProcess;
   /** The latest process that was killed for memory, until ten minutes have passed without another. */
   memoryKill?: { process: string; why: string };
 }
+
+/**
+ * A process beside `web` that has been told to stop. It is 'stopping' until it exits, was 'killed' if that took longer
+ * than `stop`, and is 'stuck' if it still runs after `stopLimitMs`.
+ */
+export interface OldProcess {
+  state: 'stopping' | 'killed' | 'stuck';
+  /** The `stop` of its release. */
+  stopMs: number;
+}
+
+/** The longest time that the end of a process can take: `stop` for its requests, `stop` for its signal, and a margin. */
+export const stopLimitMs = (stopMs: number): number => 2 * stopMs + 10_000;
 
 /** What our nftables table does for an assigned port. 'failed': it is turned on, but does not close the port. */
 export type FirewallState = 'closed' | 'off' | 'failed';

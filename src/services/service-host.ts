@@ -156,6 +156,8 @@ export interface ServiceProcess {
 export interface BesideProcess extends ServiceProcess {
   slot: Slot;
   slotState: SlotStateName;
+  /** When it was told to stop: CLOCK_MONOTONIC, ms. A package up to 0.7.0 includes the wait for its requests. */
+  stoppingSinceMs?: number;
   /** As in `BesideReport`. */
   updateId: string;
   crashes: number;

@@ -80,7 +80,8 @@ export function parseMemory(word = ''): OutOfMemory {
 function parseExit([how, result, code, status, ...details]: string[]): ServiceExit {
   const exitCode = code === 'exited' ? Number(status) : null;
   const signal = code === 'killed' || code === 'dumped' ? `SIG${status}` : null;
-  if (how === 'requested' || how === 'by-hand') return { how, exitCode, signal };
+  if (how === 'requested' || how === 'by-hand')
+    return { how, exitCode, signal, ...(result === 'timeout' && { timedOut: true }) };
   const msOf = (name: string): number => Number(details.find((one) => one.startsWith(name))?.split('=')[1]) / 1_000;
   const ranMs = msOf('ExecMainExit') - msOf('ExecMainStart');
   return {

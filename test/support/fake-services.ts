@@ -12,6 +12,7 @@ import { ClusterError } from '../../src/errors.ts';
 import type { TrialView } from '../../src/ports/agent.ts';
 import type { BuildOrder, BuildTicket } from '../../src/ports/builds.ts';
 import type { Clock } from '../../src/ports/clock.ts';
+import type { OldProcess } from '../../src/ports/conditions.ts';
 import type { Logger } from '../../src/ports/logger.ts';
 import type { NodeInfo } from '../../src/ports/membership.ts';
 import type {
@@ -99,6 +100,8 @@ class FakeHost {
   besideStopMs = 0;
   /** That time is the process's own shutdown, so it ends without another command. */
   isBesideDrained = false;
+  /** What the host reports during that shutdown. Default: nothing, like 0.7.0. */
+  oldProcessState: OldProcess['state'] | undefined;
   /** The latest `operate`. */
   operation: InstanceCommands['operate']['request'] | undefined;
   requests = (_: InstanceCommands['requests']['request']): InstanceCommands['requests']['result'] => ({
@@ -181,6 +184,8 @@ class FakeHost {
       trial,
       lastRollback: lastRollback && { ...lastRollback, ...this.verdict },
       ...(one.beside && { beside: this.besideOf(one.beside) }),
+      ...(one.beside?.endsMs !== undefined &&
+        this.oldProcessState && { oldProcess: { state: this.oldProcessState, stopMs: 30_000 } }),
       ...(one.lastBeside && { lastBeside: { ...one.lastBeside, ...this.verdict } }),
       ...(trial !== null && state === 'healthy' && this.soakLeftOf(one)),
       ...this.countsOf(one),
@@ -238,7 +243,7 @@ class FakeHost {
         one.counted = one.beside?.release;
       },
       report: () => {
-        if (this.isBesideDrained && this.clock.nowMs() >= (one.beside?.endsMs ?? Infinity)) one.beside = undefined;
+        this.finishExit(one);
         return this.report(service);
       },
       requests: (asked) => this.requests(asked),
@@ -387,8 +392,10 @@ class FakeHost {
     const services = [...this.instances.keys()].map((name) => {
       const { installed, release, state, trial, secrets, adopted, outageIn, localRollback, staged } = this.report(name);
       const { assignment } = this.instance(name);
-      const { beside } = this.report(name);
+      this.finishExit(this.instance(name));
+      const { beside, oldProcess } = this.report(name);
       const more = {
+        oldProcess,
         site: this.instance(name).site,
         floor: this.instance(name).floor,
         beside: beside && { release: beside.release, state: beside.state },
@@ -428,6 +435,10 @@ class FakeHost {
   private soakLeftOf({ installed, startedMs }: Instance): Pick<InstanceReport, 'soakLeftMs'> {
     const spec = this.releases.get(installed)?.spec;
     return spec?.domain ? { soakLeftMs: Math.max(0, startedMs + startMs + spec.soakMs - this.clock.nowMs()) } : {};
+  }
+
+  private finishExit(one: Instance): void {
+    if (this.isBesideDrained && this.clock.nowMs() >= (one.beside?.endsMs ?? Infinity)) one.beside = undefined;
   }
 
   private besideOf({ startedMs, endsMs, ...beside }: Beside): BesideReport {

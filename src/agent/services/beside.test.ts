@@ -25,6 +25,7 @@ import { createRotationFiles } from '../../services/readiness-files.ts';
 import type { Counters, HostProxy, ServiceHost, Upstream } from '../../services/service-host.ts';
 import { addServiceRelease } from '../../services/testing/service-tree.ts';
 import { createServiceNode } from './node.ts';
+import { createOneOffs } from './one-off.ts';
 import type { Probe } from './probe.ts';
 
 const root = tempDir('beside');
@@ -282,6 +283,42 @@ describe('a side-by-side deployment', () => {
     await guard.unit.restartReplicas?.(stop.mock.lastCall?.[0] ?? []);
     await clock.pass(25);
     expect([node.summaries().shop?.beside, touch.mock.calls.length]).toEqual([undefined, 1]);
+  });
+});
+
+describe('an old process that has been told to stop', () => {
+  async function withOldProcess() {
+    const all = await setUp({ stopMs: 5_000 });
+    await all.startBeside('2.0.0');
+    await all.activate();
+    await all.clock.pass(2_000);
+    await all.commit();
+    vi.spyOn(all.guard.unit, 'restartReplicas').mockImplementation(nothing);
+    await all.call('stopBeside');
+    return { ...all, state: () => all.node.summaries().shop?.oldProcess?.state };
+  }
+
+  it('delays a one-off command until it counts as stuck, however often its stop is repeated', async () => {
+    const { clock, call, state, host, report } = await withOldProcess();
+    const request = vi.fn(() => new Promise<void>(() => {}));
+    const run = createOneOffs({ nodeId: 'n1', clock, report, host: { ...host, request, runSocket: () => '' } });
+    void run({ service: 'shop', argv: ['true'] }, { signal: new AbortController().signal } as never);
+    await clock.pass(19_000);
+    await call('stopBeside');
+    expect([state(), request.mock.calls.length]).toEqual(['stopping', 0]);
+    await clock.pass(2_000);
+    expect([state(), request.mock.calls.length]).toEqual(['stuck', 1]);
+  });
+
+  it('is reported for ten minutes after its kill', async () => {
+    const { clock, guard, state } = await withOldProcess();
+    const slot = readBeside(guard)?.slot ?? '';
+    afterExit(guard, { how: 'requested', exitCode: null, signal: 'SIGKILL', timedOut: true }, slot);
+    beforeReplicaStart(guard, slot);
+    await clock.pass(590_000);
+    expect(state()).toBe('killed');
+    await clock.pass(30_000);
+    expect(state()).toBeUndefined();
   });
 });
 

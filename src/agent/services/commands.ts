@@ -216,6 +216,7 @@ export function createChangeCommands(
     async stopBeside(service, asked) {
       await admit(asked.epoch);
       await announced(service, host.request(service, { verb: 'stop-beside', ...asked }));
+      await monitorOf(service)?.baseline.awaitQuickExit();
       return null;
     },
     async share(service, asked) {

@@ -46,7 +46,16 @@ export interface InstanceStatus extends DiskFacts {
   /** What the checks have shown beside the state. */
   findings: Pick<
     InstanceReport,
-    'passingSince' | 'unanswered' | 'outageIn' | 'loopbackOnly' | 'web' | 'beside' | 'exposed' | 'openPorts' | 'member'
+    | 'passingSince'
+    | 'unanswered'
+    | 'outageIn'
+    | 'loopbackOnly'
+    | 'web'
+    | 'beside'
+    | 'exposed'
+    | 'openPorts'
+    | 'oldProcess'
+    | 'member'
   >;
   /** The rest is absent unless the instance has other processes than `web`. `process` then has its incarnation. */
   processes?: ProcessSummary[];
@@ -246,7 +255,7 @@ const withoutStartReason = (one: { state: InstanceState }): object =>
 
 export function summarise(now: InstanceStatus, lastResort: boolean): InstanceSummary {
   const { installed, spec, state, reason, process, onTrial, secrets, adopted, site } = now;
-  const { beside, exposed, openPorts } = now.findings;
+  const { beside, exposed, openPorts, oldProcess } = now.findings;
   const port = spec === null || now.findings.web === 'absent' ? null : (process?.port ?? spec.port);
   return {
     release: installed,
@@ -264,6 +273,7 @@ export function summarise(now: InstanceStatus, lastResort: boolean): InstanceSum
     ...(now.findings.outageIn !== undefined && { outageIn: now.findings.outageIn }),
     ...(beside && { beside: { release: beside.release, state: beside.state } }),
     ...(exposed && { exposed }),
+    ...(oldProcess && { oldProcess }),
     ...(openPorts && { openPorts }),
     ...(site && { site: site.summary }),
   };

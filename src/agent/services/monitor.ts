@@ -7,6 +7,7 @@ import { summariseDatabase } from '../../guard/service/database-record.ts';
 import { summariseOutdated } from '../../guard/service/database-restart.ts';
 import { specOf } from '../../guard/service/files.ts';
 import { readServiceRollback } from '../../guard/service/instance.ts';
+import { findOldProcess } from '../../guard/service/old-process.ts';
 import type { InstanceFiles } from '../../guard/service/ports.ts';
 import { type InstanceSummary, webProcess } from '../../ports/services.ts';
 import type { CheckNote, ServiceHost, ServiceProcess } from '../../services/service-host.ts';
@@ -154,6 +155,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
       reach = state === 'stopped' || state === 'absent' ? null : (checks.reach ?? reach);
     const outageIn = outages.explained(process) ?? (facts.site && readOutage(filesOf(deps, name)));
     const ofMember = member.observe(facts);
+    const oldProcess = findOldProcess(filesOf(deps, name), facts.beside?.process ?? null, nowMs);
     const findings = {
       ...(state === 'healthy' &&
         !isUndecided(checks) &&
@@ -162,6 +164,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
       ...(outageIn !== undefined && { outageIn }),
       ...(hasLostReach(checks, facts) && ({ loopbackOnly: true } as const)),
       ...findOpenPorts(deps, facts, checks),
+      ...(oldProcess && { oldProcess }),
       ...(other && { beside: other }),
       ...(ofMember && { member: ofMember.report }),
     };

@@ -5,6 +5,7 @@ import { connect, type Socket } from 'node:net';
 import { shortPath } from '../../base/line-socket.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
+import type { InstanceReport } from '../../services/messages.ts';
 import {
   type Command,
   type OneOffIo,
@@ -19,10 +20,14 @@ export interface OneOffDeps {
   nodeId: string;
   host: ServiceHost;
   clock: Clock;
+  /** It waits for a baseline of the queries that is in progress. */
+  report(service: string): Promise<Pick<InstanceReport, 'oldProcess'>>;
 }
 
 /** How long the host may take to record why a run has ended without an exit code. */
 export const resultWait = { polls: 300, everyMs: 200 };
+
+const oldProcessPollMs = 100;
 
 /** It needs neither a leader nor a quorum. */
 export function createOneOffs(deps: OneOffDeps): RunOneOff {
@@ -33,6 +38,7 @@ export function createOneOffs(deps: OneOffDeps): RunOneOff {
       throw new ClusterError('not-found', `${service} is not deployed on ${nodeId}`, { nodeId, next });
     }
     if ('stop' in request) return stop(deps, service, request.stop);
+    await waitForOldProcess(deps, service, io.signal);
     const id = clock.randomId(8);
     await host.request(service, { verb: 'start-one-off', id }).catch((thrown: unknown) => {
       const { code, message, detail } = asClusterError(thrown);
@@ -57,6 +63,15 @@ export function createOneOffs(deps: OneOffDeps): RunOneOff {
     await io.stderr(Buffer.from(`claudecluster: killed: ${why}\n`));
     return 137;
   };
+}
+
+/** A command that follows a deployment may remove what the old release needs. A stuck process ends the wait. */
+async function waitForOldProcess({ clock, report }: OneOffDeps, service: string, signal: AbortSignal): Promise<void> {
+  // A command may be the means to repair a service whose files cannot be read.
+  const isStopping = async (): Promise<boolean> =>
+    (await report(service).catch(() => null))?.oldProcess?.state === 'stopping';
+  while (!signal.aborted && (await isStopping())) await clock.sleep(oldProcessPollMs, signal);
+  if (signal.aborted) throw asClusterError(signal.reason);
 }
 
 async function stop({ nodeId, host }: OneOffDeps, service: string, id: string): Promise<number> {

@@ -66,3 +66,17 @@ it.each([
   outdateBaseline({ base, disk: createDisk() } as never, { verb, release } as never);
   expect(hasBaseline(base, installed)).toBe(isKept);
 });
+
+it.each([
+  ['an old process that exits soon', { database: 'postgres' }, 200, 200],
+  ['a slow old process for one second', { database: 'postgres' }, 9_000, 1_000],
+  ['nothing without a database', {}, 200, 0],
+])('for the baseline, the end of a deployment waits for %s', async (_, spec, exitMs, waitedMs) => {
+  const stopping = { ...old, slotState: 'stopping', stoppingSinceMs: 0 };
+  let nowMs = 0;
+  const { clock, keeper, requestsAfterRound } = setUp({ beside: () => (nowMs < exitMs ? stopping : null) });
+  Object.assign(clock, { nowMs: () => nowMs, sleep: async (ms: number) => (nowMs += ms) });
+  await requestsAfterRound({ spec });
+  await keeper.awaitQuickExit();
+  expect(nowMs).toBe(waitedMs);
+});

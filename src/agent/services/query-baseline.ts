@@ -22,6 +22,8 @@ export interface BaselineKeeper {
   observe(instance: Observed): void;
   /** Waits briefly for a baseline in progress, so that the queries after the end of a deployment count. */
   pending(): Promise<unknown> | undefined;
+  /** Gives an old process that delays the baseline a moment to exit, for the same reason. */
+  awaitQuickExit(): Promise<void>;
   /** Takes the state of a job, which may end its deployment. Returns like `pending`. */
   noteJob(kind: JobKind, state: JobStatus['state']): Promise<unknown> | undefined;
 }
@@ -34,6 +36,7 @@ interface BaselineDeps {
 
 /** The leader gives an answer 3 s. */
 const waitMs = 1_500;
+const quickExit = { withinMs: 1_000, pollMs: 25 };
 const switchMs = 30_000;
 const retryMs = { first: 5_000, max: 600_000 };
 
@@ -59,6 +62,11 @@ export function createBaselineKeeper(
     return users.some((one) => one?.release !== installed) || unfinishedJob(files) !== null;
   };
 
+  const lacksBaseline = ({ spec, installed }: Observed): boolean =>
+    Boolean(spec?.database) &&
+    !hasBaseline(files.base, installed) &&
+    host.databases?.postgres.takesBaselines?.() === true;
+
   const take = async (release: string): Promise<void> => {
     try {
       await host.request(name, { verb: 'query-baseline', release });
@@ -74,10 +82,8 @@ export function createBaselineKeeper(
   const keeper: BaselineKeeper = {
     observe(instance) {
       latest = instance;
-      const { state, spec, onTrial, installed } = instance;
-      const databases = host.databases?.postgres;
-      if (databases === undefined || !spec?.database || taking || hasBaseline(files.base, installed)) return;
-      if (!databases.takesBaselines?.()) return;
+      const { state, onTrial, installed } = instance;
+      if (taking || !lacksBaseline(instance)) return;
       if (onTrial || orElse(() => runsOtherCode(installed), true)) {
         notBeforeMs = never;
         return;
@@ -88,6 +94,12 @@ export function createBaselineKeeper(
       });
     },
     pending: () => taking && within(clock, waitMs, taking),
+    async awaitQuickExit() {
+      if (latest === undefined || !lacksBaseline(latest)) return;
+      const hasJustBeenTold = (): boolean =>
+        clock.nowMs() - (host.beside?.(name)?.stoppingSinceMs ?? never) < quickExit.withinMs;
+      while (orElse(hasJustBeenTold, false)) await clock.sleep(quickExit.pollMs);
+    },
     noteJob(kind, state) {
       // That deployment continues with its switch, which a baseline would only delay.
       if (kind === 'releaseCommand' && state === 'succeeded') notBeforeMs = clock.nowMs() + switchMs;

@@ -90,7 +90,7 @@ async function importDump(scope: Scope, file: string, { skipFailed }: ImportOpti
     const next = commandOf(scope, `stop ${service}`);
     throw new ClusterError('refused', `${service} is running, and would write to the replaced database`, { next });
   }
-  const node = await chooseHost(session, service, {});
+  const node = await chooseHost(ctx, session, service, {});
   const { nodeId } = node;
   await printRemark(
     ctx,
@@ -125,7 +125,7 @@ async function importDump(scope: Scope, file: string, { skipFailed }: ImportOpti
 
 async function reindex(scope: Scope): Promise<ExitCode> {
   const { ctx, session, service, options } = scope;
-  const node = await chooseHost(session, service, {});
+  const node = await chooseHost(ctx, session, service, {});
   await printRemark(ctx, `Queries of ${service} wait while an index of their table is rebuilt.`);
   if (!(await confirm(scope, 'Rebuild the indexes?'))) return exit.done;
   const rebuilding = runOnHost<ReindexResult>(scope, node, {

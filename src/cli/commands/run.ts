@@ -12,6 +12,7 @@ import { listText } from '../../client/services/words.ts';
 import type { NodeEndpoint, Session } from '../../client/session.ts';
 import type { InstanceView } from '../../deploy/service-api.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
+import { stopLimitMs } from '../../ports/conditions.ts';
 import { isRunId } from '../../services/job.ts';
 import type { OneOffInput, OneOffIo, OneOffRequest, WindowSize } from '../../services/one-off-protocol.ts';
 import { type Register, withGlobals, withVia } from '../register.ts';
@@ -19,6 +20,7 @@ import { type EnvOption, serviceOf, withService } from '../services/service-argu
 
 /** The end of a failed command's output that is searched for a known error. */
 const adviceBytes = 256 * 1024;
+const pollMs = 250;
 
 interface RunOptions extends GlobalOptions, EnvOption {
   node?: string;
@@ -71,7 +73,7 @@ async function run(ctx: Context, names: string[], argv: string[], options: RunOp
   const service = checkServiceName(await serviceOf(ctx, names[0], options));
   const { stop, detach } = options;
   return withSession(ctx, options, async (session) => {
-    const node = await chooseHost(session, service, options);
+    const node = await chooseHost(ctx, session, service, options);
     if (stop === undefined && !detach) return attach(ctx, session, node, { service, argv });
     const { nodeId } = node;
     let run = { id: stop ?? '', version: '' };
@@ -100,13 +102,34 @@ const outputsOf = (ctx: Context): Pick<OneOffIo, 'stdout' | 'stderr' | 'signal'>
   signal: ctx.interrupts(),
 });
 
+/** A host makes a command wait only for its own old process, but those of other hosts may use the same database. */
+async function locateAfterOldProcesses(
+  ctx: Context,
+  session: Session,
+  service: string,
+): ReturnType<typeof locateService> {
+  for (let polls = 0; ; polls += 1) {
+    const located = await locateService(session, service);
+    const stopping = located[0].nodes.find(
+      ({ state, oldProcess }) =>
+        state !== 'offline' && oldProcess?.state === 'stopping' && polls * pollMs < stopLimitMs(oldProcess.stopMs),
+    );
+    if (stopping === undefined) return located;
+    if (polls === 1 && ctx.stderr.isTty)
+      await printRemark(ctx, `Waiting for the old process of ${service} on ${stopping.nodeId} to exit.`);
+    await ctx.clock.sleep(pollMs);
+  }
+}
+
 /** Each host has its own data, so the same state of the service always gives the same choice. */
 export async function chooseHost(
+  ctx: Context,
   session: Session,
   service: string,
   { node: wanted, stop }: Pick<RunOptions, 'node' | 'stop'>,
 ): Promise<NodeEndpoint> {
-  const [{ nodes: instances, release, releases, restore }, nodes] = await locateService(session, service);
+  const located = stop === undefined ? locateAfterOldProcesses(ctx, session, service) : locateService(session, service);
+  const [{ nodes: instances, release, releases, restore }, nodes] = await located;
   const next = `claudecluster services show ${service}`;
   if (restore?.isRunning && stop === undefined)
     throw new ClusterError('refused', `${service} is being restored`, { next: `wait until \`${next}\` shows the end` });

@@ -46,6 +46,8 @@ export const notificationTypes = [
   'service.database-outdated-ended',
   'service.out-of-memory',
   'service.out-of-memory-ended',
+  'service.stop-failed',
+  'service.stop-failed-ended',
   'service.collation-changed',
   'service.collation-changed-ended',
   'service.exposed',

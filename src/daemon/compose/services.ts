@@ -130,7 +130,12 @@ export function composeServices(
     asked.verb === 'start-one-off'
       ? node.reboot.admit(() => host.request(service, asked))
       : host.request(service, asked);
-  const runOneOff = createOneOffs({ nodeId, host: { ...host, run, request }, clock });
+  const runOneOff = createOneOffs({
+    nodeId,
+    host: { ...host, run, request },
+    clock,
+    report: (service) => node.call(service, 'report', {}),
+  });
   const mayFetch: NodeServices['mayFetch'] = (caller, service) =>
     queries.mayFetch({ nodeId: caller, service, release: '', revoked: false });
   /** A build may leave a service that was never deployed. The leader removes one with data, because it decides about that. */

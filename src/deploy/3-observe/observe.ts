@@ -112,15 +112,19 @@ export function createInstanceObserver(
 function statesOf(
   report: InstanceReport | undefined,
   summary: InstanceSummary | undefined,
-): Pick<InstanceObservation, 'instanceState' | 'webState' | 'runsNothing' | 'healthyBeside' | 'failsVisitors'> {
+): Pick<
+  InstanceObservation,
+  'instanceState' | 'webState' | 'runsNothing' | 'healthyBeside' | 'oldProcess' | 'failsVisitors'
+> {
   const instanceState = (report ?? summary)?.state ?? 'absent';
   const webState = report === undefined ? summarisedWeb(summary) : reportedWeb(report);
-  const { beside } = report ?? summary ?? {};
+  const { beside, oldProcess } = report ?? summary ?? {};
   return {
     instanceState,
     ...(webState !== instanceState && { webState }),
     ...(summary?.processes?.length === 0 && { runsNothing: true }),
     ...(beside?.state === 'healthy' && { healthyBeside: beside.release }),
+    ...(oldProcess && { oldProcess }),
     ...((summary?.errors || summary?.databaseDown || summary?.redisDown) && { failsVisitors: true }),
   };
 }

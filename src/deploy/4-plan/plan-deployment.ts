@@ -34,17 +34,10 @@ import { joinGroup, startsNext } from '../quorum/together.ts';
 import { planEnd, planMember } from '../quorum/verdict.ts';
 import { planFinalSnapshots, planSnapshots } from '../snapshots/plan-migration.ts';
 import { planUnreachable, stopAt } from './plan-host.ts';
-import {
-  asksToStop,
-  awaitsFirstJob,
-  endsWithJob,
-  jobCandidates,
-  planJob,
-  planJobStart,
-  planLastJob,
-} from './plan-job.ts';
+import { awaitsFirstJob, endsWithJob, jobCandidates, planJob, planJobStart, planLastJob } from './plan-job.ts';
+import { goalAfterCommit, planStopBeside, waitForOldProcesses } from './plan-old-processes.ts';
 import { isAtMoment, planFloorAtEnd, planOneWay, withFloorAdvice } from './plan-one-way.ts';
-import { isBesideStep, planFirstSwitch, planNextSwitch, planOverlappingHost, planStopBeside } from './plan-overlap.ts';
+import { isBesideStep, planFirstSwitch, planNextSwitch, planOverlappingHost } from './plan-overlap.ts';
 import { planPagesAtEnd, planPagesBefore, withBreakageAdvice } from './plan-pages.ts';
 import { drainStep, isLastInRotation, waitForOthers } from './plan-rotation.ts';
 import { planShare } from './plan-share.ts';
@@ -83,7 +76,7 @@ function stopBesideFirst(
   step: DeploymentStep,
 ): DeploymentStep {
   if (step.kind !== 'finish' || endsWithJob(record)) return step;
-  const stopping = planStopBeside(observation, record, false);
+  const stopping = planStopBeside(observation, record, step.outcome === 'committed' ? 'told' : 'exited');
   return 'left' in stopping ? step : stopping;
 }
 
@@ -117,7 +110,7 @@ function planAnother(observation: ServiceObservation, record: DeploymentRecord, 
   const { overlap, quorum } = record.deployment;
   if (overlap || quorum || isAtMoment(observation, record, [task])) return null;
   // A host also counts as in flight while its staging step returns, which is before the migration.
-  if (awaitsFirstJob(record)) return null;
+  if (awaitsFirstJob(record) || waitForOldProcesses(observation, record) !== null) return null;
   const comesFirst = (other: HostTask): boolean =>
     other.phase === 'pending' ||
     (retires(task) && !retires(other) && (isOpen(other) || inFlightPhases.includes(other.phase)));
@@ -187,7 +180,7 @@ function planOpen(observation: ServiceObservation, record: DeploymentRecord, ope
   const responds = ({ nodeId }: HostTask): boolean => hostResponds(findNode(observation, nodeId));
   // Hosts that only have to move their traffic back wait for no staging.
   const early = record.revertBegun ? planTogether(observation, record, []) : null;
-  const first = early ?? planStage(observation, record, open);
+  const first = early ?? planStage(observation, record, open) ?? waitForOldProcesses(observation, record);
   if (first !== null) return first;
   const rankOf = (task: HostTask): number => {
     if (!responds(task)) return retires(task) ? 4 : 2;
@@ -197,11 +190,7 @@ function planOpen(observation: ServiceObservation, record: DeploymentRecord, ope
   const next = nextMember(observation, record) ?? open.toSorted((one, two) => rankOf(one) - rankOf(two))[0];
   if (next === undefined) {
     if (record.revertBegun) return finishRevert(record);
-    const stopping = planStopBeside(
-      observation,
-      record,
-      jobCandidates(record, 'after-hosts').length > 0 && !asksToStop(record),
-    );
+    const stopping = planStopBeside(observation, record, goalAfterCommit(record));
     if (!('left' in stopping)) return stopping;
     return (
       planFloorAtEnd(observation, record) ??

@@ -1,13 +1,13 @@
 /**
  * The planner's rules for a deployment that overlaps (design/traffic.md). Pure.
  * `web` starts beside the old process on all hosts, and must be healthy everywhere. Then one host switches its traffic
- * and soaks, and the others follow together. At the end, every process that does not serve stops.
+ * and soaks, and the others follow together. At the end, plan-old-processes.ts stops those that do not serve.
  * In an urgent rollback, all hosts that respond switch together.
  * The hosts' reports say what runs beside, so starts and stops are not recorded, and any leader can repeat them.
  */
 
 import type { BesideStep } from '../../ports/deployment.ts';
-import { busyNodes, findNode, waited } from '../../rollout/observation.ts';
+import { busyNodes, findNode } from '../../rollout/observation.ts';
 import { failedStep, failureOf } from '../../rollout/plan.ts';
 import { type AnyStep, isOpen } from '../../rollout/record.ts';
 import { waitFor } from '../../rollout/waits.ts';
@@ -23,14 +23,11 @@ import {
   type ServiceObservation,
 } from '../model/record.ts';
 import {
-  besideHosts,
   besideStepKinds,
   checkLogAdvice,
   isDue,
   isPaused,
   isTargetBeside,
-  nameSome,
-  repeatMs,
   startsBeside,
   timingOf,
   willRevert,
@@ -38,14 +35,7 @@ import {
 import { failureOfRollback } from './blame.ts';
 import { giveUp, hasCommitted, hostOf, planHost, planUnreachable } from './plan-host.ts';
 import { smokeLimitMs, smokeOf } from './plan-smoke.ts';
-import { describeStop, waitReason } from './waits.ts';
-
-/** A host gets this much longer than twice `stop` to end a process: once for its requests, once for its signal, ms. */
-const stopMarginMs = 10_000;
-/** While a process has open requests, its stop is repeated after this long, and later less often, ms. */
-const stopAgainMs = 100;
-/** A silent host delays the `afterCommand` for at most this long, ms. */
-const silenceMs = 20_000;
+import { waitReason } from './waits.ts';
 
 export const isBesideStep = (step: AnyStep): step is BesideStep => besideStepKinds.includes(step.kind);
 
@@ -224,43 +214,4 @@ function interruptsNoWeb(observation: ServiceObservation, record: DeploymentReco
     hostResponds(node) &&
     (web === 'absent' || web === 'stopped')
   );
-}
-
-/**
- * Stops the processes that do not serve. When that is over, it returns the hosts that may still run one. The leader
- * stops those after the deployment.
- * @param isPatient a silent host gets some time to return
- */
-export function planStopBeside(
-  observation: ServiceObservation,
-  record: DeploymentRecord,
-  isPatient: boolean,
-): DeploymentStep | { left: string[] } {
-  const busy = busyNodes(observation);
-  const { settings, timingBefore } = record.deployment;
-  const stopMs = Math.max(settings?.stopMs ?? 0, timingBefore?.stopMs ?? 0);
-  const limitMs = 2 * stopMs + stopMarginMs;
-  const left: string[] = [];
-  const awaited: string[] = [];
-  for (const nodeId of besideHosts(record)) {
-    const node = findNode(observation, nodeId);
-    const report = node?.instance;
-    const sinceMs = waited(observation, `first:stopBeside:${nodeId}`);
-    if (node === undefined || !hostResponds(node)) {
-      if (isPatient && node !== undefined && waited(observation, `silent:${nodeId}`) < silenceMs) awaited.push(nodeId);
-      else left.push(nodeId);
-    } else if (report === undefined || busy.has(nodeId)) awaited.push(nodeId);
-    else if (report.beside === undefined) continue;
-    // A trial that was left to its guard needs the old process.
-    else if (report.trial !== null || sinceMs >= limitMs) left.push(nodeId);
-    else {
-      const againMs = report.beside.stopping ? repeatMs : Math.min(repeatMs, Math.max(stopAgainMs, sinceMs / 4));
-      if (isDue(waited(observation, `last:stopBeside:${nodeId}`), againMs))
-        return { kind: 'stopBeside', nodeId, address: node.address };
-      awaited.push(nodeId);
-    }
-  }
-  if (awaited.length === 0) return { left };
-  const seen = `on ${nameSome(awaited, 3)}, ${describeStop(stopMs, settings)}`;
-  return waitFor(observation, 'beside-stop', null, waitReason('beside-stop'), seen, limitMs);
 }

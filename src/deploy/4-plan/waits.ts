@@ -1,5 +1,7 @@
 /** The waits that only a deployment has. Pure. */
-import { dropTimers, noteAwait, type Timers } from '../../rollout/timers.ts';
+
+import { type AnyStep, nodeOf, type StepOutcome } from '../../rollout/record.ts';
+import { dropTimers, noteAwait, noteStep, type Timers } from '../../rollout/timers.ts';
 import { createWaits } from '../../rollout/waits.ts';
 
 export const deploymentWaitTexts = {
@@ -41,4 +43,13 @@ export function noteDeploymentWait(timers: Timers, key: string, nowMs: number): 
   if (!['quorum', 'members', 'answer'].includes(kind ?? '')) dropTimers(timers, (one) => one.startsWith('quorum:'));
   // A drain that is repeated after a lost activation does not count as time to become healthy.
   if (key.startsWith('rotation-drain:')) timers.delete(key.replace('rotation-drain:', 'health:'));
+}
+
+/** `done:stopBeside:NODE` runs while the latest stop on that host has succeeded. */
+export function noteDeploymentStep(timers: Timers, step: AnyStep, outcome: StepOutcome, nowMs: number): void {
+  noteStep(timers, step, outcome, nowMs);
+  if (step.kind !== 'stopBeside') return;
+  const key = `done:stopBeside:${nodeOf(step)}`;
+  if (outcome.kind === 'ok') timers.set(key, nowMs);
+  else timers.delete(key);
 }

@@ -19,11 +19,16 @@ export interface LeftoverStopper {
 
 export function createLeftoverStopper({ agents, clock }: DeploymentsDeps, service: string): LeftoverStopper {
   let triedMs = Number.NEGATIVE_INFINITY;
+  let deployedMs: number | undefined;
   return {
     due(definition, members) {
-      if (definition?.running != null || clock.nowMs() - triedMs < restMs) return [];
+      deployedMs = definition?.running == null ? (deployedMs ?? clock.nowMs()) : undefined;
+      if (deployedMs === undefined || clock.nowMs() - triedMs < restMs) return [];
+      // The deployment has just sent its own stop. A later repetition covers a signal that was lost.
+      const hasJustEnded = clock.nowMs() - deployedMs < restMs;
       return members.filter((node) => {
-        const { beside, onTrial } = summaryOf(node, service) ?? {};
+        const { beside, onTrial, oldProcess } = summaryOf(node, service) ?? {};
+        if (hasJustEnded && oldProcess?.state === 'stopping') return false;
         return beside !== undefined && onTrial !== true && isOnline(node);
       });
     },

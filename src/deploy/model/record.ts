@@ -1,5 +1,6 @@
 /** The record, the steps and the observation of a deployment. */
 
+import type { OldProcess } from '../../ports/conditions.ts';
 import type {
   BesideStep,
   Deployment,
@@ -91,6 +92,7 @@ export interface InstanceObservation extends HostObservation {
   runsNothing?: true;
   /** The release of the process beside `web`, from the same source, if that process is healthy. */
   healthyBeside?: string;
+  oldProcess?: OldProcess;
   /** Its heartbeat or its proxy shows trouble that health checks miss. */
   failsVisitors?: true;
 }

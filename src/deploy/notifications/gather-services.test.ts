@@ -150,6 +150,8 @@ it.each([
   ['service.database-down', { databaseDown: 'it has stopped' }],
   ['service.database-outdated', { databaseOutdated: { kind: 'redis' as const, obstacle: 'dpkg', next: 'wait' } }],
   ['service.redis-down', { redisDown: 'it has stopped' }],
+  ['service.stop-failed', { oldProcess: { state: 'killed' as const, stopMs: 30_000 } }],
+  ['service.stop-failed', { oldProcess: { state: 'stuck' as const, stopMs: 30_000 } }],
   ['service.collation-changed', { collationChanged: true as const }],
   ['service.out-of-memory', { memoryKill: { process: 'web', why: 'out of memory' } }],
   ['service.old-release', { release: { buildHash: '8', version: '1.8.0', gitCommit: '' } }],

@@ -157,6 +157,7 @@ const instanceRules: InstanceRule[] = [
     of: ({ memoryKill: kill }) =>
       kill && { what: `${kill.process} was killed for memory`, detail: kill.why, values: { process: kill.process } },
   },
+  { code: 'service.stop-failed', severity: 'warning', of: findFailedStop },
   {
     code: 'service.collation-changed',
     severity: 'warning',
@@ -195,6 +196,25 @@ const instanceRules: InstanceRule[] = [
   { code: 'service.damaged', severity: 'warning', of: ({ damaged }) => damaged && { what: 'damaged release' } },
   { code: 'service.unplaced', severity: 'warning', of: ({ unplaced }) => unplaced && { what: 'runs outside `hosts`' } },
 ];
+
+function findFailedStop({ nodeId, oldProcess }: InstanceView, { name }: ServiceView): ReturnType<InstanceRule['of']> {
+  if (oldProcess === undefined || oldProcess.state === 'stopping') return undefined;
+  const { state, stopMs } = oldProcess;
+  if (state === 'killed') {
+    return {
+      what: 'the old process had to be killed',
+      detail: `it did not exit within ${stopMs / 1000}s of its signal`,
+      values: { state, stopMs },
+      next: 'make the application exit on its `stopSignal` (default: SIGTERM), or raise `stop` in the manifest',
+    };
+  }
+  return {
+    what: 'the old process does not stop',
+    detail: `it had ${stopMs / 1000}s, and occupies the slot of the next deployment`,
+    values: { state, stopMs },
+    next: `on ${nodeId}, see \`systemctl status 'claudecluster-process-web.*@${name}.service'\`; if SIGKILL does not end it, reboot the host`,
+  };
+}
 
 /** Adopted code has another hash on each host, and the leader leaves it in place until a user deploys. */
 function isLeftBehind({ release, onTrial, adopted, unplaced }: InstanceView, view: ServiceView): boolean {

@@ -253,6 +253,7 @@ function instanceOf(definition: Definition, node: NodeInfo): InstanceView {
     ...(summary.databaseOutdated && { databaseOutdated: summary.databaseOutdated }),
     ...(summary.memoryKill && { memoryKill: summary.memoryKill }),
     ...(summary.exposed && { exposed: true }),
+    ...(summary.oldProcess && { oldProcess: summary.oldProcess }),
     ...(summary.openPorts && { openPorts: summary.openPorts }),
     ...(restarts > 0 && { restarts, lastCrash }),
     ...(restarts >= crashCounting.loop && state !== 'stopped' && { crashLoop: true }),

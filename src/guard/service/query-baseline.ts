@@ -33,8 +33,9 @@ export async function renewBaseline(deps: ServiceGuardDeps, release: string): Pr
   const { base, disk, unit } = deps;
   if (unit.takeBaseline === undefined) throw new ClusterError('refused', 'this host runs no databases');
   const beside = readBeside(deps);
-  const startsAnother = beside !== null && beside.release !== release && !isEnding(beside);
-  const isDeploying = startsAnother || openTrial(base) !== null || unfinishedJob(deps) !== null;
+  const runsAnother =
+    beside !== null && beside.release !== release && (beside.state === 'running' || !isEnding(beside));
+  const isDeploying = runsAnother || openTrial(base) !== null || unfinishedJob(deps) !== null;
   if (isDeploying || readInstalled(base) !== release || hasBaseline(base, release)) return;
   await unit.takeBaseline();
   writeJsonAtomic(markOf(base), { v: 1, release }, disk);

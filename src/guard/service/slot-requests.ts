@@ -209,7 +209,7 @@ function recordEnding(deps: ServiceGuardDeps, request: 'finish' | 'stop'): Endin
   if (!order) return null;
   const state = stateAfter(beside.name, request);
   if (state !== 'retiring' && state !== 'draining' && state !== 'stopping') return null;
-  const sinceMs = 'sinceMs' in beside ? beside.sinceMs : deps.clock.nowMs();
+  const sinceMs = 'sinceMs' in beside && beside.name === state ? beside.sinceMs : deps.clock.nowMs();
   if (state !== beside.name) writeRunFile(deps, 'beside.json', asEnding(order, state, sinceMs));
   return { state, slot: beside.slot, release: order.release, sinceMs };
 }

@@ -63,7 +63,8 @@ export type SlotState = { slot: Slot; record: ProcessRecord | null } & (
   | { name: 'empty' | 'leaving' }
   | { name: 'serving'; order: SlotOrder }
   | { name: 'candidate' | 'recalled' | 'canary' | 'chosen'; order: BesideOrder }
-  | { name: 'retiring' | 'draining' | 'stopping'; record: ProcessRecord; sinceMs: number }
+  | { name: 'retiring' | 'draining'; record: ProcessRecord; sinceMs: number }
+  | { name: 'stopping'; record: ProcessRecord; sinceMs: number; cause: 'replaced' | 'discarded' }
   | { name: 'standby' | 'rejected' | 'exited' | 'unwanted'; record: ProcessRecord }
 );
 
@@ -132,7 +133,8 @@ function stateOf(files: SlotFiles, slot: Slot, former: SlotOrder | null): SlotSt
   if (record === null) return { name: 'empty', slot, record };
   if (order?.endingSinceMs !== undefined) {
     const sinceMs = order.endingSinceMs;
-    if (order.isStopping) return { name: 'stopping', slot, record, sinceMs };
+    if (order.isStopping)
+      return { name: 'stopping', slot, record, sinceMs, cause: order.mayReturn ? 'replaced' : 'discarded' };
     return { name: order.mayReturn && hasServed ? 'retiring' : 'draining', slot, record, sinceMs };
   }
   if (order !== null || placeOf(start) !== 'in-slot') return { name: 'unwanted', slot, record };

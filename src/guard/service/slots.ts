@@ -5,6 +5,7 @@
  * - slot-states.ts derives those states from the files
  * - slot-requests.ts and share.ts carry out the daemon's requests
  * - slot-start.ts decides what a slot runs when it starts
+ * - old-process.ts follows the old process after its deployment
  */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -174,7 +175,13 @@ export function readBeside(files: InstanceFiles): BesideProcess | null {
   if (state.record === null) return null;
   const order = states.openOrder?.slot === slot ? states.openOrder : null;
   const asked = { updateId: order?.updateId ?? '', askedAtMs: order?.askedAtMs ?? state.record.startedAtMs };
-  return { ...state.record, slot, slotState, ...asked };
+  return {
+    ...state.record,
+    slot,
+    slotState,
+    ...asked,
+    ...(state.name === 'stopping' && { stoppingSinceMs: state.sinceMs }),
+  };
 }
 
 /** A canary keeps its share while it is chosen. */

@@ -29,6 +29,7 @@ import {
 } from './files.ts';
 import { whyBarred } from './floor.ts';
 import { stopDelayMs } from './instance.ts';
+import { recordOldExit } from './old-process.ts';
 import type { ServiceGuardDeps } from './ports.ts';
 import { asOneProcess, isRecycling, successionOf } from './recycling.ts';
 import { hasWebMoved, readSelection } from './replicas.ts';
@@ -207,6 +208,8 @@ export interface ServiceExit {
   /** Replaces the exit status as the reason, such as "out of memory". */
   why?: string;
   outOfMemory?: OutOfMemory;
+  /** It was told to stop, and was killed because it took longer than `stop`. */
+  timedOut?: true;
   /** How long its main process ran. Without it, no exit recycles a worker. */
   ranMs?: number;
   /** The start that ended. Default: the latest. */
@@ -221,6 +224,7 @@ export function afterExit(deps: ServiceGuardDeps, exit: ServiceExit, replica?: s
   if (latest?.state !== 'running' || (exit.incarnation ?? latest.incarnation) !== latest.incarnation) return;
   const { how, exitCode, signal } = exit;
   const slot = isSlot(replica) ? replica : undefined;
+  if (slot !== undefined && how === 'requested') recordOldExit(deps, slot, exit.timedOut ? 'killed' : 'exited');
   const stoppedManually = how === 'by-hand';
   const trial = openTrial(deps.base);
   const why = describeExit(exit).slice(0, 500);

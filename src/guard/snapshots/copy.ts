@@ -32,7 +32,9 @@ import type { RehearsedRelease } from '../../services/snapshots/steps.ts';
 import { hasPort, specOfProcess } from '../../services/spec.ts';
 import { ensureCopy } from '../../services/writable.ts';
 import { readRevisions } from '../service/files.ts';
+import { findOldProcess } from '../service/old-process.ts';
 import { hasBaseline } from '../service/query-baseline.ts';
+import { readBeside } from '../service/slots.ts';
 import { openTrial, readInstalled } from '../trial/trial-view.ts';
 import { createState } from './aside.ts';
 import { writeMark } from './marks.ts';
@@ -86,10 +88,28 @@ function refuseExternal({ env }: RehearsedRelease, { password }: DatabaseAccess)
 const isFindings = (value: unknown): value is Findings =>
   isRecord(value) && JSON.stringify(value).length <= findingsBytesMax;
 
+const pollMs = 100;
+/** The daemon requests the baseline of the queries when it sees the exit. */
+const baselineWaitMs = 5_000;
+
+/** The migration will wait for the old process of the last deployment, so the copy needs its last writes too. */
+async function waitForOldProcess(run: Conductor): Promise<void> {
+  const { base, clock, signal } = run;
+  const isStopping = (): boolean => findOldProcess(run, readBeside(run), clock.nowMs())?.state === 'stopping';
+  if (!isStopping()) return;
+  run.onProgress({ step: 'waiting for the old process to exit' });
+  while (isStopping() && !signal.aborted) await clock.sleep(pollMs, signal);
+  if (!hasDatabase(run.state)) return;
+  const untilMs = clock.nowMs() + baselineWaitMs;
+  while (!hasBaseline(base, readInstalled(base) ?? '') && clock.nowMs() < untilMs && !signal.aborted)
+    await clock.sleep(pollMs, signal);
+}
+
 export async function rehearse(run: Conductor, task: RehearsalOrder): Promise<RehearsalResult> {
   const { base, state, hostNetwork } = run;
   const { release, domains } = task;
   writeMark(run, run.id, { release });
+  await waitForOldProcess(run);
   const from = openTrial(base)?.knownGood ?? readInstalled(base) ?? emptyRelease;
   const [oldSpec, spec] = [specOf(run, from), specOf(run, release)];
   // With this name, the package can delete the copy of a conductor that was killed.

@@ -104,21 +104,10 @@ it('the watcher does not take a start that the queue is deciding for a cancelled
   expect(state()).toBe('running');
 });
 
-it("root's queue ends the old slot with one stop", async () => {
-  const { start, queue, changes, state, systemd, hasPlan } = setUp();
-  await start();
-  systemd.slot = 'active';
-  await endBeside(queue);
-  expect([changes.slice(1), state(), hasPlan()]).toEqual([['stop'], undefined, false]);
-});
-
-it.for([
-  ['is slow', () => new Promise<void>(() => {})],
-  ['fails', () => Promise.reject(new Error('timed out'))],
-] as const)("a slot whose stop %s keeps its record until its guard's unit runs", async ([, stop]) => {
+it("root's queue does not wait for the old slot, which keeps its record until its guard's unit runs", async () => {
   const { start, queue, changes, state, systemd } = setUp();
   await start();
-  Object.assign(systemd, { slot: 'active', before: async (verb: string) => verb === 'stop' && stop() });
+  systemd.slot = 'active';
   await endBeside(queue);
   expect([changes.slice(1), state()]).toEqual([['restart with its guard'], 'running']);
 });

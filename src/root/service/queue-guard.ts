@@ -1,15 +1,14 @@
 /**
- * Runs the guard inside root's queue for the three steps of a side-by-side deployment: the start of the new slot, the
- * switch, and the end of the old slot. That saves a sandbox and a Node.js for each (design/instances.md).
+ * Runs the guard inside root's queue for two steps of a side-by-side deployment: the start of the new slot, and the
+ * switch. That saves a sandbox and a Node.js for each (design/instances.md).
  *
  * The queue takes the place of a guard's unit by a mark. While the mark exists, systemd skips that unit, and other
  * programs wait as they do for a running guard. If anything is unusual, the queue leaves the start to that unit.
  */
 import { rmSync } from 'node:fs';
 import { readTextOrNull, writeTextAtomic } from '../../base/files.ts';
-import { within } from '../../base/within.ts';
 import { readProcess } from '../../guard/service/files.ts';
-import { orderFor, usesSlots } from '../../guard/service/slots.ts';
+import { usesSlots } from '../../guard/service/slots.ts';
 import type { Slot } from '../../ports/services.ts';
 import { isSlot } from '../../services/spec.ts';
 import { eventFile } from '../../systemd/events.ts';
@@ -19,7 +18,7 @@ import { showUnit } from '../../systemd/systemctl.ts';
 import { prepareInstanceStart, prepareReplicaStart } from './replicas.ts';
 import { decidingMark, type SystemdGuard } from './unit.ts';
 
-/** The queue has other requests, so it waits only this long for a process to end or for systemd to begin a start, ms. */
+/** The queue has other requests, so it waits only this long for systemd to begin a start, ms. */
 const waitMs = 1_000;
 
 /** Only for claudecluster-queue@NAME.service, which removes the marks of a queue that was killed. */
@@ -51,7 +50,7 @@ async function restartHere(guard: SystemdGuard, log: RootLog, slot?: Slot): Prom
   try {
     // The mark comes first, so that no guard begins after the check.
     writeTextAtomic(decidingMark(paths, slot), '', disk);
-    if (!(await becomesIdle(guard, unit, slot))) return 'declined';
+    if (!(await isIdle(guard, unit, slot))) return 'declined';
     rmSync(planFile, { force: true });
     await (slot === undefined ? prepareInstanceStart(guard, log) : prepareReplicaStart(guard, slot, log));
     const plan = readTextOrNull(planFile);
@@ -80,16 +79,9 @@ async function restartHere(guard: SystemdGuard, log: RootLog, slot?: Slot): Prom
 const hasJob = async ({ systemctl }: SystemdGuard, unit: string): Promise<boolean> =>
   Boolean((await showUnit(systemctl, unit, ['Job']).catch(() => null))?.Job);
 
-/**
- * Whether neither the unit nor its guard runs or is about to. It stops a slot that must end. It stops no process that
- * must start again, because only a restart by systemd survives the end of the queue.
- */
-async function becomesIdle(guard: SystemdGuard, unit: string, slot?: Slot): Promise<boolean> {
-  const { paths, service, disk, systemctl, clock } = guard;
+/** Whether neither the unit nor its guard runs or is about to. */
+async function isIdle({ service, systemctl }: SystemdGuard, unit: string, slot?: Slot): Promise<boolean> {
   const shown = await systemctl(['show', unit, startUnit(service, slot), '--property=ActiveState,Job']);
   const [state, ofGuard] = shown.match(/(?<=^ActiveState=).*/gm) ?? [];
-  if (ofGuard !== 'inactive' || /^Job=./m.test(shown)) return false;
-  if (state !== 'active' || slot === undefined || orderFor(guard, slot) !== null) return state === 'inactive';
-  writeTextAtomic(eventFile(eventsOf(paths, slot), 'requested'), '', disk);
-  return (await within(clock, waitMs, systemctl(['stop', unit]))) !== null;
+  return state === 'inactive' && ofGuard === 'inactive' && !/^Job=./m.test(shown);
 }

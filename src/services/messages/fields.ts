@@ -4,7 +4,7 @@ import { isBuildHash } from '../../base/build-hash.ts';
 import { isPartName, isServiceName, partNameRule, serviceNameRule } from '../../base/service-names.ts';
 import { openPortCauses, openPortsMax } from '../../ports/conditions.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
-import { invalidSpecField, packagesMax, specBytesMax, specPatterns } from '../../release/service-spec.ts';
+import { invalidSpecField, packagesMax, specBytesMax, specPatterns, specRanges } from '../../release/service-spec.ts';
 import { isRunId } from '../job.ts';
 import { isRevision, isSecretName } from '../secrets/format.ts';
 
@@ -42,4 +42,9 @@ export const specSchema = z.custom<ServiceSpec>(
 export const openPortsSchema = z.object({
   ports: z.array(z.int().min(1).max(65_535)).max(openPortsMax),
   cause: z.enum(openPortCauses).catch('own'),
+});
+
+export const oldProcessSchema = z.object({
+  state: z.enum(['stopping', 'killed', 'stuck']).catch('stuck'),
+  stopMs: z.number().min(0).max(specRanges.stopMs[1]),
 });

@@ -7,13 +7,13 @@ import { responseEnds, smokeStates } from '../../ports/smoke.ts';
 import { specPatterns } from '../../release/service-spec.ts';
 import { parseJobDatabase } from '../job-database.ts';
 import { maxSecrets } from '../secrets/format.ts';
-
 import {
   amount,
   clipped,
   count,
   hash,
   hashOrNone,
+  oldProcessSchema,
   openPortsSchema,
   packageNames,
   progressSchema,
@@ -264,6 +264,7 @@ export const report = z.object({
   lastBeside: rollback.exactOptional(),
   /** As in `InstanceSummary`. */
   exposed: z.literal(true).exactOptional(),
+  oldProcess: oldProcessSchema.exactOptional(),
   openPorts: openPortsSchema.exactOptional(),
 });
 export type InstanceReport = z.infer<typeof report>;

@@ -262,9 +262,12 @@ export class Runner {
     }
     const graceMs = exit === null ? run.spec.stopMs : Math.min(run.spec.stopMs, leftoverGraceMs);
     const first = run.spec.v === 1 ? undefined : (run.spec.stopSignal ?? 'SIGTERM');
+    const toldAtMs = guard.clock.nowMs();
     const found = await run.launched.end(() => (this.closed ? Math.min(graceMs, shutdownGraceMs) : graceMs), first);
     quietly(() => rmSync(this.files.main));
-    if (exit === null) ended({ how: this.closed ? 'by-hand' : 'requested', exitCode: null, signal: 'SIGTERM' });
+    const late = guard.clock.nowMs() - toldAtMs >= graceMs && ({ timedOut: true } as const);
+    if (exit === null)
+      ended({ how: this.closed ? 'by-hand' : 'requested', exitCode: null, signal: 'SIGTERM', ...late });
     else if (exit.exitCode === 0 && found > 0) {
       run.options.onLines(['claudecluster: the program forked into the background; `run` must stay in the foreground']);
     }
