@@ -135,7 +135,7 @@ export const features = {
       'local-rollback',
       'claudecluster-service@',
     ],
-    parts: ['/service-', 'hosts/services', 'processes', 'hosts/trials', 'local-rollback', 'failed-units'],
+    parts: ['/service-', 'hosts/services', 'processes', 'hosts/trials', 'local-rollback', 'failed-units', 'root-queue'],
   },
   builds: {
     files: ['/build/', 'builds', '/build-', '/build.ts', '-build', 'install-'],

@@ -407,6 +407,7 @@ it("the leader's commands and their results lose no field, and the audit log get
     startSnapshotTask: [{ epoch: 3, id: 'a'.repeat(16), task: { does: 'discard', aside: 'b'.repeat(16) } }, null],
     stopSnapshotTask: [{ epoch: 3, id: 'a'.repeat(16) }, null],
     snapshotTask: [{ id: 'a'.repeat(16) }, { state: 'succeeded', result: { path: '/replaced' } }],
+    wake: [{ receivers: 1, senders: 2 }, null],
     digestPaths: [
       { release: hash, paths: ['db'] },
       { digest: hash, missing: [] },

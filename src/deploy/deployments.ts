@@ -81,6 +81,7 @@ import { askMembers } from './views/quorum-view.ts';
 import { routeDeployments } from './views/route.ts';
 import { createTrafficViews } from './views/traffic.ts';
 import { listServices, showService } from './views/views.ts';
+import { wakeHosts } from './wake-hosts.ts';
 
 export interface Deployments {
   control: ServiceControl;
@@ -96,6 +97,8 @@ export interface Deployments {
   exists(name: string): Promise<boolean>;
   /** The release that the cluster runs ('' if none), and the online nodes that run `release`, voters first. */
   locate(name: string): Promise<{ current: string; holdersOf(release: string): Promise<NodeInfo[]> }>;
+  /** Reports that this node has accepted an upload. Never throws. */
+  hearUpload(name: string): void;
   /** Voters may fetch any service's releases, and workers those of the services that they should run (P9). */
   mayFetch(nodeId: string, name: string): Promise<boolean>;
   journalOf(name: string): ServiceJournal;
@@ -211,6 +214,7 @@ export function createDeployments(ports: DeploymentsDeps & { certificatePorts: C
           .sort((one, other) => Number(one.role === 'worker') - Number(other.role === 'worker'));
       return { current: definition?.current ?? '', holdersOf };
     },
+    hearUpload: (name) => void wakeHosts(deps, name, 'upload'),
     mayFetch: (nodeId, name) => mayFetch(deps, nodeId, name),
     journalOf,
   };
@@ -309,7 +313,11 @@ function createServiceControl(
         if ((await store.txn([unchanged], [definitionOp(created)])) > 0) return;
       }
     },
-    admitBuild: (request) => withAdoptions(request.spec.name, () => inOneEpoch(deps, () => admitBuild(deps, request))),
+    admitBuild(request) {
+      // A `build` would outlast the programs, and needs their memory. Its host starts them when it packs.
+      if (request.recipe.script === undefined) void wakeHosts(deps, request.spec.name, 'admission');
+      return withAdoptions(request.spec.name, () => inOneEpoch(deps, () => admitBuild(deps, request)));
+    },
     finishBuild: (build) => asLeader(() => finishBuild(deps, build)),
     plan: (request) =>
       withAdoptions(request.service, () => inOneEpoch(deps, () => planDeployment(deps, certificates, request))),

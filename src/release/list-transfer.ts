@@ -21,12 +21,6 @@ export type ListJob = { does: 'send'; store: string; hash: string } | ({ does: '
 /** Ends `output` after a success. Throws ClusterError. */
 export type RunListJob = (job: ListJob, io: TransferIo) => Promise<void>;
 
-/** A sandbox that has started ahead of its one job. */
-export interface StartedReceiver {
-  run: RunListJob;
-  close(): void;
-}
-
 /** Runs the job in this process. */
 export const runListJob: RunListJob = async (job, io) => {
   if (job.does === 'receive') return receiveRelease(job, io);

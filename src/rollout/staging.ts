@@ -20,7 +20,7 @@ export interface Copies<H extends HostObservation> {
 type StagingObservation<H> = Omit<RolloutObservation, 'nodes'> & { nodes: H[] };
 
 /** Transfers that one node serves at a time. */
-const servedAtOnce = 2;
+export const servedAtOnce = 2;
 /** Delay between two attempts to stage a node, ms. */
 const tryAgainMs = 1_000;
 /** Number of attempts before staging a node fails. Each attempt uses another source if there is one. */

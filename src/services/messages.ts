@@ -389,6 +389,13 @@ export const instanceCommands = {
     result: z.null(),
     timeoutMs: 120_000,
   },
+  /** From protocol 7. Starts root's queue and these sandboxes for a deployment that has begun. They end when idle. */
+  wake: {
+    request: z.object({ receivers: count, senders: count }),
+    result: z.null(),
+    timeoutMs: 3_000,
+    readOnly: true,
+  },
   /** From protocol 6. Identifies the files of a release below these paths. `missing` has the paths without any. */
   digestPaths: {
     request: z.object({ release: hash, paths: dataPaths }),

@@ -84,3 +84,11 @@ it.each([
 it('the limit is also named if the kernel kills a child, and the main process then exits with 0', () => {
   expect(endUnit('oom-kill', { jobs: '', ...group(1) }, '0').exit?.outOfMemory?.cause).toBe('limit');
 });
+
+it("the end of root's queue removes its marks, and leaves an unfinished stop to the slot's guard", () => {
+  const marks = ['shop', 'shop:web.1', 'shop2'].map((name) => `run/claudecluster/services/${name}.deciding`);
+  const files = [...marks, `${events}/web.2/retiring`];
+  const root = runEvent('queue-ended', 'success', Object.fromEntries(files.map((file) => [file, ''])));
+  expect(files.filter((file) => readTextOrNull(join(root, file)) !== null)).toEqual([marks[2]]);
+  expect(readTextOrNull(join(root, 'called'))).toBe('restart --no-block claudecluster-process-web.2@shop.service\n');
+});

@@ -3,6 +3,7 @@
  * - plan: the guard's choice for the next start
  * - started, ended: what systemd did
  * - requested: the current stop is ours
+ * - retiring: root's queue has stopped the slot, and no job of systemd will run its guard
  * - marked: the release last announced in the journal
  * - held: the port that systemd holds for the service
  * - job, job-stopped: the job whose result is not recorded yet, and the last one that we stopped
@@ -36,6 +37,7 @@ type EventName =
   | 'started'
   | 'ended'
   | 'requested'
+  | 'retiring'
   | 'marked'
   | 'held'
   | 'job'
@@ -105,10 +107,19 @@ export function readBuildEnd(paths: ServicePaths, id: string): BuildEnd | null {
   return { cause: 'other', why: `${why}; see journalctl -u ${buildUnit(paths, id)}` };
 }
 
-/** systemd keeps this link while a unit runs. It spares the daemon a request to root, so false proves nothing. */
-export function isRunActive(paths: ServicePaths, id: string): boolean {
-  const link = join(dirname(dirname(paths.dropIns)), 'units', `invocation:${runUnit(paths, id)}`);
-  return !existsSync(runEvent(paths, id, 'ended')) && orElse(() => lstatSync(link).isSymbolicLink(), false);
-}
+/** systemd keeps a link here for each unit, from the start of its first command until the end of its last. */
+export const invocationsOf = ({ dropIns }: Pick<ServicePaths, 'dropIns'>): string =>
+  join(dirname(dirname(dropIns)), 'units');
+
+/** A unit without one may still have a job, or wait for its automatic restart. */
+export const hasInvocation = (paths: Pick<ServicePaths, 'dropIns'>, unit: string): boolean =>
+  orElse(
+    () => lstatSync(join(invocationsOf(paths), `invocation:${unit}`), { throwIfNoEntry: false }) !== undefined,
+    false,
+  );
+
+/** It spares the daemon a request to root, so false proves nothing. */
+export const isRunActive = (paths: ServicePaths, id: string): boolean =>
+  !existsSync(runEvent(paths, id, 'ended')) && hasInvocation(paths, runUnit(paths, id));
 
 export type JobOutput = Pick<JobStatus, 'lines' | 'lineCount' | 'evidence' | 'database'>;

@@ -1,13 +1,14 @@
 /** Connects the proxy (../guard/proxy/) to its units. The guard imports this file, so it handles no key and reads no YAML. */
 
-import { existsSync, lstatSync } from 'node:fs';
-import { dirname, join } from 'node:path';
-import { orElse, quietly, writeTextAtomic } from '../base/files.ts';
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { quietly, writeTextAtomic } from '../base/files.ts';
 import { programLimitMs } from '../base/program-limit.ts';
 import { readFields } from '../base/strict-fields.ts';
 import { ClusterError } from '../errors.ts';
 import type { ProxyHost, ProxySetup } from '../guard/proxy/files.ts';
 import type { ProxySettings } from '../ports/proxy.ts';
+import { hasInvocation } from './events.ts';
 import type { HostPaths } from './host-paths.ts';
 import { createHostDisk, rootClock } from './program-ports.ts';
 import type { ProxyProblem } from './proxy-needs.ts';
@@ -30,8 +31,6 @@ export const readProxyState = (host: HostPaths): ProxyState => ({
 });
 
 export function installedProxy(host: HostPaths): ProxyHost & { isRunning(): boolean } {
-  // systemd keeps this link from the start of the unit's process until its end.
-  const link = join(dirname(dirname(host.dropIns)), 'units', `invocation:${proxyUnits.service}`);
   return {
     dir: `${host.run}-proxy`,
     records: join(servicesOf(host.run), '.proxy'),
@@ -40,7 +39,7 @@ export function installedProxy(host: HostPaths): ProxyHost & { isRunning(): bool
     counters: join(host.run, 'proxy-counters.sock'),
     accessLog: join(host.run, 'proxy-access-log'),
     clock: rootClock,
-    isRunning: () => orElse(() => lstatSync(link).isSymbolicLink(), false),
+    isRunning: () => hasInvocation(host, proxyUnits.service),
   };
 }
 

@@ -51,6 +51,7 @@ export const portUnit = (name: string): string => `claudecluster-port@${name}.so
 export const placeholderUnit = (name: string): string => `claudecluster-port@${name}.service`;
 export const jobUnit = (name: string): string => `claudecluster-job@${name}.service`;
 export const runJobUnit = (name: string): string => `claudecluster-run-job@${name}.service`;
+export const servicesSlice = 'system-claudecluster\\x2dservice.slice';
 export const sweepUnit = 'claudecluster-sweep.service';
 export const databaseRestartUnit = 'claudecluster-database-restart.service';
 export const readyUnit = 'claudecluster-ready.service';

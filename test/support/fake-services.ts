@@ -295,6 +295,7 @@ class FakeHost {
         if (found?.status.state === 'running') found.status = { state: 'failed', why: 'stopped', next: '' };
       },
       snapshotTask: ({ id }) => this.tasks.get(id)?.status ?? { state: 'none' },
+      wake: () => null,
       digestPaths: ({ release, paths }) => {
         const { FILES: digest } = this.releases.get(release)?.spec.env ?? {};
         return { digest, missing: digest === undefined ? paths : [] };

@@ -51,7 +51,7 @@ export interface BesideMonitor {
 }
 
 /** A healthy process that has waited this long for its switch is in a pause, or was left behind. */
-const closelyMs = 30_000;
+export const closelyMs = 30_000;
 /** A process that takes longer to end probably waits for open requests. */
 const quickEndMs = 3_000;
 

@@ -248,6 +248,29 @@ describe('a side-by-side deployment', () => {
     expect([probe.mock.calls.length, isPortOpen.mock.calls.length]).toEqual([1, 0]);
   });
 
+  it('checks a process that restarts in place as soon as its port opens', async () => {
+    const { guard, host, clock, node, isPortOpen } = await setUp();
+    host.listener.mockImplementation(async () => ({
+      owner: (await isPortOpen()) ? 'service' : 'nobody',
+      ownPorts: [],
+    }));
+    const release = addServiceRelease(guard.base, {
+      v: 2,
+      version: '2.0.0',
+      domain: ['shop.test'],
+      port: null,
+      health: http,
+    });
+    const fenced = { updateId: 'd-2.0.0', epoch: 2 };
+    await node.call('shop', 'hold', { ...fenced, held: true });
+    await node.call('shop', 'activate', { ...fenced, ...limits, release });
+    await clock.pass(1_030);
+    expect(node.summaries().shop?.state).toBe('starting');
+    isPortOpen.mockResolvedValue(true);
+    await clock.pass(25);
+    expect(node.summaries().shop?.state).toBe('healthy');
+  });
+
   it('does not check more often because a port is open that the check does not use', async () => {
     const { startBeside, host, clock, isPortOpen } = await setUp();
     host.listener.mockResolvedValue({ owner: 'nobody', ownPorts: [] });

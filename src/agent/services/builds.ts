@@ -12,7 +12,6 @@ import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import { diskSpaceError, readDiskSpace, withPeriodicCheck } from '../../release/disk-space.ts';
 import { listCapability } from '../../release/exchange.ts';
-import type { StartedReceiver } from '../../release/list-transfer.ts';
 import type { BuildIo, RunBuild } from '../../services/build-protocol.ts';
 import type { ServiceHost } from '../../services/service-host.ts';
 import { relayBuild } from './build-relay.ts';
@@ -183,14 +182,15 @@ function relay(
   io: BuildIo,
 ): Promise<BuildResult | null> {
   const asUpload = { direction: 'push', capabilities: listCapability, isOnlyAttempt: true } as const;
-  let receiver: StartedReceiver | null | undefined;
+  let isExpected = false;
   return relayBuild(socket, order, io, {
     clock,
     onPacking() {
-      if (receiver === undefined) receiver = releases.expectPush(service);
+      if (!isExpected) releases.expectPush(service);
+      isExpected = true;
     },
-    receive: (hash, streams) => releases.serve(service, { ...asUpload, ...streams, hash, run: receiver?.run }),
-  }).finally(() => receiver?.close());
+    receive: (hash, streams) => releases.serve(service, { ...asUpload, ...streams, hash }),
+  });
 }
 
 async function diskShortage({ own, reserveBytes, nodeId }: BuildDeps): Promise<ClusterError | null> {

@@ -12,7 +12,7 @@ import type { InstanceFiles } from '../../guard/service/ports.ts';
 import { type InstanceSummary, webProcess } from '../../ports/services.ts';
 import type { CheckNote, ServiceHost, ServiceProcess } from '../../services/service-host.ts';
 import type { reachOf } from '../../services/sockets.ts';
-import { type BesideDeps, createBesideMonitor } from './beside-monitor.ts';
+import { type BesideDeps, closelyMs, createBesideMonitor } from './beside-monitor.ts';
 import { type CheckResult, examine } from './checks.ts';
 import { createFactsReader } from './disk-facts.ts';
 import { createFindings, type Findings, type FindingsDeps } from './findings.ts';
@@ -284,17 +284,32 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
       if (replicas.intervalMs() < roundMs && roundMs > pollMs) wake.abort();
     });
 
+  /** The latest incarnation on trial that was seen with an open port. */
+  let listening = '';
+  const awaitsPort = ({ state, onTrial, isPrevious, process }: InstanceStatus): boolean => {
+    if (!deps.isPortOpen || !onTrial || isPrevious || state !== 'starting' || !process?.port) return false;
+    const isNew = process.incarnation !== listening && clock.nowMs() - process.startedAtMs < closelyMs;
+    return isNew && process.state === 'running';
+  };
+  /** After a restart in place, the soak need not wait for the next regular check. */
+  const checkIfListening = async ({ process }: InstanceStatus): Promise<void> => {
+    if (checking !== null || !process?.port || !(await deps.isPortOpen?.(process.port))) return;
+    listening = process.incarnation;
+    void checkWeb(0);
+  };
+
   /** Sleeps until the next round. Meanwhile it follows the changes that a deployment waits for. */
-  const pause = async (ms: number, { switchingFrom }: InstanceStatus): Promise<void> => {
+  const pause = async (ms: number, web: InstanceStatus): Promise<void> => {
     const untilMs = clock.nowMs() + ms;
     const { signal } = wake;
     const awaitsFiles = (): boolean =>
-      beside.isAboutToEnd() || (switchingFrom !== undefined && clock.nowMs() < expectUntilMs);
-    while ((awaitsFiles() || beside.awaitsPort()) && untilMs - clock.nowMs() > awaitedPollMs) {
+      beside.isAboutToEnd() || (web.switchingFrom !== undefined && clock.nowMs() < expectUntilMs);
+    while ((awaitsFiles() || beside.awaitsPort() || awaitsPort(web)) && untilMs - clock.nowMs() > awaitedPollMs) {
       await clock.sleep(awaitedPollMs, signal);
       if (signal.aborted) return;
       noticeGap();
       if (awaitsFiles()) observe();
+      else if (awaitsPort(web)) await checkIfListening(web);
       else if (await beside.hasOpenedPort()) void checkBeside(0);
     }
     await clock.sleep(Math.max(0, untilMs - clock.nowMs()), signal);

@@ -49,7 +49,6 @@ import { readLocalRollback } from '../../guard/service/local-rollback-mark.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
 import type { InstanceSummary } from '../../ports/services.ts';
-import type { Progress } from '../../ports/transfer.ts';
 import { readServiceVersion } from '../../release/service-tree.ts';
 import { releasePath } from '../../release/store.ts';
 import { releaseRef } from '../../release/version.ts';
@@ -70,6 +69,7 @@ import { describeRotation } from './rotation.ts';
 import { createPagesCommand, noPages } from './serving-pages.ts';
 import { createSmokeTests } from './smoke.ts';
 import { createTrafficRecorder, type RecorderDeps, type TrafficRecorder } from './traffic.ts';
+import type { ServiceTransfers } from './transfers.ts';
 import { createUnheldCommands, type SnapshotSupport } from './unheld-commands.ts';
 
 export interface ServiceNodeDeps
@@ -80,7 +80,8 @@ export interface ServiceNodeDeps
   /** The base directory of claudecluster itself. */
   base: string;
   releases: Handlers<'inspect' | 'stage'> &
-    SnapshotSupport['releases'] & { progress?(service: string): Progress | null };
+    SnapshotSupport['releases'] &
+    Partial<Pick<ServiceTransfers, 'progress' | 'wake'>>;
   /** Without it, this host runs no smoke test. */
   requestPage?: RequestPage;
   draining(): boolean;
@@ -226,6 +227,10 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
     }),
     pages: requestPage ? createPagesCommand({ ...given, requestPage }) : async () => noPages,
     inspect: releases.inspect,
+    async wake(service, sandboxes) {
+      releases.wake?.(service, sandboxes);
+      return null;
+    },
     async stage(service, asked, signal) {
       if (asked.release === emptyRelease) return { bytesTransferred: 0 };
       return releases.stage(service, asked, signal).finally(rescan);

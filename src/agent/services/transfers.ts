@@ -29,9 +29,9 @@ import { withPartialLock } from '../../release/install.ts';
 import {
   fetchIntoInbox,
   isResumable,
+  type ListJob,
   type RunListJob,
   receiveIntoInbox,
-  type StartedReceiver,
   serveList,
 } from '../../release/list-transfer.ts';
 import type { ReceiveOptions } from '../../release/receive.ts';
@@ -61,6 +61,7 @@ import type { Handlers } from './commands.ts';
 import { createComparer } from './compare-releases.ts';
 
 type StageRequest = InstanceCommands['stage']['request'];
+type WakeRequest = InstanceCommands['wake']['request'];
 
 export interface ServiceTransfersDeps {
   host: Pick<ServiceHost, 'names' | 'baseOf' | 'inboxOf' | 'request' | 'adoption'>;
@@ -70,8 +71,10 @@ export interface ServiceTransfersDeps {
   transfer: Transfer;
   /** Returns null if this host's package is too old for lists. */
   listJobs(): RunListJob | null;
-  /** Default: a receiver needs no start. */
-  startReceiver?: (() => StartedReceiver) | undefined;
+  /** Starts the sandboxes that the next jobs get. Default: a job needs none. */
+  startSandboxes?: ((kind: ListJob['does'], count: number) => void) | undefined;
+  /** On a voter: an upload or a build has begun to deliver a release. */
+  onUpload?: ((service: string) => void) | undefined;
   /** On a voter: the release that the cluster runs ('' if none), and the nodes that run a known release. */
   locate?:
     | ((service: string) => Promise<{ current: string; holdersOf(release: string): Promise<StageRequest['from'][]> }>)
@@ -86,11 +89,13 @@ export interface ServiceTransfersDeps {
 }
 
 type ServeRequest = Pick<ServeOptions, 'direction' | 'hash' | 'capabilities' | 'input' | 'output' | 'signal'> &
-  Pick<ReceiveOptions, 'isOnlyAttempt' | 'isSpooled'> & { run?: RunListJob | undefined };
+  Pick<ReceiveOptions, 'isOnlyAttempt' | 'isSpooled'>;
 
 export interface ServiceTransfers extends Handlers<'inspect' | 'stage'> {
-  /** Starts the programs that a push needs, while a build packs. Pass the result's `run` to `serve`. Never throws. */
-  expectPush(service: string): StartedReceiver | null;
+  /** Starts the programs that a push needs, while a build packs. Never throws. */
+  expectPush(service: string): void;
+  /** See the command `wake`. It does nothing for a service that this host does not have. Never throws. */
+  wake(service: string, sandboxes: WakeRequest): void;
   /** Never rejects. */
   serve(service: string, request: ServeRequest): Promise<ServedRelease>;
   /** How far the service's running `stage` has come. Returns null if there is none, or if it has no figures. */
@@ -118,6 +123,9 @@ const keepMs = 3_600_000;
 const catchUpMs = 300_000;
 /** A release that was imported this recently is not verified again: its deployment follows its upload. */
 const freshMs = 300_000;
+
+/** Root's queue stays longer than this after it was woken. */
+const awakeMs = 1_000;
 
 /** Clients of every release repeat an upload once after this code. */
 const askForRepeat = (): Promise<never> =>
@@ -173,9 +181,22 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
     return !isSuspect(service) && existsSync(releasePath(host.baseOf(service), hash));
   };
 
+  const wokenMs = new Map<string, number>();
   /** Root's helper starts while the transfer runs, and stays for the import. Importing the empty release does no more. */
   const wakeHelper = (service: string): void => {
-    if (hasSeparateInbox(service)) host.request(service, { verb: 'import', release: emptyRelease }).catch(() => {});
+    const isAwake = clock.nowMs() - (wokenMs.get(service) ?? Number.NEGATIVE_INFINITY) < awakeMs;
+    if (isAwake || !hasSeparateInbox(service)) return;
+    wokenMs.set(service, clock.nowMs());
+    host.request(service, { verb: 'import', release: emptyRelease }).catch(() => {});
+  };
+
+  const startPrograms = (service: string, { receivers, senders }: WakeRequest): void => {
+    if (deps.startSandboxes === undefined || deps.listJobs() === null) return;
+    // The sandbox mounts only directories that exist at its start.
+    if (orElse(() => openInbox(service), null) === null) return;
+    deps.startSandboxes('receive', receivers);
+    wakeHelper(service);
+    deps.startSandboxes('send', senders);
   };
 
   const importFromInbox = (service: string, hash: string): Promise<void> => {
@@ -286,10 +307,10 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
 
   const serveAsList = (
     service: string,
-    { direction, hash, input, output, signal, isOnlyAttempt, isSpooled, run: started }: ServeRequest,
+    { direction, hash, input, output, signal, isOnlyAttempt, isSpooled }: ServeRequest,
   ) =>
     withTimeLimit(signal, serveLimitMs, async (limit) => {
-      const run = started ?? deps.listJobs();
+      const run = deps.listJobs();
       if (run === null) throw new ClusterError('usage', 'the package of this host transfers releases only with rsync');
       const io = { input, output, signal: limit };
       if (direction === 'pull')
@@ -298,7 +319,8 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
         );
       const { base: inbox, store } = openInbox(service);
       // An upload that is refused must not create the service here.
-      if (existsSync(store) && started === undefined) wakeHelper(service);
+      if (existsSync(store)) wakeHelper(service);
+      deps.onUpload?.(service);
       const upload = {
         current: await catchUp(service, hash, limit),
         nowS: Math.floor(Date.parse(clock.wallIso()) / 1_000),
@@ -315,6 +337,7 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
     const isOrphan = (installed ?? emptyRelease) === emptyRelease && isIdle(service) && !(await exists(service));
     if (!isIdle(service)) return;
     usedMs.delete(service);
+    wokenMs.delete(service);
     uploads.delete(service);
     imported.delete(service);
     if (hasSeparateInbox(service) || (isOrphan && installed === null)) await removeTree(inbox);
@@ -343,11 +366,9 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
       return { bytesTransferred };
     },
     progress: (service) => progress.get(service) ?? null,
-    expectPush(service) {
-      // The sandbox mounts only directories that exist at its start.
-      if (deps.startReceiver === undefined || orElse(() => openInbox(service), null) === null) return null;
-      wakeHelper(service);
-      return deps.startReceiver();
+    expectPush: (service) => startPrograms(service, { receivers: 1, senders: 0 }),
+    wake(service, sandboxes) {
+      if (existsSync(host.baseOf(service))) startPrograms(service, sandboxes);
     },
     async serve(service, request) {
       request.input.on('error', () => {});

@@ -13,6 +13,7 @@ import { readHostPackage } from '../../systemd/host-package.ts';
 import type { HostPaths } from '../../systemd/host-paths.ts';
 import { installedProxy, type ProxyState, readProxyState } from '../../systemd/proxy.ts';
 import { addressesOf, checkHaproxy, checkPorts, type ProxyProblem } from '../../systemd/proxy-needs.ts';
+import { servicesSlice } from '../../systemd/service-paths.ts';
 import { showUnit, systemctl } from '../../systemd/systemctl.ts';
 import { processesOf } from '../../systemd/unit-processes.ts';
 
@@ -70,7 +71,9 @@ function bytesIn(file: string, field: string): number {
 
 /** A second instance shares the files that the first has mapped, so only anonymous memory counts. */
 async function readMemory(unit: string): Promise<NonNullable<HostFacts['memory']>> {
-  const { ControlGroup } = await showUnit(systemctl, unit, ['ControlGroup']);
-  const webBytes = processesOf(ControlGroup).reduce((sum, pid) => sum + bytesIn(`/proc/${pid}/status`, 'RssAnon'), 0);
+  const usual = processesOf(`/system.slice/${servicesSlice}/${unit}`);
+  // An adopted unit, or one with an operator's `Slice=`, is elsewhere.
+  const pids = usual.length > 0 ? usual : processesOf((await showUnit(systemctl, unit, ['ControlGroup'])).ControlGroup);
+  const webBytes = pids.reduce((sum, pid) => sum + bytesIn(`/proc/${pid}/status`, 'RssAnon'), 0);
   return { availableBytes: bytesIn('/proc/meminfo', 'MemAvailable'), webBytes };
 }

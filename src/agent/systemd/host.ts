@@ -110,7 +110,12 @@ const quorumResponse = z.object({
 export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
   const { paths: host, clock, reserveBytes } = deps;
   const bootId = readBootId();
-  const of = (name: string): ServicePaths => servicePaths(host, name);
+  let latest: ServicePaths | undefined;
+  /** One report needs the paths of its service dozens of times. */
+  const of = (name: string): ServicePaths => {
+    if (latest?.name !== name) latest = servicePaths(host, name);
+    return latest;
+  };
   const send = createSender(deps);
   const readVariables = createVariablesReader(send);
   const names = (): string[] =>

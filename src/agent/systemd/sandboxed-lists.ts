@@ -8,9 +8,10 @@ import { withSignals } from '../../base/signals.ts';
 import { fieldsOf } from '../../base/strict-fields.ts';
 import { runTask } from '../../base/tasks/run.ts';
 import { asClusterError } from '../../errors.ts';
+import type { Clock } from '../../ports/clock.ts';
 import type { Progress } from '../../ports/transfer.ts';
 import { brokenTransfer } from '../../release/incoming.ts';
-import { type ListJob, type RunListJob, runListJob, type StartedReceiver } from '../../release/list-transfer.ts';
+import { type ListJob, type RunListJob, runListJob } from '../../release/list-transfer.ts';
 import { type HostPaths, sandboxOf } from '../../systemd/host-paths.ts';
 import { runSandboxed } from '../../systemd/sandbox-client.ts';
 
@@ -20,24 +21,53 @@ const command = 'claudecluster:list-job';
 const timeoutMs = 3_600_000;
 const progressEveryMs = 250;
 const keptBytes = 8 * 1024;
-/** The sandbox's server waits a minute for its request. */
-const aheadMs = 30_000;
+/** A sandbox that was started ahead ends after this time without a job. */
+const aheadMs = 10_000;
+/** All services share the waiting sandboxes, and each kind has at most this many. */
+const waitingMax = 2;
 
-/** If the sandbox has not started or has waited too long, the job gets another one. */
-export function startReceiver(host: Pick<HostPaths, 'run'>): StartedReceiver {
-  const socket = connect(sandboxOf(host.run, 'receive')).on('error', () => {});
-  const untilMs = performance.now() + aheadMs;
+export interface ListSandboxes {
+  /** Takes a waiting sandbox, or starts one. Each sandbox runs one job. */
+  run: RunListJob;
+  /** Starts sandboxes until `count` of this kind wait for a job. Never throws. */
+  startAhead(kind: ListJob['does'], count: number): void;
+}
+
+export function createListSandboxes(host: Pick<HostPaths, 'run'>, clock: Pick<Clock, 'sleep'>): ListSandboxes {
+  /** Each connection with the controller that ends its wait. */
+  const waiting = { send: new Map<Socket, AbortController>(), receive: new Map<Socket, AbortController>() };
+
+  const keepWaiting = async (kind: ListJob['does']): Promise<void> => {
+    const socket = connect(sandboxOf(host.run, kind)).on('error', () => {});
+    const taken = new AbortController();
+    // Only a reader notices that the sandbox has died. Before its job, it sends nothing but keepalives.
+    socket.on('readable', () => socket.read()).on('close', () => waiting[kind].delete(socket));
+    waiting[kind].set(socket.unref(), taken);
+    await clock.sleep(aheadMs, taken.signal);
+    if (waiting[kind].delete(socket)) socket.destroy();
+  };
+
+  const take = (kind: ListJob['does']): Socket | undefined => {
+    const socket = [...waiting[kind].keys()].find(({ readable }) => readable);
+    if (socket === undefined) return undefined;
+    waiting[kind].get(socket)?.abort();
+    waiting[kind].delete(socket);
+    return socket.removeAllListeners('readable').ref();
+  };
+
   return {
     run(job, io) {
-      if (performance.now() > untilMs) socket.destroy();
-      return sandboxedListJobs(host, socket.destroyed ? undefined : socket)(job, io);
+      const socket = take(job.does);
+      return sandboxedListJobs(host, socket)(job, io).finally(() => socket?.destroy());
     },
-    close: () => void socket.destroy(),
+    startAhead(kind, count) {
+      for (let size = waiting[kind].size; size < Math.min(count, waitingMax); size += 1) void keepWaiting(kind);
+    },
   };
 }
 
 /** The daemon's end. The sandbox's standard error has lines of progress, then an error if there is one. */
-export function sandboxedListJobs({ run }: Pick<HostPaths, 'run'>, connected?: Socket): RunListJob {
+function sandboxedListJobs({ run }: Pick<HostPaths, 'run'>, connected?: Socket): RunListJob {
   return async (job, { input, output, signal, onProgress }) => {
     const stderr = createTail(keptBytes);
     const request = { argv: [command, JSON.stringify(job)], cwd: '/', timeoutMs };

@@ -15,7 +15,7 @@ import { createServiceTransfers, type ServiceTransfersDeps } from '../../agent/s
 import { watchDirectories } from '../../agent/services/watch-files.ts';
 import { createSystemdHost } from '../../agent/systemd/host.ts';
 import { createInstalledRebootHost } from '../../agent/systemd/reboot-host.ts';
-import { sandboxedListJobs, startReceiver } from '../../agent/systemd/sandboxed-lists.ts';
+import { createListSandboxes, type ListSandboxes } from '../../agent/systemd/sandboxed-lists.ts';
 import type { NodeServices } from '../../api/node-services.ts';
 import { transfersWith } from '../../api/transfer-client.ts';
 import { readBootId } from '../../base/boot.ts';
@@ -47,6 +47,7 @@ export interface LocalServicesDeps {
   exists: ((service: string) => Promise<boolean>) | null;
   /** Undefined on a worker. */
   locate?: ServiceTransfersDeps['locate'];
+  onUpload?: ServiceTransfersDeps['onUpload'];
 }
 
 export interface LocalServices extends Pick<ServiceNode, 'run' | 'summaries' | 'heldBy' | 'totals'> {
@@ -69,7 +70,7 @@ const disksContract = 5;
 
 export function composeServices(
   { config, bundle, clock, logger, tls, proto }: NodeContext,
-  { queries, draining, touch, exists, locate }: LocalServicesDeps,
+  { queries, draining, touch, exists, locate, onUpload }: LocalServicesDeps,
 ): LocalServices {
   const { nodeId, base, own, keepReleases, diskReserveBytes: reserveBytes, pushBytesMax } = config;
   const program = [process.execPath, bundle];
@@ -78,13 +79,15 @@ export function composeServices(
     ? createSystemdHost({ paths: hostPaths(), clock, proxy: parseProxySettings(config.proxy), ...reserve })
     : createSupervisedHost({ base, program, clock, logger, keepReleases, ...reserve });
   const shared = { host, clock, logger, requireSupport: () => requireContract(config, servicesContract, 'services') };
+  const sandboxes = createListSandboxes(hostPaths(), clock);
   const releases = createServiceTransfers({
     ...shared,
     nodeId,
     inboxes: join(own, 'services'),
     transfer: transferOf(config),
-    listJobs: () => listJobsOf(config),
-    startReceiver: isInstalled(config) ? () => startReceiver(hostPaths()) : undefined,
+    listJobs: () => listJobsOf(config, sandboxes),
+    startSandboxes: isInstalled(config) ? sandboxes.startAhead : undefined,
+    onUpload,
     locate,
     reserveBytes,
     pushBytesMax,
@@ -225,9 +228,9 @@ function stateDirsOf(config: NodeConfig, host: ServiceHost, service: string): st
 }
 
 /** Returns null if the package's programs do not know lists. */
-function listJobsOf(config: NodeConfig): ReturnType<ServiceTransfersDeps['listJobs']> {
+function listJobsOf(config: NodeConfig, sandboxes: ListSandboxes): ReturnType<ServiceTransfersDeps['listJobs']> {
   if (!isInstalled(config)) return runListJob;
-  return (readHostPackage(hostPaths().package)?.contract ?? 0) >= listsContract ? sandboxedListJobs(hostPaths()) : null;
+  return (readHostPackage(hostPaths().package)?.contract ?? 0) >= listsContract ? sandboxes.run : null;
 }
 
 /** The package is read each time, because upgrading it does not restart the daemon. */

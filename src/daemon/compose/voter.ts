@@ -68,6 +68,7 @@ export function composeVoter(context: StoreContext, work: LocalWork, { findEtcd,
     draining: presence.isDraining,
     exists: deployments.exists,
     locate: deployments.locate,
+    onUpload: deployments.hearUpload,
   });
   const core: VoterCore = { ...cluster, control, deployments, stores, presence, clientPool };
   const { workerNews, attached } = composeAttachedWorkers(context, core);

@@ -35,6 +35,7 @@ import { dataRoot, hasData, listData } from '../../services/data.ts';
 import { readEnvFile } from '../../services/env-file.ts';
 import { deploymentJob } from '../../services/job.ts';
 import { ensureCopy, pruneCopies } from '../../services/writable.ts';
+import { invocationsOf } from '../../systemd/events.ts';
 import { daemonUser, hostPaths } from '../../systemd/host-paths.ts';
 import { createHostDisk, createRootLog, exitWith, rootClock } from '../../systemd/program-ports.ts';
 import { installedProxy, runProxySetup } from '../../systemd/proxy.ts';
@@ -42,14 +43,15 @@ import { type ServicePaths, servicePaths, servicesOf, sweepUnit } from '../../sy
 import { runUnitProgram, systemctl } from '../../systemd/systemctl.ts';
 import { admitRequest, prepareAdoptedChecks, withAdoption } from '../adopted/guard.ts';
 import { asOwner, lookUpUser, openRegularFile } from '../as-owner.ts';
+import { cachedUntilChanged } from '../cached-read.ts';
 import { importHostRelease } from '../import-release.ts';
 import { importLimits, readReleaseRules } from '../release-rules.ts';
 import { type QueueDeps, serveQueue } from '../request-queue.ts';
 import { findSpool, withBuilds } from '../service/builds.ts';
 import { recordEndedJob } from '../service/jobs.ts';
-import { serveAndLinger } from '../service/linger.ts';
+import { createExpectation, serveAndLinger } from '../service/linger.ts';
 import { applySiteRequest, endSite, withAssetsServer } from '../service/proxy-requests.ts';
-import { withQueueGuard } from '../service/queue-guard.ts';
+import { finishStops, withQueueGuard } from '../service/queue-guard.ts';
 import { withReplicas } from '../service/replicas.ts';
 import { recordEndedRuns, withRuns } from '../service/runs.ts';
 import { createSystemdGuard, type SystemdGuard } from '../service/unit.ts';
@@ -60,6 +62,7 @@ import { withSnapshots } from '../snapshots/task-unit.ts';
 
 const host = hostPaths();
 const log = createRootLog(host.nodeConfig, rootClock.wallIso);
+const readRules = cachedUntilChanged(host.nodeConfig, () => readReleaseRules(host.nodeConfig));
 
 /** @param isSwitch the request moves the traffic to a process that runs beside */
 function createReleases(paths: ServicePaths, ahead: WorkAhead, isSwitch: boolean): ServiceReleases {
@@ -67,7 +70,7 @@ function createReleases(paths: ServicePaths, ahead: WorkAhead, isSwitch: boolean
   return {
     ...createVerifier(base, (hash) => isSwitch && ahead.wasCompared(hash)),
     async import(hash) {
-      const limits = importLimits(readReleaseRules(host.nodeConfig));
+      const limits = importLimits(readRules());
       const owner = lookUpUser(daemonUser);
       const from = releasePath(inbox, hash);
       // Older daemons, nodes and clients deliver a whole tree.
@@ -84,7 +87,7 @@ function createReleases(paths: ServicePaths, ahead: WorkAhead, isSwitch: boolean
     },
     isFresh: ahead.wasImported,
     async prune(protect) {
-      await prune(base, readReleaseRules(host.nodeConfig).keepReleases, protect);
+      await prune(base, readRules().keepReleases, protect);
       await removeStale(base);
       await pruneCopies(base);
     },
@@ -148,11 +151,6 @@ async function work(guard: SystemdGuard, request: QueueRequest): Promise<object>
 const isSideBySide = (request: QueueRequest): boolean =>
   request.verb === 'activate' ? request.beside !== undefined : ['start-beside', 'stop-beside'].includes(request.verb);
 
-/** The queue stays through a short build and until its import. A longer build needs the memory, ms. */
-const afterBuildMs = 2_000;
-/** The tasks of a restore follow each other closely, and so do the lists of streams. */
-const afterTaskMs = 3_000;
-
 async function main([command, name]: string[]): Promise<number> {
   if (name === undefined || (command !== 'serve' && command !== 'verify')) {
     process.stderr.write('usage: service-helper.js serve|verify NAME\n');
@@ -162,7 +160,7 @@ async function main([command, name]: string[]): Promise<number> {
   // Drop root's supplementary groups, so that they do not apply while acting as the daemon's user.
   process.setgroups?.([]);
   const paths = servicePaths(host, name);
-  const reserveBytes = (): number | undefined => readReleaseRules(host.nodeConfig).diskReserveBytes;
+  const reserveBytes = (): number | undefined => readRules().diskReserveBytes;
   const ahead = createWorkAhead({ base: paths.base, clock: rootClock, reserveBytes });
   // Root may adopt the service while this process waits, so each request gets its own guard.
   const createGuard = (request?: QueueRequest): SystemdGuard => {
@@ -173,8 +171,9 @@ async function main([command, name]: string[]): Promise<number> {
       reserveBytes,
     });
   };
-  let staysUntilMs = 0;
-  let awaited: 'activate' | 'commit' | null = null;
+  const guard = createGuard();
+  const isUnfinished = (): boolean => openTrial(paths.base) !== null || readBeside(guard) !== null;
+  const { follow, expectsMore } = createExpectation(rootClock, isUnfinished);
   const queue: QueueDeps<QueueRequest> = {
     dir: paths.requests,
     run: servicesOf(host.run),
@@ -184,25 +183,24 @@ async function main([command, name]: string[]): Promise<number> {
     bytesMax: queueRequestBytesMax,
     parse: parseQueueRequest,
     async work(request) {
-      if (['import', 'activate', 'remove'].includes(request.verb)) awaited = null;
       const answer = await ahead.following(request, () => work(createGuard(request), request));
-      if (request.verb === 'start-build' || request.verb === 'stop-build')
-        staysUntilMs = rootClock.nowMs() + afterBuildMs;
-      if (request.verb === 'start-snapshot-task' || request.verb === 'streams')
-        staysUntilMs = Math.max(staysUntilMs, rootClock.nowMs() + afterTaskMs);
-      if (request.verb === 'import' || request.verb === 'start-beside') awaited = 'activate';
-      if (request.verb === 'activate') awaited = 'commit';
+      follow(request);
       return answer;
     },
   };
-  const guard = createGuard();
-  const serve = (): Promise<boolean> =>
-    serveQueue(queue).finally(() => Promise.all([recordEndedJob(guard), recordEndedRuns(guard)]));
-  // After the commit, the leader repeats `stop-beside` until the old process has ended.
-  const isUnfinished = (): boolean => openTrial(paths.base) !== null || readBeside(guard) !== null;
-  const expectsMore = (): boolean =>
-    rootClock.nowMs() < staysUntilMs || awaited === 'activate' || (awaited === 'commit' && isUnfinished());
-  const served = await serveAndLinger({ dir: queue.dir, clock: rootClock, serve, expectsMore, workAhead: ahead.work });
+  const serve = async (): Promise<boolean> => {
+    await finishStops(guard, log);
+    return serveQueue(queue).finally(() => Promise.all([recordEndedJob(guard), recordEndedRuns(guard)]));
+  };
+  const alsoWatched = [{ dir: invocationsOf(paths), names: new RegExp(`web\\.\\d@${name}\\.service$`) }];
+  const served = await serveAndLinger({
+    dir: queue.dir,
+    alsoWatched,
+    clock: rootClock,
+    serve,
+    expectsMore,
+    workAhead: ahead.work,
+  });
   // The deletion waits until now, so that it takes nothing from the start of the new release.
   if (hasTrash(paths.base)) await guard.systemctl(['start', '--no-block', sweepUnit]).catch(() => '');
   return served ? 0 : 1;

@@ -3,10 +3,11 @@
  * claudecluster-service@NAME.service: the user, the sandbox, the environment file and an operator's drop-ins are the same.
  * Builds have a template of their own.
  */
+import { existsSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
-import { type Disk, readTextOrNull, writeTextAtomic } from '../../base/files.ts';
+import { type Disk, namesIn, readTextOrNull, writeTextAtomic } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
-import { type ServicePaths, serviceUnit } from '../../systemd/service-paths.ts';
+import { type ServicePaths, servicesSlice, serviceUnit } from '../../systemd/service-paths.ts';
 import { type Systemctl, showUnit } from '../../systemd/systemctl.ts';
 
 export interface UnitHost {
@@ -23,7 +24,7 @@ const identity = 'Description|Type|ExecStart|Restart|Sockets|SyslogIdentifier';
 const ofWeb = /^(?:#.*|LoadCredential=secrets:.*|SetCredential=secrets:.*)\n| ?claudecluster-start@%i\.service/gm;
 
 /** That of `web`. By default, systemd would create a slice for each unit's name and keep it. */
-const slice = 'Slice=system-claudecluster\\x2dservice.slice';
+const slice = `Slice=${servicesSlice}`;
 
 export const unitFile = ({ dropIns }: ServicePaths, unit: string): string => join(dirname(dropIns), unit);
 
@@ -39,11 +40,36 @@ export async function readUnitTemplate(host: UnitHost): Promise<(own: string) =>
   return (own) => ['[Service]', slice, shared, own, ...dropIns].join('\n');
 }
 
+/** The directories in which systemd looks for units, apart from the package's (systemd.unit(5)). */
+const otherUnitDirectories = [
+  ...['system', 'system.control', 'system.attached'].flatMap((name) => [`etc/systemd/${name}`, `run/systemd/${name}`]),
+  ...['transient', 'generator.early', 'generator', 'generator.late'].map((name) => `run/systemd/${name}`),
+  'usr/local/lib/systemd/system',
+];
+const packageUnits = 'usr/lib/systemd/system';
+const ownDropIn = ({ dropIns }: ServicePaths): string => join(dropIns, '10-release.conf');
+
+/** Returns null if an operator has any file for the unit. Only systemd knows which of those apply. */
+function readUntouchedTemplate(paths: ServicePaths, unit: string): string | null {
+  const root = join(paths.dropIns, '../../../..');
+  const template = unit.replace(/@.*\./, '@.');
+  const packaged = join(root, packageUnits, template);
+  const files = [packageUnits, ...otherUnitDirectories]
+    .flatMap((dir) => [join(root, dir, template), join(root, dir, unit)])
+    .flatMap((path) => [
+      ...(existsSync(path) ? [path] : []),
+      ...namesIn(`${path}.d`).map((name) => join(`${path}.d`, name)),
+    ]);
+  return files.every((path) => path === packaged || path === ownDropIn(paths)) ? readTextOrNull(packaged) : null;
+}
+
 /** Reads the template of an instance, and an operator's drop-ins for it. Throws ClusterError 'service-manager'. */
 export async function readUnitFiles(
   { paths, systemctl }: UnitHost,
   unit: string,
 ): Promise<{ template: string; dropIns: string[] }> {
+  const untouched = readUntouchedTemplate(paths, unit);
+  if (untouched) return { template: untouched, dropIns: [] };
   const { FragmentPath, DropInPaths } = await showUnit(systemctl, unit, ['FragmentPath', 'DropInPaths']);
   const template = readTextOrNull(FragmentPath) ?? '';
   if (template === '')
@@ -51,7 +77,7 @@ export async function readUnitFiles(
   // systemd applies the drop-ins for all services by itself, and the guard's own has the settings of `web`.
   const dropIns = DropInPaths.split(' ')
     .filter((path) => basename(dirname(path)).startsWith(unit.replace(/@.*/, '@')))
-    .filter((path) => path !== join(paths.dropIns, '10-release.conf'))
+    .filter((path) => path !== ownDropIn(paths))
     .map((path) => (readTextOrNull(path) ?? '').replace(settings(identity), ''));
   return { template, dropIns };
 }

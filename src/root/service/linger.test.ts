@@ -3,7 +3,9 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { steppedClock } from '../../../test/support/stepped-clock.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
-import { serveAndLinger } from './linger.ts';
+import type { QueueRequest } from '../../guard/service/host-request.ts';
+import { emptyRelease } from '../../release/service-tree.ts';
+import { createExpectation, serveAndLinger } from './linger.ts';
 
 function helper(isOpen: boolean) {
   const [dir, clock] = [tempDir('linger'), steppedClock()];
@@ -44,4 +46,18 @@ it("root's helper serves requests between the slices of its work ahead, and fini
     workAhead: async () => calls.push('work') < 5,
   });
   expect(calls).toEqual(['serve', 'serve', 'work', 'serve', 'work']);
+});
+
+it.for([
+  ['a deployment that sends nothing', ['wake'], 10_000],
+  ['a plan that nobody confirms', ['wake', 'import', 'stop-build'], 20_000],
+  ['the start of a build', ['wake', 'start-build'], 2_000],
+  ['a whole deployment', ['wake', 'import', 'start-beside', 'activate', 'commit', 'stop-beside'], 0],
+] as const)("root's queue ends in time after %s", ([, verbs, staysMs]) => {
+  let nowMs = 0;
+  const { follow, expectsMore } = createExpectation({ nowMs: () => nowMs }, () => false);
+  for (const verb of verbs)
+    follow(verb === 'wake' ? { verb: 'import', release: emptyRelease } : ({ verb } as QueueRequest));
+  while (expectsMore() && nowMs < 60_000) nowMs += 1_000;
+  expect(nowMs).toBe(staysMs);
 });

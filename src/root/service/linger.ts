@@ -1,15 +1,19 @@
 /**
- * Keeps root's helper running from the import of a release until the old one has ended. The requests then need no new
- * sandbox and no new process, which the next host would wait for.
+ * Keeps root's helper running from a deployment's first call until the old release has ended. The requests then need no
+ * new sandbox and no new process, which the next host would wait for.
  * Root's programs use this file, so it uses only Node.js builtins.
  */
-import { type FSWatcher, watch } from 'node:fs';
-import { quietly } from '../../base/files.ts';
+import { watch } from 'node:fs';
+import { orElse } from '../../base/files.ts';
+import type { QueueRequest } from '../../guard/service/host-request.ts';
 import type { Clock } from '../../ports/clock.ts';
+import { emptyRelease } from '../../release/service-tree.ts';
 
 export interface LingerDeps {
   /** The directory of requests. */
   dir: string;
+  /** A change of a matching name in these directories ends a pause too. */
+  alsoWatched?: { dir: string; names: RegExp }[];
   clock: Pick<Clock, 'nowMs' | 'sleep'>;
   /** Serves the pending requests. Returns false if the helper must end. */
   serve(): Promise<boolean>;
@@ -24,15 +28,53 @@ const lingerMs = 60_000;
 /** The guard may end the trial, and the kernel may have no watch left. */
 const pollMs = 500;
 
+/** How long the queue waits for the next request, ms. */
+const idleMs = {
+  /** For the release. A longer transfer does not notice one more start. */
+  wake: 10_000,
+  /** For the user's consent, and for this host's turn. */
+  import: 20_000,
+  /** Through a short build. A longer one needs the memory. */
+  build: 2_000,
+  /** The tasks of a restore follow each other closely, and so do the lists of streams. */
+  task: 3_000,
+};
+
+export interface Expectation {
+  /** Takes each request that has succeeded. */
+  follow(request: QueueRequest): void;
+  expectsMore(): boolean;
+}
+
+/** @param isUnfinished whether the service has a trial, or a process beside `web` */
+export function createExpectation(clock: Pick<Clock, 'nowMs'>, isUnfinished: () => boolean): Expectation {
+  let untilMs = Number.NEGATIVE_INFINITY;
+  let isDeploying = false;
+  const stay = (ms: number): void => {
+    untilMs = Math.max(untilMs, clock.nowMs() + ms);
+  };
+  return {
+    follow(request) {
+      const { verb } = request;
+      if (['start-build', 'start-beside', 'activate', 'remove'].includes(verb)) untilMs = clock.nowMs();
+      if (['start-beside', 'activate', 'stop-beside'].includes(verb)) isDeploying = true;
+      if (verb === 'import') stay(request.release === emptyRelease ? idleMs.wake : idleMs.import);
+      if (verb === 'start-build' || verb === 'stop-build') stay(idleMs.build);
+      if (verb === 'start-snapshot-task' || verb === 'streams') stay(idleMs.task);
+    },
+    expectsMore: () => clock.nowMs() < untilMs || (isDeploying && isUnfinished()),
+  };
+}
+
 /** Returns the last result of `serve`. */
-export async function serveAndLinger({ dir, clock, serve, expectsMore, workAhead }: LingerDeps): Promise<boolean> {
+export async function serveAndLinger(deps: LingerDeps): Promise<boolean> {
+  const { alsoWatched = [], clock, serve, expectsMore, workAhead } = deps;
   if (!(await serve())) return false;
   if (!expectsMore()) return true;
   let changed = new AbortController();
-  let watcher: FSWatcher | undefined;
-  quietly(() => {
-    watcher = watch(dir, (_, name) => name?.startsWith('.') || changed.abort()).on('error', () => {});
-  });
+  const watchers = [{ dir: deps.dir, names: /^[^.]/ }, ...alsoWatched].map(({ dir, names }) =>
+    orElse(() => watch(dir, (_, name) => names.test(name ?? '') && changed.abort()).on('error', () => {}), null),
+  );
   try {
     for (const untilMs = clock.nowMs() + lingerMs; clock.nowMs() < untilMs; ) {
       changed = new AbortController();
@@ -43,6 +85,6 @@ export async function serveAndLinger({ dir, clock, serve, expectsMore, workAhead
     }
     return true;
   } finally {
-    watcher?.close();
+    for (const watcher of watchers) watcher?.close();
   }
 }

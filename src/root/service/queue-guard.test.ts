@@ -1,6 +1,6 @@
 /** The guard inside root's queue, with a stand-in for systemctl. */
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { basename, dirname, join } from 'node:path';
+import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { repoRoot } from '../../../test/support/cli.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
@@ -10,10 +10,10 @@ import { endBeside, startBeside } from '../../guard/service/slot-requests.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { createServiceBase } from '../../services/base-directory.ts';
 import { addServiceRelease } from '../../services/testing/service-tree.ts';
-import { eventFile } from '../../systemd/events.ts';
+import { eventFile, invocationsOf } from '../../systemd/events.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
-import { eventsOf, servicePaths } from '../../systemd/service-paths.ts';
-import { withQueueGuard } from './queue-guard.ts';
+import { eventsOf, replicaUnit, servicePaths, startUnit } from '../../systemd/service-paths.ts';
+import { finishStops, withQueueGuard } from './queue-guard.ts';
 import { prepareInstanceStart, withReplicas } from './replicas.ts';
 import { createSystemdGuard, decidingMark, noReleaseWork } from './unit.ts';
 
@@ -25,6 +25,25 @@ function setUp() {
   const paths = servicePaths(hostPaths(root), 'shop');
   for (const path of [paths.base, paths.dropIns]) mkdirSync(dirname(path), { recursive: true });
   createServiceBase(paths.base);
+  const events = eventsOf(paths, 'web.2');
+  for (const dir of [events, invocationsOf(paths)]) mkdirSync(dir, { recursive: true });
+  cpSync(packaged('service'), join(root, 'usr/lib/systemd/system/claudecluster-service@.service'));
+  const linkOf = (unit: string): string => join(invocationsOf(paths), `invocation:${unit}`);
+  const slotLink = linkOf(replicaUnit('shop', 'web.2'));
+  /** What systemd and `service-event` leave in /run. */
+  const traces = {
+    process: () => symlinkSync('inv', slotLink),
+    guard: () => symlinkSync('inv', linkOf(startUnit('shop', 'web.2'))),
+    start: () => writeFileSync(eventFile(events, 'started'), `inv one ${'a'.repeat(64)} 7`),
+    plan: () => writeFileSync(eventFile(events, 'plan'), 'one none'),
+    request: () => writeFileSync(eventFile(events, 'requested'), ''),
+  };
+  const launch = (): void => {
+    rmSync(eventFile(events, 'plan'));
+    traces.process();
+    traces.start();
+    systemd.slot = 'active';
+  };
   const mark = decidingMark(paths, 'web.2');
   const systemd = { slot: 'inactive', guard: 'inactive', job: '', loaded: '', before: async (_verb: string) => {} };
   const restarted: string[] = [];
@@ -33,7 +52,6 @@ function setUp() {
     await systemd.before(verb);
     if (verb === 'restart') restarted.push(...words);
     if (verb === 'list-units') return systemd.loaded;
-    if (verb === 'stop') systemd.slot = 'inactive';
     if (verb === 'restart') changes.push(existsSync(mark) ? 'start as planned' : 'restart with its guard');
     if (verb === 'stop' || verb === 'daemon-reload') changes.push(verb);
     const states = words.slice(0, -1).map((unit) => (unit.includes('start@') ? systemd.guard : systemd.slot));
@@ -51,6 +69,10 @@ function setUp() {
   };
   const hasPlan = (): boolean => existsSync(eventFile(eventsOf(paths, 'web.2'), 'plan'));
   return {
+    root,
+    traces,
+    launch,
+    exit: () => rmSync(slotLink),
     queue,
     watcher,
     systemd,
@@ -69,15 +91,38 @@ it("root's queue decides the start of an idle slot, and leaves later starts to t
   expect([changes, state(), hasPlan(), existsSync(mark)]).toEqual([['start as planned'], 'running', true, false]);
 });
 
-it.for([{ slot: 'active' }, { slot: 'deactivating' }, { guard: 'activating' }, { job: '7' }])(
-  "root's queue decides no start with %o",
-  async (busy) => {
-    const { start, changes, state, systemd } = setUp();
-    Object.assign(systemd, busy);
-    await start();
-    expect([changes, state()]).toEqual([['restart with its guard'], undefined]);
-  },
-);
+it.for([
+  ['process', { slot: 'active' }],
+  ['start', { slot: 'activating' }],
+  ['guard', { guard: 'activating' }],
+  ['plan', { job: '7' }],
+  ['request', { job: '7' }],
+] as const)("root's queue asks systemd about a slot with a %s, and decides no start with %o", async ([trace, busy]) => {
+  const { start, changes, state, systemd, traces } = setUp();
+  traces[trace]();
+  Object.assign(systemd, busy);
+  await start();
+  expect([changes, state()]).toEqual([['restart with its guard'], undefined]);
+});
+
+it.for([
+  ['etc/systemd/system/claudecluster-service@blog.service.d/own.conf', []],
+  ['etc/systemd/system/claudecluster-service@shop.service.d/own.conf', ['show']],
+  ['etc/systemd/system/claudecluster-service@shop.service', ['show']],
+  ['etc/systemd/system.control/claudecluster-service@shop.service.d/50-CPUQuota.conf', ['show']],
+  ['run/systemd/system/claudecluster-service@shop.service.d/override.conf', ['show']],
+  ['usr/lib/systemd/system/claudecluster-service@.service.d/all.conf', ['show']],
+] as const)("with /%s, root's queue needs the queries %j for a slot's unit", async ([file, queries]) => {
+  const { root, start, systemd, launch } = setUp();
+  cpSync(packaged('service'), join(root, file));
+  const verbs: string[] = [];
+  systemd.before = async (verb) => {
+    verbs.push(verb);
+    if (verb === 'restart') launch();
+  };
+  await start();
+  expect(verbs).toEqual([...queries, 'list-units', 'restart']);
+});
 
 const withWorker: Partial<ServiceSpec> = {
   processes: { worker: { run: ['work'], count: 1, env: {}, health: { kind: 'process' }, limits: {}, stopMs: 9_000 } },
@@ -104,12 +149,39 @@ it('the watcher does not take a start that the queue is deciding for a cancelled
   expect(state()).toBe('running');
 });
 
-it("root's queue does not wait for the old slot, which keeps its record until its guard's unit runs", async () => {
-  const { start, queue, changes, state, systemd } = setUp();
+it("root's queue stops the old slot once, and keeps its record until it has ended", async () => {
+  const { start, launch, exit, queue, watcher, changes, state, hasPlan } = setUp();
   await start();
-  systemd.slot = 'active';
+  launch();
   await endBeside(queue);
+  await endBeside(queue);
+  await finishStops(watcher, () => {});
+  expect(state()).toBe('running');
+  exit();
+  await finishStops(watcher, () => {});
+  expect([changes.slice(1), state(), hasPlan()]).toEqual([['stop'], undefined, false]);
+});
+
+it("a slot whose stop fails keeps its record until its guard's unit runs", async () => {
+  const { start, launch, exit, queue, watcher, changes, state, systemd } = setUp();
+  await start();
+  launch();
+  systemd.before = async (verb) => (verb === 'stop' ? Promise.reject(new Error('timed out')) : undefined);
+  await endBeside(queue);
+  exit();
+  await finishStops(watcher, () => {});
   expect([changes.slice(1), state()]).toEqual([['restart with its guard'], 'running']);
+});
+
+it('a stop that systemd has never accepted is requested again', async () => {
+  const { start, launch, queue, changes, systemd } = setUp();
+  await start();
+  launch();
+  systemd.before = () => Promise.reject(new Error('timed out'));
+  await expect(endBeside(queue)).rejects.toThrow('timed out');
+  systemd.before = async () => {};
+  await endBeside(queue);
+  expect(changes.slice(1)).toEqual(['restart with its guard']);
 });
 
 it("new settings of a slot reload systemd only if it has the slot's unit in memory", async () => {
@@ -130,9 +202,9 @@ it('a queue that hangs delays a restart by the watcher, but does not keep its gu
   expect([changes, calls > 10]).toEqual([['restart with its guard'], true]);
 });
 
-it("the guard's unit and the queue's unit name the mark that the queue writes", () => {
+it("the guard's unit names the mark that the queue writes, and the queue's unit cleans up", () => {
   const mark = decidingMark(servicePaths(hostPaths(), 'shop'), 'web.2');
   const textOf = (name: string, instance: string) => readFileSync(packaged(name), 'utf8').replaceAll('%i', instance);
   expect(textOf('start', 'shop:web.2')).toContain(`ConditionPathExists=!${mark}\n`);
-  expect(textOf('queue', 'shop')).toContain(`cd ${dirname(mark)} && rm -f ${basename(mark).replace('web.2', '*')}`);
+  expect(textOf('queue', 'shop')).toMatch(/^ExecStopPost=.*service-event queue-ended shop$/m);
 });

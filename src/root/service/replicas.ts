@@ -95,6 +95,7 @@ async function restartReplicas(guard: SystemdGuard, names: string[]): Promise<vo
   for (const name of names) {
     disk.mkdir(eventsOf(paths, name));
     writeTextAtomic(eventFile(eventsOf(paths, name), 'requested'), '', disk);
+    rmSync(eventFile(eventsOf(paths, name), 'retiring'), { force: true });
   }
   await systemctl(['restart', '--no-block', ...units]);
 }
@@ -159,17 +160,30 @@ async function findCancelledStart(guard: SystemdGuard, name: string): Promise<Se
     : null;
 }
 
-/** systemd forgets an idle unit, and reads its file at the next start. Unlike `show`, this query does not load it. */
-const isLoaded = async ({ systemctl }: SystemdGuard, unit: string): Promise<boolean> =>
-  (await systemctl(['list-units', '--all', '--plain', '--no-legend', unit])).trim() !== '';
-
-/** Runs before each start of a replica. It writes the plan last: without one, systemd starts nothing and runs it again. */
+/** Runs before each start of a replica. */
 export async function prepareReplicaStart(guard: SystemdGuard, replica: string, log: RootLog): Promise<void> {
-  const { paths, service, disk, systemctl } = guard;
-  const [unit, events] = [replicaUnit(service, replica), eventsOf(paths, replica)];
-  const seen = await showUnit(systemctl, unit, ['ActiveState', 'SubState', 'NeedDaemonReload']);
+  const unit = replicaUnit(guard.service, replica);
+  const seen = await showUnit(guard.systemctl, unit, ['ActiveState', 'SubState', 'NeedDaemonReload']);
   // `systemctl start` runs the guard even if the replica runs or stops.
   if (!['inactive', 'failed'].includes(seen.ActiveState) && !seen.SubState.startsWith('auto-restart')) return;
+  // An earlier guard may have died before its reload.
+  await planReplicaStart(guard, replica, log, async (hasChanged) => hasChanged || seen.NeedDaemonReload === 'yes');
+}
+
+/**
+ * Runs the guard of a replica whose processes have ended. It writes the plan last: without one, systemd starts nothing
+ * and runs the guard again.
+ * @param needsReload is called once the unit's file is written, with whether its text has changed
+ */
+export async function planReplicaStart(
+  guard: SystemdGuard,
+  replica: string,
+  log: RootLog,
+  needsReload: (hasChanged: boolean) => Promise<boolean>,
+): Promise<void> {
+  const { paths, service, disk, systemctl } = guard;
+  const unit = replicaUnit(service, replica);
+  const events = eventsOf(paths, replica);
   disk.mkdir(events);
   const plan = await withProcessLock(guard, () => recordNextStart(guard, replica), replica);
   const { release, run } = plan;
@@ -182,9 +196,7 @@ export async function prepareReplicaStart(guard: SystemdGuard, replica: string, 
     const hasChanged = writeUnit(guard, unit, complete(formatUnit(paths, replica, { release, spec: run.spec })));
     const isChecked = isSlot(replica) && run.spec.health.kind === 'exec';
     const hasCheckChanged = isChecked && writeCheckUnits(guard, replica, { release, spec: run.spec }, complete);
-    // An earlier guard may have died before its reload.
-    const isOutdated = hasCheckChanged || seen.NeedDaemonReload === 'yes';
-    if (isOutdated || (hasChanged && (await isLoaded(guard, unit)))) await systemctl(['daemon-reload']);
+    if ((await needsReload(hasChanged)) || hasCheckChanged) await systemctl(['daemon-reload']);
     if (isChecked) await systemctl(['start', checkUnit(service, replica, 'socket')]);
     // A slot starts before the instance does.
     if (isSlot(replica)) await connectData(paths, release, run.spec);

@@ -1,7 +1,7 @@
 /**
  * Connects the guard of a service (../../guard/service/) to systemd.
  * - replicas.ts, derived-unit.ts, slot-checks.ts, mounts.ts: the units of its slots and its other processes
- * - queue-guard.ts: the starts that root's queue decides itself
+ * - queue-guard.ts, unit-state.ts: the starts that root's queue decides itself
  * - jobs.ts, runs.ts, builds.ts: the units of its jobs, runs and builds
  * - proxy-requests.ts, proxy-setup.ts: its site, and the proxy's units
  */
@@ -31,7 +31,7 @@ import { childrenStopMs, hasPort } from '../../services/spec.ts';
 import { copyOf, ensureCopy } from '../../services/writable.ts';
 import { readDatabaseCredentials, writeCredential } from '../../systemd/credentials.ts';
 import { usesReplacedServer } from '../../systemd/database-processes.ts';
-import { eventFile, formatPlan, readHeldPort, readUnitStart } from '../../systemd/events.ts';
+import { eventFile, formatPlan, hasInvocation, readHeldPort, readUnitStart } from '../../systemd/events.ts';
 import type { HostPaths } from '../../systemd/host-paths.ts';
 import { createJournalReader } from '../../systemd/journal.ts';
 import { findListener, hostNet } from '../../systemd/listeners.ts';
@@ -44,7 +44,6 @@ import {
   placeholderUnit,
   portClaims,
   portUnit,
-  replicaUnit,
   type ServicePaths,
   serviceUnit,
   startUnit,
@@ -53,11 +52,13 @@ import {
 } from '../../systemd/service-paths.ts';
 import { type Systemctl, showUnit, systemctl } from '../../systemd/systemctl.ts';
 import { readSmall } from '../as-owner.ts';
+import { cachedUntilChanged } from '../cached-read.ts';
 import { writeDropIn } from '../unit-conf.ts';
 import { assignPort, yieldToFixedPort } from './assigned-ports.ts';
 import { requestDatabase } from './database.ts';
 import { readJobOutput, recordEndedJob, startJobUnit, stopJobUnit } from './jobs.ts';
 import { prepareMounts } from './mounts.ts';
+import { readUnitState, unitOf } from './unit-state.ts';
 
 export interface SystemdGuard extends ServiceGuardDeps {
   paths: ServicePaths;
@@ -126,7 +127,8 @@ export function createSystemdGuard(
         return lines.map((line) => line.text);
       },
       // The owner of the daemon's directory is the daemon's user. Looking it up by name would start a process.
-      readNote: () => readSmall(paths.note, statSync(host.own), noteBytesMax),
+      // Each read changes the ids of all threads, and the watcher asks several times in one poll.
+      readNote: cachedUntilChanged(paths.note, () => readSmall(paths.note, statSync(host.own), noteBytesMax)),
       facts: (spec, slot) => readFacts(paths, spec, slot, spec.port ?? claimedPort(claims, ownerOf(slot))),
       usesReplacedServer: () => usesReplacedServer(host, service),
       holdings: (slot) => readHoldings(holderOf(paths, slot), hostNet),
@@ -168,7 +170,7 @@ function readFacts(paths: ServicePaths, spec: ServiceSpec, slot: Slot | undefine
 
 /** The kernel lists only the user of a socket, and all processes of a service have the same. */
 function holderOf(paths: ServicePaths, slot: Slot | undefined): Holder {
-  const unit = slot === undefined ? serviceUnit(paths.name) : replicaUnit(paths.name, slot);
+  const unit = unitOf(paths, slot);
   const user = readUnitStart(eventsOf(paths, slot))?.uid;
   // Where the database has no network namespace, as in many containers, its socket is among them.
   const database = readDatabaseCredentials(paths.secrets).postgres;
@@ -194,8 +196,10 @@ export async function restart(guard: SystemdGuard, isDone?: () => boolean): Prom
   const { units, clock, paths, disk } = guard;
   // A restart would join a running guard, which may have read the state before our change.
   const until = clock.nowMs() + guardTimeoutMs;
-  const isDeciding = async (): Promise<boolean> =>
-    existsSync(decidingMark(paths)) || (await stateOf(guard, units.start)).endsWith('activating');
+  const isDeciding = async (): Promise<boolean> => {
+    if (existsSync(decidingMark(paths))) return true;
+    return readUnitState(paths) !== 'running' && (await stateOf(guard, units.start)).endsWith('activating');
+  };
   while ((await isDeciding()) && clock.nowMs() < until) await clock.sleep(50);
   // A queue that hangs must not keep the guard from running (P3).
   const hangs = clock.nowMs() >= until;
@@ -233,7 +237,8 @@ export async function refresh(guard: SystemdGuard): Promise<void> {
     if (exit !== null) await withProcessLock(guard, () => afterExit(guard, exit));
     return;
   }
-  if (existsSync(decidingMark(guard.paths))) return;
+  const isStarting = Object.values(guard.units).some((unit) => hasInvocation(guard.paths, unit));
+  if (isStarting || existsSync(decidingMark(guard.paths))) return;
   const { ActiveState: state, Job: job } = await showUnit(guard.systemctl, guard.units.service, ['ActiveState', 'Job']);
   if (job !== '' || !['failed', 'inactive'].includes(state)) return;
   await guard.follow?.();
@@ -291,7 +296,8 @@ export function recordNextStart(guard: SystemdGuard, replica?: string): StartPla
   const how = existsSync(eventFile(events, 'requested')) ? 'requested' : 'itself';
   afterExit(guard, last?.exit ?? { ...noStatus, how: last === null ? 'never-ran' : how }, replica);
   const next = replica === undefined ? beforeStart(guard) : beforeReplicaStart(guard, replica);
-  for (const name of ['started', 'ended', 'requested'] as const) rmSync(eventFile(events, name), { force: true });
+  for (const name of ['retiring', 'started', 'ended', 'requested'] as const)
+    rmSync(eventFile(events, name), { force: true });
   return next;
 }
 
