@@ -7,6 +7,7 @@ import {
   closeSync,
   fsyncSync,
   linkSync,
+  lstatSync,
   mkdirSync,
   openSync,
   readdirSync,
@@ -252,4 +253,10 @@ export function orElse<T>(read: () => T, fallback: T): T {
 /** An unreadable directory has no entries. */
 export function namesIn(dir: string): string[] {
   return orElse(() => readdirSync(dir), []);
+}
+
+/** Returns a text that changes when the file is written or replaced, or null if it cannot be read. */
+export function changeStampOf(path: string): string | null {
+  const stats = orElse(() => lstatSync(path, { bigint: true }), null);
+  return stats === null ? null : `${stats.ino} ${stats.size} ${stats.ctimeNs}`;
 }

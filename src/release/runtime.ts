@@ -11,7 +11,7 @@ import { lstat, readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { crc32 } from 'node:zlib';
 import { checkBuildHash, isBuildHash } from '../base/build-hash.ts';
-import { orElse, quietly, readOrEmpty, readTextOrNull } from '../base/files.ts';
+import { changeStampOf, orElse, quietly, readOrEmpty, readTextOrNull } from '../base/files.ts';
 import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
 import { isDirectory, releaseHashes, releasePath } from './store.ts';
@@ -89,8 +89,8 @@ function* fingerprintOf(program: string): Generator<unknown, string> {
 }
 
 /**
- * Returns a `hasRuntime` for root, which verifies a runtime three times in each update. It still reads every byte, but
- * hashes only a file whose fingerprint has changed since its last hash.
+ * Returns a `hasRuntime` for root. It still reads every byte, but hashes only a file whose fingerprint has changed
+ * since its last hash.
  * @param dir keeps the fingerprints; only root can write there
  */
 export function rememberingRuntimes(dir: string): typeof hasRuntime {
@@ -101,6 +101,23 @@ export function rememberingRuntimes(dir: string): typeof hasRuntime {
     if (fingerprint === readOrEmpty(record)) return true;
     if (!(await hasRuntime(base, hash))) return false;
     quietly(() => writeFileSync(record, fingerprint, { mode: 0o600 }));
+    return true;
+  };
+}
+
+/**
+ * Calls `isIntact` again only if the runtime has been written or replaced since it passed. This suits a process that
+ * lives for about a minute, whose further reads would come from the page cache.
+ */
+export function skippingUnchanged(isIntact: typeof hasRuntime): typeof hasRuntime {
+  const passed = new Map<string, string>();
+  return async (base, hash) => {
+    const program = join(runtimePath(base, hash), runtimeProgram);
+    const stamp = changeStampOf(program);
+    if (stamp === null) return false;
+    if (passed.get(program) === stamp) return true;
+    if (!(await isIntact(base, hash))) return false;
+    passed.set(program, stamp);
     return true;
   };
 }

@@ -10,11 +10,11 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeEach, expect, it } from 'vitest';
+import { afterAll, beforeEach, expect, it, vi } from 'vitest';
 import { makeRelease } from '../../test/support/minimal-releases.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
 import { prune } from '../release/prune.ts';
-import { pruneRuntimes, rememberingRuntimes, runtimePath } from '../release/runtime.ts';
+import { hasRuntime, pruneRuntimes, rememberingRuntimes, runtimePath, skippingUnchanged } from '../release/runtime.ts';
 import { importHostRelease, importHostRuntime } from './import-release.ts';
 
 const dirs: string[] = [];
@@ -139,4 +139,17 @@ it('root notices damage to a runtime that it has hashed before, also if only the
   expect(await isIntact()).toBe(false);
   await importBinary('node 1');
   expect(await isIntact()).toBe(true);
+});
+
+it("root's helper reads a runtime once in an update, and again after a write", async () => {
+  await importBinary('node 1');
+  const hash = sha256('node 1');
+  const read = vi.fn(hasRuntime);
+  const check = skippingUnchanged(read);
+  expect([await check(base, hash), await check(base, hash)]).toEqual([true, true]);
+  expect(read).toHaveBeenCalledOnce();
+  writeFileSync(join(runtimePath(base, hash), 'node'), 'damaged');
+  expect([await check(base, hash), await check(base, hash)]).toEqual([false, false]);
+  await importBinary('node 1');
+  expect(await check(base, hash)).toBe(true);
 });

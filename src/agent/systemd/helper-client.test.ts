@@ -7,7 +7,8 @@ import { systemClock } from '../../adapters/system-clock.ts';
 import { createDisk } from '../../base/files.ts';
 import { requestTtlMs, whyStale } from '../../guard/commands/helper-request.ts';
 import type { Clock } from '../../ports/clock.ts';
-import { type HelperDeps, serveRequests } from '../../root/node/helper-server.ts';
+import { hasRuntime } from '../../release/runtime.ts';
+import { type HelperDeps, runRequest, serveRequests } from '../../root/node/helper-server.ts';
 import { answersOf, requestsOf } from '../../systemd/host-paths.ts';
 import { callRootHelper, dropRequests } from './helper-client.ts';
 
@@ -42,12 +43,14 @@ async function serve(): Promise<string[]> {
   mkdirSync(join(base, 'data'), { recursive: true });
   const commandDeps = { base, clock: systemClock, disk: createDisk() } as unknown as HelperDeps['commands'];
   const owner = { uid: process.getuid?.() ?? 0, gid: process.getgid?.() ?? 0 };
+  const deps = { commands: commandDeps, own, run, owner, limits: { bytesMax: 1 }, hasRuntime };
   await serveRequests({
-    commands: commandDeps,
-    own,
+    ...commandDeps,
+    dir: requestsOf(own),
     run,
     owner,
-    limits: { bytesMax: 1 },
+    isReplaced: () => false,
+    work: (request) => runRequest(deps, request),
     log: (text) => void logged.push(text),
   });
   return logged;

@@ -30,19 +30,22 @@ export async function stageForRoot(
   const transfer = sandboxedRsync(rsyncUnits(hostPaths()));
   const fetchRuntime = (dir: string, signal = options.signal, isPresent = hasRuntime): Promise<void> =>
     stageRuntime({ ...options, transfer, ...(signal && { signal }) }, dir, root.importRuntime, isPresent);
+  const importAsRoot = (dir: string): Promise<void> =>
+    importWithRuntime(
+      () => root.importRelease(hash),
+      () => fetchRuntime(dir),
+    );
   const existing = await findIntactRelease(store, hash, admit);
   if (existing !== null) {
-    await fetchRuntime(existing.path);
+    // Root verifies the runtime. It has just read it if the release was pushed to this host.
+    await importAsRoot(existing.path);
     return { version: existing.version, bytesTransferred: 0, alreadyThere: true, durationMs: 0 };
   }
   // The self-test must not have access to this node's keys, so the root helper runs it without privileges.
   const onVerified = (dir: string, signal: AbortSignal): Promise<void> => fetchRuntime(dir, signal, isRuntimeImported);
   const staged = await stageRelease({ ...options, transfer, onVerified });
   try {
-    await importWithRuntime(
-      () => root.importRelease(hash),
-      () => fetchRuntime(releasePath(base, hash)),
-    );
+    await importAsRoot(releasePath(base, hash));
   } finally {
     await removeTree(releasePath(base, hash));
   }

@@ -3,6 +3,7 @@
  * their results. It has no network access, so the caller queries the cluster first.
  */
 
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Disk } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
@@ -14,15 +15,15 @@ import { rollback } from '../../guard/commands/rollback.ts';
 import { verifyNodeReleases } from '../../guard/commands/verify.ts';
 import { endProbation } from '../../guard/trial/probation-lifecycle.ts';
 import { readTrial } from '../../guard/trial/trial-view.ts';
-import { rememberingRuntimes, runtimeProgram } from '../../release/runtime.ts';
+import { type hasRuntime, runtimeProgram } from '../../release/runtime.ts';
 import { partialPath } from '../../release/store.ts';
-import { hostPaths, requestsOf } from '../../systemd/host-paths.ts';
-import type { RootLog } from '../../systemd/program-ports.ts';
+import { hostPaths } from '../../systemd/host-paths.ts';
 import { runUnitProgram } from '../../systemd/systemctl.ts';
 import type { Owner } from '../as-owner.ts';
 import { importHostRelease, importHostRuntime } from '../import-release.ts';
 import type { ImportLimits } from '../release-rules.ts';
-import { serveQueue } from '../request-queue.ts';
+import { type QueueDeps, serveQueue } from '../request-queue.ts';
+import { type LingerDeps, serveAndLinger } from '../service/linger.ts';
 import { copyHealthMarker, copyHolders } from './daemon-state.ts';
 
 export interface HelperDeps {
@@ -33,16 +34,41 @@ export interface HelperDeps {
   limits: ImportLimits;
   /** See HostImportOptions. */
   selfTest?: (dir: string) => Promise<void>;
-  log: RootLog;
+  hasRuntime: typeof hasRuntime;
 }
 
-/** Serves the pending requests. See `serveQueue`. */
-export function serveRequests(deps: HelperDeps): Promise<boolean> {
-  const queue = { ...deps, dir: requestsOf(deps.own), disk: deps.commands.disk };
-  return serveQueue<RootRequest>({ ...queue, parse: parseRequest, work: (request) => work(deps, request) });
+export interface HelperQueue extends Pick<QueueDeps<RootRequest>, 'dir' | 'run' | 'owner' | 'disk' | 'log' | 'work'> {
+  base: string;
+  clock: LingerDeps['clock'];
+  /** Whether the package has replaced or removed this program since its start. */
+  isReplaced(): boolean;
 }
 
-async function work(deps: HelperDeps, request: RootRequest): Promise<object> {
+/**
+ * Serves the pending requests, and stays from the import of a release until the end of its trial. Returns like
+ * `serveQueue`.
+ */
+export function serveRequests(deps: HelperQueue): Promise<boolean> {
+  const { base, dir, clock, isReplaced } = deps;
+  let awaitsActivation = false;
+  const work = async (request: RootRequest): Promise<object> => {
+    if (request.verb === 'activate') awaitsActivation = false;
+    const answer = await deps.work(request);
+    if (request.verb === 'take-in') awaitsActivation = true;
+    return answer;
+  };
+  return serveAndLinger({
+    dir,
+    clock,
+    // systemd starts the new package's helper for the requests that this one leaves.
+    serve: async () => isReplaced() || serveQueue({ ...deps, parse: parseRequest, work }),
+    expectsMore: () => !isReplaced() && (awaitsActivation || existsSync(nodePaths(base).trial)),
+    workAhead: async () => false,
+  });
+}
+
+/** Returns the answer to a request. Throws the ClusterError of its command. */
+export async function runRequest(deps: HelperDeps, request: RootRequest): Promise<object> {
   const { own, run, owner, commands } = deps;
   const { verb, release = '', updateId = '', epoch = 0 } = request;
   const { base, disk } = commands;
@@ -63,7 +89,7 @@ async function work(deps: HelperDeps, request: RootRequest): Promise<object> {
         from,
         hash: release,
         selfTest: deps.selfTest,
-        hasRuntime: rememberingRuntimes(run),
+        hasRuntime: deps.hasRuntime,
         admit: commands.admit,
       });
       return { release, alreadyThere };

@@ -1,6 +1,6 @@
 /**
  * The root helper. Exit codes: 0 success, 1 failure (the reason is printed), 2 usage, 3 refused.
- * - `helper` serves the pending requests and exits.
+ * - `helper` serves the pending requests, and those that follow in the same update.
  * - `helper seed DIR` imports the package's release, and activates it if the host has none.
  * - `helper compile DIR` writes the compile cache of that imported release.
  * - `helper rehearse` tests the guard on a copy of this host's state.
@@ -9,7 +9,7 @@
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { switchLink } from '../../base/files.ts';
+import { changeStampOf, switchLink } from '../../base/files.ts';
 import { takeCommandLock } from '../../base/lock.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { asClusterError } from '../../errors.ts';
@@ -28,19 +28,20 @@ import {
   runtimeGraceMs,
   runtimeOf,
   runtimeProgram,
+  skippingUnchanged,
 } from '../../release/runtime.ts';
 import { selfTestWithControl } from '../../release/self-test.ts';
 import { createAdmit } from '../../release/signed/admit.ts';
 import { releasePath } from '../../release/store.ts';
 import { verifyRelease } from '../../release/verify.ts';
 import { readVersion } from '../../release/version.ts';
-import { daemonUser, hostPaths } from '../../systemd/host-paths.ts';
+import { daemonUser, hostPaths, requestsOf } from '../../systemd/host-paths.ts';
 import { createHostDisk, createRootLog, exitWith, rootClock } from '../../systemd/program-ports.ts';
 import { runSandboxedSelfTest } from '../../systemd/sandboxed-jobs.ts';
 import { createSystemdManager } from '../../systemd/systemctl.ts';
-import { lookUpUser } from '../as-owner.ts';
+import { lookUpUser, type Owner } from '../as-owner.ts';
 import { type HostImportOptions, importHostRelease, importHostRuntime } from '../import-release.ts';
-import { serveRequests } from '../node/helper-server.ts';
+import { type HelperDeps, runRequest, serveRequests } from '../node/helper-server.ts';
 import { refusePurge } from '../node/refuse-purge.ts';
 import { selectRuntime } from '../node/select-runtime.ts';
 import { importLimits, readReleaseRules } from '../release-rules.ts';
@@ -68,7 +69,8 @@ async function compile(dir: string): Promise<number> {
   return 0;
 }
 
-async function serve(): Promise<number> {
+/** The host's rules and its running release may change between two requests. */
+function readHelperDeps(owner: Owner, hasRuntime: HelperDeps['hasRuntime']): HelperDeps {
   const rules = readReleaseRules(nodeConfig);
   const commands = {
     base,
@@ -79,7 +81,7 @@ async function serve(): Promise<number> {
     disk,
     // A release is intact only together with its Node.js runtime (P7).
     verifyRelease: async (store: string, hash: string) =>
-      requireRuntime(store, (await verifyRelease(store, hash)).path, rememberingRuntimes(run)),
+      requireRuntime(store, (await verifyRelease(store, hash)).path, hasRuntime),
     // The daemon's user has already checked the signature, but root does not trust that.
     admit: createAdmit({ base, required: rules.releases.require === 'signed', keeps: true }),
     prune: async () => {
@@ -88,13 +90,35 @@ async function serve(): Promise<number> {
       await removeStale(base);
     },
   };
-  const log = createRootLog(nodeConfig, rootClock.wallIso);
   const runs = readInstalled(base);
   const known = runs === null ? null : async () => void (await testInSandbox(releasePath(base, runs)));
   const selfTest = (dir: string): Promise<void> => selfTestWithControl(() => testAndCompile(dir), known);
+  return { commands, own, run, owner, limits: importLimits(rules), selfTest, hasRuntime };
+}
+
+async function serve(): Promise<number> {
   const owner = lookUpUser(daemonUser);
+  const program = join(hostPaths().package, 'helper.js');
+  const stampAtStart = changeStampOf(program);
+  const readRuntime = rememberingRuntimes(run);
+  let hasRuntime = skippingUnchanged(readRuntime);
+  const isServed = await serveRequests({
+    base,
+    dir: requestsOf(own),
+    run,
+    owner,
+    disk,
+    clock: rootClock,
+    log: createRootLog(nodeConfig, rootClock.wallIso),
+    isReplaced: () => changeStampOf(program) !== stampAtStart,
+    async work(request) {
+      // A verification reads every byte, and later requests must not contradict it.
+      if (request.verb === 'verify') hasRuntime = skippingUnchanged(readRuntime);
+      return runRequest(readHelperDeps(owner, hasRuntime), request);
+    },
+  });
   // systemd waits after a failure (claudecluster-helper.service).
-  return (await serveRequests({ commands, own, run, owner, limits: importLimits(rules), selfTest, log })) ? 0 : 1;
+  return isServed ? 0 : 1;
 }
 
 async function seed(dir: string): Promise<number> {
