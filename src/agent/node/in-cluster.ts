@@ -1,5 +1,6 @@
 /** Adds to `activate` and `commit` what a node of a cluster needs: the store's epoch, the quorum check and the hooks. */
 
+import { ClusterError } from '../../errors.ts';
 import { beginTrial, type TrialRequest } from '../../guard/commands/activate.ts';
 import { type CommitRequest, commitTrial } from '../../guard/commands/commit.ts';
 import type { NodeCommandResult, TrialCommandDeps } from '../../guard/commands/context.ts';
@@ -15,6 +16,8 @@ export interface ClusterChecks extends Pick<ClusterQueries, 'quorumCheck' | 'sto
   hooks?: Hooks;
   /** Notifies the users logged in on this host. Default: no message. Never rejects. */
   notifyUsers?(text: string): Promise<void>;
+  /** Aborts when the caller of a command in the daemon stops waiting. A process of its own is killed instead. */
+  cancelled?: AbortSignal | undefined;
 }
 
 export type NodeCommandDeps = TrialCommandDeps & ClusterChecks;
@@ -28,6 +31,15 @@ const withStoreEpoch = (deps: NodeCommandDeps): TrialCommandDeps => ({
   admitEpoch: (epoch) => admitEpoch(deps, epoch),
 });
 
+/** The leader may have moved on, so a cancelled command must neither stop the node nor commit. */
+function refuseIfCancelled({ cancelled, nodeId }: ClusterChecks): void {
+  if (!cancelled?.aborted) return;
+  throw new ClusterError('unavailable', 'the command was cancelled before it changed the node', {
+    nodeId,
+    next: 'try again',
+  });
+}
+
 /** Throws like `beginTrial` and `stopSafely`. */
 export function activate(deps: NodeCommandDeps, request: ActivateRequest): Promise<NodeCommandResult> {
   return beginTrial(withStoreEpoch(deps), request, (stop) => stopSafely(deps, request, stop));
@@ -35,7 +47,7 @@ export function activate(deps: NodeCommandDeps, request: ActivateRequest): Promi
 
 /** Throws like `commitTrial`. */
 export function commit(deps: NodeCommandDeps, request: CommitRequest): Promise<NodeCommandResult> {
-  return commitTrial(withStoreEpoch(deps), request);
+  return commitTrial({ ...withStoreEpoch(deps), beforeCommit: () => refuseIfCancelled(deps) }, request);
 }
 
 /**
@@ -52,6 +64,7 @@ export async function stopSafely<T>(deps: ClusterChecks, request: ActivateReques
     // The hook may be slow, and the last quorum check must come right before the stop.
     if (hooks !== undefined) await checkQuorum();
     await deps.notifyUsers?.(`claudecluster: ${nodeId} is restarting now for update ${updateId}.`);
+    refuseIfCancelled(deps);
     return await stop();
   } catch (cause) {
     // No restart follows, so undo the hook.

@@ -573,3 +573,21 @@ describe('node status and node stage', () => {
     });
   });
 });
+
+describe('a command in the daemon whose caller stops waiting', () => {
+  function cancelledDuring(step: 'quorumCheck' | 'verifyRelease'): NodeCommandDeps {
+    const caller = new AbortController();
+    return { ...deps, cancelled: caller.signal, [step]: async () => caller.abort() };
+  }
+
+  it('does not switch the node', async () => {
+    await expect(activate(cancelledDuring('quorumCheck'), update)).rejects.toMatchObject({ code: 'unavailable' });
+    expect([installed(), has('trial.json'), calls]).toEqual([good, false, ['verify before']]);
+  });
+
+  it('does not commit, and leaves the trial to the next command', async () => {
+    await onTrial();
+    await expect(commit(cancelledDuring('verifyRelease'), update)).rejects.toMatchObject({ code: 'unavailable' });
+    expect(await commit(deps, update)).toMatchObject({ changed: true });
+  });
+});

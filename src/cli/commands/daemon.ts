@@ -18,10 +18,10 @@ export const daemonCommand = (runCli: RunCli): { register: Register } => ({
 });
 
 async function daemon(ctx: Context, options: GlobalOptions, runCli: RunCli): Promise<ExitCode> {
-  const { isInstalled, loadNodeConfig } = await import('../../config/node.ts');
+  const { loadNodeConfig } = await import('../../config/node.ts');
   const { runDaemon } = await import('../../daemon/compose/daemon.ts');
   const { nodeCommandsInDaemon } = await import('../compose/in-daemon.ts');
   const config = loadNodeConfig(configFile(ctx, options));
-  const runInDaemon = nodeCommandsInDaemon(ctx, { file: config.file, isInstalled: isInstalled(config), runCli });
+  const runInDaemon = nodeCommandsInDaemon(ctx, { file: config.file, runCli });
   return (await runDaemon({ config, bundle: ctx.bundle, runInDaemon })) ?? exit.done;
 }

@@ -3,21 +3,19 @@ import type { TaskRequest } from '../../base/tasks/request.ts';
 import type { Context } from '../../client/context.ts';
 import { nodeCommandsInDaemon, type RunCli } from './in-daemon.ts';
 
-function start(request: TaskRequest, runCli: RunCli, isInstalled = false, signal?: AbortSignal) {
+function start(request: TaskRequest, runCli: RunCli, signal?: AbortSignal) {
   const out: string[] = [];
   const keep = (chunk: Uint8Array) => void out.push(Buffer.from(chunk).toString());
-  const run = nodeCommandsInDaemon({} as Context, { file: '/etc/node.yaml', isInstalled, runCli });
+  const run = nodeCommandsInDaemon({} as Context, { file: '/etc/node.yaml', runCli });
   return { out, done: run(request, { onStdout: keep, onStderr: keep, ...(signal && { signal }) }) };
 }
 
 const node = (...words: string[]): TaskRequest => ({ argv: ['claudecluster', 'node', ...words] });
 const commands = ['stage', 'verify', 'status', 'rehearse', 'activate', 'commit', 'rollback', 'renew'];
 
-it('a command that switches or commits a release runs in the daemon only if the root helper carries it out', () => {
-  const inDaemon = (isInstalled: boolean) =>
-    commands.filter((name) => start(node(name, '--json'), async () => 0, isInstalled).done !== null);
-  expect(inDaemon(false)).toEqual(['stage', 'verify', 'status']);
-  expect(inDaemon(true)).toEqual(['stage', 'verify', 'status', 'activate', 'commit']);
+it('the commands of a good update run in the daemon, and a rollback gets a process', () => {
+  const inDaemon = commands.filter((name) => start(node(name, '--json'), async () => 0).done !== null);
+  expect(inDaemon).toEqual(['stage', 'verify', 'status', 'activate', 'commit']);
 });
 
 it.each([
@@ -41,7 +39,7 @@ it.each([true, false])('a command that hangs is cancelled, and not awaited (time
   const caller = new AbortController();
   const signals: (AbortSignal | undefined)[] = [];
   const hang: RunCli = (_, ctx) => new Promise(() => void signals.push(ctx.cancelled, ctx.interrupts()));
-  const { done } = start({ ...node('stage'), timeoutMs: timedOut ? 1 : 0 }, hang, false, caller.signal);
+  const { done } = start({ ...node('stage'), timeoutMs: timedOut ? 1 : 0 }, hang, caller.signal);
   if (!timedOut) caller.abort();
   expect(await done).toMatchObject({ exitCode: null, signal: 'SIGTERM', timedOut });
   expect(signals.map((one) => one?.aborted)).toEqual([true, true]);

@@ -9,24 +9,19 @@ import { calledByDaemon } from '../../base/tasks/request.ts';
 import { type Consume, runInProcess } from '../../base/tasks/run.ts';
 import type { Context, Output } from '../../client/context.ts';
 
-/** These leave the running release alone, and can be repeated after an interruption at any point. */
-const harmless = ['stage', 'verify', 'status'];
-/** On an installed host the root helper carries these out, and it outlives the daemon. */
-const forwarded = ['activate', 'commit'];
+/** These can be repeated after an interruption at any point. A rollback must not depend on the daemon's state. */
+const commands = ['stage', 'verify', 'status', 'activate', 'commit'];
 
 export type RunCli = (argv: string[], ctx: Context) => Promise<number>;
 
 export interface InDaemonOptions {
   /** The node's configuration file. */
   file: string;
-  /** True if the root helper changes the releases. */
-  isInstalled: boolean;
   runCli: RunCli;
 }
 
 /** `ctx` is the daemon's own. */
-export function nodeCommandsInDaemon(ctx: Context, { file, isInstalled, runCli }: InDaemonOptions): RunInDaemon {
-  const commands = isInstalled ? [...harmless, ...forwarded] : harmless;
+export function nodeCommandsInDaemon(ctx: Context, { file, runCli }: InDaemonOptions): RunInDaemon {
   return (request, io) => {
     if (!isUpdateCommand(request) || !commands.includes(request.argv[2] ?? '')) return null;
     return runInProcess(request, io, (signal) => {

@@ -43,6 +43,7 @@ export async function loadNodeCommandDeps(
       ? { hooks: createHooks({ base: own, nodeId, config: config.hooks, clock, signal: () => interrupts() }) }
       : {}),
     notifyUsers: notifyLoggedInUsers,
+    cancelled,
   };
   if (isInstalled(config)) {
     await becomeDaemonUser();
@@ -51,7 +52,7 @@ export async function loadNodeCommandDeps(
       import('../../systemd/host-paths.ts'),
       import('../../systemd/systemctl.ts'),
     ]);
-    const host = createHostNodeCommands({ ...deps, own, run: hostPaths().run, cancelled });
+    const host = createHostNodeCommands({ ...deps, own, run: hostPaths().run });
     return { config, deps, host, probeServiceManager: () => probeSystemd() };
   }
   const probeServiceManager = async (): Promise<string> => {

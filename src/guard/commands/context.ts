@@ -35,7 +35,7 @@ export interface TrialCommandDeps {
   lockWaitMs?: number;
   /** Replaces the daemon's guard with that of a service. */
   guard?(rollback?: { cause: RollbackCause; why: string }): GuardResult;
-  /** A last check, immediately before the commit. Throws ClusterError 'refused'. */
+  /** A last check, immediately before the commit. Throws ClusterError 'refused' or 'unavailable'. */
   beforeCommit?(): void;
   /** The revision of a service's secrets to put on trial. Default: the committed one stays. */
   secrets?: string | undefined;

@@ -8,7 +8,7 @@ import { type Disk, quietly, readTextOrNull, writeJsonAtomic } from '../../base/
 import { nodePaths } from '../../base/paths.ts';
 import { isCount, readFields } from '../../base/strict-fields.ts';
 import { holdersFile, parseHolders, writeHolders } from '../../guard/trial/holders-file.ts';
-import { parseMarker } from '../../guard/trial/trial-file.ts';
+import { parseLastExit, parseMarker } from '../../guard/trial/trial-file.ts';
 import { daemonUnit, type HostPaths } from '../../systemd/host-paths.ts';
 import { type Owner, readSmall } from '../as-owner.ts';
 
@@ -105,6 +105,12 @@ export function recordDaemonExit(
       how === 'exited' ? { exitCode: Number(status), signal: null } : { exitCode: null, signal: `SIG${status}` };
     writeJsonAtomic(nodePaths(base).lastExit, { release, ...exit, at, ...(outside && { outside }) }, disk);
   });
+}
+
+/** Whether the daemon last ended with an error or by a signal. Throws errno errors. */
+export function lastExitFailed(base: string): boolean {
+  const exit = parseLastExit(readTextOrNull(nodePaths(base).lastExit) ?? '');
+  return exit !== null && exit.exitCode !== 0;
 }
 
 /** Enough for a cluster of several thousand nodes, in bytes. */

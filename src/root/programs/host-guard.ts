@@ -3,12 +3,14 @@
  * guard, for rehearsals. Exit codes: 0 success, 1 failure (the reason is logged), 2 usage.
  */
 
+import { orElse } from '../../base/files.ts';
 import { asClusterError } from '../../errors.ts';
 import { guardCommand } from '../../guard/trial/guard-command.ts';
 import { daemonUser, hostPaths } from '../../systemd/host-paths.ts';
 import { createHostDisk, createRootLog, exitWith, rootClock } from '../../systemd/program-ports.ts';
 import { createSystemdManager, hastenRestart, stopWasRequested, systemctl } from '../../systemd/systemctl.ts';
 import { lookUpUser } from '../as-owner.ts';
+import { lastExitFailed } from '../node/daemon-state.ts';
 import {
   afterExit,
   beforeStart,
@@ -57,7 +59,10 @@ async function main(args: string[]): Promise<number> {
     else await pauseBeforeRestart(deps);
     return 0;
   }
-  onDaemonExit(base, () => void hastenRestart(rootClock));
+  onDaemonExit(base, () => {
+    // The restart for an update waits for no timer, and the queries would only slow it down.
+    if (orElse(() => lastExitFailed(base), true)) void hastenRestart(rootClock);
+  });
   await watchTrial(deps);
   return 0;
 }
