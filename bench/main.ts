@@ -21,6 +21,7 @@ import { describeMachine } from './machine.ts';
 import { overhead } from './overhead.ts';
 import { page } from './page.ts';
 import { proxy } from './proxy.ts';
+import { relay } from './relay.ts';
 import { asText, withResults } from './report.ts';
 import { siege } from './siege.ts';
 import { speed } from './speed.ts';
@@ -33,7 +34,7 @@ import { writeGap, writeGapOnDisk } from './write-gap.ts';
 const benchmarks: Benchmark[] = [
   ...[writeGap, writeGapOnDisk, overhead, delta, crash, idle, leaderKilled, hang, guard],
   ...[growth, deployGrowth, crowdIdle, crowdUpdate, streams, spread], // large clusters
-  ...[siege, page, deploy, idleServices, speed, start, proxy, staticFiles],
+  ...[siege, page, deploy, idleServices, speed, start, proxy, staticFiles, relay],
 ];
 
 const help = `Usage: npm run bench -- [--only NAME]… [--runs N] [--json] [--write]

@@ -99,7 +99,7 @@ export async function setup(purpose) {
     installPrograms([...programs.forServices, ...programs.forSsh], { optional: false });
   if (['cluster', 'hosts', 'apps', 'ci'].includes(purpose))
     installPrograms(programs.forCertificates, { optional: false });
-  if (purpose === 'bench') installPrograms(programs.forProxyBench, { optional: true });
+  if (purpose === 'bench') installPrograms([...programs.forProxyBench, ...programs.forTests], { optional: true });
   // CI goes on without a suite's programs. That suite then fails, unless the caller has excluded it.
   if (forHosts) installPrograms(programs.forHosts, { optional: purpose === 'ci' });
   if (purpose === 'lintian') installPrograms(programs.forPackages, { optional: false });

@@ -12,7 +12,7 @@ import { StdioClientTransport } from '@modelcontextprotocol/client/stdio';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { application, clientOf, eventually } from '../support/applications.ts';
 import { makeBuild } from '../support/builds.ts';
-import { type CliOptions, cli, cliOk, dist, spawnCli } from '../support/cli.ts';
+import { type CliOptions, cli, cliOk, dist, repoRoot, spawnCli } from '../support/cli.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
 import { passphrase, type Sshd, startSshd } from '../support/sshd.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
@@ -111,6 +111,22 @@ describe('with only ssh and git', () => {
     writeFileSync(join(path, 'claudecluster.yaml'), manifest);
     const { stdout, stderr } = await laptop('deploy built --dry-run');
     expect(stdout + stderr).toContain('built 42');
+  });
+
+  it("commands share one login with the guide's settings for ssh", async () => {
+    const guide = readFileSync(join(repoRoot, 'docs/guides/client.md'), 'utf8');
+    const settings = /^Host my-server\n[^`]+/m.exec(guide)?.[0] ?? '';
+    // ssh does not take `~` from HOME, and the path of a socket must be short.
+    writeFileSync(join(sshd.dir, 'extra_config'), settings.replace('~/.ssh/%C', join(sshd.dir, 'shared')));
+    const connections = await countConnections(async () => {
+      try {
+        await saveAs('my-server');
+        for (const words of ['status', 'services', 'deployments list']) await laptop(`${words} --cluster my-server`);
+      } finally {
+        execFileSync(join(sshd.path, 'ssh'), ['-q', '-O', 'exit', 'my-server']);
+      }
+    });
+    expect(connections).toBe(1);
   });
 
   it('an MCP server logs in once for all of its calls', async () => {

@@ -13,6 +13,8 @@ export const passphrase = 'open sesame';
 export interface Sshd {
   /** A PATH that has only git, and an ssh that reads the test's configuration instead of the user's. */
   path: string;
+  /** The directory of its files. ssh also reads a file `extra_config` there. */
+  dir: string;
   /** The number of connections so far. */
   connections(): number;
   /** The ssh processes that run now. */
@@ -54,7 +56,8 @@ export async function startSshd(targets: string[]): Promise<Sshd> {
   );
   writeFileSync(
     at('ssh_config'),
-    `Host behind-jump\n ProxyJump server
+    `Include ${at('extra_config')}
+    Host behind-jump\n ProxyJump server
     Host changed-key\n HostKeyAlias changed
     Host unknown-key\n HostKeyAlias unknown
     Host down\n Port ${closedPort}
@@ -90,6 +93,7 @@ export async function startSshd(targets: string[]): Promise<Sshd> {
   });
   return {
     path: at('bin'),
+    dir,
     connections: () => log.match(/^Connection from /gm)?.length ?? 0,
     clients: () => processesUsing(at('ssh_config')).map(({ pid }) => pid),
     stop,
