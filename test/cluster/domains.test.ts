@@ -62,6 +62,8 @@ const onEach = (...answers: string[]): string[][] => cluster.nodes.map(() => ans
 const answersOf = (hosts: WebHost[]) => Promise.all(hosts.map(({ url, agent }) => ask(url, agent)));
 const pidsOf = (name: string, nodeId = 'n1'): number[] =>
   instanceProcesses(cluster, nodeId, name).map(({ pid }) => pid);
+/** `run` waits for the old process of the last deployment. */
+const oldProcessExits = () => client.run(['run', 'shop', '--', 'true']);
 const haproxyOf = (nodeId: string): number[] =>
   processesUsing(proxyPaths(join(cluster.dir, nodeId)).dir).map(({ pid }) => pid);
 
@@ -88,6 +90,7 @@ function changesOfShop(): void {
     });
     const answers = await withoutFailure('shop', async () => {
       await client.deploy(release('shop', '2.0.0'));
+      await oldProcessExits();
       const before = pidsOf('shop');
       expect(before).toHaveLength(1);
       expect((await client.run(deployArgs(crashing), 4)).stdout).toContain('no database');
@@ -113,8 +116,10 @@ function changesOfShop(): void {
       const { stdout } = await client.run(['rollback', 'shop', '--yes']);
       // All nodes switch together, so they share one line.
       expect(stdout.match(/✓ serves? 1\.0\.0/g), stdout).toHaveLength(1);
+      await oldProcessExits();
       const before = pidsOf('shop');
       await client.run(['restart', 'shop', '--yes']);
+      await oldProcessExits();
       expect(pidsOf('shop')).toHaveLength(1);
       expect(pidsOf('shop')).not.toEqual(before);
       const set = await cluster.cli(['secrets', 'set', 'shop', 'TOKEN', '--yes'], { stdin: 'sesame' });
@@ -245,6 +250,7 @@ describe('a domain on three nodes', () => {
   });
 
   it('keeps its proxies and instances through an update of claudecluster', async () => {
+    await oldProcessExits();
     const before = [haproxyOf('n1'), pidsOf('shop')];
     const build = join(tempDir('build'), 'next');
     await makeBuild({ to: build, note: 'the build after the one that serves a domain' });

@@ -107,6 +107,8 @@ it("a side-by-side deployment starts no guard's unit and does not reload systemd
   const lines = /import: done.*commit: done/s.exec(await journal())?.[0];
   expect(lines).toContain('start-beside: done');
   expect(lines).not.toMatch(/Starting claudecluster-start@|systemd\[1\]: Reloading/);
+  // `run` waits for the old process, which the pattern would match too.
+  await host.ok(['claudecluster', 'run', 'shop', '--', 'true']);
   const unit = 'claudecluster-process-web.*@shop.service';
   expect(await property(host, unit, 'BindPaths')).toContain('/cache');
   // A queue that is killed while it decides leaves its mark.
