@@ -110,7 +110,8 @@ function planAnother(observation: ServiceObservation, record: DeploymentRecord, 
   const { overlap, quorum } = record.deployment;
   if (overlap || quorum || isAtMoment(observation, record, [task])) return null;
   // A host also counts as in flight while its staging step returns, which is before the migration.
-  if (awaitsFirstJob(record) || waitForOldProcesses(observation, record) !== null) return null;
+  if (awaitsFirstJob(record)) return null;
+  if (waitForOldProcesses(observation, record) !== null) return null;
   const comesFirst = (other: HostTask): boolean =>
     other.phase === 'pending' ||
     (retires(task) && !retires(other) && (isOpen(other) || inFlightPhases.includes(other.phase)));
