@@ -82,6 +82,15 @@ describe('the hook before a restart', () => {
 describe('the hook after a restart', () => {
   const afterRestart = sh('echo after >> out');
 
+  it('undoes the first hook after the node command was cancelled', async () => {
+    const caller = new AbortController();
+    const run = hooks({ beforeRestart: sh('true'), afterRestart }, caller.signal);
+    await run.beforeRestart(subject);
+    caller.abort();
+    await run.afterRestart();
+    expect([outputOf('out'), warnings]).toEqual(['after\n', []]);
+  });
+
   it('runs immediately, without a restart, if it cannot be recorded as pending', async () => {
     // Not even root can rename a file over a directory.
     mkdirSync(join(base, 'data/hook-due.json'));

@@ -140,10 +140,12 @@ async function runHook(
   };
   const { argv, timeoutMs } = hook;
   const signal = deps.signal?.();
+  // A cancelled activation must still undo its first hook, or the node would stay out of service.
+  const undoesCancelled = name === 'afterRestart' && signal?.aborted;
   const status = await runTask(
     { base: deps.base, ownArgv: ['claudecluster'], env },
     { argv, timeoutMs },
-    { onStdout: keep, onStderr: keep, ...(signal === undefined ? {} : { signal }) },
+    { onStdout: keep, onStderr: keep, ...(signal === undefined || undoesCancelled ? {} : { signal }) },
   );
   const ok = status.exitCode === 0 && !status.timedOut && status.spawnError === '';
   const outcome: HookOutcome = {
