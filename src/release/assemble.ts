@@ -2,6 +2,8 @@
  * Builds a service's release from what receive.ts wrote, and from the service's earlier releases (design/releases.md).
  * On an installed host root runs this. It trusts nothing that was received, and hashes each file that it writes.
  */
+
+import { createHash } from 'node:crypto';
 import {
   chmodSync,
   closeSync,
@@ -24,6 +26,8 @@ import {
 import { join, posix } from 'node:path';
 import { errno, orElse, quietly } from '../base/files.ts';
 import { ClusterError } from '../errors.ts';
+import type { ServiceSpec } from '../ports/services.ts';
+import { chooseLayerPaths, layerAt } from './choose-layers.ts';
 import { bytesOfEntries, diskError, requireDiskSpace } from './disk-space.ts';
 import { readList } from './hash.ts';
 import {
@@ -36,11 +40,23 @@ import {
   wantedBytesMax,
 } from './incoming.ts';
 import { findIntactRelease, placeRelease } from './install.ts';
-import { type ListEntry, listPath, pathIn, type ReleaseList, readListed, shownPath, treeOf } from './list.ts';
+import { hasLayer, isBelow, type Layer, layerTree, readKeptLayers, readLayers } from './layers.ts';
+import {
+  type ListEntry,
+  listPath,
+  pathIn,
+  type ReleaseList,
+  readListed,
+  shownPath,
+  treeOf,
+  withoutContents,
+} from './list.ts';
 import { takePreparedTree } from './prepared-tree.ts';
-import { checkServiceTree, readSpec, serviceOfBase } from './service-tree.ts';
+import { keepLayers } from './record-layers.ts';
+import { invalidSpecField, specBytesMax } from './service-spec.ts';
+import { checkServiceTree, readSpec, serviceOfBase, specFile } from './service-tree.ts';
 import { isDirectory, partialPath, releaseHashes, releasePath } from './store.ts';
-import { earlierLists, isIntact, looksIntact, matchesList } from './stored-list.ts';
+import { createLocator, earlierLists, isIntact, looksIntact, matchesList } from './stored-list.ts';
 import { discard } from './trash.ts';
 import { syncDirectory, syncFile } from './tree.ts';
 import { inSlices, serviceStampFile, toRead } from './tree-hash.js';
@@ -56,6 +72,8 @@ export interface AssembleOptions {
   reserveBytes?: number | undefined;
   /** Whether releases may share files. Only releases that no application can write to may do so. */
   share: boolean;
+  /** Whether a new release may get layers. It needs `share`. Default false. */
+  layered?: boolean | undefined;
   /** The earlier releases count as intact, so `lstat` suffices for a file that is linked. Default false. */
   trustsLstat?: boolean;
   /** The caller hashes the release before each use and can do without it, so its files need no fsync. Default false. */
@@ -71,6 +89,9 @@ interface Build {
   base: string;
   dir: string;
   list: ReleaseList;
+  layers: Layer[];
+  /** The layers that the host already has. Nothing reads or writes their files. */
+  reused: Layer[];
   /** The files that it still lacks, by path. */
   pending: Map<string, ListEntry>;
   /** The received contents: their file, and where each one begins. */
@@ -92,27 +113,40 @@ export async function assembleRelease(options: AssembleOptions): Promise<void> {
   let contents: number | undefined;
   try {
     const list = admitList(readAtMost(open(paths.list), listBytesMax(bytesMax)), hash, bytesMax);
-    const isInstalled = readList(base, hash) !== null && (await matchesList(releasePath(base, hash), list));
+    const isInstalled = readList(base, hash) !== null && (await matchesList(base, list, 'with-layers'));
     if (isInstalled && (await findIntactRelease(base, hash)) !== null) return;
     const offsets = new Map<string, number>();
     let at = 0;
-    for (const entry of decodeWanted(readAtMost(open(paths.wanted), wantedBytesMax(list.entries)), list.entries)
-      .files) {
+    const { files } = decodeWanted(readAtMost(open(paths.wanted), wantedBytesMax(list.entries)), list.entries);
+    for (const entry of files) {
       offsets.set(entry.content, at);
       at += entry.size;
     }
     contents = options.spool?.open() ?? open(paths.contents);
     const buffer = Buffer.allocUnsafe(blockBytes / 4);
     // A release that arrives again is a repair.
-    const trustsLstat = options.trustsLstat === true && !(await isDirectory(releasePath(base, hash)));
-    const build: Build = { base, dir, list, pending: new Map(), contents, offsets, damaged: new Map(), buffer };
+    const isRepair = await isDirectory(releasePath(base, hash));
+    const trustsLstat = options.trustsLstat === true && !isRepair;
+    const received = { base, list, contents, offsets, buffer };
+    const spec = options.layered && options.share ? await findSpec(received) : null;
+    // A release keeps its form, because its processes keep their mounts.
+    const mountPoints = isRepair
+      ? readLayers(base, hash).map(({ path }) => path)
+      : spec && chooseLayerPaths(list, spec);
+    const layers = (mountPoints ?? []).map((path) => layerAt(list, path));
+    // The receiver fetches a file of a layer again if it has found it damaged.
+    const isSound = (layer: Layer): boolean =>
+      hasLayer(base, layer) && !files.some(({ path }) => isBelow(path, layer.path));
+    const reused = trustsLstat ? layers.filter(isSound) : [];
+    const build: Build = { ...received, dir, layers, reused, pending: new Map(), damaged: new Map() };
     const assembled = await assemble({ ...options, trustsLstat }, build);
     contents = undefined;
     closeSync(build.contents);
     // Otherwise the sync of the release would write them to the disk too.
     options.spool?.remove();
-    await placeRelease(base, assembled, list, options.isCache);
-    if (build.damaged.size > 0) await repairSharedFiles(build);
+    const shared = await findSharedDamage(build);
+    await placeRelease(base, assembled, list, { isCache: options.isCache, layers, reused: build.reused });
+    await repairSharedFiles(build, shared);
   } catch (thrown) {
     await discard(base, dir).catch(() => {});
     if (thrown instanceof ClusterError || (thrown instanceof Error && 'syscall' in thrown))
@@ -133,20 +167,50 @@ function readAtMost(fd: number, bytesMax: number): Buffer {
   }
 }
 
+/** Reads the spec before the tree exists. Returns null if it is missing or invalid, which the assembly then reports. */
+async function findSpec(
+  build: Pick<Build, 'base' | 'list' | 'contents' | 'offsets' | 'buffer'>,
+): Promise<ServiceSpec | null> {
+  const { base, list, contents, offsets, buffer } = build;
+  const entry = list.entries.find(({ path }) => path === specFile);
+  if (entry === undefined || entry.size > specBytesMax) return null;
+  const parse = (bytes: Buffer): ServiceSpec | null => {
+    if (createHash('sha256').update(bytes).digest('hex') !== entry.content) return null;
+    const value: unknown = orElse(() => JSON.parse(bytes.toString()), null);
+    return value !== null && invalidSpecField(value) === null ? (value as ServiceSpec) : null;
+  };
+  const at = offsets.get(entry.content);
+  if (at !== undefined) return parse(buffer.subarray(0, readSync(contents, buffer, 0, entry.size, at)));
+  for (const hash of await releaseHashes(base)) {
+    const file = join(releasePath(base, hash), specFile);
+    const spec = orElse(() => parse(readAtMost(openSync(file, toRead), specBytesMax)), null);
+    if (spec !== null) return spec;
+  }
+  return null;
+}
+
 async function assemble(options: AssembleOptions, build: Build): Promise<VerifiedRelease> {
   const { share, reserveBytes, trustsLstat = false } = options;
-  const { base, dir, list, pending, offsets } = build;
+  const { base, dir, list, layers, reused, pending, offsets } = build;
+  const skipped = reused.map(({ path }) => path);
+  const written = withoutContents(list, skipped);
+  const skeleton = written.entries.filter(({ kind }) => kind !== 'file');
   const requireSpace = (entries: ListEntry[]): Promise<void> =>
     requireDiskSpace(base, reserveBytes, bytesOfEntries(entries), entries.length);
   const isReceived = ({ size, content }: ListEntry): boolean => size === 0 || offsets.has(content);
-  await requireSpace(list.entries.filter(({ kind }) => kind !== 'file'));
+  await requireSpace(skeleton);
   await discard(base, dir);
   const hasAll = (): boolean => [...pending.values()].every(isReceived);
-  const taken = share && trustsLstat ? await inSlices(takePreparedTree(base, dir, list, offsets)) : null;
+  const own = withoutContents(
+    written,
+    layers.map(({ path }) => path),
+  );
+  const taken = share && trustsLstat ? await inSlices(takePreparedTree(base, dir, own, offsets)) : null;
   if (taken === null) mkdirSync(dir, { mode: 0o700 });
-  await inSlices(createSkeleton(build, taken?.present));
+  keepLayers(base, list.hash, layers);
+  await inSlices(createSkeleton(build, written, taken?.present));
   if (taken !== null) await inSlices(linkUnchanged(build, taken.earlier, trustsLstat));
-  for await (const earlier of share && !(taken && hasAll()) ? earlierLists(base, [list.hash]) : []) {
+  for await (const earlier of share && !(taken && hasAll()) ? earlierLists(base, [list.hash], { skipped }) : []) {
     await inSlices(linkUnchanged(build, earlier, trustsLstat));
     if (hasAll()) break;
   }
@@ -166,16 +230,23 @@ async function assemble(options: AssembleOptions, build: Build): Promise<Verifie
   }
   writeStamp(join(dir, serviceStampFile), list);
   // `admitList` has checked the modes of the files, and no later step needs their entries.
-  const tree = treeOf({ ...list, entries: list.entries.filter(({ kind }) => kind !== 'file') });
-  const version = checkServiceTree(serviceOfBase(base) ?? '', dir, tree);
-  if (trustsLstat && (build.damaged.size > 0 || !(await inSlices(hasIntactWritable(build)))))
+  const links = treeOf({ ...list, entries: list.entries.filter(({ kind }) => kind === 'link') });
+  const version = checkServiceTree(serviceOfBase(base) ?? '', dir, links);
+  if (trustsLstat && (build.damaged.size > 0 || !(await inSlices(hasIntactWritable(build))))) {
+    build.reused = [];
     return assemble({ ...options, trustsLstat: false }, build);
+  }
+  const tree = treeOf({ ...list, entries: skeleton });
   const { hash, totalBytes } = list;
   return { hash, path: dir, version, totalBytes, inodes: list.entries.length + 2, tree };
 }
 
 /** The tree stays private until it is complete. The list has no entry below a link, so no link is ever followed. */
-function* createSkeleton({ dir, list, pending }: Build, present?: Set<ListEntry>): Generator<unknown, void> {
+function* createSkeleton(
+  { dir, pending }: Build,
+  list: ReleaseList,
+  present?: Set<ListEntry>,
+): Generator<unknown, void> {
   for (const entry of list.entries) {
     if (present?.has(entry)) continue;
     if (entry.kind === 'file') pending.set(entry.path, entry);
@@ -186,17 +257,18 @@ function* createSkeleton({ dir, list, pending }: Build, present?: Set<ListEntry>
 
 /** Mode and time belong to the inode, so they must be equal too. */
 function* linkUnchanged(
-  { base, dir, pending, offsets, damaged, buffer }: Build,
+  { base, dir, layers, pending, offsets, damaged, buffer }: Build,
   earlier: ReleaseList,
   trustsLstat: boolean,
 ): Generator<unknown, void> {
-  const from = releasePath(base, earlier.hash);
+  const locate = createLocator(base, earlier.hash);
   for (const { path, content, mode, mtimeS } of earlier.entries) {
     const entry = pending.get(path);
     if (entry?.content !== content || entry.mode !== mode || entry.mtimeS !== mtimeS) continue;
-    const file = pathIn(from, path);
-    // The receiver may have fetched the content because it found this file damaged.
-    if (trustsLstat && !offsets.has(content) ? looksIntact(file, entry) : yield* isIntact(file, entry, buffer)) {
+    const file = locate(path);
+    // The receiver may have fetched the content because it found this file damaged. No switch compares a layer (P7).
+    const needsHash = !trustsLstat || offsets.has(content) || layers.some((layer) => isBelow(path, layer.path));
+    if (needsHash ? yield* isIntact(file, entry, buffer) : looksIntact(file, entry)) {
       // Without hard links, or above their limit, the file is copied later.
       quietly(() => {
         linkSync(file, pathIn(dir, path));
@@ -208,11 +280,14 @@ function* linkUnchanged(
 }
 
 /** The `writable` directories are copied next, and no later hash or repair reaches that copy. */
-function* hasIntactWritable({ dir, list, offsets, buffer }: Build): Generator<unknown, boolean> {
+function* hasIntactWritable({ base, dir, list, reused, offsets, buffer }: Build): Generator<unknown, boolean> {
   for (const prefix of readSpec(dir)?.writable?.map((path) => `${listPath(path)}/`) ?? []) {
+    const layer = reused.find(({ path }) => isBelow(prefix, path));
+    const tree = layer === undefined ? dir : layerTree(base, layer.id);
     for (const entry of list.entries) {
-      if (entry.kind !== 'file' || !entry.path.startsWith(prefix) || offsets.has(entry.content)) continue;
-      if (!(yield* isIntact(pathIn(dir, entry.path), entry, buffer))) return false;
+      if (entry.kind !== 'file' || !entry.path.startsWith(prefix)) continue;
+      if (layer === undefined && offsets.has(entry.content)) continue;
+      if (!(yield* isIntact(pathIn(tree, entry.path), entry, buffer))) return false;
     }
   }
   return true;
@@ -242,14 +317,14 @@ function* writeReceived(build: Build, entries: ListEntry[]): Generator<unknown, 
 
 /** A copy shares its blocks where the file system can clone. */
 function* copyEqualContents({ base, dir, pending, buffer }: Build, earlier: ReleaseList): Generator<unknown, void> {
-  const from = releasePath(base, earlier.hash);
+  const locate = createLocator(base, earlier.hash);
   const lacking = new Map<string, ListEntry[]>();
   for (const entry of pending.values()) lacking.set(entry.content, []);
   for (const entry of pending.values()) lacking.get(entry.content)?.push(entry);
   for (const { kind, path, content } of earlier.entries) {
     const entries = kind === 'file' ? (lacking.get(content) ?? []) : [];
     for (let entry = entries.at(-1); entry !== undefined; entry = entries.at(-1)) {
-      const [source, file] = [pathIn(from, path), pathIn(dir, entry.path)];
+      const [source, file] = [locate(path), pathIn(dir, entry.path)];
       const stats = orElse(() => lstatSync(source), null);
       if (!stats?.isFile() || stats.size !== entry.size || !copyUnlessDenied(source, file)) break;
       chmodSync(file, entry.mode);
@@ -283,8 +358,25 @@ function writeStamp(file: string, { stamp, entries }: ReleaseList): void {
   utimesSync(file, newestS, newestS);
 }
 
+/** The damaged files of each release, with the tree that has them: its own, or a layer. */
+type SharedDamage = Map<string, { tree: string; path: string }[]>;
+
+/** Call it before the new release is placed, which repairs the layers that it shares. */
+async function findSharedDamage({ base, damaged }: Build): Promise<SharedDamage> {
+  const found: SharedDamage = new Map();
+  for (const hash of damaged.size > 0 ? await releaseHashes(base) : []) {
+    const trees = [releasePath(base, hash), ...readKeptLayers(base, hash).map(({ id }) => layerTree(base, id))];
+    const files = trees
+      .flatMap((tree) => [...damaged.keys()].map((path) => ({ tree, path })))
+      .filter(({ tree, path }) => isDamaged(damaged, tree, path));
+    if (files.length > 0) found.set(hash, files);
+  }
+  return found;
+}
+
 /** Replaces the damaged inodes in all releases with the files of the new one, which are on the disk by now. */
-async function repairSharedFiles({ base, list, damaged }: Build): Promise<void> {
+async function repairSharedFiles({ base, list, damaged }: Build, shared: SharedDamage): Promise<void> {
+  const locate = createLocator(base, list.hash);
   const spare = `${releasePath(base, list.hash)}.gone`;
   const replace = async (release: string, path: string, create: () => unknown): Promise<void> => {
     const parent = pathIn(release, posix.dirname(path));
@@ -295,18 +387,19 @@ async function repairSharedFiles({ base, list, damaged }: Build): Promise<void> 
     chmodSync(parent, 0o555);
     await syncDirectory(parent);
   };
-  for (const hash of await releaseHashes(base)) {
-    const release = releasePath(base, hash);
-    const paths: string[] = [];
-    for (const [path, inodes] of damaged) quietly(() => inodes.has(inodeOf(pathIn(release, path))) && paths.push(path));
-    const own = paths.length > 0 && hash !== list.hash ? readList(base, hash) : null;
+  for (const [hash, files] of shared) {
+    const own = readList(base, hash);
     if (own === null) continue;
     // The stamp comes first, so that no view outlasts an interrupted repair.
-    await replace(release, serviceStampFile, () => {
+    await replace(releasePath(base, hash), serviceStampFile, () => {
       writeStamp(spare, own);
       return syncFile(spare);
     });
-    for (const path of paths)
-      await replace(release, path, () => linkSync(pathIn(releasePath(base, list.hash), path), spare));
+    for (const { tree, path } of files) {
+      if (isDamaged(damaged, tree, path)) await replace(tree, path, () => linkSync(locate(path), spare));
+    }
   }
 }
+
+const isDamaged = (damaged: Build['damaged'], tree: string, path: string): boolean =>
+  orElse(() => damaged.get(path)?.has(inodeOf(pathIn(tree, path))) === true, false);

@@ -9,15 +9,23 @@ import { join } from 'node:path';
 import { nodePaths } from '../base/paths.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import { decodeList, encodeList, type ReleaseList, treeOf } from './list.ts';
-import { hashTree, printable, type TreeEntry, TreeError, type TreeHash, type TreeKind } from './tree-hash.js';
+import {
+  hashTree,
+  type LayerSources,
+  printable,
+  type TreeEntry,
+  TreeError,
+  type TreeHash,
+  type TreeKind,
+} from './tree-hash.js';
 
 /**
  * Returns the SHA-256 of the tree without its version.json, and the list of its entries. Throws ClusterError
  * 'release-invalid' naming a forbidden entry, or 'disk' if the tree is unreadable.
  */
-export async function hashRelease(dir: string, kind: TreeKind = 'daemon'): Promise<TreeHash> {
+export async function hashRelease(dir: string, kind: TreeKind = 'daemon', layers?: LayerSources): Promise<TreeHash> {
   try {
-    return await hashTree(dir, kind);
+    return await hashTree(dir, kind, layers);
   } catch (thrown) {
     if (thrown instanceof TreeError) throw new ClusterError('release-invalid', thrown.message, thrown.detail, thrown);
     if (thrown instanceof Error && 'syscall' in thrown) {
@@ -67,10 +75,10 @@ const manifestFile = (base: string, hash: string): string => join(nodePaths(base
 
 const listFile = (base: string, hash: string): string => join(nodePaths(base).data, 'manifests', `${hash}.list`);
 
-/** The list of a service's release; null when there is none that can be read. */
-export function readList(base: string, hash: string): ReleaseList | null {
+/** The list of a service's release; null when there is none that can be read. See `decodeList` for `skipped`. */
+export function readList(base: string, hash: string, skipped?: string[]): ReleaseList | null {
   try {
-    return decodeList(readFileSync(listFile(base, hash)), hash);
+    return decodeList(readFileSync(listFile(base, hash)), hash, skipped);
   } catch {
     return null;
   }

@@ -4,15 +4,18 @@
  * a lock that the long-lived daemon failed to remove would block that release until the daemon exits.
  */
 import { chmod, mkdir, readdir, rename } from 'node:fs/promises';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { type LockAttempt, tryLock, unlockInBackground } from '../base/lock.ts';
 import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
+import { layerAt } from './choose-layers.ts';
 import { diskError } from './disk-space.ts';
 import { readOrder, writeList, writeManifest } from './hash.ts';
+import { type Layer, layerSource, layersDir, layerTree, readLayers } from './layers.ts';
 import type { ReleaseList } from './list.ts';
 import { dropPreparedTree } from './prepared-tree.ts';
 import { protectedHashes, removeFromBase } from './prune.ts';
+import { keepLayers, writeLayers } from './record-layers.ts';
 import { kindOfBase } from './service-tree.ts';
 import type { Admit } from './signed/admit.ts';
 import { isDirectory, partialPath, releaseHashes, releasePath } from './store.ts';
@@ -73,8 +76,7 @@ async function mergeInto(from: Buffer, to: Buffer): Promise<void> {
     await mkdir(target, { recursive: true });
     await mergeInto(source, target);
   }
-  await chmod(to, 0o555);
-  await syncDirectory(to);
+  await sealDirectory(to);
 }
 
 export interface InstallOptions {
@@ -119,20 +121,59 @@ async function install(
   const verified = given ?? (await verifyTreeFor(base, partial, hash, reference));
   await admit(partial, hash);
   const replaces = await isDirectory(releasePath(base, hash));
-  const placed = await placeRelease(base, verified, kindOfBase(base) === 'service' ? listOfTree(verified) : null);
+  const list = kindOfBase(base) === 'service' ? listOfTree(verified) : null;
+  const layers = list !== null && replaces ? readLayers(base, hash).map(({ path }) => layerAt(list, path)) : [];
+  const placed = await placeRelease(base, verified, list, { layers });
   return { release: replaces ? await verifyRelease(base, hash) : placed, alreadyThere: false };
+}
+
+/**
+ * Moves a durable directory of the partial into its layer, and leaves a mount point. A layer that exists is repaired file
+ * by file, which reaches the processes that have it mounted.
+ */
+async function placeLayer(base: string, partial: string, layer: Layer): Promise<void> {
+  const mountPoint = join(partial, layer.path);
+  const tree = layerTree(base, layer.id);
+  await chmod(dirname(mountPoint), 0o755);
+  await chmod(mountPoint, 0o755);
+  if (await isDirectory(layerSource(base, layer))) {
+    await mergeInto(Buffer.from(mountPoint), Buffer.from(layerSource(base, layer)));
+    await removeFromBase(base, mountPoint);
+  } else {
+    const unnamed = `${tree}.partial`;
+    const source = join(unnamed, layer.path);
+    for (const rest of [tree, unnamed]) await removeFromBase(base, rest);
+    await mkdir(dirname(source), { recursive: true, mode: 0o755 });
+    await rename(mountPoint, source);
+    for (let dir = source; dir !== layersDir(base); dir = dirname(dir)) await sealDirectory(dir);
+    await rename(unnamed, tree);
+  }
+  await mkdir(mountPoint);
+  for (const dir of [mountPoint, dirname(mountPoint)]) await sealDirectory(dir);
+}
+
+async function sealDirectory(dir: string | Buffer): Promise<void> {
+  await chmod(dir, 0o555);
+  await syncDirectory(dir);
+}
+
+interface PlaceOptions {
+  /** Leaves the tree writable, and does not wait for the disk. Default false. */
+  isCache?: boolean | undefined;
+  /** The layers of the release. The partial has their files, except for those in `reused`. */
+  layers: Layer[];
+  reused?: Layer[];
 }
 
 /**
  * Makes a verified partial read-only and durable, and gives it its name. It replaces a release of that name. `list` is
  * null for a release of claudecluster. Throws errno errors.
- * @param isCache leaves the tree writable, and does not wait for the disk
  */
 export async function placeRelease(
   base: string,
   verified: VerifiedRelease,
   list: ReleaseList | null,
-  isCache = false,
+  { isCache, layers, reused = [] }: PlaceOptions,
 ): Promise<VerifiedRelease> {
   const { hash, tree } = verified;
   const [partial, release] = [partialPath(base, hash), releasePath(base, hash)];
@@ -143,8 +184,14 @@ export async function placeRelease(
     await (list !== null && verified.inodes > largeTreeInodes
       ? sealLargeTree(partial, tree.entries)
       : sealTree(partial));
+  keepLayers(base, hash, layers);
+  for (const layer of layers) if (!reused.includes(layer)) await placeLayer(base, partial, layer);
+  if (layers.length > 0) await syncDirectory(layersDir(base));
+  await writeLayers(base, hash, layers);
   if (await isDirectory(release)) {
-    if ((await protectedHashes(base)).has(hash)) await mergeInto(Buffer.from(partial), Buffer.from(release));
+    // The removal of a mount point would take the layer from a process that still runs.
+    if (layers.length > 0 || (await protectedHashes(base)).has(hash))
+      await mergeInto(Buffer.from(partial), Buffer.from(release));
     else await removeFromBase(base, release);
   }
   if (await isDirectory(release)) await removeFromBase(base, partial);

@@ -8,10 +8,9 @@ import { diskError } from './disk-space.ts';
 import { callNode, type Differs, sendRelease, type TransferIo } from './exchange.ts';
 import { incomingPath } from './incoming.ts';
 import { withPartialLock } from './install.ts';
-import { pathIn, shownPath } from './list.ts';
+import { shownPath } from './list.ts';
 import { type ReceiveOptions, receiveRelease } from './receive.ts';
-import { releasePath } from './store.ts';
-import { loadList } from './stored-list.ts';
+import { createLocator, loadList } from './stored-list.ts';
 import type { ServedRelease } from './transfer.ts';
 import { removeTree } from './tree.ts';
 
@@ -24,9 +23,9 @@ export type RunListJob = (job: ListJob, io: TransferIo) => Promise<void>;
 /** Runs the job in this process. */
 export const runListJob: RunListJob = async (job, io) => {
   if (job.does === 'receive') return receiveRelease(job, io);
-  const dir = releasePath(job.store, job.hash);
   const list = await loadList(job.store, job.hash);
-  await sendRelease({ list, locate: ({ path }) => ({ file: pathIn(dir, path) }) }, io, damagedSource);
+  const locate = createLocator(job.store, job.hash);
+  await sendRelease({ list, locate: ({ path }) => ({ file: locate(path) }) }, io, damagedSource);
 };
 
 const damagedSource: Differs = ({ path }, why) =>

@@ -85,16 +85,62 @@ export function encodeList({ entries, records, stamp }: ReleaseList): Buffer {
   const lengths = Buffer.alloc(headerBytes - magic.length);
   lengths.writeUInt32BE(records.length, 0);
   lengths.writeUInt32BE(stamp.length, 4);
+  return Buffer.concat([magic, lengths, records, stamp, encodeTimes(entries)]);
+}
+
+const viewOf = ({ buffer, byteOffset, length }: Buffer): DataView => new DataView(buffer, byteOffset, length);
+
+export function encodeTimes(entries: ListEntry[]): Buffer {
   const times = Buffer.alloc(entries.length * timeBytes);
-  for (const [index, { mtimeS }] of entries.entries()) times.writeUInt32BE(mtimeS, index * timeBytes);
-  return Buffer.concat([magic, lengths, records, stamp, times]);
+  const view = viewOf(times);
+  entries.forEach(({ mtimeS }, index) => {
+    view.setUint32(index * timeBytes, mtimeS);
+  });
+  return times;
+}
+
+/** The positions of the entries below a directory, which follow each other in a list. `end` is exclusive. */
+export function rangeBelow(entries: ListEntry[], dir: string): { start: number; end: number } {
+  return findRange(entries.length, (index) => entries[index]?.path ?? '', dir);
+}
+
+function findRange(count: number, pathAt: (index: number) => string, dir: string): { start: number; end: number } {
+  const firstFrom = (path: string): number => {
+    let low = 0;
+    for (let high = count; low < high; ) {
+      const middle = (low + high) >>> 1;
+      if (pathAt(middle) < path) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  };
+  // `0` is the character after the slash.
+  return { start: firstFrom(`${dir}/`), end: firstFrom(`${dir}0`) };
+}
+
+/** The records of the entries below a directory. */
+export function recordsBelow({ records }: ReleaseList, dir: string): Buffer {
+  const { offsets, rangeOf } = indexRecords(records);
+  const { start, end } = rangeOf(dir);
+  return records.subarray(offsets[start], offsets[end]);
+}
+
+/** Leaves out the entries below these directories. The other fields still describe the whole release. */
+export function withoutContents(list: ReleaseList, dirs: string[]): ReleaseList {
+  let { entries } = list;
+  for (const dir of dirs) {
+    const { start, end } = rangeBelow(entries, dir);
+    entries = entries.slice(0, start).concat(entries.slice(end));
+  }
+  return { ...list, entries };
 }
 
 /**
  * Decodes the list of the release `hash`. A list from another process also needs `checkList`. Throws ClusterError
  * 'release-invalid', or 'verify-failed' if it has another hash.
+ * @param skipped as in `withoutContents`, but their entries are never decoded
  */
-export function decodeList(bytes: Buffer, hash: string): ReleaseList {
+export function decodeList(bytes: Buffer, hash: string, skipped: string[] = []): ReleaseList {
   if (bytes.length < headerBytes || !magic.equals(bytes.subarray(0, magic.length))) throw invalid('unknown format');
   const stampAt = headerBytes + bytes.readUInt32BE(magic.length);
   const timesAt = stampAt + bytes.readUInt32BE(magic.length + 4);
@@ -105,40 +151,80 @@ export function decodeList(bytes: Buffer, hash: string): ReleaseList {
     const detail = { seen, wanted: hash, next: 'deploy it again' };
     throw new ClusterError('verify-failed', `the list does not match release ${hash.slice(0, 12)}`, detail);
   }
-  const entries = decodeRecords(records);
-  if (bytes.length - timesAt !== entries.length * timeBytes) throw invalid('its times do not match its entries');
-  let totalBytes = 0;
-  entries.forEach((entry, index) => {
-    entry.mtimeS = bytes.readUInt32BE(timesAt + index * timeBytes);
-    totalBytes += entry.size;
-  });
+  const { offsets, totalBytes, rangeOf } = indexRecords(records);
+  const count = offsets.length - 1;
+  if (bytes.length - timesAt !== count * timeBytes) throw invalid('its times do not match its entries');
+  const gaps = skipped.map(rangeOf).sort((one, other) => one.start - other.start);
+  const entries: ListEntry[] = [];
+  let next = 0;
+  for (const { start, end } of [...gaps, { start: count, end: count }]) {
+    const times = bytes.subarray(timesAt + next * timeBytes);
+    decodeRecords(records.subarray(offsets[next], offsets[start]), times, entries);
+    next = Math.max(next, end);
+  }
   return { hash, entries, stamp: bytes.subarray(stampAt, timesAt), totalBytes, records };
 }
 
-function decodeRecords(records: Buffer): ListEntry[] {
-  const entries: ListEntry[] = [];
-  let at = 0;
-  /** Returns where the next `length` bytes begin. */
-  const take = (length: number): number => {
-    if (length > records.length - at) throw invalid('an entry is incomplete');
-    at += length;
-    return at - length;
+/** A record has a kind, the length of its path and the path. A file adds mode, size and digest, and a link its target. */
+const pathOffset = 5;
+const digestOffset = 12;
+const digestBytes = 32;
+const sizeAt = (view: DataView, at: number): number => view.getUint32(at) * 2 ** 32 + view.getUint32(at + 4);
+
+interface RecordIndex {
+  /** Where each record begins, and where the last one ends. */
+  offsets: number[];
+  totalBytes: number;
+  rangeOf(dir: string): { start: number; end: number };
+}
+
+/** Checks that the records are complete, without decoding them. */
+function indexRecords(records: Buffer): RecordIndex {
+  const view = viewOf(records);
+  const offsets = [0];
+  let totalBytes = 0;
+  const within = (end: number): number => {
+    if (end > records.length) throw invalid('an entry is incomplete');
+    return end;
   };
-  const number = (): number => records.readUInt32BE(take(4));
-  const text = (encoding: 'latin1' | 'hex', length: number): string => records.toString(encoding, take(length), at);
-  while (at < records.length) {
-    const kind = kinds[records.readUInt8(take(1))];
+  const afterText = (at: number): number => within(within(at + 4) + view.getUint32(at));
+  for (let at = 0; at < records.length; ) {
+    const kind = kinds[view.getUint8(at)];
     if (kind === undefined) throw invalid('an entry has an unknown kind');
-    const entry = { path: text('latin1', number()), kind, mode: 0, size: 0, content: '', mtimeS: 0 };
-    if (kind === 'link') entry.content = text('hex', number());
+    const pathEnd = afterText(at + 1);
     if (kind === 'file') {
-      entry.mode = number();
-      entry.size = number() * 2 ** 32 + number();
-      entry.content = text('hex', 32);
-    }
+      at = within(pathEnd + digestOffset + digestBytes);
+      totalBytes += sizeAt(view, pathEnd + 4);
+    } else at = kind === 'link' ? afterText(pathEnd) : pathEnd;
+    offsets.push(at);
+  }
+  const pathAt = (index: number): string => {
+    const at = offsets[index] ?? 0;
+    return records.toString('latin1', at + pathOffset, afterText(at + 1));
+  };
+  return { offsets, totalBytes, rangeOf: (dir) => findRange(offsets.length - 1, pathAt, dir) };
+}
+
+/** Appends the entries of complete records. */
+function decodeRecords(records: Buffer, times: Buffer, entries: ListEntry[]): void {
+  const view = viewOf(records);
+  const timesView = viewOf(times);
+  for (let at = 0, timeAt = 0; at < records.length; timeAt += timeBytes) {
+    const kind = kinds[view.getUint8(at)] ?? 'dir';
+    const pathEnd = at + pathOffset + view.getUint32(at + 1);
+    const path = records.toString('latin1', at + pathOffset, pathEnd);
+    const entry = { path, kind, mode: 0, size: 0, content: '', mtimeS: timesView.getUint32(timeAt) };
+    if (kind === 'file') {
+      at = pathEnd + digestOffset + digestBytes;
+      entry.mode = view.getUint32(pathEnd);
+      entry.size = sizeAt(view, pathEnd + 4);
+      entry.content = records.toString('hex', at - digestBytes, at);
+    } else if (kind === 'link') {
+      at = pathEnd + 4 + view.getUint32(pathEnd);
+      entry.content = records.toString('hex', pathEnd + 4, at);
+    } else at = pathEnd;
     entries.push(entry);
   }
-  return entries;
 }
 
 /**

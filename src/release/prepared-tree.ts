@@ -7,10 +7,9 @@ import { join } from 'node:path';
 import { isBuildHash } from '../base/build-hash.ts';
 import { namesIn, orElse, quietly } from '../base/files.ts';
 import { bytesOfEntries, requireDiskSpace } from './disk-space.ts';
-import { readList } from './hash.ts';
 import { createCursor, type ListEntry, pathIn, type ReleaseList } from './list.ts';
 import { releasePath } from './store.ts';
-import { looksIntact } from './stored-list.ts';
+import { looksIntact, readOwnList } from './stored-list.ts';
 import { discard } from './trash.ts';
 
 /** A smaller release is linked in a few milliseconds. */
@@ -29,7 +28,7 @@ export async function prepareTree(base: string, hash: string, reserveBytes?: num
   const [from, to] = [releasePath(base, hash), join(dirOf(base), hash)];
   if (existsSync(to)) return [];
   await dropPreparedTree(base);
-  const entries = readList(base, hash)?.entries ?? [];
+  const entries = readOwnList(base, hash)?.entries ?? [];
   if (entries.length < entriesMin) return [];
   const directories = entries.filter(({ kind }) => kind === 'dir');
   await requireDiskSpace(base, reserveBytes, bytesOfEntries(directories), directories.length);
@@ -63,7 +62,7 @@ export function* takePreparedTree(
   received: { has(content: string): boolean },
 ): Generator<unknown, TakenTree | null> {
   const hash = namesIn(dirOf(base)).find(isBuildHash);
-  const earlier = hash === undefined ? null : readList(base, hash);
+  const earlier = hash === undefined ? null : readOwnList(base, hash);
   if (earlier === null) return null;
   renameSync(join(dirOf(base), earlier.hash), to);
   quietly(() => rmdirSync(dirOf(base)));

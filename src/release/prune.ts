@@ -1,13 +1,17 @@
 /** Removes old releases from the disk. It never removes the running release or a rollback target (P2). */
+
+import { existsSync, readdirSync } from 'node:fs';
 import { readFile, readlink, rename } from 'node:fs/promises';
 import { basename } from 'node:path';
 import { isBuildHash } from '../base/build-hash.ts';
+import { namesIn } from '../base/files.ts';
 import { nodePaths } from '../base/paths.ts';
 import { committedHere } from './committed.ts';
 import { pruneCompileCaches } from './compile-cache.ts';
 import { removeManifest } from './hash.ts';
+import { layersDir, layerTree, mountsDir, mountsOf, readKeptLayers } from './layers.ts';
 import { emptyRelease, kindOfBase } from './service-tree.ts';
-import { hashesByInstall, releaseHashes, releasePath } from './store.ts';
+import { hashesByInstall, partialPath, releaseHashes, releasePath } from './store.ts';
 import { discard } from './trash.ts';
 import { removeTree, syncDirectory } from './tree.ts';
 
@@ -60,6 +64,23 @@ export async function prune(base: string, keep: number, protect: Iterable<string
     await removeManifest(base, hash);
   }
   if (removable.length > 0) await syncDirectory(nodePaths(base).releases);
+  await pruneLayers(base);
   pruneCompileCaches(base, await releaseHashes(base));
   return removable;
+}
+
+/** Removes the layers that no release keeps. A release stays while a process uses it. Throws errno errors. */
+export async function pruneLayers(base: string): Promise<void> {
+  // An import keeps a layer before it creates it, so they are read in the other order.
+  const names = namesIn(layersDir(base));
+  const kept = new Set<string>();
+  for (const hash of existsSync(mountsDir(base)) ? readdirSync(mountsDir(base)) : []) {
+    if (isBuildHash(hash) && (existsSync(partialPath(base, hash)) || existsSync(releasePath(base, hash))))
+      for (const { id } of readKeptLayers(base, hash)) kept.add(id);
+    else await discard(base, mountsOf(base, hash));
+  }
+  const unused = names.filter((name) => !kept.has(basename(name, '.partial')));
+  for (const name of unused) await discard(base, layerTree(base, name));
+  // A power cut must not give a half-deleted layer its name back.
+  if (unused.length > 0) await syncDirectory(layersDir(base));
 }

@@ -31,9 +31,18 @@ import {
   listBytesMax,
   type Wanted,
 } from './incoming.ts';
-import { createCursor, encodeList, type ListEntry, pathIn, type ReleaseList, readListed } from './list.ts';
+import { hasLayer, readLayers } from './layers.ts';
+import {
+  createCursor,
+  encodeList,
+  type ListEntry,
+  type ReleaseList,
+  rangeBelow,
+  readListed,
+  recordsBelow,
+} from './list.ts';
 import { isDirectory, releasePath } from './store.ts';
-import { earlierLists, isIntact, loadList, looksIntact } from './stored-list.ts';
+import { createLocator, earlierLists, isIntact, loadList, looksIntact } from './stored-list.ts';
 import { inSlices } from './tree-hash.js';
 
 export interface ReceiveOptions {
@@ -155,32 +164,55 @@ type ListReader = (earlier: ReleaseList) => boolean | Promise<boolean>;
 /** `missing` returns one position for each content that neither `received` nor a list that was read has. */
 function searchContents(
   options: ReceiveOptions,
-  { entries, records }: ReleaseList,
+  list: ReleaseList,
   received: number[],
 ): { read: ListReader; missing(): number[] } {
+  const { store } = options;
+  const { entries, records } = list;
   const check = checkOf(options);
-  const missing = new Map<string, number>();
-  entries.forEach(({ kind, size, content }, position) => {
-    if (kind === 'file' && size > 0 && !missing.has(content)) missing.set(content, position);
-  });
-  for (const position of received) missing.delete(entries[position]?.content ?? '');
   const buffer = Buffer.allocUnsafe(blockBytes);
-  function* dropPresent(list: ReleaseList): Generator<unknown, void> {
-    const dir = releasePath(options.store, list.hash);
-    for (const entry of list.entries) {
-      if (entry.kind !== 'file' || !missing.has(entry.content)) continue;
-      if (check === 'lstat' && !looksIntact(pathIn(dir, entry.path), entry)) continue;
-      if (check !== 'hash' || (yield* isIntact(pathIn(dir, entry.path), entry, buffer))) missing.delete(entry.content);
+  /** Positions by content. The first earlier list settles most files, so it is made only then. */
+  let missing: Map<string, number> | undefined;
+
+  const indexContents = (settled: string[]): Map<string, number> => {
+    const ranges = settled.map((path) => rangeBelow(entries, path));
+    const positions = new Map<string, number>();
+    entries.forEach(({ kind, size, content }, at) => {
+      if (kind !== 'file' || size === 0 || ranges.some(({ start, end }) => at >= start && at < end)) return;
+      if (!positions.has(content)) positions.set(content, at);
+    });
+    for (const at of received) positions.delete(entries[at]?.content ?? '');
+    return positions;
+  };
+
+  function* dropPresent(earlier: ReleaseList, open: Map<string, number>): Generator<unknown, void> {
+    const locate = createLocator(store, earlier.hash);
+    // A size is quicker to look up than a digest.
+    const sizes = new Set([...open.values()].map((at) => entries[at]?.size));
+    for (const entry of earlier.entries) {
+      if (entry.kind !== 'file' || !sizes.has(entry.size) || !open.has(entry.content)) continue;
+      if (check === 'lstat' && !looksIntact(locate(entry.path), entry)) continue;
+      if (check !== 'hash' || (yield* isIntact(locate(entry.path), entry, buffer))) open.delete(entry.content);
     }
   }
+
   return {
     async read(earlier) {
-      await inSlices(dropPresent(earlier));
+      missing ??= indexContents(check === 'hash' ? [] : findEqualLayers(store, earlier, list));
+      await inSlices(dropPresent(earlier, missing));
       // Fetching so little costs less than reading another list.
       return [...missing.values()].reduce((sum, at) => sum + (entries[at]?.size ?? 0), 0) < records.length;
     },
-    missing: () => [...missing.values()],
+    missing: () => [...(missing ?? indexContents([])).values()],
   };
+}
+
+/** The paths of the earlier release's layers that `list` has too. Root will reuse them, so their files need no check. */
+function findEqualLayers(store: string, earlier: ReleaseList, list: ReleaseList): string[] {
+  return readLayers(store, earlier.hash)
+    .filter((layer) => hasLayer(store, layer))
+    .map(({ path }) => path)
+    .filter((path) => recordsBelow(earlier, path).equals(recordsBelow(list, path)));
 }
 
 /**

@@ -23,6 +23,7 @@ import {
   withPeriodicCheck,
 } from './disk-space.ts';
 import { installPartial, removingBadPartial, withPartialLock } from './install.ts';
+import { layerTree, readLayers } from './layers.ts';
 import { runtimePath } from './runtime.ts';
 import { kindOfBase } from './service-tree.ts';
 import type { Admit } from './signed/admit.ts';
@@ -192,7 +193,8 @@ async function servePull({ transfer, base, hash, ...request }: ServeOptions): Pr
       next: 'stage it from a node that has it: claudecluster releases list',
     });
   }
-  const { exitCode, stderr } = await transfer.serve({ ...request, directory, have: [] });
+  const layers = readLayers(base, hash).map(({ id }) => layerTree(base, id));
+  const { exitCode, stderr } = await transfer.serve({ ...request, directory, have: layers });
   return { exitCode: exitCode ?? failedExit, stderr };
 }
 

@@ -5,7 +5,17 @@
  * Every path is a Buffer, because a file name on Linux is bytes, not text.
  */
 import { createHash } from 'node:crypto';
-import { closeSync, constants, lstatSync, openSync, readdirSync, readlinkSync, readSync, statSync } from 'node:fs';
+import {
+  closeSync,
+  constants,
+  existsSync,
+  lstatSync,
+  openSync,
+  readdirSync,
+  readlinkSync,
+  readSync,
+  statSync,
+} from 'node:fs';
 
 /** @import { Hash } from 'node:crypto' */
 /** @import { Stats } from 'node:fs' */
@@ -33,6 +43,7 @@ import { closeSync, constants, lstatSync, openSync, readdirSync, readlinkSync, r
  * @typedef {Omit<TreeEntry, 'content'> & { digest?: Buffer, target: Buffer | null }} ReadEntry
  */
 /** @typedef {ReadEntry & { full: Buffer }} DiskEntry `full` is where the entry is on this disk. */
+/** @typedef {Map<string, string>} LayerSources The directories that are read in place of mount points, by path. */
 /** @typedef {{ path: Buffer, target: Buffer }} Link */
 /** @typedef {{ prefix: string, stamp: Buffer, outside: readonly string[], hasData: boolean }} Rules */
 
@@ -147,19 +158,24 @@ const bytes = /** @type {const} */ ({ encoding: 'buffer' });
  * Lists every entry below `root` except the stamp, unsorted, and yields after each.
  * @param {Buffer} root
  * @param {Rules} rules
+ * @param {LayerSources} [layers]
  * @returns {Generator<void, DiskEntry[]>}
  */
-function* walkInSteps(root, { stamp }) {
+function* walkInSteps(root, { stamp }, layers) {
   const entries = [];
-  /** @type {Buffer[]} */
-  const pending = [Buffer.alloc(0)];
+  /** @type {{ path: Buffer, full: Buffer }[]} */
+  const pending = [{ path: Buffer.alloc(0), full: root }];
   for (let dir = pending.pop(); dir !== undefined; dir = pending.pop()) {
-    for (const name of readdirSync(dir.length === 0 ? root : join(root, dir), bytes)) {
-      const path = join(dir, name);
-      const full = join(root, path);
+    const layer = layers?.get(dir.path.toString('latin1'));
+    // The files of a missing layer are missing from the tree, so it has another hash.
+    if (layer !== undefined && !existsSync(layer)) continue;
+    const place = layer === undefined ? dir.full : Buffer.from(layer);
+    for (const name of readdirSync(place, bytes)) {
+      const path = join(dir.path, name);
+      const full = join(place, name);
       const entry = entryOf(path, full, lstatSync(full));
       if (entry.kind === 'link') entry.target = readlinkSync(full, bytes);
-      if (entry.kind === 'dir') pending.push(path);
+      if (entry.kind === 'dir') pending.push(entry);
       if (!path.equals(stamp)) entries.push(entry);
       else if (entry.kind !== 'file') throw forbidden(printable(stamp), `a ${entry.kind}, not a file`);
       yield;
@@ -387,9 +403,10 @@ export function sum(entries, treeKind = 'daemon') {
  * version.json is left out, and so are owners, times and the modes of directories.
  * @param {string} dir
  * @param {TreeKind} treeKind
+ * @param {LayerSources} [layers]
  */
-export function hashTree(dir, treeKind = 'daemon') {
-  return inSlices(hashInSteps(dir, treeKind));
+export function hashTree(dir, treeKind = 'daemon', layers) {
+  return inSlices(hashInSteps(dir, treeKind, layers));
 }
 
 /**
@@ -403,9 +420,10 @@ export function hashTreeSync(dir) {
 /**
  * Like `hashTreeSync`, for the release of a service.
  * @param {string} dir
+ * @param {LayerSources} [layers]
  */
-export function hashServiceTreeSync(dir) {
-  return atOnce(hashInSteps(dir, 'service'));
+export function hashServiceTreeSync(dir, layers) {
+  return atOnce(hashInSteps(dir, 'service', layers));
 }
 
 /**
@@ -441,12 +459,13 @@ function atOnce(steps) {
 /**
  * @param {string} dir
  * @param {TreeKind} treeKind
+ * @param {LayerSources} [layers]
  * @returns {Generator<unknown, TreeHash>}
  */
-function* hashInSteps(dir, treeKind) {
+function* hashInSteps(dir, treeKind, layers) {
   const rules = rulesOf[treeKind];
   requireDirectory(dir);
-  const entries = yield* walkInSteps(Buffer.from(dir), rules);
+  const entries = yield* walkInSteps(Buffer.from(dir), rules, layers);
   entries.sort((a, b) => Buffer.compare(a.path, b.path));
   // A tree with such a link is refused before any content is read.
   refuseLinksThatLeave(entries.filter(isLink), rules);

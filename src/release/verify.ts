@@ -1,9 +1,10 @@
 import { ClusterError } from '../errors.ts';
 import type { VersionInfo } from '../ports/release-info.ts';
 import { compareTrees, hashRelease, readManifest } from './hash.ts';
+import { readLayerSources } from './layers.ts';
 import { checkServiceTree, readServiceVersion, serviceOfBase } from './service-tree.ts';
 import { hashesByInstall, isDirectory, releasePath } from './store.ts';
-import type { TreeHash } from './tree-hash.js';
+import type { LayerSources, TreeHash } from './tree-hash.js';
 import { readVersion } from './version.ts';
 
 export interface StoredRelease {
@@ -77,8 +78,9 @@ async function verify(
   dir: string,
   hash: string,
   readReference: () => Promise<TreeHash['entries'] | undefined>,
+  layers?: LayerSources,
 ): Promise<VerifiedRelease> {
-  const tree = await hashRelease(dir, service === null ? 'daemon' : 'service');
+  const tree = await hashRelease(dir, service === null ? 'daemon' : 'service', layers);
   if (tree.hash !== hash) {
     const reference = await readReference();
     const different = reference === undefined ? [] : compareTrees(tree.entries, reference);
@@ -123,5 +125,11 @@ export async function verifyRelease(base: string, hash: string): Promise<Verifie
         serviceOfBase(base) !== null ? 'deploy it again' : 'stage it first: claudecluster node stage HASH --from NODE',
     });
   }
-  return verify(serviceOfBase(base), path, hash, async () => (await readManifest(base, hash))?.entries);
+  return verify(
+    serviceOfBase(base),
+    path,
+    hash,
+    async () => (await readManifest(base, hash))?.entries,
+    readLayerSources(base, hash),
+  );
 }

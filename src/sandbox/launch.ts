@@ -7,6 +7,7 @@ import { asClusterError } from '../errors.ts';
 import { readRevisions } from '../guard/service/files.ts';
 import { readInstalled } from '../guard/trial/trial-view.ts';
 import type { ServiceSpec } from '../ports/services.ts';
+import { findUnmounted } from '../release/layers.ts';
 import { readSpec } from '../release/service-tree.ts';
 import { createData } from '../services/data.ts';
 import { withPasswords } from '../services/database-access.ts';
@@ -62,6 +63,10 @@ export function prepareLaunch(
   const dir = release === undefined ? nodePaths(base).dist : join(nodePaths(base).releases, release);
   const whole = readSpec(dir);
   if (whole === null) throw new Error(`no release of ${name} is deployed on this host`);
+  const hash = release ?? readInstalled(base) ?? '';
+  const lacking = findUnmounted(base, hash);
+  if (lacking !== undefined)
+    throw new Error(`release ${whole.version} is damaged on this host: ${lacking.path} is missing. Deploy it again`);
   const spec = job === undefined ? specOfProcess(whole, replica?.name ?? checked) : whole;
   const unguarded = (named ?? job ?? replica) === undefined && start?.incarnation === start?.invocation;
   if (unguarded && revision !== readRevisions(base).installed)
@@ -72,7 +77,7 @@ export function prepareLaunch(
   const access = readDatabaseCredentials(credentials);
   const env = serviceEnvironment({
     spec,
-    release: release ?? readInstalled(base) ?? '',
+    release: hash,
     dir,
     base,
     state,

@@ -8,6 +8,7 @@ import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
+import { createTreeFinder } from '../release/layers.ts';
 import { readSpec } from '../release/service-tree.ts';
 import { discard } from '../release/trash.ts';
 import { syncDirectory } from '../release/tree.ts';
@@ -34,7 +35,8 @@ export async function ensureCopy(
   const [from, copy] = [join(nodePaths(base).releases, release), copyOf(into, release)];
   const paths = readSpec(from)?.writable ?? [];
   if (paths.length === 0 || existsSync(copy)) return;
-  for (const path of paths) requireDirectory(from, path);
+  const treeWith = createTreeFinder(base, release);
+  for (const path of paths) requireDirectory(treeWith(path), path);
   let partial = '';
   try {
     // Neither the daemon nor the service may reach the copies by their own path.
@@ -42,7 +44,16 @@ export async function ensureCopy(
     partial = mkdtempSync(`${copy}.`);
     for (const path of scope === 'release' ? ['.'] : paths) {
       mkdirSync(dirname(join(partial, path)), { recursive: true });
-      await run(from, 'cp', '-RPT', '--preserve=timestamps', '--reflink=auto', '--', path, join(partial, path));
+      await run(
+        treeWith(path),
+        'cp',
+        '-RPT',
+        '--preserve=timestamps',
+        '--reflink=auto',
+        '--',
+        path,
+        join(partial, path),
+      );
     }
     await run(partial, 'chmod', '-R', 'u+w', '--', ...paths);
     chmodSync(partial, 0o555);

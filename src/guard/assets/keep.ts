@@ -65,7 +65,8 @@ async function keepAssets(deps: ServiceGuardDeps, { release: staged, lackBytes }
   const wanted = lackBytes ? [] : [staged ?? [], inUse, before.map(({ release }) => release)].flat();
   for (const release of new Set(wanted)) {
     const [tree, from, spec] = [join(dir, release), releasePath(base, release), specOf(base, release)];
-    if (spec?.assets && (release === staged || !isUpToDate(tree, from))) await publishTree(tree, from, spec, disk);
+    if (spec?.assets && (release === staged || !isUpToDate(tree, from)))
+      await publishTree(tree, { base, release }, spec, disk);
   }
   if (!existsSync(dir)) return;
   const aged = updateAges(listTrees(dir, before, staged), inUse, Date.parse(clock.wallIso()));

@@ -19,6 +19,8 @@ import { type Disk, namesIn, orElse, writeJsonAtomic } from '../../base/files.ts
 import { readFields } from '../../base/strict-fields.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { entryBytes } from '../../release/disk-space.ts';
+import { createTreeFinder } from '../../release/layers.ts';
+import { releasePath } from '../../release/store.ts';
 import { syncFile } from '../../release/tree.ts';
 import { inSlices, serviceStampFile } from '../../release/tree-hash.js';
 import { arePrefixes } from '../../services/assets.ts';
@@ -53,16 +55,25 @@ interface Written {
 }
 
 /** Creates or repairs a tree. Each file appears whole, so the server may read it meanwhile. Durable when it returns. */
-export async function publishTree(tree: string, releaseDir: string, spec: ServiceSpec, disk: Disk): Promise<void> {
+export async function publishTree(
+  tree: string,
+  { base, release }: { base: string; release: string },
+  spec: ServiceSpec,
+  disk: Disk,
+): Promise<void> {
   const { assets = {} } = spec;
+  const releaseDir = releasePath(base, release);
+  const treeWith = createTreeFinder(base, release);
   const stamp = stampOf(releaseDir);
   const written: Written = { directories: new Set(), copies: [] };
   createDirectory(tree, written);
   const reach = (dir: string): string | null => {
-    const parts = join(startDirectory(spec), dir).split('/');
+    const path = join(startDirectory(spec), dir);
+    const top = treeWith(path);
+    const parts = path.split('/');
     // A link on the way could lead root anywhere.
-    const isDirect = parts.every((_, at) => statsOf(join(releaseDir, ...parts.slice(0, at + 1)))?.isDirectory());
-    return isDirect ? join(releaseDir, ...parts) : null;
+    const isDirect = parts.every((_, at) => statsOf(join(top, ...parts.slice(0, at + 1)))?.isDirectory());
+    return isDirect ? join(top, ...parts) : null;
   };
   const site = spec.static && reach(spec.static.dir);
   const rules = site ? statsOf(join(site, rulesFile)) : undefined;

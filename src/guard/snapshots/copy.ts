@@ -5,6 +5,7 @@ import { isCount, isRecord } from '../../base/strict-fields.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Findings, RehearsalOrder, RehearsalResult } from '../../ports/rehearsal.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
+import { hasLayer, readLayers } from '../../release/layers.ts';
 import { emptyRelease, readSpec } from '../../release/service-tree.ts';
 import { releasePath } from '../../release/store.ts';
 import { linkData } from '../../services/data.ts';
@@ -70,6 +71,11 @@ export function environmentOnCopy(
 
 function specOf({ base, service }: Conductor, release: string): ServiceSpec {
   const spec = readSpec(releasePath(base, release));
+  const lacking = readLayers(base, release).find((layer) => !hasLayer(base, layer));
+  if (lacking !== undefined) {
+    const detail = { seen: `${lacking.path} is missing`, next: 'deploy that release again, which repairs it' };
+    throw new ClusterError('verify-failed', `release ${release.slice(0, 12)} of ${service} is damaged`, detail);
+  }
   if (spec?.name === service && spec.unit === undefined) return spec;
   throw new ClusterError('not-found', `this host does not have release ${release.slice(0, 12)} of ${service}`);
 }

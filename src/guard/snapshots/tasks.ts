@@ -136,7 +136,7 @@ async function save(run: Conductor, task: Task<'save'>): Promise<TaskResults['sa
   const snapshot = checked('upload', uploaded.snapshot, isSnapshotInfo);
   recordRepository(run, repository.keys.repository);
   notes.push(...notesOf(run, dumped), ...notesOf(run, uploaded));
-  await compareRelease(base, hash).catch(() =>
+  await compareRelease(base, hash, 'with-layers').catch(() =>
     notes.unshift(`Release ${info.version} is damaged on this host and in the snapshot. Deploy it, and save again.`),
   );
   if (task.prune === 'none') return { snapshot, notes };

@@ -10,6 +10,7 @@ import { isBuildHash } from '../../base/build-hash.ts';
 import { createDisk, type Disk, quietly, removeDurable, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { fieldsOf, readFields } from '../../base/strict-fields.ts';
+import { readLayerSources } from '../../release/layers.ts';
 import { checkServiceTree, isCompleteServiceTree, serviceOfBase } from '../../release/service-tree.ts';
 import { hashServiceTreeSync, hashTreeSync } from '../../release/tree-hash.js';
 
@@ -46,7 +47,7 @@ export function findReleaseDamage(base: string, hash: string): string {
   const dir = join(nodePaths(base).releases, hash);
   try {
     const service = serviceOfBase(base);
-    const tree = service === null ? hashTreeSync(dir) : hashServiceTreeSync(dir);
+    const tree = service === null ? hashTreeSync(dir) : hashServiceTreeSync(dir, readLayerSources(base, hash));
     const seen = tree.hash;
     if (seen !== hash) return `the tree on the disk has the hash ${seen.slice(0, 12)}`;
     if (service !== null) {

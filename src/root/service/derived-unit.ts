@@ -21,7 +21,8 @@ export const settings = (keys: string): RegExp => new RegExp(`^[ \\t]*(?:${keys}
 
 /** An operator's drop-in cannot change these in a derived unit. */
 const identity = 'Description|Type|ExecStart|Restart|Sockets|SyslogIdentifier';
-const ofWeb = /^(?:#.*|LoadCredential=secrets:.*|SetCredential=secrets:.*)\n| ?claudecluster-start@%i\.service/gm;
+const ofWeb =
+  /^(?:#.*|LoadCredential=secrets:.*|SetCredential=secrets:.*|Bind.*\/layers\.web\/.*)\n| ?claudecluster-start@%i\.service/gm;
 
 /** That of `web`. By default, systemd would create a slice for each unit's name and keep it. */
 const slice = `Slice=${servicesSlice}`;

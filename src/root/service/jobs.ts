@@ -38,7 +38,7 @@ export async function startJobUnit(guard: JobHost, { id, release, argv, spec, se
     if (spec.data !== undefined) linkData(paths.base, paths.state);
     await requestDatabase(guard, spec);
     const reload = (): Promise<string> => guard.systemctl(['daemon-reload']);
-    const mounts = prepareMounts(paths, release, spec, { handOver: true });
+    const mounts = prepareMounts(paths, release, spec, { handOver: true, unit: 'job' });
     await writeDropIn({ dropIns: paths.jobDropIns, disk: guard.disk, reload }, mounts);
   }
   writeCredential(guard, 'job', { secrets, job: { id, release, argv } });

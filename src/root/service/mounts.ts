@@ -1,9 +1,10 @@
 /** The settings that mount parts of a release in the service's units. */
 import { existsSync, lstatSync, mkdirSync, readdirSync, rmSync, symlinkSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
-import { orElse, quietly } from '../../base/files.ts';
+import { orElse, quietly, switchLink } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
+import { mountsOf, readLayers } from '../../release/layers.ts';
 import { buildPath } from '../../services/build-protocol.ts';
 import { copyOf } from '../../services/writable.ts';
 import type { ServicePaths } from '../../systemd/service-paths.ts';
@@ -11,12 +12,13 @@ import type { ServicePaths } from '../../systemd/service-paths.ts';
 /**
  * Returns a drop-in, or '' if the release needs no mount. The service's user exists only while one of its units runs, so
  * with `handOver` the unit gives it the copies of the `writable` directories before the start (design/instances.md).
+ * `unit` names a unit that runs one release after another: 'web', 'job' or a replica. Call this before each of its starts.
  */
 export function prepareMounts(
   paths: ServicePaths,
   release: string,
   { writable = [], built }: Pick<ServiceSpec, 'writable' | 'built'>,
-  { handOver }: { handOver: boolean },
+  { handOver, unit }: { handOver: boolean; unit?: string },
 ): string {
   const { name, base } = paths;
   // Only `ensureCopy` creates a source, after it has checked both paths. systemd skips a mount without one.
@@ -26,7 +28,24 @@ export function prepareMounts(
   if (handOver && writable.length > 0)
     lines.push(`ExecStartPre=-+/usr/lib/claudecluster/service-event own ${name} ${release} ${writable.join(' ')}`);
   if (built) lines.push(`BindReadOnlyPaths=-${linkBuildPath(paths, release, built.output)}:${dirname(buildPath)}`);
+  lines.push(...mountLayers(paths, release, unit));
   return lines.length === 0 ? '' : `[Service]\n${lines.join('\n')}\n`;
+}
+
+/**
+ * A named unit reaches its layers through a link, so that another release needs no reload of systemd. systemd mounts a
+ * directory before those below it. It skips a missing layer, which the launcher then reports.
+ */
+function mountLayers({ base, events }: ServicePaths, release: string, unit: string | undefined): string[] {
+  const record = mountsOf(base, release);
+  const dir = unit === undefined ? record : join(events, `layers.${unit}`);
+  if (unit !== undefined) {
+    mkdirSync(events, { recursive: true, mode: 0o755 });
+    switchLink(dir, record);
+  }
+  // The package's units have these settings, so `web` gets its layers even if the guard fails.
+  if (unit === 'web' || unit === 'job') return [];
+  return readLayers(base, release).map((_, index) => `BindReadOnlyPaths=-${dir}/${index}.from:${dir}/${index}.to`);
 }
 
 /**

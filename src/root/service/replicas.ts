@@ -64,7 +64,8 @@ export function withReplicas(guard: SystemdGuard): SystemdGuard {
 /** @param run the release and the spec of the replica's next process, if it has one */
 function formatUnit(paths: ServicePaths, replica: string, run: { release: string; spec: ServiceSpec } | null): string {
   const guard = startUnit(paths.name, replica);
-  const settings = run && formatLimits(run.spec) + prepareMounts(paths, run.release, run.spec, { handOver: true });
+  const settings =
+    run && formatLimits(run.spec) + prepareMounts(paths, run.release, run.spec, { handOver: true, unit: replica });
   return `[Unit]
 Description=%i: ${replica} (claudecluster process)
 Wants=${guard}

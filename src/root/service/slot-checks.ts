@@ -37,7 +37,7 @@ MemoryMax=512M
 Restart=on-failure
 RestartSec=1s
 LoadCredential=secrets:${credentialFile(paths, slot)}
-${prepareMounts(paths, release, spec, { handOver: false })}`;
+${prepareMounts(paths, release, spec, { handOver: false, unit: slot })}`;
   writeUnit(guard, checkUnit(service, slot, 'socket'), socket);
   return writeUnit(guard, checkUnit(service, slot), complete(program));
 }

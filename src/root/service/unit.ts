@@ -343,7 +343,7 @@ async function applySettings(guard: SystemdGuard, plan: StartPlan): Promise<void
     writeDropIn({ dropIns, disk, reload: () => run(['daemon-reload']) }, text);
   if (port !== null) await write(paths.portDropIns, `[Socket]\nListenStream=${port}\nEnvironment=PORT=${port}\n`);
   const sockets = port === null ? '' : `[Service]\nSockets=${portUnit(service)}\n`;
-  const mounts = (handOver: boolean): string => prepareMounts(paths, release, spec ?? {}, { handOver });
+  const mounts = (handOver: boolean): string => prepareMounts(paths, release, spec ?? {}, { handOver, unit: 'web' });
   // The mounts of both units change together, so one reload serves both.
   await writeDropIn({ dropIns: paths.checkDropIns, disk, reload: async () => {} }, mounts(false));
   // Without a port, the main process is a worker.

@@ -2,9 +2,8 @@
 import { lstatSync } from 'node:fs';
 import { hashNeededReleases } from '../../guard/service/verify.ts';
 import { readList } from '../../release/hash.ts';
-import { pathIn, type ReleaseList } from '../../release/list.ts';
-import { releasePath } from '../../release/store.ts';
-import { isIntact, matchesList } from '../../release/stored-list.ts';
+import type { ReleaseList } from '../../release/list.ts';
+import { createLocator, isIntact, matchesList } from '../../release/stored-list.ts';
 import { chunkBytes, inSlices } from '../../release/tree-hash.js';
 import { verifyRelease } from '../../release/verify.ts';
 import { createHostDisk, type RootLog, rootClock } from '../../systemd/program-ports.ts';
@@ -20,9 +19,10 @@ export function createSharedHash(base: string): (hash: string) => Promise<void> 
   /** The digests of the intact files, by inode. */
   const digests = new Map<bigint, string>();
 
-  function* hasContents(dir: string, { entries }: ReleaseList): Generator<unknown, boolean> {
+  function* hasContents({ hash, entries }: ReleaseList): Generator<unknown, boolean> {
+    const locate = createLocator(base, hash);
     for (const entry of entries.filter(({ kind }) => kind === 'file')) {
-      const file = pathIn(dir, entry.path);
+      const file = locate(entry.path);
       const { ino } = lstatSync(file, { bigint: true });
       if (digests.get(ino) !== entry.content && !(yield* isIntact(file, entry, buffer))) return false;
       digests.set(ino, entry.content);
@@ -31,9 +31,11 @@ export function createSharedHash(base: string): (hash: string) => Promise<void> 
   }
 
   return async (hash) => {
-    const [dir, list] = [releasePath(base, hash), readList(base, hash)];
+    const list = readList(base, hash);
     const matches =
-      list !== null && (await matchesList(dir, list)) && (await inSlices(hasContents(dir, list)).catch(() => false));
+      list !== null &&
+      (await matchesList(base, list, 'with-layers')) &&
+      (await inSlices(hasContents(list)).catch(() => false));
     // The hash of the whole tree decides, and names the files.
     if (!matches) await verifyRelease(base, hash);
   };

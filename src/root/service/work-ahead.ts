@@ -7,11 +7,9 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { QueueRequest } from '../../guard/service/host-request.ts';
 import { openTrial, readHealthyMarker, readInstalled } from '../../guard/trial/trial-view.ts';
 import type { Clock } from '../../ports/clock.ts';
-import { readList } from '../../release/hash.ts';
 import { prepareTree } from '../../release/prepared-tree.ts';
 import { emptyRelease } from '../../release/service-tree.ts';
-import { releasePath } from '../../release/store.ts';
-import { compareInSteps } from '../../release/stored-list.ts';
+import { compareInSteps, readOwnList } from '../../release/stored-list.ts';
 import { isReadOnly } from './verified-releases.ts';
 
 export interface WorkAheadDeps {
@@ -44,8 +42,8 @@ export function createWorkAhead({ base, clock, reserveBytes }: WorkAheadDeps): W
     last.did === did && last.hash === hash && clock.nowMs() - last.atMs < freshMs;
 
   function* compare(hash: string): Generator<unknown, void> {
-    const list = readList(base, hash);
-    if (list !== null && (yield* compareInSteps(releasePath(base, hash), list)))
+    const list = readOwnList(base, hash);
+    if (list !== null && (yield* compareInSteps(base, list, 'own')))
       last = { did: 'compare', hash, atMs: clock.nowMs() };
   }
 

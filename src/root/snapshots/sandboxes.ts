@@ -3,6 +3,7 @@ import { existsSync, lstatSync, mkdirSync, symlinkSync } from 'node:fs';
 import { freemem } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { ClusterError } from '../../errors.ts';
+import { layerSource, readLayers } from '../../release/layers.ts';
 import { sharedLink } from '../../release/tree-hash.js';
 import { buildPath } from '../../services/build-protocol.ts';
 import { dataRoot, linkData } from '../../services/data.ts';
@@ -40,6 +41,12 @@ export function prepareSandbox(host: UnitHost, input: StepInput, root: string): 
   return prepare(host, input as never, root);
 }
 
+/** Mounts the layers of the release in `dir`, which the step sees at `seenAt`. systemd skips a missing one. */
+const mountLayers = (base: string, dir: string, seenAt = dir): string[] =>
+  readLayers(base, basename(dir)).map(
+    (layer) => `BindReadOnlyPaths=-${layerSource(base, layer)}:${join(seenAt, layer.path)}`,
+  );
+
 const forRestic: Prepare<'restic'> = async (host, input, root) => {
   const { name, base } = host.paths;
   if (!existsSync('/usr/bin/restic')) {
@@ -65,6 +72,8 @@ const forRestic: Prepare<'restic'> = async (host, input, root) => {
       `BindPaths=${cache}:/cache ${local.join(' ')}`,
       'Environment=RESTIC_CACHE_DIR=/cache',
       ...parts.map(([part, dir]) => `${uploads ? 'BindReadOnlyPaths' : 'BindPaths'}=${dir}:/snapshot/${part}`),
+      // The data is saved even if a layer is missing. The task then reports the release as damaged.
+      ...(uploads ? mountLayers(base, input.dirs.release, '/snapshot/release') : []),
       ...(uploads ? ['CapabilityBoundingSet=CAP_DAC_READ_SEARCH', 'AmbientCapabilities=CAP_DAC_READ_SEARCH'] : []),
       ...(local.length > 0 ? ['PrivateNetwork=yes'] : linkLocalResolvers().map((one) => `IPAddressAllow=${one}`)),
       ...dropIns,
@@ -85,8 +94,9 @@ const forService: Prepare<'service'> = async (host, { order: { spec }, dirs }) =
 };
 
 /** A rehearsal uses the host's releases, and like the service it may listen on a low port. */
-const withReleases = ({ order, dirs }: StepInput<'rehearse'>): string[] => [
+const withReleases = (base: string, { order, dirs }: StepInput<'rehearse'>): string[] => [
   `BindReadOnlyPaths=${order.running.dir} ${order.next.dir}`,
+  ...[order.running, order.next].flatMap(({ dir }) => mountLayers(base, dir)),
   ...writableMounts(dirs.copy, order).map(({ from, to }) => `BindPaths=${from}:${to}`),
   'CapabilityBoundingSet=CAP_NET_BIND_SERVICE',
   'AmbientCapabilities=CAP_NET_BIND_SERVICE',
@@ -115,7 +125,7 @@ const forCopy: Prepare<'copy'> = async (host, input, root) => {
       // Unlike a build, a restore is never refused for lack of memory, and it may use swap.
       `MemoryMax=${Math.max(memoryBytesMin, Math.floor(freemem() * memoryShare.default))}`,
       ...(input.step === 'unpack' ? [] : ['MemorySwapMax=0']),
-      ...(input.step === 'rehearse' ? withReleases(input) : []),
+      ...(input.step === 'rehearse' ? withReleases(base, input) : []),
     ],
     dirs: { copy },
     owned: [copy],

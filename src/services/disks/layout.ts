@@ -84,7 +84,7 @@ export function measuredPlaces(layout: DiskLayout): Place[] {
   const setsIn = (dir: string): string[] => below(dir, namesIn(dir).filter(isRunId));
   return [
     ...at('releases', below(base, ['releases', 'runtimes', 'compiled', 'services/.assets', 'services/.trash'])),
-    ...at('releases', ofAll('releases', 'prepared', 'writable')),
+    ...at('releases', ofAll('releases', 'layers', 'prepared', 'writable')),
     ...at('build-caches', ofAll(builds)),
     ...at('journal', [journal, ...ofAll('log')]),
     // Root follows no link that the daemon can plant.
