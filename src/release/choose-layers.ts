@@ -4,7 +4,7 @@ import { posix } from 'node:path';
 import type { ServiceSpec } from '../ports/services.ts';
 import { isBelow, type Layer, layersMax } from './layers.ts';
 import { encodeTimes, type ReleaseList, rangeBelow, recordsBelow } from './list.ts';
-import { metadataDir } from './service-tree.ts';
+import { metadataDir, startDirectory } from './service-tree.ts';
 
 /** Where package managers, our builds and images keep files that rarely change. */
 const dependencies = /(^|\/)(node_modules|\.claudecluster-node|\.?venv|vendor|usr)$/;
@@ -33,7 +33,8 @@ export function chooseLayerPaths({ entries }: ReleaseList, spec: ServiceSpec): s
 /** The host reads each of these as one tree and without mounts. It may lie in a layer, but must not contain one. */
 function copiedDirectories(spec: ServiceSpec): string[] {
   const served = [...Object.values(spec.assets ?? {}), ...(spec.static ? [spec.static.dir] : [])];
-  return [metadataDir, ...(spec.writable ?? []), ...served.map((dir) => posix.join(spec.workspace ?? '', dir, '.'))];
+  const start = startDirectory(spec);
+  return [metadataDir, ...(spec.writable ?? []), ...served.map((dir) => posix.join(start, dir, '.'))];
 }
 
 /** Names the layer at `path`. Times belong to the files, so they are part of the name. */

@@ -70,6 +70,10 @@ export function readSpec(releaseDir: string): ServiceSpec | null {
   throw invalid(`${specFile} has an unknown or invalid field "${printable(Buffer.from(field.slice(0, 40)))}"`);
 }
 
+/** The directory of a release in which its commands start, or '' for the top. */
+export const startDirectory = ({ workspace = '', built }: Pick<ServiceSpec, 'workspace' | 'built'>): string =>
+  built?.output === undefined ? workspace : '';
+
 /** The stamp of a release. A service speaks no cluster protocol and needs no particular Node.js. */
 export function serviceStamp(release: ReleaseRef, builtAt: string): VersionInfo {
   return { ...release, builtAt, protocol: { min: 0, max: 0 }, node: '*' };

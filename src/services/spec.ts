@@ -25,9 +25,7 @@ export function matchesPlacement(
   return names.includes(node.nodeId) || roles.includes(node.role) || labels.some(hasAll);
 }
 
-/** The directory of a release in which its commands start, or '' for the top. */
-export const startDirectory = ({ workspace = '', built }: Pick<ServiceSpec, 'workspace' | 'built'>): string =>
-  built?.output === undefined ? workspace : '';
+export { startDirectory } from '../release/service-tree.ts';
 
 export const hasWeb = ({ run, unit }: ServiceSpec): boolean => run.length > 0 || unit !== undefined;
 

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { afterAll, describe, expect, it } from 'vitest';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
 import { programLimitMs } from '../base/program-limit.ts';
+import { layersMax } from '../release/layers.ts';
 import { defaultSelfTestMs } from '../release/self-test.ts';
 
 const files = join(import.meta.dirname, '../../packaging/files');
@@ -64,7 +65,12 @@ describe('a unit of the package', () => {
     const sandbox = (unit: string): string[] => settings(unit).slice(settings(unit).indexOf('DynamicUser=yes'));
     expect(sandbox('claudecluster-check@.service')).toContain('User=ccs-%i');
     expect(sandbox('claudecluster-check@.service')).toEqual(sandbox('claudecluster-service@.service'));
-    expect(sandbox('claudecluster-job@.service')).toEqual(sandbox('claudecluster-service@.service'));
+    // A job runs another release than `web`.
+    const withOwnLayers = sandbox('claudecluster-service@.service').map((line) =>
+      line.replaceAll('layers.web', 'layers.job'),
+    );
+    expect(sandbox('claudecluster-job@.service')).toEqual(withOwnLayers);
+    expect(withOwnLayers.filter((line) => line.includes('layers.job'))).toHaveLength(layersMax);
     expect(textOf('claudecluster-job@.service')).not.toMatch(/^Exec\w+=\W*[+!]/m);
   });
 

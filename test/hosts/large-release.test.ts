@@ -1,9 +1,9 @@
 /** A release as large as a big `node_modules`, from packing to the rollback. */
-import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { state, useHosts } from './support/cluster.ts';
-import { deploy, deployWords, expectCommitted, resultOf, waitForAnswer, writeApp } from './support/services.ts';
+import { property, useHosts } from './support/cluster.ts';
+import { deploy, deployWords, expectCommitted, resultOf, unitOf, waitForAnswer, writeApp } from './support/services.ts';
 
 const { at } = useHosts(1);
 
@@ -21,6 +21,7 @@ it('deploys 60,000 files, and returns to them after a crash', { timeout: 1_200_0
   const crashed = await deploy(host, writeApp(host, { first: "await import('pg');" }));
   expect(crashed.outcome, crashed.text).toBe('rolled-back');
   await waitForAnswer(host, app);
-  const files = readdirSync(state(host, 'services/shop/dist/node_modules'), { recursive: true, encoding: 'utf8' });
+  const pid = await property(host, unitOf('shop'), 'MainPID');
+  const files = (await host.ok(['find', `/proc/${pid}/cwd/node_modules`, '-printf', '%f\n'])).split('\n');
   expect(files.filter((name) => name.endsWith('.js'))).toHaveLength(60_000);
 });

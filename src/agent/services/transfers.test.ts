@@ -108,7 +108,7 @@ function createCluster() {
           createServiceBase(base);
           const [from, owner] = [releasePath(inbox, hash), lstatSync(inbox)];
           if (existsSync(from)) await importHostRelease({ base, from, hash, owner, bytesMax: 2 ** 30 });
-          else await importList({ base, inbox, hash, share, bytesMax: 2 ** 30, reserveBytes: 0 });
+          else await importList({ base, inbox, hash, share, layered: true, bytesMax: 2 ** 30, reserveBytes: 0 });
         },
       },
       inboxes: join(root, nodeId, 'inbox'),
@@ -189,6 +189,20 @@ function createCluster() {
   }
   return { world, addNode, pack, pipeTo, leader: addNode('n1') };
 }
+
+it('a release with layers travels whole, also to a node that needs rsync, which can repair it', async () => {
+  const { leader, addNode } = createCluster();
+  const paths = ['node_modules', 'web/vendor'].flatMap((dir) => Array.from({ length: 500 }, (_, at) => `${dir}/${at}`));
+  const { hash } = await leader.deploy(Object.fromEntries(paths.map((path) => [path, path])));
+  for (const node of [addNode('n2'), addNode('old', { listJobs: () => null })]) {
+    await node.stage(hash, 'n1');
+    await verifyRelease(node.base, hash);
+  }
+  await removeTree(join(leader.base, 'layers'));
+  await leader.stage(hash, 'old');
+  await verifyRelease(leader.base, hash);
+  expect(readdirSync(leader.at(hash, 'web/vendor'))).toEqual([]);
+}, 60_000);
 
 it('the leader hides a built release that it has fetched, as it hides an upload', async () => {
   const { leader, addNode } = createCluster();

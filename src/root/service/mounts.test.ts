@@ -2,6 +2,8 @@ import { existsSync, mkdirSync, realpathSync, rmSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
+import { layerSource } from '../../release/layers.ts';
+import { writeLayers } from '../../release/record-layers.ts';
 import { buildPath } from '../../services/build-protocol.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
 import { servicePaths } from '../../systemd/service-paths.ts';
@@ -20,6 +22,21 @@ function mountBuilt(release: string, output?: string): string {
   expect(target).toBe(dirname(buildPath));
   return join(source, basename(buildPath));
 }
+
+it('a unit gets the layers of each release with the same settings, so systemd needs no reload', async () => {
+  const texts = new Set<string>();
+  for (const release of ['a'.repeat(64), 'b'.repeat(64)]) {
+    const layer = { id: release, path: 'node_modules' };
+    const ends = [layerSource(paths.base, layer), join(dirOf(release), layer.path)];
+    for (const dir of ends) mkdirSync(dir, { recursive: true });
+    await writeLayers(paths.base, release, [layer]);
+    const text = prepareMounts(paths, release, {}, { handOver: true, unit: 'worker.1' });
+    const links = /BindReadOnlyPaths=-(.*):(.*)/.exec(text)?.slice(1);
+    expect(links?.map((link) => realpathSync(link))).toEqual(ends);
+    texts.add(text);
+  }
+  expect(texts.size).toBe(1);
+});
 
 it('a release that no host has built needs no mount', () =>
   expect(prepareMounts(paths, 'plain', {}, { handOver: true })).toBe(''));
