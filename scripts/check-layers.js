@@ -54,6 +54,7 @@ const rootFolders = ['root', 'systemd', 'guard', 'services', 'release', 'base', 
  */
 const rootLibraries = {
   'database-restart.ts': ['yaml'],
+  'flatten-releases.ts': ['semver'],
   'helper.ts': ['yaml', 'semver', 'zod'],
   'host-reboot.ts': ['yaml'],
   'service-helper.ts': ['yaml', 'semver'],

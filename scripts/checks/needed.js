@@ -70,6 +70,10 @@ export const features = {
     files: ['src/release/', 'src/adapters/rsync/', 'import-release', 'transfer', 'verify'],
     parts: ['transfer', 'damage', 'signed', 'large-release', 'hosts/runtime'],
   },
+  layers: {
+    files: ['src/release/', 'src/root/layers/', 'flatten', 'service/mounts', 'packaging/files/debian/'],
+    parts: ['hosts/layers'],
+  },
   package: {
     files: ['packaging/', 'scripts/', 'package-lock.json'],
     parts: [

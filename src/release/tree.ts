@@ -89,7 +89,7 @@ export const syncFile = syncPath;
 const syncsAtOnce = 16;
 
 /** Like `sealTree`, with one syncfs(2) for all `entries`. If that call fails or is unavailable, it syncs each file. */
-export async function sealLargeTree(dir: string, entries: TreeEntry[]): Promise<void> {
+export async function sealLargeTree(dir: string, entries: Pick<TreeEntry, 'path' | 'kind'>[]): Promise<void> {
   const directories = [...entries.filter(({ kind }) => kind === 'dir').map(({ path }) => path), Buffer.alloc(0)];
   // A trip to the thread pool costs more than this call.
   for (const [index, path] of directories.entries()) {

@@ -89,6 +89,12 @@ describe('the journey of a shop', { timeout: 600_000 * patience }, () => {
     expect(await order(host1, 'apples')).toBe('shipped by 1.1.0');
   });
 
+  step('both releases mount the same layer of dependencies', async () => {
+    const base = '/var/lib/claudecluster/services/shop';
+    const copies = await host1.ok(['find', `${base}/releases`, `${base}/layers`, '-path', '*/node_modules/express']);
+    expect(copies.trim().split('\n')).toEqual([expect.stringContaining('/layers/')]);
+  });
+
   step('a secret reaches the application and a one-off command', async () => {
     await withVisitors([host1], () => claudecluster('secrets set shop API_KEY --yes', { input: secret }));
     expect(await visit(host1, '/secret')).toBe(secret);

@@ -43,7 +43,16 @@ async function serve(): Promise<string[]> {
   mkdirSync(join(base, 'data'), { recursive: true });
   const commandDeps = { base, clock: systemClock, disk: createDisk() } as unknown as HelperDeps['commands'];
   const owner = { uid: process.getuid?.() ?? 0, gid: process.getgid?.() ?? 0 };
-  const deps = { commands: commandDeps, own, run, owner, limits: { bytesMax: 1 }, hasRuntime };
+  const deps = {
+    commands: commandDeps,
+    own,
+    run,
+    owner,
+    limits: { bytesMax: 1 },
+    hasRuntime,
+    systemctl: async () => '',
+    log() {},
+  };
   await serveRequests({
     ...commandDeps,
     dir: requestsOf(own),

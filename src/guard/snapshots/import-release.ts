@@ -55,7 +55,7 @@ export const checkRelease = (deps: ConductorDeps, dir: string, list: ReleaseList
 
 /** `inbox` is a private directory, which the caller deletes. Throws ClusterError and errno errors. */
 export async function importRelease(deps: ConductorDeps, dir: string, list: ReleaseList, inbox: string): Promise<void> {
-  const { base, disk, reserveBytes, imports } = deps;
+  const { base, disk, reserveBytes, imports, withLayerGate = (work) => work(false) } = deps;
   const { hash, entries } = list;
   if ((await findIntactRelease(base, hash)) !== null) return ensureCopy(base, hash, imports.copies);
   const files = incomingFiles(inbox, hash);
@@ -67,7 +67,7 @@ export async function importRelease(deps: ConductorDeps, dir: string, list: Rele
   await inSlices(readFiles(deps, dir, list, (piece) => writeFileSync(contents, piece))).finally(() =>
     closeSync(contents),
   );
-  await importList({ base, inbox, hash, reserveBytes, ...imports }, disk);
+  await withLayerGate((layered) => importList({ base, inbox, hash, reserveBytes, layered, ...imports }, disk));
   await ensureCopy(base, hash, imports.copies);
   quietly(() => unmarkDamaged(base, hash, disk));
 }

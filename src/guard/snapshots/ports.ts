@@ -38,6 +38,8 @@ export interface ConductorDeps extends InstanceFiles {
   reserveBytes?: number | undefined;
   /** `bytesMax` and `share` of `AssembleOptions`, and the scope of `ensureCopy`. */
   imports: { bytesMax: number; share: boolean; copies: 'writable' | 'release' };
+  /** Runs an import, and tells it whether it may make layers. Default: it may not. */
+  withLayerGate?(work: (layered: boolean) => Promise<void>): Promise<void>;
   /** The link text of /proc/PID/ns/net for the host's own network. */
   hostNetwork: string;
   /** The `env` of an order has the conductor's paths of `state` and `release`. */

@@ -18,9 +18,11 @@ import { readTrial } from '../../guard/trial/trial-view.ts';
 import { type hasRuntime, runtimeProgram } from '../../release/runtime.ts';
 import { partialPath } from '../../release/store.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
-import { runUnitProgram } from '../../systemd/systemctl.ts';
+import type { RootLog } from '../../systemd/program-ports.ts';
+import { runUnitProgram, type Systemctl } from '../../systemd/systemctl.ts';
 import type { Owner } from '../as-owner.ts';
 import { importHostRelease, importHostRuntime } from '../import-release.ts';
+import { flattenBefore } from '../layers/older-daemon.ts';
 import type { ImportLimits } from '../release-rules.ts';
 import { type QueueDeps, serveQueue } from '../request-queue.ts';
 import { type LingerDeps, serveAndLinger } from '../service/linger.ts';
@@ -35,6 +37,8 @@ export interface HelperDeps {
   /** See HostImportOptions. */
   selfTest?: (dir: string) => Promise<void>;
   hasRuntime: typeof hasRuntime;
+  systemctl: Systemctl;
+  log: RootLog;
 }
 
 export interface HelperQueue extends Pick<QueueDeps<RootRequest>, 'dir' | 'run' | 'owner' | 'disk' | 'log' | 'work'> {
@@ -95,7 +99,10 @@ export async function runRequest(deps: HelperDeps, request: RootRequest): Promis
       return { release, alreadyThere };
     }
     case 'activate':
-      return beginTrial(commands, { ...request, release, updateId, epoch });
+      requireBuildHash(release);
+      return flattenBefore({ ...deps, base }, release, () =>
+        beginTrial(commands, { ...request, release, updateId, epoch }),
+      );
     case 'commit':
       return commitTrial(commands, { ...request, updateId, epoch });
     case 'rollback':

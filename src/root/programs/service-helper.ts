@@ -45,6 +45,7 @@ import { admitRequest, prepareAdoptedChecks, withAdoption } from '../adopted/gua
 import { asOwner, lookUpUser, openRegularFile } from '../as-owner.ts';
 import { cachedUntilChanged } from '../cached-read.ts';
 import { importHostRelease } from '../import-release.ts';
+import { withImportLock, withLayerGate } from '../layers/gate.ts';
 import { importLimits, readReleaseRules } from '../release-rules.ts';
 import { type QueueDeps, serveQueue } from '../request-queue.ts';
 import { findSpool, withBuilds } from '../service/builds.ts';
@@ -75,13 +76,14 @@ function createReleases(paths: ServicePaths, ahead: WorkAhead, isSwitch: boolean
       const from = releasePath(inbox, hash);
       // Older daemons, nodes and clients deliver a whole tree.
       if (asOwner(owner, () => existsSync(from) || !existsSync(incomingFiles(inbox, hash).list))) {
-        await importHostRelease({ base, from, hash, owner, ...limits });
+        await withImportLock(paths, () => importHostRelease({ base, from, hash, owner, ...limits }));
       } else {
         const open = (path: string): number => openRegularFile(path, owner, limits.receiver);
         const spool = asOwner(owner, () => existsSync(incomingFiles(inbox, hash).contents))
           ? undefined
           : findSpool(paths, hash);
-        await importList({ base, inbox, hash, share: isReadOnly(base), open, spool, ...limits }, createHostDisk());
+        const options = { base, inbox, hash, share: isReadOnly(base), open, spool, ...limits };
+        await withLayerGate(host, paths, (layered) => importList({ ...options, layered }, createHostDisk()));
       }
       await ensureCopy(base, hash, 'writable');
     },

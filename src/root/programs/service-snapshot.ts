@@ -16,6 +16,7 @@ import { createHostDisk, createRootLog, exitWith, rootClock } from '../../system
 import { installedProxy } from '../../systemd/proxy.ts';
 import { hostKeyFile, servicePaths } from '../../systemd/service-paths.ts';
 import { systemctl } from '../../systemd/systemctl.ts';
+import { withLayerGate } from '../layers/gate.ts';
 import { readReleaseRules } from '../release-rules.ts';
 import { createSystemdDatabase } from '../service/database.ts';
 import { createStepRunner } from '../snapshots/run-step.ts';
@@ -49,6 +50,7 @@ async function main([service = '', id = '']: string[]): Promise<number> {
     variables: { ...nodeVariables(host.nodeConfig), PATH: installedPath(host.package) },
     reserveBytes: rules.diskReserveBytes,
     imports: { bytesMax: Math.max(rules.pushBytesMax, defaultPushBytesMax), share: true, copies: 'writable' },
+    withLayerGate: (work) => withLayerGate(host, paths, work),
     hostNetwork: read('network'),
     keepOutput(lines) {
       for (const line of lines) log(line);

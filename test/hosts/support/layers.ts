@@ -1,0 +1,63 @@
+/** Node-RED with a package of its own workspace, and the way in which a host stores the releases of a service. */
+import { readdirSync, readlinkSync } from 'node:fs';
+import { basename } from 'node:path';
+import { stringify } from 'yaml';
+import { isBuildHash } from '../../../src/base/build-hash.ts';
+import { namesIn } from '../../../src/base/files.ts';
+import { npmProject, type Project } from '../../apps/support/project.ts';
+import { state } from './cluster.ts';
+import type { Host } from './host.ts';
+import type { App } from './services.ts';
+
+/** The path leads through a link from the layer into the release. */
+export const versionFile = 'node_modules/local/version';
+
+/** Each request for / reads from node_modules, so it fails if that directory is missing for a moment. */
+const settings = `module.exports = {
+  uiHost: '127.0.0.1',
+  uiPort: process.env.PORT,
+  httpAdminMiddleware: (request, response, next) =>
+    request.url === '/' ? response.end(require('fs').readFileSync(__dirname + '/${versionFile}')) : next(),
+};`;
+
+export async function createFlows(): Promise<Project> {
+  const project = await npmProject('npm init --yes && npm install --save-exact node-red@5.0.7');
+  await project.sh('ln -s ../packages/local node_modules/local');
+  project.write('settings.js', settings);
+  return project;
+}
+
+export function writeFlows(project: Project, version: string, fields: object = {}): App {
+  const manifest = {
+    name: 'flows',
+    run: 'node_modules/.bin/node-red --settings settings.js --userDir $STATE_DIRECTORY --no-telemetry',
+    domain: 'flows.test',
+    health: '/',
+    stopSignal: 'SIGINT',
+    soak: '1s',
+    ...fields,
+  };
+  project.write('claudecluster.yaml', stringify(manifest));
+  project.write('packages/local/version', `flows ${version}\n`);
+  return { name: 'flows', version, dir: project.dirOnHost };
+}
+
+export const runInFlows = (host: Host, script: string): Promise<string> =>
+  host.ok(['claudecluster', 'run', 'flows', '--', 'sh', '-ec', script]);
+
+/** A digest of the paths, owners, modes, link targets, sizes and file times that the application sees. */
+export function viewOfFlows(host: Host): Promise<string> {
+  const list = `find "$(pwd -P)" -printf '%p %y %U %G %m %l' -type f -printf ' %s %T@\\n' -o -printf '\\n'`;
+  return runInFlows(host, `cat ${versionFile}; ${list} | sort | sha256sum`);
+}
+
+export const releaseOn = (host: Host, name: string): string =>
+  basename(readlinkSync(state(host, `services/${name}/dist`)));
+
+export const layersOn = (host: Host, name: string): string[] =>
+  namesIn(state(host, `services/${name}/layers`)).filter(isBuildHash);
+
+/** Outside the service's units, the mount point of a layer is empty. */
+export function formOf(host: Host, name: string, release = releaseOn(host, name)): 'flat' | 'layered' {
+  return readdirSync(state(host, `services/${name}/releases/${release}/node_modules`)).length > 0 ? 'flat' : 'layered';
+}
