@@ -8,12 +8,14 @@ import { tempDir } from '../../test/support/temp.ts';
 import { createDisk, namesIn, switchLink } from '../base/files.ts';
 import { isUpToDate, publishTree } from '../guard/assets/trees.ts';
 import { importList } from '../guard/service/import.ts';
+import { markLostLayer } from '../guard/service/lost-layers.ts';
 import { findReleaseDamage, markDamaged, readDamage } from '../guard/trial/release-integrity.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import { createSharedHash } from '../root/service/verify.ts';
 import { createServiceBase } from '../services/base-directory.ts';
 import { writeServiceTree } from '../services/testing/service-tree.ts';
 import { copyOf, ensureCopy } from '../services/writable.ts';
+import { rootClock } from '../systemd/program-ports.ts';
 import { chooseLayerPaths, layerEntriesMin } from './choose-layers.ts';
 import { sendRelease } from './exchange.ts';
 import { readList } from './hash.ts';
@@ -101,7 +103,7 @@ function describeMounted(base: string, hash: string): string[] {
   const find = (dir: string, prefix: string): string[] => {
     const common = `${prefix}/%P %y %m %U:%G %l`;
     const args = [dir, '-type', 'f', '-printf', `${common} %s %T@\n`, '-o', '-printf', `${common}\n`];
-    return execFileSync('find', args, { encoding: 'utf8' }).replace('/ d', ' d').trimEnd().split('\n');
+    return execFileSync('find', args, { encoding: 'utf8' }).replace('/ d', ' d').split('\n');
   };
   const release = releasePath(base, hash);
   const record = join(mountsDir(base), hash);
@@ -216,6 +218,20 @@ describe('a layer', { timeout: 60_000 }, () => {
     await verifyRelease(base, hash);
   });
 
+  it.each(['layers', 'mounts'])('marks its release at a start after the loss of %s/', async (dir) => {
+    const { base, deploy } = createHost();
+    const hash = await deploy();
+    const marksAtStart = (): string[] => {
+      markLostLayer({ base, clock: rootClock, disk: createDisk() }, hash);
+      return readDamage(base).map(({ why }) => why);
+    };
+    expect(marksAtStart()).toEqual([]);
+    await deleteTrees([join(base, dir)]);
+    expect(marksAtStart()).toEqual(['node_modules is missing']);
+    await deploy();
+    await verifyRelease(base, hash);
+  });
+
   it('that is not mounted is noticed', async () => {
     const { base, deploy } = createHost();
     expect(findUnmounted(base, await deploy())?.path).toBe('node_modules');
@@ -224,7 +240,7 @@ describe('a layer', { timeout: 60_000 }, () => {
   it('is repaired in its directory, with the layers and the assets that share the file', async () => {
     const { base, at, deploy, damage } = createHost();
     const older = await deploy({ 'node_modules/old.js': '1' });
-    const release = await deploy({}, { v: 2, domain: ['shop.example.com'], assets: { '/lib/': 'node_modules/lib' } });
+    const release = await deploy({}, { v: 2, domain: ['shop.example.com'], assets: { '/lib': 'node_modules/lib' } });
     const assets = scratch();
     await publishTree(assets, { base, release }, readSpec(releasePath(base, release)) as ServiceSpec, createDisk());
     expect(fs.readFileSync(join(assets, 'lib/index.js'), 'utf8')).toBe('library');

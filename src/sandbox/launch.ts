@@ -5,6 +5,7 @@ import { join, resolve } from 'node:path';
 import { nodePaths } from '../base/paths.ts';
 import { asClusterError } from '../errors.ts';
 import { readRevisions } from '../guard/service/files.ts';
+import { findLostLayer } from '../guard/service/lost-layers.ts';
 import { readInstalled } from '../guard/trial/trial-view.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import { findUnmounted } from '../release/layers.ts';
@@ -64,9 +65,9 @@ export function prepareLaunch(
   const whole = readSpec(dir);
   if (whole === null) throw new Error(`no release of ${name} is deployed on this host`);
   const hash = release ?? readInstalled(base) ?? '';
-  const lacking = findUnmounted(base, hash);
+  const lacking = findLostLayer(base, hash) ?? findUnmounted(base, hash)?.path;
   if (lacking !== undefined)
-    throw new Error(`release ${whole.version} is damaged on this host: ${lacking.path} is missing. Deploy it again`);
+    throw new Error(`release ${whole.version} is damaged on this host: ${lacking} is missing. Deploy it again`);
   const spec = job === undefined ? specOfProcess(whole, replica?.name ?? checked) : whole;
   const unguarded = (named ?? job ?? replica) === undefined && start?.incarnation === start?.invocation;
   if (unguarded && revision !== readRevisions(base).installed)

@@ -191,7 +191,7 @@ function createCluster() {
 }
 
 it('a release with layers travels whole, also to a node that needs rsync, which can repair it', async () => {
-  const { leader, addNode } = createCluster();
+  const { world, leader, addNode } = createCluster();
   const paths = ['node_modules', 'web/vendor'].flatMap((dir) => Array.from({ length: 500 }, (_, at) => `${dir}/${at}`));
   const { hash } = await leader.deploy(Object.fromEntries(paths.map((path) => [path, path])));
   for (const node of [addNode('n2'), addNode('old', { listJobs: () => null })]) {
@@ -199,6 +199,7 @@ it('a release with layers travels whole, also to a node that needs rsync, which 
     await verifyRelease(node.base, hash);
   }
   await removeTree(join(leader.base, 'layers'));
+  world.laterMs = 3_600_000;
   await leader.stage(hash, 'old');
   await verifyRelease(leader.base, hash);
   expect(readdirSync(leader.at(hash, 'web/vendor'))).toEqual([]);

@@ -42,6 +42,7 @@ import { hasInstalledSecrets, isStopped, readProcess, readRevisions, specOf, sto
 import { raiseFloor, requireNotBarred } from './floor.ts';
 import { readServiceRollback } from './instance.ts';
 import { requireNoJob, startJob, stopJob, unfinishedJob } from './jobs.ts';
+import { hasDeletedLayer } from './lost-layers.ts';
 import type { ServiceGuardDeps } from './ports.ts';
 import { outdateBaseline, renewBaseline } from './query-baseline.ts';
 import {
@@ -211,10 +212,22 @@ async function importRelease(deps: ServiceGuardDeps, release: string): Promise<v
   createServiceBase(deps.base, deps.disk);
   if (release === emptyRelease) return;
   await hashBeforeImport(deps);
+  const hadDeletedLayer = hasDeletedLayer(deps.base);
   await deps.releases.import(release);
   quietly(() => unmarkDamaged(deps.base, release, deps.disk));
   // A node that only stores releases for others never commits one.
   await prune(deps, release).catch(() => {});
+  if (hadDeletedLayer && !hasDeletedLayer(deps.base)) await mountAgain(deps);
+}
+
+/** A process keeps the mount of a deleted directory, so only a restart gives it the new one. Never rejects. */
+async function mountAgain(deps: ServiceGuardDeps): Promise<void> {
+  if (isStopped(deps.base)) return;
+  const updateId = `repair-${deps.clock.randomId(8)}`;
+  // A trial or a restore refuses the restart, and the import has succeeded all the same.
+  await requireNoRestore(deps)
+    .then(() => withCommands(deps, false, (commands) => operate(deps, commands, 'restart', { updateId })))
+    .catch(() => {});
 }
 
 async function activateRelease(

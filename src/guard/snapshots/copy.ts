@@ -5,7 +5,6 @@ import { isCount, isRecord } from '../../base/strict-fields.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Findings, RehearsalOrder, RehearsalResult } from '../../ports/rehearsal.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
-import { hasLayer, readLayers } from '../../release/layers.ts';
 import { emptyRelease, readSpec } from '../../release/service-tree.ts';
 import { releasePath } from '../../release/store.ts';
 import { linkData } from '../../services/data.ts';
@@ -33,6 +32,7 @@ import type { RehearsedRelease } from '../../services/snapshots/steps.ts';
 import { hasPort, specOfProcess } from '../../services/spec.ts';
 import { ensureCopy } from '../../services/writable.ts';
 import { readRevisions } from '../service/files.ts';
+import { findLostLayer } from '../service/lost-layers.ts';
 import { findOldProcess } from '../service/old-process.ts';
 import { hasBaseline } from '../service/query-baseline.ts';
 import { readBeside } from '../service/slots.ts';
@@ -71,9 +71,9 @@ export function environmentOnCopy(
 
 function specOf({ base, service }: Conductor, release: string): ServiceSpec {
   const spec = readSpec(releasePath(base, release));
-  const lacking = readLayers(base, release).find((layer) => !hasLayer(base, layer));
+  const lacking = findLostLayer(base, release);
   if (lacking !== undefined) {
-    const detail = { seen: `${lacking.path} is missing`, next: 'deploy that release again, which repairs it' };
+    const detail = { seen: `${lacking} is missing`, next: 'deploy that release again, which repairs it' };
     throw new ClusterError('verify-failed', `release ${release.slice(0, 12)} of ${service} is damaged`, detail);
   }
   if (spec?.name === service && spec.unit === undefined) return spec;

@@ -16,6 +16,7 @@ import { ClusterError } from '../../errors.ts';
 import { createServiceProxy } from '../../guard/proxy/route.ts';
 import { readProcess } from '../../guard/service/files.ts';
 import { findLockedFiles, type Holder, readHoldings } from '../../guard/service/holdings.ts';
+import { markLostLayer } from '../../guard/service/lost-layers.ts';
 import type { ServiceGuardDeps, ServiceReleases, UnitFacts } from '../../guard/service/ports.ts';
 import { followWeb } from '../../guard/service/replica-requests.ts';
 import { usesSlots } from '../../guard/service/slots.ts';
@@ -298,6 +299,7 @@ export function recordNextStart(guard: SystemdGuard, replica?: string): StartPla
   const next = replica === undefined ? beforeStart(guard) : beforeReplicaStart(guard, replica);
   for (const name of ['retiring', 'started', 'ended', 'requested'] as const)
     rmSync(eventFile(events, name), { force: true });
+  if (next.run !== null) markLostLayer(guard, next.release);
   return next;
 }
 
