@@ -125,6 +125,9 @@ export function recordsBelow({ records }: ReleaseList, dir: string): Buffer {
   return records.subarray(offsets[start], offsets[end]);
 }
 
+/** It includes the entries that were skipped or left out. */
+export const countEntries = ({ records }: ReleaseList): number => indexRecords(records).offsets.length - 1;
+
 /** Leaves out the entries below these directories. The other fields still describe the whole release. */
 export function withoutContents(list: ReleaseList, dirs: string[]): ReleaseList {
   let { entries } = list;

@@ -48,20 +48,26 @@ export async function loadList(base: string, hash: string): Promise<ReleaseList>
 /**
  * Yields the lists of the service's releases: those in `first`, the installed one, then the newest. A release without
  * a list must be hashed, which is slow. So it is left out once a list has been found, unless `hashAll` is set. A list may
- * lack the entries below the `skipped` directories.
+ * lack the entries below the `skipped` directories, and those of a layer that an earlier list had.
  */
 export async function* earlierLists(
   base: string,
   first: string[],
-  { hashAll = false, skipped }: { hashAll?: boolean; skipped?: string[] } = {},
+  { hashAll = false, skipped = [] }: { hashAll?: boolean; skipped?: string[] } = {},
 ): AsyncGenerator<ReleaseList> {
   const all = await hashesByInstall(base);
   let mayHash = true;
+  const seenLayers = new Set<string>();
   for (const hash of new Set([...first, readLinkHash(nodePaths(base).dist) ?? '', ...all])) {
     if (!all.includes(hash) || hash === emptyRelease) continue;
-    const list = readList(base, hash, skipped) ?? (mayHash ? await loadList(base, hash).catch(() => null) : null);
+    const layers = readLayers(base, hash);
+    const repeated = layers.filter(({ id }) => seenLayers.has(id)).map(({ path }) => path);
+    const list =
+      readList(base, hash, [...skipped, ...repeated]) ??
+      (mayHash ? await loadList(base, hash).catch(() => null) : null);
     if (list === null) continue;
     mayHash = hashAll;
+    for (const { id } of layers) seenLayers.add(id);
     yield list;
   }
 }

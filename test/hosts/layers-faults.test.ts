@@ -140,3 +140,24 @@ it('a power cut while a layer is pruned damages nothing, and only the layers of 
   expect(readdirSync(stored('layers')).sort()).toEqual(layersOfKept());
   expectCommitted(await change(at(0), 'rollback', 'shop'));
 });
+
+it('a running service gets the replacement of a deleted layer, and boots with it although its guard fails', async () => {
+  const app = appWith('last');
+  expectCommitted(await deploy(at(0), app));
+  rmSync(stored('layers'), { recursive: true });
+  await hashReleases();
+  const seesLibrary = async (): Promise<boolean> => {
+    const pid = await property(at(1), unitOf('shop'), 'MainPID');
+    return (await at(1).run(['cat', `/proc/${pid}/cwd/node_modules/library/index.js`])).stdout === library;
+  };
+  await waitFor('the library in the running process', seesLibrary, { timeoutMs: 60_000, everyMs: 1_000 });
+
+  const dropIns = join(at(1).root, 'etc/systemd/system/claudecluster-start@shop.service.d');
+  mkdirSync(dropIns);
+  writeFileSync(join(dropIns, 'fails.conf'), '[Service]\nExecStart=\nExecStart=/bin/false\n');
+  await at(1).cutPower();
+  await at(1).boot();
+  await waitForAnswer(at(1), app);
+  rmSync(dropIns, { recursive: true });
+  await at(1).ok(['systemctl', 'reset-failed', 'claudecluster-start@shop.service']);
+});

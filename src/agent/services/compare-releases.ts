@@ -1,7 +1,8 @@
 /** Tells the leader what a release costs a host that has an earlier one, for the plan's estimate and its disk check. */
 import type { ServiceSpec } from '../../ports/services.ts';
 import { readList } from '../../release/hash.ts';
-import { createCursor, type ListEntry, listPath, type ReleaseList } from '../../release/list.ts';
+import { isBelow, readLayers } from '../../release/layers.ts';
+import { countEntries, createCursor, type ListEntry, listPath, type ReleaseList } from '../../release/list.ts';
 import { loadList } from '../../release/stored-list.ts';
 import type { ReleaseChange, ServiceRelease } from '../../services/messages.ts';
 
@@ -33,6 +34,15 @@ export function writableBytesOf({ entries }: ReleaseList, writable: string[]): n
   return prefixes.length === 0 ? 0 : entries.filter(isCopied).reduce((sum, entry) => sum + spaceOf(entry), 0);
 }
 
+/** The layers that all these releases have. They cost nothing, unless a `writable` directory is copied from them. */
+function findFreeLayers(base: string, hash: string, others: string[], writable: string[]): string[] {
+  const stored = others.map((other) => readLayers(base, other));
+  return readLayers(base, hash)
+    .filter(({ id }) => stored.every((layers) => layers.some((layer) => layer.id === id)))
+    .map(({ path }) => path)
+    .filter((path) => !writable.some((dir) => isBelow(dir, path)));
+}
+
 /**
  * The function leaves out a release without a stored list, and throws like `loadList`. It keeps its last result, because
  * each plan is made twice.
@@ -42,12 +52,13 @@ export function createComparer() {
   return async (base: string, hash: string, { writable = [] }: ServiceSpec, others?: string[]): Promise<Comparison> => {
     const key = JSON.stringify([base, hash, others]);
     if (last?.key === key) return last.comparison;
-    const list = await loadList(base, hash);
+    const skipped = findFreeLayers(base, hash, others ?? [], writable);
+    const list = readList(base, hash, skipped) ?? (await loadList(base, hash));
     const changes = others?.flatMap((other) => {
-      const earlier = readList(base, other);
+      const earlier = readList(base, other, skipped);
       return earlier === null ? [] : changeBetween(earlier, list);
     });
-    const sizes = { sizeBytes: list.totalBytes, inodes: list.entries.length + 2 };
+    const sizes = { sizeBytes: list.totalBytes, inodes: countEntries(list) + 2 };
     last = {
       key,
       comparison: { ...sizes, ...(changes && { changes, writableBytes: writableBytesOf(list, writable) }) },
