@@ -176,7 +176,7 @@ const sizeAt = (view: DataView, at: number): number => view.getUint32(at) * 2 **
 
 interface RecordIndex {
   /** Where each record begins, and where the last one ends. */
-  offsets: number[];
+  offsets: Uint32Array;
   totalBytes: number;
   rangeOf(dir: string): { start: number; end: number };
 }
@@ -184,28 +184,34 @@ interface RecordIndex {
 /** Checks that the records are complete, without decoding them. */
 function indexRecords(records: Buffer): RecordIndex {
   const view = viewOf(records);
-  const offsets = [0];
+  const { length } = records;
+  // The system provides only the pages that are written.
+  const offsets = new Uint32Array(Math.floor(length / pathOffset) + 1);
+  let count = 0;
   let totalBytes = 0;
-  const within = (end: number): number => {
-    if (end > records.length) throw invalid('an entry is incomplete');
-    return end;
-  };
-  const afterText = (at: number): number => within(within(at + 4) + view.getUint32(at));
-  for (let at = 0; at < records.length; ) {
+  let at = 0;
+  while (at < length) {
     const kind = kinds[view.getUint8(at)];
     if (kind === undefined) throw invalid('an entry has an unknown kind');
-    const pathEnd = afterText(at + 1);
-    if (kind === 'file') {
-      at = within(pathEnd + digestOffset + digestBytes);
-      totalBytes += sizeAt(view, pathEnd + 4);
-    } else at = kind === 'link' ? afterText(pathEnd) : pathEnd;
-    offsets.push(at);
+    at = afterText(view, at + 1, length);
+    if (kind === 'link') at = afterText(view, at, length);
+    const end = kind === 'file' ? at + digestOffset + digestBytes : at;
+    if (end > length) throw invalid('an entry is incomplete');
+    if (kind === 'file') totalBytes += sizeAt(view, at + 4);
+    at = end;
+    count += 1;
+    offsets[count] = at;
   }
   const pathAt = (index: number): string => {
-    const at = offsets[index] ?? 0;
-    return records.toString('latin1', at + pathOffset, afterText(at + 1));
+    const start = offsets[index] ?? 0;
+    return records.toString('latin1', start + pathOffset, afterText(view, start + 1, length));
   };
-  return { offsets, totalBytes, rangeOf: (dir) => findRange(offsets.length - 1, pathAt, dir) };
+  return { offsets: offsets.subarray(0, count + 1), totalBytes, rangeOf: (dir) => findRange(count, pathAt, dir) };
+}
+
+/** Where the text ends whose length is at `at`. That is beyond `limit` if the text is incomplete. */
+function afterText(view: DataView, at: number, limit: number): number {
+  return at + 4 > limit ? limit + 1 : at + 4 + view.getUint32(at);
 }
 
 /** Appends the entries of complete records. */
