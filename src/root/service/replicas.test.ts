@@ -68,10 +68,11 @@ it("a replica's unit has the sandbox and the operator's settings, but not the co
   const sandbox =
     readFileSync(template, 'utf8')
       .replace(/.*(?=DynamicUser)/s, '')
+      .replace(/^.*layers\.web.*/gm, '')
       .match(/^\w+=.*/gm) ?? [];
   expect(unit()).toEqual(expect.arrayContaining([...sandbox, 'ReadWritePaths=/srv', 'TimeoutStopSec=9000ms']));
   expect(unit()).toContain('After=claudecluster-workers.target');
-  expect(unit().filter((line) => /^ExecStart=|--flag|=77|start@|secrets:\//.test(line))).toEqual([
+  expect(unit().filter((line) => /^ExecStart=|--flag|=77|start@|layers|secrets:\//.test(line))).toEqual([
     'Wants=claudecluster-start@shop:worker.1.service',
     'After=claudecluster-start@shop:worker.1.service',
     'ExecStart=/usr/lib/claudecluster/service-launch %i',
