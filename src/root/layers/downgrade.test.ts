@@ -55,7 +55,7 @@ beforeEach(() => {
     write(join(releasePath(host.base, daemon), 'package.json'), { claudecluster: { protocol: { min: 1, max } } });
   install(current);
   installPackage(6);
-  mkdirSync(host.run, { recursive: true });
+  for (const dir of [host.run, shop.base]) mkdirSync(dir, { recursive: true });
   createServiceBase(shop.base, createDisk());
   return () => removeDir(root);
 });

@@ -24,6 +24,8 @@ type Say = (line: string) => void;
 export async function flattenHost(host: HostPaths, say: Say): Promise<boolean> {
   // The node may have returned to a newer daemon before a retry.
   if (hostAllowsLayers(host)) return true;
+  // dpkg may run in a rescue system, which lacks the directory of the locks.
+  createHostDisk().mkdir(host.run);
   let isDone = true;
   for (const name of namesIn(servicesOf(host.base)).filter(isServiceName)) {
     const paths = servicePaths(host, name);
