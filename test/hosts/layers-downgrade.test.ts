@@ -12,7 +12,7 @@ import { expectNoFailure, localSite, type Site, waitForSite } from './support/do
 import { type Fleet, startFleet } from './support/fleet.ts';
 import type { Host } from './support/host.ts';
 import { withSsh } from './support/laptop.ts';
-import { createFlows, formOf, layersOn, releaseOn, viewOfFlows, writeFlows } from './support/layers.ts';
+import { createFlows, expectSameView, formOf, layersOn, releaseOn, viewOfFlows, writeFlows } from './support/layers.ts';
 import { architecture } from './support/packages.ts';
 import { type App, change, deploy, expectCommitted } from './support/services.ts';
 
@@ -90,7 +90,7 @@ it('an update to 0.7.0 flattens the release under requests, and the application 
   const journal = await host.ok(['journalctl', '--merge', '--output=cat']);
   expect(journal.slice(journal.indexOf('flattened release'))).toContain('Stopping claudecluster.service');
   expect(formOf(host, 'flows')).toBe('flat');
-  expect(await viewOfFlows(host)).toBe(layered);
+  await expectSameView(host, layered);
 });
 
 it('a full disk refuses the downgrade of the package, and the host keeps using layers', async () => {
@@ -128,6 +128,17 @@ it('layers return with the new package, and outlast a boot', async () => {
   await host.cutPower();
   await host.boot();
   await waitForSite(host, site, running);
+});
+
+it('the removal of the package flattens too, because the next one may be older', async () => {
+  await host.ok(['systemctl', 'stop', 'claudecluster', 'claudecluster-process-*@flows.service']);
+  await host.ok(['apt-get', 'remove', '-qq', '-y', 'claudecluster']);
+  expect(formOf(host, 'flows')).toBe('flat');
+  await host.ok(installThis);
+  await host.ok(['systemctl', 'enable', '--now', 'claudecluster']);
+  await waitUntilHealthy(host, 1);
+  await waitForSite(host, site, running);
+  expect(await deployFlows('6.0.0')).toBe('layered');
 });
 
 it('the guard starts 0.7.0 for a damaged release despite a full disk, and root flattens once there is space', async () => {

@@ -7,6 +7,7 @@ import { localSite, type Site, waitForSite } from './support/domains.ts';
 import { withSsh } from './support/laptop.ts';
 import {
   createFlows,
+  expectSameView,
   formOf,
   layersOn,
   releaseOn,
@@ -73,7 +74,7 @@ it('a snapshot has the whole release, and restores it after the service was remo
   await snapshots('restore', 'flows', '--from', '/root/flows.restore');
   await waitForSite(at(0), site, second);
   expect([formOf(at(0), 'flows'), recorded('dump')]).toEqual(['layered', 'flows 2.0.0']);
-  expect(await viewOfFlows(at(0))).toBe(before);
+  await expectSameView(at(0), before);
 });
 
 it('a second host gets the whole release, and stores the same layer', async () => {

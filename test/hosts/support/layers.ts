@@ -1,6 +1,7 @@
 /** Node-RED with a package of its own workspace, and the way in which a host stores the releases of a service. */
 import { readdirSync, readlinkSync } from 'node:fs';
 import { basename } from 'node:path';
+import { expect } from 'vitest';
 import { stringify } from 'yaml';
 import { isBuildHash } from '../../../src/base/build-hash.ts';
 import { namesIn } from '../../../src/base/files.ts';
@@ -45,10 +46,24 @@ export function writeFlows(project: Project, version: string, fields: object = {
 export const runInFlows = (host: Host, script: string): Promise<string> =>
   host.ok(['claudecluster', 'run', 'flows', '--', 'sh', '-ec', script]);
 
-/** A digest of the paths, owners, modes, link targets, sizes and file times that the application sees. */
+/** The paths, owners, modes, link targets, sizes and file times that the application sees. */
 export function viewOfFlows(host: Host): Promise<string> {
   const list = `find "$(pwd -P)" -printf '%p %y %U %G %m %l' -type f -printf ' %s %T@\\n' -o -printf '\\n'`;
-  return runInFlows(host, `cat ${versionFile}; ${list} | sort | sha256sum`);
+  return runInFlows(host, `cat ${versionFile}; ${list} | sort`);
+}
+
+/** A failure shows only the first lines that differ. */
+export async function expectSameView(host: Host, before: string): Promise<void> {
+  const after = await viewOfFlows(host);
+  const onlyIn = (view: string, other: string): string[] => {
+    const known = new Set(other.split('\n'));
+    return view
+      .split('\n')
+      .filter((line) => !known.has(line))
+      .slice(0, 5);
+  };
+  expect(before).toContain('/node_modules/node-red/red.js f 0 0 ');
+  expect({ lost: onlyIn(before, after), added: onlyIn(after, before) }).toEqual({ lost: [], added: [] });
 }
 
 export const releaseOn = (host: Host, name: string): string =>
