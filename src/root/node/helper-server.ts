@@ -53,7 +53,7 @@ export interface HelperQueue extends Pick<QueueDeps<RootRequest>, 'dir' | 'run' 
  * `serveQueue`.
  */
 export function serveRequests(deps: HelperQueue): Promise<boolean> {
-  const { base, dir, clock, isReplaced } = deps;
+  const { base, dir, owner, clock, isReplaced } = deps;
   let awaitsActivation = false;
   const work = async (request: RootRequest): Promise<object> => {
     if (request.verb === 'activate') awaitsActivation = false;
@@ -63,6 +63,7 @@ export function serveRequests(deps: HelperQueue): Promise<boolean> {
   };
   return serveAndLinger({
     dir,
+    owner,
     clock,
     // systemd starts the new package's helper for the requests that this one leaves.
     serve: async () => isReplaced() || serveQueue({ ...deps, parse: parseRequest, work }),

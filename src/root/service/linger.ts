@@ -3,15 +3,18 @@
  * new sandbox and no new process, which the next host would wait for.
  * Root's programs use this file, so it uses only Node.js builtins.
  */
-import { watch } from 'node:fs';
+import { type FSWatcher, watch } from 'node:fs';
 import { orElse } from '../../base/files.ts';
 import type { QueueRequest } from '../../guard/service/host-request.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { emptyRelease } from '../../release/service-tree.ts';
+import { asOwner, type Owner } from '../as-owner.ts';
 
 export interface LingerDeps {
   /** The directory of requests. */
   dir: string;
+  /** The user as whom to watch, for a helper that cannot read that directory itself. Default: this process's. */
+  owner?: Owner;
   /** A change of a matching name in these directories ends a pause too. */
   alsoWatched?: { dir: string; names: RegExp }[];
   clock: Pick<Clock, 'nowMs' | 'sleep'>;
@@ -68,13 +71,15 @@ export function createExpectation(clock: Pick<Clock, 'nowMs'>, isUnfinished: () 
 
 /** Returns the last result of `serve`. */
 export async function serveAndLinger(deps: LingerDeps): Promise<boolean> {
-  const { alsoWatched = [], clock, serve, expectsMore, workAhead } = deps;
+  const { alsoWatched = [], owner, clock, serve, expectsMore, workAhead } = deps;
   if (!(await serve())) return false;
   if (!expectsMore()) return true;
   let changed = new AbortController();
-  const watchers = [{ dir: deps.dir, names: /^[^.]/ }, ...alsoWatched].map(({ dir, names }) =>
-    orElse(() => watch(dir, (_, name) => names.test(name ?? '') && changed.abort()).on('error', () => {}), null),
-  );
+  const watchAll = (): (FSWatcher | null)[] =>
+    [{ dir: deps.dir, names: /^[^.]/ }, ...alsoWatched].map(({ dir, names }) =>
+      orElse(() => watch(dir, (_, name) => names.test(name ?? '') && changed.abort()).on('error', () => {}), null),
+    );
+  const watchers = owner === undefined ? watchAll() : asOwner(owner, watchAll);
   try {
     for (const untilMs = clock.nowMs() + lingerMs; clock.nowMs() < untilMs; ) {
       changed = new AbortController();
