@@ -70,7 +70,8 @@ it('a restore waits for the old process', async () => {
   expect(events()).toBe('start-d told-c');
   letExit();
   await restore;
-  expect(events()).toBe('start-a start-a');
+  // The newest snapshot is the one before the afterCommand.
+  expect(events()).toBe('start-b told-a exit-a start-c told-b exit-b start-c');
 });
 
 it('a process that ignores its signal is killed and reported', async () => {
