@@ -67,6 +67,7 @@ async function expectNoDamage(): Promise<void> {
 /** Leaves enough for etcd, and too little for flattening. */
 async function withFullDisk(work: () => Promise<void>): Promise<void> {
   const fill = 'cd /var/lib/claudecluster; fallocate -l $(($(df -B1 --output=avail . | tail -1) - 8000000)) filler';
+  await host.ok(['systemctl', 'start', 'claudecluster-sweep']);
   await host.ok(['sh', '-ec', fill]);
   await work().finally(() => rmSync(state(host, 'filler')));
 }
@@ -100,7 +101,6 @@ it('a full disk refuses the downgrade of the package, and the host keeps using l
   const before = await installed();
   await withFullDisk(async () => {
     const { code, stdout, stderr } = await host.run(installOlder);
-    process.stdout.write(stdout + stderr);
     expect([code, stdout + stderr]).toEqual([100, expect.stringContaining('releases of flows: the disk is full')]);
   });
   expect(await installed()).toBe(before);
@@ -142,9 +142,11 @@ it('the removal of the package flattens too, because the next one may be older',
 });
 
 it('the guard starts 0.7.0 for a damaged release despite a full disk, and root flattens once there is space', async () => {
+  // etcd frees 64 MB when it stops.
+  await host.ok(['systemctl', 'stop', 'claudecluster']);
   await withFullDisk(async () => {
     rmSync(state(host, 'dist/index.js'));
-    await host.ok(['systemctl', 'restart', 'claudecluster']);
+    await host.ok(['systemctl', 'start', 'claudecluster']);
     const isOlder = async (): Promise<boolean> => (await statusOf(host)).nodes[0]?.release?.buildHash === olderDaemon;
     await waitFor('the daemon of 0.7.0', isOlder, { timeoutMs: 60_000, everyMs: 1_000 });
     await waitForFlattening('the disk is full');

@@ -81,7 +81,8 @@ it('a second host gets the whole release, and stores the same layer', async () =
   expect((await joinCluster(at(1), at(0), token)).code).toBe(0);
   await waitUntilHealthy(at(0), 2);
   const third = writeFlows(project, '3.0.0', { ...fields, hosts: ['host1', 'host2'] });
-  expectCommitted(await deploy(at(0), third));
+  // Only host1 has the repository.
+  expectCommitted(await deploy(at(0), third, '--skip-snapshot'));
   await waitForSite(at(1), site, third);
   expect(releaseOn(at(1), 'flows')).toBe(releaseOn(at(0), 'flows'));
   expect(layersOn(at(1), 'flows')).toEqual(layersOn(at(0), 'flows'));

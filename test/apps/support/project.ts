@@ -94,6 +94,8 @@ export async function npmProject(generate: string): Promise<Project> {
   const cached = await generateOnce(generate);
   const name = basename(cached);
   const dir = join(inject('packages'), name);
+  // An earlier file of the same run may have changed its copy.
+  rmSync(dir, { recursive: true, force: true });
   await run('cp', ['-a', cached, dir]);
   return projectIn(dir, { dirOnHost: `/packages/${name}`, sh: (script) => shellWithHostsNode(dir, script) });
 }

@@ -48,7 +48,8 @@ export const runInFlows = (host: Host, script: string): Promise<string> =>
 
 /** The paths, owners, modes, link targets, sizes and file times that the application sees. */
 export function viewOfFlows(host: Host): Promise<string> {
-  const list = `find "$(pwd -P)" -printf '%p %y %U %G %m %l' -type f -printf ' %s %T@\\n' -o -printf '\\n'`;
+  // Owners are names, because a service that was removed may get another uid.
+  const list = `find "$(pwd -P)" -printf '%p %y %u %g %m %l' -type f -printf ' %s %T@\\n' -o -printf '\\n'`;
   return runInFlows(host, `cat ${versionFile}; ${list} | sort`);
 }
 
@@ -62,7 +63,7 @@ export async function expectSameView(host: Host, before: string): Promise<void> 
       .filter((line) => !known.has(line))
       .slice(0, 5);
   };
-  expect(before).toContain('/node_modules/node-red/red.js f 0 0 ');
+  expect(before).toContain('/node_modules/node-red/red.js f root root ');
   expect({ lost: onlyIn(before, after), added: onlyIn(after, before) }).toEqual({ lost: [], added: [] });
 }
 
