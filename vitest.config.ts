@@ -12,6 +12,7 @@ const inCi = [
   'deploy-features',
   'deploy-old-process',
   'deploy-rollout',
+  'derived-builds',
   'etcd-member',
   'grpc',
   'guard',

@@ -142,7 +142,7 @@ export const features = {
     parts: ['/service-', 'hosts/services', 'processes', 'hosts/trials', 'local-rollback', 'failed-units', 'root-queue'],
   },
   builds: {
-    files: ['/build/', 'builds', '/build-', '/build.ts', '-build', 'install-'],
+    files: ['/build/', 'builds', '/build-', '/build.ts', '-build', 'install-', 'plain-files', 'folded-list'],
     parts: [
       'builds',
       'deploy-build',

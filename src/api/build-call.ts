@@ -64,9 +64,16 @@ export function buildsOn(
     const channel = createChannel(address, tls, { ...settings, nodes: [nodeId], windowBytes });
     try {
       const limits = { timeoutMs: agentMethods.RunBuild.timeoutMs, signal: watch.signal };
-      const call = await channel.duplex(proto.agent.RunBuild, limits);
-      call.write({ request: JSON.stringify({ service, id }) });
-      return await follow(call, source, watch);
+      const attempt = async (mayRepeat: boolean): Promise<Attempt> => {
+        const call = await channel.duplex(proto.agent.RunBuild, limits);
+        call.write({ request: JSON.stringify({ service, id, mayRepeat }) });
+        return follow(call, source, watch);
+      };
+      const first = await attempt(true);
+      const second = first.result === JSON.stringify('repeat') ? await attempt(false) : undefined;
+      const built = parseBuildResult((second ?? first).result);
+      if (built === null) throw new ClusterError('unavailable', 'the call ended without a release');
+      return { ...built, bytesTransferred: first.bytesTransferred + (second?.bytesTransferred ?? 0) };
     } catch (thrown) {
       throw explain(fromStatus(thrown, nodeId), nodeId, watch.signal?.aborted === true);
     } finally {
@@ -87,7 +94,13 @@ function explain(error: ClusterError, nodeId: string, isCancelled: boolean): Clu
   return new ClusterError('unavailable', `no connection to the build on ${nodeId}`, detail, error);
 }
 
-async function follow(call: ClientCall, source: ReleaseSource, { log, onProgress }: BuildWatch) {
+interface Attempt {
+  /** What `RunBuild` has returned, as JSON. */
+  result: string;
+  bytesTransferred: number;
+}
+
+async function follow(call: ClientCall, source: ReleaseSource, { log, onProgress }: BuildWatch): Promise<Attempt> {
   const over = new AbortController();
   let bytesTransferred = 0;
   let result: string | undefined;
@@ -120,7 +133,5 @@ async function follow(call: ClientCall, source: ReleaseSource, { log, onProgress
   } finally {
     over.abort();
   }
-  const built = parseBuildResult(result ?? '');
-  if (built === null) throw new ClusterError('unavailable', 'the call ended without a release');
-  return { ...built, bytesTransferred };
+  return { result: result ?? noResult, bytesTransferred };
 }

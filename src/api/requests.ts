@@ -102,7 +102,11 @@ export function parseBuild(json: string, caller: Identity): AdmitRequest {
 }
 
 /** The first message of RunBuild. */
-export const buildTicketSchema = z.object({ service: serviceNameSchema, id: buildIdSchema });
+export const buildTicketSchema = z.object({
+  service: serviceNameSchema,
+  id: buildIdSchema,
+  mayRepeat: z.boolean().exactOptional(),
+});
 
 const labelKey = z.string().regex(specPatterns.labelKey);
 const labelValue = z.string().regex(specPatterns.labelValue);

@@ -66,3 +66,27 @@ export interface BuildResult {
   /** Sentences for the user, as from packing. */
   notes: string[];
 }
+
+/** Says which changes of a source pass straight into its release (project/plain-files.ts). Paths are those of a list. */
+export interface SourceRules {
+  /** These must not change, nor anything below them. */
+  fixed: string[];
+  /** These must not come, go, or change their kind or mode. */
+  lookedUp: string[];
+  /** `shapeOf` the source that was built. */
+  shape: string;
+  /** What the release's entries that are not plain count against its size limit. */
+  otherBytes: number;
+}
+
+/** What a build without `build` tells its daemon, which can then derive later releases without a sandbox. */
+export interface BuildBasis {
+  rules: SourceRules;
+  /** The places of the programs that `install` may call, and the digest of the system with them. */
+  programs: string[];
+  system: string;
+  /** When a range of Node.js is due to be looked up again. Default: never. */
+  lastsMs?: number | undefined;
+  /** What a build that reuses this `install` would say. */
+  lines: string[];
+}

@@ -39,7 +39,12 @@ export interface Draft {
   root: string;
   /** By path. Each directory comes before its content. */
   entries: Map<string, DraftEntry>;
+  /** Collects the paths that `follow` has looked up, whether or not they exist. */
+  lookedUp?: Set<string> | undefined;
 }
+
+/** In `lookedUp`, if a note depends on the names of all files. */
+export const everyPath = '/';
 
 /** The kernel's limit for one path. */
 const linksMax = 40;
@@ -52,13 +57,14 @@ export const parentsOf = (path: string): string[] =>
   path.includes('/') ? [...parentsOf(posix.dirname(path)), posix.dirname(path)] : [];
 
 /** Resolves a path as a host will. Returns 'host' if a link leads to the host's own files, and null if nothing is there. */
-export function follow({ entries }: Draft, path: string): DraftEntry | 'host' | null {
+export function follow({ entries, lookedUp }: Draft, path: string): DraftEntry | 'host' | null {
   const top: DraftEntry = { path: '', kind: 'directory', sizeBytes: 0 };
   const todo = path.split('/');
   let [at, links] = [top, 0];
   for (let name = todo.shift(); name !== undefined; name = todo.shift()) {
     if (at.kind !== 'directory' || (name === '..' && at === top)) return null;
     const next = posix.join(at.path, name, '.');
+    lookedUp?.add(next);
     const entry = next === '.' ? top : entries.get(next);
     if (entry === undefined) return null;
     if (entry.target === undefined) at = entry;

@@ -1,5 +1,10 @@
 /** Says which files of a source `install` sees. The same files decide whether it runs again. Pure. */
+
 import { posix } from 'node:path';
+import type { BuildOrder } from '../ports/builds.ts';
+import { type ListEntry, listPath } from '../release/list.ts';
+import { serviceDepthMax } from '../release/service-tree.ts';
+import { parentsOf } from './draft.ts';
 
 /**
  * They count in every directory, because a workspace has many packages, and a script may enter any of them. `*` stands for
@@ -35,4 +40,27 @@ const knownPattern = new RegExp(`(?:^|/)(?:${choices})$`, 's');
 export function matchInstallInputs(added: string[], home = ''): (path: string) => boolean {
   const prefixes = added.map((path) => posix.join('/', home, path, '/'));
   return (path) => knownPattern.test(path) || prefixes.some((prefix) => `/${path}/`.startsWith(prefix));
+}
+
+/** Returns the entries of a source that `install` sees: its inputs, their directories, and the targets of their links. */
+export function inputsIn(entries: ListEntry[], { recipe, spec }: BuildOrder): ListEntry[] {
+  const home = listPath(spec.workspace ?? '');
+  const isInput = matchInstallInputs((recipe.install?.inputs ?? []).map(listPath), home);
+  const targetOf = ({ path, content }: ListEntry): string =>
+    posix.join(posix.dirname(path), Buffer.from(content, 'hex').toString('latin1'), '.');
+  const links = new Map(entries.filter(({ kind }) => kind === 'link').map((link) => [link.path, targetOf(link)]));
+  const seen = new Set([home, ...parentsOf(home)]);
+  const wanted = new Set(entries.filter(({ kind, path }) => kind !== 'dir' && isInput(path)).map(({ path }) => path));
+  for (const path of wanted) {
+    const way = [...parentsOf(path), path];
+    for (const one of way) seen.add(one);
+    const link = way.find((one) => links.has(one));
+    if (link === undefined || way.length > serviceDepthMax) continue;
+    const target = posix.join(links.get(link) ?? '', path.slice(link.length));
+    wanted.add(target);
+    for (const one of entries) if (one.path.startsWith(`${target}/`)) wanted.add(one.path);
+  }
+  // A workspace may reach a package through a link.
+  for (const [path, target] of links) if (seen.has(target)) for (const one of [...parentsOf(path), path]) seen.add(one);
+  return entries.filter(({ path }) => seen.has(path));
 }

@@ -7,7 +7,7 @@ import type { ReleaseSource } from '../release/list.ts';
 import { buildPath, nodeDirectory, outputPath } from '../services/build-protocol.ts';
 import { servesOnlyFiles, startDirectory } from '../services/spec.ts';
 import { addDataDirectories } from './data-directories.ts';
-import { parentsOf } from './draft.ts';
+import { type Draft, parentsOf } from './draft.ts';
 import { draftRelease } from './draft-release.ts';
 import { visible } from './field-types.ts';
 import { ignoreFile } from './ignore-rules.ts';
@@ -17,7 +17,7 @@ import { stampDraft } from './stamp.ts';
 import { relocateActivate, virtualenvsIn } from './virtualenv.ts';
 import { readWorkspaceRules } from './workspace-files.ts';
 
-type Known = Pick<Tree, 'cacheDir' | 'listed'>;
+type Known = Pick<Tree, 'cacheDir' | 'listed' | 'lookedUp'>;
 
 /** Only builds need the rest of Node.js, such as its headers. */
 const releasedOfNode = /^[^/]+\/((bin|lib)\/|LICENSE$|$)/;
@@ -32,7 +32,7 @@ export async function packBuilt(
   order: BuildOrder,
   gitCommit: string,
   known: Known = { cacheDir: null },
-): Promise<{ source: ReleaseSource; notes: string[] }> {
+): Promise<{ source: ReleaseSource; notes: string[]; draft: Draft }> {
   try {
     return await packOutput(dir, order, gitCommit, known);
   } catch (thrown) {
@@ -98,5 +98,5 @@ async function packOutput(
   notes.push(...lost.map((name) => `${ignoreFile} also applies after the build, so the release has no ${name}.`));
   const spec = { ...order.spec, ...(dataDirectories.length > 0 && { dataDirectories }) };
   addDataDirectories(draft, spec, home);
-  return { source: stampDraft(draft, spec, gitCommit).source, notes };
+  return { source: stampDraft(draft, spec, gitCommit).source, notes, draft };
 }

@@ -5,7 +5,7 @@ import { findScript } from '../services/expand.ts';
 import { startDirectory } from '../services/spec.ts';
 import { runsOn, targetText } from './binary-target.ts';
 import { filesOfCommand, filesOfScript } from './command-files.ts';
-import { type Draft, type DraftEntry, follow, isFile } from './draft.ts';
+import { type Draft, type DraftEntry, everyPath, follow, isFile } from './draft.ts';
 import { namesText, visible } from './field-types.ts';
 import { ignoreFile } from './ignore-rules.ts';
 import { commandsOf, type Manifest } from './manifest.ts';
@@ -41,7 +41,8 @@ function fileIn(draft: Draft, program: string): DraftEntry | null {
 }
 
 /** Returns the end of a sentence that names the files which could be meant, or ''. They start at `home`. */
-function butSimilar({ entries }: Draft, path: string, home = ''): string {
+function butSimilar({ entries, lookedUp }: Draft, path: string, home = ''): string {
+  lookedUp?.add(everyPath);
   const nameOf = (file: string): string => posix.parse(file).name.toLowerCase();
   const rankOf = (file: string): number => {
     if (nameOf(file) === nameOf(path)) return /\.tsx?$/.test(file) ? 2 : 3;

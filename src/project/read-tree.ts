@@ -1,4 +1,5 @@
 /** The steps that a release and the source of a build share: listing the files, and reading them. */
+
 import { posix } from 'node:path';
 import type { Progress } from '../ports/transfer.ts';
 import type { UnpackedArchive } from '../release/archive.ts';
@@ -8,10 +9,11 @@ import { visible } from './field-types.ts';
 import { hashFiles } from './hash-files.ts';
 import { type IsIgnored, ignoreFile } from './ignore-rules.ts';
 import { type DataPaths, isLocalData, refuseInitialLinks } from './initial-data.ts';
+import { findPrivateKey } from './key-owner.ts';
 import { prepareLinks } from './links.ts';
 import { manifestName } from './manifest.ts';
 import type { Git } from './project.ts';
-import { findPrivateKey, isNamedLikeSecret } from './secrets.ts';
+import { isNamedLikeSecret } from './secrets.ts';
 import { cannotUpload, type KnownEntries, selectFiles } from './select-files.ts';
 import { applyGitModes, markExecutables } from './windows-modes.ts';
 
@@ -32,6 +34,8 @@ export interface Tree {
   cacheDir: string | null;
   /** Entries that the caller has just read with `lstat`. Default: none. */
   listed?: KnownEntries | undefined;
+  /** See `Draft`. */
+  lookedUp?: Set<string> | undefined;
   git: Git;
   /** The archive that it was unpacked from. */
   archive: UnpackedArchive | null;
@@ -40,7 +44,7 @@ export interface Tree {
 
 /** Throws like `selectFiles`. */
 export async function listTree(
-  { root, home, leftOut, bytesMax, git, listed: known, onProgress }: Tree,
+  { root, home, leftOut, bytesMax, git, listed: known, lookedUp, onProgress }: Tree,
   isIgnored: IsIgnored,
   paths: DataPaths,
 ): Promise<{ draft: Draft; notes: string[] }> {
@@ -54,7 +58,7 @@ export async function listTree(
   });
   if (process.platform === 'win32') applyGitModes(listed.draft, await git('ls-files', '--stage', '-z'));
   refuseInitialLinks(listed.draft, paths);
-  return listed;
+  return { ...listed, draft: { ...listed.draft, lookedUp } };
 }
 
 /**

@@ -1,10 +1,8 @@
 /** Keeps credentials out of a release. Every host of a service, and every deployer, can read its files. */
-import { createPrivateKey, X509Certificate } from 'node:crypto';
-import { existsSync, readdirSync, realpathSync } from 'node:fs';
-import { basename, dirname, join } from 'node:path';
+import { existsSync, realpathSync } from 'node:fs';
+import { join } from 'node:path';
 import { decodeText } from '../base/user-text.ts';
 import { ClusterError } from '../errors.ts';
-import { readProjectFile } from './project.ts';
 
 /** A client configuration with its key and certificates is much smaller. */
 const keyFileBytesMax = 32 * 1024;
@@ -35,41 +33,18 @@ export function refuseHome(dir: string, env: NodeJS.ProcessEnv): void {
   });
 }
 
-const isSearched = (path: string, sizeBytes: number): boolean => sizeBytes <= keyFileBytesMax && !inPackage.test(path);
+export const isSearched = (path: string, sizeBytes: number): boolean =>
+  sizeBytes <= keyFileBytesMax && !inPackage.test(path);
 
 /** Whether `findPrivateKey` finds a key in a file with this content. */
 export const hasPrivateKey = (path: string, content: Buffer): boolean =>
   isSearched(path, content.length) && pemBlocks(decodeText(content), 'PRIVATE KEY').length > 0;
 
-/** Returns whose private key a file of the project has, or null if it has none. */
-export function findPrivateKey(project: string, path: string, sizeBytes: number): 'cluster' | 'other' | null {
-  if (!isSearched(path, sizeBytes)) return null;
-  const text = readProjectFile(project, path);
-  const keys = pemBlocks(text, 'PRIVATE KEY');
-  if (keys.length === 0) return null;
-  // `claudecluster ca` writes this file into the working directory, without a certificate.
-  if (basename(path) === 'ca-root.key') return 'cluster';
-  const dir = join(project, dirname(path));
-  const beside = readdirSync(dir).filter((name) => /\.(pem|crt|cert)$/.test(name));
-  const texts = [text, ...beside.map((name) => readProjectFile(dir, name))];
-  const certificates = texts.flatMap((one) => pemBlocks(one, 'CERTIFICATE'));
-  return certificates.some((one) => keys.some((key) => isClusterPair(one, key))) ? 'cluster' : 'other';
-}
-
 /** A block may be indented, as in YAML, or have escaped line breaks, as in JSON. */
-function pemBlocks(text: string, label: string): string[] {
+export function pemBlocks(text: string, label: string): string[] {
   const blocks = text.matchAll(new RegExp(`-----BEGIN ([A-Z ]*${label})-----([\\w+/=\\s\\\\]{40,})-----END`, 'g'));
   return [...blocks].map(([, kind, body = '']) => {
     const lines = body.split(/\\[rn]|\s/).filter(Boolean);
     return [`-----BEGIN ${kind}-----`, ...lines, `-----END ${kind}-----`].join('\n');
   });
-}
-
-function isClusterPair(certificatePem: string, keyPem: string): boolean {
-  try {
-    const certificate = new X509Certificate(certificatePem);
-    return certificate.issuer.includes('CN=claudecluster ') && certificate.checkPrivateKey(createPrivateKey(keyPem));
-  } catch {
-    return false;
-  }
 }

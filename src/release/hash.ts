@@ -73,7 +73,7 @@ type Row = [pathHex: string, kind: TreeEntry['kind'], mode: number, size: number
 
 const manifestFile = (base: string, hash: string): string => join(nodePaths(base).data, 'manifests', `${hash}.json`);
 
-const listFile = (base: string, hash: string): string => join(nodePaths(base).data, 'manifests', `${hash}.list`);
+export const listFile = (base: string, hash: string): string => join(nodePaths(base).data, 'manifests', `${hash}.list`);
 
 /** The list of a service's release; null when there is none that can be read. See `decodeList` for `skipped`. */
 export function readList(base: string, hash: string, skipped?: string[]): ReleaseList | null {

@@ -48,7 +48,7 @@ export interface ReleaseSource {
 
 const magic = Buffer.from('claudecluster list 1\n');
 const headerBytes = magic.length + 8;
-const timeBytes = 4;
+export const timeBytes = 4;
 const stampBytesMax = 64 * 1024;
 /** The kernel's limits, less the room for the release's own directory. */
 const [nameBytesMax, pathBytesMax, targetBytesMax] = [255, 3_900, 4_095];
@@ -81,11 +81,14 @@ export function createList(entries: ListEntry[], stampOf: (hash: string) => Buff
   return checkList({ hash, entries, stamp: stampOf(hash), totalBytes, records });
 }
 
-export function encodeList({ entries, records, stamp }: ReleaseList): Buffer {
+export const encodeList = ({ entries, records, stamp }: ReleaseList): Buffer =>
+  joinList(records, stamp, encodeTimes(entries));
+
+export function joinList(records: Buffer, stamp: Buffer, times: Buffer): Buffer {
   const lengths = Buffer.alloc(headerBytes - magic.length);
   lengths.writeUInt32BE(records.length, 0);
   lengths.writeUInt32BE(stamp.length, 4);
-  return Buffer.concat([magic, lengths, records, stamp, encodeTimes(entries)]);
+  return Buffer.concat([magic, lengths, records, stamp, times]);
 }
 
 const viewOf = ({ buffer, byteOffset, length }: Buffer): DataView => new DataView(buffer, byteOffset, length);
@@ -182,7 +185,7 @@ interface RecordIndex {
 }
 
 /** Checks that the records are complete, without decoding them. */
-function indexRecords(records: Buffer): RecordIndex {
+export function indexRecords(records: Buffer): RecordIndex {
   const view = viewOf(records);
   const { length } = records;
   // The system provides only the pages that are written.
@@ -277,7 +280,7 @@ export function checkList(list: ReleaseList): ReleaseList {
 }
 
 /** Returns a function that finds entries by path, without an index. The caller must ask in the order of a list. */
-export function createCursor({ entries }: ReleaseList): (path: string) => ListEntry | undefined {
+export function createCursor({ entries }: Pick<ReleaseList, 'entries'>): (path: string) => ListEntry | undefined {
   let at = 0;
   return (path) => {
     for (let entry = entries[at]; entry !== undefined; entry = entries[++at]) {

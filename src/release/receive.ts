@@ -219,7 +219,10 @@ function findEqualLayers(store: string, earlier: ReleaseList, list: ReleaseList)
  * Assigns the times of an upload. A file keeps its time while it is unchanged, and new content gets a second after all
  * earlier ones, whatever the clock says: web servers make ETags from the time and the size.
  */
-function assignTimes({ entries }: ReleaseList, nowS: number): ListReader {
+export function assignTimes(
+  { entries }: Pick<ReleaseList, 'entries'>,
+  nowS: number,
+): (earlier: Pick<ReleaseList, 'entries'>) => boolean {
   let open = entries.filter(({ kind }) => kind === 'file');
   let [seen, nextS] = [0, nowS];
   /** The times that the current release has for other content. */

@@ -6,6 +6,7 @@
  *    It sends `received` where a receiver would end its output, and the daemon answers with `endOfInput`.
  * 3. `stderr` carries the build's output, at any time, with secrets masked.
  * 4. The program sends `started` when it begins to pack the release, and then `built` with the BuildResult as JSON.
+ *    Between them, it may send `basis` with a BuildBasis as JSON.
  * 5. `stdin` and `stdout` carry the upload of the release. The program is the sender, and the daemon passes it to the
  *    receiving sandbox. The daemon sends `endOfInput` when the receiver's output ends. If the order has `maySpool` and
  *    the result has `isSpooled`, the contents go into a file instead, from which root imports them.
@@ -35,8 +36,20 @@ export interface BuildWatch extends Pick<TransferIo, 'onProgress'> {
   signal?: AbortSignal | undefined;
 }
 
-/** Runs a build that the leader has admitted. Throws ClusterError 'release-invalid' if the script fails. */
-export type RunBuild = (ticket: { service: string; id: string }, io: BuildIo) => Promise<BuildResult>;
+/**
+ * Runs a build that the leader has admitted. With `mayRepeat`, the host may try to do without a sandbox, and returns
+ * 'repeat' if that has used up the upload. Throws ClusterError 'release-invalid' if the script fails.
+ */
+export type RunBuild = (
+  ticket: { service: string; id: string; mayRepeat?: boolean },
+  io: BuildIo,
+) => Promise<BuildResult | 'repeat'>;
+
+/** The daemon keeps one basis for each service in memory. */
+export const basisBytesMax = 128 << 10;
+
+/** A build's cache has these while it has the result of `install`. Directories precede their content. */
+export const installMarks = ['installed', 'installed/install', 'installed/install/inventory-1.json', 'installed/trees'];
 
 /** The directory of a built release that has its Node.js: bin/node, bin/npm and lib/node_modules. */
 export const nodeDirectory = '.claudecluster-node';

@@ -41,7 +41,7 @@ export type RunOneOff = (request: OneOffRequest, io: OneOffIo) => Promise<number
 /** The package may be older or newer than the daemon, so kinds are only appended, and unknown ones are ignored. */
 const kinds = [
   ...(['command', 'stdin', 'endOfInput', 'resize', 'started', 'stdout', 'stderr', 'alive', 'exit'] as const),
-  ...(['received', 'built', 'failed'] as const),
+  ...(['received', 'built', 'failed', 'basis'] as const),
 ];
 export type FrameKind = (typeof kinds)[number];
 

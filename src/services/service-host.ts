@@ -54,7 +54,9 @@ export type BuildCommand =
       memoryBytes?: number;
     }
   /** Kills the build. An unknown or ended one is no error. */
-  | { verb: 'stop-build'; id: string };
+  | { verb: 'stop-build'; id: string }
+  /** From contract 6 on. Fails unless the build cache has a result of `install`. It counts as a use of that cache. */
+  | { verb: 'reuse-install' };
 
 /** Why the sandbox of a build has ended. With 'other', its program has exited, or was stopped or killed. */
 export type BuildEnd =
@@ -312,6 +314,8 @@ export interface ServiceHost {
   buildSocket?(name: string, id: string): string;
   /** Returns null until a moment after the build's socket has closed. Reads only a small file, and never throws. */
   buildEnd?(name: string, id: string): BuildEnd | null;
+  /** Changes with the host's variables, units and program for builds. Never throws. Default: they never change. */
+  buildSettings?(name: string): string;
   secrets<C extends keyof SecretCommands>(
     name: string,
     command: C,

@@ -1,4 +1,5 @@
 /** Runs the proposed commands with the real package managers, in the program of a build. It needs no hosts. */
+
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
@@ -8,8 +9,10 @@ import type { AddressInfo } from 'node:net';
 import { basename, join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, it, onTestFinished } from 'vitest';
+import { stringify } from 'yaml';
 import { proposeBuild } from '../../src/project/propose-build.ts';
 import { nodeRelease } from '../hosts/support/mirror-files.ts';
+import { createBuildDaemon } from '../support/build-daemon.ts';
 import { type BuildInput, type BuildOutcome, createBuildProgram } from '../support/build-program.ts';
 import { writeProject } from '../support/project.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
@@ -67,7 +70,7 @@ async function startBuilds() {
     };
     return program.build({ files, ...scripts, node, ...more, env: { ...env, ...more.env } });
   };
-  return { build, publish, mirror, url, cacheDir: program.cacheDir };
+  return { build, publish, mirror, url, env, cacheDir: program.cacheDir };
 }
 
 const project = (fields: object): Files => ({
@@ -143,6 +146,19 @@ it.each(['npm@10.9.2', 'pnpm@9.15.9', 'pnpm@11.24.0', 'yarn@1.22.22', 'yarn@4.19
     expect([read(second, 'generated'), read(second, `node_modules/${addon}/made`)]).toEqual(['2', '1.0.0\n']);
     expect(read(second, 'package.json')).toBe(files['package.json']);
     expect(second.log).toContain('reusing the result of `install`');
+  },
+);
+
+it.each(['npm@10.9.2', 'pnpm@10.34.10', 'yarn@1.22.22', 'yarn@4.19.0', 'bun@1.5.0'])(
+  'with %s and no `build`, changed code gives the same release and notes without a sandbox',
+  async (packageManager) => {
+    const { build } = createBuildDaemon((await startBuilds()).env);
+    const files = project({ packageManager, scripts: { start: 'node a.js', prepare: 'husky' } });
+    const install = proposeBuild(writeProject(root, files), { isUnattended: false })?.install.join('\n');
+    const run = `${packageManager.split('@')[0]} start`;
+    files['claudecluster.yaml'] = stringify({ name: 'shop', install, run, runtime: `node ${node}` }, { lineWidth: 0 });
+    await build(writeProject(root, { ...files, 'a.js': '1', 'old.js': '' }));
+    expect((await build(writeProject(root, { ...files, 'a.js': '2', 'lib/new.js': '3' }))).way).toBe('derived');
   },
 );
 

@@ -235,3 +235,32 @@ it('the release has the Node.js that .nvmrc names, and a rollback restores it', 
   await client.run(['rollback', 'shop', '--yes']);
   expect(await pages('node22')).toEqual([nodeVersions[22].version]);
 });
+
+it('without `build`, changed code gets the release and notes of --rebuild without a sandbox', async () => {
+  const manifest = stringify({
+    name: 'blog',
+    install: 'mkdir deps; echo > deps/a',
+    run: 'node server.js',
+    port: 3001,
+    soak: '200ms',
+  });
+  const deploy = async (files: Record<string, string>, ...flags: string[]) => {
+    const path = writeProject(work, {
+      'claudecluster.yaml': manifest,
+      'server.js': server,
+      '.env.local': '',
+      ...files,
+    });
+    const { stdout, stderr } = await client.run(['deploy', path, '--yes', '--json', ...flags]);
+    const report: DeployReport = JSON.parse(stdout.trim().split('\n').at(-1) ?? '');
+    return { report, stderr, notes: stderr.match(/^Note: .*/gm) };
+  };
+  await deploy({ page: 'one' });
+  const derived = await deploy({ page: 'two', 'new/file': '' });
+  expect(derived.stderr).toContain('needs no sandbox');
+  expect(derived.report).toMatchObject({ outcome: 'committed', build: { state: 'built', nodeId: expect.any(String) } });
+  const rebuilt = await deploy({ page: 'two', 'new/file': '' }, '--rebuild');
+  expect(rebuilt.report).toMatchObject({ unchanged: true, target: derived.report.target });
+  expect(rebuilt.notes).toEqual(derived.notes ?? expect.unreachable());
+  expect((await deploy({ page: 'two', 'a.patch': '' })).stderr).toContain('running `install`: a.patch changed');
+});

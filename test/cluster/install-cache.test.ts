@@ -3,8 +3,8 @@ import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'no
 import { basename, dirname, join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { BuildOrder } from '../../src/ports/builds.ts';
+import { inputsIn } from '../../src/project/install-inputs.ts';
 import type { ListEntry } from '../../src/release/list.ts';
-import { inputsIn } from '../../src/sandbox/build/install-key.ts';
 import { type BuildInput, type BuildProgram, createBuildProgram } from '../support/build-program.ts';
 import { longer } from '../support/longer.ts';
 import { removeDir, tempDir } from '../support/temp.ts';

@@ -250,6 +250,39 @@ describe('a build on an installed host', () => {
     expect(await at(0).ok(['claudecluster', 'run', name, '--', 'ls', 'deps'])).toBe(`1.${count}.0\nfile\n`);
   });
 
+  it('needs no sandbox without `build`, until a cause for a new `install`', async () => {
+    const install = 'mkdir node_modules; cd node_modules; seq 600 | xargs touch; echo "mode $MODE" > mode';
+    const deploy = async (...flags: string[]): Promise<string> => {
+      const argv = deployment('', { build: undefined, install }, ...flags);
+      writeFileSync(join(at(0).root, argv[2] ?? '', 'page'), `${count}\n`);
+      const ran = await at(0).run(argv);
+      expect(ran.code, ran.stderr).toBe(0);
+      return ran.stderr;
+    };
+    const sandboxes = (): Promise<string> => shell(`ls /run/claudecluster-services/${name} | grep ^build-`);
+    await deploy();
+    await waitUntilNothingIsLeft();
+    const before = await sandboxes();
+    expect.soft(await deploy()).toContain('needs no sandbox');
+    expect.soft(await sandboxes()).toBe(before);
+    const shown = await at(0).ok(['claudecluster', 'run', name, '--', 'cat', 'page', 'node_modules/mode']);
+    expect(shown).toBe(`${count}\nmode \n`);
+
+    onTestFinished(() => shell('rm -f /etc/claudecluster/build.env /usr/local/bin/cc').then(() => {}));
+    const causes = {
+      'umask 077; echo MODE=new > /etc/claudecluster/build.env': '$MODE changed',
+      'cp /bin/true /usr/local/bin/cc': "the host's system changed",
+      [`rm -r /var/lib/claudecluster/services/${name}/builds/cache`]: 'this host has no earlier result',
+    };
+    for (const [command, line] of Object.entries(causes)) {
+      await waitUntilNothingIsLeft();
+      await shell(command);
+      expect.soft(await deploy('--dry-run')).toContain(line);
+      expect.soft(await deploy('--dry-run')).toContain('needs no sandbox');
+    }
+    expect(await deploy('--dry-run', '--rebuild')).toContain('--rebuild ignores the cache');
+  });
+
   it('leaves no cache after the removal of its service', async () => {
     await until('the cache', () => existsSync(builds('cache')));
     await at(0).ok(['claudecluster', 'services', 'remove', name, '--yes']);

@@ -3,14 +3,14 @@ import type { Socket } from 'node:net';
 import { PassThrough, Writable } from 'node:stream';
 import { createTail, errorIn } from '../../base/process-output.ts';
 import { ClusterError } from '../../errors.ts';
-import type { BuildOrder, BuildResult } from '../../ports/builds.ts';
+import type { BuildBasis, BuildOrder, BuildResult } from '../../ports/builds.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { TransferIo } from '../../release/exchange.ts';
 import { brokenTransfer, listBytesMax } from '../../release/incoming.ts';
 import type { ServedRelease } from '../../release/transfer.ts';
 import type { BuildIo } from '../../services/build-protocol.ts';
 import { readFrames, writeFrame } from '../../services/one-off-protocol.ts';
-import { parseBuildError, parseBuildResult } from './build-messages.ts';
+import { parseBuildBasis, parseBuildError, parseBuildResult } from './build-messages.ts';
 
 export interface RelayDeps {
   clock: Clock;
@@ -19,6 +19,8 @@ export interface RelayDeps {
   /** The scripts have ended, and `receive` follows soon. A hostile build can repeat this. */
   onPacking(): void;
 }
+
+export type Relayed = BuildResult & { basis: BuildBasis | null };
 
 const logBytesMax = 16 << 20;
 const logTailBytes = 16 << 10;
@@ -34,7 +36,7 @@ export async function relayBuild(
   order: BuildOrder,
   io: BuildIo,
   { clock, receive, onPacking }: RelayDeps,
-): Promise<BuildResult | null> {
+): Promise<Relayed | null> {
   const over = new AbortController();
   const stop = (): void => over.abort();
   io.signal.addEventListener('abort', stop);
@@ -45,6 +47,7 @@ export async function relayBuild(
   });
   const log = boundLog(io.log);
   let hasSource = false;
+  let basis: BuildBasis | null = null;
   let upload: Upload | undefined;
 
   const passSource = async (): Promise<void> => {
@@ -61,6 +64,7 @@ export async function relayBuild(
       if (over.signal.aborted) return;
       if (kind === 'stderr') await log.add(data);
       else if (kind === 'started') onPacking();
+      else if (kind === 'basis') basis = parseBuildBasis(data);
       else if (kind === 'failed') throw parseBuildError(data.toString()) ?? invalid('an error that cannot be read');
       else if (kind === 'stdout' && upload !== undefined) await upload.write(data);
       else if (kind === 'stdout') {
@@ -92,7 +96,7 @@ export async function relayBuild(
     // The program may have ended after its last block, while the receiver still writes.
     const isCutOff = !over.signal.aborted;
     const { exitCode, stderr } = await upload.end();
-    if (exitCode === 0) return upload.result;
+    if (exitCode === 0) return { ...upload.result, basis };
     const error = errorIn(stderr) ?? brokenTransfer(`exit code ${exitCode}`);
     if (io.signal.aborted || (isCutOff && error.code === 'transfer-failed')) return null;
     throw error;

@@ -1,28 +1,30 @@
 /**
  * The builds of a host's daemon (design/hosts.md). It keeps the leader's orders in memory, runs one build at a time for
- * the client that has its ticket, and imports the result like an upload. build-relay.ts passes the streams.
+ * the client that has its ticket, and imports the result like an upload. build-relay.ts passes the streams, and
+ * build-bases.ts does without the sandbox where no command has to run.
  */
 
 import type { Socket } from 'node:net';
 import { createQueue } from '../../base/queue.ts';
 import { whenAborted } from '../../base/signals.ts';
 import { asClusterError, ClusterError, type ErrorDetail } from '../../errors.ts';
-import type { BuildOrder, BuildResult } from '../../ports/builds.ts';
+import type { BuildResult } from '../../ports/builds.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import { diskSpaceError, readDiskSpace, withPeriodicCheck } from '../../release/disk-space.ts';
 import { listCapability } from '../../release/exchange.ts';
 import type { BuildIo, RunBuild } from '../../services/build-protocol.ts';
 import type { ServiceHost } from '../../services/service-host.ts';
-import { relayBuild } from './build-relay.ts';
+import { type BasesDeps, createBuildBases, type OrderedBuild } from './build-bases.ts';
+import { type Relayed, relayBuild } from './build-relay.ts';
 import type { BuildOrders } from './commands.ts';
 import { connectTo, resultWait } from './one-off.ts';
 import type { ServiceTransfers } from './transfers.ts';
 
 export interface BuildDeps {
   nodeId: string;
-  host: Pick<ServiceHost, 'request' | 'buildSocket' | 'buildEnd'>;
-  releases: Pick<ServiceTransfers, 'expectPush' | 'serve' | 'finishPush' | 'reserve'>;
+  host: BasesDeps['host'] & Pick<ServiceHost, 'buildSocket' | 'buildEnd'>;
+  releases: BasesDeps['releases'] & Pick<ServiceTransfers, 'expectPush' | 'serve' | 'reserve'>;
   clock: Clock;
   logger: Logger;
   /** The daemon's own directory. A build must leave the reserve of its disk free. */
@@ -32,11 +34,7 @@ export interface BuildDeps {
   requireSupport(): void;
 }
 
-interface Entry {
-  service: string;
-  order: BuildOrder;
-  /** The revision of the secrets. */
-  secrets: string;
+interface Entry extends OrderedBuild {
   state: 'prepared' | 'started' | 'ended';
   /** When it is forgotten. */
   untilMs: number;
@@ -57,6 +55,7 @@ export function createBuilds(deps: BuildDeps): BuildOrders & { run: RunBuild } {
   const { nodeId, releases, clock } = deps;
   const entries = new Map<string, Entry>();
   const turns = createQueue();
+  const bases = createBuildBases(deps);
 
   const forget = (entry: Entry): void => {
     entry.unreserve();
@@ -85,6 +84,22 @@ export function createBuilds(deps: BuildDeps): BuildOrders & { run: RunBuild } {
       });
     });
 
+  const buildInSandbox = async (entry: Entry, io: BuildIo): Promise<BuildResult> => {
+    const record = bases.replace(entry);
+    const { basis, ...result } = await build(deps, entry, io);
+    if (basis !== null) record(result, basis);
+    return result;
+  };
+
+  /** Protects the service's files for as long as the entry stays in that state. */
+  const hold = (entry: Entry, state: 'prepared' | 'started'): void => {
+    const forMs = state === 'prepared' ? ticketMs : Number.POSITIVE_INFINITY;
+    entry.unreserve();
+    entry.unreserve = releases.reserve(entry.service, forMs);
+    entry.state = state;
+    entry.untilMs = clock.nowMs() + forMs;
+  };
+
   return {
     async prepare(service, order, secrets) {
       deps.requireSupport();
@@ -103,18 +118,20 @@ export function createBuilds(deps: BuildDeps): BuildOrders & { run: RunBuild } {
       const [untilMs, unreserve] = [clock.nowMs() + ticketMs, releases.reserve(service, ticketMs)];
       entries.set(order.id, { service, order, secrets, state: 'prepared', untilMs, unreserve });
     },
-    async run({ service, id }, io) {
+    async run({ service, id, mayRepeat }, io) {
       const entry = find(service, id);
       if (entry?.state !== 'prepared') {
         const seen = entry ? 'it was started before' : `it did not start within 5 minutes, or the daemon has restarted`;
         throw notFound(`${nodeId} has no build ${id} of ${service} to start`, seen);
       }
-      entry.unreserve();
-      entry.unreserve = releases.reserve(service, Number.POSITIVE_INFINITY);
-      entry.state = 'started';
-      entry.untilMs = Number.POSITIVE_INFINITY;
+      hold(entry, 'started');
+      const derived = mayRepeat ? await bases.derive(entry, io) : 'unread';
+      if (derived === 'read' && !io.signal.aborted) {
+        hold(entry, 'prepared');
+        return 'repeat';
+      }
       try {
-        const result = await inTurn(io, () => build(deps, entry, io));
+        const result = typeof derived === 'string' ? await inTurn(io, () => buildInSandbox(entry, io)) : derived;
         entry.result = result;
         deps.logger.info({ service, id, release: result.release }, 'built a release');
         return result;
@@ -140,7 +157,7 @@ export function createBuilds(deps: BuildDeps): BuildOrders & { run: RunBuild } {
 
 const cancelled = (): ClusterError => new ClusterError('unavailable', 'the client has cancelled the build');
 
-async function build(deps: BuildDeps, entry: Entry, io: BuildIo): Promise<BuildResult> {
+async function build(deps: BuildDeps, entry: Entry, io: BuildIo): Promise<Relayed> {
   const { host, clock, logger } = deps;
   const { service, order, secrets } = entry;
   const { id, recipe } = order;
@@ -180,7 +197,7 @@ function relay(
   { service, order }: Entry,
   socket: Socket,
   io: BuildIo,
-): Promise<BuildResult | null> {
+): Promise<Relayed | null> {
   const asUpload = { direction: 'push', capabilities: listCapability, isOnlyAttempt: true } as const;
   let isExpected = false;
   return relayBuild(socket, order, io, {

@@ -5,9 +5,9 @@
  */
 
 import { existsSync } from 'node:fs';
-import { readdir } from 'node:fs/promises';
+import { readdir, rename } from 'node:fs/promises';
 import { join } from 'node:path';
-import { orElse } from '../../base/files.ts';
+import { orElse, readLinkHash } from '../../base/files.ts';
 import { errorLine } from '../../base/process-output.ts';
 import { createKeyedQueue } from '../../base/queue.ts';
 import { isServiceName } from '../../base/service-names.ts';
@@ -22,9 +22,9 @@ import type { InstanceSummary } from '../../ports/services.ts';
 import type { OpenPipe, Progress, Transfer } from '../../ports/transfer.ts';
 import { purgeStale } from '../../release/cleanup.ts';
 import { defaultPushBytesMax } from '../../release/disk-space.ts';
-import { listCapability } from '../../release/exchange.ts';
+import { listCapability, type TransferIo } from '../../release/exchange.ts';
 import { removeManifest } from '../../release/hash.ts';
-import { incomingFiles, incomingPath } from '../../release/incoming.ts';
+import { brokenTransfer, incomingFiles, incomingPath } from '../../release/incoming.ts';
 import { withPartialLock } from '../../release/install.ts';
 import {
   fetchIntoInbox,
@@ -57,6 +57,7 @@ import { emptyRelease } from '../../services/base-directory.ts';
 import type { InstanceCommands } from '../../services/messages.ts';
 import type { ServiceHost } from '../../services/service-host.ts';
 import { createHostAssets } from './assets.ts';
+import { type Derivation, derivedLink } from './build-derive.ts';
 import type { Handlers } from './commands.ts';
 import { createComparer } from './compare-releases.ts';
 
@@ -98,6 +99,8 @@ export interface ServiceTransfers extends Handlers<'inspect' | 'stage'> {
   wake(service: string, sandboxes: WakeRequest): void;
   /** Never rejects. */
   serve(service: string, request: ServeRequest): Promise<ServedRelease>;
+  /** Receives a source, and returns the release that `finishPush` can import. Throws ClusterError, or errno errors. */
+  derive(service: string, derivation: Derivation, io: TransferIo): Promise<string>;
   /** How far the service's running `stage` has come. Returns null if there is none, or if it has no figures. */
   progress(service: string): Progress | null;
   /** Throws as `finishPush`. */
@@ -308,6 +311,7 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
   const serveAsList = (
     service: string,
     { direction, hash, input, output, signal, isOnlyAttempt, isSpooled }: ServeRequest,
+    derivation?: Derivation,
   ) =>
     withTimeLimit(signal, serveLimitMs, async (limit) => {
       const run = deps.listJobs();
@@ -327,9 +331,37 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
       };
       const bytesMax = pushBytesMax ?? defaultPushBytesMax;
       const checks = { isOnlyAttempt: isOnlyAttempt || isSuspect(service), trustsLstat: trustsLstat(service) };
-      const options = { inbox, store, hash, bytesMax, reserveBytes, upload, isSpooled, ...checks };
+      const options = {
+        inbox,
+        store,
+        hash,
+        bytesMax,
+        reserveBytes,
+        upload,
+        isSpooled,
+        ...checks,
+        ...(derivation && { derive: derivation }),
+      };
       await assets.withRoom(() => receiveIntoInbox(run, options, io), askForRepeat);
     });
+
+  const derive: ServiceTransfers['derive'] = async (service, derivation, io) => {
+    if (isSuspect(service)) throw new ClusterError('verify-failed', 'an earlier release may be damaged');
+    const { base: inbox } = openInbox(service);
+    const { source } = derivation.order;
+    const received = incomingPath(inbox, source);
+    uploads.set(service, 'built');
+    try {
+      await serveAsList(service, { ...io, direction: 'push', hash: source, capabilities: listCapability }, derivation);
+      const hash = readLinkHash(derivedLink(inbox, source));
+      if (hash === null) throw brokenTransfer('the receiver has named no release');
+      await withPartialLock(inbox, hash, io.signal, () => rename(received, incomingPath(inbox, hash)));
+      return hash;
+    } catch (thrown) {
+      await removeTree(received);
+      throw thrown;
+    }
+  };
 
   const cleanUpOne = async (service: string, exists: (service: string) => Promise<boolean>): Promise<void> => {
     const inbox = join(deps.inboxes, service);
@@ -384,6 +416,8 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
         return { exitCode: refusedExit, stderr: errorLine(asClusterError(thrown, 'disk')) };
       }
     },
+    derive: (service, derivation, io) =>
+      inTurn(`${service}/${derivation.order.source}`, () => derive(service, derivation, io)),
     finishPush: (service, hash, capabilities) =>
       inTurn(`${service}/${hash}`, async () => {
         if (capabilities !== listCapability) await finishPush(openInbox(service).base, hash, pushBytesMax);

@@ -72,6 +72,7 @@ import {
 } from '../../systemd/service-paths.ts';
 import { systemctl } from '../../systemd/systemctl.ts';
 import { withAdoptedUnits } from './adopted-host.ts';
+import { stampBuildSettings } from './build-settings.ts';
 import { createHostDatabases, hasMemoryController } from './databases.ts';
 import { callQueue, callRootHelper, dropRequestsIn, readAnswer } from './helper-client.ts';
 import { createHostProxy } from './host-proxy.ts';
@@ -239,6 +240,7 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
       send<TaskStatus>(of(name), { verb: 'snapshot-task', id }),
     runSocket: (name, id) => streamSocket(of(name), id),
     buildSocket: (name, id) => streamSocket(of(name), id),
+    buildSettings: (name) => stampBuildSettings(host, name),
     buildEnd: (name, id) => readBuildEnd(of(name), id),
     secrets(name, verb, request) {
       // Root refuses other fields, such as the caller's epoch.

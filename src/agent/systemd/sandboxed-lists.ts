@@ -11,9 +11,10 @@ import { asClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Progress } from '../../ports/transfer.ts';
 import { brokenTransfer } from '../../release/incoming.ts';
-import { type ListJob, type RunListJob, runListJob } from '../../release/list-transfer.ts';
+import type { ListJob, RunListJob } from '../../release/list-transfer.ts';
 import { type HostPaths, sandboxOf } from '../../systemd/host-paths.ts';
 import { runSandboxed } from '../../systemd/sandbox-client.ts';
+import { runListOrDeriveJob } from '../services/build-derive.ts';
 
 /** Not a program: the sandbox's server runs the job itself, which saves a start of Node.js and a pipe. */
 const command = 'claudecluster:list-job';
@@ -114,7 +115,7 @@ export const runTaskOrListJob: typeof runTask = async (deps, request, io) => {
   try {
     await withSignals([io.signal, AbortSignal.timeout(timeoutMs)], (signal) => {
       const job = JSON.parse(request.argv[1] ?? '') as ListJob;
-      return runListJob(job, { input: io.stdin ?? Readable.from([]), output, signal, onProgress });
+      return runListOrDeriveJob(job, { input: io.stdin ?? Readable.from([]), output, signal, onProgress });
     });
     return status;
   } catch (thrown) {

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { createInstalledDisks, createOwnDisks, shareMeasurements } from '../../agent/disks/host.ts';
 import { createDiskWatch } from '../../agent/disks/watch.ts';
 import type { ClusterQueries } from '../../agent/node/cluster-queries.ts';
+import { runListOrDeriveJob } from '../../agent/services/build-derive.ts';
 import { createBuilds } from '../../agent/services/builds.ts';
 import { heldError } from '../../agent/services/hold.ts';
 import { createServiceNode, type ServiceNode } from '../../agent/services/node.ts';
@@ -24,7 +25,6 @@ import type { HeartbeatFields } from '../../cluster/members/heartbeat.ts';
 import { servicesField } from '../../cluster/members/instances.ts';
 import { isInstalled, type NodeConfig } from '../../config/node.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { runListJob } from '../../release/list-transfer.ts';
 import { hasData } from '../../services/data.ts';
 import { parseProxySettings } from '../../services/proxy-settings.ts';
 import { createRotationFiles, type RotationFiles, rotationDirOf, writeListen } from '../../services/readiness-files.ts';
@@ -229,7 +229,7 @@ function stateDirsOf(config: NodeConfig, host: ServiceHost, service: string): st
 
 /** Returns null if the package's programs do not know lists. */
 function listJobsOf(config: NodeConfig, sandboxes: ListSandboxes): ReturnType<ServiceTransfersDeps['listJobs']> {
-  if (!isInstalled(config)) return runListJob;
+  if (!isInstalled(config)) return runListOrDeriveJob;
   return (readHostPackage(hostPaths().package)?.contract ?? 0) >= listsContract ? sandboxes.run : null;
 }
 

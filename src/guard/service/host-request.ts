@@ -77,6 +77,7 @@ const fieldsOfChange: { [V in HostRequest['verb']]: readonly FieldOf<V>[] } = {
   'stop-run': ['id'],
   'start-build': ['id', 'secrets', 'names', 'timeoutMs'],
   'stop-build': ['id'],
+  'reuse-install': [],
   'start-snapshot-task': ['id', 'task'],
   'stop-snapshot-task': ['id'],
 };

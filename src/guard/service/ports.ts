@@ -92,6 +92,8 @@ export interface BuildRunner {
   /** Returns when `ServiceHost.buildSocket` accepts a connection. The base directory exists. */
   start(build: BuildPlan): Promise<void>;
   stop(id: string): Promise<void>;
+  /** The places of the service's build cache, in the order in which it moves between them. */
+  caches(): string[];
 }
 
 export interface SnapshotPlan {

@@ -97,6 +97,7 @@ const actions: Record<Exclude<HostRequest['verb'], 'assets'>, string> = {
   'start-beside': 'start a process of',
   'stop-beside': 'stop a process of',
   'start-build': 'start a build of',
+  'reuse-install': 'reuse the installed files of',
   'stop-build': 'stop a build of',
   'start-snapshot-task': 'work on the snapshots of',
   'stop-snapshot-task': 'stop the work on the snapshots of',
@@ -121,7 +122,8 @@ export async function applyRequest(deps: ServiceGuardDeps, request: HostRequest)
     if (request.verb === 'remove') return await remove(deps, request.keepData === true);
     if (request.verb === 'floor') return raiseFloor(deps, request.below);
     if (request.verb === 'assign') return await assign(deps, request);
-    if (request.verb === 'start-build' || request.verb === 'stop-build') return await applyBuildCommand(deps, request);
+    if (request.verb === 'start-build' || request.verb === 'stop-build' || request.verb === 'reuse-install')
+      return await applyBuildCommand(deps, request);
     if (request.verb === 'start-snapshot-task' || request.verb === 'stop-snapshot-task')
       return await applySnapshotRequest(deps, request);
     if (mayMeetSwap(deps, request)) await requireNoRestore(deps);

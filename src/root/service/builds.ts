@@ -55,7 +55,9 @@ export interface BuildHost {
 }
 
 export function withBuilds(guard: SystemdGuard, host: BuildHost): SystemdGuard {
+  const dir = buildsOf(guard.paths);
   const builds: BuildRunner = {
+    caches: () => [...namesIn(dir).filter(isRunId), ''].map((id) => join(dir, id, 'cache')),
     start: (plan) => start(guard, host, plan),
     // The command fails for a unit that is gone.
     stop: async (id) =>

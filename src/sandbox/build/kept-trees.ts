@@ -1,8 +1,10 @@
 /** Carries Node.js and the result of `install` from one build to the next, by renaming their directories. */
+
 import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, renameSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { quietly } from '../../base/files.ts';
+import { pathBelow } from '../../project/project.ts';
 import { type BuildCache, evictedName, isReachedDirectly, remove } from './cache.ts';
 import { type OnIntact, readInventory, undoChanges, writeInventory } from './inventory.ts';
 
@@ -23,6 +25,8 @@ export interface KeptTrees {
   /** Throws errno errors. */
   record<About>(layer: Layer, about: About, places: string[]): Promise<void>;
   has(place: string): boolean;
+  /** The trees in the build's directory, from its top. */
+  inWorkDir(): string[];
   /** Renames a tree within the build. Throws errno errors. */
   move(place: string, to: string): Promise<void>;
   /** Returns the trees to the cache. Throws errno errors. */
@@ -80,6 +84,7 @@ export function openKeptTrees(cache: BuildCache, workDir: string): KeptTrees {
       for (const place of places) trees.set(place, place);
     },
     has: (place) => trees.has(place),
+    inWorkDir: () => [...trees.keys()].flatMap((place) => pathBelow(workDir, place) ?? []),
     async move(place, to) {
       await remove(to);
       renameSync(movable(place), to);

@@ -83,6 +83,13 @@ function recallChoice(wanted: string, cache: BuildCache): (NodeArchive & { why: 
   return archive && { ...archive, why: `${choice.why}, from the cache` };
 }
 
+/** Returns how much longer `chooseNode` will recall this version, or undefined if it will always choose it. */
+export function choiceRemainsMs(wanted: string, cache: BuildCache): number | undefined {
+  if (isExact(wanted)) return undefined;
+  if (recallChoice(wanted, cache) === undefined) return 0;
+  return choiceLastsMs - Math.abs(Date.now() - statSync(choiceFile(cache)).mtimeMs);
+}
+
 async function obtain(wanted: string, options: NodeOptions): Promise<NodeArchive & { why: string }> {
   const { cache, signal } = options;
   const findCached = (request: string): (NodeArchive & { why: string }) | null =>

@@ -44,16 +44,19 @@ const searchedCharsMin = 8;
 const searchedBytesMax = 16 * 1024 ** 2;
 const dependencies = /(^|\/)(node_modules|site-packages)\//;
 
+/** A public variable is listed so that the pages contain it. */
+export const searchedSecrets = (secrets: Variables): Map<string, string> =>
+  new Map(
+    Object.entries(secrets).filter(([name, value]) => value.length >= searchedCharsMin && !publicPrefix.test(name)),
+  );
+
 /** Returns a note for each secret that a file of the release contains. It does not read the dependencies. */
 export function findSecrets(source: ReleaseSource, secrets: Variables): Promise<string[]> {
   return inSlices(searchInSteps(source, secrets));
 }
 
 function* searchInSteps({ list, locate }: ReleaseSource, secrets: Variables): Generator<void, string[]> {
-  // A public variable is listed so that the pages contain it.
-  const open = new Map(
-    Object.entries(secrets).filter(([name, value]) => value.length >= searchedCharsMin && !publicPrefix.test(name)),
-  );
+  const open = searchedSecrets(secrets);
   const notes: string[] = [];
   for (const entry of list.entries) {
     if (open.size === 0) break;

@@ -3,8 +3,10 @@
  * daemon.
  *
  * source.ts receives the source, variables.ts makes the environment, and steps.ts runs `install` and `build`. kept-trees.ts
- * carries installed files to the next build, and cache.ts bounds what stays.
+ * carries installed files to the next build, and cache.ts bounds what stays. basis.ts says when the next build needs
+ * no sandbox.
  */
+
 import { closeSync, openSync, realpathSync, writeFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { join } from 'node:path';
@@ -12,21 +14,22 @@ import { PassThrough, Writable } from 'node:stream';
 import { orElse, quietly } from '../../base/files.ts';
 import { errorLine } from '../../base/process-output.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import type { BuildOrder, BuildResult } from '../../ports/builds.ts';
+import type { BuildBasis, BuildOrder, BuildResult } from '../../ports/builds.ts';
 import { findOutput, packBuilt } from '../../project/pack-built.ts';
 import { diskError, withPeriodicCheck } from '../../release/disk-space.ts';
 import { sendRelease, type TransferIo } from '../../release/exchange.ts';
 import { changedAfterBuild } from '../../release/incoming.ts';
 import type { ListEntry, ReleaseSource } from '../../release/list.ts';
 import { chunkBytes, hashPieces, inSlices, toRead } from '../../release/tree-hash.js';
-import { nodeDirectory, outputPath, spoolName } from '../../services/build-protocol.ts';
+import { basisBytesMax, nodeDirectory, outputPath, spoolName } from '../../services/build-protocol.ts';
 import type { Variables } from '../../services/environment.ts';
 import { readFrames, writeFrame } from '../../services/one-off-protocol.ts';
 import { createMask } from '../../services/secrets/mask.ts';
+import { findSourceRules } from './basis.ts';
 import { buildCache, closeCache, emptyDirectory, openCache } from './cache.ts';
 import { takeHomeFiles } from './home-files.ts';
 import { openKeptTrees } from './kept-trees.ts';
-import { findSecrets, passwordsIn } from './secrets.ts';
+import { findSecrets, passwordsIn, searchedSecrets } from './secrets.ts';
 import { receiveSource } from './source.ts';
 import { runSteps } from './steps.ts';
 import { buildVariables } from './variables.ts';
@@ -65,11 +68,13 @@ export async function serveBuild(socket: Socket, host: BuildHost): Promise<numbe
     mask = createMask(hidden);
     const log = (text: string): Promise<void> => writeFrame(socket, 'stderr', text);
     const onPacking = (): Promise<void> => writeFrame(socket, 'started');
-    const { source, notes } = await build(order, host, { upload, hidden, log, onPacking });
+    const { source, notes, basis } = await build(order, host, { upload, hidden, log, onPacking });
     const result: BuildResult = { release: source.list.hash, notes: notes.map(mask) };
     const spoolFile = order.maySpool && host.spoolDir ? join(host.spoolDir, spoolName(result.release)) : null;
     const spool =
       spoolFile === null ? undefined : (files: ListEntry[]) => inSlices(writeSpool(spoolFile, source, files));
+    const basisText = JSON.stringify(basis);
+    if (basis !== null && basisText.length <= basisBytesMax) await writeFrame(socket, 'basis', basisText);
     await writeFrame(socket, 'built', JSON.stringify({ ...result, ...(spool !== undefined && { isSpooled: true }) }));
     await sendRelease(source, download, changedAfterBuild, spool);
   } catch (thrown) {
@@ -120,7 +125,7 @@ async function build(
   order: BuildOrder,
   host: BuildHost,
   { upload, hidden, log, onPacking }: Channels,
-): Promise<{ source: ReleaseSource; notes: string[] }> {
+): Promise<{ source: ReleaseSource; notes: string[]; basis: BuildBasis | null }> {
   const { recipe } = order;
   const cache = buildCache(host.cacheDir, host.cacheBesideWork);
   const say = (line: string): Promise<void> => log(`claudecluster: ${line}\n`);
@@ -139,14 +144,19 @@ async function build(
     const output = findOutput(top, outputPath(order));
     await onPacking();
     if (options.hasNode) await kept.move(cache.node, join(output, nodeDirectory));
-    const known = { cacheDir: cache.digests, listed: steps.listed };
-    const { source: release, notes } = await packBuilt(top, order, source.gitCommit, known);
+    const known = { cacheDir: cache.digests, listed: steps.listed, lookedUp: steps.basis && new Set<string>() };
+    const { source: release, notes, draft } = await packBuilt(top, order, source.gitCommit, known);
     notes.push(...(await takeHomeFiles(cache, recipe.output, kept.has)), ...(await findSecrets(release, host.secrets)));
     const locate: ReleaseSource['locate'] = (entry) => {
       const place = release.locate(entry);
       return 'file' in place ? { file: kept.locate(String(place.file)) } : place;
     };
-    return { source: { ...release, locate }, notes: [...new Set([...steps.notes, ...notes])] };
+    const packed = { order, source: source.entries, release: release.list.entries, draft, installed: kept.inWorkDir() };
+    // Only a build's sandbox has the secrets that changed files are searched for.
+    const rules =
+      steps.basis && searchedSecrets(host.secrets).size === 0 && orElse(() => findSourceRules(packed), null);
+    const basis = steps.basis && rules ? { ...steps.basis, rules } : null;
+    return { source: { ...release, locate }, notes: [...new Set([...steps.notes, ...notes])], basis };
   } finally {
     // The daemon ends the sandbox as soon as it has the release, so the cache must be complete before that is sent.
     quietly(kept.putBack);

@@ -1,23 +1,26 @@
 /** Fills a build's directory: Node.js, the result of `install`, the source, and the result of `build`. */
+
 import { existsSync, lstatSync, readdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { ClusterError } from '../../errors.ts';
-import type { BuildOrder, BuildRecipe } from '../../ports/builds.ts';
+import type { BuildBasis, BuildOrder, BuildRecipe } from '../../ports/builds.ts';
 import { namesText } from '../../project/field-types.ts';
 import { withoutGitHooks } from '../../project/git-hooks.ts';
+import { inputsIn } from '../../project/install-inputs.ts';
 import { isNamed, readProjectFile } from '../../project/project.ts';
 import { entryOf, type KnownEntries } from '../../project/select-files.ts';
 import { type ListEntry, pathIn } from '../../release/list.ts';
 import { nodeDirectory } from '../../services/build-protocol.ts';
+import { type BuildSystem, programPaths, readSystem, systemDigest } from '../../services/build-system.ts';
 import { commitVariable } from '../../services/environment.ts';
 import { type BuildCache, emptyDirectory, remove } from './cache.ts';
 import { withFrameworkCaches } from './framework-caches.ts';
 import { downloadsIn } from './home-files.ts';
-import { describeChange, type InstallKey, inputsIn, installKey } from './install-key.ts';
+import { describeChange, type InstallKey, installKey } from './install-key.ts';
 import { type OnIntact, stampOf, waitForNextTick } from './inventory.ts';
 import type { KeptTrees } from './kept-trees.ts';
 import { managersCalledBy } from './managers.ts';
-import { chooseNode, type NodeArchive, unpackNode } from './node.ts';
+import { choiceRemainsMs, chooseNode, type NodeArchive, unpackNode } from './node.ts';
 import type { ScriptOptions } from './script.ts';
 import { copySource, type Source } from './source.ts';
 import { addManagersToRelease, runWithManagers } from './with-managers.ts';
@@ -38,7 +41,11 @@ interface Outcome {
   isInstallReused?: true;
   /** The entries of the release that need no second `lstat`, because no script has run since the first. */
   listed?: KnownEntries;
+  /** Present if the next build would run no command while `install` is cached. */
+  basis?: Omit<BuildBasis, 'rules'>;
 }
+
+const reusing = 'reusing the result of `install`: its inputs have not changed';
 
 /** Throws like `chooseNode`, `unpackNode` and `runScript`. */
 export async function runSteps(build: Build): Promise<Outcome> {
@@ -47,12 +54,16 @@ export async function runSteps(build: Build): Promise<Outcome> {
   if (order.rebuild) for (const dir of [cache.installed, cache.digests]) await remove(dir);
   const node = wanted === undefined ? null : await chooseNode(wanted, { ...build, mayRecall: install !== undefined });
   if (install === undefined) await startAfresh(build, node);
-  const outcome = install === undefined ? { notes: [] } : await provideInstall(build, install, node);
+  const programs = programPaths(install?.script ?? '', build.env.PATH);
+  const system = readSystem(programs);
+  const outcome = install === undefined ? { notes: [] } : await provideInstall(build, install, node, system);
   const different = await copySource(source, source.entries, top);
   const withHooks = skipGitHooks(build);
-  if (withHooks.length > 0) await say(`skipped the git hooks of ${namesText(withHooks)}: a build has no .git`);
+  const lines: string[] = [];
+  if (withHooks.length > 0) lines.push(`skipped the git hooks of ${namesText(withHooks)}: a build has no .git`);
   const covered = different.filter((path) => !withHooks.includes(path));
-  if (covered.length > 0) await say(`\`install\` has written ${namesText(covered)}, so the source's copy is not used`);
+  if (covered.length > 0) lines.push(`\`install\` has written ${namesText(covered)}, so the source's copy is not used`);
+  for (const line of lines) await say(line);
 
   if (script !== undefined) {
     const env = { ...build.env, CLAUDECLUSTER_VERSION: order.spec.version, ...commitVariable(source.gitCommit) };
@@ -61,9 +72,20 @@ export async function runSteps(build: Build): Promise<Outcome> {
     const packages = manifests.map(({ path }) => dirname(String(pathIn(top, path))));
     outcome.notes.push(...(await (install ? withFrameworkCaches({ cache, top, packages }, run) : run())));
   }
+  if (script === undefined && output === '' && (node === null || hasManagers(build))) {
+    const version = node === null ? [] : [`Node.js ${node.version.slice(1)}: as in the last build`];
+    const lastsMs = wanted === undefined ? undefined : choiceRemainsMs(wanted, cache);
+    return {
+      ...outcome,
+      basis: { programs, system: systemDigest(system), lastsMs, lines: [...version, reusing, ...lines] },
+    };
+  }
   outcome.notes.push(...(await addManagersToRelease(join(cwd, output), build)));
   return outcome;
 }
+
+const hasManagers = ({ order, cwd, cache }: Build): boolean =>
+  managersCalledBy(order.spec, cwd).every(({ name }) => existsSync(join(cache.node, 'bin', name)));
 
 /** Changes the build's copies of package.json, unless a script has done so. Returns the paths that lost a command. */
 function skipGitHooks({ source, top }: Build): string[] {
@@ -97,6 +119,7 @@ async function provideInstall(
   build: Build,
   { script }: NonNullable<BuildRecipe['install']>,
   node: NodeArchive | null,
+  system: BuildSystem,
 ): Promise<Outcome> {
   const { order, source, top, cwd, env, cache, kept, say } = build;
   const { spec, recipe } = order;
@@ -105,7 +128,7 @@ async function provideInstall(
   const scriptsDir = join(source.dir, spec.workspace ?? '');
   const managers = recipe.output === undefined ? managersCalledBy(spec, scriptsDir).map(({ name }) => name) : [];
   const runtime = node === null ? [] : [node.sha256, ...managers.filter((name) => name !== 'npm')];
-  const key = installKey({ script, cwd, inputs, env, runtime, packages: spec.packages ?? [] });
+  const key = installKey({ script, cwd, inputs, env, runtime, packages: spec.packages ?? [], system });
 
   const listed: KnownEntries = new Map();
   const list: OnIntact = (path, stats, content) => {
@@ -121,7 +144,7 @@ async function provideInstall(
     // The source and the release's managers may still add to these.
     for (const { path } of source.entries) listed.delete(Buffer.from(path, 'latin1').toString());
     for (const dir of ['bin', 'lib']) listed.delete(`${nodeDirectory}/${dir}`);
-    await say('reusing the result of `install`: its inputs have not changed');
+    await say(reusing);
     return { notes: found.about.notes, isInstallReused: true, listed };
   }
   listed.clear();

@@ -50,6 +50,7 @@ export const networkVariables = (): Record<string, string> =>
   Object.fromEntries(inherited.flatMap((name) => (process.env[name] ? [[name, process.env[name]]] : [])));
 
 const workDirOf = (base: string): string => join(base, 'build', 'work');
+const cacheDirOf = (base: string): string => join(base, 'build', 'cache');
 const endFileOf = (base: string): string => join(nodePaths(base).run, 'build-end.json');
 
 /** Returns null unless that build is the last one that has ended. */
@@ -76,6 +77,7 @@ export function createSupervisedBuilds(deps: BuildDeps): BuildRunner & { close()
       latest = { id: plan.id, over, ended: follow(deps, plan, daemon, over) };
     },
     stop: async (id) => (latest?.id === id ? close() : undefined),
+    caches: () => [cacheDirOf(base)],
     close,
   };
 }
@@ -111,7 +113,7 @@ async function follow(deps: BuildDeps, plan: BuildPlan, daemon: Promise<Socket |
 /** Resolves with how the program has ended. The secrets travel on its input, which no other process can read. */
 function startProgram({ base, argv, env: own }: BuildDeps, { secrets }: BuildPlan, socket: Socket, family: Family) {
   const env = { PATH: defaultPath(), ...networkVariables(), ...own, [markVariable]: family.mark };
-  const host: BuildHost = { workDir: workDirOf(base), cacheDir: join(base, 'build', 'cache'), secrets, env };
+  const host: BuildHost = { workDir: workDirOf(base), cacheDir: cacheDirOf(base), secrets, env };
   return new Promise<string>((resolve, reject) => {
     const [file = '', ...args] = argv();
     const child = spawn(file, args, { cwd: '/', env, detached: true, stdio: ['pipe', 'ignore', 'inherit', socket] });
