@@ -162,6 +162,18 @@ it.each(['npm@10.9.2', 'pnpm@10.34.10', 'yarn@1.22.22', 'yarn@4.19.0', 'bun@1.5.
   },
 );
 
+it.each(['pnpm@11.24.0', 'pnpm@12.31.0'])(
+  'with %s, `build` leaves node_modules equal, so releases share its layer',
+  async (packageManager) => {
+    const { build } = await startBuilds();
+    const files: Files = { ...project({ packageManager }), 'pnpm-workspace.yaml': `allowBuilds: {"${addon}": true}` };
+    files['pnpm-lock.yaml'] = read(await build(files), 'pnpm-lock.yaml');
+    const builds = [await build({ ...files, source: '1' }), await build({ ...files, source: '2' })];
+    expect(builds.map((one) => read(one, 'source'))).toEqual(['1', '2']);
+    await exec('diff', ['-r', ...builds.map(({ dir }) => join(dir, 'node_modules'))]);
+  },
+);
+
 it.each(['pnpm@10.34.10', 'npm@12.2.3', 'bun@1.5.0'])(
   'a silent %s still has its skipped scripts named',
   async (pin) => {

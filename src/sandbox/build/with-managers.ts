@@ -1,4 +1,5 @@
 /** Runs a build's script with the project's package managers, and reports what they left out. */
+
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { stripVTControlCharacters } from 'node:util';
@@ -11,6 +12,7 @@ import { readProjectFile } from '../../project/project.ts';
 import { wholeScript } from '../../services/build-script.ts';
 import { type BuildCache, remove } from './cache.ts';
 import { findUses, keepManagers, offerManagers } from './managers.ts';
+import { rememberPnpmState } from './pnpm-state.ts';
 import { redirectYarnLock } from './registry.ts';
 import { runScript, type Script, type ScriptOptions } from './script.ts';
 
@@ -62,11 +64,13 @@ export async function runWithManagers({ name, script }: Script, options: Options
     return options.log(text);
   };
   const restoreLock = redirectYarnLock(uses, env);
+  const restoreState = rememberPnpmState(uses);
   const failure = await runScript({ name, script }, { ...options, log }).catch((thrown: unknown) => {
     if (thrown instanceof ClusterError && !signal.aborted) return thrown;
     throw thrown;
   });
   restoreLock();
+  restoreState();
 
   // A query knows nothing of these flags.
   const hasOwnPolicy = /--(ignore|dangerously-allow-all)-scripts(?!=false)/.test(commands);
