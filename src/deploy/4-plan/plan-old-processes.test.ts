@@ -1,8 +1,9 @@
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 import { intercept, runningShop, type World } from '../../../test/support/fake-services.ts';
 import { ClusterError } from '../../errors.ts';
 import type { OldProcess } from '../../ports/conditions.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
+import { deploymentRules } from './plan-deployment.ts';
 
 const site: Partial<ServiceSpec> = { v: 2, domain: ['shop.test'] };
 const runsOld = (world: World): boolean => world.host('h2').report('shop').beside?.ending === true;
@@ -57,4 +58,21 @@ it('an afterCommand does not run beside a stuck process, also if the release is 
     const { failure } = await world.deploy('2', { ...site, afterCommand: ['clean'] });
     expect(failure?.seen, attempt).toBe('afterCommand did not run: the old process may still run on h2');
   }
+});
+
+it('a further host of `atOnce` waits for the old process too', async () => {
+  const world = await withSlowExit('stopping');
+  await world.deploy('2', site);
+  const plan = deploymentRules.planBetweenHosts;
+  const further: unknown[] = [];
+  // The engine asks for a further host instead if another one's staging step has not returned yet.
+  const spy = vi.spyOn(deploymentRules, 'planBetweenHosts').mockImplementation((observation, record) => {
+    const step = plan(observation, record);
+    if (step.kind === 'await' && step.key === 'old-process')
+      further.push(...record.tasks.map((task) => deploymentRules.planAnother(observation, record, task, [])));
+    return step;
+  });
+  onTestFinished(() => spy.mockRestore());
+  await world.deploy('3', { ...site, overlap: false, atOnce: 3 });
+  expect(new Set(further)).toEqual(new Set([null]));
 });
