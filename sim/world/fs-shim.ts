@@ -373,7 +373,7 @@ export function rmSync(path: string, options: { force?: boolean } = {}): void {
 export const accessSync = (path: string): void => void follow(resolved(path));
 
 function notSimulated(): never {
-  throw new Error('data directories are not simulated');
+  throw new Error('data directories and build caches are not simulated');
 }
 
-export { notSimulated as cpSync, notSimulated as mkdtempSync, notSimulated as rmdirSync };
+export { notSimulated as cpSync, notSimulated as lutimesSync, notSimulated as mkdtempSync, notSimulated as rmdirSync };

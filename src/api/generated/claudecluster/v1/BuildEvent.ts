@@ -12,6 +12,7 @@ export interface BuildEventInput {
   'log'?: (Buffer | Uint8Array | string);
   /**
    * BuildResult (src/ports/builds.ts) as JSON, or "null" before an error status. The client then closes its side.
+   * With mayRepeat, the JSON string "repeat" asks for the same call again.
    */
   'result'?: (string);
   'event'?: "data"|"log"|"result";
@@ -28,6 +29,7 @@ export interface BuildEventMessage {
   'log'?: (Buffer);
   /**
    * BuildResult (src/ports/builds.ts) as JSON, or "null" before an error status. The client then closes its side.
+   * With mayRepeat, the JSON string "repeat" asks for the same call again.
    */
   'result'?: (string);
   'event'?: "data"|"log"|"result";
