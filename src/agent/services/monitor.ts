@@ -228,7 +228,9 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     if (result?.seen !== '' && mine.failuresInRow === 0 && roundMs > pollMs) wake.abort();
     if (result === null) return;
     const port = process?.port ?? null;
-    if (result.seen === '' && !ownsSocket && port !== null)
+    // Each read of the socket table takes milliseconds, and behind the proxy the address does not decide a trial.
+    const knowsReach = onTrial && before.spec?.domain !== undefined && mine.reach !== null;
+    if (result.seen === '' && !ownsSocket && port !== null && !knowsReach)
       mine.reach = orElse(() => deps.reachOf?.(port) ?? null, null);
     // A port that was found may belong to the previous release, so each check confirms it.
     const isPrivate = before.spec?.access !== undefined || before.spec?.internal;

@@ -10,6 +10,7 @@ import { runNotificationHook } from '../../agent/node/hooks.ts';
 import { localReleases } from '../../agent/node/local-releases.ts';
 import type { GrpcClientPool } from '../../api/client-pool.ts';
 import { createControlClient } from '../../api/control-client.ts';
+import { withOwnAgent } from '../../api/own-agent.ts';
 import { refusalOfPem } from '../../api/revoked.ts';
 import { serviceOfId } from '../../base/service-names.ts';
 import { answerClusterQueries } from '../../cluster/answer-queries.ts';
@@ -42,6 +43,7 @@ import type { Delivery } from '../../ports/webhooks.ts';
 import { releasePath } from '../../release/store.ts';
 import { readVersion } from '../../release/version.ts';
 import { isEnded } from '../../rollout/record.ts';
+import type { ServiceAgent } from '../../services/messages.ts';
 import { changeMembers } from '../admission/change-members.ts';
 import { admitReleases } from '../admit-releases.ts';
 import { saveDeps } from '../backup.ts';
@@ -79,7 +81,7 @@ export type VoterCore = ClusterDeps & ClusterParts;
 /** True if the cluster uses an external etcd, so that no voter runs a member. */
 const usesExternalEtcd = ({ etcd }: Pick<NodeConfig, 'etcd'>): boolean => etcd !== undefined && 'endpoints' in etcd;
 
-export function composeCluster(context: NodeContext, deps: ClusterDeps): ClusterParts {
+export function composeCluster(context: NodeContext, deps: ClusterDeps, ownAgent: () => ServiceAgent): ClusterParts {
   const { config, clock, logger } = context;
   const { nodeId, heartbeatMs } = config;
   const { stores, presence, clientPool } = deps;
@@ -115,7 +117,7 @@ export function composeCluster(context: NodeContext, deps: ClusterDeps): Cluster
     leads: () => raft.isLeader(),
     heartbeatMsAgo: () => presence.heartbeat.written().lastMsAgo,
   });
-  const agents = clientPool.serviceAgents;
+  const agents = withOwnAgent(clientPool.serviceAgents, { nodeId, clock, ownAgent });
   const deployments = createDeployments({
     store,
     membership,

@@ -53,7 +53,11 @@ export function composeVoter(context: StoreContext, work: LocalWork, { findEtcd,
   const instances = () => local.heartbeatFields(maxReportBytes);
   const presence = composePresence(context, { stores, member, verifier, instances, draining: tasks.draining });
   const clientPool = new GrpcClientPool({ tls, proto: context.proto });
-  const { control: ownControl, ...cluster } = composeCluster(context, { stores, presence, clientPool });
+  const { control: ownControl, ...cluster } = composeCluster(
+    context,
+    { stores, presence, clientPool },
+    () => local.served.agent,
+  );
   const exclusion = readExclusion(context.boot.data);
   const redirect = exclusion === null ? null : excludedVoterControl(nodeId, exclusion);
   const control = redirect ?? ownControl;

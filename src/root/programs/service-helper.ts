@@ -163,12 +163,14 @@ async function main([command, name]: string[]): Promise<number> {
   process.setgroups?.([]);
   const paths = servicePaths(host, name);
   const reserveBytes = (): number | undefined => readRules().diskReserveBytes;
-  const ahead = createWorkAhead({ base: paths.base, clock: rootClock, reserveBytes });
+  const armWatcher = (): Promise<void> => guard.unit.watch();
+  const ahead = createWorkAhead({ base: paths.base, clock: rootClock, reserveBytes, armWatcher });
   // Root may adopt the service while this process waits, so each request gets its own guard.
   const createGuard = (request?: QueueRequest): SystemdGuard => {
     const decidesStarts = request !== undefined && isSideBySide(request);
-    const releases = createReleases(paths, ahead, decidesStarts && request.verb === 'activate');
-    const packaged = withReplicas(createSystemdGuard(host, paths, releases));
+    const isSwitch = decidesStarts && request.verb === 'activate';
+    const packaged = withReplicas(createSystemdGuard(host, paths, createReleases(paths, ahead, isSwitch)));
+    if (isSwitch && ahead.wasArmed()) packaged.unit.watch = async () => {};
     return withBuilds(withSnapshots(withRuns(withAdoption(decidesStarts ? withQueueGuard(packaged, log) : packaged))), {
       reserveBytes,
     });

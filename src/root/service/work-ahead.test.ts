@@ -1,6 +1,6 @@
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, it, onTestFinished } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { switchLink } from '../../base/files.ts';
 import type { QueueRequest } from '../../guard/service/host-request.ts';
@@ -19,12 +19,18 @@ async function createQueue(files: number, reserveBytes = 0) {
   const release = addServiceRelease(base, {}, Object.fromEntries(Array.from({ length: files }, (_, at) => [at, ''])));
   await writeList(base, 1, await loadList(base, release));
   const time = { ms: 0 };
-  const ahead = createWorkAhead({ base, clock: { nowMs: () => time.ms }, reserveBytes: () => reserveBytes });
+  const armWatcher = vi.fn(async () => {});
+  const ahead = createWorkAhead({
+    base,
+    clock: { nowMs: () => time.ms },
+    reserveBytes: () => reserveBytes,
+    armWatcher,
+  });
   const serve = async (...verbs: string[]) => {
     for (const verb of verbs) await ahead.following({ verb, release } as QueueRequest, async () => {});
     while (await ahead.work());
   };
-  return { base, release, time, ahead, serve };
+  return { base, release, time, ahead, serve, armWatcher };
 }
 
 it('the switch relies only on a comparison that has passed seconds ago', async () => {
@@ -39,6 +45,19 @@ it('the switch relies only on a comparison that has passed seconds ago', async (
   writeFileSync(join(releasePath(base, release), '0'), 'edited');
   await serve('start-beside');
   expect(ahead.wasCompared(release)).toBe(false);
+});
+
+it('the switch relies only on a watcher that was armed seconds ago, for the latest start', async () => {
+  const { time, ahead, serve, armWatcher } = await createQueue(1);
+  expect(ahead.wasArmed()).toBe(false);
+  await serve('start-beside');
+  expect(ahead.wasArmed()).toBe(true);
+  time.ms += 10_000;
+  expect(ahead.wasArmed()).toBe(false);
+  await serve('start-beside');
+  armWatcher.mockRejectedValue(new Error('the unit is masked'));
+  await serve('start-beside');
+  expect(ahead.wasArmed()).toBe(false);
 });
 
 it.each([

@@ -1,7 +1,7 @@
 /**
- * What root's queue does while a deployment waits for the application: it compares the release for the switch while the
- * new process starts, and prepares the tree of the next release during the soak (design/releases.md). Without either,
- * the next request does that work. Root's programs use this file, so it uses only Node.js builtins.
+ * What root's queue does while a deployment waits for the application: it compares the release and arms the watcher
+ * while the new process starts, and prepares the tree of the next release during the soak (design/releases.md).
+ * Otherwise the next request does that work. Root's programs use this file, so it uses only Node.js builtins.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { QueueRequest } from '../../guard/service/host-request.ts';
@@ -16,6 +16,8 @@ export interface WorkAheadDeps {
   base: string;
   clock: Pick<Clock, 'nowMs'>;
   reserveBytes(): number | undefined;
+  /** Makes sure that systemd starts the deadline watcher when a trial begins. */
+  armWatcher(): Promise<void>;
 }
 
 export interface WorkAhead {
@@ -23,9 +25,10 @@ export interface WorkAhead {
   following<T>(request: QueueRequest, serve: () => Promise<T>): Promise<T>;
   /** See `LingerDeps.workAhead`. Never rejects. */
   work(): Promise<boolean>;
-  /** Both tell whether this process has done that seconds ago. */
+  /** These tell whether this process has done that seconds ago. */
   wasImported(hash: string): boolean;
   wasCompared(hash: string): boolean;
+  wasArmed(): boolean;
 }
 
 /** A deployment that nobody has to confirm usually takes its next step within this time, ms. */
@@ -33,13 +36,21 @@ const freshMs = 10_000;
 /** A request waits for the end of a slice, ms. */
 const sliceMs = 20;
 
-export function createWorkAhead({ base, clock, reserveBytes }: WorkAheadDeps): WorkAhead {
+export function createWorkAhead({ base, clock, reserveBytes, armWatcher }: WorkAheadDeps): WorkAhead {
   let last = { did: '', hash: '', atMs: 0 };
   let steps: Iterator<unknown> | null = null;
   /** The release whose tree is prepared once it has started. */
   let starting = '';
+  let armedMs = Number.NEGATIVE_INFINITY;
   const was = (did: string) => (hash: string) =>
     last.did === did && last.hash === hash && clock.nowMs() - last.atMs < freshMs;
+
+  /** No request waits for it. After a failure, the switch tries again and reports the error. */
+  const arm = async (): Promise<void> => {
+    const sinceMs = clock.nowMs();
+    await armWatcher();
+    armedMs = sinceMs;
+  };
 
   function* compare(hash: string): Generator<unknown, void> {
     const list = readOwnList(base, hash);
@@ -58,13 +69,19 @@ export function createWorkAhead({ base, clock, reserveBytes }: WorkAheadDeps): W
   return {
     wasImported: was('import'),
     wasCompared: was('compare'),
+    wasArmed: () => clock.nowMs() - armedMs < freshMs,
     async following(request, serve) {
       if (['import', 'start-beside', 'activate', 'rollback', 'remove'].includes(request.verb))
         [steps, starting] = [null, ''];
       const answer = await serve();
       if (request.verb === 'import' && request.release !== emptyRelease)
         last = { did: 'import', hash: request.release, atMs: clock.nowMs() };
-      if (request.verb === 'start-beside') [steps, last.did] = [compare(request.release), ''];
+      if (request.verb === 'start-beside') {
+        steps = compare(request.release);
+        last.did = '';
+        armedMs = Number.NEGATIVE_INFINITY;
+        arm().catch(() => {});
+      }
       if (request.verb === 'activate') starting = request.release;
       return answer;
     },
