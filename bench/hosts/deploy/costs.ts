@@ -84,9 +84,13 @@ export async function deploy(run: Run, version: number): Promise<Cost> {
   return measure(run, version === 1 ? 'first deployment' : 'one changed file', method.deploy(app), version);
 }
 
-/** du counts the blocks of a file once, however many hard links it has. */
-const diskBytes = ({ site, method }: Run): Promise<number[]> =>
-  Promise.all(site.hosts.map(async (host) => Number.parseInt(await host.ok(['du', '-sB1', method.store]), 10)));
+/** du counts the blocks of a file once, however many hard links it has. It fails if a host deletes one meanwhile. */
+async function diskBytes({ site, method }: Run): Promise<number[]> {
+  const usages = site.hosts.map((host) =>
+    waitFor(`the disk usage of ${host.name}`, () => host.ok(['du', '-sB1', method.store]), { timeoutMs: 120_000 }),
+  );
+  return (await Promise.all(usages)).map((text) => Number.parseInt(text, 10));
+}
 
 export interface Costs {
   first: Cost;

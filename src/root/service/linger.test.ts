@@ -1,4 +1,4 @@
-import { writeFileSync } from 'node:fs';
+import { mkdirSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { steppedClock } from '../../../test/support/stepped-clock.ts';
@@ -27,6 +27,29 @@ it("root's helper serves the commit of its trial without a poll, and ends", asyn
   serve.mockImplementation(async () => Boolean(Object.assign(trial, { isOpen: false })));
   writeFileSync(join(dir, 'request'), '');
   expect(await ended).toBe(true);
+});
+
+it("root's helper watches a directory that only its owner can reach", async () => {
+  const root = tempDir('linger');
+  const dir = join(root, 'requests');
+  const hidden = join(root, 'hidden');
+  mkdirSync(hidden);
+  // The directory has its name only while the process acts as the owner.
+  vi.spyOn(process, 'geteuid').mockReturnValue(0);
+  vi.spyOn(process, 'setegid').mockReturnValue();
+  vi.spyOn(process, 'seteuid').mockImplementation((uid) => (uid ? renameSync(hidden, dir) : renameSync(dir, hidden)));
+  onTestFinished(() => {
+    vi.restoreAllMocks();
+    removeDir(root);
+  });
+  const clock = steppedClock();
+  const serve = vi.fn(async () => true);
+  const owner = { uid: 990, gid: 990 };
+  const ended = serveAndLinger({ dir, owner, clock, serve, expectsMore: () => true, workAhead: async () => false });
+  await clock.pass(100);
+  serve.mockResolvedValue(false);
+  writeFileSync(join(hidden, 'request'), '');
+  expect(await ended).toBe(false);
 });
 
 it("root's helper ends after a minute of a trial, and if a request cannot be removed", async () => {
