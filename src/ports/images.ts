@@ -1,0 +1,45 @@
+/** A container image as a release (design/images.md). */
+import type { StopSignal } from './services.ts';
+
+/** The directory of a release that has the image's files. A spec writes the absolute path /a/b as `_image/a/b`. */
+export const imageRoot = '_image';
+/** The hashed file with the release's `ImageSettings`. */
+export const imageSettingsFile = '.claudecluster/image.json';
+/** Stands for the image's own command in `run`. */
+export const imageCommand = 'claudecluster-image';
+
+/** Where the manifest gets its image. Paths start at the manifest's project. */
+export type ImageSource =
+  | { kind: 'archive'; path: string }
+  | { kind: 'dockerfile'; path: string; context: string; target?: string; args: Record<string, string> }
+  /** `login` is the name of a secret. */
+  | { kind: 'reference'; ref: string; login?: string };
+
+/** What the manifest says about running its image. */
+export interface ImageSpec {
+  /** Replaces the image's ENTRYPOINT. */
+  entrypoint?: string[];
+}
+
+/** What only the image can tell. Root reads it, and a deployer or a build wrote it. */
+export interface ImageSettings {
+  /** As in `Platform`. */
+  arch: string;
+  /** The digest of the image's configuration, which Docker calls its ID. */
+  id: string;
+  /** For a reference: its name, and the digest that the registry gave for it. */
+  origin?: { ref: string; digest: string };
+  /** The manifest's, or else the image's. */
+  entrypoint: string[];
+  command: string[];
+  /** Absolute, and without links. */
+  workdir: string;
+  env: Record<string, string>;
+  stopSignal?: StopSignal;
+  /** Never root. `isSubstitute`: the image has no USER, or names root. */
+  user: { uid: number; gid: number; name: string; isSubstitute: boolean };
+  /** The TCP ports of EXPOSE, for advice. */
+  exposed: number[];
+  /** For each path of the spec's `data`, `writable` and `assets`: its directory in the release, without links. */
+  places: Record<string, string>;
+}
