@@ -5,8 +5,10 @@
 import type { Platform } from './membership.ts';
 import type { ServiceSpec } from './services.ts';
 
-/** The manifest's settings for a build, with their defaults. It has `install`, `script` or both. */
+/** The manifest's settings for a build, with their defaults. It has `install`, `script` or both, or else `image`. */
 export interface BuildRecipe {
+  /** The reference of an image to fetch. `secrets` then has its login, or nothing. Needs protocol 7 and contract 6. */
+  image?: string;
   /**
    * Runs before `script`, in the same directory, and sees only its inputs (project/install-inputs.ts). `inputs` has the
    * files and directories that the manifest adds, relative to that directory. Needs protocol 5 and contract 4.
@@ -52,7 +54,7 @@ export type BuildAdmission =
 /** What the leader gives the build host, and its daemon the sandbox. */
 export interface BuildOrder extends Pick<BuildRequest, 'recipe' | 'source' | 'rebuild'> {
   id: string;
-  /** The request's spec with `built`. The release must have it, and may add only `dataDirectories`. */
+  /** The request's spec, with `built` unless it has an image. The release must have it, and may add only `dataDirectories`. */
   spec: ServiceSpec;
   /** One host of the service for each distinct platform, for the checks of packing. */
   hosts: (Platform & { nodeId: string })[];

@@ -19,6 +19,8 @@ export type ImageSource =
 export interface ImageSpec {
   /** Replaces the image's ENTRYPOINT. */
   entrypoint?: string[];
+  /** The name of the secret with the registry's login. The application does not get that secret. */
+  login?: string;
 }
 
 /** What only the image can tell. Root reads it, and a deployer or a build wrote it. */

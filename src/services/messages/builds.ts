@@ -3,6 +3,7 @@ import { z } from 'zod';
 import { nodeIdPattern } from '../../base/address.ts';
 import type { BuildOrder, BuildRecipe, BuildRequest } from '../../ports/builds.ts';
 import { isDataPath } from '../../release/service-spec.ts';
+import { parseReference, referenceForm } from '../image-reference.ts';
 import { maxSecrets } from '../secrets/format.ts';
 import { count, hash, secretNameSchema, specSchema } from './fields.ts';
 
@@ -22,6 +23,10 @@ const script = z
 /** An unknown setting is refused, because the caller relies on its effect. */
 const recipe: z.ZodType<BuildRecipe> = z
   .strictObject({
+    image: z
+      .string()
+      .refine((text) => parseReference(text) !== null, referenceForm)
+      .exactOptional(),
     install: z.strictObject({ script, inputs: z.array(z.string().min(1).max(255)).max(64) }).exactOptional(),
     script: script.exactOptional(),
     output: z.string().refine(isDataPath, 'a relative path inside the source').exactOptional(),
@@ -33,7 +38,10 @@ const recipe: z.ZodType<BuildRecipe> = z
     timeoutMs: z.int().min(1).max(recipeLimits.timeoutMs),
     memoryBytes: z.int().positive().exactOptional(),
   })
-  .refine((one) => one.install !== undefined || one.script !== undefined, '`install` or `script`');
+  .refine(
+    (one) => (one.install !== undefined || one.script !== undefined) === (one.image === undefined),
+    '`install` or `script`, or else `image`',
+  );
 
 export const buildRequestSchema: z.ZodType<BuildRequest> = z.object({
   spec: specSchema.refine(

@@ -1,0 +1,48 @@
+/** The name of an image in a registry, as Docker reads it: `[registry/]repository[:tag][@digest]`. Pure. */
+import type { BuildRecipe } from '../ports/builds.ts';
+
+export interface ImageReference {
+  /** In lower case, with its port. Default: Docker Hub. */
+  registry: string;
+  repository: string;
+  /** Default: `latest`. A digest wins over it. */
+  tag?: string;
+  digest?: string;
+}
+
+/** For errors. */
+export const referenceForm = 'a reference such as registry.example.com/shop:1.4, with the name in lower case';
+
+const dockerHub = 'docker.io';
+const lengthMax = 400;
+const referencePattern = /^(?<name>[^@]+?)(?::(?<tag>\w[\w.-]{0,127}))?(?:@(?<digest>sha256:[\da-f]{64}))?$/;
+const registryPattern = /^[a-z\d]+(?:(?:\.|-+)[a-z\d]+)*(?::\d{1,5})?$/;
+const componentPattern = /^[a-z\d]+(?:(?:\.|__?|-+)[a-z\d]+)*$/;
+
+/** Returns null if the text is not a reference. */
+export function parseReference(text: string): ImageReference | null {
+  if (text.length > lengthMax) return null;
+  const { name = '', tag, digest } = referencePattern.exec(text)?.groups ?? {};
+  const [first = '', ...rest] = name.split('/');
+  const namesRegistry = rest.length > 0 && /[.:]|^localhost$/.test(first);
+  const host = namesRegistry ? first.toLowerCase() : dockerHub;
+  const components = namesRegistry ? rest : [first, ...rest];
+  if (!registryPattern.test(host) || !components.every((one) => componentPattern.test(one))) return null;
+  const registry = host === `index.${dockerHub}` ? dockerHub : host;
+  if (registry === dockerHub && components.length === 1) components.unshift('library');
+  return { registry, repository: components.join('/'), ...(tag && { tag }), ...(digest && { digest }) };
+}
+
+/**
+ * Returns the part of a recipe that fetches `ref`. Only the manifest's own registry gets its login.
+ * @param ref the manifest's reference, or that of `deploy --image`
+ * @param own the manifest's source, if that is a reference
+ */
+export function fetchRecipe(
+  ref: string,
+  own?: { ref: string; login?: string },
+): Required<Pick<BuildRecipe, 'image' | 'secrets'>> {
+  if (own?.login === undefined) return { image: ref, secrets: [] };
+  const isOwnRegistry = parseReference(ref)?.registry === parseReference(own.ref)?.registry;
+  return { image: ref, secrets: isOwnRegistry ? [own.login] : [] };
+}
