@@ -155,6 +155,7 @@ export const features = {
       'apps/django',
     ],
   },
+  images: { files: ['image', 'dockerfile', 'apparmor'], parts: ['image'] },
   proposals: {
     files: [
       'propos',

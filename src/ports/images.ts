@@ -3,6 +3,9 @@ import type { StopSignal } from './services.ts';
 
 /** The directory of a release that has the image's files. A spec writes the absolute path /a/b as `_image/a/b`. */
 export const imageRoot = '_image';
+/** Returns a path of a spec as the manifest has it, for messages. */
+export const shownPath = (path: string): string =>
+  path.startsWith(`${imageRoot}/`) ? path.slice(imageRoot.length) : path;
 /** The hashed file with the release's `ImageSettings`. */
 export const imageSettingsFile = '.claudecluster/image.json';
 /** Stands for the image's own command in `run`. */
@@ -14,14 +17,6 @@ export type ImageSource =
   | { kind: 'dockerfile'; path: string; context: string; target?: string; args: Record<string, string> }
   /** `login` is the name of a secret. */
   | { kind: 'reference'; ref: string; login?: string };
-
-/** What the manifest says about running its image. */
-export interface ImageSpec {
-  /** Replaces the image's ENTRYPOINT. */
-  entrypoint?: string[];
-  /** The name of the secret with the registry's login. The application does not get that secret. */
-  login?: string;
-}
 
 /** What only the image can tell. Root reads it, and a deployer or a build wrote it. */
 export interface ImageSettings {

@@ -89,6 +89,14 @@ export interface Assignment {
   onlyWeb?: true;
 }
 
+/** What the manifest says about running its image. */
+export interface ImageSpec {
+  /** Replaces the image's ENTRYPOINT. */
+  entrypoint?: string[];
+  /** The name of the secret with the registry's login. The application does not get that secret. */
+  login?: string;
+}
+
 /** A validated manifest with its defaults. It is part of the release, so hosts never parse YAML. */
 export interface ServiceSpec {
   /** The format. Format 2 has more fields and other defaults (release/service-spec.ts). A release keeps its format. */
@@ -193,6 +201,8 @@ export interface ServiceSpec {
   access?: { password?: string; allow?: string[]; except?: string[] };
   /** Protocol 5, only with `domain`. The proxy compresses the responses of `web`. */
   compress?: true;
+  /** Protocol 7. The release is an image, and its commands run inside it. */
+  image?: ImageSpec;
 }
 
 /** Stands for the host's own file server in `run`. */

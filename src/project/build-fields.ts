@@ -38,7 +38,8 @@ const script = (field: string, command: string): Field<string> => ({
       );
     const text = lines.join('\n').trim();
     // Compose files name a directory or a Dockerfile here.
-    if (/^(\.?\/?|(\.\/)?Dockerfile)$/.test(text)) return refuse(value, at, example);
+    if (/^(\.?\/?|(\.\/)?Dockerfile)$/.test(text))
+      return refuse(value, at, `${example}; for a Dockerfile, write \`image: {dockerfile: Dockerfile}\` instead`);
     if (lines[1] === '-c' || (lines.length > 1 && lines.every((line) => /^[^\s/]+$/.test(String(line)))))
       return refuse(value, at, `${example}, not a list of arguments`);
     if (/(?! )[\p{Zs}\p{Cf}\u2018-\u201f]/u.test(text.replace(/"[^"]*"|'[^']*'|#.*/g, '')))
@@ -121,9 +122,16 @@ export const buildFields = {
 
 type BuildFields = { [Name in keyof typeof buildFields]?: ValueOf<(typeof buildFields)[Name]> };
 
+export type BuildLimits = Pick<BuildRecipe, 'timeoutMs' | 'memoryBytes'>;
+
+export const buildLimitsOf = ({ buildTimeout = 30 * 60_000, buildMemory }: BuildFields): BuildLimits => ({
+  timeoutMs: buildTimeout,
+  ...(buildMemory !== undefined && { memoryBytes: buildMemory }),
+});
+
 /** Checks the fields against each other, and adds the defaults. `written` has all fields as typed. */
 export function resolveBuild(fields: BuildFields, written: object, at: Place): BuildSettings | undefined {
-  const { build, buildOutput, buildSecrets = [], buildTimeout = 30 * 60_000, buildMemory, runtime: node } = fields;
+  const { build, buildOutput, buildSecrets = [], runtime: node } = fields;
   const { install, installFiles = [] } = fields;
   for (const [field, list] of Object.entries({ buildSecrets, installFiles }))
     if (list.length > listLengthMax) refuse(list, inside(at, field), `at most ${listLengthMax} names`);
@@ -146,7 +154,6 @@ export function resolveBuild(fields: BuildFields, written: object, at: Place): B
     ...(buildOutput !== undefined && { output: buildOutput }),
     ...(node !== undefined && { node }),
     secrets: buildSecrets.toSorted(),
-    timeoutMs: buildTimeout,
-    ...(buildMemory !== undefined && { memoryBytes: buildMemory }),
+    ...buildLimitsOf(fields),
   };
 }

@@ -7,6 +7,7 @@ import { ClusterError } from '../errors.ts';
 import { fieldsWith } from '../release/field-traits.ts';
 import { buildFields } from './build-fields.ts';
 import { inside, namesText, type Place, type Problem, refuse, visible } from './field-types.ts';
+import { imagesToMerge } from './image-field.ts';
 import { isYes } from './part-fields.ts';
 import { normalPrefix } from './site-fields.ts';
 
@@ -79,6 +80,8 @@ function mergeValue(base: unknown, change: unknown, at: Place): unknown {
   if (change === '' && (isList || (isRecord(base) && !own.startsWith('env/')))) return base ?? '';
   // `static: dist` is short for `static: {dir: dist}`.
   if (field === 'static' && isRecord(base) && typeof change === 'string') return { ...base, dir: change };
+  if (field === 'image' && (typeof change === 'string' || isRecord(change)))
+    return mergeMapping(...imagesToMerge(base, change), at);
   // `hosts` is a list, even if its only entry is written without brackets.
   if (!isRecord(change) || isList) return change;
   if (own === 'health') {

@@ -15,6 +15,8 @@ export interface Problem {
 export interface Place {
   path: Problem['path'];
   problems: Problem[];
+  /** The manifest has `image`, so its commands and paths are those of the image. */
+  inImage?: boolean;
 }
 
 export interface Field<T> {

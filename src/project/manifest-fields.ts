@@ -22,6 +22,7 @@ import {
   yesOrNo,
 } from './field-types.ts';
 import { hosts } from './hosts-field.ts';
+import { fieldsNotWithImage, image } from './image-field.ts';
 import {
   atOnce,
   clusterName,
@@ -64,7 +65,7 @@ const rehearse: Field<boolean | string[]> = {
   schema: { anyOf: [yesOrNo.schema, data.schema] },
   read(value, at) {
     if (typeof value === 'string' && /^(true|yes|on|false|no|off)$/i.test(value)) return /^(t|y|on)/i.test(value);
-    const paths = data.read(value, { path: [], problems: [] });
+    const paths = data.read(value, { ...at, problems: [] });
     const expected = 'true, false, or paths such as [db/migrations], without patterns and none inside another';
     return paths?.length ? paths : refuse(value, at, expected);
   },
@@ -167,6 +168,7 @@ const scheduleName = partName({ web: '`web` is a process', run: '`run` stands fo
 /** The fields that an environment may change. */
 const settings = {
   run: described('One line or a list of arguments. $NAME is expanded. It starts in the release directory.', command),
+  image: described('A container image: {dockerfile: Dockerfile}, {archive: shop.tar}, or a reference.', image),
   unit: described('Instead of `run`: the systemd unit of `services adopt`.', unit),
   domain: described('A name or a list of names. The hosts serve them over HTTPS.', orEmpty(domain)),
   overlap: described(
@@ -319,6 +321,9 @@ export const manifestFields = mapping(
       app: 'name',
       ...commandSynonyms,
       start: 'run',
+      dockerfile: 'image.dockerfile',
+      entrypoint: 'image.entrypoint',
+      container: 'image',
       healthcheck: 'health',
       domains: 'domain',
       hostname: 'domain',
@@ -396,7 +401,6 @@ export const manifestFields = mapping(
       ...Object.fromEntries(['ssl', 'tls', 'https', 'proxy'].map((field) => [field, '`domain` is enough for HTTPS'])),
       canary: 'pass --canary or --canary-for 10m to `deploy`',
       maintenance: 'run `claudecluster maintenance on`',
-      image: 'a release is a directory; `build` makes it on a host',
       version: 'the version comes from --version, package.json or git',
     },
   },
@@ -408,6 +412,7 @@ export type ManifestFields = ValueOf<typeof manifestFields>;
 export const fieldsNotWithUnit: Record<FieldWith<{ withUnit: false }>, string> = {
   run: "the unit's ExecStart= starts the service",
   static: 'for files beside the unit, use `assets`',
+  image: 'an adopted unit runs a directory',
   limits: 'set MemoryMax=, CPUQuota=, TasksMax= or LimitNOFILE= in the unit',
   socket: 'give the unit a .socket unit',
   stopSignal: 'set KillSignal= in the unit',
@@ -428,6 +433,9 @@ export const manifestJsonSchema = {
   $schema: 'http://json-schema.org/draft-07/schema#',
   title: 'claudecluster.yaml',
   ...manifestFields.schema,
-  anyOf: ['run', 'static', 'unit', 'processes', 'schedule'].map((field) => ({ required: [field] })),
-  dependencies: { unit: { propertyNames: { not: { enum: Object.keys(fieldsNotWithUnit) } } } },
+  anyOf: ['run', 'image', 'static', 'unit', 'processes', 'schedule'].map((field) => ({ required: [field] })),
+  dependencies: {
+    unit: { propertyNames: { not: { enum: Object.keys(fieldsNotWithUnit) } } },
+    image: { propertyNames: { not: { enum: Object.keys(fieldsNotWithImage) } } },
+  },
 };

@@ -4,6 +4,7 @@ import { posix } from 'node:path';
 import { domainToASCII } from 'node:url';
 import { isServiceName, serviceNameRule } from '../base/service-names.ts';
 import { isRecord } from '../base/strict-fields.ts';
+import { imageRoot } from '../ports/images.ts';
 import type { HealthCheckSpec, ServiceSpec, StopSignal } from '../ports/services.ts';
 import {
   dataPathsMax,
@@ -27,6 +28,7 @@ import {
   mapping,
   matching,
   orEmpty,
+  type Place,
   quantity,
   refuse,
   wholeNumber,
@@ -46,7 +48,7 @@ export const command: Field<string[]> = {
   read(value, at) {
     const split = typeof value === 'string' ? splitCommand(value) : { argv: Array.isArray(value) ? value : [] };
     const first: unknown = 'argv' in split ? split.argv[0] : value;
-    if (typeof first === 'string' && isInHome(first))
+    if (typeof first === 'string' && isInHome(first) && !at.inImage)
       return refuse(value, at, `a program in the release or in /usr: ${homeExplained}`);
     if ('expected' in split) return refuse(value, at, split.expected);
     if (!first) return refuse(value, at, 'a command, or a list of arguments');
@@ -148,10 +150,19 @@ export const atOnce: Field<Pick<ServiceSpec, 'atOnce' | 'atOncePercent'>> = {
   },
 };
 
+/** An absolute path stays so until `withImagePaths`, so that problems show it as it was typed. */
+export function readImagePath(path: unknown, at: Place): string | undefined {
+  const isValid =
+    typeof path === 'string' && path.split('/')[0] !== imageRoot && isDataPath(path.replace(/^\//, `${imageRoot}/`));
+  const expected = 'a directory of the image, such as /var/lib/shop or storage, with letters, digits and . _ @ + -';
+  return isValid ? path : refuse(path, at, expected);
+}
+
 const dataPaths = listOf<string>({
-  schema: { type: 'string', pattern: '^[\\w.@+-][\\w.@+/-]*$' },
+  schema: { type: 'string', pattern: '^/?[\\w.@+-][\\w.@+/-]*$' },
   read(value, at) {
     const path = typeof value === 'string' ? value.replace(/^\.\/|\/$/g, '') : value;
+    if (at.inImage) return readImagePath(path || value, at);
     const expected = 'a directory inside the release, such as uploads or var/cache, with letters, digits and . _ @ + -';
     return isDataPath(path) ? path : refuse(value, at, expected);
   },

@@ -8,15 +8,17 @@ import { isServiceName } from '../base/service-names.ts';
 import { isRecord } from '../base/strict-fields.ts';
 import { decodeText, findPasteArtifact } from '../base/user-text.ts';
 import { ClusterError } from '../errors.ts';
+import type { ImageSource } from '../ports/images.ts';
 import type { ProcessSpec, ServiceSpec } from '../ports/services.ts';
 import { smokeVariable } from '../ports/smoke.ts';
 import { findNestedPath, specBytesMax } from '../release/service-spec.ts';
 import { enginesOf, fieldsFor, packagesOf, providedVariablesOf } from '../services/databases.ts';
 import { hasPort } from '../services/spec.ts';
-import { type BuildSettings, resolveBuild } from './build-fields.ts';
+import { type BuildLimits, type BuildSettings, buildLimitsOf, resolveBuild } from './build-fields.ts';
 import { markConnectionVariables } from './connection-variables.ts';
 import { applyEnvironment, checkEnvironment, locateProblem, serviceIn } from './environments.ts';
 import { inside, type Place, type Problem, refuse, visible } from './field-types.ts';
+import { checkBesideImage, withImagePaths } from './image-field.ts';
 import { fieldsNotWithUnit, type ManifestFields, manifestFields } from './manifest-fields.ts';
 import { clusterName } from './manifest-values.ts';
 import { resolveParts, withInternalName } from './part-fields.ts';
@@ -75,6 +77,8 @@ export interface Variant {
   manifest: Manifest;
   /** Absent if the project is deployed as it is. */
   build?: BuildSettings;
+  /** Never with `build`. The limits apply to the fetch of a reference. */
+  image?: { source: ImageSource; limits: BuildLimits };
   /** The name of a saved cluster. */
   cluster?: string;
   /** Its fields as typed, after the merge and without `environments`. */
@@ -91,7 +95,7 @@ export const parseManifest = (content: string | Uint8Array, file = manifestName)
  */
 export function parseVariants(content: string | Uint8Array, file = manifestName): [Variant, ...Variant[]] {
   const { value, lineOf, artifact } = parseYaml(content, file);
-  const at: Place = { path: [], problems: [] };
+  const at: Place = { path: [], problems: [], inImage: isRecord(value) && 'image' in value };
   const fields = manifestFields.read(value, at) ?? {};
   const { environments: _, ...written } = isRecord(value) ? value : {};
   const plain = isRecord(value) ? toVariant(fields, written, at) : null;
@@ -99,7 +103,7 @@ export function parseVariants(content: string | Uint8Array, file = manifestName)
   const variants = Object.entries(fields.environments ?? {}).flatMap(([environment, section]): Variant[] => {
     const place = inside(inside(at, 'environments'), environment);
     const merged = applyEnvironment(written, section, place);
-    const own: Place = { path: [], problems: [] };
+    const own: Place = { path: [], problems: [], inImage: 'image' in merged };
     const result = toVariant(manifestFields.read(merged, own) ?? {}, merged, own, environment);
     for (const problem of own.problems.filter((one) => !common.has(JSON.stringify(one))))
       at.problems.push(locateProblem(problem, written, section, place));
@@ -232,10 +236,20 @@ function toVariant(
   environment?: string,
 ): Variant | null {
   const manifest = toManifest(...withInternalName(fields, written, at), at, environment);
-  const build = resolveBuild(fields, written, at);
+  const build = at.inImage ? undefined : resolveBuild(fields, written, at);
+  if (at.inImage) checkBesideImage(fields, written, at);
   for (const problem of fields.internal && !written.domain ? at.problems : [])
     if (problem.path.join() === 'domain') Object.assign(problem, { path: ['internal'], actual: '"true"' });
-  return manifest && { manifest, ...(build && { build }), ...(fields.cluster && { cluster: fields.cluster }), written };
+  if (manifest === null) return null;
+  const common = { ...(fields.cluster && { cluster: fields.cluster }), written };
+  if (fields.image === undefined) return { manifest, ...(build && { build }), ...common };
+  const { source, entrypoint } = fields.image;
+  const login = source.kind === 'reference' && source.login;
+  return {
+    manifest: { ...withImagePaths(manifest), image: { ...(entrypoint && { entrypoint }), ...(login && { login }) } },
+    image: { source, limits: buildLimitsOf(fields) },
+    ...common,
+  };
 }
 
 /** Checks the fields against each other, and adds the defaults. `value` has them as typed. */

@@ -1,5 +1,6 @@
 /** Gives each process of a manifest its settings. Those of `web` end at the top level, wherever they were written. */
 import { isRecord } from '../base/strict-fields.ts';
+import { imageCommand } from '../ports/images.ts';
 import {
   type HealthCheckSpec,
   type ProcessSpec,
@@ -10,6 +11,7 @@ import {
 import { processesMax } from '../release/service-spec.ts';
 import { hasPort } from '../services/spec.ts';
 import { inside, type Place, refuse } from './field-types.ts';
+import { hasImageWeb } from './image-field.ts';
 import type { ManifestFields, ProcessSettings } from './manifest-fields.ts';
 
 type Inherited = Pick<ProcessSpec, 'limits' | 'stopMs' | 'stopSignal'>;
@@ -57,7 +59,9 @@ function writtenForWeb({ processes }: Written): Written {
 
 function inherit(own: ProcessSettings, service: ManifestFields): Inherited {
   const { memory, cpu, ...counts } = { ...service.limits, ...own.limits };
-  const stopSignal = own.stopSignal ?? service.stopSignal ?? 'SIGTERM';
+  const stopSignal = own.stopSignal ?? service.stopSignal;
+  // An image may have another default.
+  const isDefault = stopSignal === undefined || (stopSignal === 'SIGTERM' && service.image === undefined);
   return {
     limits: {
       ...(memory === undefined ? {} : { memoryBytes: memory }),
@@ -65,7 +69,7 @@ function inherit(own: ProcessSettings, service: ManifestFields): Inherited {
       ...counts,
     },
     stopMs: own.stop ?? service.stop ?? 30_000,
-    ...(stopSignal === 'SIGTERM' ? {} : { stopSignal }),
+    ...(isDefault ? {} : { stopSignal }),
   };
 }
 
@@ -74,6 +78,7 @@ function checkWebFields(written: Written, at: Place): void {
   const web = writtenForWeb(written);
   for (const field of ['run', 'health'].filter((one) => one in web && one in written))
     refuse(web[field], inside(placeOf(at, webProcess), field), `\`${field}\` here or at the top level, but not both`);
+  if (hasImageWeb(written)) return;
   if ('static' in written) checkStatic(written, at);
   if ('run' in written || 'run' in web || 'static' in written) return;
   const hasOtherWork = [written.processes, written.schedule].some((one) => (isRecord(one) ? hasKeys(one) : one));
@@ -123,10 +128,11 @@ function resolveWeb(
     refuse(web.singleton, inside(here, 'singleton'), 'another process than `web`; for one host, name it in `hosts`');
   refuseOwnPort(own.env?.env.PORT ?? own.env?.expand.PORT, service, here);
 
-  const run = service.static ? [staticCommand] : (own.run ?? service.run ?? []);
+  const implied = hasImageWeb(written) ? [imageCommand] : [];
+  const run = service.static ? [staticCommand] : (own.run ?? service.run ?? implied);
   const given = own.health ?? service.health;
   const health: HealthCheckSpec = given ?? defaultHealth(service);
-  const hasWeb = 'run' in web || 'run' in written || 'static' in written;
+  const hasWeb = 'run' in web || 'run' in written || 'static' in written || hasImageWeb(written);
   if ((hasWeb || 'unit' in written) && given?.kind === 'http' && !('port' in written)) {
     const [typed, place] = [web.health ?? written.health, inside(own.health ? here : at, 'health')];
     if (given.port === null && !written.domain)

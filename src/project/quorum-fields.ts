@@ -85,7 +85,7 @@ export function resolveQuorum(fields: Fields, written: Written, at: Place): Pick
     const path = [...at.path, 'processes', 'web', 'hosts'];
     at.problems.push({ path, actual: 'some of the hosts', expected: 'with `quorum`, `web` on all of `hosts`' });
   }
-  if (!('run' in written || 'unit' in written || web) && (fields.processes ?? fields.schedule))
+  if (!('run' in written || 'unit' in written || 'image' in written || web) && (fields.processes ?? fields.schedule))
     refuse(written.quorum, inside(at, 'quorum'), '`run` as well, because the process `web` is the member');
   if (atOnce !== undefined && (atOnce.atOnce > 1 || atOnce.atOncePercent !== undefined))
     refuse(written.atOnce, inside(at, 'atOnce'), '1, because the members of a `quorum` change one at a time');

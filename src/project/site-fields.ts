@@ -14,7 +14,7 @@ import {
   type ValueOf,
   yesOrNo,
 } from './field-types.ts';
-import { domain as domainNames } from './manifest-values.ts';
+import { domain as domainNames, readImagePath } from './manifest-values.ts';
 
 type SiteSettings = Pick<ServiceSpec, 'static' | 'assets' | 'redirect' | 'compress'>;
 
@@ -81,6 +81,7 @@ function readPrefix(written: string, at: Place): string | undefined {
 function readAssetDirectory(value: unknown, at: Place): string | undefined {
   const path = normalPath(value);
   if (path === '.') return refuse(value, at, "a subdirectory, because this one would publish the application's code");
+  if (at.inImage) return readImagePath(path, at);
   if (isDataPath(path)) return path;
   return refuse(value, at, `one directory inside the project, such as dist/assets, ${pathRule}`);
 }

@@ -358,6 +358,7 @@ const specFields: Record<keyof ServiceSpec, Check> = {
   routes: optional(isRoutes),
   access: optional(isAccess),
   compress: optional(oneOf(true)),
+  image: optional(shaped({ entrypoint: optional(listOf(isText)), login: optional(isVariable) })),
   built: optional(shaped({ arch: matches(/^\w{1,16}$/), output: optional(isDataPath), node: optional(oneOf(true)) })),
 } satisfies Record<SpecKey | 'v' | 'version', Check>;
 
@@ -388,6 +389,9 @@ const suitsRedirect = ({ domain = [], redirect = [] }: ServiceSpec): boolean =>
 const suitsStatic = ({ run, socket, port, domain }: ServiceSpec): boolean =>
   String(run) === staticCommand && !socket && (port ?? domain) !== undefined;
 
+const suitsImage = (spec: ServiceSpec): boolean =>
+  [spec.unit, spec.static, spec.workspace, spec.built?.output, spec.built?.node].every(oneOf(undefined));
+
 /** Returns the first unknown or invalid field, or null if the value is a ServiceSpec. */
 export function invalidSpecField(value: unknown): string | null {
   const field = invalidField(specFields, value);
@@ -398,6 +402,7 @@ export function invalidSpecField(value: unknown): string | null {
   if (findNestedPath([...data, ...writable]) !== undefined) return 'writable';
   if (dataDirectories?.some((path) => !data.some((top) => path.startsWith(`${top}/`)))) return 'dataDirectories';
   if (spec.domain === undefined && onlyWithDomain.some((name) => spec[name] !== undefined)) return 'domain';
+  if (spec.image !== undefined && !suitsImage(spec)) return 'image';
   if (!suitsRedirect(spec)) return 'redirect';
   const names = [...(spec.domain ?? []), ...(spec.redirect ?? [])];
   if (spec.internal ? String(names) !== internalName(spec.name) : names.some(isInternalName)) return 'internal';
