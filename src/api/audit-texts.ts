@@ -61,7 +61,8 @@ export function oneOff({ request = '' }: RunInputMessage): AuditText {
   const asked = parsed.value;
   if ('stop' in asked) return { what: `service ${asked.service}: stop run ${asked.stop}`, stopsOrRollsBack: true };
   const how = asked.detach ? ' detached' : asked.terminal ? ' on a terminal' : '';
-  return { what: `service ${asked.service}: run${how}: ${redactCommand(asked.argv)}` };
+  const where = asked.outside ? ' outside the image' : '';
+  return { what: `service ${asked.service}: run${how}${where}: ${redactCommand(asked.argv)}` };
 }
 
 export const drain = ({ draining, updateId, epoch }: DrainRequestMessage): AuditText => ({

@@ -165,6 +165,7 @@ export const oneOffSchema: z.ZodType<OneOffRequest> = z.union([
   z.object({
     service: serviceNameSchema,
     argv: z.array(withoutNul).min(1),
+    outside: z.boolean().exactOptional(),
     detach: z.boolean().exactOptional(),
     terminal: windowSizeSchema.extend({ term: withoutNul }).exactOptional(),
   }),

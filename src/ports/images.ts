@@ -8,6 +8,8 @@ export const shownPath = (path: string): string =>
   path.startsWith(`${imageRoot}/`) ? path.slice(imageRoot.length) : path;
 /** The hashed file with the release's `ImageSettings`. */
 export const imageSettingsFile = '.claudecluster/image.json';
+/** Where the service's state directory appears in the image. */
+export const imageState = '/.claudecluster/state';
 /** Stands for the image's own command in `run`. */
 export const imageCommand = 'claudecluster-image';
 

@@ -27,6 +27,8 @@ import { join, posix } from 'node:path';
 import { errno, orElse, quietly } from '../base/files.ts';
 import { ClusterError } from '../errors.ts';
 import type { ServiceSpec } from '../ports/services.ts';
+import { type ImageSettings, imageSettingsFile } from '../ports/images.ts';
+import { invalidImageField, withImageSettings } from './image-settings.ts';
 import { chooseLayerPaths, layerAt } from './choose-layers.ts';
 import { bytesOfEntries, diskError, requireDiskSpace } from './disk-space.ts';
 import { readList } from './hash.ts';
@@ -167,24 +169,33 @@ function readAtMost(fd: number, bytesMax: number): Buffer {
   }
 }
 
+type Received = Pick<Build, 'base' | 'list' | 'contents' | 'offsets' | 'buffer'>;
+
 /** Reads the spec before the tree exists. Returns null if it is missing or invalid, which the assembly then reports. */
-async function findSpec(
-  build: Pick<Build, 'base' | 'list' | 'contents' | 'offsets' | 'buffer'>,
-): Promise<ServiceSpec | null> {
-  const { base, list, contents, offsets, buffer } = build;
-  const entry = list.entries.find(({ path }) => path === specFile);
+async function findSpec(received: Received): Promise<ServiceSpec | null> {
+  const stored = await findMetadata(received, specFile);
+  if (invalidSpecField(stored) !== null) return null;
+  const spec = stored as ServiceSpec;
+  if (spec.image === undefined) return spec;
+  const settings = await findMetadata(received, imageSettingsFile);
+  if (invalidImageField(settings) !== null) return null;
+  return orElse(() => withImageSettings(spec, settings as ImageSettings), null);
+}
+
+/** Parses a file that has arrived, or that another release has too. Returns null if it cannot. */
+async function findMetadata({ base, list, contents, offsets, buffer }: Received, name: string): Promise<unknown> {
+  const entry = list.entries.find(({ path }) => path === name);
   if (entry === undefined || entry.size > specBytesMax) return null;
-  const parse = (bytes: Buffer): ServiceSpec | null => {
+  const parse = (bytes: Buffer): unknown => {
     if (createHash('sha256').update(bytes).digest('hex') !== entry.content) return null;
-    const value: unknown = orElse(() => JSON.parse(bytes.toString()), null);
-    return value !== null && invalidSpecField(value) === null ? (value as ServiceSpec) : null;
+    return orElse(() => JSON.parse(bytes.toString()), null);
   };
   const at = offsets.get(entry.content);
   if (at !== undefined) return parse(buffer.subarray(0, readSync(contents, buffer, 0, entry.size, at)));
   for (const hash of await releaseHashes(base)) {
-    const file = join(releasePath(base, hash), specFile);
-    const spec = orElse(() => parse(readAtMost(openSync(file, toRead), specBytesMax)), null);
-    if (spec !== null) return spec;
+    const file = join(releasePath(base, hash), name);
+    const value = orElse(() => parse(readAtMost(openSync(file, toRead), specBytesMax)), null);
+    if (value !== null) return value;
   }
   return null;
 }

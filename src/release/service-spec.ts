@@ -147,7 +147,7 @@ export function findNestedPath(paths: string[]): string | undefined {
 
 export type Check = (value: unknown) => boolean;
 
-const oneOf =
+export const oneOf =
   (...allowed: unknown[]): Check =>
   (value) =>
     allowed.includes(value);
@@ -159,27 +159,27 @@ export const matches =
   (pattern: RegExp): Check =>
   (value) =>
     typeof value === 'string' && pattern.test(value);
-const listOf =
+export const listOf =
   (check: Check): Check =>
   (value) =>
     Array.isArray(value) && value.every(check);
-const inRange =
+export const inRange =
   ([min, max]: readonly [number, number]): Check =>
   (value) =>
     typeof value === 'number' && Number.isInteger(value) && value >= min && value <= max;
-const shaped =
+export const shaped =
   (fields: Record<string, Check>): Check =>
   (value) =>
     invalidField(fields, value) === null;
 export const optional = (check: Check): Check => either(oneOf(undefined), check);
 
-function invalidField(fields: Record<string, Check>, value: unknown): string | null {
+export function invalidField(fields: Record<string, Check>, value: unknown): string | null {
   if (!isRecord(value)) return 'top level';
   const unknown = Object.keys(value).find((key) => !Object.hasOwn(fields, key));
   return unknown ?? Object.entries(fields).find(([key, check]) => !check(value[key]))?.[0] ?? null;
 }
 
-const isText: Check = (value) => typeof value === 'string' && !value.includes('\0');
+export const isText: Check = (value) => typeof value === 'string' && !value.includes('\0');
 const isArgv: Check = (value) => Array.isArray(value) && value.every(isText) && Boolean(value[0]);
 const isPort = either(oneOf(null), inRange(specRanges.port));
 const isVariable = matches(specPatterns.variable);

@@ -2,20 +2,22 @@
  * The layout of a service's release: the application's files, a hashed spec and an unhashed stamp. A marker in a base
  * directory selects these rules; nothing in a release does. Guards import this file, so it uses only Node.js builtins.
  */
-import { closeSync, constants, fstatSync, lstatSync, openSync, readSync } from 'node:fs';
+import { lstatSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { isBuildHash } from '../base/build-hash.ts';
-import { errno, readTextOrNull } from '../base/files.ts';
+import { readTextOrNull } from '../base/files.ts';
 import { isServiceName } from '../base/service-names.ts';
 import { ClusterError } from '../errors.ts';
 import type { ReleaseRef, VersionInfo } from '../ports/release-info.ts';
 import type { ServiceSpec } from '../ports/services.ts';
-import { invalidSpecField, specBytesMax, specPatterns } from './service-spec.ts';
+import { readImageSettings, withImageSettings } from './image-settings.ts';
+import { invalid, invalidFieldIn, metadataDir, readMetadata } from './metadata.ts';
+import { invalidSpecField, specPatterns } from './service-spec.ts';
 import { dataLinkTarget, printable, serviceStampFile, type TreeHash, type TreeKind } from './tree-hash.js';
 
 /** In a base directory. It contains the name of the service. */
 export const serviceMarker = 'service-name';
-export const metadataDir = '.claudecluster';
+export { metadataDir };
 export const specFile = `${metadataDir}/service.json`;
 /** How deeply the directories of a release may be nested. */
 export const serviceDepthMax = 100;
@@ -34,32 +36,14 @@ export function serviceOfBase(base: string): string | null {
 
 export const kindOfBase = (base: string): TreeKind => (serviceOfBase(base) === null ? 'daemon' : 'service');
 
-function invalid(seen: string, wanted = 'a release that `claudecluster deploy` packed'): ClusterError {
-  const next = 'deploy it again, with the version of claudecluster that the hosts run';
-  return new ClusterError('release-invalid', `invalid service release: ${seen}`, { seen, wanted, next });
-}
-
-/** Returns undefined if the file is missing. Errors never quote its content. */
-function readMetadata(dir: string, file: string): unknown {
-  let fd: number | undefined;
-  try {
-    if (!lstatSync(join(dir, metadataDir)).isDirectory()) throw invalid(`${metadataDir} is not a directory`);
-    fd = openSync(join(dir, file), constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
-    const stats = fstatSync(fd);
-    if (!stats.isFile() || stats.size > specBytesMax) throw invalid(`${file} is not a file of at most 64 KB`);
-    const buffer = Buffer.alloc(stats.size);
-    return JSON.parse(buffer.toString('utf8', 0, readSync(fd, buffer, 0, buffer.length, 0)));
-  } catch (thrown) {
-    if (thrown instanceof ClusterError) throw thrown;
-    if (errno(thrown) === 'ENOENT') return undefined;
-    throw invalid(`cannot read ${file} (${errno(thrown) || 'malformed JSON'})`);
-  } finally {
-    if (fd !== undefined) closeSync(fd);
-  }
-}
-
 /** Returns null for the empty release. Follows no link in the release. Throws ClusterError 'release-invalid'. */
 export function readSpec(releaseDir: string): ServiceSpec | null {
+  const spec = readStoredSpec(releaseDir);
+  return spec?.image === undefined ? spec : withImageSettings(spec, readImageSettings(releaseDir));
+}
+
+/** Like `readSpec`, without the settings of an image. The leader compares it with the manifest. */
+export function readStoredSpec(releaseDir: string): ServiceSpec | null {
   const value = readMetadata(releaseDir, specFile);
   if (value === undefined) {
     if (readServiceVersion(releaseDir).buildHash === emptyRelease) return null;
@@ -67,7 +51,7 @@ export function readSpec(releaseDir: string): ServiceSpec | null {
   }
   const field = invalidSpecField(value);
   if (field === null) return value as ServiceSpec;
-  throw invalid(`${specFile} has an unknown or invalid field "${printable(Buffer.from(field.slice(0, 40)))}"`);
+  throw invalidFieldIn(specFile, field);
 }
 
 /** The directory of a release in which its commands start, or '' for the top. */
@@ -117,7 +101,7 @@ export function checkServiceTree(service: string, dir: string, tree: TreeHash): 
   const stampEntry = { path: Buffer.from(serviceStampFile), mode: lstatSync(join(dir, serviceStampFile)).mode };
   const writable = [...tree.entries, stampEntry].find(({ mode }) => mode & 0o022);
   if (writable !== undefined) throw invalid(`other users can write to ${printable(writable.path)}`);
-  checkDataLinks(tree, spec?.unit === undefined ? (spec?.data ?? []) : []);
+  checkDataLinks(tree, (spec?.unit ?? spec?.image) === undefined ? (spec?.data ?? []) : []);
   return stamp;
 }
 

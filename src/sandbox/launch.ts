@@ -10,7 +10,9 @@ import { readInstalled } from '../guard/trial/trial-view.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import { findUnmounted } from '../release/layers.ts';
 import { readSpec } from '../release/service-tree.ts';
-import { createData } from '../services/data.ts';
+import { readImageSettings } from '../release/image-settings.ts';
+import type { Image } from './image/enter.ts';
+import { createData, dataRoot } from '../services/data.ts';
 import { withPasswords } from '../services/database-access.ts';
 import { redis } from '../services/databases.ts';
 import { readEnvFile } from '../services/env-file.ts';
@@ -40,7 +42,12 @@ export interface Launch {
   env: Record<string, string>;
   /** The values to mask. */
   secrets: Record<string, string>;
+  /** Commands run in it, through `invocationOf`. `env` is then not for programs of the host. */
+  image?: Image | undefined;
 }
+
+/** Each unit has its own /var/tmp, which its checks share. Unlike /tmp, it is never in memory. */
+const imageScratch = '/var/tmp/image';
 
 /**
  * Reads the release of this unit's job, or the one that the guard selected. Creates its data directories, and builds its
@@ -76,6 +83,7 @@ export function prepareLaunch(
   // Of the package's programs, a service needs only Node.js, and only if the host has none.
   const fallback = join(host.package, 'bin');
   const access = readDatabaseCredentials(credentials);
+  const settings = spec.image && !job?.outside ? readImageSettings(dir) : undefined;
   const env = serviceEnvironment({
     spec,
     release: hash,
@@ -88,6 +96,7 @@ export function prepareLaunch(
     secrets,
     access,
     proxyHttp,
+    image: settings,
     host: { ...unitEnv, ...node, ...memberVariables(base), PATH: installedPath(host.package) },
   });
   // The job of an adopted service has the directory and the variables of its unit.
@@ -95,22 +104,35 @@ export function prepareLaunch(
   if (code !== undefined)
     return { cwd: code, spec, secrets, env: { ...env, ...unitEnv, ...readEnvFile(envFile).values, ...secrets } };
   createData(state, spec, dir);
+  const shared = { spec, secrets: withPasswords(secrets, access) };
+  if (settings) return { ...shared, cwd: dir, env, image: { settings, dir, state, scratch: imageScratch } };
+  if (spec.image) return { ...shared, ...outsideImage(spec, env, installedPath(host.package)) };
   const path = (env.PATH ?? '').split(':').filter((dir) => dir !== fallback);
-  return {
-    cwd: join(dir, startDirectory(spec)),
-    spec,
-    secrets: withPasswords(secrets, access),
-    env: { ...env, PATH: [...path, fallback].join(':') },
-  };
+  return { ...shared, cwd: join(dir, startDirectory(spec)), env: { ...env, PATH: [...path, fallback].join(':') } };
 }
 
+/**
+ * The surroundings of a host's program beside an image. It starts where relative paths of `data` work. A manifest's PATH
+ * and LD_PRELOAD name files of the image, so it gets neither.
+ */
+export function outsideImage(spec: ServiceSpec, env: Launch['env'], hostPath: string): Pick<Launch, 'cwd' | 'env'> {
+  const state = env.STATE_DIRECTORY ?? '/';
+  const kept = Object.entries(env).filter(([name]) => !/^LD_(PRELOAD|LIBRARY_PATH|AUDIT)$/.test(name));
+  return { cwd: spec.data?.length ? dataRoot(state) : state, env: { ...Object.fromEntries(kept), PATH: hostPath } };
+}
+
+/** Like `whyNotRunnable`. Only the program that enters an image sees its files in place, and explains a failure itself. */
+export const whyNotLaunchable = ([program = '']: string[], launch: Pick<Launch, 'cwd' | 'env' | 'image'>): string =>
+  launch.image === undefined ? whyNotRunnable(program, launch.cwd, launch.env.PATH) : '';
+
 /** Expands a command of the release. Throws if its program or its database cannot be started. */
-export function resolveCommand(command: string[], { cwd, spec, env }: Launch): string[] {
+export function resolveCommand(command: string[], launch: Launch): string[] {
+  const { spec, env, image } = launch;
   const argv = expandArgv(command, env, spec.v);
-  const why = whyNotRunnable(argv[0] ?? '', cwd, env.PATH);
+  const why = whyNotLaunchable(argv, launch);
   if (why !== '') throw new Error(`cannot run ${command[0]}: ${why}`);
   // The application itself would report only a missing socket.
-  if (spec.database !== undefined) programsFor(env.STATE_DIRECTORY ?? '');
+  if (spec.database !== undefined) programsFor(image?.state ?? env.STATE_DIRECTORY ?? '');
   // Most clients would turn to port 6379, where another service's jobs may be.
   if (spec.redis && !env[redis.urlVariable])
     throw new Error(`Redis has no port yet; see journalctl -u claudecluster-start@${spec.name}:redis`);

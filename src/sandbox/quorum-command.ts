@@ -11,7 +11,8 @@ import { endFamily, markVariable } from '../services/process-tracking.ts';
 import { createMask } from '../services/secrets/mask.ts';
 import { type QuorumRequest, type QuorumResult, quorumLimitsMs } from '../services/service-host.ts';
 import { rootClock } from '../systemd/program-ports.ts';
-import { type Launch, throughPipe, whyNotRunnable } from './launch.ts';
+import { invocationOf } from './image/enter.ts';
+import { type Launch, throughPipe, whyNotLaunchable } from './launch.ts';
 
 /** A `status` that prints more is killed. */
 const statusBytesMax = 64 * 1024;
@@ -89,7 +90,7 @@ async function runCommand(
     [markVariable]: mark,
   };
   const argv = [...expandArgv(written, env, spec.v), ...(successor ? [successor.nodeId] : [])];
-  const why = whyNotRunnable(argv[0] ?? '', cwd, env.PATH);
+  const why = whyNotLaunchable(argv, launch);
   if (why !== '') return noResult(`cannot be run: ${why}`.slice(0, 300));
 
   const [stdout, stderr] = [createTail(tailBytes), createTail(tailBytes)];
@@ -100,9 +101,10 @@ async function runCommand(
     bytes += chunk.length;
     if (isStatus && bytes > statusBytesMax) tooMuch.abort();
   };
+  const invocation = invocationOf(argv, { ...launch, env }, 'direct');
   const { exitCode, signal, timedOut, spawnError } = await runTask(
     { base: cwd, ownArgv: [], killAfterMs: 100 },
-    { argv: throughPipe(argv, { separate: true }), env, timeoutMs },
+    { argv: throughPipe(invocation.argv, { separate: true }), env: invocation.env, timeoutMs },
     { onStdout: collect(stdout), onStderr: collect(stderr), signal: tooMuch.signal },
   );
   // Programs such as `timeout` leave the process group, and would pile up.

@@ -5,6 +5,8 @@ import { dirname, isAbsolute, join } from 'node:path';
 import { hostAndPort } from '../base/address.ts';
 import { orElse, quietly } from '../base/files.ts';
 import { readUserTextOrNull } from '../base/user-text.ts';
+import { type ImageSettings, imageState } from '../ports/images.ts';
+import { pathInImage } from '../release/image-settings.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import { loopbackUrlOf } from '../release/parts.ts';
 import { readServiceVersion } from '../release/service-tree.ts';
@@ -46,6 +48,8 @@ export interface EnvironmentInput {
   host: Variables;
   /** Where the host's proxy listens for HTTP. Default: port 80. */
   proxyHttp?: string | undefined;
+  /** With it, the variables are those inside this image. `state` and `dir` are still paths of the host. */
+  image?: ImageSettings | undefined;
 }
 
 /** Throws an Error if the values with `expand` are too large. */
@@ -61,23 +65,17 @@ export function serviceEnvironment({
   access = {},
   host,
   proxyHttp,
+  image,
 }: EnvironmentInput): Variables {
   const given = { ...readEnvFile(envFile).values, ...secrets };
   const own = { ...spec.env, ...spec.expand, ...given };
   const used = usedEngines({ base, state }, spec).filter((one) => spec[one.field] || !(one.urlVariable in own));
-  const ofDatabases = databaseVariables(used, state, access);
+  const seenState = image === undefined ? state : imageState;
+  const ofDatabases = databaseVariables(used, seenState, access);
   const defaults = {
-    ...host,
+    ...(image === undefined ? directoryDefaults(host, spec, state) : imageDefaults(host, image, dir ?? release)),
     ...ofDatabases,
     ...releaseVariables(spec, release, dir),
-    LANG: 'C.UTF-8',
-    HOME: state,
-    // Python would write __pycache__ into the release, and hold back its output. An adopted unit has the same path for
-    // all releases, so a cache could confuse them.
-    ...(spec.v === 1 || spec.unit !== undefined
-      ? { PYTHONDONTWRITEBYTECODE: '1' }
-      : { PYTHONPYCACHEPREFIX: bytecodeRoot(state) }),
-    PYTHONUNBUFFERED: '1',
     ...spec.env,
   };
   const overrides = {
@@ -85,13 +83,53 @@ export function serviceEnvironment({
     // A later edit of the environment file must not split the processes between two databases.
     ...Object.fromEntries(enginesOf(spec).map(({ urlVariable }) => [urlVariable, ofDatabases[urlVariable] ?? ''])),
     ...targetVariables(spec, proxyHttp),
-    STATE_DIRECTORY: state,
+    STATE_DIRECTORY: seenState,
     ...(port === null ? {} : { PORT: String(port) }),
   };
   const all: Variables = { ...defaults, ...expandValues(spec.expand ?? {}, defaults, overrides), ...overrides };
   if (dir === undefined || !spec.built?.node) return all;
   // Native modules were compiled for this Node.js, so it also precedes a PATH that the service sets.
   return { ...all, PATH: [join(dir, nodeDirectory, 'bin'), all.PATH].filter(Boolean).join(':') };
+}
+
+const directoryDefaults = (host: Variables, spec: ServiceSpec, state: string): Variables => ({
+  ...host,
+  LANG: 'C.UTF-8',
+  HOME: state,
+    // Python would write __pycache__ into the release, and hold back its output. An adopted unit has the same path for
+    // all releases, so a cache could confuse them.
+    ...(spec.v === 1 || spec.unit !== undefined
+      ? { PYTHONDONTWRITEBYTECODE: '1' }
+      : { PYTHONPYCACHEPREFIX: bytecodeRoot(state) }),
+    PYTHONUNBUFFERED: '1',
+});
+
+/** These describe files or users that an image does not have. */
+const onlyOnHost = /^(PATH|HOME|USER|LOGNAME|SHELL|PWD|TMPDIR|LANG|LC_\w+|CREDENTIALS_DIRECTORY|MEMORY_PRESSURE_\w+)$/;
+
+function imageDefaults(host: Variables, image: ImageSettings, dir: string): Variables {
+  const userPrograms = image.env.PATH?.split(':').find((path) => /\/\.local\/bin\/?$/.test(path));
+  return {
+    PATH: '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin',
+    LANG: 'C.UTF-8',
+    USER: image.user.name,
+    LOGNAME: image.user.name,
+    // The sources have the same paths in all releases, so each release has its own cache.
+    PYTHONPYCACHEPREFIX: join(bytecodeRoot(imageState), dir),
+    PYTHONUNBUFFERED: '1',
+    // Python would look for the packages of `pip install --user` below our HOME.
+    ...(userPrograms && { PYTHONUSERBASE: dirname(userPrograms) }),
+    ...image.env,
+    ...Object.fromEntries(Object.entries(host).filter(([name]) => !onlyOnHost.test(name))),
+    HOME: homeIn(image),
+  };
+}
+
+/** A HOME that the image has set for root is read-only, unless the manifest lists it. */
+function homeIn({ env: { HOME: home }, user, places }: ImageSettings): string {
+  if (!home) return imageState;
+  const isListed = Object.values(places).some((place) => `${home}/`.startsWith(`${pathInImage(place)}/`));
+  return user.isSubstitute && !isListed ? imageState : home;
 }
 
 const redisVariables = ({ port, password }: DatabaseAccess): Variables => ({

@@ -49,6 +49,12 @@ export function findScript(argv: readonly string[]): number {
   return -1;
 }
 
+/** Whether the command ends with a script that never reads the words after it, as an ENTRYPOINT in shell form does. */
+export function ignoresArguments(argv: readonly string[]): boolean {
+  const script = argv[findScript(argv)];
+  return script !== undefined && !/\$\{?[@*\d]/.test(script);
+}
+
 /** The parts of a script that decide whether a single quote opens a string. */
 const shellTokens = /\\.|\$\$?\(|<<<|<<-?[ \t]*(['"\\]?)([\w.-]+)['"]?|(?<![^\s;&|(])#|["'`()\n]/gs;
 

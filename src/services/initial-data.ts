@@ -36,10 +36,11 @@ export const isAccessRule = (path: string): boolean => /(^|\/)(\.htaccess|web\.c
  * without them. Any other gets only the access rules that it lacks. Throws errno errors.
  * @param root holds the data directories
  * @param path one of `data`
+ * @param isMounted processes mount the directory, so they would lose it if a rename replaced it
  */
-export function fillData(root: string, release: string, path: string): void {
+export function fillData(root: string, release: string, path: string, { isMounted = false } = {}): void {
   const [from, to] = [join(release, initialDataDir, path), join(root, path)];
-  if (!existsSync(from)) return;
+  if (namesIn(from).length === 0) return;
   const own = join(root, initialMarksDir, path.replaceAll('/', ':'));
   const mark = join(own, 'filled');
   const place: Place = (source, target, put) => {
@@ -51,13 +52,13 @@ export function fillData(root: string, release: string, path: string): void {
     } catch (thrown) {
       // An operator has mounted another disk there.
       if (!['EXDEV', 'EBUSY'].includes(errno(thrown))) throw thrown;
-      cpSync(join(scratch, 'new'), target, { recursive: true, force: false });
+      copyInto(target, join(scratch, 'new'));
     } finally {
       quietly(() => rmSync(scratch, { recursive: true }));
     }
   };
   const empty = !existsSync(to) ? [] : existsSync(mark) ? null : listIfEmpty(to);
-  if (empty !== null) place(from, to, (copy) => replaceEmpty(to, copy, empty));
+  if (empty !== null) place(from, to, (copy) => (isMounted && empty.length > 0 ? copyInto(to, copy) : replaceEmpty(to, copy, empty)));
   addAccessRules(from, to, place);
   // A full disk must not keep a service with data from starting.
   quietly(() => {
@@ -83,6 +84,8 @@ function listIfEmpty(top: string): string[] | null {
   }
   return found.reverse();
 }
+
+const copyInto = (dir: string, copy: string): void => cpSync(copy, dir, { recursive: true, force: false });
 
 function replaceEmpty(dir: string, copy: string, empty: string[]): void {
   mkdirSync(dirname(dir), { recursive: true });

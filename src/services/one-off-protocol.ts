@@ -14,6 +14,8 @@ export interface Command {
   argv: string[];
   /** The command outlives its client, and its output goes to the log. */
   detach?: boolean;
+  /** It is a program of the host, even if the release is an image. From protocol 7 on. */
+  outside?: boolean;
   /** The command gets a terminal of this size. `term` is the value of TERM. */
   terminal?: WindowSize & { term: string };
 }

@@ -34,7 +34,9 @@ type Judged = { before?: Tally };
 
 export type RunRequest =
   | { verb: 'start-run'; id: string; schedule: string; timeoutMs: number }
-  | { verb: 'start-one-off' | 'stop-run'; id: string };
+  /** `outside` is as in `Command`, from contract 6 on. */
+  | { verb: 'start-one-off'; id: string; outside?: true }
+  | { verb: 'stop-run'; id: string };
 
 export type SnapshotTaskRequest =
   | { verb: 'start-snapshot-task'; id: string; task: SnapshotTask }

@@ -24,7 +24,7 @@ export interface Credential {
   port?: number | null;
   replica?: { name: string; release: string };
   /** A job or a run. A one-off command has no arguments here. */
-  job?: { id: string; release: string; argv: string[] };
+  job?: { id: string; release: string; argv: string[]; outside?: true };
 }
 
 type Writer = ServiceGuardDeps & { paths: ServicePaths };

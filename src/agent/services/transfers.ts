@@ -11,6 +11,9 @@ import { orElse, readLinkHash } from '../../base/files.ts';
 import { errorLine } from '../../base/process-output.ts';
 import { createKeyedQueue } from '../../base/queue.ts';
 import { isServiceName } from '../../base/service-names.ts';
+import { readImageSettings } from '../../release/image-settings.ts';
+import type { ServiceSpec } from '../../ports/services.ts';
+import type { ServiceRelease } from '../../services/messages.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { hasMarks } from '../../guard/service/damage.ts';
 import { importList } from '../../guard/service/import.ts';
@@ -35,7 +38,7 @@ import {
   serveList,
 } from '../../release/list-transfer.ts';
 import type { ReceiveOptions } from '../../release/receive.ts';
-import { readServiceVersion, readSpec } from '../../release/service-tree.ts';
+import { readServiceVersion, readStoredSpec, readSpec } from '../../release/service-tree.ts';
 import { stageRelease } from '../../release/stage.ts';
 import { releasePath } from '../../release/store.ts';
 import { compareRelease } from '../../release/stored-list.ts';
@@ -387,7 +390,7 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
       else if (!isFresh(service, release)) await (isSuspect(service) ? verifyRelease : compareRelease)(base, release);
       const spec = readSpec(path);
       if (spec !== null)
-        return { version: readServiceVersion(path), spec, ...(await compare(base, release, spec, compareWith)) };
+        return { ...describeRelease(path, spec), ...(await compare(base, release, spec, compareWith)) };
       throw new ClusterError('not-found', `${service} has no such release`, {
         next: `claudecluster services show ${service}`,
       });
@@ -459,4 +462,12 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
       }
     },
   };
+}
+
+/** The leader compares the spec with the manifest, so it gets the settings of an image apart from it. */
+function describeRelease(dir: string, spec: ServiceSpec): Pick<ServiceRelease, 'version' | 'spec' | 'image'> {
+  const version = readServiceVersion(dir);
+  if (spec.image === undefined) return { version, spec };
+  const { arch, id, origin, user, exposed } = readImageSettings(dir);
+  return { version, spec: readStoredSpec(dir) ?? spec, image: { arch, id, ...(origin && { origin }), user, exposed } };
 }

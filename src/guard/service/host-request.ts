@@ -108,6 +108,7 @@ const optionalFields: Partial<typeof fieldsOfVerb> = {
   'stop-beside': ['cause'],
   assign: ['members', 'onlyWeb'],
   remove: ['keepData'],
+  'start-one-off': ['outside'],
   'start-build': ['memoryBytes'],
 };
 
@@ -136,6 +137,7 @@ const fields = {
   cause: (value: unknown) => value === 'boots' || value === 'healthy-deadline' || value === 'errors',
   percent: (value: unknown) => isCount(value) && value < 100,
   judge: (value: unknown) => value === true,
+  outside: (value: unknown) => value === true,
   before: isTally,
   usual: isOutcomes,
   below: isFloor,

@@ -68,6 +68,8 @@ export interface JobRunner {
 export interface RunPlan extends Omit<JobPlan, 'argv'> {
   /** null for a one-off command, which has no timeout and gets its arguments through `ServiceHost.runSocket`. */
   schedule: { argv: string[]; timeoutMs: number } | null;
+  /** A one-off command runs a program of the host, even if the release is an image. */
+  outside?: true;
 }
 
 /** Runs many runs at once as the service, and calls `afterRun` when one ends. The promises reject with ClusterError. */

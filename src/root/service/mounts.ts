@@ -9,16 +9,20 @@ import { buildPath } from '../../services/build-protocol.ts';
 import { copyOf } from '../../services/writable.ts';
 import type { ServicePaths } from '../../systemd/service-paths.ts';
 
+/** What a unit needs beyond a service's sandbox in order to enter an image (design/images.md). */
+export const imageSandbox = (): string[] => ['RestrictNamespaces=user mnt', 'SystemCallFilter=@mount'];
+
 /**
  * Returns a drop-in, or '' if the release needs no mount. The service's user exists only while one of its units runs, so
  * with `handOver` the unit gives it the copies of the `writable` directories before the start (design/instances.md).
  * `unit` names a unit that runs one release after another: 'web', 'job' or a replica. Call this before each of its starts.
+ * The unit of an image may make mounts of its own, unless it runs programs `outside` the image.
  */
 export function prepareMounts(
   paths: ServicePaths,
   release: string,
-  { writable = [], built }: Pick<ServiceSpec, 'writable' | 'built'>,
-  { handOver, unit }: { handOver: boolean; unit?: string },
+  { writable = [], built, image }: Pick<ServiceSpec, 'writable' | 'built' | 'image'>,
+  { handOver, unit, outside }: { handOver: boolean; unit?: string; outside?: boolean | undefined },
 ): string {
   const { name, base } = paths;
   // Only `ensureCopy` creates a source, after it has checked both paths. systemd skips a mount without one.
@@ -29,6 +33,7 @@ export function prepareMounts(
     lines.push(`ExecStartPre=-+/usr/lib/claudecluster/service-event own ${name} ${release} ${writable.join(' ')}`);
   if (built) lines.push(`BindReadOnlyPaths=-${linkBuildPath(paths, release, built.output)}:${dirname(buildPath)}`);
   lines.push(...mountLayers(paths, release, unit));
+  if (image && !outside) lines.push(...imageSandbox());
   return lines.length === 0 ? '' : `[Service]\n${lines.join('\n')}\n`;
 }
 

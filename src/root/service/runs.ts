@@ -39,13 +39,13 @@ export function withRuns(guard: SystemdGuard): SystemdGuard {
 
 async function start(guard: SystemdGuard, plan: RunPlan): Promise<void> {
   const { paths } = guard;
-  const { id, release, spec, secrets, schedule } = plan;
+  const { id, release, spec, secrets, schedule, outside } = plan;
   try {
     const complete = await readUnitTemplate(guard);
     if (spec.data !== undefined) linkData(paths.base, paths.state);
     await requestDatabase(guard, spec);
     await ensureCopy(paths.base, release, 'writable');
-    writeCredential(guard, `run-${id}`, { secrets, job: { id, release, argv: schedule?.argv ?? [] } });
+    writeCredential(guard, `run-${id}`, { secrets, job: { id, release, argv: schedule?.argv ?? [], ...(outside && { outside }) } });
     const socket = formatSocket('streams of a one-off command', streamSocket(paths, id), { untilUnneeded: true });
     if (schedule === null) writeUnit(guard, runUnit(paths, id, 'socket'), socket);
     writeUnit(guard, runUnit(paths, id), complete(formatUnit(paths, plan)));
@@ -59,7 +59,7 @@ async function start(guard: SystemdGuard, plan: RunPlan): Promise<void> {
 }
 
 /** The name, the version and the paths of a release have passed the patterns of its spec. */
-function formatUnit(paths: ServicePaths, { id, name, release, spec, schedule }: RunPlan): string {
+function formatUnit(paths: ServicePaths, { id, name, release, spec, schedule, outside }: RunPlan): string {
   const socket = runUnit(paths, id, 'socket');
   const lines = [
     '[Unit]',
@@ -80,7 +80,7 @@ function formatUnit(paths: ServicePaths, { id, name, release, spec, schedule }: 
     ...(schedule === null ? [] : [`RuntimeMaxSec=${Math.max(1, schedule.timeoutMs)}ms`]),
   ];
   const limits = formatLimits({ stopMs: runStopMs, limits: spec.limits });
-  return `${lines.join('\n')}\n${limits}${prepareMounts(paths, release, spec, { handOver: true })}`;
+  return `${lines.join('\n')}\n${limits}${prepareMounts(paths, release, spec, { handOver: true, outside })}`;
 }
 
 /** Records the result of a run that has ended, and removes its files. */

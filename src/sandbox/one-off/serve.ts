@@ -7,10 +7,11 @@ import { realTimers, within } from '../../base/within.ts';
 import { runStopMs } from '../../guard/service/runs.ts';
 import { importCommand, reindexCommand } from '../../services/database-import.ts';
 import { type Command, type FrameKind, readFrames, writeFrame, written } from '../../services/one-off-protocol.ts';
-import { programExists, whyNotRunnable } from '../launch.ts';
+import { type Destination, invocationOf } from '../image/enter.ts';
+import { programExists, whyNotLaunchable } from '../launch.ts';
 import { preparePipes, type Streams, type Surroundings, signalGroup, startOnTerminal } from './streams.ts';
 
-export interface OneOffHost extends Surroundings {
+export interface OneOffHost extends Surroundings, Destination {
   /** That of the release. */
   version: string;
   /** A program and its arguments that start the command. Default: none. */
@@ -58,7 +59,8 @@ export async function serveOneOff(socket: Socket, host: OneOffHost): Promise<num
   try {
     const { argv: given, detach, terminal } = JSON.parse(first.data.toString()) as Command;
     const argv = withOwnProgram(given, host);
-    const why = whyNotRunnable(argv[0] ?? '', host.cwd, host.env.PATH);
+    const invocation = invocationOf(argv, host, 'entrypoint');
+    const why = whyNotLaunchable(argv, host);
     if (why !== '') {
       await writeFrame(socket, 'stderr', `claudecluster: cannot run ${argv[0]}: ${why}\n`);
       result = programExists(argv[0] ?? '', host.cwd, host.env.PATH) ? 126 : 127;
@@ -66,8 +68,9 @@ export async function serveOneOff(socket: Socket, host: OneOffHost): Promise<num
       await writeFrame(socket, 'started', host.version);
       result = argv;
     } else {
-      const wrapped = [...(host.wrapper ?? []), ...argv];
-      streams = terminal ? startOnTerminal(wrapped, host, terminal) : (await preparePipes(host))(wrapped);
+      const wrapped = [...(host.wrapper ?? []), ...invocation.argv];
+      const around = { cwd: host.cwd, env: invocation.env };
+      streams = terminal ? startOnTerminal(wrapped, around, terminal) : (await preparePipes(around))(wrapped);
       result = await follow(socket, gone, streams, host);
     }
   } catch (thrown) {

@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { DatabaseSession, InvalidIndex, JobDatabase, LockWait } from '../../ports/job-database.ts';
-import type { ServiceSpec } from '../../ports/services.ts';
+import type { Launch } from '../launch.ts';
 import { maxListed } from '../../services/job-database.ts';
 import { socketDirectory } from '../../services/postgres.ts';
 import { createClient } from './load/client.ts';
@@ -117,11 +117,12 @@ async function awaitStatements(state: string, startedMs: number): Promise<Databa
  * @param report receives each change
  */
 export function monitorJob(
-  { spec, env }: { spec: ServiceSpec; env: Record<string, string> },
+  { spec, env, image }: Pick<Launch, 'spec' | 'env' | 'image'>,
   report: (found: JobDatabase) => void,
 ): JobMonitor | null {
-  const state = env.STATE_DIRECTORY ?? '';
-  if (spec.database === undefined && env.PGHOST !== socketDirectory(state)) return null;
+  const seenState = env.STATE_DIRECTORY ?? '';
+  if (spec.database === undefined && env.PGHOST !== socketDirectory(seenState)) return null;
+  const state = image?.state ?? seenState;
   const startedMs = performance.now();
   const ended = new AbortController();
   let found: JobDatabase = { lockWait: null, mostWaiting: 0, invalidIndexes: [], stillRunning: null };

@@ -4,6 +4,8 @@
  */
 import { createTail } from '../../base/process-output.ts';
 import { runTask } from '../../base/tasks/run.ts';
+import { specOf } from '../../guard/service/files.ts';
+import { readInstalled } from '../../guard/trial/trial-view.ts';
 import { isReplicaName } from '../../guard/service/replicas.ts';
 import { expandArgv } from '../../services/expand.ts';
 import { createMask } from '../../services/secrets/mask.ts';
@@ -11,11 +13,13 @@ import { isSlot } from '../../services/spec.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
 import { serveOnDemand } from '../../systemd/on-demand.ts';
 import { servicePaths } from '../../systemd/service-paths.ts';
-import { prepareLaunch, throughPipe, whyNotRunnable } from '../launch.ts';
+import { invocationOf } from '../image/enter.ts';
+import { type Launch, prepareLaunch, throughPipe, whyNotLaunchable } from '../launch.ts';
 import { createQuorumRunner, isQuorumRequest } from '../quorum-command.ts';
 
 const name = process.argv[2] ?? '';
-const runQuorumCommand = createQuorumRunner(servicePaths(hostPaths(), name).base, (lines) =>
+const { base } = servicePaths(hostPaths(), name);
+const runQuorumCommand = createQuorumRunner(base, (lines) =>
   process.stdout.write(lines.map((line) => `${line}\n`).join('')),
 );
 
@@ -24,10 +28,11 @@ const wasFailing = new Map<string | undefined, boolean>();
 
 /** Returns '' or why the check failed. Viewers see that text, so the check's output goes only to the log, once per outage. */
 async function check(timeoutMs: number, replica: string | undefined): Promise<string> {
-  const { cwd, spec, env, secrets } = prepareLaunch(hostPaths(), name, undefined, replica);
+  const launch = prepareLaunch(hostPaths(), name, undefined, replica);
+  const { cwd, spec, secrets } = launch;
   if (spec.health.kind !== 'exec') return 'the running release has no check command';
-  const argv = expandArgv(spec.health.argv, env, spec.v);
-  const why = whyNotRunnable(argv[0] ?? '', cwd, env.PATH);
+  const { argv, env } = invocationOf(expandArgv(spec.health.argv, launch.env, spec.v), launch, 'direct');
+  const why = whyNotLaunchable(argv, launch);
   if (why !== '') return `cannot be run: ${why}`.slice(0, 300);
   // Secrets are masked before the output is shortened, so the tail has room for the longest one.
   const output = createTail(128 * 1024);
@@ -50,9 +55,16 @@ async function check(timeoutMs: number, replica: string | undefined): Promise<st
   return status.signal === null ? `exit code ${status.exitCode}` : `killed by ${status.signal}`;
 }
 
+/** This unit has the sandbox of the installed release. Between a directory and an image, that release answers for both. */
+function prepareQuorumLaunch(asked: string): Launch {
+  const installed = readInstalled(base) ?? asked;
+  const isImage = (release: string): boolean => specOf(base, release)?.image !== undefined;
+  return prepareLaunch(hostPaths(), name, undefined, undefined, isImage(asked) === isImage(installed) ? asked : installed);
+}
+
 serveOnDemand(async (request) => {
   if (isQuorumRequest(request))
-    return runQuorumCommand(prepareLaunch(hostPaths(), name, undefined, undefined, request.release), request);
+    return runQuorumCommand(prepareQuorumLaunch(request.release), request);
   const { timeoutMs, replica } = request as Record<string, unknown>;
   if (replica !== undefined && (typeof replica !== 'string' || !isReplicaName(replica)))
     return { failure: 'no such replica' };

@@ -17,6 +17,7 @@ import { readCredential, readDatabaseCredentials } from '../../systemd/credentia
 import type { JobOutput } from '../../systemd/events.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
 import { servicePaths } from '../../systemd/service-paths.ts';
+import { invocationOf } from '../image/enter.ts';
 import { explain, type Launch, prepareLaunch, resolveCommand, throughPipe } from '../launch.ts';
 import { acceptDaemon, detachedEnd, serveOneOff, shellCodeOf } from '../one-off/serve.ts';
 import { monitorJob } from '../postgres/job-monitor.ts';
@@ -84,10 +85,11 @@ async function runMonitored(argv: string[], launch: Launch): Promise<number> {
 
 async function runLogged(argv: string[], launch: Launch): Promise<number> {
   if (interrupted) return 1;
-  const [shell = '', ...args] = throughPipe(argv);
+  const invocation = invocationOf(argv, launch, 'entrypoint');
+  const [shell = '', ...args] = throughPipe(invocation.argv);
   const child = spawn(shell, args, {
     cwd: launch.cwd,
-    env: launch.env,
+    env: invocation.env,
     stdio: ['ignore', 'pipe', 'ignore'],
   });
   const read = readLines(child.stdout, print);

@@ -6,14 +6,15 @@ import { pruneBytecode } from '../../services/environment.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
 import { portUnit, servicePaths } from '../../systemd/service-paths.ts';
 import { siteCommand } from '../files/command.ts';
+import { invocationOf } from '../image/enter.ts';
 import { type Execve, explain, prepareLaunch, resolveCommand, throughPipe } from '../launch.ts';
 
 try {
   const name = process.argv[2] ?? '';
   const launch = prepareLaunch(hostPaths(), name);
-  const { cwd, spec, env } = launch;
-  const site = siteCommand(spec, env, [process.execPath, join(hostPaths().package, 'service-files.js')]);
-  const argv = resolveCommand(site?.argv ?? spec.run, launch);
+  const { cwd, spec } = launch;
+  const site = siteCommand(spec, launch.env, [process.execPath, join(hostPaths().package, 'service-files.js')]);
+  const { argv, env } = invocationOf(resolveCommand(site?.argv ?? spec.run, launch), launch, 'entrypoint');
   // The script service-launch has moved the socket to standard input.
   const hasSocket = process.env.LISTEN_FDS !== undefined;
   if (spec.socket && !hasSocket)

@@ -102,6 +102,7 @@ async function runOneOff(run: Run, daemon: Promise<Socket | null>, importProgram
   const result = await serveOneOff(run.socket, {
     cwd,
     env: { ...env, [markVariable]: mark },
+    spec: run.plan.spec,
     version: run.plan.spec.version,
     wrapper: limitWrapper(limits),
     importProgram,

@@ -1,0 +1,118 @@
+/** Turns a command of an image into one of the host (design/images.md). It runs as the service's user. */
+import { existsSync, mkdirSync, readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { orElse, quietly } from '../../base/files.ts';
+import { type ImageSettings, imageCommand, imageRoot, imageState } from '../../ports/images.ts';
+import type { ServiceSpec } from '../../ports/services.ts';
+import { pathInImage, placeOf } from '../../release/image-settings.ts';
+import { dataRoot } from '../../services/data.ts';
+import type { Variables } from '../../services/environment.ts';
+import { ignoresArguments } from '../../services/expand.ts';
+import { postgresRoot, socketDirectory } from '../../services/postgres.ts';
+import { enteringProgram } from './program.ts';
+
+/** An image with the directories of the host that it uses. The paths are absolute. */
+export interface Image {
+  settings: ImageSettings;
+  /** The release, with its layers and its `writable` directories in place. */
+  dir: string;
+  /** The state directory, after `createData`. */
+  state: string;
+  /** Holds /tmp, /var/tmp and /run, which a process shares with its checks. Default: new ones in memory. */
+  scratch?: string;
+}
+
+/** Processes, jobs and runs go through the image's ENTRYPOINT. Checks, `quorum` commands and dumps are direct. */
+export type Entry = 'entrypoint' | 'direct';
+
+export interface Invocation {
+  argv: string[];
+  env: Variables;
+}
+
+/** `spec` is that of `readSpec`. Without `image`, commands run on the host. */
+export interface Destination {
+  spec: Pick<ServiceSpec, 'data' | 'writable'>;
+  env: Variables;
+  image?: Image | undefined;
+}
+
+const ofHost = ['/proc', '/sys', '/dev', '/etc/resolv.conf', '/etc/hosts', '/etc/hostname'];
+const temporary = ['/tmp', '/var/tmp', '/run'];
+/** Of each temporary directory. An image may have left a whole build there. */
+const recreatedMax = 100;
+
+/**
+ * Returns what the host must start for the expanded `argv`. For an image, the result has none of the service's variables
+ * under its own name, so programs of the host may wrap it. Of the variables that those add, the command gets only TERM,
+ * LISTEN_FDS, LISTEN_PID and `markVariable`. A failure to enter or to start is one line on standard error, with exit code
+ * 126 or 127. An empty `argv` only enters. Throws an Error if the entrypoint would ignore the command.
+ */
+export function invocationOf(argv: string[], { spec, env, image }: Destination, entry: Entry): Invocation {
+  if (image === undefined) return { argv, env };
+  const command = entry === 'direct' ? argv : throughEntrypoint(argv, image.settings);
+  const renamed = Object.entries(env).flatMap(([name, value], index) => [
+    [`CLAUDECLUSTER_NAME_${index}`, name],
+    [`CLAUDECLUSTER_VALUE_${index}`, value],
+  ]);
+  return {
+    argv: [...enteringProgram(), ...stepsInto(image, spec).flat(), 'run', ...command],
+    env: Object.fromEntries(renamed),
+  };
+}
+
+function throughEntrypoint(argv: string[], { entrypoint, command }: ImageSettings): string[] {
+  if (argv[0] === imageCommand) {
+    if (entrypoint.length + command.length === 0) throw new Error('the image has no command. Set `run` in the manifest');
+    return [...entrypoint, ...command];
+  }
+  if (ignoresArguments(entrypoint))
+    throw new Error(
+      "the image's ENTRYPOINT is in shell form, and would ignore the command. Write it as a JSON list, or set `image.entrypoint: []` in the manifest",
+    );
+  return [...entrypoint, ...argv];
+}
+
+function stepsInto({ settings, dir, state, scratch }: Image, spec: Destination['spec']): string[][] {
+  const { data = [], writable = [] } = spec;
+  const sockets = socketDirectory(state);
+  const hasSocketsElsewhere = sockets !== postgresRoot(state) && existsSync(sockets);
+  return [
+    ['user', String(settings.user.uid), String(settings.user.gid)],
+    ['bind', dir, dir],
+    ['chdir', dir],
+    ...[imageRoot, ...writable].map((place) => ['bind', place, place]),
+    // Linux has this step since 5.12. A service's unit has made the release read-only anyway.
+    ['protect', imageRoot],
+    // The sandbox of a copy has no name servers.
+    ...ofHost.filter((path) => existsSync(path)).map((path) => ['bind', path, join(imageRoot, path)]),
+    ['tmpfs', join(imageRoot, '/dev/shm')],
+    ...temporary.map((path) => mountTemporary(path, scratch)),
+    ['bind', state, join(imageRoot, imageState)],
+    ...(hasSocketsElsewhere ? [['bind', sockets, join(imageRoot, postgresRoot(imageState))]] : []),
+    ['root', imageRoot],
+    // The application can replace the following paths by links. From here on, those lead nowhere outside the image.
+    ...temporary.flatMap((path) => directoriesBelow(join(dir, imageRoot), path)).map((path) => ['mkdir', path]),
+    ...data.map((path) => ['bind', join(dataRoot(imageState), path), pathInImage(placeOf(settings, path))]),
+    ['chdir', settings.workdir],
+  ];
+}
+
+/** On a full disk, the service starts with a directory in memory. */
+function mountTemporary(path: string, scratch: string | undefined): string[] {
+  const target = join(imageRoot, path);
+  if (scratch === undefined) return ['tmpfs', target];
+  const source = join(scratch, path);
+  quietly(() => mkdirSync(source, { recursive: true }));
+  return existsSync(source) ? ['bind', source, target] : ['tmpfs', target];
+}
+
+/** Applications expect the directories that their Dockerfile has made, such as /run/php. Parents come first. */
+function directoriesBelow(root: string, top: string): string[] {
+  const found = [top];
+  for (const path of found) {
+    for (const entry of orElse(() => readdirSync(join(root, path), { withFileTypes: true }), []))
+      if (entry.isDirectory() && found.length <= recreatedMax) found.push(join(path, entry.name));
+  }
+  return found.slice(1);
+}
