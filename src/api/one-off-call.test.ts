@@ -13,12 +13,16 @@ import type { AuditEvent } from '../agent/audit/line.ts';
 import { createOneOffs } from '../agent/services/one-off.ts';
 import { acceptDaemon, serveOneOff } from '../sandbox/one-off/serve.ts';
 import type { OneOffInput, OneOffIo, OneOffRequest } from '../services/one-off-protocol.ts';
-import type { ServiceHost } from '../services/service-host.ts';
+import type { HostRequest, ServiceHost } from '../services/service-host.ts';
+import { z } from 'zod';
+import { parseRequest } from './request-checks.ts';
+import { importCommand, reindexCommand } from '../services/database-import.ts';
 import { oneOffsOn } from './one-off-call.ts';
 import { loadProto } from './proto.ts';
 
 const proto = loadProto();
 const audited: AuditEvent[] = [];
+const requested: HostRequest[] = [];
 let fixture: Fixture;
 let address: string;
 let cwd: string;
@@ -28,10 +32,11 @@ beforeAll(async () => {
   fixture = await createFixture();
   const runSocket = (_: string, id: string): string => join(fixture.base, `${id}.sock`);
   const request: ServiceHost['request'] = async (name, change) => {
+    requested.push(change);
     cwd = mkdtempSync(join(fixture.base, 'release-'));
     writeFileSync(join(cwd, 'notes.txt'), '');
     const server = createServer().listen(runSocket(name, 'id' in change ? change.id : ''));
-    const surroundings = { cwd, env: { PATH: '/usr/bin:/bin', TOKEN: 'secret' }, version: '1.8.0' };
+    const surroundings = { spec: {}, cwd, env: { PATH: '/usr/bin:/bin', TOKEN: 'secret' }, version: '1.8.0' };
     served = acceptDaemon(server).then((socket) => serveOneOff(socket ?? expect.unreachable(), surroundings));
   };
   const host = { names: () => ['shop'], runSocket, request } as ServiceHost;
@@ -73,6 +78,23 @@ it('a one-off command gets its arguments as typed, and can open its three stream
   const script = 'cat /dev/stdin > /dev/stdout; cat /dev/stdin; echo "$1 $TOKEN" > /dev/stderr; exit 7';
   const result = await run(['sh', '-c', script, 'sh', '$TOKEN $$'], { input: inputOf([Buffer.from('a\r\nb')]) });
   expect(result).toEqual({ code: 7, stdout: 'a\r\nb', stderr: '$TOKEN $$ secret\n' });
+});
+
+it('only `outside` and the commands for the database ask the host for a sandbox outside the image', async () => {
+  await run({ service: 'shop', argv: ['true'], outside: true });
+  expect(JSON.stringify(audited)).toContain('service shop: run outside the image: true');
+  for (const program of [importCommand, reindexCommand, 'true']) await run([program]);
+  expect(requested.slice(-4).map((one) => 'outside' in one)).toEqual([true, true, true, false]);
+});
+
+it('the refusal of `outside` by an older node names the option and the remedy', async () => {
+  const refuse = async (): Promise<number> => parseRequest('{}', z.never(), 'run');
+  const older = await fixture.serve({ nodeServices: { run: refuse } });
+  await expect(run({ service: 'shop', argv: ['psql'], outside: true }, {}, undefined, older.address)).rejects.toMatchObject({
+    code: 'refused',
+    message: 'n1 runs a release of claudecluster without `run --outside`',
+    detail: { next: expect.stringContaining('claudecluster update') },
+  });
 });
 
 it('a one-off command passes binary data of many windows byte for byte', async () => {

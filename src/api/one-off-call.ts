@@ -3,7 +3,7 @@ import type { ClientDuplexStream, ServerDuplexStream } from '@grpc/grpc-js';
 import { z } from 'zod';
 import { ClusterError } from '../errors.ts';
 import type { Logger } from '../ports/logger.ts';
-import type { OneOffInput, OneOffIo, RunOneOff } from '../services/one-off-protocol.ts';
+import type { OneOffInput, OneOffIo, OneOffRequest, RunOneOff } from '../services/one-off-protocol.ts';
 import { send, serverStream } from './calls.ts';
 import { type ChannelSettings, createChannel } from './channel.ts';
 import { fromStatus, isUnknownCall } from './errors.ts';
@@ -46,6 +46,13 @@ async function* inputOf(messages: AsyncIterator<RunInputMessage, undefined>): As
 
 const startedSchema = z.object({ id: z.string(), version: z.string() });
 
+/** A node below protocol 7 would ignore `outside`, but it refuses a request without `argv`. */
+function encodeRequest(request: OneOffRequest): string {
+  if ('stop' in request) return JSON.stringify(request);
+  const { argv, outside, ...options } = request;
+  return JSON.stringify(outside ? { ...options, outsideArgv: argv } : { ...options, argv });
+}
+
 /** Returns the runner of one-off commands on this node. Each has a connection of its own. */
 export function oneOffsOn(
   { nodeId, address }: { nodeId: string; address: string },
@@ -56,13 +63,15 @@ export function oneOffsOn(
     try {
       const limits = { timeoutMs: agentMethods.RunCommand.timeoutMs, signal: io.signal };
       const call = await channel.duplex(proto.agent.RunCommand, limits);
-      call.write({ request: JSON.stringify(request) });
+      call.write({ request: encodeRequest(request) });
       return await follow(call, io);
     } catch (thrown) {
       const error = fromStatus(thrown, nodeId);
-      if (!isUnknownCall(error)) throw error;
+      const lacksOutside = 'outside' in request && error.code === 'usage' && error.message === 'invalid run request';
+      if (!isUnknownCall(error) && !lacksOutside) throw error;
+      const lacking = lacksOutside ? '`run --outside`' : '`run`';
       const next = 'update the cluster with `claudecluster update`, or choose another host with --node';
-      throw new ClusterError('refused', `${nodeId} runs a release of claudecluster without \`run\``, { nodeId, next });
+      throw new ClusterError('refused', `${nodeId} runs a release of claudecluster without ${lacking}`, { nodeId, next });
     } finally {
       channel.close();
     }

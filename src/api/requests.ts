@@ -160,13 +160,16 @@ const withoutNul = z.string().refine((text) => !text.includes('\0'), 'no NUL cha
 
 /** Linux accepts no longer argument, and a command on a terminal becomes one. */
 export const oneOffLengthMax = 128 * 1024;
+const oneOffArgv = z.array(withoutNul).min(1);
+const oneOffOptions = z.object({
+  service: serviceNameSchema,
+  detach: z.boolean().exactOptional(),
+  terminal: windowSizeSchema.extend({ term: withoutNul }).exactOptional(),
+});
 export const oneOffSchema: z.ZodType<OneOffRequest> = z.union([
   z.strictObject({ service: serviceNameSchema, stop: runIdSchema }),
-  z.object({
-    service: serviceNameSchema,
-    argv: z.array(withoutNul).min(1),
-    outside: z.boolean().exactOptional(),
-    detach: z.boolean().exactOptional(),
-    terminal: windowSizeSchema.extend({ term: withoutNul }).exactOptional(),
-  }),
+  oneOffOptions.extend({ argv: oneOffArgv }),
+  oneOffOptions
+    .extend({ outsideArgv: oneOffArgv })
+    .transform(({ outsideArgv, ...options }) => ({ ...options, argv: outsideArgv, outside: true })),
 ]);

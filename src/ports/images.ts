@@ -42,3 +42,6 @@ export interface ImageSettings {
   /** For each path of the spec's `data`, `writable` and `assets`: its directory in the release, without links. */
   places: Record<string, string>;
 }
+
+/** What the leader learns of an image, for plans and advice. */
+export type ImageSummary = Pick<ImageSettings, 'arch' | 'id' | 'origin' | 'user' | 'workdir' | 'exposed'>;

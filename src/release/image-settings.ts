@@ -3,7 +3,7 @@
  * paths and the stop signal pass into the spec. It uses only Node.js builtins.
  */
 import { isRecord } from '../base/strict-fields.ts';
-import { type ImageSettings, imageRoot, imageSettingsFile } from '../ports/images.ts';
+import { type ImageSettings, shownPath, imageRoot, imageSettingsFile } from '../ports/images.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import { invalid, invalidFieldIn, readMetadata } from './metadata.ts';
 import {
@@ -70,9 +70,6 @@ export function placeOf({ places }: ImageSettings, path: string): string {
   return place;
 }
 
-/** A place as the application sees it. */
-export const pathInImage = (place: string): string => place.slice(imageRoot.length);
-
 /**
  * The spec as a host uses it: `writable` and `assets` name directories of the release, and the image's stop signal is
  * the default. `data` stays, because it names the storage. Throws ClusterError 'release-invalid'.
@@ -81,7 +78,7 @@ export function withImageSettings(spec: ServiceSpec, settings: ImageSettings): S
   const { data = [], writable, assets, processes } = spec;
   const place = (path: string): string => placeOf(settings, path);
   const nested = findNestedPath([...data, ...(writable ?? [])].map(place));
-  if (nested !== undefined) throw invalid(`${pathInImage(nested)} lies in another path of \`data\` or \`writable\``);
+  if (nested !== undefined) throw invalid(`${shownPath(nested)} lies in another path of \`data\` or \`writable\``);
   const defaults = settings.stopSignal && { stopSignal: settings.stopSignal };
   return {
     ...defaults,

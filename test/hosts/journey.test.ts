@@ -8,6 +8,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { ClusterStatus } from '../../src/cluster/control/status.ts';
 import type { ScheduleView } from '../../src/deploy/service-api.ts';
 import { repoRoot } from '../support/cli.ts';
+import { busyboxImage, writeImage } from '../support/images.ts';
 import { readDocument } from '../support/manual.ts';
 import { patience } from '../support/patience.ts';
 import { openTerminal } from '../support/terminal.ts';
@@ -211,6 +212,18 @@ describe('the journey of a shop', { timeout: 600_000 * patience }, () => {
     expect(await host1.ok(request)).toContain('buy milk');
     // The user's firewall admits host2, and curl's code 7 is a refused connection.
     expect((await host2.run(request)).code).toBe(7);
+  });
+
+  step('an image serves its page, and its commands can create no namespace', async () => {
+    const manifest = ['name: wiki', 'image: {archive: wiki.tar}', 'domain: wiki.test', 'hosts: [host1]', 'soak: 0s'];
+    // This variable would stop the program that enters the image.
+    writeImage(join(laptop.home, 'wiki/wiki.tar'), busyboxImage({}, { Env: ['PERL5OPT=-Mmissing'] }));
+    writeFileSync(join(laptop.home, 'wiki/claudecluster.yaml'), manifest.join('\n'));
+    await laptop.own();
+    await claudecluster('deploy ../wiki --yes');
+    await eventually(() => visit(host1, '/', 'wiki.test'), 250).toBe('hello');
+    const input = 'cat /app/index.html; unshare -U true 2>&1';
+    expect(await claudecluster('run wiki -- sh', { input, exitCode: 1 })).toMatch(/^hello\n.*not permitted/);
   });
 
   step('the schedule has fired again since the power cut', () => waitForReport(powerCutMs));

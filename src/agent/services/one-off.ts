@@ -5,6 +5,7 @@ import { connect, type Socket } from 'node:net';
 import { shortPath } from '../../base/line-socket.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
+import { importCommand, reindexCommand } from '../../services/database-import.ts';
 import type { InstanceReport } from '../../services/messages.ts';
 import {
   type Command,
@@ -40,7 +41,8 @@ export function createOneOffs(deps: OneOffDeps): RunOneOff {
     if ('stop' in request) return stop(deps, service, request.stop);
     await waitForOldProcess(deps, service, io.signal);
     const id = clock.randomId(8);
-    await host.request(service, { verb: 'start-one-off', id }).catch((thrown: unknown) => {
+    const outside = request.outside || [importCommand, reindexCommand].includes(request.argv[0] ?? '');
+    await host.request(service, { verb: 'start-one-off', id, ...(outside && { outside }) }).catch((thrown: unknown) => {
       const { code, message, detail } = asClusterError(thrown);
       throw new ClusterError(code, `cannot run a command on ${nodeId}: ${message}`, { ...detail, nodeId }, thrown);
     });

@@ -468,6 +468,7 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
 function describeRelease(dir: string, spec: ServiceSpec): Pick<ServiceRelease, 'version' | 'spec' | 'image'> {
   const version = readServiceVersion(dir);
   if (spec.image === undefined) return { version, spec };
-  const { arch, id, origin, user, exposed } = readImageSettings(dir);
-  return { version, spec: readStoredSpec(dir) ?? spec, image: { arch, id, ...(origin && { origin }), user, exposed } };
+  const { arch, id, origin, user, workdir, exposed } = readImageSettings(dir);
+  const image = { arch, id, ...(origin && { origin }), user, workdir, exposed };
+  return { version, spec: readStoredSpec(dir) ?? spec, image };
 }

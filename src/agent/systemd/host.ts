@@ -54,6 +54,7 @@ import {
 } from '../../systemd/events.ts';
 import { readFirewall } from '../../systemd/firewall.ts';
 import { readHostPackage } from '../../systemd/host-package.ts';
+import type { HostRequest } from '../../services/service-host.ts';
 import type { HostPaths } from '../../systemd/host-paths.ts';
 import { findListener } from '../../systemd/listeners.ts';
 import { callOnDemand } from '../../systemd/on-demand.ts';
@@ -99,6 +100,16 @@ const jobStatusMs = 2_000;
 
 /** From this contract on, the guard judges more than 5xx. */
 const outcomesContract = 4;
+/** An older package runs no images, so all its commands run outside. */
+const imagesContract = 6;
+
+/** Root refuses a field that it does not know. */
+function withKnownFields(request: HostRequest, host: HostPaths): HostRequest {
+  const lacks = (contract: number): boolean => (readHostPackage(host.package)?.contract ?? 0) < contract;
+  if ('usual' in request && lacks(outcomesContract)) return withoutUsual(request);
+  if ('outside' in request && lacks(imagesContract)) return { verb: request.verb, id: request.id };
+  return request;
+}
 const withoutUsual = ({ usual: _, ...request }: QueueRequest & { usual?: unknown }): QueueRequest => request;
 
 /** The check's server runs as the service, so its answer is untrusted. */
@@ -133,9 +144,7 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
       return inbox;
     },
     async request(name, request) {
-      // Root refuses a field that it does not know.
-      const isUnknown = 'usual' in request && (readHostPackage(host.package)?.contract ?? 0) < outcomesContract;
-      await send(of(name), isUnknown ? withoutUsual(request) : request);
+      await send(of(name), withKnownFields(request, host));
       if (request.verb === 'remove')
         await discard(of(name).inbox, of(name).inbox).then(() => void emptyTrash(of(name).inbox));
     },

@@ -25,6 +25,7 @@ const pollMs = 250;
 interface RunOptions extends GlobalOptions, EnvOption {
   node?: string;
   detach?: boolean;
+  outside?: boolean;
   stop?: string;
 }
 
@@ -35,11 +36,13 @@ export const register: Register = (program) => {
     .usage('[options] [NAME] -- CMD...')
     .option('--host, --node <node>', 'the host (default: the first healthy one)')
     .option('--detach', 'keep it running, with its output in `logs` (default: it ends with this command)')
+    .option('--outside', "run a program of the host, such as psql (default: one of the service's image, if it has one)")
     .option('--stop <id>', 'end a detached command on the host of --node (default: start a command)')
     .examples(
       'claudecluster run shop -- python manage.py createsuperuser',
       'claudecluster run shop -- sh -c \'pg_dump "$DATABASE_URL"\' > shop.sql',
       'claudecluster run shop --detach -- bin/rails search:reindex',
+      'claudecluster run shop --outside -- psql',
       "claudecluster run --env staging -- sh    in the project's directory",
     )
     .runs(
@@ -57,12 +60,12 @@ If the host refused it or its result is unknown: 1 to 4, with the reason on stde
     );
 };
 
-function checkUsage(names: string[], argv: string[], { stop, node, detach, json }: RunOptions): void {
+function checkUsage(names: string[], argv: string[], { stop, node, detach, outside, json }: RunOptions): void {
   const refuse = (message: string, next: string): ClusterError => new ClusterError('usage', message, { next });
   if (stop === undefined) {
     if (names.length > 1 || !argv[0]) throw refuse('the command must follow --', 'claudecluster run NAME -- CMD...');
     if (json && !detach) throw refuse('--json needs --detach', "omit --json to get the command's own output");
-  } else if (names.length > 1 || argv.length > 0 || detach || node === undefined || !isRunId(stop)) {
+  } else if (names.length > 1 || argv.length > 0 || detach || outside || node === undefined || !isRunId(stop)) {
     const next = 'claudecluster run NAME --node NODE --stop ID, as --detach printed it';
     throw refuse('--stop takes the id of a run and --node, and no command', next);
   }
@@ -71,13 +74,14 @@ function checkUsage(names: string[], argv: string[], { stop, node, detach, json 
 async function run(ctx: Context, names: string[], argv: string[], options: RunOptions): Promise<ExitCode> {
   checkUsage(names, argv, options);
   const service = checkServiceName(await serviceOf(ctx, names[0], options));
-  const { stop, detach } = options;
+  const { stop, detach, outside } = options;
+  const command = { service, argv, ...(outside && { outside }) };
   return withSession(ctx, options, async (session) => {
     const node = await chooseHost(ctx, session, service, options);
-    if (stop === undefined && !detach) return attach(ctx, session, node, { service, argv });
+    if (stop === undefined && !detach) return attach(ctx, session, node, command);
     const { nodeId } = node;
     let run = { id: stop ?? '', version: '' };
-    const exitCode = await session.run(node, stop === undefined ? { service, argv, detach: true } : { service, stop }, {
+    const exitCode = await session.run(node, stop === undefined ? { ...command, detach: true } : { service, stop }, {
       ...outputsOf(ctx),
       input: new PassThrough().end(),
       async started(started) {

@@ -38,6 +38,11 @@ it('a unit gets the layers of each release with the same settings, so systemd ne
   expect(texts.size).toBe(1);
 });
 
+it('only a unit that enters an image may create namespaces', () => {
+  expect(prepareMounts(paths, 'image', { image: {} }, { handOver: true })).toContain('RestrictNamespaces=user mnt\n');
+  expect(prepareMounts(paths, 'image', { image: {} }, { handOver: true, outside: true })).toBe('');
+});
+
 it('a release that no host has built needs no mount', () =>
   expect(prepareMounts(paths, 'plain', {}, { handOver: true })).toBe(''));
 

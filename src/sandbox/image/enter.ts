@@ -2,9 +2,9 @@
 import { existsSync, mkdirSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { orElse, quietly } from '../../base/files.ts';
-import { type ImageSettings, imageCommand, imageRoot, imageState } from '../../ports/images.ts';
+import { type ImageSettings, shownPath, imageCommand, imageRoot, imageState } from '../../ports/images.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
-import { pathInImage, placeOf } from '../../release/image-settings.ts';
+import { placeOf } from '../../release/image-settings.ts';
 import { dataRoot } from '../../services/data.ts';
 import type { Variables } from '../../services/environment.ts';
 import { ignoresArguments } from '../../services/expand.ts';
@@ -14,8 +14,10 @@ import { enteringProgram } from './program.ts';
 /** An image with the directories of the host that it uses. The paths are absolute. */
 export interface Image {
   settings: ImageSettings;
-  /** The release, with its layers and its `writable` directories in place. */
+  /** The release, with its layers in place. */
   dir: string;
+  /** The tree with the copies of its `writable` directories. Default: `dir`, where a unit has mounted them. */
+  copy?: string;
   /** The state directory, after `createData`. */
   state: string;
   /** Holds /tmp, /var/tmp and /run, which a process shares with its checks. Default: new ones in memory. */
@@ -45,7 +47,7 @@ const recreatedMax = 100;
 /**
  * Returns what the host must start for the expanded `argv`. For an image, the result has none of the service's variables
  * under its own name, so programs of the host may wrap it. Of the variables that those add, the command gets only TERM,
- * LISTEN_FDS, LISTEN_PID and `markVariable`. A failure to enter or to start is one line on standard error, with exit code
+ * LISTEN_FDS and `markVariable`. A failure to enter or to start is one line on standard error, with exit code
  * 126 or 127. An empty `argv` only enters. Throws an Error if the entrypoint would ignore the command.
  */
 export function invocationOf(argv: string[], { spec, env, image }: Destination, entry: Entry): Invocation {
@@ -73,7 +75,7 @@ function throughEntrypoint(argv: string[], { entrypoint, command }: ImageSetting
   return [...entrypoint, ...argv];
 }
 
-function stepsInto({ settings, dir, state, scratch }: Image, spec: Destination['spec']): string[][] {
+function stepsInto({ settings, dir, copy = dir, state, scratch }: Image, spec: Destination['spec']): string[][] {
   const { data = [], writable = [] } = spec;
   const sockets = socketDirectory(state);
   const hasSocketsElsewhere = sockets !== postgresRoot(state) && existsSync(sockets);
@@ -81,7 +83,8 @@ function stepsInto({ settings, dir, state, scratch }: Image, spec: Destination['
     ['user', String(settings.user.uid), String(settings.user.gid)],
     ['bind', dir, dir],
     ['chdir', dir],
-    ...[imageRoot, ...writable].map((place) => ['bind', place, place]),
+    ['bind', imageRoot, imageRoot],
+    ...writable.map((place) => ['bind', join(copy, place), place]),
     // Linux has this step since 5.12. A service's unit has made the release read-only anyway.
     ['protect', imageRoot],
     // The sandbox of a copy has no name servers.
@@ -93,7 +96,7 @@ function stepsInto({ settings, dir, state, scratch }: Image, spec: Destination['
     ['root', imageRoot],
     // The application can replace the following paths by links. From here on, those lead nowhere outside the image.
     ...temporary.flatMap((path) => directoriesBelow(join(dir, imageRoot), path)).map((path) => ['mkdir', path]),
-    ...data.map((path) => ['bind', join(dataRoot(imageState), path), pathInImage(placeOf(settings, path))]),
+    ...data.map((path) => ['bind', join(dataRoot(imageState), path), shownPath(placeOf(settings, path))]),
     ['chdir', settings.workdir],
   ];
 }

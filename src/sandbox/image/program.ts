@@ -81,8 +81,9 @@ my %steps = (
     call('prctl', $PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) or fail('dropping privileges');
     exit 0 unless @ARGV;
     my @own = map { /\ACLAUDECLUSTER_NAME_(\d+)\z/ ? ($ENV{$_}, $ENV{"CLAUDECLUSTER_VALUE_$1"}) : () } keys %ENV;
-    my @added = map { ($_, $ENV{$_}) } grep { /\A(TERM|LISTEN_FDS|LISTEN_PID|CLAUDECLUSTER_INSTANCE)\z/ } keys %ENV;
+    my @added = map { ($_, $ENV{$_}) } grep { /\A(TERM|LISTEN_FDS|CLAUDECLUSTER_INSTANCE)\z/ } keys %ENV;
     %ENV = (@own, @added);
+    $ENV{LISTEN_PID} = $$ if $ENV{LISTEN_FDS};
     my $program = find_program($ARGV[0]);
     exec { $program } @ARGV or quit(126, "cannot run $ARGV[0]: " . explain_exec($program));
   },

@@ -311,17 +311,16 @@ const releaseChange = z.object({
 });
 export type ReleaseChange = z.infer<typeof releaseChange>;
 
-/** A verified release on a node's disk. */
-/** The part of `ImageSettings` that plans and advice need. */
 export const imageSummary = z.object({
   arch: word,
   id: z.string().max(140),
   origin: z.object({ ref: z.string().max(600), digest: z.string().max(140) }).exactOptional(),
   user: z.object({ uid: count, gid: count, name: z.string().max(512), isSubstitute: z.boolean() }),
+  workdir: z.string().max(4096),
   exposed: z.array(count),
 });
-export type ImageSummary = z.infer<typeof imageSummary>;
 
+/** A verified release on a node's disk. */
 export const serviceRelease = z.object({
   version: releaseRef.extend({
     buildHash: hash,

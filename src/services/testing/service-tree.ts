@@ -1,6 +1,7 @@
 /** Writes small service releases for tests. */
 import { mkdirSync, mkdtempSync, renameSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import type { ImageSettings } from '../../ports/images.ts';
 import type { VersionInfo } from '../../ports/release-info.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { serviceOfBase, serviceStamp, specFile } from '../../release/service-tree.ts';
@@ -22,6 +23,19 @@ const defaults: ServiceSpec = {
   atOnce: 1,
   limits: {},
 };
+
+export const imageSettings = (changes: Partial<ImageSettings> = {}): ImageSettings => ({
+  arch: 'x64',
+  id: `sha256:${'0'.repeat(64)}`,
+  entrypoint: [],
+  command: ['serve'],
+  workdir: '/app',
+  env: {},
+  user: { uid: 1000, gid: 1000, name: 'app', isSubstitute: true },
+  exposed: [],
+  places: {},
+  ...changes,
+});
 
 /** Adds the files and a spec to `dir`, and stamps it. */
 export function writeServiceTree(

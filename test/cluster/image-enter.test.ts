@@ -1,0 +1,79 @@
+/** The program that enters an image, without a unit around it. */
+import { execFileSync, spawnSync } from 'node:child_process';
+import { mkdirSync, readFileSync, realpathSync, symlinkSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import { type ImageSettings, imageCommand, imageRoot } from '../../src/ports/images.ts';
+import { invocationOf } from '../../src/sandbox/image/enter.ts';
+import { throughPipe } from '../../src/sandbox/launch.ts';
+import { dataRoot } from '../../src/services/data.ts';
+import { imageSettings } from '../../src/services/testing/service-tree.ts';
+import { busyboxLayer, tarOf } from '../support/images.ts';
+import { removeDir, tempDir } from '../support/temp.ts';
+
+const root = realpathSync(tempDir('enter'));
+const dir = join(root, 'release');
+const state = join(root, 'state');
+const places = { storage: '_image/app/storage', linked: '_image/app/storage' };
+afterAll(() => removeDir(root));
+
+beforeAll(() => {
+  const empty = 'proc/ sys/ dev/ tmp/ var/tmp/ run/php/ .claudecluster/state/ app/storage/ app/cache/';
+  const input = tarOf([
+    ...busyboxLayer(),
+    ...`${empty} etc/hosts etc/hostname etc/resolv.conf app/notes`.split(' ').map((path) => ({ path })),
+    { path: 'app/ruby', content: '#!/usr/bin/ruby\n' },
+    { path: 'app/crlf', content: '#!/bin/sh\r\n' },
+    { path: 'app/dynamic', content: readFileSync('/bin/true'), mode: 0o755 },
+  ]);
+  for (const path of [join(dir, imageRoot), join(dataRoot(state), 'storage')]) mkdirSync(path, { recursive: true });
+  execFileSync('tar', ['-x', '-C', join(dir, imageRoot)], { input });
+});
+
+function run(argv: string[], { env = {}, data = ['storage'], settings = {} as Partial<ImageSettings> } = {}) {
+  const image = { dir, state, settings: imageSettings({ places, ...settings }) };
+  const spec = { data, writable: ['_image/app/cache'] };
+  const invocation = invocationOf(argv, { spec, image, env: { PATH: '/bin', ...env } }, 'entrypoint');
+  const [file = '', ...args] = throughPipe(invocation.argv);
+  const { status, stdout } = spawnSync(file, args, { env: invocation.env, encoding: 'utf8' });
+  return { status, lines: stdout.trim().split('\n') };
+}
+
+it('a command gets exactly its variables, which no program of the host reads', () => {
+  const env = { EMPTY: '', LD_PRELOAD: '/none.so', PATH: '/none', PERL5OPT: '-Mnone', 'node.name': 'é=$1' };
+  expect(run(['/bin/env'], { env }).lines.sort()).toEqual(Object.entries(env).map((pair) => pair.join('=')));
+});
+
+it('a command writes only to its own directories, and cannot create a namespace', () => {
+  const script = 'id -u; touch storage/a cache/a /run/php/a /tmp/a /dev/shm/a a; unshare -U true';
+  expect(run(['sh', '-c', script]).lines).toEqual([
+    '1000',
+    'touch: a: Read-only file system',
+    expect.stringMatching(/^unshare.*not permitted/),
+  ]);
+});
+
+it('a data directory that has become a link does not bring a directory of the host into the image', () => {
+  symlinkSync(root, join(dataRoot(state), 'linked'));
+  expect(run(['ls', 'storage'], { data: ['linked'] }).lines).toEqual([
+    'claudecluster: cannot enter the image: mounting /app/storage: No such file or directory',
+  ]);
+});
+
+it.each([
+  ['psql', 127, /not found in the image's PATH\. Add it/],
+  ['/usr/bin/sh', 127, /not found in the image\. .*shell/],
+  ['ruby', 127, /Write \.\/ruby/],
+  ['./notes', 126, /not executable/],
+  ['./ruby', 126, /interpreter \/usr\/bin\/ruby is not in the image/],
+  ['./dynamic', 126, /interpreter \/lib\S*\/ld-linux\S+ is not in the image/],
+  ['./crlf', 126, /Windows line endings/],
+])('one line explains why %s cannot start', (program, status, line) => {
+  expect(run([program])).toEqual({ status, lines: [expect.stringMatching(line)] });
+});
+
+it('an entrypoint in shell form runs alone, and refuses a command that it would ignore', () => {
+  const settings = { entrypoint: ['/bin/sh', '-c', 'echo serving'] };
+  expect(run([imageCommand], { settings }).lines).toEqual(['serving']);
+  expect(() => run(['migrate'], { settings })).toThrow('image.entrypoint: []');
+});
