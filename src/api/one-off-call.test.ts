@@ -4,6 +4,7 @@ import { existsSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
+import { z } from 'zod';
 import { auditInMemory } from '../../test/support/audit.ts';
 import { createFixture, type Fixture, tlsFor } from '../../test/support/grpc-fixture.ts';
 import { jumpingClock } from '../../test/support/jumping-clock.ts';
@@ -12,13 +13,12 @@ import { waitFor } from '../../test/support/wait.ts';
 import type { AuditEvent } from '../agent/audit/line.ts';
 import { createOneOffs } from '../agent/services/one-off.ts';
 import { acceptDaemon, serveOneOff } from '../sandbox/one-off/serve.ts';
+import { importCommand, reindexCommand } from '../services/database-import.ts';
 import type { OneOffInput, OneOffIo, OneOffRequest } from '../services/one-off-protocol.ts';
 import type { HostRequest, ServiceHost } from '../services/service-host.ts';
-import { z } from 'zod';
-import { parseRequest } from './request-checks.ts';
-import { importCommand, reindexCommand } from '../services/database-import.ts';
 import { oneOffsOn } from './one-off-call.ts';
 import { loadProto } from './proto.ts';
+import { parseRequest } from './request-checks.ts';
 
 const proto = loadProto();
 const audited: AuditEvent[] = [];
@@ -90,7 +90,9 @@ it('only `outside` and the commands for the database ask the host for a sandbox 
 it('the refusal of `outside` by an older node names the option and the remedy', async () => {
   const refuse = async (): Promise<number> => parseRequest('{}', z.never(), 'run');
   const older = await fixture.serve({ nodeServices: { run: refuse } });
-  await expect(run({ service: 'shop', argv: ['psql'], outside: true }, {}, undefined, older.address)).rejects.toMatchObject({
+  await expect(
+    run({ service: 'shop', argv: ['psql'], outside: true }, {}, undefined, older.address),
+  ).rejects.toMatchObject({
     code: 'refused',
     message: 'n1 runs a release of claudecluster without `run --outside`',
     detail: { next: expect.stringContaining('claudecluster update') },

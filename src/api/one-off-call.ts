@@ -71,7 +71,10 @@ export function oneOffsOn(
       if (!isUnknownCall(error) && !lacksOutside) throw error;
       const lacking = lacksOutside ? '`run --outside`' : '`run`';
       const next = 'update the cluster with `claudecluster update`, or choose another host with --node';
-      throw new ClusterError('refused', `${nodeId} runs a release of claudecluster without ${lacking}`, { nodeId, next });
+      throw new ClusterError('refused', `${nodeId} runs a release of claudecluster without ${lacking}`, {
+        nodeId,
+        next,
+      });
     } finally {
       channel.close();
     }

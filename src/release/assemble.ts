@@ -26,12 +26,12 @@ import {
 import { join, posix } from 'node:path';
 import { errno, orElse, quietly } from '../base/files.ts';
 import { ClusterError } from '../errors.ts';
-import type { ServiceSpec } from '../ports/services.ts';
 import { type ImageSettings, imageSettingsFile } from '../ports/images.ts';
-import { invalidImageField, withImageSettings } from './image-settings.ts';
+import type { ServiceSpec } from '../ports/services.ts';
 import { chooseLayerPaths, layerAt } from './choose-layers.ts';
 import { bytesOfEntries, diskError, requireDiskSpace } from './disk-space.ts';
 import { readList } from './hash.ts';
+import { invalidImageField, withImageSettings } from './image-settings.ts';
 import {
   admitList,
   blockBytes,

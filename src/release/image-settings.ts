@@ -3,7 +3,7 @@
  * paths and the stop signal pass into the spec. It uses only Node.js builtins.
  */
 import { isRecord } from '../base/strict-fields.ts';
-import { type ImageSettings, shownPath, imageRoot, imageSettingsFile } from '../ports/images.ts';
+import { type ImageSettings, imageRoot, imageSettingsFile, shownPath } from '../ports/images.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import { invalid, invalidFieldIn, readMetadata } from './metadata.ts';
 import {

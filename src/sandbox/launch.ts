@@ -8,10 +8,9 @@ import { readRevisions } from '../guard/service/files.ts';
 import { findLostLayer } from '../guard/service/lost-layers.ts';
 import { readInstalled } from '../guard/trial/trial-view.ts';
 import type { ServiceSpec } from '../ports/services.ts';
+import { readImageSettings } from '../release/image-settings.ts';
 import { findUnmounted } from '../release/layers.ts';
 import { readSpec } from '../release/service-tree.ts';
-import { readImageSettings } from '../release/image-settings.ts';
-import type { Image } from './image/enter.ts';
 import { createData, dataRoot } from '../services/data.ts';
 import { withPasswords } from '../services/database-access.ts';
 import { redis } from '../services/databases.ts';
@@ -23,6 +22,7 @@ import { readCredential, readDatabaseCredentials } from '../systemd/credentials.
 import { readUnitStart } from '../systemd/events.ts';
 import type { HostPaths } from '../systemd/host-paths.ts';
 import { eventsOf, servicePaths } from '../systemd/service-paths.ts';
+import type { Image } from './image/enter.ts';
 import { programsFor } from './postgres/programs.ts';
 
 /** The package's Node.js has it; the oldest one that a release supports does not. */

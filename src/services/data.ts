@@ -25,7 +25,11 @@ export function linkData(base: string, state: string): void {
 }
 
 /** Creates the directories that are missing, with the initial data of the directory `release`. Throws errno errors. */
-export function createData(state: string, spec: Pick<ServiceSpec, 'data' | 'dataDirectories' | 'image'>, release: string): void {
+export function createData(
+  state: string,
+  spec: Pick<ServiceSpec, 'data' | 'dataDirectories' | 'image'>,
+  release: string,
+): void {
   for (const path of spec.data ?? []) fillData(dataRoot(state), release, path, { isMounted: spec.image !== undefined });
   const create = (path: string): unknown => mkdirSync(join(dataRoot(state), path), { recursive: true });
   for (const path of spec.data ?? []) create(path);

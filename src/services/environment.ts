@@ -5,7 +5,7 @@ import { dirname, isAbsolute, join } from 'node:path';
 import { hostAndPort } from '../base/address.ts';
 import { orElse, quietly } from '../base/files.ts';
 import { readUserTextOrNull } from '../base/user-text.ts';
-import { type ImageSettings, shownPath, imageState } from '../ports/images.ts';
+import { type ImageSettings, imageState, shownPath } from '../ports/images.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import { loopbackUrlOf } from '../release/parts.ts';
 import { readServiceVersion } from '../release/service-tree.ts';
@@ -95,12 +95,12 @@ const directoryDefaults = (host: Variables, spec: ServiceSpec, state: string): V
   ...host,
   LANG: 'C.UTF-8',
   HOME: state,
-    // Python would write __pycache__ into the release, and hold back its output. An adopted unit has the same path for
-    // all releases, so a cache could confuse them.
-    ...(spec.v === 1 || spec.unit !== undefined
-      ? { PYTHONDONTWRITEBYTECODE: '1' }
-      : { PYTHONPYCACHEPREFIX: bytecodeRoot(state) }),
-    PYTHONUNBUFFERED: '1',
+  // Python would write __pycache__ into the release, and hold back its output. An adopted unit has the same path for
+  // all releases, so a cache could confuse them.
+  ...(spec.v === 1 || spec.unit !== undefined
+    ? { PYTHONDONTWRITEBYTECODE: '1' }
+    : { PYTHONPYCACHEPREFIX: bytecodeRoot(state) }),
+  PYTHONUNBUFFERED: '1',
 });
 
 /** These describe files or users that an image does not have. */

@@ -58,7 +58,8 @@ export function fillData(root: string, release: string, path: string, { isMounte
     }
   };
   const empty = !existsSync(to) ? [] : existsSync(mark) ? null : listIfEmpty(to);
-  if (empty !== null) place(from, to, (copy) => (isMounted && empty.length > 0 ? copyInto(to, copy) : replaceEmpty(to, copy, empty)));
+  if (empty !== null)
+    place(from, to, (copy) => (isMounted && empty.length > 0 ? copyInto(to, copy) : replaceEmpty(to, copy, empty)));
   addAccessRules(from, to, place);
   // A full disk must not keep a service with data from starting.
   quietly(() => {

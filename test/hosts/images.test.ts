@@ -9,7 +9,18 @@ import { openTerminal } from '../support/terminal.ts';
 import { initCluster, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import { fetchFrom, localSite, waitForSite } from './support/domains.ts';
 import type { Ran } from './support/host.ts';
-import { type App, answerOf, change, dataOf, deploy, deployGood, expectCommitted, setSecret, unitOf, waitForAnswer } from './support/services.ts';
+import {
+  type App,
+  answerOf,
+  change,
+  dataOf,
+  deploy,
+  deployGood,
+  expectCommitted,
+  setSecret,
+  unitOf,
+  waitForAnswer,
+} from './support/services.ts';
 
 const { at } = useHosts(1, { voters: 0, also: ['haproxy', 'postgresql', 'redis-server'] });
 
@@ -95,13 +106,29 @@ it('the application is the main process of its unit, and has no capability', asy
 
 it.each([
   ['its variables', 'echo $VIA $OWN $BOTH $PORT $API_KEY $PERL5OPT', `entry image manifest 3000 ${secret} -Mmissing\n`],
-  ['its files', 'head -qn1 storage/starts /srv/uploads/seed /usr/lib/cache/seed /usr/lib/7', 'directory\nseeded\ncached\nin a layer\n'],
-  ['writable directories', 'for dir in ~ /tmp /var/tmp /run /dev/shm /srv/uploads /usr/lib/cache; do touch $dir/a; done', ''],
+  [
+    'its files',
+    'head -qn1 storage/starts /srv/uploads/seed /usr/lib/cache/seed /usr/lib/7',
+    'directory\nseeded\ncached\nin a layer\n',
+  ],
+  [
+    'writable directories',
+    'for dir in ~ /tmp /var/tmp /run /dev/shm /srv/uploads /usr/lib/cache; do touch $dir/a; done',
+    '',
+  ],
   ['a read-only root', '! touch /app/a 2>&1', 'touch: /app/a: Read-only file system\n'],
   ['its database', 'test -S $PGHOST/.s.PGSQL.5432; echo $DATABASE_URL | cut -d: -f1', 'postgresql\n'],
-  ['its Redis', 'printf "AUTH $CLAUDECLUSTER_REDIS_PASSWORD\\nQUIT\\n" | nc 127.0.0.1 $CLAUDECLUSTER_REDIS_PORT', '+OK\r\n+OK\r\n'],
+  [
+    'its Redis',
+    'printf "AUTH $CLAUDECLUSTER_REDIS_PASSWORD\\nQUIT\\n" | nc 127.0.0.1 $CLAUDECLUSTER_REDIS_PORT',
+    '+OK\r\n+OK\r\n',
+  ],
   ['no new namespace', 'unshare -U true 2>&1 | grep -o "not permitted"', 'not permitted\n'],
-  ['no file of the host', '! ls -d /run/credentials /var/lib/claudecluster /proc/*/root/usr/bin/perl 2>&- | grep .', ''],
+  [
+    'no file of the host',
+    '! ls -d /run/credentials /var/lib/claudecluster /proc/*/root/usr/bin/perl 2>&- | grep .',
+    '',
+  ],
 ])('a command in the image has %s', async (_, script, stdout) => {
   expect(await run('--', ...shell(script))).toMatchObject(printed(stdout));
 });
@@ -174,7 +201,7 @@ it('the sandbox and the data follow a boot and a rollback to the directory, with
 });
 
 it('they follow a rollback to the image too', async () => {
-  expectCommitted(await change(at(0), 'rollback', 'shop', '--local', '--to', image.version));
+  expectCommitted(await change(at(0), 'rollback', 'shop', image.version, '--local'));
   await expectRunning(image, 'mnt user');
   expect(await at(0).ok(['curl', '-sS', 'http://127.0.0.1:3000/storage/signal'])).toBe('USR1\n');
 });

@@ -39,6 +39,7 @@ import { clipped, tail } from '../../services/messages/fields.ts';
 import { memberReport } from '../../services/messages/reports.ts';
 import type { JobStatus, LogPage, RunStatus } from '../../services/messages.ts';
 import { countMemoryKills } from '../../services/process-tracking.ts';
+import type { HostRequest } from '../../services/service-host.ts';
 import { quorumLimitsMs, type ServiceHost, type ServiceProcess } from '../../services/service-host.ts';
 import { isSlot } from '../../services/spec.ts';
 import { readAdoption } from '../../systemd/adoption-record.ts';
@@ -54,7 +55,6 @@ import {
 } from '../../systemd/events.ts';
 import { readFirewall } from '../../systemd/firewall.ts';
 import { readHostPackage } from '../../systemd/host-package.ts';
-import type { HostRequest } from '../../services/service-host.ts';
 import type { HostPaths } from '../../systemd/host-paths.ts';
 import { findListener } from '../../systemd/listeners.ts';
 import { callOnDemand } from '../../systemd/on-demand.ts';
@@ -104,7 +104,7 @@ const outcomesContract = 4;
 const imagesContract = 6;
 
 /** Root refuses a field that it does not know. */
-function withKnownFields(request: HostRequest, host: HostPaths): HostRequest {
+function withKnownFields(request: HostRequest, host: HostPaths): QueueRequest {
   const lacks = (contract: number): boolean => (readHostPackage(host.package)?.contract ?? 0) < contract;
   if ('usual' in request && lacks(outcomesContract)) return withoutUsual(request);
   if ('outside' in request && lacks(imagesContract)) return { verb: request.verb, id: request.id };

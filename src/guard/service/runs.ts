@@ -156,7 +156,8 @@ function planRun(deps: ServiceGuardDeps, request: RunRequest, release: string, r
     throw new ClusterError('refused', `${service} runs under the host's own ${spec.unit}`, { next });
   }
   const plan = { id: request.id, spec, ...prepareCommand(deps, release, revision) };
-  if (request.verb !== 'start-run') return { ...plan, name: oneOffJob, schedule: null, ...('outside' in request && { outside: true }) };
+  if (request.verb !== 'start-run')
+    return { ...plan, name: oneOffJob, schedule: null, ...('outside' in request && { outside: true }) };
   const { schedule: name, timeoutMs } = request;
   if (isStopped(base, release, revision)) throw new ClusterError('refused', `${service} is stopped on this host`);
   const argv = spec.schedule?.[name]?.run;

@@ -10,9 +10,12 @@ import { copyOf } from '../../services/writable.ts';
 import type { ServicePaths } from '../../systemd/service-paths.ts';
 
 /** What a unit needs beyond a service's sandbox in order to enter an image (design/images.md). */
-export const imageSandbox = (): string[] => ['RestrictNamespaces=user mnt', 'SystemCallFilter=@mount',
+export const imageSandbox = (): string[] => [
+  'RestrictNamespaces=user mnt',
+  'SystemCallFilter=@mount',
   // Ubuntu allows user namespaces only with a profile. A host without it ignores the line.
-  'AppArmorProfile=-claudecluster-image'];
+  'AppArmorProfile=-claudecluster-image',
+];
 
 /**
  * Returns a drop-in, or '' if the release needs no mount. The service's user exists only while one of its units runs, so

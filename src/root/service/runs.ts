@@ -45,7 +45,10 @@ async function start(guard: SystemdGuard, plan: RunPlan): Promise<void> {
     if (spec.data !== undefined) linkData(paths.base, paths.state);
     await requestDatabase(guard, spec);
     await ensureCopy(paths.base, release, 'writable');
-    writeCredential(guard, `run-${id}`, { secrets, job: { id, release, argv: schedule?.argv ?? [], ...(outside && { outside }) } });
+    writeCredential(guard, `run-${id}`, {
+      secrets,
+      job: { id, release, argv: schedule?.argv ?? [], ...(outside && { outside }) },
+    });
     const socket = formatSocket('streams of a one-off command', streamSocket(paths, id), { untilUnneeded: true });
     if (schedule === null) writeUnit(guard, runUnit(paths, id, 'socket'), socket);
     writeUnit(guard, runUnit(paths, id), complete(formatUnit(paths, plan)));

@@ -2,7 +2,7 @@
 import { existsSync, mkdirSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { orElse, quietly } from '../../base/files.ts';
-import { type ImageSettings, shownPath, imageCommand, imageRoot, imageState } from '../../ports/images.ts';
+import { type ImageSettings, imageCommand, imageRoot, imageState, shownPath } from '../../ports/images.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { placeOf } from '../../release/image-settings.ts';
 import { dataRoot } from '../../services/data.ts';
@@ -65,7 +65,8 @@ export function invocationOf(argv: string[], { spec, env, image }: Destination, 
 
 function throughEntrypoint(argv: string[], { entrypoint, command }: ImageSettings): string[] {
   if (argv[0] === imageCommand) {
-    if (entrypoint.length + command.length === 0) throw new Error('the image has no command. Set `run` in the manifest');
+    if (entrypoint.length + command.length === 0)
+      throw new Error('the image has no command. Set `run` in the manifest');
     return [...entrypoint, ...command];
   }
   if (ignoresArguments(entrypoint))

@@ -4,9 +4,9 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { DatabaseSession, InvalidIndex, JobDatabase, LockWait } from '../../ports/job-database.ts';
-import type { Launch } from '../launch.ts';
 import { maxListed } from '../../services/job-database.ts';
 import { socketDirectory } from '../../services/postgres.ts';
+import type { Launch } from '../launch.ts';
 import { createClient } from './load/client.ts';
 
 export interface JobMonitor {

@@ -5,8 +5,8 @@
 import { createTail } from '../../base/process-output.ts';
 import { runTask } from '../../base/tasks/run.ts';
 import { specOf } from '../../guard/service/files.ts';
-import { readInstalled } from '../../guard/trial/trial-view.ts';
 import { isReplicaName } from '../../guard/service/replicas.ts';
+import { readInstalled } from '../../guard/trial/trial-view.ts';
 import { expandArgv } from '../../services/expand.ts';
 import { createMask } from '../../services/secrets/mask.ts';
 import { isSlot } from '../../services/spec.ts';
@@ -59,12 +59,17 @@ async function check(timeoutMs: number, replica: string | undefined): Promise<st
 function prepareQuorumLaunch(asked: string): Launch {
   const installed = readInstalled(base) ?? asked;
   const isImage = (release: string): boolean => specOf(base, release)?.image !== undefined;
-  return prepareLaunch(hostPaths(), name, undefined, undefined, isImage(asked) === isImage(installed) ? asked : installed);
+  return prepareLaunch(
+    hostPaths(),
+    name,
+    undefined,
+    undefined,
+    isImage(asked) === isImage(installed) ? asked : installed,
+  );
 }
 
 serveOnDemand(async (request) => {
-  if (isQuorumRequest(request))
-    return runQuorumCommand(prepareQuorumLaunch(request.release), request);
+  if (isQuorumRequest(request)) return runQuorumCommand(prepareQuorumLaunch(request.release), request);
   const { timeoutMs, replica } = request as Record<string, unknown>;
   if (replica !== undefined && (typeof replica !== 'string' || !isReplicaName(replica)))
     return { failure: 'no such replica' };
