@@ -109,7 +109,7 @@ function encodeRows(files: ListedFile[]): Buffer {
 }
 
 /** Creates a file beside `file` for the time of `use`. Throws errno errors. */
-function withNewFile(file: string, content: Buffer, use: (path: string) => void): void {
+export function withNewFile(file: string, content: Buffer, use: (path: string) => void): void {
   const path = `${file}.${randomUUID()}`;
   try {
     mkdirSync(dirname(file), { recursive: true, mode: 0o700 });
@@ -121,7 +121,7 @@ function withNewFile(file: string, content: Buffer, use: (path: string) => void)
 }
 
 /** It also removes what an interrupted command has left. */
-function removeUnused(dir: string, nowMs: number): void {
+export function removeUnused(dir: string, nowMs: number): void {
   for (const path of readdirSync(dir).map((name) => join(dir, name))) {
     quietly(() => nowMs - lstatSync(path).mtimeMs > unusedMaxMs && rmSync(path));
   }

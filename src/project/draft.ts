@@ -99,7 +99,7 @@ export function fileInMemory(path: string, content: Buffer, kind: DraftEntry['ki
 }
 
 /** Modes are normalised, so that the hash does not depend on the umask. */
-const listedAs = {
+export const listedAs = {
   directory: { kind: 'dir', mode: 0 },
   link: { kind: 'link', mode: 0 },
   file: { kind: 'file', mode: 0o444 },
@@ -120,8 +120,8 @@ function listEntries({ entries }: Draft): ListEntry[] {
 /** The tree's hash of the entries so far. All files must be hashed. */
 export const hashDraft = (draft: Draft): string => hashRecords(encodeRecords(listEntries(draft)), 'service');
 
-/** All files must be hashed. Throws like `createList`. */
-export function finishDraft(draft: Draft, stampOf: (hash: string) => Buffer): ReleaseSource {
+/** All files must be hashed. The caller locates the files of `others`. Throws like `createList`. */
+export function finishDraft(draft: Draft, stampOf: (hash: string) => Buffer, others: ListEntry[] = []): ReleaseSource {
   const { root } = draft;
   const special = new Map<string, { content: Buffer } | { file: string }>();
   for (const { path, content, from } of draft.entries.values()) {
@@ -129,7 +129,7 @@ export function finishDraft(draft: Draft, stampOf: (hash: string) => Buffer): Re
     else if (from) special.set(listPath(path), { file: join(root, from) });
   }
   return {
-    list: createList(listEntries(draft), stampOf),
+    list: createList(listEntries(draft).concat(others), stampOf),
     locate: ({ path }) => special.get(path) ?? { file: join(root, Buffer.from(path, 'latin1').toString()) },
   };
 }

@@ -6,7 +6,7 @@ import { join, win32 } from 'node:path';
 import { afterAll, afterEach, expect, it, vi } from 'vitest';
 import { writeProject } from '../../test/support/project.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
-import { temporaryRoot } from '../release/archive.ts';
+import { temporaryRoot } from '../base/temporary-root.ts';
 import { portableTarget } from './links.ts';
 import { packService } from './pack.ts';
 import { pathBelow } from './project.ts';

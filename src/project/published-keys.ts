@@ -9,7 +9,7 @@ import { readStart } from './project.ts';
 
 /** A key in DER is smaller. Images and videos are read no further. */
 const headBytes = 16 * 1024;
-const textBytesMax = 32 * 1024 ** 2;
+export const keyTextBytesMax = 32 * 1024 ** 2;
 
 const armored = /-----BEGIN ([A-Z0-9 ]{0,20})PRIVATE KEY(?: BLOCK)?-----((?:(?!-----).){60,32768})-----END/gs;
 const putty = /^PuTTY-User-Key-File-\d.*\nPrivate-Lines: \d/s;
@@ -49,12 +49,24 @@ function isBinaryPgpKey(bytes: Buffer): boolean {
   return tag === 0xc5 && isKeyAt(3, (first - 192) * 256 + second + 192);
 }
 
+/** The first bytes of DER, of PGP's packets, of UTF-16 and of PuTTY's files. */
+const keyStarts = /^(30|94|95|c5|fffe|feff|50755454)/;
+const armorMark = Buffer.from('PRIVATE KEY');
+
+/** A quick test for a file that passes by in chunks. If none of them has a hint, the file has no key. */
+export const hintsAtKey = (chunk: Buffer, isStart: boolean): boolean =>
+  (isStart && keyStarts.test(chunk.toString('hex', 0, 4))) || chunk.includes(armorMark);
+
 /** Throws errno errors. */
-export function publishesKey(file: string, sizeBytes: number): boolean {
-  const head = readStart(file, Math.min(sizeBytes, headBytes));
+export const publishesKey = (file: string, sizeBytes: number): boolean =>
+  hasPrivateKey((length) => readStart(file, length), sizeBytes);
+
+/** `read` returns the first bytes of the file. */
+export function hasPrivateKey(read: (length: number) => Buffer, sizeBytes: number): boolean {
+  const head = read(Math.min(sizeBytes, headBytes));
   if ((isWholeSequence(head) && isBinaryKey(head)) || isBinaryPgpKey(head)) return true;
   const start = decodeText(head);
   const isLongText = sizeBytes > headBytes && !start.slice(0, 512).includes('\0');
-  const text = isLongText ? decodeText(readStart(file, Math.min(sizeBytes, textBytesMax))) : start;
+  const text = isLongText ? decodeText(read(Math.min(sizeBytes, keyTextBytesMax))) : start;
   return putty.test(start) || [...text.matchAll(armored)].some(isKeyBlock);
 }

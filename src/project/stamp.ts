@@ -2,7 +2,7 @@
 import { ClusterError } from '../errors.ts';
 import type { VersionInfo } from '../ports/release-info.ts';
 import type { ServiceSpec } from '../ports/services.ts';
-import type { ReleaseSource } from '../release/list.ts';
+import type { ListEntry, ReleaseSource } from '../release/list.ts';
 import { invalidSpecField, specBytesMax } from '../release/service-spec.ts';
 import { serviceStamp, specFile } from '../release/service-tree.ts';
 import { addEntry, type Draft, fileInMemory, finishDraft } from './draft.ts';
@@ -16,10 +16,13 @@ export interface Stamped {
   sizeBytes: number;
 }
 
-const jsonFile = (value: unknown): Buffer => Buffer.from(`${JSON.stringify(value)}\n`);
+export const jsonFile = (value: unknown): Buffer => Buffer.from(`${JSON.stringify(value)}\n`);
 
-/** Adds the spec and the stamp. Throws ClusterError 'release-invalid' if a host would refuse the result. */
-export function stampDraft(draft: Draft, spec: ServiceSpec, gitCommit: string): Stamped {
+/**
+ * Adds the spec and the stamp. Throws ClusterError 'release-invalid' if a host would refuse the result.
+ * @param others as in `finishDraft`
+ */
+export function stampDraft(draft: Draft, spec: ServiceSpec, gitCommit: string, others?: ListEntry[]): Stamped {
   const content = jsonFile(spec);
   const field = invalidSpecField(JSON.parse(content.toString()));
   if (content.length > specBytesMax || field !== null) {
@@ -33,6 +36,6 @@ export function stampDraft(draft: Draft, spec: ServiceSpec, gitCommit: string): 
   const builtAt = new Date().toISOString();
   const stampOf = (buildHash: string): VersionInfo =>
     serviceStamp({ buildHash, version: spec.version, gitCommit }, builtAt);
-  const source = finishDraft(draft, (hash) => jsonFile(stampOf(hash)));
+  const source = finishDraft(draft, (hash) => jsonFile(stampOf(hash)), others);
   return { source, version: stampOf(source.list.hash), spec, sizeBytes: source.list.totalBytes };
 }

@@ -3,11 +3,11 @@
  * nothing. archive-readers.ts and archive-writer.ts do the work, and archive-tar-program.ts covers rare kinds of tar.
  */
 import { createHash } from 'node:crypto';
-import { existsSync, lstatSync, readdirSync, readFileSync, realpathSync } from 'node:fs';
+import { lstatSync, readdirSync, readFileSync, realpathSync } from 'node:fs';
 import { mkdtemp, open, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import { join, posix } from 'node:path';
 import { errno } from '../base/files.ts';
+import { temporaryRoot } from '../base/temporary-root.ts';
 import { removeOnTermination } from '../base/termination.ts';
 import { ClusterError } from '../errors.ts';
 import { NeedsTarProgram, type OnEntry, readTar, readZip } from './archive-readers.ts';
@@ -26,10 +26,6 @@ export interface UnpackedArchive {
   wasExecutable(file: string): boolean;
   remove(): Promise<void>;
 }
-
-/** Where large temporary files go. On Linux that is /var/tmp, because /tmp is in memory on many hosts. */
-export const temporaryRoot = (env: NodeJS.ProcessEnv): string =>
-  env.TMPDIR || (process.platform === 'linux' && existsSync('/var/tmp') ? '/var/tmp' : tmpdir());
 
 /**
  * Unpacks a tar or zip file below `temporaryRoot`. Throws ClusterError 'disk', or 'release-invalid' with `advice`.

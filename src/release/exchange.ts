@@ -164,7 +164,8 @@ export function* contentOf(
   let why = 'it has other content';
   try {
     fd = openSync(place.file, toRead);
-    if ((yield* readListed(fd, entry, buffer)) && readSync(fd, buffer, 0, 1, entry.size) === 0) return;
+    const isListed = yield* readListed(fd, entry, buffer, place.start);
+    if (isListed && (place.start !== undefined || readSync(fd, buffer, 0, 1, entry.size) === 0)) return;
   } catch (thrown) {
     why = `it cannot be read (${errno(thrown)})`;
   } finally {
@@ -198,6 +199,7 @@ export async function sendRelease(
     filled = 0;
     progress.report(sent);
   };
+  await source.prepare?.(files);
   await spool?.(files);
   for (const entry of spool === undefined ? files : []) {
     for (const piece of contentOf(source, entry, buffer, differs)) {

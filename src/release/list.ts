@@ -39,11 +39,17 @@ export interface ReleaseList {
   records: Buffer;
 }
 
+/** With `start`, the content is the part of the file that begins at this byte. */
+export type FilePlace = { file: string | Buffer; start?: number };
+export type ContentPlace = { content: Buffer } | FilePlace;
+
 /** A release that can be sent, wherever its contents are. */
 export interface ReleaseSource {
   list: ReleaseList;
+  /** If it exists, `locate` knows only the files that were passed to it. Throws ClusterError. */
+  prepare?(files: ListEntry[]): Promise<void>;
   /** Returns the content of a file of the list, or the place on this disk that has it. */
-  locate(entry: ListEntry): { content: Buffer } | { file: string | Buffer };
+  locate(entry: ListEntry): ContentPlace;
 }
 
 const magic = Buffer.from('claudecluster list 1\n');

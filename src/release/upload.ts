@@ -2,6 +2,7 @@
 import { chmodSync, closeSync, mkdirSync, openSync, symlinkSync, writeFileSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import { temporaryRoot } from '../base/temporary-root.ts';
 import { removeOnTermination } from '../base/termination.ts';
 import { ClusterError } from '../errors.ts';
 import type { OpenPipe, Progress, Transfer } from '../ports/transfer.ts';
@@ -48,7 +49,6 @@ async function uploadWithRsync({ source, openPipe, transfer, timeoutMs }: Upload
   let temporary = '';
   let cancel = (): void => {};
   try {
-    const { temporaryRoot } = await import('./archive.ts');
     temporary = await mkdtemp(join(temporaryRoot(process.env), 'claudecluster-service-'));
     cancel = removeOnTermination(temporary);
     const dir = join(temporary, 'release');
@@ -69,8 +69,9 @@ async function uploadWithRsync({ source, openPipe, transfer, timeoutMs }: Upload
 }
 
 /** Creates `dir` with the tree and its stamp. Throws ClusterError 'refused' if a file has changed, or errno errors. */
-export function writeSource(source: ReleaseSource, dir: string): Promise<void> {
-  return inSlices(writeInSteps(source, dir));
+export async function writeSource(source: ReleaseSource, dir: string): Promise<void> {
+  await source.prepare?.(source.list.entries.filter(({ kind }) => kind === 'file'));
+  await inSlices(writeInSteps(source, dir));
 }
 
 function* writeInSteps(source: ReleaseSource, dir: string): Generator<unknown, void> {

@@ -19,7 +19,7 @@ import { findOutput, packBuilt } from '../../project/pack-built.ts';
 import { diskError, withPeriodicCheck } from '../../release/disk-space.ts';
 import { sendRelease, type TransferIo } from '../../release/exchange.ts';
 import { changedAfterBuild } from '../../release/incoming.ts';
-import type { ListEntry, ReleaseSource } from '../../release/list.ts';
+import type { FilePlace, ListEntry, ReleaseSource } from '../../release/list.ts';
 import { chunkBytes, hashPieces, inSlices, toRead } from '../../release/tree-hash.js';
 import { basisBytesMax, nodeDirectory, outputPath, spoolName } from '../../services/build-protocol.ts';
 import type { Variables } from '../../services/environment.ts';
@@ -95,18 +95,19 @@ function* writeSpool(path: string, source: ReleaseSource, files: ListEntry[]): G
     for (const entry of files) {
       const place = source.locate(entry);
       if ('content' in place) writeFileSync(spool, place.content);
-      else for (const piece of readWhole(place.file, entry, buffer)) yield writeFileSync(spool, piece);
+      else for (const piece of readWhole(place, entry, buffer)) yield writeFileSync(spool, piece);
     }
   } finally {
     closeSync(spool);
   }
 }
 
-function* readWhole(file: string | Buffer, entry: ListEntry, buffer: Buffer): Generator<Buffer, void> {
+function* readWhole({ file, start }: FilePlace, entry: ListEntry, buffer: Buffer): Generator<Buffer, void> {
   const fd = orElse(() => openSync(file, toRead), null);
   if (fd === null) throw changedAfterBuild(entry, 'it cannot be read');
   try {
-    if ((yield* hashPieces(fd, null, buffer, entry.size + 1)) !== entry.size)
+    const bytesMax = start === undefined ? entry.size + 1 : entry.size;
+    if ((yield* hashPieces(fd, null, buffer, bytesMax, start)) !== entry.size)
       throw changedAfterBuild(entry, 'it has another size');
   } finally {
     closeSync(fd);

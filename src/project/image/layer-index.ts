@@ -1,0 +1,75 @@
+/** Reads an image layer once, to verify it and to list its entries with the digests of their contents. */
+import { createHash } from 'node:crypto';
+import { hintsAtKey } from '../published-keys.ts';
+import { compressionOf, openStream } from './bytes.ts';
+import type { ImageLayer } from './choose-image.ts';
+import { damagedImage } from './limits.ts';
+import { type TarEntry, tarEntries } from './tar-entries.ts';
+
+export interface IndexEntry extends TarEntry {
+  /** The SHA-256 of a file in hex, and '' for the other kinds. */
+  digest: string;
+  /** The content, with one character for each byte, if it is in memory. */
+  text?: string;
+  /** It must be read before it is published. */
+  mayHaveKey?: true;
+}
+
+/** Every deployment needs these, and must not decompress a layer for them. */
+const accountFiles = /^(\.?\/)?etc\/(passwd|group)$/;
+const keptBytesMax = 256 * 1024;
+/** Tar pads its end to a whole record. */
+const trailingBytesMax = 1024 ** 2;
+
+/**
+ * Throws ClusterError 'release-invalid', errno errors, and those of `onEntry`.
+ * @param onEntry is called before the entry's content is read
+ * @param onRead receives numbers of stored bytes
+ */
+export async function indexLayer(
+  layer: ImageLayer,
+  onEntry: (entry: TarEntry) => void,
+  onRead: (bytes: number) => void,
+): Promise<IndexEntry[]> {
+  const plain = createHash('sha256');
+  const stored = compressionOf(layer) === null ? null : createHash('sha256');
+  const reader = openStream(layer, {
+    onPlain: (chunk) => plain.update(chunk),
+    onStored(chunk) {
+      stored?.update(chunk);
+      onRead(chunk.length);
+    },
+  });
+  const entries: IndexEntry[] = [];
+  let keptBytes = 0;
+  try {
+    for await (const { path, kind, target, offset, size } of tarEntries(reader)) {
+      const entry: IndexEntry = { path, kind, target, offset, size, digest: '' };
+      onEntry(entry);
+      entries.push(entry);
+      if (kind !== 'file' && kind !== 'executable') continue;
+      if (accountFiles.test(path) && keptBytes + size <= keptBytesMax) {
+        entry.text = '';
+        keptBytes += size;
+      }
+      const hash = createHash('sha256');
+      let isStart = true;
+      await reader.advance(size, (chunk) => {
+        if (hintsAtKey(chunk, isStart)) entry.mayHaveKey = true;
+        isStart = false;
+        hash.update(chunk);
+        if (entry.text !== undefined) entry.text += chunk.toString('latin1');
+      });
+      entry.digest = hash.digest('hex');
+    }
+    if ((await reader.advance(trailingBytesMax + 1)) > trailingBytesMax)
+      throw damagedImage(`${layer.name} has data after its last file`);
+  } finally {
+    await reader.close();
+  }
+  const diffId = `sha256:${plain.digest('hex')}`;
+  const digest = stored === null ? diffId : `sha256:${stored.digest('hex')}`;
+  if (digest !== (layer.digest ?? digest)) throw damagedImage(`${layer.name} does not match its digest ${layer.digest}`);
+  if (diffId !== layer.diffId) throw damagedImage(`the content of ${layer.name} does not match its digest ${layer.diffId}`);
+  return entries;
+}

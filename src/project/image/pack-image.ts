@@ -1,0 +1,184 @@
+/**
+ * Describes a container image as a service's release, without unpacking it (design/images.md).
+ *
+ * open-archive.ts and choose-image.ts find the image. layer-index.ts lists each of its layers, unless index-cache.ts knows
+ * it, and apply-layer.ts folds the lists into one tree. image-user.ts and places.ts add what hosts need, and list-tree.ts
+ * makes the release's list. contents.ts later reads the files that a receiver asks for.
+ */
+import { temporaryRoot } from '../../base/temporary-root.ts';
+import { ClusterError } from '../../errors.ts';
+import { type ImageSettings, imageRoot, imageSettingsFile } from '../../ports/images.ts';
+import type { ServiceSpec, StopSignal } from '../../ports/services.ts';
+import type { Progress } from '../../ports/transfer.ts';
+import { invalidImageField } from '../../release/image-settings.ts';
+import type { ReleaseSource } from '../../release/list.ts';
+import { specBytesMax, stopSignals } from '../../release/service-spec.ts';
+import { addEntry, type Draft, fileInMemory } from '../draft.ts';
+import { visible } from '../field-types.ts';
+import { jsonFile, type Stamped, stampDraft } from '../stamp.ts';
+import { applyLayer, checkEntry } from './apply-layer.ts';
+import { checkCommands } from './check-commands.ts';
+import { chooseImage, type Image, type RunConfig } from './choose-image.ts';
+import { createContents, type IndexedLayer } from './contents.ts';
+import { ImageTree } from './image-tree.ts';
+import { addUser } from './image-user.ts';
+import { openCachedIndex } from './index-cache.ts';
+import { indexLayer } from './layer-index.ts';
+import { createEntryCounter } from './limits.ts';
+import { listImageTree } from './list-tree.ts';
+import { openArchive } from './open-archive.ts';
+import { addMountPoints, addPlaces, addWorkdir, checkAssets, notesOnVolumes } from './places.ts';
+import { Scratch } from './scratch.ts';
+import type { TarEntry } from './tar-entries.ts';
+
+export interface PackImageOptions {
+  /** The output of `docker save`, an OCI archive, or an OCI layout. It must stay until the release is sent. */
+  path: string;
+  /** The default version comes from the image's id. */
+  spec: Omit<ServiceSpec, 'version'> & { version?: string | undefined };
+  gitCommit: string;
+  /** Of the hosts, as Node.js names them. Empty if they are unknown. */
+  archs: string[];
+  /** The largest size of the release. */
+  bytesMax: number;
+  /** A directory for the indexes of layers and nothing else, or null. The result does not need it. */
+  cacheDir: string | null;
+  /** For decompressed contents. Default: TMPDIR or /var/tmp. */
+  tempDir?: string | undefined;
+  origin?: ImageSettings['origin'] | undefined;
+  /** Counts the stored bytes of the layers. */
+  onProgress?: ((progress: Progress) => void) | undefined;
+}
+
+export interface PackedImage extends Stamped {
+  notes: string[];
+  settings: ImageSettings;
+  /** Removes the temporary file, which `source` may refer to. */
+  done(): Promise<void>;
+}
+
+/** Throws ClusterError 'release-invalid' or 'disk', and then leaves nothing behind. */
+export async function packImage(options: PackImageOptions): Promise<PackedImage> {
+  const scratch = new Scratch(options.tempDir ?? temporaryRoot(process.env));
+  try {
+    return { ...(await describeImage(options, scratch)), done: async () => scratch.remove() };
+  } catch (thrown) {
+    scratch.remove();
+    return throwReadError(thrown);
+  }
+}
+
+function throwReadError(thrown: unknown): never {
+  if (!(thrown instanceof Error && 'syscall' in thrown)) throw thrown;
+  const next = 'check that the file exists and is readable';
+  throw new ClusterError('disk', 'cannot read the image', { seen: visible(thrown.message, 400), next }, thrown);
+}
+
+async function describeImage(options: PackImageOptions, scratch: Scratch): Promise<Omit<PackedImage, 'done'>> {
+  const { path, spec, archs, bytesMax, origin } = options;
+  const image = chooseImage(await openArchive(path, scratch, bytesMax), archs);
+  const { id, arch, config } = image;
+  const layers = await indexLayers(image, options);
+  const contents = createContents(layers, scratch);
+  const tree = new ImageTree();
+  for (const { entries } of layers) applyLayer(tree, entries);
+
+  addMountPoints(tree, contents);
+  const user = await addUser(tree, contents, config.User ?? '');
+  const workdir = addWorkdir(tree, config.WorkingDir ?? '/');
+  const places = addPlaces(tree, spec, workdir);
+  const settings: ImageSettings = {
+    arch,
+    id,
+    ...(origin && { origin }),
+    ...readRunSettings(config, spec.image?.entrypoint),
+    workdir,
+    user,
+    places: Object.fromEntries(places.map((place) => [place.path, `${imageRoot}${place.real}`])),
+  };
+  const metadata = draftSettings(settings);
+  checkCommands({ tree, settings, places }, spec);
+  const notes = notesOnVolumes(tree, Object.keys(config.Volumes ?? {}), places);
+  for (const place of places) if (place.field === 'assets') notes.push(...(await checkAssets(tree, contents, place, workdir)));
+  if (config.StopSignal && !settings.stopSignal && !spec.stopSignal)
+    notes.push(`Hosts send SIGTERM instead of the image's STOPSIGNAL ${visible(config.StopSignal)}. \`stopSignal\` chooses another one.`);
+
+  const data = places.filter(({ field }) => field === 'data');
+  const version = spec.version ?? `0.0.0+${id.replace('sha256:', '').slice(0, 12)}`;
+  const stamped = stampDraft(metadata, { ...spec, version }, options.gitCommit, listImageTree(tree, data, bytesMax));
+  const source: ReleaseSource = {
+    list: stamped.source.list,
+    prepare: (files) => contents.prepare(files.map(({ content }) => content)).catch(throwReadError),
+    locate: (entry) => contents.locate(entry.content) ?? stamped.source.locate(entry),
+  };
+  return { ...stamped, source, settings, notes };
+}
+
+async function indexLayers({ layers }: Image, { bytesMax, cacheDir, onProgress }: PackImageOptions): Promise<IndexedLayer[]> {
+  const count = createEntryCounter(bytesMax);
+  const bytesTotal = layers.reduce((sum, { size }) => sum + size, 0);
+  let files = 0;
+  let bytes = 0;
+  const onRead = (more: number): void => {
+    bytes += more;
+    onProgress?.({ files, filesTotal: files, bytes, bytesTotal });
+  };
+  const indexed: IndexedLayer[] = [];
+  for (const layer of layers) {
+    let end = 0;
+    const admit = (entry: TarEntry): void => {
+      checkEntry(entry);
+      count(entry.offset + entry.size - end, entry.path.length + entry.target.length);
+      end = entry.offset + entry.size;
+      files += 1;
+    };
+    const cached = openCachedIndex(cacheDir, layer);
+    let entries = cached.load();
+    if (entries === null) {
+      entries = await indexLayer(layer, admit, onRead);
+      cached.save(entries);
+    } else {
+      entries.forEach(admit);
+      onRead(layer.size);
+    }
+    indexed.push({ ...layer, entries, cached });
+  }
+  return indexed;
+}
+
+/** The numbers of Linux, which those of the client's system may differ from. */
+const signalNumbers: Record<StopSignal, number> = { SIGHUP: 1, SIGINT: 2, SIGQUIT: 3, SIGUSR1: 10, SIGUSR2: 12, SIGTERM: 15, SIGWINCH: 28 };
+
+function readRunSettings(
+  config: RunConfig,
+  entrypoint = config.Entrypoint ?? [],
+): Pick<ImageSettings, 'entrypoint' | 'command' | 'env' | 'stopSignal' | 'exposed'> {
+  const signal = config.StopSignal?.toUpperCase() ?? '';
+  const stopSignal = stopSignals.find((name) => [name, name.slice(3), String(signalNumbers[name])].includes(signal));
+  const variables = (config.Env ?? []).map((line) => /^([^=]+)=(.*)$/s.exec(line)).filter((match) => match !== null);
+  const ports = Object.keys(config.ExposedPorts ?? {}).map((port) => Number(/^(\d+)(\/tcp)?$/i.exec(port)?.[1]));
+  return {
+    // `ENTRYPOINT [""]` removes that of the base image.
+    entrypoint: entrypoint.join('') === '' ? [] : entrypoint,
+    command: config.Cmd ?? [],
+    env: Object.fromEntries(variables.map(([, name, value]) => [name, value])),
+    ...(stopSignal && { stopSignal }),
+    // EXPOSE takes ranges, and advice needs only a few.
+    exposed: ports.filter((port) => port >= 1 && port <= 65_535).slice(0, 16),
+  };
+}
+
+function draftSettings(settings: ImageSettings): Draft {
+  const content = jsonFile(settings);
+  const field = invalidImageField(settings);
+  if (content.length > specBytesMax || field !== null) {
+    throw new ClusterError('release-invalid', "hosts cannot read the image's settings", {
+      seen: field === null ? `${content.length} bytes as JSON` : `an invalid value for its ${field}`,
+      wanted: `valid settings of at most ${specBytesMax} bytes in all`,
+      next: 'correct the Dockerfile, and move long variables to files',
+    });
+  }
+  const draft: Draft = { root: '', entries: new Map() };
+  addEntry(draft, fileInMemory(imageSettingsFile, content));
+  return draft;
+}
