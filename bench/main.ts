@@ -8,6 +8,7 @@ import { crash } from './crash.ts';
 import { crowdIdle } from './crowd-idle.ts';
 import { crowdUpdate } from './crowd-update.ts';
 import { delta } from './delta.ts';
+import { foldImage } from './fold-image.ts';
 import { deploy } from './deploy.ts';
 import { deployGrowth } from './deploy-growth.ts';
 import { growth } from './growth.ts';
@@ -34,7 +35,7 @@ import { writeGap, writeGapOnDisk } from './write-gap.ts';
 const benchmarks: Benchmark[] = [
   ...[writeGap, writeGapOnDisk, overhead, delta, crash, idle, leaderKilled, hang, guard],
   ...[growth, deployGrowth, crowdIdle, crowdUpdate, streams, spread], // large clusters
-  ...[siege, page, deploy, idleServices, speed, start, proxy, staticFiles, relay],
+  ...[siege, page, deploy, idleServices, speed, start, proxy, staticFiles, relay, foldImage],
 ];
 
 const help = `Usage: npm run bench -- [--only NAME]… [--runs N] [--json] [--write]
