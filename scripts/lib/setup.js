@@ -53,6 +53,10 @@ const programs = {
   forCertificates: [{ program: 'pebble', package: 'pebble' }],
   forProxyBench: [{ program: 'caddy', package: 'caddy' }],
   forServices: [{ program: 'python3 with venv', package: 'python3-venv', isInstalled: hasPythonWithVenv }],
+  forImages: [
+    { program: 'umoci', package: 'umoci' },
+    { program: 'a static busybox', package: 'busybox-static', isInstalled: hasStaticBusybox },
+  ],
   forSsh: [
     { program: 'ssh', package: 'openssh-client' },
     { program: 'sshd', package: 'openssh-server' },
@@ -98,7 +102,7 @@ export async function setup(purpose) {
   if (['cluster', 'ci'].includes(purpose))
     installPrograms([...programs.forServices, ...programs.forSsh], { optional: false });
   if (['cluster', 'hosts', 'apps', 'ci'].includes(purpose))
-    installPrograms(programs.forCertificates, { optional: false });
+    installPrograms([...programs.forCertificates, ...programs.forImages], { optional: false });
   if (purpose === 'bench') installPrograms([...programs.forProxyBench, ...programs.forTests], { optional: true });
   // CI goes on without a suite's programs. That suite then fails, unless the caller has excluded it.
   if (forHosts) installPrograms(programs.forHosts, { optional: purpose === 'ci' });
@@ -304,6 +308,11 @@ function aptInstall(prefix, packages) {
   if (known && install()) return true;
   logStep('apt-get update');
   return apt('update', '-q') && install();
+}
+
+/** The package `busybox` has the same path, but needs a C library. `ldd` fails for a static program. */
+function hasStaticBusybox() {
+  return existsSync('/bin/busybox') && spawnSync('ldd', ['/bin/busybox'], { stdio: 'ignore' }).status !== 0;
 }
 
 /** Debian keeps the server out of PATH. */

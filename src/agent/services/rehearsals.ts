@@ -1,6 +1,8 @@
 /** The daemon's part of a rehearsal: whether its paths have changed, and its end when its client has gone. */
 import { createHash } from 'node:crypto';
 import { posix } from 'node:path';
+import { shownPath } from '../../ports/images.ts';
+import { readImageSettings } from '../../release/image-settings.ts';
 import { readSpec } from '../../release/service-tree.ts';
 import { releasePath } from '../../release/store.ts';
 import { loadList } from '../../release/stored-list.ts';
@@ -17,15 +19,18 @@ export async function digestPaths(
   // Python's bytecode differs with each build.
   const files = entries.filter(({ kind, path }) => kind !== 'dir' && !path.includes('__pycache__/'));
   const below = (top: string): typeof files => files.filter(({ path }) => `${path}/`.startsWith(`${top}/`));
-  const start = startDirectory(readSpec(releasePath(base, release)) ?? {});
+  const dir = releasePath(base, release);
+  const spec = readSpec(dir);
+  const start = startDirectory(spec ?? {});
+  const places = new Map(Object.entries(spec?.image ? readImageSettings(dir).places : {}));
   const digest = createHash('sha256');
   const missing = paths.filter((path) => {
-    const found = [posix.join(start, path), path].map(below).find((some) => some.length > 0) ?? [];
+    const found = [places.get(path) ?? posix.join(start, path), path].map(below).find((some) => some.length > 0) ?? [];
     for (const one of found) digest.update(`${one.path}\0${one.content}\0`);
     // A link does not change with its target.
     return found.every(({ kind }) => kind === 'link');
   });
-  return { digest: digest.digest('hex'), missing };
+  return { digest: digest.digest('hex'), missing: missing.map(shownPath) };
 }
 
 /** It outlasts an election. The seconds are counted one by one, so that a stall of the host ends nothing. */
