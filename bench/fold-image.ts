@@ -18,9 +18,17 @@ export const foldImage: Benchmark = {
   title: 'folding and sending images',
   runs: 3,
   figures: {
-    memory: { what: 'peak memory to fold and send a gzipped image of 1.5 GB in 100,000 files', unit: 'MB', published: true },
+    memory: {
+      what: 'peak memory to fold and send a gzipped image of 1.5 GB in 100,000 files',
+      unit: 'MB',
+      published: true,
+    },
     fold: { what: 'folding that image for the first time', unit: 's', published: true },
-    again: { what: 'folding an image of 200 MB in 17,000 files after one small layer changed', unit: 'ms', published: true },
+    again: {
+      what: 'folding an image of 200 MB in 17,000 files after one small layer changed',
+      unit: 'ms',
+      published: true,
+    },
   },
   async open({ dir, signal }) {
     // As in the product, it is a bundle: the memory of a TypeScript loader would count too.
@@ -31,13 +39,16 @@ export const foldImage: Benchmark = {
     mkdirSync(image);
     const measure = async (layers: Layer[], cache: string, mode: 'fold' | 'send') => {
       writeManifest(image, layers);
-      const { stdout } = await promisify(execFile)(process.execPath, [program, image, join(dir, cache), mode], { signal });
+      const { stdout } = await promisify(execFile)(process.execPath, [program, image, join(dir, cache), mode], {
+        signal,
+      });
       return JSON.parse(stdout) as { foldMs: number; memoryMb: number };
     };
     const base = writeLayer(image, 'base', smallFiles('usr/lib', 17_000));
     const modules = writeLayer(image, 'modules', smallFiles('app/node_modules', 83_000));
     const model = writeLayer(image, 'model', largeFile('app/model.bin', 300));
-    const application = (text: string) => writeLayer(image, 'app', [tarEntry({ path: 'server', content: `#!${text}` })]);
+    const application = (text: string) =>
+      writeLayer(image, 'app', [tarEntry({ path: 'server', content: `#!${text}` })]);
     return async (n) => {
       const { foldMs, memoryMb } = await measure([base, modules, model, application('one')], `cache-${n}`, 'send');
       if (memoryMb > memoryMbMax) throw new Error(`folding took ${memoryMb} MB of memory, more than ${memoryMbMax}`);
@@ -80,5 +91,8 @@ function writeLayer(image: string, name: string, pieces: Iterable<Buffer>): Laye
 function writeManifest(image: string, layers: Layer[]): void {
   const config = { os: 'linux', architecture: 'amd64', rootfs: { diff_ids: layers.map(({ diffId }) => diffId) } };
   writeFileSync(join(image, 'config'), JSON.stringify(config));
-  writeFileSync(join(image, 'manifest.json'), JSON.stringify([{ Config: 'config', Layers: layers.map(({ name }) => name) }]));
+  writeFileSync(
+    join(image, 'manifest.json'),
+    JSON.stringify([{ Config: 'config', Layers: layers.map(({ name }) => name) }]),
+  );
 }

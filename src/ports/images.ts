@@ -10,6 +10,8 @@ export const shownPath = (path: string): string =>
 export const imageSettingsFile = '.claudecluster/image.json';
 /** Where the service's state directory appears in the image. */
 export const imageState = '/.claudecluster/state';
+/** Docker's PATH for an image that sets none. */
+export const imageDefaultPath = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
 /** Stands for the image's own command in `run`. */
 export const imageCommand = 'claudecluster-image';
 

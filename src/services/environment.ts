@@ -5,7 +5,7 @@ import { dirname, isAbsolute, join } from 'node:path';
 import { hostAndPort } from '../base/address.ts';
 import { orElse, quietly } from '../base/files.ts';
 import { readUserTextOrNull } from '../base/user-text.ts';
-import { type ImageSettings, imageState, shownPath } from '../ports/images.ts';
+import { type ImageSettings, imageDefaultPath, imageState, shownPath } from '../ports/images.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import { loopbackUrlOf } from '../release/parts.ts';
 import { readServiceVersion } from '../release/service-tree.ts';
@@ -109,7 +109,7 @@ const onlyOnHost = /^(PATH|HOME|USER|LOGNAME|SHELL|PWD|TMPDIR|LANG|LC_\w+|CREDEN
 function imageDefaults(host: Variables, image: ImageSettings, dir: string): Variables {
   const userPrograms = image.env.PATH?.split(':').find((path) => /\/\.local\/bin\/?$/.test(path));
   return {
-    PATH: '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin',
+    PATH: imageDefaultPath,
     LANG: 'C.UTF-8',
     USER: image.user.name,
     LOGNAME: image.user.name,

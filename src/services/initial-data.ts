@@ -15,9 +15,11 @@ import {
   mkdtempSync,
   openSync,
   readdirSync,
+  readlinkSync,
   renameSync,
   rmdirSync,
   rmSync,
+  symlinkSync,
   writeFileSync,
 } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -28,6 +30,13 @@ import { metadataDir } from '../release/service-tree.ts';
 export const initialDataDir = `${metadataDir}/initial-data`;
 /** Beside the data directories, so that its marks are saved, restored and removed with them. */
 export const initialMarksDir = '.claudecluster-initial';
+
+/**
+ * An image's data may have links, which could leave the release from their place in the initial data. So the release has
+ * each target as one percent-encoded name, which leads nowhere.
+ */
+export const storedLinkTarget = (target: string): string =>
+  target.replace(/[%/]|^\./g, (char) => `%${char.charCodeAt(0).toString(16)}`);
 
 export const isAccessRule = (path: string): boolean => /(^|\/)(\.htaccess|web\.config)$/i.test(path);
 
@@ -86,7 +95,11 @@ function listIfEmpty(top: string): string[] | null {
   return found.reverse();
 }
 
-const copyInto = (dir: string, copy: string): void => cpSync(copy, dir, { recursive: true, force: false });
+function copyInto(dir: string, copy: string): void {
+  // Even without `force`, `cpSync` would replace a link that another process has copied, or fail at it.
+  const filter = (_: string, to: string): boolean => !lstatSync(to, { throwIfNoEntry: false })?.isSymbolicLink();
+  cpSync(copy, dir, { recursive: true, force: false, verbatimSymlinks: true, filter });
+}
 
 function replaceEmpty(dir: string, copy: string, empty: string[]): void {
   mkdirSync(dirname(dir), { recursive: true });
@@ -120,6 +133,10 @@ function addAccessRules(from: string, to: string, place: Place): void {
 /** A release is read-only, and its copy is not. */
 function copyDurably(from: string, to: string): void {
   const stats = lstatSync(from);
+  if (stats.isSymbolicLink()) {
+    symlinkSync(decodeURIComponent(readlinkSync(from)), to);
+    return;
+  }
   if (stats.isDirectory()) {
     mkdirSync(to);
     for (const name of readdirSync(from)) copyDurably(join(from, name), join(to, name));

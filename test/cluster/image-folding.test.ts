@@ -25,7 +25,11 @@ const pathTo = (name: fc.Arbitrary<string>): fc.Arbitrary<string> =>
 const target = fc
   .tuple(fc.constantFrom('', '/'), fc.array(mostly('a', 'b', '..', '.'), { minLength: 1, maxLength: 4 }))
   .map(([start, names]) => start + names.join('/'));
-const file = fc.record({ path: pathTo(mostly('f', 'g')), content: fc.string(), mode: fc.constantFrom(0o644, 0o600, 0o755, 0o6755) });
+const file = fc.record({
+  path: pathTo(mostly('f', 'g')),
+  content: fc.string(),
+  mode: fc.constantFrom(0o644, 0o600, 0o755, 0o6755),
+});
 const item: fc.Arbitrary<TarItem> = fc.oneof(
   { weight: 3, arbitrary: file },
   { weight: 2, arbitrary: fc.record({ path: pathTo(mostly('a', 'b')), type: fc.constant('5') }) },
@@ -54,11 +58,16 @@ function describeTree(root: string, dir = '/', found: Record<string, string> = {
 /** Resolves a path as the kernel does after `chroot`. Throws if it leads nowhere. */
 function resolveIn(root: string, from: string, path: string, depth = 0): string {
   if (depth > 10) throw new Error('a loop');
-  return path.split('/').reduce((at, name) => {
-    if (!lstatSync(join(root, at)).isDirectory()) throw new Error('not a directory');
-    const next = posix.join(at, name);
-    return lstatSync(join(root, next)).isSymbolicLink() ? resolveIn(root, at, readlinkSync(join(root, next)), depth + 1) : next;
-  }, path.startsWith('/') ? '/' : from);
+  return path.split('/').reduce(
+    (at, name) => {
+      if (!lstatSync(join(root, at)).isDirectory()) throw new Error('not a directory');
+      const next = posix.join(at, name);
+      return lstatSync(join(root, next)).isSymbolicLink()
+        ? resolveIn(root, at, readlinkSync(join(root, next)), depth + 1)
+        : next;
+    },
+    path.startsWith('/') ? '/' : from,
+  );
 }
 
 it('random layers fold into the tree that umoci unpacks', { timeout: 900_000 }, async () => {
@@ -71,7 +80,10 @@ it('random layers fold into the tree that umoci unpacks', { timeout: 900_000 }, 
     const umoci = spawnSync('umoci', ['raw', 'unpack', '--rootless', '--image', `${layout}:latest`, theirs]);
     if (umoci.error) throw umoci.error;
     if (umoci.status !== 0) {
-      await expect(pack(layout).then(() => 'accepted'), String(umoci.stderr)).rejects.toThrow(ClusterError);
+      await expect(
+        pack(layout).then(() => 'accepted'),
+        String(umoci.stderr),
+      ).rejects.toThrow(ClusterError);
       return;
     }
     const ours = realpathSync(join(await unpack(await pack(layout)), '_image'));

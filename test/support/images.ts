@@ -1,7 +1,8 @@
 /** Makes container images without any tool. */
+
+import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { execFileSync } from 'node:child_process';
 import { dirname, join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 
@@ -50,17 +51,28 @@ export function tarEntry(item: TarItem): Buffer {
   const type = item.type ?? (item.link ? '2' : item.hardLink ? '1' : plainType);
   const mode = item.mode ?? (type === '5' || content.toString('latin1', 0, 2) === '#!' ? 0o755 : 0o644);
   const header = Buffer.alloc(512);
-  const octal = (value: number, at: number, digits: number) => header.write(value.toString(8).padStart(digits, '0'), at);
+  const octal = (value: number, at: number, digits: number) =>
+    header.write(value.toString(8).padStart(digits, '0'), at);
   name.copy(header, 0, 0, 100);
   octal(mode, 100, 7);
   octal(item.size ?? content.length, 124, 11);
   header.write(`        ${type}`, 148);
   target.copy(header, 157, 0, 100);
   header.write('ustar  ', 257);
-  octal(header.reduce((sum, byte) => sum + byte, 0), 148, 7);
+  octal(
+    header.reduce((sum, byte) => sum + byte, 0),
+    148,
+    7,
+  );
   const long = (flag: string, text: Buffer): Buffer[] =>
     text.length > 100 ? [tarEntry({ path: '././@LongLink', type: flag, content: text })] : [];
-  return Buffer.concat([...long('L', name), ...long('K', target), header, content, Buffer.alloc(-content.length & 511)]);
+  return Buffer.concat([
+    ...long('L', name),
+    ...long('K', target),
+    header,
+    content,
+    Buffer.alloc(-content.length & 511),
+  ]);
 }
 
 export function tarOf(layer: TestLayer): Buffer {
@@ -138,6 +150,11 @@ export function busyboxLayer(): TarItem[] {
 export function busyboxImage(layer: TestLayer = {}, config: TestImage['config'] = {}): TestImage {
   return {
     layers: [busyboxLayer(), { 'app/index.html': 'hello\n' }, layer],
-    config: { Cmd: ['sh', '-c', 'exec httpd -f -p 127.0.0.1:$PORT'], Env: ['PATH=/bin'], WorkingDir: '/app', ...config },
+    config: {
+      Cmd: ['sh', '-c', 'exec httpd -f -p 127.0.0.1:$PORT'],
+      Env: ['PATH=/bin'],
+      WorkingDir: '/app',
+      ...config,
+    },
   };
 }

@@ -23,8 +23,22 @@ export const imageWith = (layers: TestLayer[] = [], config: TestImage['config'] 
 export async function pack(image: TestImage | Buffer | string, options: PackTestOptions = {}): Promise<PackedImage> {
   const path = typeof image === 'string' ? image : join(tempDir('image'), 'shop.tar');
   if (typeof image !== 'string') writeFileSync(path, Buffer.isBuffer(image) ? image : archiveOf(imageFiles(image)));
-  const spec = { v: 2 as const, ...parseManifest('name: shop\nrun: server'), run: [imageCommand], image: {}, ...options.spec };
-  const packed = await packImage({ path, gitCommit: '', archs: ['x64'], bytesMax: 2 ** 31, cacheDir: null, ...options, spec });
+  const spec = {
+    v: 2 as const,
+    ...parseManifest('name: shop\nrun: server'),
+    run: [imageCommand],
+    image: {},
+    ...options.spec,
+  };
+  const packed = await packImage({
+    path,
+    gitCommit: '',
+    archs: ['x64'],
+    bytesMax: 2 ** 31,
+    cacheDir: null,
+    ...options,
+    spec,
+  });
   onTestFinished(packed.done);
   return packed;
 }

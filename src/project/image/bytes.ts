@@ -51,7 +51,9 @@ function createDecompressor(name: string, compression: string): Transform {
   if (compression === 'zstd' && createZstdDecompress) return createZstdDecompress(options);
   const newerNode = compression === 'zstd' ? 'use Node.js 22.15 or newer, or ' : '';
   const message = `${name} is compressed with ${compression}, which Node.js ${process.versions.node} cannot read`;
-  throw new ClusterError('release-invalid', message, { next: `${newerNode}export the image with gzip or without compression` });
+  throw new ClusterError('release-invalid', message, {
+    next: `${newerNode}export the image with gzip or without compression`,
+  });
 }
 
 async function* storedChunks(extent: Extent, onStored?: OnChunk): AsyncGenerator<Buffer, void> {

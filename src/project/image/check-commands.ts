@@ -20,7 +20,12 @@ const directFields = /health\.exec$|^quorum\.|^snapshots\./;
 export function checkCommands(image: Folded, manifest: Manifest): void {
   const commands = commandsOf(manifest);
   const dump = manifest.snapshots?.dump;
-  if (dump) commands.push({ field: 'snapshots.dump', argv: dump, variables: Object.keys({ ...manifest.env, ...manifest.expand }) });
+  if (dump)
+    commands.push({
+      field: 'snapshots.dump',
+      argv: dump,
+      variables: Object.keys({ ...manifest.env, ...manifest.expand }),
+    });
   for (const command of commands) {
     const { source, program } = firstProgram(command, image.settings);
     const hasOwnPath = [...command.variables, ...manifest.requires].includes('PATH');
@@ -35,10 +40,14 @@ function firstProgram({ field, argv }: Command, settings: ImageSettings): { sour
   const entrypoint = directFields.test(field) ? [] : settings.entrypoint;
   const isImageCommand = argv[0] === imageCommand;
   if (!isImageCommand && ignoresArguments(entrypoint)) {
-    throw new ClusterError('release-invalid', `${field}: the image's ENTRYPOINT is in shell form, and would ignore this command`, {
-      seen: visible(JSON.stringify(entrypoint), 200),
-      next: 'write ENTRYPOINT as a JSON list, or set `image.entrypoint: []` in the manifest',
-    });
+    throw new ClusterError(
+      'release-invalid',
+      `${field}: the image's ENTRYPOINT is in shell form, and would ignore this command`,
+      {
+        seen: visible(JSON.stringify(entrypoint), 200),
+        next: 'write ENTRYPOINT as a JSON list, or set `image.entrypoint: []` in the manifest',
+      },
+    );
   }
   if (entrypoint[0] !== undefined) return { source: 'the entrypoint', program: entrypoint[0] };
   const [program] = isImageCommand ? settings.command : argv;
@@ -55,16 +64,23 @@ function findFault({ tree, settings, places }: Folded, program: string): Cluster
   const kindAt = (real: string): string | undefined => leafOf(tree.get(namesOfText(real)))?.kind;
   const isPath = program.includes('/');
   const tried = (isPath ? [program] : searchPath.split(':').map((dir) => `${dir || '.'}/${program}`)).map(realOf);
-  if (tried.some((real) => isChangeable(places, real) || (kindAt(real) === 'executable' && !isTemporary(real)))) return null;
+  if (tried.some((real) => isChangeable(places, real) || (kindAt(real) === 'executable' && !isTemporary(real))))
+    return null;
 
   const found = tried.find((real) => kindAt(real) !== undefined);
   if (found !== undefined) {
     return isTemporary(found)
-      ? { seen: `${visible(found, 200)} is in a directory that starts empty on hosts`, next: 'move it, for example to /app' }
+      ? {
+          seen: `${visible(found, 200)} is in a directory that starts empty on hosts`,
+          next: 'move it, for example to /app',
+        }
       : { seen: `${visible(found, 200)} is not executable`, next: 'run chmod +x on it in the Dockerfile' };
   }
-  const seen = isPath ? `the image has no file ${visible(realOf(program), 200)}` : `it is not in the image's PATH (${visible(searchPath, 200)})`;
-  if (kindAt(realOf(program)) !== undefined) return { seen, next: `write ./${visible(program)} for the file in WORKDIR` };
+  const seen = isPath
+    ? `the image has no file ${visible(realOf(program), 200)}`
+    : `it is not in the image's PATH (${visible(searchPath, 200)})`;
+  if (kindAt(realOf(program)) !== undefined)
+    return { seen, next: `write ./${visible(program)} for the file in WORKDIR` };
   if (/(^|\/)sh$/.test(program)) return { seen, next: 'write the command as a list that needs no shell' };
   return { seen, next: 'correct the command, or add the program to the image' };
 }

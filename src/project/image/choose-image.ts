@@ -69,7 +69,11 @@ interface Listed {
 type Candidate = z.infer<typeof imageConfig> & { id: string; layers: Member[] };
 
 const manifestsMax = 256;
-const dockerArchs = new Map([['x64', 'amd64'], ['ia32', '386'], ['ppc64', 'ppc64le']]);
+const dockerArchs = new Map([
+  ['x64', 'amd64'],
+  ['ia32', '386'],
+  ['ppc64', 'ppc64le'],
+]);
 const platformOfHost = (arch: string): string => `linux/${dockerArchs.get(arch) ?? arch}`;
 const platformOf = ({ os, architecture }: Candidate): string => visible(`${os}/${architecture}`);
 
@@ -108,7 +112,10 @@ function listDockerImages(find: FindMember): Listed[] {
 }
 
 function listOciImages(find: FindMember): Listed[] {
-  const memberOf = (blob: z.infer<typeof descriptor>): Member => ({ ...blob, name: `blobs/${blob.digest.replace(':', '/')}` });
+  const memberOf = (blob: z.infer<typeof descriptor>): Member => ({
+    ...blob,
+    name: `blobs/${blob.digest.replace(':', '/')}`,
+  });
   const images: Listed[] = [];
   const queue: Member[] = [{ name: 'index.json' }];
   for (const member of queue) {
@@ -120,7 +127,8 @@ function listOciImages(find: FindMember): Listed[] {
     // Attestations and signatures have another kind of configuration, or layers of JSON.
     if (config === undefined || !/^$|image\.(config\.)?v1\+json$/.test(config.mediaType)) continue;
     if (layers?.some(({ mediaType }) => mediaType.endsWith('json'))) continue;
-    if (find(memberOf(config).name) !== null) images.push({ config: memberOf(config), layers: (layers ?? []).map(memberOf) });
+    if (find(memberOf(config).name) !== null)
+      images.push({ config: memberOf(config), layers: (layers ?? []).map(memberOf) });
   }
   return images;
 }

@@ -123,7 +123,8 @@ export class ImageTree {
   /** A layer need not list directories, so the limit of its entries does not bound them. */
   private addDirectory(parent: Directory, name: string): Directory {
     this.directoryCount += 1;
-    if (this.directoryCount > entriesMax) throw tooLarge(`more than ${entriesMax} directories`, `at most ${entriesMax}`);
+    if (this.directoryCount > entriesMax)
+      throw tooLarge(`more than ${entriesMax} directories`, `at most ${entriesMax}`);
     const dir: Directory = new Map();
     parent.set(name, dir);
     return dir;

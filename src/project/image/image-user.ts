@@ -41,9 +41,13 @@ async function openAccountFile(tree: ImageTree, contents: Contents, file: 'passw
       if (/^\d+$/.test(written)) return Number(written);
       const id = written === 'root' ? 0 : accounts.get(written)?.id;
       if (id !== undefined) return id;
-      throw new ClusterError('release-invalid', `the image's USER names ${visible(written)}, which is not in its /etc/${file}`, {
-        next: 'create it in the Dockerfile, or write a number, such as `USER 1000`',
-      });
+      throw new ClusterError(
+        'release-invalid',
+        `the image's USER names ${visible(written)}, which is not in its /etc/${file}`,
+        {
+          next: 'create it in the Dockerfile, or write a number, such as `USER 1000`',
+        },
+      );
     },
     ensure(id, rest) {
       const known = accounts.get(id);

@@ -69,7 +69,9 @@ export async function indexLayer(
   }
   const diffId = `sha256:${plain.digest('hex')}`;
   const digest = stored === null ? diffId : `sha256:${stored.digest('hex')}`;
-  if (digest !== (layer.digest ?? digest)) throw damagedImage(`${layer.name} does not match its digest ${layer.digest}`);
-  if (diffId !== layer.diffId) throw damagedImage(`the content of ${layer.name} does not match its digest ${layer.diffId}`);
+  if (digest !== (layer.digest ?? digest))
+    throw damagedImage(`${layer.name} does not match its digest ${layer.digest}`);
+  if (diffId !== layer.diffId)
+    throw damagedImage(`the content of ${layer.name} does not match its digest ${layer.diffId}`);
   return entries;
 }

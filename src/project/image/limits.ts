@@ -36,8 +36,12 @@ export function createEntryCounter(releaseBytesMax: number): CountEntry {
     if (bytes > releaseBytesMax)
       throw tooLarge(`a file of ${sizeText(bytes)}`, `at most ${sizeText(releaseBytesMax)} (pushBytesMax)`);
     if (sums.bytes > bytesMax)
-      throw tooLarge(`at least ${sizeText(sums.bytes)} in all layers`, `at most ${sizeText(bytesMax)} (twice pushBytesMax)`);
-    if (sums.entries > entriesMax) throw tooLarge(`more than ${entriesMax} files, directories and links`, `at most ${entriesMax} in all layers`);
+      throw tooLarge(
+        `at least ${sizeText(sums.bytes)} in all layers`,
+        `at most ${sizeText(bytesMax)} (twice pushBytesMax)`,
+      );
+    if (sums.entries > entriesMax)
+      throw tooLarge(`more than ${entriesMax} files, directories and links`, `at most ${entriesMax} in all layers`);
     checkPathBytes(sums.nameBytes);
   };
 }

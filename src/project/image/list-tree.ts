@@ -50,5 +50,7 @@ export function listImageTree(tree: ImageTree, data: Place[], bytesMax: number):
 function requireUtf8(names: string[], node: TreeNode): void {
   if (isUtf8(Buffer.from(`${names.at(-1)}/${isDirectory(node) ? '' : node.target}`, 'latin1'))) return;
   const next = 'rename or remove it in the Dockerfile';
-  throw new ClusterError('release-invalid', `data: the name or the target of ${shownNames(names)} is not UTF-8`, { next });
+  throw new ClusterError('release-invalid', `data: the name or the target of ${shownNames(names)} is not UTF-8`, {
+    next,
+  });
 }

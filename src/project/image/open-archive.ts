@@ -36,7 +36,9 @@ export async function openArchive(path: string, scratch: Scratch, releaseBytesMa
 
   // The manifest may come last, so a compressed archive needs a plain copy.
   const start = isCompressed ? scratch.size : 0;
-  const reader = isCompressed ? openStream(stored, { onPlain: (chunk) => scratch.append(chunk) }) : openSeekable(stored);
+  const reader = isCompressed
+    ? openStream(stored, { onPlain: (chunk) => scratch.append(chunk) })
+    : openSeekable(stored);
   const bytesMax = unpackedBytesMax(releaseBytesMax);
   const members = new Map<string, TarEntry>();
   let count = 0;
@@ -47,7 +49,8 @@ export async function openArchive(path: string, scratch: Scratch, releaseBytesMa
       const end = entry.offset + entry.size;
       if (isCompressed && end > bytesMax)
         throw tooLarge(`an archive of at least ${sizeText(end)}`, `at most ${sizeText(bytesMax)} (twice pushBytesMax)`);
-      if (Math.max(entry.path.length, entry.target.length) <= memberNameMax) members.set(posix.join('/', entry.path), entry);
+      if (Math.max(entry.path.length, entry.target.length) <= memberNameMax)
+        members.set(posix.join('/', entry.path), entry);
     }
   } finally {
     await reader.close();
@@ -58,7 +61,12 @@ export async function openArchive(path: string, scratch: Scratch, releaseBytesMa
     if (entry?.kind === 'link') entry = members.get(posix.join('/', name, '..', entry.target));
     if (entry?.kind === 'hardlink') entry = members.get(posix.join('/', entry.target));
     if (entry?.kind !== 'file' && entry?.kind !== 'executable') return null;
-    return { name: visible(name), file: isCompressed ? scratch.file : file, start: start + entry.offset, size: entry.size };
+    return {
+      name: visible(name),
+      file: isCompressed ? scratch.file : file,
+      start: start + entry.offset,
+      size: entry.size,
+    };
   };
 }
 

@@ -5,7 +5,18 @@ import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import zlib, { gzipSync } from 'node:zlib';
 import { describe, expect, it } from 'vitest';
-import { addBlob, archiveOf, type ImageFiles, imageFiles, imageFormats, type TestImage, type TestLayer, tarEntry, tarOf, writeImage } from '../../../test/support/images.ts';
+import {
+  addBlob,
+  archiveOf,
+  type ImageFiles,
+  imageFiles,
+  imageFormats,
+  type TestImage,
+  type TestLayer,
+  tarEntry,
+  tarOf,
+  writeImage,
+} from '../../../test/support/images.ts';
 import { imageWith, type PackTestOptions, pack, unpack } from '../../../test/support/pack-image.ts';
 import { tempDir } from '../../../test/support/temp.ts';
 import { digestPaths } from '../../agent/services/rehearsals.ts';
@@ -28,7 +39,10 @@ const hashOf = async (...args: Parameters<typeof pack>): Promise<string> => (awa
 /** Returns all that the user reads, and checks that no temporary file stays. */
 async function refusalOf(image: TestImage | Buffer, options: PackTestOptions = {}): Promise<string> {
   const dir = scratch();
-  const error = await pack(image, { ...options, tempDir: dir }).then(() => 'accepted', (thrown) => thrown);
+  const error = await pack(image, { ...options, tempDir: dir }).then(
+    () => 'accepted',
+    (thrown) => thrown,
+  );
   expect(error).toBeInstanceOf(ClusterError);
   expect(error).toMatchObject({ code: 'release-invalid', detail: { next: expect.any(String) } });
   expect(fs.readdirSync(dir)).toEqual([]);
@@ -59,7 +73,9 @@ function nestedArchive(images: TestImage[]): Buffer {
   const statement = { ...addBlob(files, '', json({ subject: [] })), mediaType: 'application/vnd.in-toto+json' };
   const attestation = json({ config: addBlob(files, 'config.v1+json', json({})), layers: [statement] });
   manifests.push(addBlob(files, 'manifest.v1+json', attestation), addBlob(new Map(), 'manifest.v1+json', json(1)));
-  return archiveOf(files.set('index.json', json({ manifests: [addBlob(files, 'index.v1+json', json({ manifests }))] })));
+  return archiveOf(
+    files.set('index.json', json({ manifests: [addBlob(files, 'index.v1+json', json({ manifests }))] })),
+  );
 }
 
 describe("an image's archive", () => {
@@ -158,13 +174,46 @@ describe("an image's archive", () => {
 
 describe('folding an image', () => {
   it.each<[string, TestLayer[], string[]]>([
-    ['applies whiteouts', [{ 'x/a/b': '', 'x/c': '' }, { 'x/.wh.a': '', 'x/no/.wh.b': '' }], ['c 0 444']],
-    ['keeps the own files of an opaque directory', [{ 'x/a/old': '', 'x/b': '' }, { 'x/a/new': '', 'x/.wh..wh..opq': '' }], ['a/', 'a/new 0 444']],
-    ['keeps the content of a hard link whose original changes', [{ 'x/a': '1' }, { 'x/b': { hardLink: './x/a' } }, { 'x/a': '22' }], ['a 2 444', 'b 1 444']],
+    [
+      'applies whiteouts',
+      [
+        { 'x/a/b': '', 'x/c': '' },
+        { 'x/.wh.a': '', 'x/no/.wh.b': '' },
+      ],
+      ['c 0 444'],
+    ],
+    [
+      'keeps the own files of an opaque directory',
+      [
+        { 'x/a/old': '', 'x/b': '' },
+        { 'x/a/new': '', 'x/.wh..wh..opq': '' },
+      ],
+      ['a/', 'a/new 0 444'],
+    ],
+    [
+      'keeps the content of a hard link whose original changes',
+      [{ 'x/a': '1' }, { 'x/b': { hardLink: './x/a' } }, { 'x/a': '22' }],
+      ['a 2 444', 'b 1 444'],
+    ],
     ['writes through linked parents', [{ lib: { link: '../../x' } }, { '/lib/a': '' }], ['a 0 444']],
-    ['drops devices and set-id bits', [{ 'x/a': '' }, { 'x/a': { type: '3' }, 'x/su': { mode: 0o6750 } }], ['su 0 555']],
+    [
+      'drops devices and set-id bits',
+      [{ 'x/a': '' }, { 'x/a': { type: '3' }, 'x/su': { mode: 0o6750 } }],
+      ['su 0 555'],
+    ],
     ['keeps names that are not UTF-8', [[{ path: Buffer.from('x/\xff', 'latin1') }]], ['\xff 0 444']],
-    ['keeps links inside', [{ 'x/a': { link: '/usr/bin' }, 'x/b': { link: '../../../etc' }, 'x/c': { link: '/' }, 'x/d': { link: 'c/../x/a' } }], ['a -> ../usr/bin', 'b -> ../etc', 'c -> ..', 'd -> a']],
+    [
+      'keeps links inside',
+      [
+        {
+          'x/a': { link: '/usr/bin' },
+          'x/b': { link: '../../../etc' },
+          'x/c': { link: '/' },
+          'x/d': { link: 'c/../x/a' },
+        },
+      ],
+      ['a -> ../usr/bin', 'b -> ../etc', 'c -> ..', 'd -> a'],
+    ],
     ['keeps loops', [{ 'x/a': { link: '/x/a' }, 'x/b': { link: 'a/../../..' } }], ['a -> a', 'b -> b']],
   ])('%s', async (_, layers, expected) => {
     const cacheDir = scratch();
@@ -183,7 +232,9 @@ describe('folding an image', () => {
 });
 
 describe('the cache of image layers', () => {
-  const image = imageWith([{ 'etc/passwd': 'web:x:7:8::/:\n', big: `large${'x'.repeat(5e6)}` }, { a: 'small' }], { User: 'web' });
+  const image = imageWith([{ 'etc/passwd': 'web:x:7:8::/:\n', big: `large${'x'.repeat(5e6)}` }, { a: 'small' }], {
+    User: 'web',
+  });
   const archive = archiveOf(imageFiles(image, 'docker'));
 
   it('spares a large layer from being read, but lets no damaged content pass', async () => {
@@ -209,7 +260,10 @@ describe('the cache of image layers', () => {
     expect(await hashOf(archive, { cacheDir: `${files[0]}/below-a-file` })).toBe(hash);
   });
 
-  it.each([{ days: 31, bytes: 1 }, { days: 1, bytes: 2 ** 27 }])('drops an index of $bytes bytes after $days days', async ({ days, bytes }) => {
+  it.each([
+    { days: 31, bytes: 1 },
+    { days: 1, bytes: 2 ** 27 },
+  ])('drops an index of $bytes bytes after $days days', async ({ days, bytes }) => {
     const cacheDir = scratch();
     const old = join(cacheDir, 'old');
     fs.writeFileSync(old, '');
@@ -234,12 +288,17 @@ describe('sending an image', () => {
       const { signal } = new AbortController();
       const sent: number[] = [];
       await Promise.all([
-        sendRelease(source, { input: back, output: there, signal, onProgress: ({ bytes }) => sent.push(bytes) }, changedDuringUpload),
+        sendRelease(
+          source,
+          { input: back, output: there, signal, onProgress: ({ bytes }) => sent.push(bytes) },
+          changedDuringUpload,
+        ),
         receiveRelease({ ...options, hash, store: base }, { input: there, output: back, signal }),
       ]);
       return Math.max(...sent);
     }
-    const install = ({ source }: PackedImage) => importList({ ...options, hash: source.list.hash, base, share: true, layered: true });
+    const install = ({ source }: PackedImage) =>
+      importList({ ...options, hash: source.list.hash, base, share: true, layered: true });
     return { base, inbox: options.inbox, receive, install };
   }
 
@@ -266,7 +325,9 @@ describe('sending an image', () => {
     const host = createHost();
     const rehearse = ['db', '_image/none'];
     const digestWith = async (layer: TestLayer) => {
-      const packed = await pack(imageWith([{ 'app/db/1.sql': '' }, layer], { WorkingDir: '/app' }), { spec: { rehearse } });
+      const packed = await pack(imageWith([{ 'app/db/1.sql': '' }, layer], { WorkingDir: '/app' }), {
+        spec: { rehearse },
+      });
       await host.receive(packed);
       await host.install(packed);
       return digestPaths(host.base, packed.source.list.hash, rehearse);
@@ -314,17 +375,26 @@ describe("an image's settings", () => {
     const spec = { data: ['storage'], writable: ['_image/cache'], domain: ['a.test'], assets: { '/a': 'public' } };
     const packed = await pack(imageWith([layer], config), { spec });
     const places = { storage: '_image/srv/v1/storage', '_image/cache': '_image/cache', public: '_image/srv/v1/public' };
-    expect(packed.settings).toMatchObject({ workdir: '/srv/v1', env: { A: 'b=c' }, stopSignal: 'SIGQUIT', exposed: [80], places });
+    expect(packed.settings).toMatchObject({
+      workdir: '/srv/v1',
+      env: { A: 'b=c' },
+      stopSignal: 'SIGQUIT',
+      exposed: [80],
+      places,
+    });
     expect(packed.notes).toEqual([expect.stringContaining('VOLUME /uploads is read-only')]);
     const top = join(await unpack(packed), '_image');
-    for (const dir of ['srv/v1/storage', 'cache', 'proc', 'var/tmp', '.claudecluster/state']) expect(fs.readdirSync(join(top, dir))).toEqual([]);
+    for (const dir of ['srv/v1/storage', 'cache', 'proc', 'var/tmp', '.claudecluster/state'])
+      expect(fs.readdirSync(join(top, dir))).toEqual([]);
     expect(fs.lstatSync(join(top, 'etc/resolv.conf')).isFile()).toBe(true);
   });
 
   it.each(['missing', 'empty'])('fill %s data with the files and links of the image', async (before) => {
     const links = { theme: '/opt/thème 100%', up: '../../../../../../..', near: 'seed' };
     const layer = Object.entries(links).map(([name, link]) => ({ path: `a/storage/${name}`, link }));
-    const packed = await pack(imageWith([layer, { 'a/storage/seed': 'one' }], { WorkingDir: '/a' }), { spec: { data: ['storage'] } });
+    const packed = await pack(imageWith([layer, { 'a/storage/seed': 'one' }], { WorkingDir: '/a' }), {
+      spec: { data: ['storage'] },
+    });
     const release = await unpack(packed);
     const state = scratch();
     const storage = join(dataRoot(state), 'storage');

@@ -99,9 +99,12 @@ async function describeImage(options: PackImageOptions, scratch: Scratch): Promi
   const metadata = draftSettings(settings);
   checkCommands({ tree, settings, places }, spec);
   const notes = notesOnVolumes(tree, Object.keys(config.Volumes ?? {}), places);
-  for (const place of places) if (place.field === 'assets') notes.push(...(await checkAssets(tree, contents, place, workdir)));
+  for (const place of places)
+    if (place.field === 'assets') notes.push(...(await checkAssets(tree, contents, place, workdir)));
   if (config.StopSignal && !settings.stopSignal && !spec.stopSignal)
-    notes.push(`Hosts send SIGTERM instead of the image's STOPSIGNAL ${visible(config.StopSignal)}. \`stopSignal\` chooses another one.`);
+    notes.push(
+      `Hosts send SIGTERM instead of the image's STOPSIGNAL ${visible(config.StopSignal)}. \`stopSignal\` chooses another one.`,
+    );
 
   const data = places.filter(({ field }) => field === 'data');
   const version = spec.version ?? `0.0.0+${id.replace('sha256:', '').slice(0, 12)}`;
@@ -114,7 +117,10 @@ async function describeImage(options: PackImageOptions, scratch: Scratch): Promi
   return { ...stamped, source, settings, notes };
 }
 
-async function indexLayers({ layers }: Image, { bytesMax, cacheDir, onProgress }: PackImageOptions): Promise<IndexedLayer[]> {
+async function indexLayers(
+  { layers }: Image,
+  { bytesMax, cacheDir, onProgress }: PackImageOptions,
+): Promise<IndexedLayer[]> {
   const count = createEntryCounter(bytesMax);
   const bytesTotal = layers.reduce((sum, { size }) => sum + size, 0);
   let files = 0;
@@ -147,7 +153,15 @@ async function indexLayers({ layers }: Image, { bytesMax, cacheDir, onProgress }
 }
 
 /** The numbers of Linux, which those of the client's system may differ from. */
-const signalNumbers: Record<StopSignal, number> = { SIGHUP: 1, SIGINT: 2, SIGQUIT: 3, SIGUSR1: 10, SIGUSR2: 12, SIGTERM: 15, SIGWINCH: 28 };
+const signalNumbers: Record<StopSignal, number> = {
+  SIGHUP: 1,
+  SIGINT: 2,
+  SIGQUIT: 3,
+  SIGUSR1: 10,
+  SIGUSR2: 12,
+  SIGTERM: 15,
+  SIGWINCH: 28,
+};
 
 function readRunSettings(
   config: RunConfig,

@@ -49,9 +49,13 @@ export function addWorkdir(tree: ImageTree, written: string): string {
   const dir = tree.makeDirectory(namesOfText(written));
   const real = realPath(tree, written);
   if (!isTemporary(real) || [...walk(dir)].every(({ node }) => isDirectory(node))) return real;
-  throw new ClusterError('release-invalid', `the image has files in its WORKDIR ${visible(real)}, which starts empty on hosts`, {
-    next: 'use a WORKDIR outside /tmp, /var/tmp and /run, such as /app',
-  });
+  throw new ClusterError(
+    'release-invalid',
+    `the image has files in its WORKDIR ${visible(real)}, which starts empty on hosts`,
+    {
+      next: 'use a WORKDIR outside /tmp, /var/tmp and /run, such as /app',
+    },
+  );
 }
 
 function invalidPlace({ field, path, real }: Place, fault: string, next: string): ClusterError {
@@ -64,15 +68,22 @@ function checkPlace(tree: ImageTree, place: Place, others: Place[]): void {
   const next = 'list a directory of the application';
   const ofHost = hostDirectories.find((dir) => isWithin(real, dir));
   if (ofHost !== undefined) throw invalidPlace(place, `is part of ${ofHost}, which the host provides`, next);
-  const isSystem = /^(\/usr)?(\/s?bin|\/lib|\/lib64)?$/.test(real) || mountPoints.some((one) => one.startsWith(`${real}/`));
-  if (real === '/' || (isSystem && field !== 'writable')) throw invalidPlace(place, 'is a directory of the system', next);
+  const isSystem =
+    /^(\/usr)?(\/s?bin|\/lib|\/lib64)?$/.test(real) || mountPoints.some((one) => one.startsWith(`${real}/`));
+  if (real === '/' || (isSystem && field !== 'writable'))
+    throw invalidPlace(place, 'is a directory of the system', next);
   if (!isDataPath(`${imageRoot}${real}`))
     throw invalidPlace(place, 'cannot be mounted', 'give it a path of at most 150 letters, digits and . _ @ + - /');
-  if (leafOf(tree.get(namesOf(real)))) throw invalidPlace(place, 'is not a directory', 'list the directory that has it');
+  if (leafOf(tree.get(namesOf(real))))
+    throw invalidPlace(place, 'is not a directory', 'list the directory that has it');
   const excluding = others.filter((other) => (isMounted(place) ? isMounted(other) : other.field === 'data'));
   const outer = excluding.find((other) => isWithin(real, other.real));
   if (outer !== undefined)
-    throw invalidPlace(place, `lies in ${shownPath(outer.path)} of \`${outer.field}\``, 'list directories that do not overlap');
+    throw invalidPlace(
+      place,
+      `lies in ${shownPath(outer.path)} of \`${outer.field}\``,
+      'list directories that do not overlap',
+    );
 }
 
 /** Creates the missing directories of `data` and `writable`. Throws ClusterError 'release-invalid'. */
@@ -83,7 +94,11 @@ export function addPlaces(tree: ImageTree, manifest: Manifest, workdir: string):
       return { field, path, real: realPath(tree, written.startsWith('/') ? written : `${workdir}/${written}`) };
     });
   const { data, writable, assets = {}, rehearse } = manifest;
-  const places = [...placesOf('data', data), ...placesOf('writable', writable), ...placesOf('assets', Object.values(assets))];
+  const places = [
+    ...placesOf('data', data),
+    ...placesOf('writable', writable),
+    ...placesOf('assets', Object.values(assets)),
+  ];
   for (const [index, place] of places.entries()) {
     checkPlace(tree, place, places.toSpliced(index, 1));
     if (isMounted(place)) tree.makeDirectory(namesOf(place.real));
@@ -94,12 +109,18 @@ export function addPlaces(tree: ImageTree, manifest: Manifest, workdir: string):
 }
 
 /** Checks a place of `assets`, and returns notes. Throws ClusterError 'release-invalid', and like `Contents.read`. */
-export async function checkAssets(tree: ImageTree, contents: Contents, place: Place, workdir: string): Promise<string[]> {
+export async function checkAssets(
+  tree: ImageTree,
+  contents: Contents,
+  place: Place,
+  workdir: string,
+): Promise<string[]> {
   const top = namesOf(place.real);
   const dir = tree.get(top);
   const found = [...walk(isDirectory(dir) ? dir : new Map(), top)];
   const files = found.flatMap(({ node }) => leafOf(node) ?? []).filter(({ digest }) => digest !== '');
-  if (files.length === 0) throw invalidPlace(place, 'has no files to serve', 'correct the path, or let the Dockerfile create them');
+  if (files.length === 0)
+    throw invalidPlace(place, 'has no files to serve', 'correct the path, or let the Dockerfile create them');
   if (isWithin(workdir, place.real))
     throw invalidPlace(place, 'would publish the whole WORKDIR', 'name a directory that has only files for browsers');
   const suspects = files.filter(({ mayHaveKey, size }) => mayHaveKey && size <= keyTextBytesMax);
@@ -107,7 +128,11 @@ export async function checkAssets(tree: ImageTree, contents: Contents, place: Pl
   for (const file of suspects) {
     const content = Buffer.from(await contents.read(file), 'latin1');
     if (hasPrivateKey((length) => content.subarray(0, length), file.size))
-      throw invalidPlace(place, `would publish the private key ${shownNames(namesOf(file.path))}`, 'move the key elsewhere');
+      throw invalidPlace(
+        place,
+        `would publish the private key ${shownNames(namesOf(file.path))}`,
+        'move the key elsewhere',
+      );
   }
   const link = found.find(({ node }) => leafOf(node)?.kind === 'link');
   return link ? [`\`assets\` keeps no links, such as ${shownNames(link.names)}. Use copies instead.`] : [];

@@ -23,7 +23,10 @@ export class Scratch {
       for (let at = 0; at < chunk.length; ) at += writeSync(this.fd, chunk, at, chunk.length - at, this.size + at);
       this.size += chunk.length;
     } catch (thrown) {
-      const detail = { seen: (thrown as Error).message, next: 'free disk space there, or set TMPDIR to another directory' };
+      const detail = {
+        seen: (thrown as Error).message,
+        next: 'free disk space there, or set TMPDIR to another directory',
+      };
       throw new ClusterError('disk', `cannot decompress the image in ${this.parent}`, detail, thrown);
     }
   }

@@ -22,7 +22,15 @@ const blockBytes = 512;
 /** Of the long names and the attributes of one entry. */
 const extensionBytesMax = 1024 ** 2;
 const kinds: Record<string, TarEntry['kind']> = {
-  '': 'file', 0: 'file', 1: 'hardlink', 2: 'link', 3: 'special', 4: 'special', 5: 'dir', 6: 'special', 7: 'file',
+  '': 'file',
+  0: 'file',
+  1: 'hardlink',
+  2: 'link',
+  3: 'special',
+  4: 'special',
+  5: 'dir',
+  6: 'special',
+  7: 'file',
 };
 
 function textAt(bytes: Buffer, at: number, length: number): string {
@@ -63,9 +71,13 @@ function entryOf(header: Buffer, fields: Map<string, string>, offset: number): T
   const path = fields.get('path') || `${prefix}${prefix && '/'}${textAt(header, 0, 100)}`;
   const kind = kinds[textAt(header, 156, 1)];
   if (kind === undefined || fields.has('GNU.sparse.major') || fields.has('GNU.sparse.size')) {
-    throw new ClusterError('release-invalid', `${shownPath(path)} in the image is a sparse file, or of an unknown type`, {
-      next: 'build the image with docker, podman or buildah, or pack its layers without `tar --sparse`',
-    });
+    throw new ClusterError(
+      'release-invalid',
+      `${shownPath(path)} in the image is a sparse file, or of an unknown type`,
+      {
+        next: 'build the image with docker, podman or buildah, or pack its layers without `tar --sparse`',
+      },
+    );
   }
   const target = fields.get('linkpath') || textAt(header, 157, 100);
   // As in Docker, only files have content, whatever the header says.
