@@ -72,6 +72,8 @@ export interface Context {
   interrupts(second?: 'leave' | 'ignore'): AbortSignal;
   /** Set if the command runs inside the daemon, where no signal ends it. Aborts when its caller stops waiting. */
   cancelled?: AbortSignal;
+  /** Set by `mcp --build-images`: the tools may run a Dockerfile on this machine. */
+  agentsMayBuild?: boolean;
   /**
    * @param via nodeId of a voter through which the others are reached
    * @param callsAtOnce the command asks its user nothing before its first call, so a login may start at once

@@ -87,15 +87,15 @@ function optionsOf(input: Input): DeployOptions {
 
 /** Uploads the release if the input has a path. There is no default path: clients start this server in any directory. */
 async function resolveTarget(call: ToolCall, action: Action, input: Input, progress: Progress): Promise<Target> {
-  const { path, version, manifest, env, rebuild, service, release } = input;
+  const { path, version, manifest, env, image, rebuild, service, release } = input;
   if (path !== undefined && service === undefined && release === undefined) return upload(call, path, input, progress);
   const isNamed = service !== undefined && (release !== undefined || action !== 'deploy' || input.answer !== undefined);
-  if (isNamed && [path, version, manifest, env].every((given) => given === undefined) && !rebuild)
+  if (isNamed && [path, version, manifest, env, image].every((given) => given === undefined) && !rebuild)
     return { service, release, bytesTransferred: 0, notes: [] };
   throw new ClusterError('usage', 'cannot tell what to deploy', {
     seen: Object.keys(input).join(', ') || 'no arguments',
     wanted:
-      'either `path` with an optional `version`, `manifest`, `env` and `rebuild`, or `service` with `release` or `answer`',
+      'either `path` with an optional `version`, `manifest`, `env`, `image` and `rebuild`, or `service` with `release` or `answer`',
     next: 'call deploy {"path":"DIRECTORY"}; the manifest there names the service',
   });
 }
@@ -106,13 +106,23 @@ async function upload(
   input: Input,
   progress: Progress,
 ): Promise<Target> {
-  const { version, manifest, env: environment } = input;
+  const { version, manifest, image, env: environment } = input;
   const { send, meter = noMeter } = progress;
   await send(`packing ${clean(path)}`);
   const nodes = await session.control.targets();
   const listSecrets = secretNamesIn(session);
-  const packed = await packApplication(ctx, { path, version, manifest, environment, nodes, listSecrets }, meter);
+  const options = { path, version, manifest, environment, image, isConfined: true, nodes, listSecrets };
+  const packed = await packApplication(ctx, options, meter);
   try {
+    if (packed.dockerfile !== undefined && !ctx.agentsMayBuild) {
+      throw new ClusterError(
+        'refused',
+        'this server builds no Dockerfile, because that runs its commands on this machine',
+        {
+          next: 'ask the user to start it as `claudecluster mcp --build-images`, or pass a reference as `image`',
+        },
+      );
+    }
     for (const note of earlyNotes(packed)) await send(note);
     let build: BuildReport | undefined;
     let shownMs = Number.NEGATIVE_INFINITY;

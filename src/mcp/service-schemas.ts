@@ -42,6 +42,7 @@ export const deployInput = z.strictObject({
   version: version.optional().describe('with `path`: the version. Default: from package.json or git'),
   manifest: z.string().min(1).optional().describe('with `path`: the manifest, if it is another file'),
   env: z.string().min(1).optional().describe('with `path`: a name under `environments`; deploys the service NAME-ENV'),
+  image: z.string().min(1).optional().describe("with `path`: a reference that replaces the manifest's `image`"),
   rebuild: z
     .boolean()
     .optional()

@@ -71,7 +71,21 @@ function adviseOnProject(dir: string): string {
   return known[1] + (names.includes('index.html') || known === languages.at(-1) ? orStatic : '');
 }
 
+export const findDockerfile = (dir: string): string | undefined =>
+  ['Dockerfile', 'Containerfile'].find((name) => /^\s*FROM\s/im.test(readProjectFile(dir, name)));
+
+/** For those who are not asked whether to deploy it. */
+export function notesOnDockerfile(dir: string): string[] {
+  const name = findDockerfile(dir);
+  if (name === undefined) return [];
+  return [
+    `To deploy the project's ${name} instead, write a manifest with \`image: {dockerfile: ${name}}\`, or let \`claudecluster deploy\` ask on a terminal.`,
+  ];
+}
+
 export function adviseOnManifest(dir: string): string {
+  if (existsSync(join(dir, 'oci-layout')) || readProjectFile(dir, 'manifest.json').includes('"RepoTags"'))
+    return 'this is an image: deploy a directory whose manifest has `name: shop` and `image: {archive: FILE}`';
   const refusal = findRefusal(dir);
   return refusal === null ? adviseOnProject(dir) : `${refusal.reason}: ${refusal.remedy ?? adviseOnProject(dir)}`;
 }

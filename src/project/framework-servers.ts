@@ -24,6 +24,7 @@ export const nextJs: Detect = (dir, line, isSource) => {
     name: 'Next.js',
     port: 3000,
     fields: { health: '/', writable: ['.next'] },
+    inImage: {},
   };
   // The standalone build copies package.json with its start script, but not the program that the script starts.
   if (has(dir, '.next') && readProjectFile(dir, 'server.js').includes('__NEXT_PRIVATE_STANDALONE_CONFIG')) {

@@ -43,7 +43,8 @@ function describeServer(
   const path = typeof file === 'function' ? file(config) : file;
   if (file && !path) return null;
   const start = path && !path.includes(computed) ? { start: `node ${path}` } : {};
-  return { name: row.name, port: row.port ?? 3000, ...start, fields, notes: [note?.(config, domain) || []].flat() };
+  const notes = [note?.(config, domain) || []].flat();
+  return { name: row.name, port: row.port ?? 3000, ...start, ...(builtFiles && { inImage: {} }), fields, notes };
 }
 
 /** Finds the project's server. */

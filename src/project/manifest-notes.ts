@@ -1,5 +1,6 @@
 /** Points out what a valid manifest probably does not do as its author expects. */
 
+import { enginesOf, packagesOf } from '../services/databases.ts';
 import { expandArgv, findScript } from '../services/expand.ts';
 import { notesOnConnectionVariables } from './connection-variables.ts';
 import { namesText, visible } from './field-types.ts';
@@ -48,8 +49,22 @@ function notesOnPort(manifest: Manifest): string[] {
     : [`\`run\` names port ${port}, but the host chooses the port. If it listens there, write $PORT instead.`];
 }
 
+function notesOnImage(manifest: Manifest): string[] {
+  if (manifest.image === undefined) return [];
+  const notes: string[] = [];
+  if (manifest.run.length === 0)
+    notes.push(
+      "The image's own command does not run, because the manifest has no `port`, `domain` or `health`. To run it, add `web: {}` to `processes`.",
+    );
+  const ofDatabases = packagesOf(enginesOf(manifest));
+  if (manifest.packages?.some((name) => !ofDatabases.includes(name)))
+    notes.push('The image does not see the `packages` of its hosts. Install what it needs in its Dockerfile.');
+  return notes;
+}
+
 export const notesOnManifest = (manifest: Manifest): string[] => [
   ...notesOnPort(manifest),
+  ...notesOnImage(manifest),
   ...notesOnConnectionVariables(manifest),
   ...(manifest.watchMs !== undefined && manifest.afterCommand !== undefined
     ? ['With an `afterCommand`, `watch` only notifies. The previous release may not work after that command.']

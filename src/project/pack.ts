@@ -1,8 +1,9 @@
 /**
  * Describes a directory or an archive as a service's release, or as the source of its build, without copying a file.
  * manifest.ts parses the manifest. draft-release.ts or draft-source.ts lists and hashes the files in a draft (draft.ts), and
- * stamp.ts finishes it. pack-built.ts does the same for the output of a build. The other files here complete the draft and
- * look for mistakes. The same files and version give the same hash, whatever their times and umask.
+ * stamp.ts finishes it. pack-built.ts does the same for the output of a build, and image-source.ts for an image. The other
+ * files here complete the draft and look for mistakes.
+ * The same files and version give the same hash, whatever their times and umask.
  */
 
 import { existsSync, lstatSync, readdirSync, realpathSync, statSync } from 'node:fs';
@@ -10,6 +11,7 @@ import { basename, join, posix, resolve } from 'node:path';
 import { stringify } from 'yaml';
 import { ClusterError } from '../errors.ts';
 import type { BuildRecipe } from '../ports/builds.ts';
+import type { ImageSource } from '../ports/images.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import type { Progress } from '../ports/transfer.ts';
 import type { UnpackedArchive } from '../release/archive.ts';
@@ -23,9 +25,10 @@ import { draftRelease } from './draft-release.ts';
 import { draftSource } from './draft-source.ts';
 import { checkEnvironment } from './environments.ts';
 import { visible } from './field-types.ts';
-import { adviseOnManifest } from './first-manifest.ts';
+import { adviseOnManifest, notesOnDockerfile } from './first-manifest.ts';
 import { readGitIgnore } from './git-ignore.ts';
 import { ignoreFile, readIgnoreRules } from './ignore-rules.ts';
+import type { DockerfileBuild } from './image-source.ts';
 import { notesOnInherited } from './inherited-addresses.ts';
 import { notesOnInstall } from './install-needs.ts';
 import {
@@ -70,6 +73,10 @@ export interface PackOptions {
   manifest?: string | undefined;
   /** The section of the manifest's `environments` to merge over its other fields. Default: none. */
   environment?: string | undefined;
+  /** A reference that replaces the source of the manifest's `image`. */
+  image?: string | undefined;
+  /** Refuses an image's archive outside the project's repository. Default: only for a project that is an archive. */
+  isConfined?: boolean | undefined;
   /** A manifest that is not saved in the project, such as a proposal. */
   manifestText?: string | undefined;
   /** The absolute path of a file that the command itself writes. It is left out. */
@@ -91,6 +98,10 @@ export interface PackedService extends Stamped {
   recipe?: BuildRecipe;
   /** With `recipe`: says why the source lacks a file that these lines of a failed build name, or returns null. */
   adviseOnMissed?: (complaints: string[]) => string | null;
+  /** As the manifest names it. */
+  image?: ImageSource;
+  /** With it, these files are only the spec. The release comes from this build. */
+  dockerfile?: DockerfileBuild;
   /** The names of all environments in the manifest. */
   environments: string[];
   /** Sentences for the user. */
@@ -124,7 +135,8 @@ export async function packService(options: PackOptions): Promise<PackedService> 
   const done = async (): Promise<void> => archive?.remove();
   try {
     const project = archive === null ? path : projectIn(archive.dir);
-    return { ...(await packProject(project, { ...options, path, env, nodes, pushBytesMax, archive })), done };
+    const packed = await packProject(project, { ...options, path, env, nodes, pushBytesMax, archive });
+    return { ...packed, done: () => Promise.resolve(packed.done?.()).finally(done) };
   } catch (thrown) {
     await done();
     if (!(thrown instanceof Error && 'syscall' in thrown)) throw thrown;
@@ -183,9 +195,11 @@ function readManifest(
   }
   const file = findManifest(project);
   if (file !== null) return { content: readManifestFile(file), name: basename(file), isInProject: true };
-  throw new ClusterError('not-found', `${path} has no ${manifestName}`, {
-    next: `${adviseOnManifest(project)}, or pass --manifest FILE`,
-  });
+  const next =
+    options.image === undefined
+      ? [`${adviseOnManifest(project)}, or pass --manifest FILE`, ...notesOnDockerfile(project)].join('.\n')
+      : 'create it with `name: shop`, `image: REF` and a `domain` or `port`, or pass --manifest FILE';
+  throw new ClusterError('not-found', `${path} has no ${manifestName}`, { next });
 }
 
 type FullOptions = PackOptions & {
@@ -195,12 +209,19 @@ type FullOptions = PackOptions & {
   archive: UnpackedArchive | null;
 };
 
-async function packProject(project: string, options: FullOptions): Promise<Omit<PackedService, 'done'>> {
+type PackedProject = Omit<PackedService, 'done'> & Partial<Pick<PackedService, 'done'>>;
+
+async function packProject(project: string, options: FullOptions): Promise<PackedProject> {
   const { env, nodes, pushBytesMax: bytesMax, outputFile, archive, onProgress } = options;
   refuseHome(project, env);
   const loaded = loadManifest(project, options);
   const { build, environments, content } = loaded;
   const own = realpathSync(project);
+  if (loaded.image !== undefined) return packWithImage(own, { ...loaded, image: loaded.image }, options);
+  if (options.image !== undefined) {
+    const next = 'add a line such as `image: registry.example.com/shop:1.4`, or omit --image';
+    throw new ClusterError('usage', "--image replaces the manifest's `image`, but it has none", { next });
+  }
   // An archive has no surroundings.
   const { workspace, notes: workspaceNotes = [] } =
     build && archive === null ? chooseWorkspace(own, wholeScript(build)) : {};
@@ -209,10 +230,7 @@ async function packProject(project: string, options: FullOptions): Promise<Omit<
   const manifest = workspace ? inWorkspace(loaded, home) : loaded.manifest;
   const format = chooseFormat({ ...manifest, ...(build && { built: { arch: '' } }) }, nodes, options.format);
 
-  // A repository in an archive is never asked, because its configuration can run programs.
-  const repository = archive === null ? findRepository(root) : null;
-  const hasGit = repository !== null || (archive === null && env.GIT_DIR !== undefined);
-  const git: Git = async (...args) => (hasGit ? askGit(root, args, env) : '');
+  const { repository, git } = openRepository(root, options);
   // git works while the files are listed.
   const [commit, version] = [
     git('rev-parse', 'HEAD'),
@@ -295,6 +313,46 @@ async function packProject(project: string, options: FullOptions): Promise<Omit<
   const spec = await specOf(draft, dataDirectories);
   addDataDirectories(draft, spec);
   return { ...stampDraft(draft, spec, await commit), environments, notes, secretNotes: found.secretNotes };
+}
+
+/** A repository in an archive is never asked, because its configuration can run programs. */
+function openRepository(root: string, { archive, env }: FullOptions): { repository: string | null; git: Git } {
+  const repository = archive === null ? findRepository(root) : null;
+  const hasGit = repository !== null || (archive === null && env.GIT_DIR !== undefined);
+  return { repository, git: async (...args) => (hasGit ? askGit(root, args, env) : '') };
+}
+
+async function packWithImage(
+  dir: string,
+  loaded: LoadedManifest & Required<Pick<Variant, 'image'>>,
+  options: FullOptions,
+): Promise<PackedProject> {
+  const { manifest, image, environments } = loaded;
+  // Only format 2 has images, so this only refuses older nodes.
+  chooseFormat(manifest, options.nodes, options.format);
+  const { repository, git } = openRepository(dir, options);
+  const [{ packImageSource }, gitCommit, version] = await Promise.all([
+    import('./image-source.ts'),
+    git('rev-parse', 'HEAD'),
+    options.version ?? findVersion(dir, git, false),
+  ]);
+  const packed = await packImageSource({
+    ...image,
+    override: options.image,
+    manifest,
+    dir,
+    top: repository ?? dir,
+    isConfined: options.isConfined || options.archive !== null,
+    givenVersion: options.version,
+    version,
+    gitCommit,
+    hosts: hostsOf(manifest, options.nodes),
+    bytesMax: options.pushBytesMax,
+    env: options.env,
+    onProgress: options.onProgress,
+  });
+  const notes = [...notesOnInherited(loaded), ...notesOnManifest(manifest), ...packed.notes];
+  return { ...packed, image: image.source, environments, notes, secretNotes: [] };
 }
 
 /** Root mounts `writable`, so the spec has its paths from the top of the release. */

@@ -31,6 +31,13 @@ export interface Framework {
   buildOutput?: string;
   /** The same server without `buildOutput`, for a project whose other commands need its files. */
   inWholeProject?: Framework;
+  /** What a proposal of its Dockerfile knows. Its usual image listens on PORT. */
+  inImage?: {
+    /** For a CMD that cannot run here. */
+    replacement?: { of: RegExp; run: string; note: string };
+    /** These need no question. */
+    extras?: { data?: string; releaseCommand?: string };
+  };
   /** Further fields of the manifest. */
   fields?: Record<string, unknown>;
   notes?: string[];

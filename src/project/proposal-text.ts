@@ -172,7 +172,7 @@ function processFields(processes: ProposedProcess[]): Fields {
   );
 }
 
-function toYaml(fields: Fields): string {
+export function toYaml(fields: Fields): string {
   const document = new Document(fields);
   visit(document, {
     Collection(_, node, path) {
@@ -193,19 +193,24 @@ interface Offer {
   notes: string[];
 }
 
-function offerExtras({ dir, options, build, release, extras }: Plan): Offer {
+/** @param toCommand turns a line for a shell into a command. Default: one that runs in the project's release */
+export function offerExtras(
+  { dir, options, build, release, extras }: Pick<Plan, 'dir' | 'options' | 'build' | 'release' | 'extras'>,
+  toCommand?: (line: string) => string | string[],
+): Offer {
   const { accepted = [], canRehearse = true } = options;
   const describe = (chosen: Extra[]): Pick<Offer, 'fields' | 'worker'> => {
     const values = Object.fromEntries(chosen.map(({ name, value }) => [name, value]));
     const { database, data, releaseCommand: line } = values;
     const worker = values.worker ? proposeProcess(dir, 'worker', values.worker, build) : undefined;
+    if (worker && values.worker && toCommand) worker.run = toCommand(values.worker);
     // A rehearsal cannot copy an external database.
     const isLocal = extras.some(({ name }) => name === 'database') ? database : data;
     const fields = present({
       database,
       redis: values.redis ? true : undefined,
       data: data && [data],
-      releaseCommand: line && commandOf(dir, resolveScripts(dir, line, build).line, build),
+      releaseCommand: line && (toCommand?.(line) ?? commandOf(dir, resolveScripts(dir, line, build).line, build)),
       rehearse: canRehearse && isLocal && (line || release) ? true : undefined,
       processes: worker && processFields([worker]),
     });
@@ -230,14 +235,14 @@ function scriptOf(lines: string[]): string | undefined {
 }
 
 /** Leaves out the fields that are undefined or have no entries. */
-const present = (fields: Fields): Fields =>
+export const present = (fields: Fields): Fields =>
   Object.fromEntries(
     Object.entries(fields).filter(([, value]) =>
       isRecord(value) ? Object.keys(value).length > 0 : value !== undefined,
     ),
   );
 
-function proposeName(dir: string): string {
+export function proposeName(dir: string): string {
   const pythonName = readPyproject(dir).name;
   return [readPackageJson(dir)?.name, pythonName, resolve(dir)].map(asServiceName).find(isServiceName) ?? 'app';
 }

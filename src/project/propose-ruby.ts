@@ -113,6 +113,13 @@ export function detectRuby(dir: string, line: string, isSource: boolean, domain?
     fields: { ...(hasCheck && { health: '/up' }), ...(isSource && { requires: [secret] }), writable: ['tmp'] },
     // Unlike db:migrate, it also creates the databases for the cache and the queue.
     migrate: `bin/rails db:${usesGem(dir, 'solid_(cache|queue|cable)') ? 'prepare' : 'migrate'}`,
+    inImage: {
+      replacement: { of: /\bthrust\b/, run: 'bin/rails server', note: '`run` skips Thruster, which wants port 80.' },
+      extras: {
+        ...(has(dir, 'storage') && { data: 'storage' }),
+        ...(has(dir, 'config/database.yml') && { releaseCommand: 'bin/rails db:prepare' }),
+      },
+    },
     notes,
   };
 }

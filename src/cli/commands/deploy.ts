@@ -37,6 +37,7 @@ import { type EnvOption, envOption } from '../services/service-argument.ts';
 interface DeployCommandOptions extends ChangeOptions, EnvOption {
   version?: string;
   manifest?: string;
+  image?: string;
   format?: '1';
   rebuild?: boolean;
   domain?: string;
@@ -44,7 +45,8 @@ interface DeployCommandOptions extends ChangeOptions, EnvOption {
 
 const formatHelp = 'pack the older format, which claudecluster 0.4.0 reads (default: the newest that all nodes read)';
 
-const rebuildHelp = 'run `build` again (default: reuse the release of the same source, manifest and build secrets)';
+const rebuildHelp =
+  'build again, a Dockerfile without its cache (default: reuse the release of the same source, manifest and build secrets)';
 
 const membersChangedHelp =
   "with `quorum`, for operators: accept a changed `hosts`, after the application's own procedure (default: refuse)";
@@ -60,6 +62,7 @@ export const register: Register = (program) => {
     .addOption(envOption('merge this section of `environments`, and deploy NAME-ENV (default: deploy NAME)'))
     .option('--version <version>', versionHelp)
     .option('--manifest <file>', manifestHelp)
+    .option('--image <ref>', "fetch this image from its registry (default: the manifest's `image`)")
     .addOption(new Option('--format <number>', formatHelp).choices(['1']))
     .addOption(new Option('--rebuild', rebuildHelp).conflicts('plan'))
     .option('--domain <names>', 'the domain for a proposed manifest (default: ask on a terminal, or none)')
@@ -79,12 +82,14 @@ export const register: Register = (program) => {
     'claudecluster deploy --canary-share 10% --canary-for 10m        a tenth of the clients first',
     'claudecluster deploy .next/standalone --manifest claudecluster.yaml   a build directory',
     'claudecluster deploy shop.tar.gz --version 1.8.0 --yes --json   for scripts; the last line is the report',
+    'claudecluster deploy --image registry.example.com/shop:1.5      an image that a pipeline has pushed',
     'claudecluster deploy --yes --summary /tmp/summary.md            in a pipeline',
   ).runs((ctx, path: string | undefined, options: DeployCommandOptions) => {
     const prepare = (session: Session, attempt: DeployAttempt) => upload(ctx, session, path ?? '.', options, attempt);
     // Without these flags, the command in the advice would be about another service.
-    const { env, manifest } = options;
+    const { env, manifest, image } = options;
     const args = [path, ...(manifest ? ['--manifest', manifest] : []), ...(env ? ['--env', env] : [])];
+    if (image) args.push('--image', image);
     return changeService(ctx, { action: 'deploy', args, prepare }, { ...options, callsAtOnce: true });
   });
 };
@@ -101,7 +106,8 @@ async function upload(
   const canBuild = options.format === undefined && nodes.every(({ outdated }) => outdated === undefined);
   const hasOlderHosts = nodes.some(({ outdatedFor5 }) => outdatedFor5 !== null);
   const canRehearse = nodes.every(({ outdatedFor6 }) => outdatedFor6 === null);
-  const proposed = await offerManifest(ctx, path, { ...options, canBuild, hasOlderHosts, canRehearse });
+  const runsImages = canBuild && nodes.every(({ outdatedFor7 }) => outdatedFor7 === null);
+  const proposed = await offerManifest(ctx, path, { ...options, canBuild, hasOlderHosts, canRehearse, runsImages });
   if (proposed === null) return null;
   const report = async (text: string): Promise<void> => (options.verbose ? ctx.stderr.write(`${text}\n`) : undefined);
   await report(`packing ${clean(path)}`);
@@ -112,6 +118,7 @@ async function upload(
     version,
     manifest,
     environment,
+    image: options.image,
     format,
     ...proposed,
     outputFile: attempt.summaryFile,

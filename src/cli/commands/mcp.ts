@@ -12,6 +12,7 @@ interface McpOptions extends GlobalOptions {
   key?: string;
   release?: string;
   yes?: boolean;
+  buildImages?: boolean;
 }
 
 export const register: Register = (program) => {
@@ -34,6 +35,7 @@ export const register: Register = (program) => {
       '--yes',
       'with --release: those calls start the update at once (default: they need a second call with `plan`)',
     )
+    .option('--build-images', "let the tool deploy build a manifest's Dockerfile on this machine (default: refuse)")
     .examples(
       'claudecluster mcp --release dist --yes                                one call updates to dist',
       'claudecluster mcp --config agent.yaml                                 stdio, started by the agent',
@@ -57,6 +59,7 @@ async function mcp(ctx: Context, options: McpOptions): Promise<ExitCode> {
   };
   const http = listen === undefined ? undefined : { listen, show, ...(cert && { cert }), ...(key && { key }) };
   const local = release === undefined ? undefined : { dir: resolve(ctx.cwd, release), isConfirmed: yes };
-  await ctx.serveMcp(await clientConfigFile(ctx, options), http, local);
+  const forAgents: Context = { ...ctx, agentsMayBuild: options.buildImages === true };
+  await forAgents.serveMcp(await clientConfigFile(ctx, options), http, local);
   return exit.done;
 }

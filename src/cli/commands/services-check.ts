@@ -11,6 +11,7 @@ import { placementText } from '../../client/services/service-text.ts';
 import { packApplication } from '../../client/services/upload.ts';
 import { ClusterError } from '../../errors.ts';
 import type { BuildRecipe } from '../../ports/builds.ts';
+import { type ImageSource, imageCommand } from '../../ports/images.ts';
 import { type ProcessSpec, type ServiceSpec, webProcess } from '../../ports/services.ts';
 import type { PackedService } from '../../project/pack.ts';
 import type { CliCommand } from '../register.ts';
@@ -93,13 +94,15 @@ interface Report extends Pick<PackedService, 'sizeBytes' | 'spec' | 'notes'> {
   service: string;
   /** With it, `sizeBytes` and `target.buildHash` describe the source. The release exists only after a build. */
   build?: BuildRecipe;
+  /** Unless it is an archive, `sizeBytes` and `target.buildHash` describe only the spec. */
+  image?: ImageSource;
   target: Pick<PackedService['version'], 'version' | 'buildHash' | 'gitCommit'>;
   /** The next due times of each schedule, in ISO 8601. */
   nextTimes?: Record<string, string[]>;
 }
 
 async function reportOf({ clock }: Context, packed: PackedService): Promise<Report> {
-  const { spec, sizeBytes, notes, recipe } = packed;
+  const { spec, sizeBytes, notes, recipe, image } = packed;
   const { version, buildHash, gitCommit } = packed.version;
   const report = {
     service: spec.name,
@@ -108,6 +111,7 @@ async function reportOf({ clock }: Context, packed: PackedService): Promise<Repo
     spec,
     notes,
     ...(recipe && { build: recipe }),
+    ...(image && { image }),
   };
   if (spec.schedule === undefined) return report;
   const { dueTimes } = await import('../../services/cron.ts');
@@ -120,25 +124,37 @@ async function reportOf({ clock }: Context, packed: PackedService): Promise<Repo
   return { ...report, nextTimes: Object.fromEntries(entries) };
 }
 
-function reportLines({ spec, target, sizeBytes, notes, build, nextTimes = {} }: Report, shownNotes: string[]): Line[] {
-  const facts = `  ${formatBytes(sizeBytes)}, ${build ? 'source' : 'release'} ${short(target.buildHash)}, for ${placementText(spec.hosts)}`;
+function reportLines(report: Report, shownNotes: string[]): Line[] {
+  const { spec, target, sizeBytes, notes, build, image, nextTimes = {} } = report;
+  const unchecked = image && uncheckedImageLine(image);
+  const files = `${formatBytes(sizeBytes)}, ${build ? 'source' : 'release'} ${short(target.buildHash)}`;
+  const pending = unchecked ?? (build && buildLine(build));
+  const facts = `  ${unchecked ? 'An image' : files}, for ${placementText(spec.hosts)}`;
   const schedules = Object.entries(spec.schedule ?? {}).map(([name, { at, timeZone = 'UTC', timeoutMs }]) => {
     const next = nextTimes[name]?.map((time) => time.slice(0, 16).replace('T', ' ')) ?? [];
     return [name, at, timeZone, formatDuration(timeoutMs), next.join(', ')].map((text) => line(text));
   });
   return [
     [span(`${spec.name} ${target.version} is valid.`, 'good'), span(facts, 'dim')],
-    ...(build ? [buildLine(build)] : []),
+    ...(pending ? [pending] : []),
     ...processLines(spec),
     ...(schedules.length > 0 ? table(['SCHEDULE', 'AT', 'TIME ZONE', 'TIMEOUT', 'NEXT (UTC)'], schedules, '  ') : []),
     ...notes.filter((note) => !shownNotes.includes(note)).map(noteLine),
   ];
 }
 
+function uncheckedImageLine(image: ImageSource): Line | undefined {
+  if (image.kind === 'archive') return undefined;
+  const step = image.kind === 'reference' ? `fetch ${image.ref}` : `build ${image.path}`;
+  return line(`  This check does not ${step}. \`deploy --dry-run\` does, and checks the image.`);
+}
+
 function buildLine({ node, timeoutMs }: BuildRecipe): Line {
   const runtime = node === undefined ? '' : ` with Node.js ${node}`;
   return line(`  A host builds it${runtime}, within ${formatDuration(timeoutMs)}. \`deploy --dry-run\` tries that.`);
 }
+
+const commandText = (argv: string[]): string => (argv[0] === imageCommand ? "(the image's command)" : argv.join(' '));
 
 function processLines({ run, web, processes, hosts: all, static: site }: ServiceSpec): Line[] {
   if (processes === undefined && web === undefined) return [];
@@ -147,7 +163,7 @@ function processLines({ run, web, processes, hosts: all, static: site }: Service
     ...processes,
   };
   const rows = Object.entries(own).map(([name, { run: argv, count, singleton, hosts = all }]) =>
-    [name, singleton ? 'singleton' : `${count} per host`, placementText(hosts), argv.join(' ')].map((text) =>
+    [name, singleton ? 'singleton' : `${count} per host`, placementText(hosts), commandText(argv)].map((text) =>
       line(text),
     ),
   );

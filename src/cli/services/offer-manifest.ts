@@ -8,6 +8,7 @@ import { noteLine } from '../../client/services/plan-text.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import type { Problem } from '../../project/field-types.ts';
+import { findDockerfile, notesOnDockerfile } from '../../project/first-manifest.ts';
 import { findManifest, manifestName } from '../../project/manifest.ts';
 import { domain as domainField } from '../../project/manifest-values.ts';
 import { type Proposal, type ProposalOptions, proposeManifest } from '../../project/propose.ts';
@@ -24,6 +25,11 @@ interface ProposalFlags extends Pick<ProposalOptions, 'accepted' | 'canRehearse'
   canBuild?: boolean;
   /** As in `BuildChoice`. */
   hasOlderHosts?: boolean;
+  image?: string;
+  /** Whether all nodes know `image`. Default false. */
+  runsImages?: boolean;
+  /** The Dockerfile that the user has chosen, or false after a no. Default: the user was not asked. */
+  dockerfile?: string | false;
 }
 
 /** Names may have commas or spaces between them. Throws ClusterError 'usage'. */
@@ -75,23 +81,43 @@ async function askAbout(
   return { ...flags, accepted, ...(domains && { domain: domains.join() }) };
 }
 
+/** Returns the flags with the user's answer, or null if the user cancels. */
+async function askAboutDockerfile(ctx: Context, dir: string, flags: ProposalFlags): Promise<ProposalFlags | null> {
+  const name = findDockerfile(dir);
+  if (name === undefined || !flags.runsImages) return flags;
+  const { findBuilder } = await import('../../client/services/build-dockerfile.ts');
+  const builder = await findBuilder(ctx.env).catch(() => null);
+  const answer = await ctx.askLine(
+    builder === null
+      ? `The project has a ${name}, but no docker, podman or buildah works here. Use it anyway? [y/N] `
+      : `The project has a ${name}. Build it here with ${builder.program}, and deploy the image? [Y/n] `,
+  );
+  if (answer === null) return null;
+  const isAccepted = answer.trim() === '' ? builder !== null : /^y(es)?$/i.test(answer.trim());
+  return { ...flags, dockerfile: isAccepted && name };
+}
+
 /** Returns the directory if it needs a proposal. */
 function directoryWithoutManifest(ctx: Context, path: string, options: ProposalFlags): string | null {
   const dir = resolve(ctx.cwd, path);
-  // A proposal has no environments.
-  if (options.manifest !== undefined || options.env !== undefined) return null;
+  // A proposal has no environments and no reference.
+  if ((options.manifest ?? options.env ?? options.image) !== undefined) return null;
   if (!existsSync(dir) || !statSync(dir).isDirectory() || findManifest(dir) !== null) return null;
   refuseHome(dir, ctx.env);
   return dir;
 }
 
-function propose(
+async function propose(
   ctx: Context,
   dir: string,
-  { domain, canBuild = true, hasOlderHosts, accepted, canRehearse }: ProposalFlags,
-): Proposal | null {
+  { domain, canBuild = true, hasOlderHosts, accepted, canRehearse, dockerfile }: ProposalFlags,
+): Promise<Proposal | null> {
+  const options = { domain: parseDomains(domain ?? ''), accepted, canRehearse };
+  if (dockerfile) return (await import('../../project/propose-image.ts')).proposeImage(dir, dockerfile, options);
   const build = canBuild ? { isUnattended: !ctx.canAsk && domain === undefined, hasOlderHosts } : undefined;
-  return proposeManifest(dir, { build, domain: parseDomains(domain ?? ''), accepted, canRehearse });
+  const proposal = proposeManifest(dir, { ...options, build });
+  if (dockerfile === undefined) proposal?.notes.push(...notesOnDockerfile(dir));
+  return proposal;
 }
 
 /** Prints a proposal and returns it. Returns null if none is needed or possible; then packing reports any problem. */
@@ -101,7 +127,7 @@ export async function showProposal(
   options: ProposalFlags,
 ): Promise<{ file: string; text: string } | null> {
   const dir = directoryWithoutManifest(ctx, path, options);
-  const proposal = dir === null ? null : propose(ctx, dir, options);
+  const proposal = dir === null ? null : await propose(ctx, dir, options);
   if (dir === null || proposal === null) return null;
   const file = join(dir, manifestName);
   const { text, source, notes } = proposal;
@@ -125,8 +151,10 @@ export async function offerManifest(
 ): Promise<{ manifestText?: string } | null> {
   const asks = ctx.canAsk && !options.json && !options.yes && !options.dryRun;
   const dir = asks ? directoryWithoutManifest(ctx, path, options) : null;
-  const draft = dir === null ? null : propose(ctx, dir, options);
-  const answered = draft === null ? options : await askAbout(ctx, draft, options);
+  const chosen = dir === null ? options : await askAboutDockerfile(ctx, dir, options);
+  if (chosen === null) return null;
+  const draft = dir === null ? null : await propose(ctx, dir, chosen);
+  const answered = draft === null ? chosen : await askAbout(ctx, draft, chosen);
   if (answered === null) return null;
   const proposal = await showProposal(ctx, path, answered);
   if (proposal === null) return {};

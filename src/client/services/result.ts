@@ -16,7 +16,7 @@ import { listText, realRelease } from './words.ts';
 
 export interface BuildReport {
   state: 'built' | 'reused' | 'failed';
-  /** The build host. Null if nothing was built. */
+  /** The build host. Null if nothing was built, or if the client has built a Dockerfile. */
   nodeId: string | null;
   /** From the end of the source's upload until the build host has the release. */
   durationMs: number;

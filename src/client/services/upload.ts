@@ -39,19 +39,32 @@ export interface DeliveryView extends BuildView {
 }
 
 /**
- * Pushes a release to the leader, or has a host build it from a source. Throws ClusterError 'usage', 'denied',
- * 'transfer-failed', 'release-invalid', … No service is changed.
+ * Pushes a release to the leader, after any build of its Dockerfile, or has a host build it from a source.
+ * Throws ClusterError 'usage', 'denied', 'transfer-failed', 'release-invalid', … No service is changed.
  */
 export async function deliverApplication(
-  ctx: Pick<Context, 'clock'>,
+  ctx: Pick<Context, 'clock' | 'env'>,
   session: Session,
   packed: PackedService,
   { rebuild, takeDomain }: { rebuild?: boolean | undefined; takeDomain?: boolean | undefined },
   view: DeliveryView,
 ): Promise<Built> {
-  const { recipe } = packed;
+  const { recipe, dockerfile } = packed;
   if (recipe !== undefined)
     return (await import('./build.ts')).buildApplication(ctx, session, packed, { recipe, rebuild, takeDomain }, view);
+  if (dockerfile !== undefined) {
+    const { withBuiltImage } = await import('./build-dockerfile.ts');
+    const request = { ...dockerfile, service: packed.spec.name, rebuild: rebuild === true };
+    return withBuiltImage(ctx, request, view, async (archive) => {
+      const image = await view.meter.during({ verb: 'packing', subject: 'the image' }, (show) =>
+        dockerfile.pack(archive, show),
+      );
+      const bytesTransferred = await pushApplication(ctx, session, image, view.report, view.meter).finally(image.done);
+      return { release: image.version.buildHash, bytesTransferred, notes: image.notes };
+    });
+  }
+  if (rebuild && packed.image !== undefined)
+    throw new ClusterError('usage', 'there is nothing to rebuild: the image is an archive', { next: 'omit --rebuild' });
   if (rebuild) {
     const next = 'omit --rebuild, or add a line such as `build: npm ci && npm run build`';
     throw new ClusterError('usage', 'there is nothing to rebuild: the manifest has no `build`', { next });
@@ -64,7 +77,7 @@ export async function deliverApplication(
 export function pushApplication(
   ctx: Pick<Context, 'clock'>,
   session: Session,
-  { source, spec, version }: PackedService,
+  { source, spec, version }: Pick<PackedService, 'source' | 'spec' | 'version'>,
   report: (text: string) => Promise<void>,
   meter: Meter,
 ): Promise<number> {

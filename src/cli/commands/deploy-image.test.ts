@@ -1,0 +1,149 @@
+/** A script stands for docker here. test/cluster/image-dockerfile.test.ts runs real builders. */
+import { execFileSync } from 'node:child_process';
+import { existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { writeImage } from '../../../test/support/images.ts';
+import { removeDir, tempDir } from '../../../test/support/temp.ts';
+import type { Context } from '../../client/context.ts';
+import { fakeServices } from '../../client/testing/services.ts';
+import type { TargetNode } from '../../project/pack.ts';
+import { fakeSession, fakeWorld, run } from '../testing/fakes.ts';
+
+let root: string;
+const at = (path: string): string => join(root, path);
+const manifest = (lines: string): void => writeFileSync(at('app/claudecluster.yaml'), `name: shop\n${lines}\n`);
+const calls = (): string => (existsSync(at('calls')) ? readFileSync(at('calls'), 'utf8') : '');
+
+/** `cases` are further branches of a shell's `case` over the arguments. */
+function builder(name: string, cases = ''): void {
+  const script = `#!/bin/sh
+echo "${name} $*" >> ${at('calls')}
+case "$*" in ${cases}
+  'build --help') echo '  --load  Shorthand' ;;
+  build*) echo 'step one' ;;
+  save*) /bin/cp ${at('image.tar')} "$3" ;;
+esac`;
+  writeFileSync(at(`bin/${name}`), script, { mode: 0o755 });
+}
+
+beforeEach(() => {
+  root = tempDir('deploy-image');
+  for (const dir of ['app', 'bin', 'tmp']) mkdirSync(at(dir));
+  writeFileSync(at('app/Dockerfile'), 'FROM scratch\n');
+  const layers = [{ app: { content: 'program', mode: 0o755 } }];
+  writeImage(at('image.tar'), { layers, config: { Cmd: ['/app'] }, architecture: 'arm64' }, 'docker');
+  builder('docker');
+});
+afterEach(() => removeDir(root));
+
+const node = (arch: string, outdatedFor7: 'package' | null = null): TargetNode =>
+  ({
+    nodeId: `on-${arch}`,
+    role: 'voter',
+    platform: { arch },
+    outdatedFor5: null,
+    outdatedFor6: null,
+    outdatedFor7,
+  }) as TargetNode;
+
+async function cli(args: string[], nodes = [node('arm64')], change: Partial<Context> = {}) {
+  const upload = vi.fn(async () => ({ bytesTransferred: 1 }));
+  const admitBuild = vi.fn(async () => ({ reuse: { release: 'b'.repeat(64), builtAt: '2027-01-01' } }));
+  const session = fakeSession({ targets: async () => nodes }, { upload, services: fakeServices({ admitBuild }) });
+  const world = fakeWorld(session, { cwd: at('app'), ...change });
+  Object.assign(world.ctx.env, { PATH: at('bin'), TMPDIR: at('tmp') });
+  return { ...(await run(args, world)), upload, admitBuild };
+}
+const dryRun = ['deploy', '--dry-run'];
+
+it("deploy builds a Dockerfile for the hosts' architecture, keeps its output off JSON, and removes the archive", async () => {
+  manifest('image: {dockerfile: Dockerfile, target: web, args: {A: b c}}');
+  const result = await cli([...dryRun, '--json', '--rebuild']);
+  expect(result.json()).toMatchObject([{ service: 'shop', refusals: [] }]);
+  expect(calls()).toContain(`--load --platform linux/arm64 --target web --build-arg A=b c --no-cache ${at('app')}\n`);
+  expect(result.err()).toContain('| step one');
+  expect(result.upload).toHaveBeenCalledOnce();
+  expect(readdirSync(at('tmp'))).toEqual([]);
+});
+
+it('deploy passes over a docker without its daemon, and names the other sources without any builder', async () => {
+  manifest('image: {dockerfile: Dockerfile}');
+  builder('docker', '*) echo "Cannot connect to the Docker daemon" >&2; exit 1 ;;');
+  const refused = await cli(dryRun);
+  expect(refused.code).toBe(3);
+  expect(refused.err()).toMatch(/docker: Cannot connect.*podman is not installed.*archive: shop.tar.*--image REF/s);
+  builder('podman');
+  expect((await cli(dryRun)).code).toBe(0);
+  expect(calls()).toContain('podman save');
+});
+
+it('a failed build of a Dockerfile reports its last output, and uploads nothing', async () => {
+  manifest('image: {dockerfile: Dockerfile}');
+  builder('docker', 'build*) echo "no such stage" >&2; exit 1 ;;');
+  const result = await cli(['deploy', '--yes', '--json']);
+  expect(result.json()).toMatchObject([{ build: { state: 'failed' }, error: { evidence: ['no such stage'] } }]);
+  expect(result.upload).not.toHaveBeenCalled();
+  expect(readdirSync(at('tmp'))).toEqual([]);
+});
+
+it.each([
+  ['{dockerfile: Dockerfile}', [node('x64', 'package')], 'not all nodes support `image`'],
+  ['{dockerfile: Dockerfile}', [node('x64'), node('arm64')], 'x64 on on-x64; arm64 on on-arm64'],
+  ['{dockerfile: Dockerfile, context: ..}', [], 'is outside the project'],
+  ['{dockerfile: Dockerfile, context: link}', [], 'is outside the project'],
+  ['{dockerfile: Dockerfile.prod}', [], 'does not exist'],
+  ['{archive: shop.tar}', [], 'docker save -o shop.tar'],
+])('image: %s is refused before any builder runs (case %#)', async (image, nodes, text) => {
+  manifest(`image: ${image}`);
+  symlinkSync(root, at('app/link'));
+  const result = await cli(dryRun, nodes);
+  expect(result.err()).toContain(text);
+  expect([result.code, calls()]).toEqual([3, '']);
+});
+
+it('services check accepts a context inside the repository, and never builds', async () => {
+  manifest('image: {dockerfile: Dockerfile, context: ..}');
+  mkdirSync(at('.git'));
+  const result = await cli(['services', 'check']);
+  expect(result.out()).toContain('does not build Dockerfile');
+  expect([result.code, calls()]).toEqual([0, '']);
+});
+
+it('a project in an archive cannot name an image elsewhere on the machine', async () => {
+  manifest(`image: {archive: ${at('image.tar')}}`);
+  expect((await cli(dryRun)).upload).toHaveBeenCalledOnce();
+  execFileSync('tar', ['-cf', 'app.tar', 'app'], { cwd: root });
+  expect((await cli([...dryRun, at('app.tar')])).err()).toContain('is outside the project');
+});
+
+it.each([
+  ['{ref: "a.example/shop:1", login: LOGIN}', 'a.example/shop:2', ['LOGIN']],
+  ['{ref: "a.example/shop:1", login: LOGIN}', 'b.example/shop:2', []],
+  ['{dockerfile: Missing}', 'a.example/shop:2', []],
+])('with image: %s, a host fetches --image %s with the secrets %j', async (own, image, secrets) => {
+  manifest(`image: ${own}`);
+  const { admitBuild } = await cli([...dryRun, '--image', image]);
+  expect(admitBuild.mock.calls).toMatchObject([[{ spec: { version: '2' }, recipe: { image, secrets } }]]);
+});
+
+it.each([
+  ['image: shop', ''],
+  ['image: shop', 'shop:'],
+  ['run: sleep 1', 'shop:2'],
+])('with %j, --image %j is a usage error', async (lines, image) => {
+  manifest(lines);
+  expect((await cli([...dryRun, '--image', image])).code).toBe(2);
+});
+
+it.each([
+  ['', [], 'image: {dockerfile: Dockerfile}'],
+  ['n', [], 'run: node server.js'],
+  ['', ['--yes'], 'run: node server.js'],
+])('without a manifest, the answer %j about the Dockerfile with %j saves %s', async (answer, flags, line) => {
+  writeFileSync(at('app/server.js'), 'listen(process.env.PORT)');
+  const ask = async (question: string): Promise<boolean> => question.startsWith('Save');
+  const result = await cli(['deploy', ...flags], undefined, { canAsk: true, ask, askLine: async () => answer });
+  expect(readFileSync(at('app/claudecluster.yaml'), 'utf8')).toContain(line);
+  expect(result.out().includes("To deploy the project's Dockerfile")).toBe(flags.length > 0);
+});

@@ -1,0 +1,197 @@
+/** Builds a Dockerfile on this machine with docker, podman or buildah, and exports the image as an archive. */
+import { execFile, spawn, spawnSync } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { basename, join } from 'node:path';
+import { promisify } from 'node:util';
+import { errno } from '../../base/files.ts';
+import { describeTimeout, programLimitMs } from '../../base/program-limit.ts';
+import { temporaryRoot } from '../../base/temporary-root.ts';
+import { onTermination, removeOnTermination } from '../../base/termination.ts';
+import { ClusterError } from '../../errors.ts';
+import type { DockerfileBuild } from '../../project/image-source.ts';
+import type { Context } from '../context.ts';
+import { clean } from '../render/text.ts';
+import type { BuildView } from './build.ts';
+import { createBuildLog } from './build-log.ts';
+import { secondsText } from './words.ts';
+
+const programs = ['docker', 'podman', 'buildah'];
+const archiveName = 'image.tar';
+
+interface Builder {
+  program: string;
+  env: NodeJS.ProcessEnv;
+}
+
+export interface ImageRequest extends Omit<DockerfileBuild, 'kind' | 'pack'> {
+  service: string;
+  rebuild: boolean;
+}
+
+/** Returns the output of a command that normally answers at once. */
+async function ask({ program, env }: Builder, ...args: string[]): Promise<string> {
+  return (await promisify(execFile)(program, args, { env, timeout: programLimitMs, windowsHide: true })).stdout;
+}
+
+/** Returns the first builder that answers. Throws ClusterError 'refused' or 'usage'. */
+export async function findBuilder(env: NodeJS.ProcessEnv): Promise<Builder> {
+  const chosen = env.CLAUDECLUSTER_BUILDER;
+  if (chosen && !programs.includes(chosen))
+    throw new ClusterError('usage', `CLAUDECLUSTER_BUILDER is ${clean(chosen)}`, {
+      wanted: 'docker, podman or buildah',
+    });
+  const problems: string[] = [];
+  for (const program of chosen ? [chosen] : programs) {
+    // An attestation would be a second image in the archive.
+    const builder = { program, env: { BUILDAH_LAYERS: 'true', ...env, BUILDX_NO_DEFAULT_ATTESTATIONS: '1' } };
+    try {
+      // Unlike --version, this also asks a daemon or a virtual machine.
+      await ask(builder, 'version');
+      return builder;
+    } catch (thrown) {
+      const why = describeTimeout(thrown) ?? String(thrown).trim().split('\n').at(-1) ?? '';
+      problems.push(errno(thrown) === 'ENOENT' ? `${program} is not installed` : `${program}: ${clean(why)}`);
+    }
+  }
+  throw new ClusterError('refused', 'this machine cannot build a Dockerfile', {
+    seen: problems.join('\n'),
+    next: 'install or start docker, podman or buildah. Or build elsewhere, and deploy an archive (`image: {archive: shop.tar}`) or a reference (`image: registry.example.com/shop:1.4`, or --image REF)',
+  });
+}
+
+/** Returns how the command failed, or null. It ends with this process, and when the signal aborts. */
+async function run(
+  { program, env }: Builder,
+  args: string[],
+  cwd: string,
+  { output, signal }: Pick<BuildView, 'output' | 'signal'>,
+): Promise<{ seen: string; evidence: string[] } | null> {
+  const child = spawn(program, args, { cwd, env, signal, stdio: ['ignore', 'pipe', 'pipe'], windowsHide: true });
+  const cancel = onTermination(() => child.kill());
+  const ended = new Promise<string | null>((done) => {
+    child.once('error', ({ message }) => done(message));
+    child.once('close', (code, name) => done(code === 0 ? null : (name ?? `exit code ${code}`)));
+  });
+  const follow = async (stream: AsyncIterable<Buffer>): Promise<string[]> => {
+    const log = createBuildLog();
+    for await (const chunk of stream) await output(log.add(chunk));
+    await output(log.end());
+    return log.last();
+  };
+  const [seen, stdout, stderr] = await Promise.all([ended, follow(child.stdout), follow(child.stderr)]).finally(cancel);
+  return seen === null ? null : { seen, evidence: [...stdout, ...stderr] };
+}
+
+const imageOf = (service: string): string => `localhost/claudecluster/${service}`;
+const labelOf = (service: string): string => `claudecluster.service=${service}`;
+const platformOf = (arch: string): string => `linux/${arch === 'x64' ? 'amd64' : arch}`;
+
+/** @param help that of `build`. Versions differ, and `docker` may be Buildx, the legacy builder or podman */
+function buildArguments(request: ImageRequest, tag: string, help: string): string[] {
+  const { service, path, context, target, args, arch, rebuild } = request;
+  const ifKnown = (flag: string, ...value: string[]): string[] => (help.includes(` ${flag} `) ? [flag, ...value] : []);
+  return [
+    ['build', '--file', path, '--tag', tag, '--tag', imageOf(service), '--label', labelOf(service)],
+    ifKnown('--layer-label', labelOf(service)),
+    // A builder in a container would keep the image to itself.
+    ifKnown('--load'),
+    // The OCI format ignores SHELL.
+    ifKnown('--format', 'docker'),
+    ifKnown('--force-rm'),
+    arch === undefined ? [] : ['--platform', platformOf(arch)],
+    target === undefined ? [] : ['--target', target],
+    ...Object.entries(args).map(([name, value]) => ['--build-arg', `${name}=${value}`]),
+    rebuild ? ['--no-cache'] : [],
+    [context],
+  ].flat();
+}
+
+/** Podman, buildah and the legacy builder cache each step as an image, and print at least this much of its ID. */
+const idLength = 11;
+
+/** Removes the service's images that have no name, except for those that the last build has used. */
+async function removeUnused(builder: Builder, service: string, used: Set<string>): Promise<void> {
+  const filters = ['--filter', `label=${labelOf(service)}`, '--filter', 'dangling=true'];
+  const ids = (await ask(builder, 'images', '--quiet', ...filters)).match(/^[0-9a-f]{12,}/gm) ?? [];
+  const unused = ids.filter((id) => !used.has(id.slice(0, idLength)));
+  if (unused.length > 0) await ask(builder, 'rmi', ...unused);
+}
+
+async function build(
+  { clock }: Pick<Context, 'clock'>,
+  builder: Builder,
+  request: ImageRequest,
+  tag: string,
+  view: BuildView,
+): Promise<void> {
+  const { service, path, context, arch } = request;
+  await view.say(clean(`Building ${basename(path)} with ${builder.program}${arch ? ` for ${platformOf(arch)}` : ''}.`));
+  const startedMs = clock.nowMs();
+  const used = new Set<string>();
+  const output = async (lines: string[]): Promise<void> => {
+    for (const [, id = ''] of lines.join('\n').matchAll(/--> (?:Using cache )?([0-9a-f]+)$/gm))
+      used.add(id.slice(0, idLength));
+    if (lines.length > 0) await view.output(lines);
+  };
+  const help = await ask(builder, 'build', '--help').catch(() => '');
+  const failure = await run(builder, buildArguments(request, tag, help), context, { ...view, output });
+  const durationMs = Math.round(clock.nowMs() - startedMs);
+  view.record({ state: failure ? 'failed' : 'built', nodeId: null, durationMs });
+  if (failure) {
+    const next =
+      arch !== process.arch && /exec format error/i.test(failure.evidence.join())
+        ? "install an emulator such as qemu-user-static, or build on a machine with the hosts' architecture"
+        : 'correct the error in its output, and deploy again. No service was changed';
+    const message = `${builder.program} could not build ${clean(basename(path))}`;
+    throw new ClusterError('release-invalid', message, { ...failure, next });
+  }
+  await view.say(`Built the image in ${secondsText(durationMs)}.`);
+  // A container may use an old image. The next build tries again.
+  await removeUnused(builder, service, used).catch(() => undefined);
+}
+
+const diskAdvice = 'free disk space there, or set TMPDIR to another directory';
+
+async function exportImage(builder: Builder, tag: string, dir: string, view: BuildView): Promise<void> {
+  const args =
+    builder.program === 'buildah'
+      ? ['push', '--quiet', tag, `docker-archive:${archiveName}`]
+      : ['save', '--output', archiveName, tag];
+  const failure = await view.meter.during({ verb: 'preparing', subject: "the image's archive" }, () =>
+    run(builder, args, dir, { ...view, output: async () => undefined }),
+  );
+  if (failure === null) return;
+  throw new ClusterError('disk', `${builder.program} could not save the image in ${dir}`, {
+    ...failure,
+    next: diskAdvice,
+  });
+}
+
+/** Builds the image, and keeps its archive until `use` has ended. Throws ClusterError 'refused', 'release-invalid' or 'disk'. */
+export async function withBuiltImage<T>(
+  ctx: Pick<Context, 'clock' | 'env'>,
+  request: ImageRequest,
+  view: BuildView,
+  use: (archive: string) => Promise<T>,
+): Promise<T> {
+  const builder = await findBuilder(ctx.env);
+  const root = temporaryRoot(ctx.env);
+  const dir = await mkdtemp(join(root, 'claudecluster-image-')).catch((cause: unknown) => {
+    throw new ClusterError('disk', `cannot write to ${root}`, { seen: errno(cause), next: diskAdvice }, cause);
+  });
+  // Another deployment on this machine may move the service's own tag before the export.
+  const tag = `${imageOf(request.service)}:${randomBytes(6).toString('hex')}`;
+  const cancels = [
+    onTermination(() => spawnSync(builder.program, ['rmi', tag], { env: builder.env, timeout: 5_000 })),
+    removeOnTermination(dir),
+  ];
+  try {
+    await build(ctx, builder, request, tag, view);
+    await exportImage(builder, tag, dir, view);
+    return await use(join(dir, archiveName));
+  } finally {
+    await Promise.allSettled([ask(builder, 'rmi', tag), rm(dir, { recursive: true, force: true })]);
+    for (const cancel of cancels) cancel();
+  }
+}
