@@ -9,9 +9,10 @@ import fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { orElse } from '../../src/base/files.ts';
 import { ClusterError } from '../../src/errors.ts';
+import { writeSource } from '../../src/release/upload.ts';
 import { type TarItem, writeImage } from '../support/images.ts';
-import { imageWith, pack, unpack } from '../support/pack-image.ts';
-import { tempDir } from '../support/temp.ts';
+import { imageWith, pack } from '../support/pack-image.ts';
+import { removeDir, tempDir } from '../support/temp.ts';
 
 const added = ['proc', 'sys', 'dev', 'tmp', 'var', 'run', 'etc', '.claudecluster'];
 
@@ -72,9 +73,10 @@ function resolveIn(root: string, from: string, path: string, depth = 0): string 
 
 it('random layers fold into the tree that umoci unpacks', { timeout: 900_000 }, async () => {
   const numRuns = Number(process.env.FOLD_RUNS ?? 300);
+  const dir = join(tempDir('umoci'), 'case');
   let compared = 0;
   const property = fc.asyncProperty(layers, async (random) => {
-    const dir = tempDir('umoci');
+    removeDir(dir);
     const layout = writeImage(join(dir, 'layout'), imageWith([base, ...random, { server: '#!' }]), 'layout');
     const theirs = join(dir, 'root');
     const umoci = spawnSync('umoci', ['raw', 'unpack', '--rootless', '--image', `${layout}:latest`, theirs]);
@@ -86,7 +88,9 @@ it('random layers fold into the tree that umoci unpacks', { timeout: 900_000 }, 
       ).rejects.toThrow(ClusterError);
       return;
     }
-    const ours = realpathSync(join(await unpack(await pack(layout)), '_image'));
+    const packed = await pack(layout);
+    await writeSource(packed.source, join(dir, 'release')).finally(packed.done);
+    const ours = realpathSync(join(dir, 'release/_image'));
     const expected = describeTree(theirs);
     expect(describeTree(ours)).toEqual(expected);
     for (const link of Object.keys(expected).filter((path) => expected[path] === 'link')) {

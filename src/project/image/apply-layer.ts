@@ -60,7 +60,9 @@ export function applyLayer(tree: ImageTree, entries: IndexEntry[]): void {
     if (name === undefined) {
       if (entry.kind !== 'dir') throw invalidEntry(entry, 'replaces the top directory');
     } else if (name.startsWith(whiteoutPrefix)) {
-      const dir = tree.resolve(parents)?.node;
+      const resolved = tree.resolve(parents);
+      if (resolved === null) throw invalidEntry(entry, 'is behind links that form a loop');
+      const dir = resolved.node;
       if (!isDirectory(dir)) continue;
       if (name === opaqueMark) hideAll(dir);
       else hide(dir, name.slice(whiteoutPrefix.length));

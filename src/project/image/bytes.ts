@@ -66,16 +66,42 @@ async function* storedChunks(extent: Extent, onStored?: OnChunk): AsyncGenerator
   }
 }
 
+/** The length of the zstd frame that begins at `start` (RFC 8878). Throws a RangeError if a header is incomplete. */
+function zstdFrameBytes(extent: Extent, start: number): number {
+  const head = readPart(extent, start, 8);
+  const isSkippable = head.readUInt8() !== 0x28;
+  if (isSkippable) return 8 + head.readUInt32LE(4);
+  const flags = head.readUInt8(4);
+  const windowBytes = flags & 0x20 ? 0 : 1;
+  const dictionaryBytes = [0, 1, 2, 4][flags & 3] ?? 0;
+  const sizeBytes = [1 - windowBytes, 2, 4, 8][flags >> 6] ?? 0;
+  const checksumBytes = flags & 4;
+  for (let length = 5 + windowBytes + dictionaryBytes + sizeBytes; ; ) {
+    const block = readPart(extent, start + length, 3).readUIntLE(0, 3);
+    // An interrupted download may end in zeros, which would be countless empty blocks.
+    if (block === 0 && readPart(extent, start + length, 64).every((byte) => byte === 0)) throw new RangeError('zeros');
+    const repeatsOneByte = (block & 6) === 2;
+    length += 3 + (repeatsOneByte ? 1 : block >> 3);
+    if (block & 1) return length + checksumBytes;
+  }
+}
+
 async function* plainChunks(extent: Extent, onStored?: OnChunk): AsyncGenerator<Buffer, void> {
   const compression = compressionOf(extent);
-  const stored = storedChunks(extent, onStored);
-  if (compression === null) return yield* stored;
-  const decompressor = createDecompressor(extent.name, compression);
-  try {
-    yield* pipeline(Readable.from(stored, { highWaterMark: 1 }), decompressor, () => {});
-  } catch (thrown) {
-    if (!(thrown instanceof Error) || 'syscall' in thrown) throw thrown;
-    throw damagedImage(`${extent.name} is truncated or corrupt (${compression}: ${thrown.message})`);
+  if (compression === null) return yield* storedChunks(extent, onStored);
+  // Node.js stops after one frame of zstd, and Podman's zstd:chunked has one for each file.
+  for (let at = 0; at < extent.size; ) {
+    const decompressor = createDecompressor(extent.name, compression);
+    try {
+      const size = compression === 'zstd' ? zstdFrameBytes(extent, at) : extent.size;
+      if (at + size > extent.size) throw new RangeError('an incomplete frame');
+      const stored = storedChunks({ ...extent, start: extent.start + at, size }, onStored);
+      yield* pipeline(Readable.from(stored, { highWaterMark: 1 }), decompressor, () => {});
+      at += size;
+    } catch (thrown) {
+      if (thrown instanceof Error && 'syscall' in thrown) throw thrown;
+      throw damagedImage(`${extent.name} is truncated, or is not valid ${compression}`);
+    }
   }
 }
 
