@@ -16,6 +16,7 @@ const inCi = [
   'etcd-member',
   'grpc',
   'guard',
+  'images',
   'install-cache',
   'leadership',
   'mcp',

@@ -2,6 +2,7 @@
  * Reads and validates the settings of an image in a release. Root reads them and a deployer wrote them, so only checked
  * paths and the stop signal pass into the spec. It uses only Node.js builtins.
  */
+import { join } from 'node:path';
 import { isRecord } from '../base/strict-fields.ts';
 import { type ImageSettings, imageRoot, imageSettingsFile, shownPath } from '../ports/images.ts';
 import type { ServiceSpec } from '../ports/services.ts';
@@ -62,6 +63,14 @@ export function readImageSettings(releaseDir: string): ImageSettings {
   if (field !== null) throw invalidFieldIn(imageSettingsFile, field);
   return value as ImageSettings;
 }
+
+/** Returns undefined unless the release is an image. Throws like `readImageSettings`. */
+export const imageSettingsOf = (spec: ServiceSpec | null, releaseDir: string): ImageSettings | undefined =>
+  spec?.image && readImageSettings(releaseDir);
+
+/** Where a path of the stored spec lies in the release, if no link is on its way. */
+export const pathInRelease = ({ workdir }: ImageSettings, path: string): string =>
+  path.startsWith(`${imageRoot}/`) ? path : join(imageRoot, workdir, path);
 
 /** The directory of the release for a path of the stored spec. Throws ClusterError 'release-invalid'. */
 export function placeOf({ places }: ImageSettings, path: string): string {

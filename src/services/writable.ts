@@ -23,7 +23,7 @@ const run = (cwd: string, program: string, ...args: string[]): Promise<unknown> 
 
 /**
  * Creates the copy of a verified release that has `writable`, unless it exists. It has only those directories, or with
- * 'release' all files. Throws ClusterError 'release-invalid' or 'disk'.
+ * 'release' all files, unless an image mounts them. Throws ClusterError 'release-invalid' or 'disk'.
  * @param into the base directory of the copy
  */
 export async function ensureCopy(
@@ -33,7 +33,7 @@ export async function ensureCopy(
   into = base,
 ): Promise<void> {
   const [from, copy] = [join(nodePaths(base).releases, release), copyOf(into, release)];
-  const paths = readSpec(from)?.writable ?? [];
+  const { writable: paths = [], image } = readSpec(from) ?? {};
   if (paths.length === 0 || existsSync(copy)) return;
   const treeWith = createTreeFinder(base, release);
   for (const path of paths) requireDirectory(treeWith(path), path);
@@ -42,7 +42,7 @@ export async function ensureCopy(
     // Neither the daemon nor the service may reach the copies by their own path.
     mkdirSync(copiesOf(into), { recursive: true, mode: 0o700 });
     partial = mkdtempSync(`${copy}.`);
-    for (const path of scope === 'release' ? ['.'] : paths) {
+    for (const path of scope === 'release' && !image ? ['.'] : paths) {
       mkdirSync(dirname(join(partial, path)), { recursive: true });
       await run(
         treeWith(path),

@@ -1,8 +1,9 @@
 /** The daemon's part of a rehearsal: whether its paths have changed, and its end when its client has gone. */
+
 import { createHash } from 'node:crypto';
 import { posix } from 'node:path';
-import { shownPath } from '../../ports/images.ts';
-import { readImageSettings } from '../../release/image-settings.ts';
+import { imageSettingsOf, pathInRelease } from '../../release/image-settings.ts';
+import { listPath } from '../../release/list.ts';
 import { readSpec } from '../../release/service-tree.ts';
 import { releasePath } from '../../release/store.ts';
 import { loadList } from '../../release/stored-list.ts';
@@ -21,16 +22,24 @@ export async function digestPaths(
   const below = (top: string): typeof files => files.filter(({ path }) => `${path}/`.startsWith(`${top}/`));
   const dir = releasePath(base, release);
   const spec = readSpec(dir);
-  const start = startDirectory(spec ?? {});
-  const places = new Map(Object.entries(spec?.image ? readImageSettings(dir).places : {}));
+  const image = imageSettingsOf(spec, dir);
+  const places = new Map(Object.entries(image?.places ?? {}));
+  // The running image has places only for the paths of its own manifest.
+  const candidatesOf = (path: string): string[] =>
+    image
+      ? [places.get(path) ?? listPath(pathInRelease(image, path))]
+      : [posix.join(startDirectory(spec ?? {}), path), path];
   const digest = createHash('sha256');
   const missing = paths.filter((path) => {
-    const found = [places.get(path) ?? posix.join(start, path), path].map(below).find((some) => some.length > 0) ?? [];
+    const found =
+      candidatesOf(path)
+        .map(below)
+        .find((some) => some.length > 0) ?? [];
     for (const one of found) digest.update(`${one.path}\0${one.content}\0`);
     // A link does not change with its target.
     return found.every(({ kind }) => kind === 'link');
   });
-  return { digest: digest.digest('hex'), missing: missing.map(shownPath) };
+  return { digest: digest.digest('hex'), missing };
 }
 
 /** It outlasts an election. The seconds are counted one by one, so that a stall of the host ends nothing. */

@@ -1,6 +1,7 @@
 /** Names the directories and the domains that a service has before a change, but not after it. Pure. */
 
 import { isWithin } from '../../base/paths.ts';
+import { imageRoot, shownPath } from '../../ports/images.ts';
 import { publicNames } from '../../release/parts.ts';
 import { dataRoot } from '../../services/data.ts';
 import type { DeployInput } from '../1-gather/input.ts';
@@ -14,7 +15,8 @@ function directoryNotes({ request, dataPaths }: DeployInput): string[] {
     return [
       `no host could compare \`data\` with the previous release. A directory that is no longer listed stays in ${root}`,
     ];
-  const { before, after } = dataPaths;
+  const before = dataPaths.before.map(shownPath);
+  const after = dataPaths.after.map(shownPath);
   const left = before.filter((path) => !after.some((top) => isWithin(path, top)));
   if (left.length === 0) return [];
   const names = left.map((path) => {
@@ -23,9 +25,10 @@ function directoryNotes({ request, dataPaths }: DeployInput): string[] {
   });
   const added = after.filter((path) => !before.some((old) => isWithin(path, old) || isWithin(old, path)));
   const [directory, it] = left.length === 1 ? ['directory', 'it'] : ['directories', 'them'];
+  const storage = left.every((path) => path.startsWith('/')) ? `${root}/${imageRoot}` : root;
   const notMoved = added.length === 0 ? '' : `, and they are not moved to ${added.join(', ')}`;
   return [
-    `this leaves the data ${directory} ${names.join(', ')} behind: ${request.service} no longer sees those files${notMoved}. They stay in ${root}, and return with a release that lists ${it} in \`data\``,
+    `this leaves the data ${directory} ${names.join(', ')} behind: ${request.service} no longer sees those files${notMoved}. They stay in ${storage}, and return with a release that lists ${it} in \`data\``,
   ];
 }
 

@@ -1,7 +1,9 @@
 /** Says whether a deployment needs a rehearsal, and what its result means. Pure. */
+
 import { type Refusal, refusal } from '../../base/refusal.ts';
 import { deployCommand } from '../../base/service-names.ts';
 import { outdatedPart } from '../../cluster/control/targets.ts';
+import { shownPath } from '../../ports/images.ts';
 import type { RehearsalResult } from '../../ports/rehearsal.ts';
 import { protocol6Needs } from '../../release/service-spec.ts';
 import type { DeployInput, RehearsalInput } from '../1-gather/input.ts';
@@ -40,8 +42,9 @@ function planRehearsal(input: DeployInput, { isNew }: DeployPlan): Outcome {
   const { host, paths: { areSame = false, missing = [] } = {} } = input.rehearsal;
   if (input.request.options?.skipRehearsal) return skipped('of --skip-rehearsal');
   if (host === null) return impossible(input, null, 'no responding host in `hosts` has the data', 'start such a host');
-  if (areSame && missing.length === 0) return skipped(`nothing has changed in ${[rehearse].flat().join(', ')}`);
-  const note = `the release has no files in ${missing.join(', ')} of \`rehearse\`, so every deployment is rehearsed`;
+  if (Array.isArray(rehearse) && areSame && missing.length === 0)
+    return skipped(`nothing has changed in ${rehearse.map(shownPath).join(', ')}`);
+  const note = `the release has no files in ${missing.map(shownPath).join(', ')} of \`rehearse\`, so every deployment is rehearsed`;
   return { ...readStatus(input, host), notes: missing.length > 0 ? [note] : [] };
 }
 

@@ -1,10 +1,12 @@
 /** Runs releases on a copy of the data: the environment that tests and rehearsals share, and the task 'rehearse'. */
+
 import { renameSync } from 'node:fs';
 import { join } from 'node:path';
 import { isCount, isRecord } from '../../base/strict-fields.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Findings, RehearsalOrder, RehearsalResult } from '../../ports/rehearsal.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
+import { imageSettingsOf } from '../../release/image-settings.ts';
 import { emptyRelease, readSpec } from '../../release/service-tree.ts';
 import { releasePath } from '../../release/store.ts';
 import { linkData } from '../../services/data.ts';
@@ -38,6 +40,7 @@ import { hasBaseline } from '../service/query-baseline.ts';
 import { readBeside } from '../service/slots.ts';
 import { openTrial, readInstalled } from '../trial/trial-view.ts';
 import { createState } from './aside.ts';
+import { excludedPaths } from './excluded.ts';
 import { writeMark } from './marks.ts';
 import { type Conductor, checked, isTexts, partOf, spareBytesOf, step, workDir } from './step.ts';
 
@@ -126,9 +129,10 @@ export async function rehearse(run: Conductor, task: RehearsalOrder): Promise<Re
   const prepare = (hash: string, own: ServiceSpec, revision: string, ofJob = {}): RehearsedRelease => {
     const secrets = openRevision(run, revision);
     run.hide(Object.values(secrets));
-    const where = { dir: releasePath(base, hash), state: join(copy, 'state'), present };
+    const dir = releasePath(base, hash);
+    const where = { dir, image: imageSettingsOf(own, dir), state: join(copy, 'state'), present };
     const given = { access, secrets: { ...readEnvFile(run.envFile).values, ...secrets }, ...ofJob };
-    return { dir: where.dir, spec: own, env: environmentOnCopy(run, { spec: own, release: hash, ...where, ...given }) };
+    return { dir, spec: own, env: environmentOnCopy(run, { spec: own, release: hash, ...where, ...given }) };
   };
   const running = prepare(from, specOfProcess(oldSpec), readRevisions(base).committed);
   const next = prepare(release, specOfProcess(spec), task.secrets);
@@ -139,7 +143,7 @@ export async function rehearse(run: Conductor, task: RehearsalOrder): Promise<Re
   for (const hash of [from, release]) await ensureCopy(base, hash, 'writable', copy);
   if (hasDatabase(state)) await run.databases.postgres.start();
   // The manifest's command for dumps would write to the live data.
-  const exclude = spec.snapshots?.exclude ?? [];
+  const exclude = excludedPaths(spec, imageSettingsOf(spec, next.dir));
   const dumping = { ...oldSpec, data: [...(oldSpec.data ?? []), ...(spec.data ?? [])], snapshots: { exclude } };
   const dirs = { state, release: running.dir, dumps: workDir(run, `${run.id}/dumps`) };
   const copying = { copyUpToBytes: await spareBytesOf(run), ...(hasBaseline(base, from) && { queriesOf: from }) };

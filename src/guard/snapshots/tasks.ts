@@ -9,7 +9,8 @@ import type {
   SnapshotTask,
   TaskResults,
 } from '../../ports/snapshots.ts';
-import { readServiceVersion, readSpec } from '../../release/service-tree.ts';
+import { imageSettingsOf, withImageSettings } from '../../release/image-settings.ts';
+import { readServiceVersion, readSpec, readStoredSpec } from '../../release/service-tree.ts';
 import { releasePath } from '../../release/store.ts';
 import { compareRelease, loadList } from '../../release/stored-list.ts';
 import { deleteTrees } from '../../release/trash.ts';
@@ -27,6 +28,7 @@ import { specOfProcess } from '../../services/spec.ts';
 import { forgetUnstarted, recordUnstarted, releaseOfData } from '../service/unstarted.ts';
 import { createState, discardAside, putAside, rehearseSwap, swap } from './aside.ts';
 import { accessOnly, accessToCopy, environmentOnCopy, rehearse } from './copy.ts';
+import { excludedPaths } from './excluded.ts';
 import { checkRelease, importRelease, listOf } from './import-release.ts';
 import { readMark, writeMark } from './marks.ts';
 import { contentsOf, type MetaFiles, restoreSecrets, secretsOf, variablesOf, writeMeta } from './meta.ts';
@@ -108,17 +110,20 @@ async function save(run: Conductor, task: Task<'save'>): Promise<TaskResults['sa
   const dir = releasePath(base, hash);
   const spec = readSpec(dir);
   const files = spec && (await loadList(base, hash));
+  const image = imageSettingsOf(spec, dir);
   const virtualenv = files?.entries.some(({ path }) => /(^|\/)pyvenv\.cfg$/.test(path));
-  const release = spec && { version: readServiceVersion(dir), spec, ...(virtualenv && { virtualenv }) };
+  const stored = readStoredSpec(dir);
+  const release = stored && { version: readServiceVersion(dir), spec: stored, ...(virtualenv && { virtualenv }) };
 
   createState(run);
   for (const { kind } of enginesIn(state)) await run.databases[kind].start();
   const access = accessesOf(run.databases);
   run.hide(Object.values(withPasswords({}, access)));
-  const env =
-    spec && serviceEnvironment({ ...run, spec, release: hash, dir, port: null, secrets, access, host: run.variables });
+  const given = { port: null, secrets, access, host: run.variables };
+  const env = spec && serviceEnvironment({ ...run, ...given, spec, release: hash, dir, image });
+  const dumping = spec && { ...spec, snapshots: { ...spec.snapshots, exclude: excludedPaths(spec, image) } };
   const dirs = { state, release: dir, dumps: workDir(run, 'dumps') };
-  const dumped = await step(run, 'dump', { spec, env: env ?? run.variables, redis: access.redis }, dirs);
+  const dumped = await step(run, 'dump', { spec: dumping, env: env ?? run.variables, redis: access.redis }, dirs);
   const dumps = checked('dump', dumped.dumps, isDumps);
   const leaveOut = checked('dump', dumped.leaveOut, isTexts);
 
@@ -171,10 +176,11 @@ async function test(run: Conductor, task: Task<'test'>): Promise<TaskResults['te
   const copy = await download(run, repository, found);
   const [state, dir] = [partOf(run, copy, 'state'), partOf(run, copy, 'release')];
   if (release !== null) await checkRelease(run, dir, listOf(run, files, release.version.buildHash));
-  const spec = release && specOfProcess(release.spec);
+  const image = imageSettingsOf(release?.spec ?? null, dir);
+  const spec = release && specOfProcess(image ? withImageSettings(release.spec, image) : release.spec);
   const present = dumpedEngines(dumps);
   const databases = accessOnly(accessToCopy(spec ? [spec] : []), [...present, ...enginesOf(spec)]);
-  const given = { secrets: { ...variablesOf(files), ...secrets }, access: databases, present };
+  const given = { secrets: { ...variablesOf(files), ...secrets }, access: databases, present, image };
   const env = spec && environmentOnCopy(run, { ...given, spec, release: release.version.buildHash, dir, state });
   const { damage } = await step(run, 'unpack', { service, dumps }, { copy });
   if (damage !== undefined)

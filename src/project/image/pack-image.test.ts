@@ -333,7 +333,7 @@ describe('sending an image', () => {
       return digestPaths(host.base, packed.source.list.hash, rehearse);
     };
     const before = await digestWith({});
-    expect(before.missing).toEqual(['/none']);
+    expect(before.missing).toEqual(['_image/none']);
     expect(await digestWith({ 'app/page': '' })).toEqual(before);
     expect(await digestWith({ 'app/db/2.sql': '' })).not.toEqual(before);
   });

@@ -16,7 +16,7 @@ import {
 } from '../../services/snapshots/steps.ts';
 import { linkLocalResolvers, memoryBytesMin, memoryShare } from '../service/builds.ts';
 import { readUnitFiles, readUnitTemplate, settings, type UnitHost } from '../service/derived-unit.ts';
-import { prepareMounts } from '../service/mounts.ts';
+import { imageSandbox, prepareMounts } from '../service/mounts.ts';
 import { admitRepository } from './repository-directory.ts';
 
 export interface Sandbox {
@@ -87,7 +87,9 @@ const forService: Prepare<'service'> = async (host, { order: { spec }, dirs }) =
   const { paths } = host;
   const dumps = '/var/lib/claudecluster/dumps';
   if (spec?.data !== undefined) linkData(paths.base, paths.state);
-  const mounts = prepareMounts(paths, basename(dirs.release), spec ?? {}, { handOver: false });
+  // Only the manifest's own command for dumps enters an image.
+  const outside = spec?.snapshots?.dump === undefined;
+  const mounts = prepareMounts(paths, basename(dirs.release), spec ?? {}, { handOver: false, outside });
   // It keeps the service's priority, because it holds locks that the application waits for.
   const own = `[Service]\nBindPaths=${dirs.dumps}:${dumps}\nOOMScoreAdjust=900\n${mounts}`;
   return { unit: [(await readUnitTemplate(host))(own)], dirs: { ...dirs, dumps }, owned: [dirs.dumps] };
@@ -101,6 +103,11 @@ const withReleases = (base: string, { order, dirs }: StepInput<'rehearse'>): str
   'CapabilityBoundingSet=CAP_NET_BIND_SERVICE',
   'AmbientCapabilities=CAP_NET_BIND_SERVICE',
 ];
+
+function entersImage(input: InputOf<'copy'>): boolean {
+  if (input.step === 'rehearse') return [input.order.running, input.order.next].some(({ spec }) => spec.image);
+  return input.step === 'start' && input.order.spec.image !== undefined;
+}
 
 /** A build's sandbox without its variables, its name servers, and an operator's additions. */
 const forCopy: Prepare<'copy'> = async (host, input, root) => {
@@ -126,6 +133,7 @@ const forCopy: Prepare<'copy'> = async (host, input, root) => {
       `MemoryMax=${Math.max(memoryBytesMin, Math.floor(freemem() * memoryShare.default))}`,
       ...(input.step === 'unpack' ? [] : ['MemorySwapMax=0']),
       ...(input.step === 'rehearse' ? withReleases(base, input) : []),
+      ...(entersImage(input) ? imageSandbox() : []),
     ],
     dirs: { copy },
     owned: [copy],

@@ -62,7 +62,7 @@ export function createJobs({ prepare, ended }: JobDeps): JobRunner & { close(): 
         output.lineCount += lines.length;
         options.onLines(lines.map((line) => `${plan.name}: ${line}`));
       };
-      const monitor = monitorJob({ spec: plan.spec, env: options.env }, (found) => {
+      const monitor = monitorJob({ ...options, spec: plan.spec }, (found) => {
         output.database = found;
       });
       const launched = launch({ ...options, argv: plan.argv, mark: `${options.mark}/job`, onLines });

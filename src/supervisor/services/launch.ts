@@ -1,4 +1,5 @@
 /** Starts a program of a release: the service itself, its `exec` check, or a job. */
+
 import { execFileSync, spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { closeSync, constants, existsSync, openSync, rmSync } from 'node:fs';
@@ -11,13 +12,17 @@ import { errno, quietly } from '../../base/files.ts';
 import { within } from '../../base/within.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { ServiceLimits, ServiceSpec } from '../../ports/services.ts';
+import { type Destination, type Entry, invocationOf } from '../../sandbox/image/enter.ts';
+import { explain } from '../../sandbox/launch.ts';
 import { readLines } from '../../sandbox/read-lines.ts';
 import { expandArgv } from '../../services/expand.ts';
 import { endFamily, type Family, markVariable } from '../../services/process-tracking.ts';
 import type { Exit } from '../node/daemon-process.ts';
 
-export interface LaunchOptions {
+export interface LaunchOptions extends Partial<Destination> {
   argv: string[];
+  /** For an image. Default: 'entrypoint'. */
+  entry?: Entry;
   format: ServiceSpec['v'];
   cwd: string;
   env: Record<string, string>;
@@ -47,18 +52,19 @@ export const limitWrapper = ({ openFiles }: ServiceLimits): string[] =>
 
 /** Starts the program in a new session. Never throws. */
 export function launch(options: LaunchOptions): Launched {
-  const { cwd, limits, mark, clock, onLines, socket } = options;
+  const { cwd, limits, mark, clock, onLines, socket, spec = {}, image, entry = 'entrypoint' } = options;
   const env = { ...options.env, [markVariable]: mark };
   const prefix = limitWrapper(limits);
   if (socket !== undefined) prefix.push(...announceSocket);
-  const [file = '', ...args] = [...prefix, ...expandArgv(options.argv, env, options.format)];
   const family: Family = { mark, main: null, known: [] };
   const pipe = openPipe();
   const streams: Readable[] = pipe === null ? [] : [pipe.reader];
   const exited = new Promise<Exit>((resolve, reject) => {
+    const invocation = invocationOf(expandArgv(options.argv, env, options.format), { spec, env, image }, entry);
+    const [file = '', ...args] = [...prefix, ...invocation.argv];
     const child = spawn(file, args, {
       cwd,
-      env,
+      env: invocation.env,
       detached: true,
       stdio: ['ignore', pipe?.writer ?? 'pipe', pipe?.writer ?? 'pipe', socket ?? 'ignore'],
     });
@@ -70,7 +76,8 @@ export function launch(options: LaunchOptions): Launched {
     // A CPU quota needs a control group. A lower priority at least protects the nodes.
     if (limits.cpuPercent !== undefined) quietly(() => setPriority(pid, 10));
   }).catch((error: unknown) => {
-    onLines([`cannot run ${options.argv[0]}: ${errno(error) === 'ENOENT' ? 'not found' : errno(error)}`]);
+    const why = errno(error) === 'ENOENT' ? 'not found' : errno(error) || explain(error);
+    onLines([`cannot run ${options.argv[0]}: ${why}`]);
     return { exitCode: 127, signal: null };
   });
   if (pipe !== null) closeSync(pipe.writer);

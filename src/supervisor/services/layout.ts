@@ -40,6 +40,8 @@ export interface ServicePaths {
   main: string;
   /** The inode of the socket that the supervisor holds for the service. */
   socket: string;
+  /** The temporary directories of an image's processes. */
+  scratch: string;
   /** These two are outside the base directory, so they outlive the service. */
   state: string;
   envFile: string;
@@ -57,6 +59,7 @@ export function servicePaths(nodeBase: string, name: string): ServicePaths {
     note: join(run, 'check.json'),
     main: join(run, 'main.json'),
     socket: join(run, 'socket-inode'),
+    scratch: join(run, 'scratch'),
     state,
     envFile: `${base}.env`,
     nodeConfig: join(nodeBase, 'config.yaml'),

@@ -7,7 +7,7 @@ import { quietly } from '../../base/files.ts';
 import { whenAborted } from '../../base/signals.ts';
 import { within } from '../../base/within.ts';
 import { readProcess, specOf } from '../../guard/service/files.ts';
-import type { ServiceGuardDeps } from '../../guard/service/ports.ts';
+import type { RunPlan, ServiceGuardDeps } from '../../guard/service/ports.ts';
 import { followWeb } from '../../guard/service/replica-requests.ts';
 import { followSlot } from '../../guard/service/slot-requests.ts';
 import { logTailLines } from '../../guard/service/stack-traces.ts';
@@ -21,9 +21,13 @@ import {
 } from '../../guard/service/start.ts';
 import { openTrial } from '../../guard/trial/trial-view.ts';
 import type { Logger } from '../../ports/logger.ts';
+import { webProcess } from '../../ports/services.ts';
+import { imageSettingsOf } from '../../release/image-settings.ts';
 import { releasePath } from '../../release/store.ts';
+import { deleteTrees } from '../../release/trash.ts';
 import { siteCommand } from '../../sandbox/files/command.ts';
-import { explain } from '../../sandbox/launch.ts';
+import type { Image } from '../../sandbox/image/enter.ts';
+import { explain, outsideImage } from '../../sandbox/launch.ts';
 import { createQuorumRunner, noResult } from '../../sandbox/quorum-command.ts';
 import { createData, linkData } from '../../services/data.ts';
 import { accessesOf, type DatabaseRunners, withPasswords } from '../../services/database-access.ts';
@@ -60,7 +64,9 @@ export interface RunnerDeps {
   replica?: string;
 }
 
-export type Planned = Pick<NonNullable<StartPlan['run']>, 'dir' | 'spec' | 'secrets' | 'port'>;
+export type Planned = Pick<NonNullable<StartPlan['run']>, 'dir' | 'spec' | 'secrets' | 'port'> &
+  Pick<RunPlan, 'outside'> &
+  Pick<Image, 'scratch'>;
 
 interface Run extends Planned {
   release: string;
@@ -84,6 +90,8 @@ const youngMs = 15_000;
 export class Runner {
   private readonly deps: RunnerDeps;
   private readonly files: ReturnType<typeof familyFiles>;
+  /** The temporary directories of an image, which its checks share. Each start gets empty ones. */
+  private readonly scratch: string;
   /** Aborts to end the current run or pause. */
   private interrupt = new AbortController();
   private loop: Promise<void> | null = null;
@@ -97,6 +105,7 @@ export class Runner {
   constructor(deps: RunnerDeps) {
     this.deps = deps;
     this.files = familyFiles(deps.paths, deps.replica);
+    this.scratch = join(deps.paths.scratch, deps.replica ?? webProcess);
   }
 
   restart(): void {
@@ -117,7 +126,7 @@ export class Runner {
    */
   async prepare(
     release: string,
-    { dir, spec, secrets, port }: Planned,
+    { dir, spec, secrets, port, outside, scratch }: Planned,
     writer: Pick<LogLine, 'process' | 'job'> = {},
   ): Promise<LaunchOptions> {
     const { paths, guard } = this.deps;
@@ -137,14 +146,21 @@ export class Runner {
     };
     // Without mounts, only a copy of the whole release can have writable directories.
     await ensureCopy(paths.base, release, 'release');
-    const top = spec.writable === undefined ? dir : copyOf(paths.base, release);
+    const copy = copyOf(paths.base, release);
+    const top = spec.writable === undefined || spec.image ? dir : copy;
     const cwd = join(top, startDirectory(spec));
-    for (const used of [dir, copyOf(paths.base, release)]) pruneBytecode(paths.state, dirname(used));
+    for (const used of [dir, copy]) pruneBytecode(paths.state, dirname(used));
     const host = { PATH: defaultPath(), ...nodeVariables(paths.nodeConfig), ...memberVariables(paths.base) };
     const proxyHttp = spec.uses && proxyAddresses(dirname(paths.nodeConfig))?.http;
-    const own = serviceEnvironment({ ...paths, proxyHttp, spec, release, dir: top, port, secrets, access, host });
+    const settings = outside ? undefined : imageSettingsOf(spec, dir);
+    const ofRelease = { spec, release, dir: top, image: settings };
+    const own = serviceEnvironment({ ...paths, ...ofRelease, proxyHttp, port, secrets, access, host });
     const env = { ...own, ...this.deps.env };
-    return { argv: spec.run, format: spec.v, cwd, env, limits: spec.limits, mark: this.files.mark, clock, onLines };
+    const { mark } = this.files;
+    const options = { argv: spec.run, format: spec.v, spec, cwd, env, limits: spec.limits, mark, clock, onLines };
+    if (settings)
+      return { ...options, image: { settings, dir, copy, state: paths.state, ...(scratch && { scratch }) } };
+    return spec.image ? { ...options, ...outsideImage(spec, env, host.PATH) } : options;
   }
 
   logTail(release: string): string[] {
@@ -182,13 +198,13 @@ export class Runner {
     const { release } = request;
     if (run === null) return noResult('the service is not running');
     if (release === run.release) {
-      const { cwd, env } = run.options;
-      return run.runQuorumCommand({ ...run, cwd, env: { ...env, ...memberVariables(base) } }, request);
+      const { cwd, env, image } = run.options;
+      return run.runQuorumCommand({ ...run, cwd, image, env: { ...env, ...memberVariables(base) } }, request);
     }
     const staged = specOf(base, release);
     if (staged === null) return noResult('the release is not on this host');
-    const planned = { ...run, dir: releasePath(base, release), spec: specOfProcess(staged) };
-    return run.runQuorumCommand({ ...planned, ...(await this.prepare(release, planned)) }, request);
+    const planned = { ...run, dir: releasePath(base, release), spec: specOfProcess(staged), scratch: this.scratch };
+    return run.runQuorumCommand({ ...(await this.prepare(release, planned)), ...planned }, request);
   }
 
   private async runCheck(timeoutMs: number): Promise<string> {
@@ -199,7 +215,8 @@ export class Runner {
     const onLines = (lines: string[]): void => {
       output = [...output, ...lines].slice(-5);
     };
-    const check = launch({ ...run.options, argv: run.spec.health.argv, mark: `${run.options.mark}/check`, onLines });
+    const { argv } = run.spec.health;
+    const check = launch({ ...run.options, argv, entry: 'direct', mark: `${run.options.mark}/check`, onLines });
     const exit = await within(run.options.clock, timeoutMs, check.exited);
     await check.end(() => 0);
     const status = exit === null ? `no result within ${timeoutMs} ms` : describeExit({ how: 'itself', ...exit });
@@ -285,13 +302,14 @@ export class Runner {
 
   private async start(release: string, planned: StartPlan['run']): Promise<Run | null> {
     await this.holdPort(planned?.spec.socket ? planned.port : null);
+    await deleteTrees([this.scratch]);
     if (planned === null) return null;
     const { guard, replica } = this.deps;
     const { clock } = guard;
     const { tail } = this;
     const prepared = await this.prepare(
       release,
-      planned,
+      { ...planned, scratch: this.scratch },
       replica === undefined || isSlot(replica) ? {} : { process: replica },
     );
     const onLines = (lines: string[]): void => {

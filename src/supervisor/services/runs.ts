@@ -95,7 +95,7 @@ async function runLogged(run: Run, argv: string[], format = run.options.format):
 }
 
 async function runOneOff(run: Run, daemon: Promise<Socket | null>, importProgram: string[]): Promise<ServiceExit> {
-  const { cwd, env, mark, limits } = run.options;
+  const { cwd, env, image, mark, limits } = run.options;
   run.socket = await daemon;
   if (run.over.signal.aborted) run.socket?.destroy();
   if (run.socket === null) return { ...noStatus, how: 'never-ran' };
@@ -103,6 +103,7 @@ async function runOneOff(run: Run, daemon: Promise<Socket | null>, importProgram
     cwd,
     env: { ...env, [markVariable]: mark },
     spec: run.plan.spec,
+    image,
     version: run.plan.spec.version,
     wrapper: limitWrapper(limits),
     importProgram,

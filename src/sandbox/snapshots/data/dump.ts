@@ -1,20 +1,21 @@
 /** The step 'dump'. It runs as the service, beside the application. */
+
 import { chmodSync, lstatSync, mkdirSync, realpathSync, type Stats, utimesSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { orElse } from '../../../base/files.ts';
 import { withSignals } from '../../../base/signals.ts';
 import { ClusterError } from '../../../errors.ts';
+import { shownPath } from '../../../ports/images.ts';
 import type { ServiceSpec } from '../../../ports/services.ts';
-import { createData, dataRoot } from '../../../services/data.ts';
+import { dataRoot } from '../../../services/data.ts';
 import { engines, rootOf } from '../../../services/databases.ts';
 import { hasDatabase, postgresRoot } from '../../../services/postgres.ts';
 import { sqliteFilesMax } from '../../../services/snapshots/format.ts';
 import type { Step, StepInput } from '../../../services/snapshots/steps.ts';
-import { startDirectory } from '../../../services/spec.ts';
 import { createClient } from '../../postgres/load/client.ts';
 import { copyFiles, measureFiles } from './files.ts';
 import { databaseSizes, dumpPostgres } from './postgres.ts';
-import { type Application, runCommand } from './programs.ts';
+import { type Application, prepareApplication, runCommand } from './programs.ts';
 import { dumpQueries } from './queries.ts';
 import { dumpRedis } from './redis.ts';
 import { checkPages } from './sqlite-check.ts';
@@ -42,8 +43,8 @@ const createEmpty = (top: string, path: string): unknown =>
 const withCompanions = (path: string): string[] => [path, ...companions.map((ending) => path + ending)];
 
 /** A path of the state directory as the manifest would name it. */
-export const manifestPath = (path: string): string => path.replace(`${dataRoot('')}/`, '');
-export const shownPath = (path: string): string => JSON.stringify(manifestPath(path));
+export const manifestPath = (path: string): string => shownPath(path.replace(`${dataRoot('')}/`, ''));
+export const quotedPath = (path: string): string => JSON.stringify(manifestPath(path));
 
 function excludedBy({ data = [], snapshots }: ServiceSpec): string[] {
   const isData = (path: string): boolean => data.some((dir) => `${path}/`.startsWith(`${dir}/`));
@@ -52,7 +53,9 @@ function excludedBy({ data = [], snapshots }: ServiceSpec): string[] {
 
 async function runDumpCommand(command: string[], application: Application, signal: AbortSignal): Promise<void> {
   const timeUp = AbortSignal.timeout(hourMs);
-  const { failure, output } = await withSignals([signal, timeUp], (both) => runCommand(command, application, both));
+  const { failure, output } = await withSignals([signal, timeUp], (both) =>
+    runCommand(command, application, both, { entry: 'direct' }),
+  );
   if (failure === '') return;
   const why = timeUp.aborted ? 'it did not end within 1h' : failure;
   throw new ClusterError('unavailable', `the command of \`snapshots.dump\` failed: ${why}`, {
@@ -78,13 +81,13 @@ async function dumpSqlite({ dirs }: StepInput<'dump'>, path: string, signal: Abo
     const next = /disk/.test(why)
       ? 'free up disk space on the host'
       : `use journal_mode=WAL without an exclusive lock, or ${ownCopyAdvice}`;
-    throw new ClusterError('unavailable', `cannot copy the SQLite database ${shownPath(path)}: ${why}`, { next });
+    throw new ClusterError('unavailable', `cannot copy the SQLite database ${quotedPath(path)}: ${why}`, { next });
   }
   const found = await checkPages(to);
   chmodSync(to, (stats.mode & 0o777) | 0o400);
   utimesSync(to, stats.atime, stats.mtime);
   if (found === null || found.kind === 'unchecked') return [];
-  const damage = `SQLite database ${shownPath(path)} is damaged (${found.seen})`;
+  const damage = `SQLite database ${quotedPath(path)} is damaged (${found.seen})`;
   if (found.kind !== 'broken' || !wasInUse) return [`The ${damage}. It is saved as it is.`];
   // Further snapshots would push the intact ones out of the repository.
   const next = 'restore a snapshot, repair the file, or list it under `snapshots.exclude`';
@@ -112,8 +115,7 @@ export const dump: Step<'dump'> = async (input, { signal, onProgress }) => {
   const { state, dumps, release } = input.dirs;
   if (spec?.snapshots?.dump) {
     onProgress({ step: 'running the dump command' });
-    createData(state, spec, release);
-    await runDumpCommand(spec.snapshots.dump, { spec, env, cwd: join(release, startDirectory(spec)) }, signal);
+    await runDumpCommand(spec.snapshots.dump, prepareApplication({ dir: release, spec, env }, state), signal);
     onProgress({ step: 'copying databases' });
   }
   const excluded = (spec ? excludedBy(spec) : []).flatMap((path) =>
@@ -129,7 +131,7 @@ export const dump: Step<'dump'> = async (input, { signal, onProgress }) => {
     signal.throwIfAborted();
     if (isOpaque) {
       notes.push(
-        `The SQLite database ${shownPath(path)} is encrypted or damaged, so its copy may be unusable. If it is encrypted, ${ownCopyAdvice}.`,
+        `The SQLite database ${quotedPath(path)} is encrypted or damaged, so its copy may be unusable. If it is encrypted, ${ownCopyAdvice}.`,
       );
       continue;
     }

@@ -1,12 +1,20 @@
 /** Runs the programs of a step: the host's tools, and the commands of a release. */
+
 import { execFile, spawn } from 'node:child_process';
-import { basename } from 'node:path';
+import { mkdtempSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { basename, join } from 'node:path';
 import { createTail } from '../../../base/process-output.ts';
 import { createGroupStopper } from '../../../base/tasks/run.ts';
 import { realTimers, within } from '../../../base/within.ts';
 import { ClusterError } from '../../../errors.ts';
+import { imageSettingsOf } from '../../../release/image-settings.ts';
+import { createData } from '../../../services/data.ts';
 import { createErrorCollector, tailWithErrors } from '../../../services/error-signs.ts';
 import { createMask } from '../../../services/secrets/mask.ts';
+import type { RehearsedRelease } from '../../../services/snapshots/steps.ts';
+import { startDirectory } from '../../../services/spec.ts';
+import { type Entry, invocationOf } from '../../image/enter.ts';
 import { explain, type Launch, resolveCommand, throughPipe } from '../../launch.ts';
 
 /** Returns the tool's output. Throws ClusterError with one line of its errors. */
@@ -25,6 +33,14 @@ export function runTool([file = '', ...args]: string[], { signal }: { signal: Ab
 
 export type Application = Omit<Launch, 'secrets'>;
 
+/** Creates the release's data directories in `state`, and for an image empty temporary ones. Throws errno errors. */
+export function prepareApplication({ dir, spec, env }: RehearsedRelease, state: string): Application {
+  createData(state, spec, dir);
+  const settings = imageSettingsOf(spec, dir);
+  const image = settings && { settings, dir, state, scratch: mkdtempSync(join(tmpdir(), 'image-')) };
+  return { spec, env, cwd: join(dir, startDirectory(spec)), image };
+}
+
 export interface Ending {
   /** Such as "exit code 1"; '' after a success. */
   failure: string;
@@ -32,11 +48,13 @@ export interface Ending {
   output: string[];
 }
 
-/** A step cannot tell which variables are secrets, so it masks all that come neither from the manifest nor from us. */
-function maskOf({ spec, env }: Application): (text: string) => string {
+/** A step cannot tell which variables are secrets, so it masks all that come neither from the release nor from us. */
+function maskOf({ spec, env, image }: Application): (text: string) => string {
+  const user = image?.settings.user.name;
+  const ofRelease: Partial<Application['env']> = { USER: user, LOGNAME: user, ...image?.settings.env, ...spec.env };
   const ours =
     /^(CLAUDECLUSTER_(?!\w+_PASSWORD$)\w+|PYTHON\w+|PG(HOST|USER|DATABASE)|PATH|HOME|LANG|PORT|STATE_DIRECTORY)$/;
-  const given = Object.entries(env).filter(([name, value]) => !ours.test(name) && spec.env[name] !== value);
+  const given = Object.entries(env).filter(([name, value]) => !ours.test(name) && ofRelease[name] !== value);
   // `expand` passes on values such as the database's address, which an error must still show.
   const harmless = Object.entries(env).flatMap(([name, value]) => (ours.test(name) ? [value] : []));
   return createMask(given.map(([, value]) => value).filter((value) => !harmless.includes(value)));
@@ -52,16 +70,17 @@ export async function runCommand(
   command: string[],
   application: Application,
   signal: AbortSignal,
-  { socket, graceMs = 0 }: { socket?: number; graceMs?: number } = {},
+  { socket, graceMs = 0, entry = 'entrypoint' }: { socket?: number; graceMs?: number; entry?: Entry } = {},
 ): Promise<Ending> {
   const [tail, mask] = [createTail(1024 ** 2), maskOf(application)];
   try {
     signal.throwIfAborted();
-    const argv = throughPipe(resolveCommand(command, { ...application, secrets: {} }));
+    const invocation = invocationOf(resolveCommand(command, { ...application, secrets: {} }), application, entry);
+    const argv = throughPipe(invocation.argv);
     const [file = '', ...args] = socket === undefined ? argv : [...announceSocket, ...argv];
     const child = spawn(file, args, {
       cwd: application.cwd,
-      env: { ...process.env, ...application.env },
+      env: { ...process.env, ...invocation.env },
       detached: true,
       stdio: ['ignore', 'pipe', 'ignore', socket ?? 'ignore'],
     });

@@ -16,15 +16,15 @@ import { realTimers, within } from '../../../base/within.ts';
 import type { ServiceSpec } from '../../../ports/services.ts';
 import { sharedLink } from '../../../release/tree-hash.js';
 import { buildPath } from '../../../services/build-protocol.ts';
-import { createData, dataRoot } from '../../../services/data.ts';
+import { dataRoot } from '../../../services/data.ts';
 import type { Accesses } from '../../../services/database-access.ts';
 import { engines } from '../../../services/databases.ts';
 import type { RehearsedRelease, Step } from '../../../services/snapshots/steps.ts';
-import { hasPort, hasWeb, startDirectory } from '../../../services/spec.ts';
+import { hasPort, hasWeb } from '../../../services/spec.ts';
 import { startRelay } from '../../databases/relay.ts';
 import { startDatabase } from '../../databases/start.ts';
 import { temporarySettings } from './postgres.ts';
-import { type Application, type Ending, runCommand, runTool } from './programs.ts';
+import { type Application, type Ending, prepareApplication, runCommand, runTool } from './programs.ts';
 import { directoryIn } from './unpack.ts';
 
 const pollMs = 50;
@@ -52,8 +52,7 @@ export function enterRelease(copy: string, { dir, spec, env }: RehearsedRelease)
   rmSync(join(copy, 'built'), { recursive: true, force: true });
   mkdirSync(dirname(link), { recursive: true });
   symlinkSync(dir, link);
-  createData(join(copy, 'state'), spec, dir);
-  return { spec, env, cwd: join(dir, startDirectory(spec)) };
+  return prepareApplication({ dir, spec, env }, join(copy, 'state'));
 }
 
 /** Turns the copy into a base directory, in which the release's links to `data` work. Returns the release's new place. */
@@ -81,11 +80,12 @@ async function runWeb(web: Application, signal: AbortSignal): Promise<Ending> {
 async function check(web: Application, domains: string[]): Promise<string> {
   const { spec, env } = web;
   const health = healthOf(spec, domains);
+  const argv = health.kind === 'exec' ? health.argv : [];
   const host = {
     // No other program is in this namespace.
     listener: async () => ({ owner: 'nobody' as const, ownPorts: [] }),
     execCheck: async (_name: string, timeoutMs: number) =>
-      (await runCommand(health.kind === 'exec' ? health.argv : [], web, AbortSignal.timeout(timeoutMs))).failure,
+      (await runCommand(argv, web, AbortSignal.timeout(timeoutMs), { entry: 'direct' })).failure,
   };
   const port = hasPort(spec) ? Number(env.PORT) : null;
   const request = { name: spec.name, health, port, ownsSocket: true, isProxied: spec.domain !== undefined };

@@ -7,7 +7,7 @@ import { removeTree } from '../../../release/tree.ts';
 import { engines, rootOf } from '../../../services/databases.ts';
 import { applicationName } from '../../../services/postgres.ts';
 import type { Step } from '../../../services/snapshots/steps.ts';
-import { shownPath } from './dump.ts';
+import { quotedPath } from './dump.ts';
 import { loadPostgres } from './postgres.ts';
 import { runTool } from './programs.ts';
 import { loadRedis, redisDump } from './redis.ts';
@@ -61,7 +61,7 @@ export const unpack: Step<'unpack'> = async (
   for (const path of dumps.sqlite) {
     signal.throwIfAborted();
     const found = await checkDatabase(placeSqlite(copy, path));
-    const name = `SQLite database ${shownPath(path)}`;
+    const name = `SQLite database ${quotedPath(path)}`;
     if (found?.kind === 'unchecked') notes.push(`Only the application can fully check the ${name} (${found.seen}).`);
     else if (found) damaged.push(`${name} is damaged (${found.seen})`);
   }
