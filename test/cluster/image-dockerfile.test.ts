@@ -1,4 +1,7 @@
-/** Real builders build a Dockerfile for `dev up`, each with a store of its own. It needs root, but no registry. */
+/**
+ * buildah builds a Dockerfile for `dev up`, in a store of its own. CLAUDECLUSTER_BUILDER chooses another builder.
+ * It needs root, but no registry.
+ */
 import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { copyFileSync, existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
@@ -12,6 +15,7 @@ import { cliOk, dist, spawnCli } from '../support/cli.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 
+const builder = process.env.CLAUDECLUSTER_BUILDER ?? 'buildah';
 let cluster: DevCluster;
 beforeAll(async () => {
   cluster = await startDevCluster({ nodes: 1 });
@@ -33,7 +37,7 @@ FROM base
 RUN false
 `;
 
-function project(builder: string, name: string, port: number) {
+function project(name: string) {
   const root = tempDir('df');
   onTestFinished(() => removeDir(root));
   const cwd = join(root, 'app');
@@ -51,7 +55,7 @@ function project(builder: string, name: string, port: number) {
   copyFileSync('/bin/busybox', join(cwd, 'busybox'));
   writeFileSync(join(cwd, 'Dockerfile'), dockerfile);
   const image = '{dockerfile: Dockerfile, target: web, args: {GREETING: good day}}';
-  writeFileSync(join(cwd, 'claudecluster.yaml'), `name: ${name}\nimage: ${image}\nport: ${port}\nsoak: 0s\n`);
+  writeFileSync(join(cwd, 'claudecluster.yaml'), `name: ${name}\nimage: ${image}\ndomain: ${name}.localhost\nsoak: 0s\n`);
   return {
     options: { cwd, env, config: cluster.config },
     make: (script: string) => writeFileSync(join(cwd, 'make.sh'), script),
@@ -61,11 +65,8 @@ function project(builder: string, name: string, port: number) {
   };
 }
 
-it.each([
-  ['buildah', 3000],
-  ['podman', 3001],
-])('%s builds a Dockerfile, repeats the release of a dry run, and collects no old images', async (name, port) => {
-  const { options, make, archives, countImages } = project(name, name, port);
+it('deploy builds a Dockerfile, repeats the release of a dry run, and collects no old images', async () => {
+  const { options, make, archives, countImages } = project('shop');
   const deploy = (...flags: string[]) => cliOk(['deploy', '--json', '--version', '1', ...flags], options);
   const plan = async (...flags: string[]): Promise<DeployPlan> =>
     JSON.parse((await deploy('--dry-run', ...flags)).stdout);
@@ -75,7 +76,7 @@ it.each([
   make('echo $GREETING again');
   const { planHash, target } = await plan();
   await deploy('--plan', planHash);
-  const [url = ''] = await clientOf(cluster).runsOn({ name, version: '1' }, ['n1']);
+  const [url = ''] = await clientOf(cluster).runsOn({ name: 'shop', version: '1' }, ['n1']);
   expect(await get(url)).toBe('good day again');
   expect((await plan('--rebuild')).target.buildHash).not.toBe(target.buildHash);
   expect(countImages()).toBe(count);
@@ -83,7 +84,7 @@ it.each([
 });
 
 it('a signal ends the build of a Dockerfile, and leaves no archive', async () => {
-  const { options, make, archives } = project('buildah', 'ended', 3002);
+  const { options, make, archives } = project('ended');
   make('echo "pid $$ waits" >&2; exec sleep 200');
   const cli = spawnCli(['deploy', '--yes'], options);
   let output = '';
@@ -98,7 +99,7 @@ it('a signal ends the build of a Dockerfile, and leaves no archive', async () =>
 });
 
 it('an agent builds a Dockerfile through `mcp --build-images`', async () => {
-  const { options, make } = project('buildah', 'agent', 3003);
+  const { options, make } = project('agent');
   make('echo hello');
   const args = [join(dist, 'index.js'), 'mcp', '--config', cluster.config, '--build-images'];
   const env = { ...options.env, XDG_CACHE_HOME: options.env.TMPDIR };

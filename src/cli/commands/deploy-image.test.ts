@@ -1,4 +1,4 @@
-/** A script stands for docker here. test/cluster/image-dockerfile.test.ts runs real builders. */
+/** A script stands for docker here. test/cluster/image-dockerfile.test.ts runs a real builder. */
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -142,6 +142,7 @@ it.each([
   ['', ['--yes'], 'run: node server.js'],
 ])('without a manifest, the answer %j about the Dockerfile with %j saves %s', async (answer, flags, line) => {
   writeFileSync(at('app/server.js'), 'listen(process.env.PORT)');
+  writeFileSync(at('app/package.json'), '{}');
   const ask = async (question: string): Promise<boolean> => question.startsWith('Save');
   const result = await cli(['deploy', ...flags], undefined, { canAsk: true, ask, askLine: async () => answer });
   expect(readFileSync(at('app/claudecluster.yaml'), 'utf8')).toContain(line);
