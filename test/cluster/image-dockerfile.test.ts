@@ -45,6 +45,7 @@ function project(name: string) {
     CLAUDECLUSTER_BUILDER: builder,
     BUILDAH_ISOLATION: 'chroot',
     CONTAINERS_STORAGE_CONF: join(root, 'storage.conf'),
+    XDG_CACHE_HOME: join(root, 'cache'),
     TMPDIR: join(root, 'tmp'),
   };
   for (const dir of [cwd, env.TMPDIR]) mkdirSync(dir);
@@ -55,7 +56,10 @@ function project(name: string) {
   copyFileSync('/bin/busybox', join(cwd, 'busybox'));
   writeFileSync(join(cwd, 'Dockerfile'), dockerfile);
   const image = '{dockerfile: Dockerfile, target: web, args: {GREETING: good day}}';
-  writeFileSync(join(cwd, 'claudecluster.yaml'), `name: ${name}\nimage: ${image}\ndomain: ${name}.localhost\nsoak: 0s\n`);
+  writeFileSync(
+    join(cwd, 'claudecluster.yaml'),
+    `name: ${name}\nimage: ${image}\ndomain: ${name}.localhost\nsoak: 0s\n`,
+  );
   return {
     options: { cwd, env, config: cluster.config },
     make: (script: string) => writeFileSync(join(cwd, 'make.sh'), script),
@@ -102,9 +106,8 @@ it('an agent builds a Dockerfile through `mcp --build-images`', async () => {
   const { options, make } = project('agent');
   make('echo hello');
   const args = [join(dist, 'index.js'), 'mcp', '--config', cluster.config, '--build-images'];
-  const env = { ...options.env, XDG_CACHE_HOME: options.env.TMPDIR };
   const agent = new Client({ name: 'agent', version: '1' });
-  await agent.connect(new StdioClientTransport({ command: process.execPath, args, env }));
+  await agent.connect(new StdioClientTransport({ command: process.execPath, args, env: options.env }));
   onTestFinished(() => agent.close());
   const call = { name: 'deploy', arguments: { path: options.cwd, dryRun: true } };
   const { structuredContent } = await agent.callTool(call, { timeout: 200_000 });

@@ -1,13 +1,14 @@
 /** Builds a Dockerfile on this machine with docker, podman or buildah, and exports the image as an archive. */
 import { execFile, spawn, spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { basename, join } from 'node:path';
+import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { basename, dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { errno } from '../../base/files.ts';
 import { describeTimeout, programLimitMs } from '../../base/program-limit.ts';
 import { temporaryRoot } from '../../base/temporary-root.ts';
 import { onTermination, removeOnTermination } from '../../base/termination.ts';
+import { userCache } from '../../base/user-cache.ts';
 import { ClusterError } from '../../errors.ts';
 import type { DockerfileBuild } from '../../project/image-source.ts';
 import type { Context } from '../context.ts';
@@ -44,7 +45,7 @@ export async function findBuilder(env: NodeJS.ProcessEnv): Promise<Builder> {
   const problems: string[] = [];
   for (const program of chosen ? [chosen] : programs) {
     // An attestation would be a second image in the archive.
-    const builder = { program, env: { BUILDAH_LAYERS: 'true', ...env, BUILDX_NO_DEFAULT_ATTESTATIONS: '1' } };
+    const builder = { program, env: { ...env, BUILDX_NO_DEFAULT_ATTESTATIONS: '1' } };
     try {
       // Unlike --version, this also asks a daemon or a virtual machine.
       await ask(builder, 'version');
@@ -84,7 +85,6 @@ async function run(
 }
 
 const imageOf = (service: string): string => `localhost/claudecluster/${service}`;
-const labelOf = (service: string): string => `claudecluster.service=${service}`;
 const platformOf = (arch: string): string => `linux/${arch === 'x64' ? 'amd64' : arch}`;
 
 /** @param help that of `build`. Versions differ, and `docker` may be Buildx, the legacy builder or podman */
@@ -92,8 +92,9 @@ function buildArguments(request: ImageRequest, tag: string, help: string): strin
   const { service, path, context, target, args, arch, rebuild } = request;
   const ifKnown = (flag: string, ...value: string[]): string[] => (help.includes(` ${flag} `) ? [flag, ...value] : []);
   return [
-    ['build', '--file', path, '--tag', tag, '--tag', imageOf(service), '--label', labelOf(service)],
-    ifKnown('--layer-label', labelOf(service)),
+    ['build', '--file', path, '--tag', tag, '--tag', imageOf(service)],
+    // Without this cache, `--plan` would get another release than its dry run.
+    ifKnown('--layers'),
     // A builder in a container would keep the image to itself.
     ifKnown('--load'),
     // The OCI format ignores SHELL.
@@ -110,11 +111,26 @@ function buildArguments(request: ImageRequest, tag: string, help: string): strin
 /** Podman, buildah and the legacy builder cache each step as an image, and print at least this much of its ID. */
 const idLength = 11;
 
-/** Removes the service's images that have no name, except for those that the last build has used. */
-async function removeUnused(builder: Builder, service: string, used: Set<string>): Promise<void> {
-  const filters = ['--filter', `label=${labelOf(service)}`, '--filter', 'dangling=true'];
-  const ids = (await ask(builder, 'images', '--quiet', ...filters)).match(/^[0-9a-f]{12,}/gm) ?? [];
-  const unused = ids.filter((id) => !used.has(id.slice(0, idLength)));
+const idsIn = (text: string): string[] => (text.match(/^[0-9a-f]{11,}/gm) ?? []).map((id) => id.slice(0, idLength));
+
+/**
+ * Remembers the images of a build. After a success, it removes those of the service's earlier builds, unless they have a
+ * name or are still used. A label could not find them, because older builders label only the last stage.
+ * @param tag null after a failure
+ */
+async function replaceImages(builder: Builder, service: string, steps: string[], tag: string | null): Promise<void> {
+  const cache = userCache(builder.env);
+  if (cache === null) return;
+  const file = join(cache, 'built-images', `${service}.${builder.program}`);
+  const earlier = idsIn(await readFile(file, 'utf8').catch(() => ''));
+  await mkdir(dirname(file), { recursive: true, mode: 0o700 });
+  const remember = (ids: string[]): Promise<void> => writeFile(file, [...new Set(ids)].join('\n'));
+  if (tag === null) return remember([...earlier, ...steps]);
+  const list = async (which: string): Promise<string[]> => idsIn(await ask(builder, 'images', '--quiet', which));
+  const used = [...steps, ...(await list(tag))];
+  const unused = (await list('--filter=dangling=true')).filter((id) => earlier.includes(id) && !used.includes(id));
+  // A container may keep an image, so the next build tries again.
+  await remember([...used, ...unused]);
   if (unused.length > 0) await ask(builder, 'rmi', ...unused);
 }
 
@@ -128,16 +144,17 @@ async function build(
   const { service, path, context, arch } = request;
   await view.say(clean(`Building ${basename(path)} with ${builder.program}${arch ? ` for ${platformOf(arch)}` : ''}.`));
   const startedMs = clock.nowMs();
-  const used = new Set<string>();
+  const steps: string[] = [];
   const output = async (lines: string[]): Promise<void> => {
     for (const [, id = ''] of lines.join('\n').matchAll(/--> (?:Using cache )?([0-9a-f]+)$/gm))
-      used.add(id.slice(0, idLength));
+      steps.push(...idsIn(id));
     if (lines.length > 0) await view.output(lines);
   };
   const help = await ask(builder, 'build', '--help').catch(() => '');
   const failure = await run(builder, buildArguments(request, tag, help), context, { ...view, output });
   const durationMs = Math.round(clock.nowMs() - startedMs);
   view.record({ state: failure ? 'failed' : 'built', nodeId: null, durationMs });
+  await replaceImages(builder, service, steps, failure ? null : tag).catch(() => undefined);
   if (failure) {
     const next =
       arch !== process.arch && /exec format error/i.test(failure.evidence.join())
@@ -147,8 +164,6 @@ async function build(
     throw new ClusterError('release-invalid', message, { ...failure, next });
   }
   await view.say(`Built the image in ${secondsText(durationMs)}.`);
-  // A container may use an old image. The next build tries again.
-  await removeUnused(builder, service, used).catch(() => undefined);
 }
 
 const diskAdvice = 'free disk space there, or set TMPDIR to another directory';
