@@ -16,6 +16,7 @@ const inCi = [
   'etcd-member',
   'grpc',
   'guard',
+  'image-fetch',
   'images',
   'install-cache',
   'leadership',

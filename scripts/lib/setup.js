@@ -54,6 +54,8 @@ const programs = {
   forProxyBench: [{ program: 'caddy', package: 'caddy' }],
   forServices: [{ program: 'python3 with venv', package: 'python3-venv', isInstalled: hasPythonWithVenv }],
   forImages: [
+    { program: 'skopeo', package: 'skopeo' },
+    { program: 'docker-registry', package: 'docker-registry' },
     { program: 'umoci', package: 'umoci' },
     { program: 'a static busybox', package: 'busybox-static', isInstalled: hasStaticBusybox },
   ],
@@ -333,6 +335,7 @@ function stopPackagedService(prefix, program) {
     sshd: 'ssh',
     postgres: 'postgresql',
     'redis-server': 'redis-server',
+    'docker-registry': 'docker-registry',
   }[program];
   if (unit === undefined || !existsSync('/run/systemd/system')) return;
   logStep(`systemctl disable --now ${unit} (the service that the package just started; we run our own)`);

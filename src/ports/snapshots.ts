@@ -98,6 +98,8 @@ export interface SnapshotContents {
   /** The names of the secrets, and those that the environment file sets. */
   secrets: string[];
   variables: string[];
+  /** Those of `secrets` that are a registry's login. Absent before 0.8.0. */
+  logins?: string[];
   dumps: Dumps;
 }
 

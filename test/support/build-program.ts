@@ -19,7 +19,7 @@ import { readSpec, serviceMarker } from '../../src/release/service-tree.ts';
 import { releasePath } from '../../src/release/store.ts';
 import { listOfTree } from '../../src/release/stored-list.ts';
 import { hashServiceTreeSync } from '../../src/release/tree-hash.js';
-import { serveBuild } from '../../src/sandbox/build/serve.ts';
+import { type BuildHost, serveBuild } from '../../src/sandbox/build/serve.ts';
 import { writeServiceTree } from '../../src/services/testing/service-tree.ts';
 import { tempDir } from './temp.ts';
 
@@ -52,7 +52,7 @@ export interface BuildProgram {
   build(input: BuildInput): Promise<BuildOutcome>;
 }
 
-export function createBuildProgram(): BuildProgram {
+export function createBuildProgram(host: Pick<BuildHost, 'registryIdleMs'> = {}): BuildProgram {
   const root = tempDir('build');
   const [cacheDir, workDir, base] = [join(root, 'cache'), join(root, 'work'), join(root, 'shop')];
   const bytesMax = 1024 ** 3;
@@ -77,8 +77,9 @@ export function createBuildProgram(): BuildProgram {
     const list = listOfTree({ path, tree: hashServiceTreeSync(path) });
     const recipe = { timeoutMs: 600_000, ...settings, secrets: Object.keys(secrets) };
     const built = { arch: process.arch, ...(recipe.node !== undefined && { node: true as const }) };
-    const spec = { ...(readSpec(path) as ServiceSpec), ...fields, built };
-    const order: BuildOrder = { id: 'one', recipe, source: list.hash, spec, hosts: [], bytesMax, rebuild };
+    const spec = { ...(readSpec(path) as ServiceSpec), ...fields, ...(recipe.image ? { image: {} } : { built }) };
+    const hosts = recipe.image ? [{ nodeId: 'host1', arch: process.arch }] : [];
+    const order: BuildOrder = { id: 'one', recipe, source: list.hash, spec, hosts, bytesMax, rebuild };
 
     const server = createServer().listen(join(root, 'socket'));
     const daemon = connect(join(root, 'socket')).on('error', () => {});
@@ -86,7 +87,7 @@ export function createBuildProgram(): BuildProgram {
     server.close();
     const served = serveBuild(
       socket.on('error', () => {}),
-      { workDir, cacheDir, secrets, env },
+      { ...host, workDir, cacheDir, secrets, env },
     );
 
     const outcome: BuildOutcome = { log: '', uploadedBytes: 0, dir: '', notes: [] };

@@ -91,18 +91,28 @@ async function set(ctx: Context, service: string, words: string[], options: SetO
       notes,
     } =
       from === undefined
-        ? { values: new Map([[key, await readValue(ctx, key, raw)]]), notes: [] }
+        ? { values: new Map([[key, await readValue(ctx, key, raw)]]), notes: [] as string[] }
         : await readValues(ctx, from);
     const running = await services.show(service).catch(() => undefined);
-    for (const [name, value] of values)
-      if ([manifest, running].some((one) => one?.access?.password === name) && parseLogin(value) === null)
-        throw new ClusterError('usage', `\`access\` uses ${name}, so its value needs the form user:password`, {
-          next: 'repeat the command, and enter a user name, a colon and the password on one line',
-        });
+    const isImageLogin = (name: string): boolean => manifest?.image?.login === name;
+    for (const [name, value] of values) {
+      const isPassword = [manifest, running].some((one) => one?.access?.password === name);
+      if ((isPassword || isImageLogin(name)) && parseLogin(value) === null)
+        throw new ClusterError(
+          'usage',
+          `\`${isPassword ? 'access' : 'image'}\` uses ${name}, so its value needs the form user:password`,
+          {
+            next: 'repeat the command, and enter a user name, a colon and the password on one line',
+          },
+        );
+      if (isImageLogin(name)) notes.push(`${name} is the registry's login, so the application does not get it`);
+    }
     attempt.notes = [...notes, ...values.flatMap(([name, value]) => notesOn(name, value))];
     if (!options.json) await printLines(ctx, attempt.notes.map(noteLine));
     const publicKeys = recipients.map(({ publicKey }) => publicKey);
-    const sealed = values.map(([name, value]) => sealSecret(service, name, value, publicKeys));
+    const sealed = values.map(([name, value]) =>
+      sealSecret(service, name, value, publicKeys, isImageLogin(name) ? 'registry' : 'variable'),
+    );
     return { service, secrets: { set: sealed, remove: [] } };
   };
   const args = ['set', service, ...(from === undefined ? words : ['--from', 'FILE'])];

@@ -25,7 +25,7 @@ export interface HostPackage {
   id: string;
   /** Fetches Node.js for this Debian architecture once. Call it before any host is changed. Throws ClusterError. */
   prepare(arch: string): Promise<void>;
-  /** Installs or replaces the package, with HAProxy and restic. Nothing that runs changes. Throws ClusterError. */
+  /** Installs or replaces the package, with HAProxy, restic and skopeo. Nothing that runs changes. Throws ClusterError. */
   install(shell: RootShell, arch: string): Promise<void>;
 }
 

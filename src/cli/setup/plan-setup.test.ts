@@ -282,10 +282,10 @@ describe('the plan of setup for a running cluster', () => {
     expect(planOf(survey).problems).toMatchObject([{ next: expect.stringContaining('nodes remove host3') }]);
   });
 
-  it('installs restic on a host that has the package without it', () => {
+  it('installs restic and skopeo on a host that has the package without them', () => {
     const survey = running('voter');
     Object.assign(survey.hosts[0] ?? {}, { debianPackages: [] });
-    expect(planOf(survey).steps).toEqual([{ do: 'packages', nodeId: 'host1', packages: ['restic'] }]);
+    expect(planOf(survey).steps).toEqual([{ do: 'packages', nodeId: 'host1', packages: ['restic', 'skopeo'] }]);
   });
 
   it.each([true, false])(
@@ -303,7 +303,7 @@ describe('the plan of setup for a running cluster', () => {
   it('installs missing packages only on the hosts of their service', () => {
     const survey = running('voter', 'voter', 'voter', 'worker');
     survey.cluster.labels = { host2: { zone: 'b' }, host3: { zone: 'b' } };
-    Object.assign(survey.hosts[2] ?? {}, { debianPackages: ['libvips42', 'restic'] });
+    Object.assign(survey.hosts[2] ?? {}, { debianPackages: ['libvips42', 'restic', 'skopeo'] });
     const needs: Survey['needs'] = [
       { hosts: { names: [], roles: [], labels: [{ zone: 'b' }] }, packages: ['libvips42'] },
       { hosts: { names: [], roles: ['worker'] }, packages: ['make', 'ffmpeg'] },

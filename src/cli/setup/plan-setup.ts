@@ -249,8 +249,8 @@ function stepsOf(
   const closesPorts = ({ host }: Member): boolean =>
     !host.closesPorts && (host.node === null || input.closePorts === true);
   const ownPackages = (member: Member): string[] => [
-    // The package's installation includes restic.
-    ...(installs(member) ? [] : ['restic']),
+    // The package's installation includes these.
+    ...(installs(member) ? [] : ['restic', 'skopeo']),
     ...(closesPorts(member) ? ['nftables'] : []),
   ];
   const steps: Step[] = [

@@ -11,7 +11,7 @@ function stepText(step: Step, names: string, { name, target, hosts }: SetupPlan)
   switch (step.do) {
     case 'install':
       return step.replaces === null
-        ? `Install claudecluster ${target.version}, etcd, HAProxy and restic on ${names}`
+        ? `Install claudecluster ${target.version}, etcd, HAProxy, restic and skopeo on ${names}`
         : `Replace the package ${step.replaces} with ${releaseText(target)} on ${names}`;
     case 'packages':
       return `Install ${step.packages.join(', ')} on ${names}`;

@@ -91,10 +91,10 @@ it('a new host that cannot close its ports is set up with a warning, and only --
   const flags = { yes: true, closePorts: true };
   expect((await setup([], flags)).result).toMatchObject({ message: 'the assigned ports stay open' });
   hosts.lacksNftables = false;
-  const host = Object.assign(hosts.facts.get('root@host1') ?? {}, { debianPackages: ['restic'] });
+  const host = Object.assign(hosts.facts.get('root@host1') ?? {}, { debianPackages: ['restic', 'skopeo'] });
   expect((await setup([])).out()).toContain('Nothing was changed');
   expect((await setup([], flags)).result).toBe(0);
-  expect(host).toMatchObject({ closesPorts: true, debianPackages: ['restic', 'nftables'] });
+  expect(host).toMatchObject({ closesPorts: true, debianPackages: ['restic', 'skopeo', 'nftables'] });
   expect((await setup([], flags)).out()).toContain('Nothing was changed');
 });
 
@@ -187,7 +187,7 @@ it("setup takes the cluster's name and the packages of its environments from the
   expect((await setup([1])).result).toBe(0);
   expect([saved()[0]?.name, hosts.facts.get('root@host1')?.debianPackages]).toEqual([
     'prod',
-    ['restic', 'nftables', 'ffmpeg', 'make'],
+    ['restic', 'skopeo', 'nftables', 'ffmpeg', 'make'],
   ]);
 });
 

@@ -48,6 +48,7 @@ export async function buildApplication(
 ): Promise<Built> {
   const { spec, version } = packed;
   const { recipe, rebuild = false, takeDomain } = request;
+  const words = wordsFor(packed);
   const admit = () =>
     session.services.admitBuild({
       spec,
@@ -57,7 +58,7 @@ export async function buildApplication(
       ...(takeDomain && { takeDomain }),
     });
   const admission = await view.meter
-    .during({ verb: 'preparing', subject: 'the build' }, admit)
+    .during({ verb: 'preparing', subject: words.task }, admit)
     .catch(explainOlderLeader);
   if ('reuse' in admission) {
     const { release, builtAt, notes = [] } = admission.reuse;
@@ -67,24 +68,31 @@ export async function buildApplication(
     return { release, bytesTransferred: 0, notes: notes.filter((note) => !packed.notes.includes(note)) };
   }
   const { id, node } = admission.ticket;
-  await view.say(clean(`Building ${spec.name} ${spec.version} on ${node.nodeId}.`));
+  await view.say(clean(`${words.begins} on ${node.nodeId}.`));
   const { bytesTransferred, notes, durationMs } = await runBuild(ctx, session, packed, admission.ticket, view);
   const finish = () =>
     despiteElection({ ...view, clock: ctx.clock }, () =>
       session.services.finishBuild({ service: spec.name, id, nodeId: node.nodeId }),
     );
   const { release } = await view.meter.during({ verb: 'fetching', subject: `the release from ${node.nodeId}` }, finish);
-  await view.say(clean(`Built release ${short(release)} in ${secondsText(durationMs)}.`));
+  await view.say(clean(`${words.made} release ${short(release)} in ${secondsText(durationMs)}.`));
   return { release, bytesTransferred, notes: notes.filter((note) => !packed.notes.includes(note)) };
+}
+
+function wordsFor({ spec, recipe }: PackedService): Record<'task' | 'begins' | 'verb' | 'made', string> {
+  return recipe?.image === undefined
+    ? { task: 'the build', begins: `Building ${spec.name} ${spec.version}`, verb: 'building', made: 'Built' }
+    : { task: 'the download', begins: `Fetching ${recipe.image}`, verb: 'fetching', made: 'Fetched the image as' };
 }
 
 async function runBuild(
   { clock }: Pick<Context, 'clock'>,
   session: Session,
-  { spec, source, adviseOnMissed }: PackedService,
+  packed: PackedService,
   { id, node }: BuildTicket,
   { meter, output, record, signal }: BuildView,
 ): Promise<Built & { durationMs: number }> {
+  const { spec, source, adviseOnMissed } = packed;
   const { nodeId } = node;
   const log = createBuildLog();
   // The meter shows the upload and then the build, and is gone before the first line of output.
@@ -100,7 +108,7 @@ async function runBuild(
       showProgress = show;
       return Promise.race([uploaded, ended]);
     })
-    .then(() => meter.during({ verb: 'building', subject: `on ${nodeId}` }, () => ended));
+    .then(() => meter.during({ verb: wordsFor(packed).verb, subject: `on ${nodeId}` }, () => ended));
   const print = async (lines: string[]): Promise<void> => {
     if (lines.length === 0) return;
     endMeter();

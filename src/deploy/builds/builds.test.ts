@@ -415,3 +415,17 @@ describe('the stored builds', () => {
     expect(await reused(world)).toBe(release);
   });
 });
+
+it('each deployment of a reference fetches it, and gets the release of that fetch', async () => {
+  const world = await runningShop();
+  const spec = shopSpec('2', { v: 2, image: {} });
+  const recipe = { image: 'registry.example/shop:2', secrets: [], timeoutMs: 60_000 };
+  const fetch = async (): Promise<string> => {
+    const admission = await world.control.admitBuild({ spec, recipe, source: sourceOf(1), isOperator: true });
+    if ('reuse' in admission) return admission.reuse.release;
+    const order = buildOrderSchema.parse(world.host('h1').builds.get(admission.ticket.id)?.order);
+    expect([order.spec, order.rebuild]).toEqual([spec, undefined]);
+    return finish(world, admission.ticket);
+  };
+  expect(await fetch()).not.toBe(await fetch());
+});

@@ -55,14 +55,14 @@ export function planBuild(request: BuildRequest, input: DeployInput, lastHost?: 
   const lacking = [...refuseMixed(request.spec.name, targets), ...refuseSecrets(request, input)];
   if (lacking.length > 0) return [...lacking, ...refusals.filter(({ code }) => code !== 'architecture')];
 
-  const { install, node } = recipe;
+  const { install, node, image } = recipe;
   // A client joins the scripts for a leader of 0.5.0. The release of that build, and any block, outlast the upgrade.
   const script = wholeScript(recipe);
   const inputs = install?.inputs.length ? install.inputs : undefined;
   const output = outputPath(request);
   const releasesNode = node !== undefined && !servesOnlyFiles(request.spec);
   const built = { arch, ...(output !== undefined && { output }), ...(releasesNode && { node: true as const }) };
-  const spec = { ...request.spec, built };
+  const spec = image === undefined ? { ...request.spec, built } : request.spec;
   const secrets = input.secrets?.secrets.filter(({ name }) => recipe.secrets.includes(name)) ?? [];
   const platforms = new Map(targets.toReversed().map((host) => [digestOf({ ...host, nodeId: '' }), host]));
   const bytesMax = input.members.find(({ nodeId }) => nodeId === input.self)?.pushBytesMax ?? defaultPushBytesMax;
@@ -75,6 +75,7 @@ export function planBuild(request: BuildRequest, input: DeployInput, lastHost?: 
       inputs,
       script,
       node,
+      image,
       secrets: secrets.map((one) => [one.name, secretDigest(one)]),
     }),
     order: {
@@ -112,7 +113,7 @@ function refuseMixed(service: string, hosts: BuildOrder['hosts']): Refusal[] {
     nameSome(hosts.flatMap((host) => (host.arch === arch ? host.nodeId : [])));
   const groups = all.slice(0, 4).map((arch) => `${arch} on ${namesWith(arch)}`);
   const seen = `the hosts of ${service} have different architectures: ${groups.join('; ')}`;
-  const wanted = 'one architecture, because one host builds for all';
+  const wanted = 'one architecture, because all hosts run the same release';
   return [refusal('architecture', null, seen, wanted, oneArchitectureAdvice)];
 }
 
@@ -121,7 +122,10 @@ function refuseSecrets({ spec, recipe }: BuildRequest, { secrets, request }: Dep
   if (missing.length === 0) return [];
   const command = `\`claudecluster secrets set ${spec.name} ${missing.length === 1 ? missing[0] : '--from FILE'}\``;
   const next = `${request.isOperator ? 'run' : 'ask an operator to run'} ${command}`;
-  return [refusal('build-secrets', null, `not set: ${nameSome(missing)}`, 'every secret in `buildSecrets`', next)];
+  const seen = `not set: ${nameSome(missing)}`;
+  if (recipe.image !== undefined)
+    return [refusal('build-secrets', null, seen, "the registry's login", `${next}, and enter user:password`)];
+  return [refusal('build-secrets', null, seen, 'every secret in `buildSecrets`', next)];
 }
 
 /** @param reasons why each host that was asked has declined */

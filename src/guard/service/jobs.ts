@@ -14,13 +14,13 @@ import type { Job } from '../../services/job.ts';
 import { parseJobDatabase } from '../../services/job-database.ts';
 import type { JobStatus } from '../../services/messages.ts';
 import type { NumberedFile } from '../../services/numbered-files.ts';
-import { openRevision } from '../../services/secrets/revisions.ts';
 import { requireBuildHash } from '../commands/context.ts';
 import { environmentCause } from './external-cause.ts';
 import { runFile, specOf, writeRunFile } from './files.ts';
 import { requireNotBarred } from './floor.ts';
 import { createMarkStore } from './marks.ts';
 import type { InstanceFiles, JobPlan, JobRunner, ServiceGuardDeps } from './ports.ts';
+import { openForApplication } from './registry-logins.ts';
 import { factsOf, maskedTail } from './run.ts';
 import { describeExit, type ServiceExit } from './start.ts';
 
@@ -69,7 +69,7 @@ async function planJob(deps: ServiceGuardDeps, { id, name, argvIn }: Job, reques
 /** Opens the secrets of a job or a run. Throws ClusterError if the release is barred or lacks a variable. */
 export function prepareCommand(deps: ServiceGuardDeps, release: string, revision: string): PreparedCommand {
   requireNotBarred(deps, release);
-  const secrets = openRevision(deps, revision);
+  const secrets = openForApplication(deps, revision);
   const cause = environmentCause(factsOf(deps, release, revision));
   if (cause !== null) throw new ClusterError('refused', cause.seen);
   return { release, dir: join(nodePaths(deps.base).releases, release), secrets };

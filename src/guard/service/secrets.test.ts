@@ -3,6 +3,7 @@ import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { createHost, type Host } from '../../../test/support/service-guard.ts';
+import { addServiceRelease } from '../../services/testing/service-tree.ts';
 import { runServiceGuard } from './run.ts';
 import { applySecretCommand } from './secret-commands.ts';
 import { watchTrial } from './watch.ts';
@@ -150,4 +151,11 @@ it('a damaged host key is reported, and never replaced', async () => {
   const { deps } = await withSecrets();
   writeFileSync(deps.keyFile ?? '', '');
   expect(() => applySecretCommand(deps, 'hostKey', {})).toThrow('missing or damaged');
+});
+
+it("a release from before `login` does not get the registry's login", async () => {
+  const host = await withSecrets();
+  expect(tokenAtStart(host)).toBe('old-value');
+  addServiceRelease(host.base, { v: 2, version: '3.0.0', image: { login: 'TOKEN' } });
+  expect(host.start().run?.secrets).toEqual({});
 });

@@ -3,9 +3,9 @@ import { quietly, removeDurable } from '../../base/files.ts';
 import { asClusterError } from '../../errors.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
-import { openRevision } from '../../services/secrets/revisions.ts';
 import { type ProcessRecord, processFile, runFile } from './files.ts';
 import type { ServiceGuardDeps } from './ports.ts';
+import { openForApplication } from './registry-logins.ts';
 
 /** Plain text. */
 type Secrets = Record<string, string>;
@@ -65,7 +65,7 @@ export function retire(deps: ServiceGuardDeps, replica: string): StartPlan {
 
 export function decrypt(deps: ServiceGuardDeps, revision: string): { secrets: Secrets; problem: string } {
   try {
-    return { secrets: openRevision(deps, revision), problem: '' };
+    return { secrets: openForApplication(deps, revision), problem: '' };
   } catch (thrown) {
     const { message, detail } = asClusterError(thrown);
     return { secrets: {}, problem: [message, detail.next].filter(Boolean).join('; next: ').slice(0, 500) };

@@ -28,7 +28,6 @@ import {
   type Variables,
 } from '../../services/environment.ts';
 import { hasDatabase } from '../../services/postgres.ts';
-import { openRevision } from '../../services/secrets/revisions.ts';
 import { isDumps } from '../../services/snapshots/format.ts';
 import type { RehearsedRelease } from '../../services/snapshots/steps.ts';
 import { hasPort, specOfProcess } from '../../services/spec.ts';
@@ -37,6 +36,7 @@ import { readRevisions } from '../service/files.ts';
 import { findLostLayer } from '../service/lost-layers.ts';
 import { findOldProcess } from '../service/old-process.ts';
 import { hasBaseline } from '../service/query-baseline.ts';
+import { openForApplication } from '../service/registry-logins.ts';
 import { readBeside } from '../service/slots.ts';
 import { openTrial, readInstalled } from '../trial/trial-view.ts';
 import { createState } from './aside.ts';
@@ -127,7 +127,7 @@ export async function rehearse(run: Conductor, task: RehearsalOrder): Promise<Re
   createState(run);
   const present = enginesIn(state);
   const prepare = (hash: string, own: ServiceSpec, revision: string, ofJob = {}): RehearsedRelease => {
-    const secrets = openRevision(run, revision);
+    const secrets = openForApplication(run, revision);
     run.hide(Object.values(secrets));
     const dir = releasePath(base, hash);
     const where = { dir, image: imageSettingsOf(own, dir), state: join(copy, 'state'), present };

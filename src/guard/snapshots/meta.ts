@@ -82,12 +82,17 @@ export const variablesOf = (files: MetaFiles): Variables => parseEnvFile(String(
  * Seals secrets and certificates for this host, and writes a missing environment file, except the variables in
  * `without`. Throws like `secretsOf`, and errno errors.
  */
-export function restoreSecrets(deps: ConductorDeps, files: MetaFiles, without: string[] = []): TaskResults['fetch'] {
+export function restoreSecrets(
+  deps: ConductorDeps,
+  files: MetaFiles,
+  without: string[] = [],
+  logins: string[] = [],
+): TaskResults['fetch'] {
   const { service, envFile } = deps;
   const hosts = [readHostKey(deps.keyFile).publicKey];
   const notes: string[] = [];
   const secrets = Object.entries(secretsOf(deps, files)).map(([name, value]) =>
-    sealSecret(service, name, value, hosts),
+    sealSecret(service, name, value, hosts, logins.includes(name) ? 'registry' : 'variable'),
   );
   const pairs = Object.entries(fieldsOf(String(files['certificates.json'])) ?? {});
   const certificates = pairs.flatMap(([domain, pair]): SealedCertificate[] => {

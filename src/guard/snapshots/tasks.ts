@@ -19,12 +19,12 @@ import { dumpedEngines, enginesIn, enginesOf, restoredDumps } from '../../servic
 import { recordRepository } from '../../services/disks/layout.ts';
 import { readEnvFile } from '../../services/env-file.ts';
 import { serviceEnvironment } from '../../services/environment.ts';
-import { openRevision } from '../../services/secrets/revisions.ts';
 import { coverageOfSnapshot } from '../../services/snapshots/coverage.ts';
 import { isDumps, isSnapshotInfo, listedSnapshotsMax } from '../../services/snapshots/format.ts';
 import { openRepositoryKeys } from '../../services/snapshots/open-keys.ts';
 import type { MetaFile, Steps } from '../../services/snapshots/steps.ts';
 import { specOfProcess } from '../../services/spec.ts';
+import { openByPurpose } from '../service/registry-logins.ts';
 import { forgetUnstarted, recordUnstarted, releaseOfData } from '../service/unstarted.ts';
 import { createState, discardAside, putAside, rehearseSwap, swap } from './aside.ts';
 import { accessOnly, accessToCopy, environmentOnCopy, rehearse } from './copy.ts';
@@ -103,7 +103,7 @@ async function save(run: Conductor, task: Task<'save'>): Promise<TaskResults['sa
   const ofData = releaseOfData(base);
   const hash = task.final?.release ?? ofData.release;
   writeMark(run, run.id, { release: hash });
-  const secrets = openRevision(run, ofData.secrets);
+  const { secrets, logins } = openByPurpose(run, ofData.secrets);
   const variables = readEnvFile(envFile).values;
   // Short values of the file are settings, and masking them would garble the texts.
   run.hide([...Object.values(secrets), ...Object.values(variables).filter(({ length }) => length >= 8)]);
@@ -127,8 +127,9 @@ async function save(run: Conductor, task: Task<'save'>): Promise<TaskResults['sa
   const dumps = checked('dump', dumped.dumps, isDumps);
   const leaveOut = checked('dump', dumped.leaveOut, isTexts);
 
-  const names = { secrets: Object.keys(secrets), variables: Object.keys(variables) };
-  const notes = writeMeta(run, { v: 1, service, release, platform, settings, ...names, dumps }, secrets, files);
+  const saved = { ...secrets, ...logins };
+  const names = { secrets: Object.keys(saved), variables: Object.keys(variables), logins: Object.keys(logins) };
+  const notes = writeMeta(run, { v: 1, service, release, platform, settings, ...names, dumps }, saved, files);
   const info = {
     at,
     cluster,
@@ -173,6 +174,7 @@ async function test(run: Conductor, task: Task<'test'>): Promise<TaskResults['te
   } = found;
   const secrets = secretsOf(run, files);
   run.hide(Object.values(secrets));
+  const own = Object.entries(secrets).filter(([name]) => !found.contents.logins?.includes(name));
   const copy = await download(run, repository, found);
   const [state, dir] = [partOf(run, copy, 'state'), partOf(run, copy, 'release')];
   if (release !== null) await checkRelease(run, dir, listOf(run, files, release.version.buildHash));
@@ -180,7 +182,7 @@ async function test(run: Conductor, task: Task<'test'>): Promise<TaskResults['te
   const spec = release && specOfProcess(image ? withImageSettings(release.spec, image) : release.spec);
   const present = dumpedEngines(dumps);
   const databases = accessOnly(accessToCopy(spec ? [spec] : []), [...present, ...enginesOf(spec)]);
-  const given = { secrets: { ...variablesOf(files), ...secrets }, access: databases, present, image };
+  const given = { secrets: { ...variablesOf(files), ...Object.fromEntries(own) }, access: databases, present, image };
   const env = spec && environmentOnCopy(run, { ...given, spec, release: release.version.buildHash, dir, state });
   const { damage } = await step(run, 'unpack', { service, dumps }, { copy });
   if (damage !== undefined)
@@ -230,7 +232,7 @@ async function fetch(run: Conductor, task: Task<'fetch'>): Promise<TaskResults['
   await run.handOver?.(state);
   run.signal.throwIfAborted();
   const restored = task.secrets
-    ? restoreSecrets(run, found.files, task.without)
+    ? restoreSecrets(run, found.files, task.without, found.contents.logins)
     : { secrets: [], certificates: [], notes: [] };
   await putAside(run, run.id, state, run.work);
   return { ...restored, ...damage, notes: [...notes, ...restored.notes] };

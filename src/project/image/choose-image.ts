@@ -10,7 +10,7 @@ import { damagedImage, documentBytesMax, imageLayersMax, tooLarge } from './limi
 import { type FindMember, notAnImage } from './open-archive.ts';
 
 const digest = z.string().regex(/^sha256:[0-9a-f]{64}$/, 'expected a SHA-256 digest');
-const descriptor = z.object({ mediaType: z.string().default(''), digest, size: z.number() });
+export const descriptor = z.object({ mediaType: z.string().default(''), digest, size: z.number() });
 /** An index has `manifests`, and the manifest of an image has the other two. */
 const ociManifest = z.object({
   manifests: z.array(descriptor).nullish(),
@@ -30,10 +30,13 @@ const runConfig = z.object({
   ExposedPorts: keys,
   Volumes: keys,
 });
-const imageConfig = z.object({
+export const imagePlatform = z.object({
   os: z.string(),
   architecture: z.string(),
   variant: z.string().default(''),
+});
+type ImagePlatform = z.infer<typeof imagePlatform>;
+const imageConfig = imagePlatform.extend({
   config: runConfig.nullish(),
   rootfs: z.object({ diff_ids: z.array(digest).nullish() }),
 });
@@ -75,7 +78,7 @@ const dockerArchs = new Map([
   ['ppc64', 'ppc64le'],
 ]);
 const platformOfHost = (arch: string): string => `linux/${dockerArchs.get(arch) ?? arch}`;
-const platformOf = ({ os, architecture }: Candidate): string => visible(`${os}/${architecture}`);
+const platformOf = ({ os, architecture }: ImagePlatform): string => visible(`${os}/${architecture}`);
 
 function requireMember(find: FindMember, { name, size }: Member): Extent {
   const extent = find(name);
@@ -151,7 +154,8 @@ function listCandidates(find: FindMember): Candidate[] {
   return [...byId.values()];
 }
 
-function chooseCandidate(candidates: Candidate[], archs: string[]): Candidate {
+/** Returns those that the hosts can run, the best one first. Throws ClusterError 'release-invalid' if there is none. */
+export function forHosts<T extends ImagePlatform>(candidates: T[], archs: string[]): [T, ...T[]] {
   const offered = [...new Set(candidates.map(platformOf))].sort();
   const needed = [...new Set(archs.map(platformOfHost))];
   if (needed.length > 1) {
@@ -164,7 +168,7 @@ function chooseCandidate(candidates: Candidate[], archs: string[]): Candidate {
   const other = offered.includes(usual) ? undefined : offered.find((one) => one.startsWith('linux/'));
   const platform = needed[0] ?? other ?? usual;
   // The lowest variant runs on the most processors.
-  const [chosen, second] = candidates
+  const [chosen, ...others] = candidates
     .filter((one) => platformOf(one) === platform)
     .sort((one, two) => one.variant.localeCompare(two.variant));
   if (chosen === undefined) {
@@ -174,9 +178,14 @@ function chooseCandidate(candidates: Candidate[], archs: string[]): Candidate {
       next: `build or pull it with --platform ${platform}`,
     });
   }
+  return [chosen, ...others];
+}
+
+function chooseCandidate(candidates: Candidate[], archs: string[]): Candidate {
+  const [chosen, second] = forHosts(candidates, archs);
   if (second?.variant === chosen.variant) {
     const next = 'save only one, with its tag: `docker save -o FILE NAME:TAG`';
-    throw new ClusterError('release-invalid', `the archive has several images for ${platform}`, { next });
+    throw new ClusterError('release-invalid', `the archive has several images for ${platformOf(chosen)}`, { next });
   }
   return chosen;
 }

@@ -8,6 +8,7 @@ import { isStopped, readProcess, specOf } from '../../guard/service/files.ts';
 import type { QueueRequest } from '../../guard/service/host-request.ts';
 import { afterJob, neverRan } from '../../guard/service/jobs.ts';
 import type { JobPlan } from '../../guard/service/ports.ts';
+import { openForApplication } from '../../guard/service/registry-logins.ts';
 import type { StartPlan } from '../../guard/service/start.ts';
 import { tryRouting } from '../../guard/service/traffic.ts';
 import { openTrial } from '../../guard/trial/trial-view.ts';
@@ -16,7 +17,6 @@ import { diskError } from '../../release/disk-space.ts';
 import { readSpec } from '../../release/service-tree.ts';
 import { releasePath } from '../../release/store.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
-import { openRevision } from '../../services/secrets/revisions.ts';
 import {
   type AdoptionRecord,
   adoptedFiles,
@@ -154,7 +154,7 @@ export async function prepareAdoptedChecks(guard: SystemdGuard, release: string)
   if (record === null || record.phase === 'releasing' || spec?.quorum === undefined)
     throw new ClusterError('refused', `${guard.service} has no adopted unit with \`quorum\` on this host`);
   const unit = await admitRelease(guard, record, release);
-  const secrets = openRevision(guard, readProcess(guard)?.secrets ?? '');
+  const secrets = openForApplication(guard, readProcess(guard)?.secrets ?? '');
   await prepareChecks(guard, record, unit, { release, dir: releasePath(guard.base, release), spec, secrets });
 }
 

@@ -29,6 +29,9 @@ export function buildCache(root: string, besideWork = root) {
     /** Node.js and the result of `install`, with their inventories. */
     installed: join(root, 'installed'),
     frameworks: join(root, 'frameworks'),
+    /** The blobs of the last fetched image, and the indexes of its layers. */
+    image: join(root, 'image'),
+    imageIndexes: join(root, 'image-indexes'),
     digests: join(root, 'digests'),
     /** Returns the form of a path with which `rename` reaches the build's directory. */
     movable: (path: string): string => (path.startsWith(`${root}/`) ? besideWork + path.slice(root.length) : path),

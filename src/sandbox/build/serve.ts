@@ -4,7 +4,7 @@
  *
  * source.ts receives the source, variables.ts makes the environment, and steps.ts runs `install` and `build`. kept-trees.ts
  * carries installed files to the next build, and cache.ts bounds what stays. basis.ts says when the next build needs
- * no sandbox.
+ * no sandbox. For a reference, image/ takes the place of the scripts.
  */
 
 import { closeSync, openSync, realpathSync, writeFileSync } from 'node:fs';
@@ -47,6 +47,8 @@ export interface BuildHost {
   secrets: Variables;
   /** What the host sets for all builds: PATH, and its mirrors. */
   env: Variables;
+  /** How long a registry may send nothing. Default: a minute. */
+  registryIdleMs?: number;
   /** Receives the id of the process that leads the script's session. */
   onSpawn?(pid: number): void;
 }
@@ -65,6 +67,8 @@ export async function serveBuild(socket: Socket, host: BuildHost): Promise<numbe
   try {
     const order = JSON.parse(first.data.toString()) as BuildOrder & { maySpool?: true };
     const hidden = [...Object.values(host.secrets), ...[host.env, order.spec.env, host.secrets].flatMap(passwordsIn)];
+    // A registry's error may quote the password without its user.
+    if (order.recipe.image) hidden.push(...Object.values(host.secrets).map((login) => login.replace(/^[^:]*:/, '')));
     mask = createMask(hidden);
     const log = (text: string): Promise<void> => writeFrame(socket, 'stderr', text);
     const onPacking = (): Promise<void> => writeFrame(socket, 'started');
@@ -136,6 +140,16 @@ async function build(
   let isInstallReused = false;
   try {
     const source = await receiveSource(order, cache.sources, upload);
+    const { image } = recipe;
+    if (image !== undefined) {
+      const { fetchImage } = await import('./image/fetch-image.ts');
+      const fetched = await withinTimeout(order, upload.signal, (signal) =>
+        fetchImage(image, { order, host, cache, top, gitCommit: source.gitCommit, signal, say }),
+      );
+      await onPacking();
+      // Its temporary file goes with the build's directory.
+      return { source: fetched.source, notes: fetched.notes, basis: null };
+    }
     const [cwd, env] = [join(top, order.spec.workspace ?? ''), buildVariables(order, host, cache)];
     const options = { cwd, env, hidden, log, say, hasNode: recipe.node !== undefined, onSpawn: host.onSpawn };
     const steps = await withinTimeout(order, upload.signal, (signal) =>
@@ -167,14 +181,15 @@ async function build(
 
 /** Aborts `work` at the timeout. The daemon and root watch the disk, because only they know its reserve. */
 async function withinTimeout<T>(
-  { recipe: { timeoutMs } }: BuildOrder,
+  { recipe: { timeoutMs, image } }: BuildOrder,
   signal: AbortSignal,
   work: (signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
   const endMs = performance.now() + timeoutMs;
   const check = async (): Promise<ClusterError | null> => {
     if (performance.now() < endMs) return null;
-    const next = 'raise `buildTimeout` in the manifest. A script must not start a server or watch for changes';
+    const aboutScripts = image ? '' : '. A script must not start a server or watch for changes';
+    const next = `raise \`buildTimeout\` in the manifest${aboutScripts}`;
     return new ClusterError('release-invalid', `the build did not finish within ${timeoutMs / 1_000}s`, { next });
   };
   return withPeriodicCheck(signal, check, work);

@@ -45,25 +45,32 @@ export function writeRevision(base: string, sealed: SealedSecrets, inUse: string
   pruneNumbered(dirOf(base), keptRevisions, inUse, disk);
 }
 
+type NamedSecret = OpenedSecret & { name: string };
+
+export const valuesOf = (secrets: NamedSecret[]): Record<string, string> =>
+  Object.fromEntries(secrets.map(({ name, value }) => [name, value]));
+
+/** Returns the values of `openSecrets`, and throws like it. They may include a registry's login. */
+export const openRevision = (files: SecretFiles, revision: string, names?: string[]): Record<string, string> =>
+  valuesOf(openSecrets(files, revision, names));
+
 /** Decrypts a revision, or only these names of it. Throws ClusterError 'not-found' or 'refused'. */
-export function openRevision(
+export function openSecrets(
   { base, service, keyFile }: SecretFiles,
   revision: string,
   names?: string[],
-): Record<string, string> {
+): NamedSecret[] {
   const secrets = readRevision(base, revision)?.filter(({ name }) => names?.includes(name) ?? true) ?? null;
   const detail = { wanted: `revision ${revision}`, next: `claudecluster start ${service}` };
   if (secrets === null)
     throw new ClusterError('not-found', `the secrets of ${service} are missing or damaged on this host`, detail);
-  if (secrets.length === 0) return {};
+  if (secrets.length === 0) return [];
   const host = readHostKey(keyFile);
-  return Object.fromEntries(
-    secrets.map((secret) => {
-      const opened = openSecret(service, secret, host);
-      if (opened === null) throw new ClusterError('refused', `this host cannot decrypt ${secret.name}`, detail);
-      return [secret.name, opened.value];
-    }),
-  );
+  return secrets.map((secret) => {
+    const opened = openSecret(service, secret, host);
+    if (opened === null) throw new ClusterError('refused', `this host cannot decrypt ${secret.name}`, detail);
+    return { ...opened, name: secret.name };
+  });
 }
 
 const storedSecrets = (base: string): SealedSecret[] =>

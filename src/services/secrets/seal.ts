@@ -21,8 +21,12 @@ export interface KeyPair {
   privateKey: KeyObject;
 }
 
+/** The application does not get a registry's login. */
+export type SecretPurpose = 'variable' | 'registry';
+
 export interface OpenedSecret {
   value: string;
+  purpose: SecretPurpose;
   dataKey: Buffer;
 }
 
@@ -74,10 +78,18 @@ export function wrapKey(dataKey: Buffer, publicKey: string): string {
 }
 
 /** Encrypts a value, which must not contain NUL, for these hosts. Throws like `wrapKey`. */
-export function sealSecret(service: string, name: string, value: string, publicKeys: string[]): SealedSecret {
+export function sealSecret(
+  service: string,
+  name: string,
+  value: string,
+  publicKeys: string[],
+  purpose: SecretPurpose = 'variable',
+): SealedSecret {
   const dataKey = randomBytes(keyBytes);
-  const padded = Buffer.alloc(Math.ceil(Buffer.byteLength(value) / blockBytes) * blockBytes);
-  padded.write(value);
+  // Inside the box, the purpose reaches every host with the value. Hosts before 0.8.0 take it for padding.
+  const text = purpose === 'variable' ? value : `${value}\0${purpose}`;
+  const padded = Buffer.alloc(Math.ceil(Buffer.byteLength(text) / blockBytes) * blockBytes);
+  padded.write(text);
   return {
     name,
     box: encrypt(dataKey, padded, valueContext(service, name)).toString('base64url'),
@@ -93,8 +105,8 @@ export function openSecret(service: string, { name, box, keys }: SealedSecret, h
     const context = keyContext(ephemeral, host.publicKey);
     const dataKey = decrypt(deriveKey(host, ephemeral, context), wrapped.subarray(keyBytes), context);
     const padded = decrypt(dataKey, Buffer.from(box, 'base64url'), valueContext(service, name));
-    const [value = ''] = padded.toString().split('\0', 1);
-    return { value, dataKey };
+    const [value = '', mark] = padded.toString().split('\0', 2);
+    return { value, purpose: mark === 'registry' ? mark : 'variable', dataKey };
   } catch {
     return null;
   }

@@ -94,4 +94,10 @@ const isRelease = shaped({
 
 /** It checks what a host uses. The leader checks the rest. */
 export const isSnapshotContents = (value: unknown): value is SnapshotContents =>
-  shaped({ v: oneOf(1), service: isText, release: (one) => one === null || isRelease(one), dumps: isDumps })(value);
+  shaped({
+    v: oneOf(1),
+    service: isText,
+    release: (one) => one === null || isRelease(one),
+    dumps: isDumps,
+    logins: (one) => one === undefined || (Array.isArray(one) && one.every((name) => isText(name))),
+  })(value);

@@ -58,12 +58,7 @@ export const cache = process.env.CLAUDECLUSTER_HOST_CACHE ?? '/var/cache/claudec
  */
 export async function hostTree(more: string[] = [], debian = process.env.HOSTS_DEBIAN ?? '13'): Promise<string> {
   const suite = suiteOf(debian);
-  const all = [...packages, ...more];
-  const name = createHash('sha256')
-    .update([suite, etcdPackage, ...all].join())
-    .digest('hex')
-    .slice(0, 12);
-  const tree = join(cache, name);
+  const tree = treePath(suite, more);
   if (existsSync(tree)) return tree;
   mkdirSync(cache, { recursive: true });
   const fresh = `${tree}.${process.pid}`;
@@ -72,7 +67,9 @@ export async function hostTree(more: string[] = [], debian = process.env.HOSTS_D
     if (more.length === 0) {
       await bootstrap(fresh, suite);
     } else {
-      await run('cp', ['-a', await hostTree([], debian), fresh]);
+      // A list that has grown at its end starts from its earlier tree.
+      const earlier = more.map((_, count) => treePath(suite, more.slice(0, count))).findLast(existsSync);
+      await run('cp', ['-a', earlier ?? (await hostTree([], debian)), fresh]);
       await install(fresh, more);
     }
     if (!existsSync(tree)) renameSync(fresh, tree);
@@ -80,6 +77,11 @@ export async function hostTree(more: string[] = [], debian = process.env.HOSTS_D
   } finally {
     rmSync(fresh, { recursive: true, force: true });
   }
+}
+
+function treePath(suite: string, more: string[]): string {
+  const hash = createHash('sha256').update([suite, etcdPackage, ...packages, ...more].join());
+  return join(cache, hash.digest('hex').slice(0, 12));
 }
 
 async function bootstrap(tree: string, suite: string): Promise<void> {

@@ -20,7 +20,7 @@ export const bareHost = (number: number, change: Partial<HostFacts> = {}): HostF
   sshAddresses: [],
   etcdVersion: null,
   runsDebianEtcd: false,
-  debianPackages: ['restic', 'nftables'],
+  debianPackages: ['restic', 'skopeo', 'nftables'],
   unattendedUpgrades: 'on',
   package: null,
   isFromTarball: false,
