@@ -25,7 +25,7 @@ async function output(args: string[], code = 0): Promise<string> {
 function deploy(options: ShopOptions, { code = 0, write = writeImageShop } = {}): Promise<string> {
   const dir = tempDir('shop');
   write(dir, options);
-  return output(['deploy', dir, '--yes'], code);
+  return output(['deploy', dir, '--yes', '--version', options.version], code);
 }
 const run = async (script: string, ...flags: string[]): Promise<string> =>
   (await client.run(['run', 'shop', ...flags, '--', 'sh', '-ec', script])).stdout.trim();

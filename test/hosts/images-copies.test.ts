@@ -32,7 +32,7 @@ describe('an image on copies of its data', () => {
   function deploy(options: ShopOptions, { code = 0, write = writeImageShop } = {}): Promise<string> {
     const dir = `/root/shop-${options.version}`;
     write(join(at(0).root, dir), { ...options, systemFiles: layerEntriesMin });
-    return cli(at(0), `deploy ${dir}`, code);
+    return cli(at(0), `deploy ${dir} --version ${options.version}`, code);
   }
 
   beforeAll(async () => {

@@ -84,14 +84,14 @@ export function writeImageShop(dir: string, { version, migration, manifest, syst
   const system = Array.from({ length: systemFiles }, (_, at) => ({ path: `usr/share/shop/${at}`, content: `${at}` }));
   image.layers.push([...psqlFiles(), ...system, ...oddFiles]);
   writeImage(join(dir, 'shop.tar'), image, 'docker');
-  writeFileSync(join(dir, 'claudecluster.yaml'), JSON.stringify({ ...shared, ...ofImage, version, ...manifest }));
+  writeFileSync(join(dir, 'claudecluster.yaml'), JSON.stringify({ ...shared, ...ofImage, ...manifest }));
 }
 
-export function writeDirectoryShop(dir: string, { version, migration }: ShopOptions): void {
+export function writeDirectoryShop(dir: string, { migration }: ShopOptions): void {
   for (const name of ['db', 'tmp']) mkdirSync(join(dir, name), { recursive: true });
   copyFileSync('/bin/busybox', join(dir, 'busybox'));
   writeFileSync(join(dir, 'index.html'), 'hello\n');
   writeFileSync(join(dir, 'db/migrate.sh'), migration);
   const web = { run: './busybox httpd -f -p 127.0.0.1:$PORT', health: '/' };
-  writeFileSync(join(dir, 'claudecluster.yaml'), JSON.stringify({ ...shared, ...web, version }));
+  writeFileSync(join(dir, 'claudecluster.yaml'), JSON.stringify({ ...shared, ...web }));
 }
