@@ -4,7 +4,7 @@ import { randomBytes } from 'node:crypto';
 import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { promisify } from 'node:util';
-import { errno } from '../../base/files.ts';
+import { errno, quietly } from '../../base/files.ts';
 import { describeTimeout, programLimitMs } from '../../base/program-limit.ts';
 import { temporaryRoot } from '../../base/temporary-root.ts';
 import { onTermination, removeOnTermination } from '../../base/termination.ts';
@@ -68,8 +68,13 @@ async function run(
   cwd: string,
   { output, signal }: Pick<BuildView, 'output' | 'signal'>,
 ): Promise<{ seen: string; evidence: string[] } | null> {
-  const child = spawn(program, args, { cwd, env, signal, stdio: ['ignore', 'pipe', 'pipe'], windowsHide: true });
-  const cancel = onTermination(() => child.kill());
+  signal?.throwIfAborted();
+  // The programs of a step can outlive buildah, so the builder gets a process group.
+  const detached = process.platform !== 'win32';
+  const child = spawn(program, args, { cwd, env, detached, stdio: ['ignore', 'pipe', 'pipe'], windowsHide: true });
+  const stop = (): void => quietly(() => (detached && child.pid ? process.kill(-child.pid) : child.kill()));
+  const cancel = onTermination(stop);
+  signal?.addEventListener('abort', stop);
   const ended = new Promise<string | null>((done) => {
     child.once('error', ({ message }) => done(message));
     child.once('close', (code, name) => done(code === 0 ? null : (name ?? `exit code ${code}`)));
@@ -80,7 +85,10 @@ async function run(
     await output(log.end());
     return log.last();
   };
-  const [seen, stdout, stderr] = await Promise.all([ended, follow(child.stdout), follow(child.stderr)]).finally(cancel);
+  const [seen, stdout, stderr] = await Promise.all([ended, follow(child.stdout), follow(child.stderr)]).finally(() => {
+    cancel();
+    signal?.removeEventListener('abort', stop);
+  });
   return seen === null ? null : { seen, evidence: [...stdout, ...stderr] };
 }
 
