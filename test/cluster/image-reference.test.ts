@@ -22,6 +22,7 @@ beforeAll(async () => {
     name: 'shop',
     image: { ref: `${registry.address}/shop:stable`, login: 'LOGIN' },
     env: { NODE_EXTRA_CA_CERTS: registry.caFile },
+    port: 3000,
     health: '/',
     soak: '500ms',
   };
