@@ -116,9 +116,12 @@ function locate(project: ImageProject, setting: 'archive' | 'dockerfile' | 'cont
   return path;
 }
 
-/** Returns a source that has only the spec. */
-const stampManifest = ({ dir, manifest, gitCommit }: ImageProject, version: string): Stamped =>
-  stampDraft({ root: dir, entries: new Map() }, { v: 2, ...manifest, version }, gitCommit);
+/** Returns a source without files. A host checks it like a release, so its own copy of the spec names no image. */
+function stampManifest({ dir, manifest, gitCommit }: ImageProject, version: string): Stamped {
+  const spec = { v: 2, ...manifest, version } as const;
+  const { image: _, ...stored } = spec;
+  return { ...stampDraft({ root: dir, entries: new Map() }, stored, gitCommit), spec };
+}
 
 function packReference(project: ImageProject, ref: string): PackedSource {
   const { source, manifest, limits, givenVersion } = project;

@@ -24,6 +24,8 @@ beforeAll(async () => {
     env: { NODE_EXTRA_CA_CERTS: registry.caFile },
     port: 3000,
     health: '/',
+    data: ['/var/lib/shop', 'uploads'],
+    writable: ['/var/cache/shop'],
     soak: '500ms',
   };
   writeFileSync(join(project, 'claudecluster.yaml'), stringify(manifest));
@@ -61,14 +63,13 @@ it('a snapshot keeps the login from its dump, its test and a restored service', 
 it('the plan shows the digest, and its hash holds until the tag moves', async () => {
   const push = (text: string) => registry.push('shop:stable', busyboxImage({ 'app/index.html': text }));
   const digest = await push('one');
-  const plan = await deploy(0, '--dry-run');
-  console.log(plan);
-  expect(plan.split('Fetched the image')[1]).toContain(digest);
-  const hash = /--plan (\w+)/.exec(plan)?.[1] ?? '';
+  const { stdout: plan } = await client.run(['deploy', project, '--dry-run']);
+  expect(plan).toContain(digest);
+  const hash = /Plan hash: (\w+)/.exec(plan)?.[1] ?? '';
   await push('two');
   await deploy(3, '--plan', hash);
   await push('one');
-  console.log(await deploy(0, '--plan', hash));
+  await deploy(0, '--plan', hash);
   expect(await answer()).toBe('one');
 });
 
