@@ -56,6 +56,7 @@ const programs = {
   forImages: [
     { program: 'skopeo', package: 'skopeo' },
     { program: 'docker-registry', package: 'docker-registry' },
+    { program: 'buildah', package: 'buildah' },
     { program: 'umoci', package: 'umoci' },
     { program: 'a static busybox', package: 'busybox-static', isInstalled: hasStaticBusybox },
   ],

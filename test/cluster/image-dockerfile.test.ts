@@ -13,6 +13,7 @@ import type { DeployPlan } from '../../src/deploy/service-api.ts';
 import { clientOf, eventually, get } from '../support/applications.ts';
 import { cliOk, dist, spawnCli } from '../support/cli.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
+import { processesUsing } from '../support/processes.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 
 const builder = process.env.CLAUDECLUSTER_BUILDER ?? 'buildah';
@@ -99,6 +100,7 @@ it('a signal ends the build of a Dockerfile, and leaves no archive', async () =>
   cli.kill('SIGINT');
   expect(await once(cli, 'close')).toEqual([null, 'SIGINT']);
   await eventually('the step to end', () => !existsSync(`/proc/${pid}/root`));
+  await eventually('the builder to end', () => processesUsing(options.cwd).length === 0);
   expect(archives()).toEqual([]);
 });
 
