@@ -87,7 +87,7 @@ it('processes and jobs go through the entrypoint, and the check does not', async
     data: ['storage', '/srv/uploads'],
     writable: ['/usr/lib/cache'],
     env: { BOTH: 'manifest', LD_PRELOAD: '/lib/missing.so' },
-    health: { exec: shell(`test -e /run/up; ${record('check')}`) },
+    health: { exec: shell(`test -e /run/up; test -z "$LISTEN_FDS"; ${record('check')}`) },
     releaseCommand: shell(record('job')),
     processes: { worker: { run: shell(work) } },
     schedule: { report: { at: '* * * * *', run: shell(record('schedule')) } },
@@ -157,6 +157,11 @@ it("`run --outside` and the database's commands use the host's programs, in the 
   const script = `psql -Atc 'SELECT 42'; echo "[$OWN]" $API_KEY; head -n1 storage/starts; ! unshare -U true 2>&-`;
   expect(await run('--outside', '--', ...shell(script))).toMatchObject(printed(`42\n[] ${secret}\ndirectory\n`));
   await at(0).ok(['claudecluster', 'database', 'reindex', 'shop', '--yes']);
+  const dump = await run('--outside', '--', ...shell("psql -qc 'CREATE TABLE notes ()'; pg_dump"));
+  writeFileSync(join(at(0).root, 'root/shop.sql'), dump.stdout);
+  expectCommitted(await change(at(0), 'stop', 'shop'));
+  await at(0).ok(['claudecluster', 'database', 'import', 'shop', '/root/shop.sql', '--yes']);
+  expectCommitted(await change(at(0), 'start', 'shop'));
 });
 
 it('an image runs in a slot behind the proxy, with its check and its assets', async () => {
@@ -183,6 +188,12 @@ it('an image gets its held socket, and runs its `quorum` command without the ent
   await expect.poll(() => recorded('status', 'store'), patiently).toBe('rails via=');
 });
 
+it('a check whose program is only on the host fails the deployment, and says so', async () => {
+  const blog = writeImageApp('blog', '1.1.0', { domain: 'blog.test', health: { exec: ['curl'] }, ready: '15s' });
+  const { code, text } = await deploy(at(0), blog);
+  expect([code, text]).toEqual([4, expect.stringContaining('not found in the image')]);
+});
+
 it('a schedule goes through the entrypoint', async () => {
   await expect.poll(() => recorded('schedule'), { timeout: 90_000 }).toBe('rails via=entry');
 });
@@ -190,7 +201,8 @@ it('a schedule goes through the entrypoint', async () => {
 it('the sandbox and the data follow a boot and a rollback to the directory, without the daemon', async () => {
   await at(0).ok(['systemctl', 'disable', '--now', 'claudecluster']);
   await at(0).cutPower();
-  writeFileSync(dataOf(at(0), 'shop', '.claudecluster-data/storage/worker'), '');
+  for (const file of ['worker', 'signal'])
+    writeFileSync(dataOf(at(0), 'shop', `.claudecluster-data/storage/${file}`), '');
   await at(0).boot();
   await expectRunning(image, 'mnt user');
   await expect.poll(() => recorded('worker'), patiently).toBe('rails via=entry');

@@ -17,6 +17,9 @@ import { invocationOf } from '../image/enter.ts';
 import { type Launch, prepareLaunch, throughPipe, whyNotLaunchable } from '../launch.ts';
 import { createQuorumRunner, isQuorumRequest } from '../quorum-command.ts';
 
+// They describe the daemon's socket, which a check does not get.
+for (const key of Object.keys(process.env)) if (key.startsWith('LISTEN_')) delete process.env[key];
+
 const name = process.argv[2] ?? '';
 const { base } = servicePaths(hostPaths(), name);
 const runQuorumCommand = createQuorumRunner(base, (lines) =>
@@ -52,6 +55,7 @@ async function check(timeoutMs: number, replica: string | undefined): Promise<st
   if (!failing) return '';
   if (status.timedOut) return `no result within ${timeoutMs} ms`;
   if (status.spawnError !== '') return 'cannot be run';
+  if (launch.image && status.exitCode === 127) return 'exit code 127: a program was not found in the image';
   return status.signal === null ? `exit code ${status.exitCode}` : `killed by ${status.signal}`;
 }
 
