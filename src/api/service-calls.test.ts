@@ -304,7 +304,7 @@ it("the leader's commands and their results lose no field, and the audit log get
       },
     ],
     facts: [
-      { requires: ['A'], withData: false, withProxy: true, packages: ['libvips42'] },
+      { requires: ['A'], withData: false, withProxy: true, withImage: { retryAfterMs: 0 }, packages: ['libvips42'] },
       {
         missing: [],
         envFile: '',
@@ -316,6 +316,7 @@ it("the leader's commands and their results lose no field, and the audit log get
         proxyProblem: { seen: 'nginx has port 80', next: 'stop it' },
         memory: { availableBytes: 2, webBytes: 1 },
         stateDirectory: '/state',
+        imageProblem: { seen: 'no namespaces', next: 'allow them' },
         missingPackages: ['libvips42'],
       },
     ],

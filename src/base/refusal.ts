@@ -57,6 +57,7 @@ export type RefusalCode =
   | 'requires'
   | 'env-file'
   | 'architecture'
+  | 'image'
   | 'database'
   | 'missing-packages'
   | 'build-secrets'

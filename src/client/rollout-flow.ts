@@ -86,7 +86,7 @@ export async function planDeployment(
   const first = await ask(given);
   const { request, notes: advice } =
     first.rehearsal?.state === 'due'
-      ? await rehearse(session, given, first.rehearsal.nodeId, { ...view, meter })
+      ? await rehearse(session, given, first.rehearsal.nodeId, { ...view, meter }, first.image)
       : { request: given, notes: [] };
   const fromLeader = markUnchanged(request === given ? first : await ask(request));
   const plan = { ...fromLeader, notes: [...notes, ...fromLeader.notes, ...advice] };

@@ -11,6 +11,7 @@ import type { UpdateRecord } from '../cluster/update/record.ts';
 import type { BuildAdmission } from '../ports/builds.ts';
 import type { InstanceFindings } from '../ports/conditions.ts';
 import type { Deployment, FirstAttempt, HostSnapshot, RotationTiming } from '../ports/deployment.ts';
+import type { KnownImage } from '../ports/images.ts';
 import type { Gate } from '../ports/proxy.ts';
 import type { MemberStatus, MemberView, OneWay, QuorumView } from '../ports/quorum.ts';
 import type { PlannedAbsence } from '../ports/reboots.ts';
@@ -232,6 +233,7 @@ export interface DeployPlan extends Gate, Pick<Deployment, 'moves'> {
   quorum?: { members: number; needed: number; stepDown: boolean; together: string[] };
   /** Present if it pauses for an operator's approval. */
   oneWay?: OneWay;
+  image?: KnownImage;
 }
 
 export interface InstanceView extends InstanceFindings {
@@ -361,6 +363,8 @@ export interface ServiceView extends Gate {
   };
   /** A one-way upgrade has set it, and no version below it starts. */
   minimumVersion?: string;
+  /** Of the current release. Before the first commit, of the release that was tried last. */
+  image?: KnownImage;
   /** Until this time, ISO 8601, the leader rolls the committed release back if it fails. */
   watchedUntil?: string;
   /** It sends a notification instead, because of the minimum version or an `afterCommand`. */

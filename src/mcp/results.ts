@@ -32,7 +32,7 @@ export function recordLines(record: UpdateRecord): Line[] {
     ...recordedJobs(record).flatMap((job) => [
       [span(`${job.nodeId}: `), ...jobStateLine(job)],
       ...outputLines(job.lines),
-      ...(job.database?.lockWait ? lockWaitLines(record.service, job.database.lockWait) : []),
+      ...(job.database?.lockWait ? lockWaitLines(record, job.database.lockWait) : []),
     ]),
     ...tasks.map(({ nodeId, phase }) => line(`${nodeId}: ${phase}`)),
   ];

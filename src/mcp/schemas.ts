@@ -161,7 +161,10 @@ export const pagesOutput = {
     .array(z.looseObject({ nodeId: z.string(), page: z.string(), got: z.string() }))
     .optional()
     .describe('pages that fail after a migration or a first deployment, whatever the outcome is. Tell the user'),
-  openPortWarnings: z.array(z.string()).optional().describe('a private service is open on its own port. Tell the user'),
+  openPortWarnings: z
+    .array(z.string())
+    .optional()
+    .describe('a private service or an image has an open port. Tell the user'),
   brokenByMigration: z.boolean().optional().describe('true: both releases fail, so a rollback does not help'),
   redirectedCall: z.string().optional().describe('a page that redirects internal callers to HTTPS. Tell the user'),
   publicAgain: z.array(z.string()).optional().describe('domains that lost their new `access`. Tell the user'),

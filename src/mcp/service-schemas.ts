@@ -9,6 +9,15 @@ const partName = z.string().refine(isPartName, partNameRule);
 const version = z.string().min(1).max(200);
 const redirects = z.array(z.string()).optional().describe('the names that redirect to the first of `urls`');
 
+const image = z
+  .looseObject({
+    id: z.string().optional(),
+    origin: z.looseObject({ ref: z.string(), digest: z.string() }).optional(),
+    user: z.looseObject({ name: z.string(), isSubstitute: z.boolean() }).optional(),
+  })
+  .optional()
+  .describe('present if the release is an image. `isSubstitute`: it names root or no user, and gets an ordinary one');
+
 const parts = {
   internal: z.boolean().optional().describe('true: it has no public name, and `urls` works only on its hosts'),
   routes: z.record(z.string(), z.string()).optional().describe('the service that answers, by path prefix'),
@@ -167,6 +176,7 @@ export const deployOutput = updateOutput.omit({ raftLeaderChanges: true }).exten
         .looseObject({ members: z.number(), needed: z.number(), together: z.array(z.string()) })
         .optional()
         .describe('a member stops only while `needed` others are up; `order` has the roles in `member`'),
+      image,
       oneWay: z
         .looseObject({ below: z.string(), at: z.string() })
         .optional()
@@ -262,6 +272,7 @@ export const servicesOutput = z.looseObject({
       conditions,
       stopped: z.boolean(),
       maintenance: z.looseObject({ message: z.string() }).optional().describe('present while its clients get 503'),
+      image,
       minimumVersion: z.string().optional().describe('set by a one-way upgrade: no version below it starts'),
       watchedUntil: z.string().optional().describe('until then, the release is rolled back automatically if it fails'),
       watchOnlyNotifies: z.boolean().optional().describe('a failure causes a notification instead of that rollback'),

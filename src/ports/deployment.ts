@@ -1,6 +1,7 @@
 /** What the record of a deployment has beyond that of any rollout. Programs read it, so its names never change. */
 
 import type { OpenPorts } from './conditions.ts';
+import type { KnownImage } from './images.ts';
 import type { JobDatabase, LockWait } from './job-database.ts';
 import type { Access } from './proxy.ts';
 import type { OneWay } from './quorum.ts';
@@ -225,8 +226,9 @@ export type ReleaseSettings = ReleaseTiming &
     /** It has neither `port` nor `health`. */
     checksProcessOnly?: true;
     socket?: true;
-    /** The architecture of the host that built it. Absent if a client brought it. */
+    /** The architecture of its image, or of the host that built it. Absent if a client brought a directory. */
     arch?: string;
+    image?: KnownImage;
     packages?: string[];
     /** All processes by name, with `web` if it has one. Absent if it has only `web`, on all of its hosts. */
     processes?: Record<string, Pick<ProcessSpec, 'count' | 'hosts' | 'singleton'>>;

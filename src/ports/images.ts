@@ -22,6 +22,12 @@ export type ImageSource =
   /** `login` is the name of a secret. */
   | { kind: 'reference'; ref: string; login?: string };
 
+/**
+ * An image as plans, records and views have it. It lacks the summary until a node has inspected its release. `writable`
+ * and `data` are as in the manifest, so that advice can name the whole line.
+ */
+export type KnownImage = Partial<ImageSummary> & { writable: string[]; data: string[] };
+
 /** What only the image can tell. Root reads it, and a deployer or a build wrote it. */
 export interface ImageSettings {
   /** As in `Platform`. */

@@ -13,6 +13,9 @@ const lineLengthMax = 1_000;
 /** The release, its copy with `writable`, the link to it, and the path at which it was built. */
 const releaseTop = /^\/.*?\/((releases|writable)\/[0-9a-f]{64}|services\/[\w-]+\/dist|claudecluster\/build\/app)\//;
 
+/** Every other path that an image sees is in its release. */
+const besideImage = /^\/(proc|sys|dev|\.claudecluster)\//;
+
 const readOnly = /read-only file system/i;
 const sqlite = /attempt to write a readonly database|unable to open database file|SQLITE_(READONLY|CANTOPEN)/;
 /** A sandbox mounts the release read-only. Without one, only the modes of its files prevent the write. */
@@ -31,12 +34,15 @@ const messages = [
   `\\w\\(([^()]+)\\): [Ff]ailed to open stream: ${reason}`,
   `Unable to create file (.+) because ${reason}`,
   `"([^"]+)" (?:and it )?could not be (?:opened|created).*${reason}`,
+  // nginx
+  `\\[(?:emerg|alert|crit)\\].* (?:open|mkdir)\\(\\) "([^"]+)" failed \\(\\d+: ${reason}`,
   // Java
   `Exception: ([^:]+) \\(${reason}\\)`,
   'java\\.nio\\.file\\.AccessDeniedException: (.+)',
-  // coreutils, dash and Go
-  `(?:cannot|failed to) (?:create|touch|remove|move).* ['‘]([^'’]+)['’]: ${reason}`,
-  `\\b(?:cannot create|temporary file|open|mkdir|remove|chmod) ([^\\s:]+): ${reason}`,
+  // coreutils, BusyBox, dash and Go
+  `(?:cannot|can't|failed to) (?:create|touch|remove|move).* ['‘]([^'’]+)['’]: ${reason}`,
+  `\\b(?:cannot create|can't create|temporary file|open|mkdir|remove|chmod) ([^\\s:]+): ${reason}`,
+  `listen unix ([^\\s:]+): bind: ${reason}`,
   // bash says the same about a script that is not executable.
   'line \\d+: (?!\\./|.*bin/|.*\\.sh:)([^:]+): Permission denied',
   `(?:^|[\\s'"‘])([^\\s:'"‘’()]+)['"’]?: [Rr]ead-only file system`,
@@ -44,7 +50,7 @@ const messages = [
 
 const fromRelease = (path: string): string => path.replace(releaseTop, '').replace(/^\.\//, '');
 
-export function parseDeniedWrite(raw: string): DeniedWrite | null {
+export function parseDeniedWrite(raw: string, within: 'directory' | 'image' = 'directory'): DeniedWrite | null {
   const text = stripVTControlCharacters(raw.slice(0, lineLengthMax)).trim();
   if (sqlite.test(text)) {
     const named = /unable to open database "([^"]+)"/.exec(text)?.[1];
@@ -55,6 +61,7 @@ export function parseDeniedWrite(raw: string): DeniedWrite | null {
   const target = /mkdir|create directory/.test(text) ? 'directory' : 'file';
   const [named] = messages.flatMap((message) => message.exec(text)?.[1] ?? []);
   const path = named === undefined ? null : fromRelease(named);
+  if (within === 'image' && path !== null) return besideImage.test(path) ? null : { path, target };
   if (readOnly.test(text)) return { path, target };
   // PHP's mkdir names no path.
   if (path === null) return text.includes('mkdir(): ') ? { path, target } : null;

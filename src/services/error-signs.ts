@@ -1,6 +1,8 @@
 /** Recognises the lines of an application's output that say why it failed. Pure. */
+
 import { stripVTControlCharacters } from 'node:util';
 import { parseDeniedWrite } from './denied-write.ts';
+import { isImageSign } from './image-signs.ts';
 
 const lineLengthMax = 500;
 
@@ -47,7 +49,7 @@ export const errorSigns: Sign[] = [
   (text) => errorWords.test(text),
 ];
 
-const keptSigns: Sign[] = [...errorSigns, (text) => parseDeniedWrite(text) !== null];
+const keptSigns: Sign[] = [...errorSigns, (text) => parseDeniedWrite(text) !== null, isImageSign];
 
 export const collectedErrorsMax = keptSigns.length;
 

@@ -144,6 +144,8 @@ export const instanceCommands = {
       requires: z.array(z.string().regex(specPatterns.variable)),
       withData: z.boolean().exactOptional(),
       withProxy: z.boolean().exactOptional(),
+      /** The host may repeat the answer of a probe that has failed within this time. */
+      withImage: z.object({ retryAfterMs: z.number().min(0) }).exactOptional(),
       packages: packageNames.exactOptional(),
     }),
     result: hostFacts,

@@ -261,6 +261,16 @@ export interface HostDatabases {
   log?: string;
 }
 
+/** Whether the host can run the image of a service, which it need not have yet. */
+export interface ImageSupport {
+  /** Enters an empty image in the service's sandbox. Returns '' or why that failed. Throws if it cannot try. */
+  probe(name: string): Promise<string>;
+  /** Changes with the files that set up that sandbox. */
+  settings(name: string): string;
+  /** Those of them that an operator has added. */
+  dropIns(name: string): string[];
+}
+
 /** All methods that return a promise throw ClusterError. */
 export interface ServiceHost {
   /** A package has just replaced a running database that the service needs. Never throws. Default false. */
@@ -289,6 +299,8 @@ export interface ServiceHost {
   unexplainedKills?: (() => number) | undefined;
   /** Default: this host has no proxy. */
   proxy?: HostProxy;
+  /** Default: this host is not probed. */
+  images?: ImageSupport;
   /** For an assigned port. Reads only a small file, and never throws. Default: this host manages no firewall. */
   firewall?(port: number): FirewallState;
   /** Passes a health check on to the guard. Never throws. */

@@ -121,6 +121,7 @@ class FakeHost {
   unset = new Set<string>();
   /** The Debian packages that it lacks. */
   uninstalled = new Set<string>();
+  runsImages = true;
   readiness = { listens: false, asked: false };
   adopted: Adoption | undefined;
   findings: Pick<InstanceReport, 'passingSince' | 'outageIn' | 'loopbackOnly' | 'exposed' | 'requestsAfter' | 'smoke'> =
@@ -252,8 +253,9 @@ class FakeHost {
         results: pages.map(() => ({ status: this.pageStatus, end: 'whole' })),
         done: this.hasPages,
       }),
-      facts: ({ requires, packages = [] }) => ({
+      facts: ({ requires, packages = [], withImage }) => ({
         ...this.facts,
+        ...(withImage && !this.runsImages && { imageProblem: { seen: 'no namespaces', next: 'allow them' } }),
         missingPackages: packages.filter((name) => this.uninstalled.has(name)),
         secrets: this.digests.get(one.secrets.committed) ?? [],
         missing: [...this.facts.missing, ...requires.filter((name) => this.unset.has(name))],
@@ -591,11 +593,21 @@ export function shopSpec(version: string, more: Partial<ServiceSpec> = {}): Serv
   };
 }
 
+const image = {
+  arch: 'x64',
+  id: 'sha256:1d',
+  origin: { ref: 'registry.test/shop:1', digest: 'sha256:d1' },
+  user: { uid: 1000, gid: 1000, name: 'app', isSubstitute: true },
+  workdir: '/app',
+  exposed: [],
+};
+
 function releaseOf(version: string, more: Partial<ServiceSpec>): ServiceRelease {
   const spec = shopSpec(version, more);
   const buildHash = createHash('sha256').update(JSON.stringify(spec)).digest('hex');
   return {
     spec,
+    ...(spec.image && { image }),
     sizeBytes: 100,
     inodes: 1,
     version: { buildHash, version, gitCommit: '', builtAt: '', node: '', protocol: { min: 0, max: 0 } },

@@ -234,7 +234,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
       mine.reach = orElse(() => deps.reachOf?.(port) ?? null, null);
     // A port that was found may belong to the previous release, so each check confirms it.
     const isPrivate = before.spec?.access !== undefined || before.spec?.internal;
-    if (isPrivate && result.seen === '' && (!ownsSocket || mine.otherPorts?.length))
+    if ((isPrivate || before.spec?.image) && result.seen === '' && (!ownsSocket || mine.otherPorts?.length))
       mine.otherPorts = await findOtherPorts(deps, name, before);
     // The check passes over loopback, but a load balancer on another machine would reach no host.
     const isCutOff = onTrial && hasLostReach(mine, before) && rotation.report().asked;

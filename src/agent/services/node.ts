@@ -61,6 +61,7 @@ import { createAnnouncer } from './announce.ts';
 import { createChangeCommands, type Handlers } from './commands.ts';
 import { findMissingPackages } from './debian-packages.ts';
 import { createHostHold, type Holder, openTrialOf, ownUpdateOf } from './hold.ts';
+import { createImageProbe } from './image-probe.ts';
 import { type InstanceStatus, intervals } from './instance-status.ts';
 import { createMonitor, filesOf, type Monitor, type MonitorDeps } from './monitor.ts';
 import type { RequestPage } from './page-request.ts';
@@ -119,6 +120,7 @@ const awaitedCommands: InstanceCommand[] = ['startBeside', 'activate', 'stopBesi
 const startingCommands: InstanceCommand[] = ['startJob', 'startRun', 'startSnapshotTask', 'prepareBuild'];
 
 export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
+  const probeImage = createImageProbe(given);
   const traffic: TrafficRecorder = createTrafficRecorder({
     ...given,
     summaries: () => monitors.summaries(),
@@ -209,16 +211,17 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
       if (counting) await counting;
       return reboot.holder() === null ? report : { ...report, rebooting: true };
     },
-    async facts(service, { requires, withData = true, withProxy, packages = [] }) {
+    async facts(service, { requires, withData = true, withProxy, withImage, packages = [] }) {
       const secrets = digestsOf(host.baseOf(service), readRevisions(host.baseOf(service)).committed);
       const noProxy = { proxyProblem: { seen: `${nodeId} has no proxy`, next: 'run `claudecluster setup`' } };
-      const [facts, ofProxy, missingPackages] = await Promise.all([
+      const [facts, ofProxy, ofImage, missingPackages] = await Promise.all([
         host.facts(service, requires, withData),
         withProxy && (host.proxy?.facts(service) ?? noProxy),
+        withImage && probeImage(service, withImage.retryAfterMs),
         findMissingPackages(packages),
       ]);
       const lists = { ...(secrets.length > 0 && { secrets }), ...(missingPackages.length > 0 && { missingPackages }) };
-      return { ...facts, ...ofProxy, ...lists };
+      return { ...facts, ...ofProxy, ...ofImage, ...lists };
     },
     requests: async (service, { release, forMs, watch }) => ({
       seen: traffic.recent(service, release, forMs, watch),

@@ -73,11 +73,11 @@ import {
 } from '../../systemd/service-paths.ts';
 import { systemctl } from '../../systemd/systemctl.ts';
 import { withAdoptedUnits } from './adopted-host.ts';
-import { stampBuildSettings } from './build-settings.ts';
 import { createHostDatabases, hasMemoryController } from './databases.ts';
 import { callQueue, callRootHelper, dropRequestsIn, readAnswer } from './helper-client.ts';
 import { createHostProxy } from './host-proxy.ts';
 import { measureUnits } from './memory.ts';
+import { operatorsDropIns, stampBuildSettings, stampImageSettings } from './sandbox-settings.ts';
 
 export interface SystemdHostDeps {
   paths: HostPaths;
@@ -192,6 +192,11 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
         return slot === undefined ? readEvent(of(name).events, 'unit') || serviceUnit(name) : replicaUnit(name, slot);
       },
     }),
+    images: {
+      probe: async (name) => (await send<{ reason: string }>(of(name), { verb: 'probe-image' })).reason,
+      settings: (name) => stampImageSettings(host, name),
+      dropIns: operatorsDropIns,
+    },
     note: (name, note) => writeNote(of(name).note, note),
     async listener(name, port, replica) {
       const events = eventsOf(of(name), replica);

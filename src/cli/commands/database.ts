@@ -1,4 +1,5 @@
 /** `claudecluster database import` and `reindex`. The host's end is sandbox/postgres/serve.ts. */
+
 import { accessSync, constants, createReadStream, statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { orElse } from '../../base/files.ts';
@@ -7,8 +8,10 @@ import { shellWord } from '../../base/shell.ts';
 import { type Context, printRemark, printResult } from '../../client/context.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { line } from '../../client/render/text.ts';
+import { imageOf } from '../../client/services/partial.ts';
 import type { NodeEndpoint } from '../../client/session.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
+import type { KnownImage } from '../../ports/images.ts';
 import {
   type ImportResult,
   importCommand,
@@ -85,7 +88,7 @@ function readDump(ctx: Context, file: string): AsyncIterable<OneOffInput> {
 async function importDump(scope: Scope, file: string, { skipFailed }: ImportOptions): Promise<ExitCode> {
   const { ctx, session, service, options } = scope;
   const input = readDump(ctx, file);
-  const { stopped, release } = await session.services.show(service);
+  const { stopped, release, image } = await session.services.show(service);
   if (!stopped && release !== null) {
     const next = commandOf(scope, `stop ${service}`);
     throw new ClusterError('refused', `${service} is running, and would write to the replaced database`, { next });
@@ -102,7 +105,7 @@ async function importDump(scope: Scope, file: string, { skipFailed }: ImportOpti
     since: '0.7.0',
     argv: [importCommand, ...(skipFailed ? ['--skip-failed'] : [])],
     input,
-    ifUnknown: `import again. The database is unchanged, unless \`${commandOf(scope, `run ${service}`)} -- psql -l\` lists a new app_before_…`,
+    ifUnknown: `import again. The database is unchanged, unless \`${runOf(scope, image)} -- psql -l\` lists a new app_before_…`,
     failure: 'nothing was imported',
     file,
   });
@@ -116,9 +119,7 @@ async function importDump(scope: Scope, file: string, { skipFailed }: ImportOpti
     ...leftOut.map((object) => line(`Not imported: ${object}`, 'warn')),
     ...notes.map((note) => line(`Note: ${note}`)),
     line(`Imported ${tables} ${tables === 1 ? 'table' : 'tables'} into the database of ${service}.`),
-    line(
-      `The old database is now ${replaced}. To delete it: ${commandOf(scope, `run ${service}`)} -- dropdb ${replaced}`,
-    ),
+    line(`The old database is now ${replaced}. To delete it: ${runOf(scope, image)} -- dropdb ${replaced}`),
     line(`Next: ${commandOf(scope, release === null ? 'deploy' : `start ${service}`)}`),
   ]);
 }
@@ -145,9 +146,14 @@ async function reindex(scope: Scope): Promise<ExitCode> {
   ]);
 }
 
+/** The programs of PostgreSQL are the host's. */
+const runOf = (scope: Scope, image: KnownImage | undefined): string =>
+  commandOf(scope, `run ${scope.service}${image ? ' --outside' : ''}`);
+
 /** Makes the commands in the host's advice ready to run. */
-function fillIn(advice: string, scope: Scope, file = '-'): string {
+function fillIn(advice: string, scope: Scope, image: KnownImage | undefined, file = '-'): string {
   const filled = advice.replace(/claudecluster ([a-z ]+) NAME|\bFILE\b/g, (found, words?: string) => {
+    if (words === 'run') return runOf(scope, image);
     if (words !== undefined) return commandOf(scope, `${words} ${scope.service}`);
     return file === '-' ? found : shellWord(file);
   });
@@ -182,6 +188,6 @@ async function runOnHost<Result>(scope: Scope, node: NodeEndpoint, command: Host
   const error = errorIn(stderr.text());
   if (error === null) throw unknown(stderr.text().trim().slice(-500) || `exit code ${exitCode}`);
   const code = error.code === 'refused' || error.code === 'disk' ? error.code : 'verify-failed';
-  const next = fillIn(error.detail.next ?? command.ifUnknown, scope, command.file);
+  const next = fillIn(error.detail.next ?? command.ifUnknown, scope, await imageOf(session, service), command.file);
   throw new ClusterError(code, `${command.failure}: ${error.message}`, { ...error.detail, nodeId, next });
 }

@@ -7,7 +7,7 @@ import { type Context, type GlobalOptions, printRemark, printResult, withSession
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { line } from '../../client/render/text.ts';
 import { adviseOnOutput } from '../../client/services/output-advice.ts';
-import { locateService } from '../../client/services/partial.ts';
+import { imageOf, locateService } from '../../client/services/partial.ts';
 import { listText } from '../../client/services/words.ts';
 import type { NodeEndpoint, Session } from '../../client/session.ts';
 import type { InstanceView } from '../../deploy/service-api.ts';
@@ -170,7 +170,7 @@ async function attach(
   ctx: Context,
   session: Session,
   node: NodeEndpoint,
-  command: OneOffRequest & { argv: string[] },
+  command: Extract<OneOffRequest, { argv: string[] }>,
 ): Promise<ExitCode> {
   const size = (): WindowSize => ({ rows: ctx.stdout.rows(), columns: ctx.stdout.columns() });
   const terminal = ctx.canAsk && { ...size(), term: ctx.env.TERM || 'dumb' };
@@ -206,8 +206,9 @@ async function attach(
   try {
     const io = { ...outputs, stdout: keeping(stdout), stderr: keeping(outputs.stderr), input, started };
     const exitCode = await session.run(node, { ...command, ...(terminal && { terminal }) }, io);
-    if (exitCode !== exit.done)
-      for (const advice of adviseOnOutput(tail.text().split('\n'))) await printRemark(ctx, `Note: ${advice}`);
+    if (exitCode === exit.done) return exitCode;
+    const image = command.outside ? undefined : await imageOf(session, command.service);
+    for (const advice of adviseOnOutput(tail.text().split('\n'), { image })) await printRemark(ctx, `Note: ${advice}`);
     return exitCode;
   } catch (thrown) {
     // The reason is the name of a signal, unless standard output has failed.

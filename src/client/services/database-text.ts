@@ -17,9 +17,9 @@ import { noteLine } from './plan-text.ts';
 
 const warningLine = (text: string): Line => [span('Warning: ', 'bad'), span(text)];
 
-export function lockWaitLines(service: string, wait: LockWait | null): Line[] {
-  const abort = wait === null ? [] : [`To stop the job: claudecluster deployments abort ${service}`];
-  return [...describeLockWait(service, wait), ...abort].map((text) => line(text, wait === null ? 'dim' : 'warn'));
+export function lockWaitLines(record: UpdateRecord, wait: LockWait | null): Line[] {
+  const abort = wait === null ? [] : [`To stop the job: claudecluster deployments abort ${record.service}`];
+  return [...describeLockWait(record, wait), ...abort].map((text) => line(text, wait === null ? 'dim' : 'warn'));
 }
 
 /** For the report of a deployment that has ended. */
@@ -28,7 +28,7 @@ export function databaseLines(record: UpdateRecord): Line[] {
   const indexes = jobs.findLast(({ database }) => database)?.database?.invalidIndexes ?? [];
   return [
     ...jobs.flatMap((job) => [...pastWaitLines(job), ...statementLines(record, job)]),
-    ...indexes.flatMap((index) => indexLines(record.service, index)),
+    ...indexes.flatMap((index) => indexLines(record, index)),
     ...connectionLines(record),
   ];
 }
@@ -39,7 +39,7 @@ function pastWaitLines({ kind, database }: RecordedJob): Line[] {
   return [noteLine(`${queries} waited for a lock during the ${kind}. See lock_timeout in docs/guides/migrations.md.`)];
 }
 
-function statementLines({ service, deployment }: UpdateRecord, job: RecordedJob): Line[] {
+function statementLines(record: UpdateRecord, job: RecordedJob): Line[] {
   if (!mayHaveLeftStatements(job)) return [];
   const { kind, database } = job;
   const [oldest] = database?.stillRunning ?? [];
@@ -47,21 +47,21 @@ function statementLines({ service, deployment }: UpdateRecord, job: RecordedJob)
     const { pid, ageMs } = oldest;
     return [
       warningLine(`A statement from the time of the ${kind} goes on: pid ${pid}, which began ${ageText(ageMs)} ago.`),
-      line(`  To see it: ${sqlCommand(service, `SELECT query FROM pg_stat_activity WHERE pid = ${pid}`)}`),
-      line(`  To end it: ${endSessionCommand(service, pid)}`),
+      line(`  To see it: ${sqlCommand(record, `SELECT query FROM pg_stat_activity WHERE pid = ${pid}`)}`),
+      line(`  To end it: ${endSessionCommand(record, pid)}`),
     ];
   }
   const risk =
-    database || deployment?.settings?.database
+    database || record.deployment?.settings?.database
       ? `The host did not check the database after the ${kind}, so its statements may go on`
       : `If the ${kind} uses an external database, its statements may go on there`;
   return [noteLine(`${risk} and hold locks. To check, see docs/guides/migrations.md#locks.`)];
 }
 
-function indexLines(service: string, { database, name }: InvalidIndex): Line[] {
+function indexLines(record: UpdateRecord, { database, name }: InvalidIndex): Line[] {
   return [
     warningLine(`The index ${name} is invalid. No query uses it, and IF NOT EXISTS does not repair it.`),
-    line(`  Drop it before you create it again: ${sqlCommand(service, `DROP INDEX CONCURRENTLY ${name}`, database)}`),
+    line(`  Drop it before you create it again: ${sqlCommand(record, `DROP INDEX CONCURRENTLY ${name}`, database)}`),
   ];
 }
 

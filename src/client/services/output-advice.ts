@@ -1,5 +1,7 @@
 /** Finds the remedy in the output of a process, a job or a run that has failed. Only its readers get this advice. Pure. */
+import type { KnownImage } from '../../ports/images.ts';
 import { type DeniedWrite, findDeniedWrite } from '../../services/denied-write.ts';
+import { adviseOnImage } from '../../services/image-advice.ts';
 import { plainOutput } from './error-line.ts';
 
 const pathLengthMax = 200;
@@ -17,6 +19,8 @@ interface AdviceOptions {
   isAdopted?: boolean;
   /** For a reader who does not get the output. Default: false. */
   hidesPath?: boolean;
+  /** The image in which the program ran. Default: it ran on the host. */
+  image?: KnownImage | undefined;
 }
 
 function adviseOnWrite({ path, target }: DeniedWrite, { isAdopted, hidesPath }: AdviceOptions): string {
@@ -37,8 +41,10 @@ function adviseOnWrite({ path, target }: DeniedWrite, { isAdopted, hidesPath }: 
 
 /** Returns sentences for notes. */
 export function adviseOnOutput(output: readonly string[], options: AdviceOptions = {}): string[] {
-  const write = findDeniedWrite(output);
+  const { image, hidesPath = false } = options;
+  const write = image ? null : findDeniedWrite(output);
   return [
+    ...(image ? adviseOnImage(output.map(plainOutput), image, hidesPath) : []),
     ...(write === null ? [] : [adviseOnWrite(write, options)]),
     ...(output.some((text) => missingPort.test(text)) ? [portAdvice] : []),
     ...(output.some((text) => failedSnap.test(text)) ? [snapAdvice] : []),

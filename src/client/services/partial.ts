@@ -5,6 +5,7 @@ import { serviceConditions } from '../../deploy/views/conditions.ts';
 import type { Survey } from '../../deploy/views/survey.ts';
 import { asClusterError, ClusterError, isStoreOutage } from '../../errors.ts';
 import type { Condition } from '../../ports/conditions.ts';
+import type { KnownImage } from '../../ports/images.ts';
 import { type Line, line } from '../render/text.ts';
 import type { Session } from '../session.ts';
 import { serviceDetailLines, servicesLines } from './service-text.ts';
@@ -99,4 +100,13 @@ export function listLines({ services, partial }: MaybePartial<{ services: Servic
 
 export function detailLines(detail: MaybePartial<ServiceDetail>, now: string): Line[] {
   return [...partialLines(detail.partial), ...serviceDetailLines(detail, now)];
+}
+
+/** For advice, which must not fail a command. */
+export async function imageOf({ services }: Session, service: string): Promise<KnownImage | undefined> {
+  try {
+    return (await services.show(service)).image;
+  } catch {
+    return undefined;
+  }
 }

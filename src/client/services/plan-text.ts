@@ -3,6 +3,7 @@
 import { jobAt } from '../../deploy/model/jobs.ts';
 import { nameSome } from '../../deploy/model/task-rules.ts';
 import type { DeployOptions, DeployPlan, PlannedHost } from '../../deploy/service-api.ts';
+import type { KnownImage } from '../../ports/images.ts';
 import { webProcess } from '../../ports/services.ts';
 import { formatBytes } from '../duration.ts';
 import { type Line, line, releaseText, span, table } from '../render/text.ts';
@@ -22,12 +23,13 @@ export function deployPlanLines(
   plan: ShownPlan,
   { detailed = false, options = {} }: { detailed?: boolean; options?: DeployOptions | undefined } = {},
 ): Line[] {
-  if (plan.unchanged) return [...unchangedLines(plan), ...plan.notes.map(noteLine)];
+  if (plan.unchanged) return [...unchangedLines(plan), ...imageLines(plan.image), ...plan.notes.map(noteLine)];
   const isRefused = plan.refusals.length > 0;
   const rows = isRefused
     ? []
     : [
         ...intentLines(plan),
+        ...(plan.action === 'deploy' || plan.action === 'rollback' ? imageLines(plan.image) : []),
         ...processLines(plan),
         ...quorumPlanLines(plan, options),
         ...stepLines(plan, options),
@@ -44,6 +46,14 @@ export function deployPlanLines(
 }
 
 export const noteLine = (text: string): Line => [span('Note: ', 'warn'), span(text)];
+
+export function imageLines(image: KnownImage | undefined): Line[] {
+  const { id, origin, arch, user } = image ?? {};
+  if (user === undefined) return [];
+  const name = origin === undefined ? id : `${origin.ref.replace(/@.*/, '')}@${origin.digest}`;
+  const instead = user.isSubstitute ? ' instead of root' : '';
+  return [line(`image: ${name} (${arch})`), line(`It runs as the ordinary user ${user.name} (${user.uid})${instead}.`)];
+}
 
 function hostsThat({ order }: DeployPlan, ...does: PlannedHost['does'][]): string {
   return listText(order.filter((host) => does.includes(host.does)).map(({ nodeId }) => nodeId));

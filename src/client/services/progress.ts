@@ -150,7 +150,7 @@ async function showHosts(
       rows.unshift(...snapshotLines(record, job.kind, width));
     }
     if (job.lockWait !== undefined)
-      rows.push(...lockWaitLines(record.service, job.lockWait).map((text) => labelled('', width, text)));
+      rows.push(...lockWaitLines(record, job.lockWait).map((text) => labelled('', width, text)));
     if (!isUnfinished(job)) {
       printed.add(job.kind);
       rows.push(labelled(nodeId, width, jobStateLine(job)));

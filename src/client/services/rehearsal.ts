@@ -1,6 +1,8 @@
 /** Has a host rehearse a deployment. For the CLI and MCP. */
+
 import type { DeployRequest } from '../../deploy/service-api.ts';
 import type { Clock } from '../../ports/clock.ts';
+import type { KnownImage } from '../../ports/images.ts';
 import type { Meter } from '../meter.ts';
 import type { Session } from '../session.ts';
 import { despiteElection } from './build.ts';
@@ -20,6 +22,7 @@ export async function rehearse(
   request: DeployRequest,
   nodeId: string,
   view: RehearsalView & { meter: Meter },
+  image?: KnownImage,
 ): Promise<{ request: DeployRequest; notes: string[] }> {
   const rehearsal = { id: view.clock.randomId(8), nodeId };
   const ask = () => services.followRehearsal({ ...rehearsal, service: request.service });
@@ -33,8 +36,9 @@ export async function rehearse(
       subject = `on ${nodeId}: ${step}`;
     }
   });
-  if (output.length > 0) await view.output?.([...output, ...adviseOnOutput(output).map((text) => `Note: ${text}`)]);
+  if (output.length > 0)
+    await view.output?.([...output, ...adviseOnOutput(output, { image }).map((text) => `Note: ${text}`)]);
   // A plan may be published, and a path may come from a customer's row.
-  const notes = view.output ? [] : adviseOnOutput(output, { hidesPath: true });
+  const notes = view.output ? [] : adviseOnOutput(output, { hidesPath: true, image });
   return { request: { ...request, rehearsal }, notes };
 }

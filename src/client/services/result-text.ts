@@ -23,7 +23,7 @@ import { errorLine, isErrorLine, jobErrorLine, plainOutput } from './error-line.
 import { jobStateLine, outputLines, restoreLines, schemaNote, snapshotsBefore } from './job-text.ts';
 import { noteLine } from './plan-text.ts';
 import { shareLines, trialLines } from './requests-text.ts';
-import { adviceOf, deployReportOf, droppedHosts, openPortWarnings } from './result.ts';
+import { adviceOf, deployReportOf, droppedHosts, openPortWarnings, privateBy } from './result.ts';
 import { actionText, hostsText, listText, realRelease, secondsText, versionText } from './words.ts';
 
 export interface ResultOptions {
@@ -64,9 +64,9 @@ export const snapshotLines = (record: UpdateRecord, job: JobKind, width: number)
     labelled(nodeId, width, [span('✓ ', 'good'), span(`snapshot ${id.slice(0, 8)} saved`)]),
   );
 
-function jobLines({ service }: UpdateRecord, job: RecordedJob, width: number): Line[] {
+function jobLines(record: UpdateRecord, job: RecordedJob, width: number): Line[] {
   const output = outputLines(job.lines, job.lineCount - job.lines.length);
-  if (job.database?.lockWait) output.push(...lockWaitLines(service, job.database.lockWait));
+  if (job.database?.lockWait) output.push(...lockWaitLines(record, job.database.lockWait));
   return [labelled(job.nodeId, width, jobStateLine(job)), ...output.map((text) => labelled('', width, text))];
 }
 
@@ -259,14 +259,15 @@ function untouchedLines(record: UpdateRecord, width: number): Line[] {
 
 /** A public service gets only a note, and none about a `port` that its manifest has asked for. */
 function openPortLines(record: UpdateRecord): Line[] {
-  const warnings = openPortWarnings(record);
-  if (warnings.length > 0) return warnings.map((text) => [span('Warning: ', 'bad'), span(text)]);
-  return groupByRemedy(record.tasks.filter((task) => task.exposed)).map((hosts) => {
+  const warnings = openPortWarnings(record).map((text) => [span('Warning: ', 'bad'), span(text)]);
+  if (privateBy(record) !== null) return warnings;
+  const notes = groupByRemedy(record.tasks.filter((task) => task.exposed)).map((hosts) => {
     const names = listText(hosts.map(({ nodeId }) => nodeId));
     return noteLine(
       `other machines can reach ${record.service} around the proxy on ${names}, in plain HTTP and during maintenance. Next: ${remedyOfOpenPorts(hosts[0])}.`,
     );
   });
+  return [...warnings, ...notes];
 }
 
 function summaryLines(record: UpdateRecord, now: ServiceView | null, commandMs: number, buildMs = 0): Line[] {
@@ -307,10 +308,12 @@ function summaryLines(record: UpdateRecord, now: ServiceView | null, commandMs: 
   return operatorMust === null ? rows : [...rows, [span('Action required: ', 'bad'), span(operatorMust)]];
 }
 
-function missingProgramLines({ failure }: UpdateRecord): Line[] {
+function missingProgramLines({ failure, deployment }: UpdateRecord): Line[] {
   // A process that still runs may have logged a program that it only tried.
   if (failure === null || !/\bexit code/.test(failure.seen)) return [];
   const program = findMissingProgram(failure.evidence.join('\n')) ?? (/code 127\b/.test(failure.seen) && 'a program');
+  if (program && deployment?.settings?.image)
+    return [noteLine(`If the image lacks ${program}, add it in its Dockerfile.`)];
   const remedy = 'add its Debian package to `packages` in the manifest, and run `claudecluster setup`';
   return program ? [noteLine(`If the hosts lack ${program}, ${remedy}.`)] : [];
 }

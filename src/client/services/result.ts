@@ -2,12 +2,19 @@
 
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import { publicAgain } from '../../deploy/domains/access.ts';
-import { describeOpenPorts, groupByRemedy, isExposed, remedyOfOpenPorts } from '../../deploy/model/open-ports.ts';
+import {
+  describeOpenPorts,
+  groupByRemedy,
+  isExposed,
+  remedyOfOpenPorts,
+  withFurtherPorts,
+} from '../../deploy/model/open-ports.ts';
 import { failingPages, findBreakage, redirectedCall } from '../../deploy/model/pages.ts';
 import type { Deployment } from '../../ports/deployment.ts';
 import type { FailingPage } from '../../ports/smoke.ts';
 import type { Comparison } from '../../ports/traffic.ts';
 import { publicNames } from '../../release/parts.ts';
+import { adviseOnImagePort } from '../../services/image-advice.ts';
 import { refusedReport, reportOf, type UpdateReport } from '../report.ts';
 import { adviseOnOutput } from './output-advice.ts';
 import type { ShownPlan } from './plan-text.ts';
@@ -43,7 +50,7 @@ export interface DeployReport
   redirectedCall?: string;
   /** The names that are public again, because the deployment that adds `access` did not succeed. */
   publicAgain?: string[];
-  /** Other machines can reach a service with `access` or `internal` around the proxy. */
+  /** Other machines can reach a service with `access` or `internal` around the proxy, or further ports of an image. */
   openPortWarnings?: string[];
   /** The time of the whole command that began it, without the waits for the user's answers. */
   commandMs?: number;
@@ -97,7 +104,11 @@ export function deployReportOf(record: UpdateRecord, pushedBytes: number, elapse
 export function adviceOf({ failure, deployment }: UpdateRecord): string[] {
   // The evidence of other failures is our own, as when a host's disk has become read-only.
   if (failure === null || ['internal', 'operator'].includes(failure.kind) || failure.phase === 'pending') return [];
-  return adviseOnOutput(failure.evidence, { isAdopted: deployment?.settings?.unit !== undefined });
+  const { unit, image } = deployment?.settings ?? {};
+  const ofOutput = adviseOnOutput(failure.evidence, { isAdopted: unit !== undefined, image });
+  // A process that was healthy has found its port.
+  const ofPort = image && failure.kind !== 'stability' ? adviseOnImagePort(failure.seen, image) : [];
+  return [...ofOutput, ...ofPort];
 }
 
 export function pagesReportOf(
@@ -155,13 +166,26 @@ function withoutEmptyRelease(report: UpdateReport): UpdateReport {
   };
 }
 
-/** Says where other machines can reach a private service around the proxy, with one text for each remedy. */
-export function openPortWarnings({ service, deployment, tasks, outcome }: UpdateRecord): string[] {
-  const isInternal = deployment?.domains !== undefined && publicNames(deployment.domains).length === 0;
-  if (outcome !== 'committed' || !(isInternal || deployment?.access)) return [];
+/** Returns the field that keeps the public from the service, or null. */
+export function privateBy({ deployment }: UpdateRecord): 'internal' | 'access' | null {
+  if (deployment?.domains !== undefined && publicNames(deployment.domains).length === 0) return 'internal';
+  return deployment?.access ? 'access' : null;
+}
+
+/** Says where other machines can reach a private service around the proxy, or further ports of an image. */
+export function openPortWarnings(record: UpdateRecord): string[] {
+  const { service, deployment, tasks, outcome } = record;
+  const field = privateBy(record);
+  if (outcome !== 'committed') return [];
+  if (field === null) {
+    return groupByRemedy(deployment?.settings?.image ? withFurtherPorts(tasks) : []).map((hosts) => {
+      const seen = `other machines can reach further ports of ${service} on ${listText(hosts.map(({ nodeId }) => nodeId))}`;
+      return `${seen}, because an image shares the host's network: ${describeOpenPorts(hosts[0])}. Next: ${remedyOfOpenPorts(hosts[0])}.`;
+    });
+  }
   return groupByRemedy(tasks.filter(isExposed)).map((hosts) => {
     const names = listText(hosts.map(({ nodeId }) => nodeId));
-    const seen = `other machines can reach ${service} around the proxy on ${names}, despite \`${isInternal ? 'internal' : 'access'}\``;
+    const seen = `other machines can reach ${service} around the proxy on ${names}, despite \`${field}\``;
     return `${seen}: ${describeOpenPorts(hosts[0])}. Next: ${remedyOfOpenPorts(hosts[0])}.`;
   });
 }

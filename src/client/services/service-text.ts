@@ -14,7 +14,7 @@ import { conditionLines } from '../render/conditions.ts';
 import { minuteOf, outcomeCell, userOf } from '../render/report.ts';
 import { type Line, line, releaseText, type Style, short, span, table } from '../render/text.ts';
 import { maintenanceNote } from './maintenance-text.ts';
-import { noteLine } from './plan-text.ts';
+import { imageLines, noteLine } from './plan-text.ts';
 import {
   cronText,
   hasProcesses,
@@ -84,6 +84,7 @@ export function serviceDetailLines(service: WithTraffic<ServiceDetail>, now: str
     ...urlLines(service, ''),
     ...quorumLines(service, ''),
     line(`hosts: ${placementText(hosts)}`),
+    ...(service.release === null ? [] : imageLines(service.image)),
     ...body,
   ];
 }

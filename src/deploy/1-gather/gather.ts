@@ -71,6 +71,10 @@ export interface GatherDeps extends DeploymentsDeps {
 /** Time to hash a large release on a slow disk, ms. */
 export const inspectTimeoutMs = 120_000;
 const factsTimeoutMs = 15_000;
+/** A first probe for images starts three programs, which a slow host needs this time for, ms. */
+const probeTimeoutMs = 30_000;
+/** The leader asks about a straggler every few seconds. A failed probe is repeated only this often for it, ms. */
+const stragglerProbeMs = 60_000;
 const maxSources = 3;
 
 /** @param unbuilt stands in for the upload of a release that a host has yet to build */
@@ -303,18 +307,20 @@ async function askHosts(deps: GatherDeps, input: DeployInput): Promise<DeployInp
   const asked = online.filter((node) => isHost(node) || holders.includes(node) || node.nodeId === input.self);
   const { reports } = await pollReports(deps, service, asked);
   const requires = target.settings.requires.filter((name) => !input.secrets?.secrets.some((one) => one.name === name));
-  const { packages } = target.settings;
+  const { packages, image } = target.settings;
   // The answer shows whether the environment file sets it too.
   requires.push(...enginesOf(target.settings).map(({ urlVariable }) => urlVariable));
   const optional = {
     ...((input.domains ?? target.settings.uses) && { withProxy: true }),
     ...(packages && { packages }),
+    ...(image && { withImage: { retryAfterMs: stragglers === null ? 0 : stragglerProbeMs } }),
   };
+  const timeoutMs = image ? probeTimeoutMs : factsTimeoutMs;
   const request = { requires, withData: action === 'remove', ...optional };
   const facts = new Map<string, HostFacts>();
   const readFacts = async (node: NodeInfo): Promise<void> => {
     try {
-      facts.set(node.nodeId, await deps.agents(node).call(service, 'facts', request, { timeoutMs: factsTimeoutMs }));
+      facts.set(node.nodeId, await deps.agents(node).call(service, 'facts', request, { timeoutMs }));
     } catch (thrown) {
       // The host checks the same before it starts the release, so one host cannot block a fix here.
       deps.logger.warn(

@@ -1,6 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { fakeServices, runningShop } from '../../../test/support/fake-services.ts';
 import { keys } from '../../base/store-keys.ts';
+import { paintAll } from '../../client/render/text.ts';
+import { deployPlanLines } from '../../client/services/plan-text.ts';
 
 const built = { v: 2, built: { arch: 'x64' } } as const;
 const arm = { platform: { arch: 'arm64' } };
@@ -104,5 +106,41 @@ describe('`packages`', () => {
     world.host('h3').online = true;
     await world.clock.pass(30_000);
     expect(world.runs()).toBe('2 2 2');
+  });
+});
+
+describe('an image', () => {
+  const image = { v: 2, image: {} } as const;
+
+  it('has its digest and its user in the plan, and is refused for another architecture', async () => {
+    const world = fakeServices();
+    const text = paintAll(deployPlanLines(await world.plan(world.upload('1', image))), false);
+    expect(text).toMatch(/image: registry.test\/shop:1@sha256:d1 \(x64\)\n.* app \(1000\) instead of root/);
+    world.host('h3').info = arm;
+    expect((await world.plan(world.upload('1', image))).refusals).toMatchObject([
+      { code: 'architecture', nodeId: 'h3' },
+    ]);
+  });
+
+  it('is not started on a host whose probe fails, but can be stopped or replaced by a directory', async () => {
+    const world = await runningShop(image);
+    await world.deploy('2', image);
+    world.host('h2').runsImages = false;
+    for (const request of [world.upload('3', image), { action: 'rollback' }, { action: 'restart' }] as const)
+      expect((await world.plan(request)).refusals).toMatchObject([{ code: 'image', next: 'on h2, allow them' }]);
+    for (const request of [world.upload('3'), { action: 'stop' }, { action: 'remove' }] as const)
+      expect((await world.plan(request)).refusals).toEqual([]);
+  });
+
+  it('reaches a host that joins once its probe passes', async () => {
+    const world = await runningShop(image);
+    world.host('h4').runsImages = false;
+    await world.clock.pass(60_000);
+    expect(world.runs()).toBe('1 1 1 absent');
+    expect((await world.control.show('shop')).notes?.join()).toContain('`claudecluster start shop` names the obstacle');
+    expect((await world.plan({ action: 'start' })).refusals).toMatchObject([{ code: 'image', nodeId: 'h4' }]);
+    world.host('h4').runsImages = true;
+    await world.clock.pass(60_000);
+    expect(world.runs()).toBe('1 1 1 1');
   });
 });

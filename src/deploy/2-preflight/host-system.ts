@@ -1,8 +1,9 @@
-/** What a release needs of a host's system: the architecture that it was built for, and its Debian packages. Pure. */
+/** What a release needs of a host's system: its architecture, its Debian packages, and namespaces for an image. Pure. */
 
 import { type Refusal, refusal } from '../../base/refusal.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import { enginesOf, packagesOf } from '../../services/databases.ts';
+import type { HostFacts } from '../../services/messages.ts';
 import { webServers } from '../../services/proxy-settings.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
@@ -22,9 +23,17 @@ export const isForeign = ({ settings: { arch } }: KnownRelease, { platform }: No
 /** For a host that the deployment changes. */
 export function refuseSystem(input: DeployInput, node: NodeInfo): Refusal[] {
   const { action } = input.request;
-  return action === 'restart' || action === 'secrets'
-    ? []
-    : [...refuseArchitecture(input, node), ...refusePackages(input, node)];
+  // A restart would end a process that could not start again.
+  const ofImage = refuseImage(node.nodeId, input.facts.get(node.nodeId));
+  if (action === 'restart' || action === 'secrets') return ofImage;
+  return [...refuseArchitecture(input, node), ...ofImage, ...refusePackages(input, node)];
+}
+
+export function refuseImage(nodeId: string, facts: HostFacts | undefined): Refusal[] {
+  if (facts?.imageProblem === undefined) return [];
+  const { seen, next } = facts.imageProblem;
+  const wanted = "user and mount namespaces in the service's sandbox";
+  return [refusal('image', nodeId, `${nodeId} cannot run images: ${seen}`, wanted, `on ${nodeId}, ${next}`)];
 }
 
 function refuseArchitecture({ request, target, stragglers }: DeployInput, { nodeId, platform }: NodeInfo): Refusal[] {
@@ -33,7 +42,8 @@ function refuseArchitecture({ request, target, stragglers }: DeployInput, { node
   if (arch === undefined || platform?.arch === arch || (platform === undefined && stragglers === null)) return [];
   const release = `${request.service} ${target.version.version}`;
   const seen = `${release} was built for ${arch}, and ${nodeId} is ${platform?.arch ?? 'of an unknown architecture'}`;
-  return [refusal('architecture', nodeId, seen, `a host with ${arch}`, oneArchitectureAdvice)];
+  const rebuild = target.settings.image ? "deploy an image for the hosts' architecture, or " : '';
+  return [refusal('architecture', nodeId, seen, `a host with ${arch}`, rebuild + oneArchitectureAdvice)];
 }
 
 /** A host may answer with any names. */
@@ -89,9 +99,14 @@ export function systemNotes(definition: Definition, members: NodeInfo[]): string
   if (release === undefined) return [];
   const absent = members.filter((node) => isOnline(node) && matchesPlacement(hosts, node) && !hasInstance(node, name));
   const waiting = namesOf(absent.filter((node) => !isForeign(release, node)));
-  const { packages } = release.settings;
+  const { packages, image } = release.settings;
   const notes = foreignNotes(release, absent);
-  if (waiting !== '' && packages !== undefined && running === null && !stopped)
+  if (waiting === '' || running !== null || stopped) return notes;
+  if (image !== undefined)
+    notes.push(
+      `${name} starts on ${waiting} only if images run there; \`claudecluster start ${name}\` names the obstacle`,
+    );
+  if (packages !== undefined)
     notes.push(`${name} starts on ${waiting} only with its packages; ${installAdvice} ${nameSome(packages)}`);
   return notes;
 }

@@ -113,6 +113,7 @@ export function preflight(input: DeployInput): DeployPlan {
     ...plannedQuorum(input, order),
     ...(processes && { processes }),
     ...(process && { process }),
+    ...(target.settings.image && { image: target.settings.image }),
     ...(oneWay && { oneWay }),
     ...(input.moves && { moves: input.moves }),
     ...((overlap || domains) && { overlap }),

@@ -85,7 +85,7 @@ export function recordJob(
   const progress: JobProgress = { kind, state, why, lines, omitted: added - lines.length };
   if (isLockNews && state === 'running') {
     progress.lockWait = lockWait;
-    text += `. ${describeLockWait(record.service, lockWait).join(' ')}`;
+    text += `. ${describeLockWait(record, lockWait).join(' ')}`;
   }
   const event = { kind: 'step', nodeId, text, job: progress } as const;
   return {

@@ -178,9 +178,9 @@ function noteInstances(
     const task = currentTask(record, step.nodeId);
     if (task.beside && task.revertsBeside === undefined && runsOldBeside(task))
       next = changeTask(next, step.nodeId, { revertsBeside: true });
+    if (openPorts) next = changeTask(next, step.nodeId, { openPorts });
     // Behind the proxy, loopback is the right address.
     if (loopbackOnly && deployment.domains === undefined) return changeTask(next, step.nodeId, { loopbackOnly });
-    if (openPorts) next = changeTask(next, step.nodeId, { openPorts });
     return exposed ? changeTask(next, step.nodeId, { exposed }) : next;
   }
   if (step.kind === 'revert' && deployment.overlap) {

@@ -13,11 +13,11 @@ const site: Partial<ServiceSpec> = { v: 2, domain: ['shop.test'] };
 const quiet: JobDatabase = { lockWait: null, mostWaiting: 0, invalidIndexes: [], stillRunning: [] };
 
 /** Returns while the job runs on h2. */
-async function migrate() {
+async function migrate(spec: Partial<ServiceSpec> = {}) {
   const world = await runningShop(site);
   const host = world.host('h2');
   host.findings.passingSince = 5;
-  const started = await world.control.start(world.upload('2', { ...site, releaseCommand: ['migrate'] }));
+  const started = await world.control.start(world.upload('2', { ...site, ...spec, releaseCommand: ['migrate'] }));
   await world.until(started, () => host.jobs.size > 0);
   const report = (status: Partial<JobStatus>): void => {
     for (const [key, job] of host.jobs) host.jobs.set(key, { ...job, ...status });
@@ -89,4 +89,10 @@ it('the condition of a database with too many connections names max_connections'
   const view = await world.control.show('shop');
   const nodes = view.nodes.map((node) => ({ ...node, databaseDown: tooManyConnections }));
   expect(conditionsOf(null, [{ ...view, nodes }])[0]?.next).toContain('max_connections');
+});
+
+it("the advice for an image runs the host's psql", async () => {
+  const { abort } = await migrate({ image: {} });
+  const text = await abort({ database: { ...quiet, stillRunning: [{ pid: 7, ageMs: 1 }] } });
+  expect(text).toContain('claudecluster run shop --outside -- psql');
 });

@@ -6,15 +6,18 @@ import { applicationName, superuser } from '../../services/postgres.ts';
 import { recordedJobs } from './jobs.ts';
 import type { DeploymentRecord } from './record.ts';
 
+type Subject = { service: string; deployment?: Pick<Deployment, 'settings'> | undefined };
+
 /** The superuser can connect even if the application has used up its connections. */
-export function sqlCommand(service: string, sql: string, database: string = applicationName): string {
+export function sqlCommand({ service, deployment }: Subject, sql: string, database: string = applicationName): string {
   // `psql -d` would take a name with "=" for the address of another server.
   const choice = database === applicationName ? '' : `env PGDATABASE=${shellWord(database)} `;
-  return `claudecluster run ${service} -- ${choice}psql -U ${superuser} -c ${shellWord(sql)}`;
+  const outside = deployment?.settings?.image ? ' --outside' : '';
+  return `claudecluster run ${service}${outside} -- ${choice}psql -U ${superuser} -c ${shellWord(sql)}`;
 }
 
-export const endSessionCommand = (service: string, pid: number): string =>
-  sqlCommand(service, `SELECT pg_terminate_backend(${pid})`);
+export const endSessionCommand = (record: Subject, pid: number): string =>
+  sqlCommand(record, `SELECT pg_terminate_backend(${pid})`);
 
 export function ageText(ageMs: number): string {
   const seconds = Math.round(ageMs / 1000);
@@ -23,14 +26,14 @@ export function ageText(ageMs: number): string {
 }
 
 /** Returns one sentence for each line. It quotes nothing of the application, so every role may read it. */
-export function describeLockWait(service: string, wait: LockWait | null): string[] {
+export function describeLockWait(record: Subject, wait: LockWait | null): string[] {
   if (wait === null) return ['No query waits for a lock any more.'];
   const { pid, ageMs, predatesJob } = wait.holder;
   const queries = wait.queries === 1 ? '1 query waits' : `${wait.queries} queries wait`;
   const whose = predatesJob ? '' : ' It may be the job itself.';
   return [
     `${queries} for a lock. The holder is pid ${pid}, which began ${ageText(ageMs)} ago.${whose}`,
-    `To end the holder: ${endSessionCommand(service, pid)}`,
+    `To end the holder: ${endSessionCommand(record, pid)}`,
   ];
 }
 

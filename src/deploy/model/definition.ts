@@ -10,6 +10,7 @@ import { createPrefixReader } from '../../base/prefix-reader.ts';
 import { keys } from '../../base/store-keys.ts';
 import { ClusterError } from '../../errors.ts';
 import type { FirstAttempt, ReleaseSettings } from '../../ports/deployment.ts';
+import { shownPath } from '../../ports/images.ts';
 import type { Gate } from '../../ports/proxy.ts';
 import type { ReleaseRef, VersionInfo } from '../../ports/release-info.ts';
 import type { Adoption, Placement, ServiceSpec } from '../../ports/services.ts';
@@ -251,7 +252,7 @@ export function databasesOn(nodeId: string | undefined, added: Engine[], before:
 
 export const refOf = ({ buildHash, version, gitCommit }: ReleaseRef): ReleaseRef => ({ buildHash, version, gitCommit });
 
-export function asKnownRelease({ version, spec, sizeBytes }: ServiceRelease): KnownRelease {
+export function asKnownRelease({ version, spec, sizeBytes, image }: ServiceRelease): KnownRelease {
   const { port, readyMs, soakMs, atOnce, env, atOncePercent, drainMs, settleMs, unit, atOnceGiven } = spec;
   // A variable that the manifest sets is set on every host.
   const given = { ...env, ...spec.expand };
@@ -273,7 +274,10 @@ export function asKnownRelease({ version, spec, sizeBytes }: ServiceRelease): Kn
     overlap: spec.overlap,
     overlaps: overlaps(spec) || undefined,
   };
-  const ofHosts = { arch: spec.built?.arch, packages: spec.packages?.length ? spec.packages : undefined };
+  const ofHosts = {
+    arch: image?.arch ?? spec.built?.arch,
+    packages: spec.packages?.length ? spec.packages : undefined,
+  };
   const traits = {
     ...digestsOf(spec),
     format,
@@ -284,6 +288,11 @@ export function asKnownRelease({ version, spec, sizeBytes }: ServiceRelease): Kn
     checksProcessOnly,
     ...behindProxy,
     ...ofHosts,
+    image: spec.image && {
+      ...image,
+      writable: (spec.writable ?? []).map(shownPath),
+      data: (spec.data ?? []).map(shownPath),
+    },
     static: spec.static && true,
     errors: !spec.domain && spec.env[smokeVariable] === 'off' ? false : spec.errors,
     smoke: spec.smoke,

@@ -10,6 +10,14 @@ interface Exposure {
 
 export const isExposed = ({ exposed, openPorts }: Exposure): boolean => exposed === true || openPorts !== undefined;
 
+/** Returns the hosts that have open ports apart from PORT, with only those. */
+export function withFurtherPorts<Host extends Exposure>(hosts: Host[]): Host[] {
+  return hosts.flatMap((host) => {
+    const ports = host.openPorts?.ports.slice(host.openPorts.cause === 'own' ? 0 : 1) ?? [];
+    return ports.length === 0 ? [] : [{ ...host, openPorts: { ports, cause: 'own' } }];
+  });
+}
+
 export function describeOpenPorts({ openPorts }: Exposure): string {
   if (openPorts === undefined) return 'it listens beyond loopback';
   const { ports, cause } = openPorts;

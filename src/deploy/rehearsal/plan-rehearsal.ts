@@ -6,6 +6,7 @@ import { outdatedPart } from '../../cluster/control/targets.ts';
 import { shownPath } from '../../ports/images.ts';
 import type { RehearsalResult } from '../../ports/rehearsal.ts';
 import { protocol6Needs } from '../../release/service-spec.ts';
+import { adviseOnImagePort } from '../../services/image-advice.ts';
 import type { DeployInput, RehearsalInput } from '../1-gather/input.ts';
 import { floorOn, isBelowFloor } from '../2-preflight/one-way.ts';
 import { migration } from '../model/jobs.ts';
@@ -86,7 +87,14 @@ function judge(input: DeployInput, host: Host, { output: _, release: __, ...find
       'the copy has none, so an external database or service cannot be rehearsed: remove the call, or `rehearse`',
     );
   if (failure) return refused('the releaseCommand fails on the copy', `fix it, or the data; its output is in ${log}`);
-  if (fails('new')) return refused('the new release fails on the migrated copy', `fix it; its output is in ${log}`);
+  if (fails('new')) {
+    const { image } = target.settings;
+    const [ofPort] = findings.checks.flatMap((one) =>
+      image && one.release === 'new' ? adviseOnImagePort(one.seen, image) : [],
+    );
+    const next = ofPort ? `${ofPort} Its output is in ${log}` : `fix it; its output is in ${log}`;
+    return refused('the new release fails on the migrated copy', next);
+  }
   const { queries } = findings;
   if (!fails('running') && !queries?.failed) return { rehearsal: { ...rehearsal, state: 'passed' } };
 

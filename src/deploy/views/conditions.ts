@@ -17,7 +17,7 @@ import type { QuorumView } from '../../ports/quorum.ts';
 import { byKind, type Engine, engines, tooManyConnections, unitOf } from '../../services/databases.ts';
 import { percentOf } from '../../services/errors.ts';
 import { connectionsAdvice } from '../model/database-trouble.ts';
-import { describeOpenPorts, isExposed, remedyOfOpenPorts } from '../model/open-ports.ts';
+import { describeOpenPorts, isExposed, remedyOfOpenPorts, withFurtherPorts } from '../model/open-ports.ts';
 import { nameSome } from '../model/task-rules.ts';
 import type { InstanceView, ServiceView } from '../service-api.ts';
 import type { SnapshotsView } from '../snapshots/api.ts';
@@ -308,13 +308,15 @@ function* ofTargets({ missingTargets = [] }: ServiceView): Generator<Condition> 
 }
 
 /** Another firewall may cover the ports, so only a failure of our own table needs action. */
-function* ofOpenPorts({ access, internal, nodes }: ServiceView): Generator<Condition> {
-  if (!access && !internal) return;
+function* ofOpenPorts({ access, internal, image, nodes: all }: ServiceView): Generator<Condition> {
+  const isPrivate = access || internal;
+  if (!isPrivate && !image) return;
+  const nodes = isPrivate ? all : withFurtherPorts(all);
   const failed = nodes.filter(({ openPorts }) => openPorts?.cause === 'failed');
   const hosts = failed.length > 0 ? failed : nodes.filter(isExposed);
   const [first] = hosts;
   if (first === undefined) return;
-  const summary = `reachable around the proxy on ${namesOf(hosts)}`;
+  const summary = `${isPrivate ? 'reachable around the proxy' : 'further ports are open'} on ${namesOf(hosts)}`;
   yield condition('service.exposed', failed.length > 0 ? 'warning' : 'info', summary, remedyOfOpenPorts(first), {
     nodeIds: idsOf(hosts),
     detail: describeOpenPorts(first),

@@ -117,6 +117,7 @@ export function viewOf(
   const until = watchedUntil(definition);
   const awaited = awaitedStart(definition);
   const current = findRelease(definition, definition.current);
+  const image = (current ?? definition.releases[0])?.settings.image;
   const included = new Set(manageable(scopeOf(definition), members));
   const singletons = singletonViews(definition, members, assignments?.get(name));
   const notes = [
@@ -148,6 +149,7 @@ export function viewOf(
     ...(current?.settings.uses && { uses: current.settings.uses }),
     ...(missing.length > 0 && { missingTargets: missing }),
     ...(current?.settings.packages && { packages: current.settings.packages }),
+    ...(image && { image }),
     stopped,
     ...(maintenance && { maintenance }),
     ...(definition.floor && { minimumVersion: definition.floor }),

@@ -33,6 +33,7 @@ export type QueueRequest =
   | HostRequest
   | CommandRequest
   | { verb: 'proxy' }
+  | { verb: 'probe-image' }
   | { verb: 'streams'; upstream: Upstream }
   | { verb: 'variables' }
   | { verb: 'data' }
@@ -90,6 +91,7 @@ export const fieldsOfVerb: Record<Verb, readonly string[]> = {
   run: ['id'],
   'snapshot-task': ['id'],
   proxy: [],
+  'probe-image': [],
   streams: ['upstream'],
   site: ['site'],
   shareCertificates: ['publicKey'],

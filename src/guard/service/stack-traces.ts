@@ -1,6 +1,8 @@
 /** Shortens stack traces, so that the last lines of a failed release still contain the error before them. Pure. */
+
 import { parseDeniedWrite } from '../../services/denied-write.ts';
 import { tailWithErrors } from '../../services/error-signs.ts';
+import { isImageSign } from '../../services/image-signs.ts';
 
 /** How many lines the guard reads for its evidence. A trace of Rails or Java has 50 to 200. */
 export const logTailLines = 300;
@@ -35,6 +37,6 @@ export function shortenStackTraces(lines: readonly string[]): string[] {
   }
   endTrace();
   // A server may report the death of its workers at length, after the write that caused it.
-  const write = kept.findLast((line) => parseDeniedWrite(line) !== null);
+  const write = kept.findLast((line) => parseDeniedWrite(line) !== null) ?? kept.findLast(isImageSign);
   return write === undefined ? kept : tailWithErrors(kept, [write], linesWithWrite);
 }

@@ -49,6 +49,7 @@ import { withImportLock, withLayerGate } from '../layers/gate.ts';
 import { importLimits, readReleaseRules } from '../release-rules.ts';
 import { type QueueDeps, serveQueue } from '../request-queue.ts';
 import { findSpool, withBuilds } from '../service/builds.ts';
+import { probeImageUnit } from '../service/image-probe.ts';
 import { recordEndedJob } from '../service/jobs.ts';
 import { createExpectation, serveAndLinger } from '../service/linger.ts';
 import { applySiteRequest, endSite, withAssetsServer } from '../service/proxy-requests.ts';
@@ -143,6 +144,8 @@ async function work(guard: SystemdGuard, request: QueueRequest): Promise<object>
       return (await applySiteRequest(host, guard, request.verb, request)) ?? {};
     case 'streams':
       return readStreams(installedProxy(host), guard.service, request.upstream);
+    case 'probe-image':
+      return probeImageUnit(guard);
     case 'proxy':
       return runProxySetup(host, guard.systemctl);
     default:

@@ -296,6 +296,8 @@ export const hostFacts = z.object({
   proxyProblem: z.object({ seen: sentence, next: sentence }).exactOptional(),
   /** With `withProxy`: the memory that the host has available, and what `web` uses now. */
   memory: z.object({ availableBytes: amount, webBytes: amount }).exactOptional(),
+  /** With `withImage`: why the service cannot enter an image, and the remedy. */
+  imageProblem: z.object({ seen: sentence, next: sentence }).exactOptional(),
   /** Those of the requested Debian packages that the host lacks. */
   missingPackages: packageNames.exactOptional(),
 });

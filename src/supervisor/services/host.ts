@@ -1,6 +1,6 @@
 /** The daemon's ServiceHost on a node without systemd. It reads files, and sends changes to the service supervisor. */
 
-import { freemem } from 'node:os';
+import { freemem, tmpdir } from 'node:os';
 import { resolve } from 'node:path';
 import { readBootId } from '../../base/boot.ts';
 import { errorOfReply } from '../../base/error-reply.ts';
@@ -119,6 +119,11 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
         const memory = { availableBytes: freemem(), webBytes: usageOf(membersOf(web, scanProcesses())).usedBytes };
         return { memory, ...(proxyProblem && { proxyProblem }) };
       },
+    },
+    images: {
+      probe: async () => (await import('../../sandbox/image/probe.ts')).probeImage(tmpdir()),
+      settings: () => '',
+      dropIns: () => [],
     },
     note: (name, note) => writeNote(pathsOf(name).note, note),
     listener: async (name, port, replica) => findListener(pathsOf(name), port, replica),

@@ -11,6 +11,7 @@ import { findNestedPath } from '../../../release/service-spec.ts';
 import { engines, enginesOf, packagesOf } from '../../../services/databases.ts';
 import type { HostFacts } from '../../../services/messages.ts';
 import { coverageOfSnapshot } from '../../../services/snapshots/coverage.ts';
+import { refuseImage } from '../../2-preflight/host-system.ts';
 import { isBelowFloor } from '../../2-preflight/one-way.ts';
 import { namesOf, ownerOf } from '../../domains/rules.ts';
 import { missingTargetNotes } from '../../domains/targets.ts';
@@ -34,8 +35,10 @@ export function whyBarred({ version }: KnownRelease, blocked: string[], floor: s
 const minorOf = (version = ''): string => version.split('.', 2).join('.');
 
 /** Returns how the host's system differs in a way that breaks compiled programs, or ''. */
-function systemChange({ platform: old }: SnapshotContents, { nodeId, platform = old }: NodeInfo): string {
+function systemChange({ platform: old, release }: SnapshotContents, { nodeId, platform = old }: NodeInfo): string {
   if (old.arch !== platform.arch) return `${old.arch}, and ${nodeId} is ${platform.arch}`;
+  // An image brings its own libraries.
+  if (release?.spec.image) return '';
   const isOlder = old.libc && platform.libc && platform.libc.localeCompare(old.libc, 'en', { numeric: true }) < 0;
   return isOlder ? `libc ${old.libc}, and ${nodeId} has ${platform.libc}` : '';
 }
@@ -50,14 +53,14 @@ function whyUnfit(input: RestoreInput, saved: KnownRelease): string {
     whyBarred(saved, isNew ? contents.settings.blocked : [], contents.settings.floor);
   if (barred !== '' || version.buildHash === definition?.current) return barred;
   const change = systemChange(contents, node);
-  if (settings.arch !== undefined && change !== '') return `was built for ${change}`;
+  if ((settings.arch !== undefined || settings.image) && change !== '') return `was built for ${change}`;
   const [before, now] = [minorOf(contents.platform.python), minorOf(node.platform?.python)];
   // A heartbeat shows a Python from `packages` only later. The same distribution brings the same one.
   const getsPython =
     now === '' &&
     node.platform?.libc === contents.platform.libc &&
     settings.packages?.some((name) => name.startsWith('python3'));
-  if (contents.release?.virtualenv && before !== '' && before !== now && !getsPython)
+  if (contents.release?.virtualenv && !settings.image && before !== '' && before !== now && !getsPython)
     return `has a virtual environment for Python ${before}, ${now ? `and ${node.nodeId} has ${now}` : `which ${node.nodeId} lacks`}`;
   if (hasWeb(settings) && !selects(settings, webProcess, node)) return `does not run \`web\` on ${node.nodeId}`;
   if (isNew) return '';
@@ -141,7 +144,7 @@ export function planRestore(input: RestoreInput, choice: ReleaseChoice, facts: H
 function refusalsOf(input: RestoreInput, plan: RestorePlan, facts: HostFacts): Refusal[] {
   const { definition, contents, others, passedOver, snapshot } = input;
   const { service, nodeId, neededBytes, spareBytes, missingPackages } = plan;
-  const found: Refusal[] = [];
+  const found = refuseImage(nodeId, facts);
   const refuse = (code: Refusal['code'], seen: string, wanted: string, next: string): void =>
     void found.push(refusal(code, nodeId, seen, wanted, next));
   if (passedOver?.isRival && !input.isNamed) {

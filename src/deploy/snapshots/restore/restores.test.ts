@@ -603,6 +603,18 @@ describe('the plan of a restore', () => {
     expect((await plan()).release !== null).toBe(fits);
   });
 
+  it('needs the architecture of an image and a passed probe, but not its libc', async () => {
+    const { h2, contents, plan } = await setUp({ spec: { v: 2, image: {} } });
+    contents.platform = debian13;
+    h2.info = { platform: debian12 };
+    expect(await plan()).toMatchObject({ release: { from: 'snapshot' }, refusals: [] });
+    expect((await plan()).notes.join()).not.toContain('libc');
+    h2.runsImages = false;
+    expect((await plan()).refusals).toMatchObject([{ code: 'image' }]);
+    h2.info = { platform: { arch: 'arm64' } };
+    expect((await plan()).release).toBeNull();
+  });
+
   it('never names a blocked release', async () => {
     const { plan, block, release, definition } = await setUp({ runs: '2' });
     await block(release);

@@ -1,0 +1,51 @@
+/** Finds out whether this process could run an image, by entering an empty one. */
+import { execFile } from 'node:child_process';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { programLimitMs } from '../../base/program-limit.ts';
+import { type ImageSettings, imageRoot, imageState } from '../../ports/images.ts';
+import { invocationOf } from './enter.ts';
+import { cannotEnter } from './program.ts';
+
+const directories = ['/proc', '/sys', '/dev', '/tmp', '/var/tmp', '/run', '/etc', imageState];
+const files = ['/etc/resolv.conf', '/etc/hosts', '/etc/hostname'];
+
+const settings: ImageSettings = {
+  arch: process.arch,
+  id: '',
+  entrypoint: [],
+  command: [],
+  workdir: '/',
+  env: {},
+  user: { uid: 1000, gid: 1000, name: 'probe', isSubstitute: true },
+  exposed: [],
+  places: {},
+};
+
+/** Returns '', or the step that failed and its error. Throws errno errors if it cannot write to `parent`. */
+export async function probeImage(parent: string): Promise<string> {
+  const dir = mkdtempSync(join(parent, 'image-probe-'));
+  try {
+    const state = join(dir, 'state');
+    mkdirSync(state);
+    for (const path of directories) mkdirSync(join(dir, imageRoot, path), { recursive: true });
+    for (const path of files) writeFileSync(join(dir, imageRoot, path), '');
+    return await enter(dir, state).then(() => '', reasonOf);
+  } finally {
+    rmSync(dir, { recursive: true, force: true });
+  }
+}
+
+async function enter(dir: string, state: string): Promise<void> {
+  const { argv, env } = invocationOf([], { spec: {}, env: {}, image: { settings, dir, state } }, 'direct');
+  const [program = '', ...args] = argv;
+  await promisify(execFile)(program, args, { env, timeout: programLimitMs });
+}
+
+function reasonOf({ stderr, signal, message }: Error & { stderr?: string; signal?: string }): string {
+  if (signal) return `the probe was ended by ${signal}`;
+  const [first = ''] = (stderr || message).split('\n');
+  // The leader logs a refusal again whenever its text changes.
+  return first.replace(`claudecluster: ${cannotEnter}: `, '').replace(/\S*image-probe-\w+/, 'the image');
+}
