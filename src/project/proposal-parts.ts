@@ -33,8 +33,8 @@ export interface Framework {
   inWholeProject?: Framework;
   /** What a proposal of its Dockerfile knows. Its usual image listens on PORT. */
   inImage?: {
-    /** For a CMD that cannot run here. */
-    replacement?: { of: RegExp; run: string; note: string };
+    /** For a CMD that does not suit the hosts. The first match counts. */
+    replacements?: { of: RegExp; run: string; note: string }[];
     /** These need no question. */
     extras?: { data?: string; releaseCommand?: string };
   };

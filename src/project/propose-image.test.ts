@@ -48,6 +48,7 @@ it.each([
   ['EXPOSE 9000\nVOLUME /cache\nFROM scratch\nENV PORT=8080\nEXPOSE 8080', {}, {}],
   ['CMD ["fastapi", "run", \\\n "--port", "80"]', {}, { run: 'fastapi run --port $PORT' }],
   ['EXPOSE 80', {}, {}],
+  ['CMD httpd -p 127.0.0.1:8081', {}, { port: 8081 }],
   ['EXPOSE 3000\nCMD node app.js', { 'app.js': 'listen(process.env.PORT)' }, {}],
   ['EXPOSE 3000', { 'package.json': '{"dependencies": {"next": "16"}}' }, { health: '/', writable: ['.next'] }],
   [

@@ -3,6 +3,7 @@ import { z } from 'zod';
 import { parseAs } from '../base/parse-as.ts';
 import { findNestedPath, isDataPath } from '../release/service-spec.ts';
 import { splitCommand } from './command-line.ts';
+import { readProcfile } from './find-start.ts';
 import { notesOnDjango } from './framework-servers.ts';
 import { detectFramework } from './frameworks.ts';
 import { readPackageJson, readProjectFile } from './project.ts';
@@ -52,11 +53,12 @@ interface Listener {
 function findListener(dir: string, stage: Instruction[], framework: Framework | null): Listener {
   const command = lastOf(stage, 'CMD');
   const usual = framework?.port ?? 3000;
-  const { replacement } = framework?.inImage ?? {};
-  if (replacement?.of.test(command))
+  const replacement = framework?.inImage?.replacements?.find(({ of }) => of.test(command));
+  if (replacement !== undefined)
     return { run: replacement.run, port: usual, readsPort: true, notes: [replacement.note] };
   const line = `${lastOf(stage, 'ENTRYPOINT')} ${command}`;
-  const found = findPort(dir, line, undefined);
+  // Servers name the option for an address differently.
+  const found = findPort(dir, line.replace(/\s\d+(\.\d+){3}:/, ' --bind :'), undefined);
   const exposed = Number.parseInt(lastOf(stage, 'EXPOSE'), 10);
   const port = (found.isFixed ? found.port : exposed || found.port) ?? usual;
   const namesPort = found.port !== undefined || wordsOf(stage, 'ENV').some((word) => /^PORT\b/.test(word));
@@ -132,6 +134,10 @@ export function proposeImage(dir: string, dockerfile: string, options: ProposalO
   });
   if (domain.length > 0 && !readsPort)
     notes.push('If the image listens on PORT, remove `port`, so that a new release can start beside the old one.');
+  if ([...readProcfile(dir).lines.keys()].some((name) => name !== 'web'))
+    notes.push(
+      'The proposal leaves out the Procfile. Copy the commands that you need to `processes` and `releaseCommand`.',
+    );
   notes.push(...(framework?.notes ?? []), ...offer.notes, ...notesOnDjango(dir, true).map(withImagePython));
   return { source: dockerfile, hasWeb: true, text: toYaml(fields) + offer.comments, extras: offer.open, notes };
 }

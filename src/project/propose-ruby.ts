@@ -114,7 +114,14 @@ export function detectRuby(dir: string, line: string, isSource: boolean, domain?
     // Unlike db:migrate, it also creates the databases for the cache and the queue.
     migrate: `bin/rails db:${usesGem(dir, 'solid_(cache|queue|cable)') ? 'prepare' : 'migrate'}`,
     inImage: {
-      replacement: { of: /\bthrust\b/, run: 'bin/rails server', note: '`run` skips Thruster, which wants port 80.' },
+      replacements: [
+        { of: /\bthrust\b/, run: 'bin/rails server', note: '`run` skips Thruster, which wants port 80.' },
+        {
+          of: /^\.\/bin\/rails server$/,
+          run: 'bin/rails server',
+          note: "`run` has no ./, so that Rails' entrypoint leaves migrations to `releaseCommand`.",
+        },
+      ],
       extras: {
         ...(has(dir, 'storage') && { data: 'storage' }),
         ...(has(dir, 'config/database.yml') && { releaseCommand: 'bin/rails db:prepare' }),
