@@ -100,6 +100,7 @@ longer('restores an image with its data in another cluster', { timeout: 600_000 
   const oddFiles = await run(listOddFiles);
   await snapshots('setup', '--repository', join(dir, 'repository'), '--restore-file', join(dir, 'shop.restore'));
   await snapshots('save');
+  expect(await run('cat tmp/dumped')).toBe('edition-2.0.2');
   await cluster.stop();
   await startCluster();
   const restored = await snapshots('restore', '--from', join(dir, 'shop.restore'));

@@ -34,7 +34,7 @@ const scripts = {
   'app/enter': '#!/bin/sh\nexport ENTERED=yes; exec "$@"',
   'app/serve.sh': '[ "$ENTERED" ]; mkdir /tmp/started; touch tmp/pid; exec httpd -f -p 127.0.0.1:$PORT',
   'app/check.sh': '[ -z "$ENTERED" ]; [ -d /tmp/started ]; wget -qO- http://127.0.0.1:$PORT/',
-  'app/dump.sh': '[ -z "$ENTERED" ]; echo $EDITION > /var/lib/shop/dumped',
+  'app/dump.sh': '[ -z "$ENTERED" ]; echo $EDITION > tmp/dumped; cp tmp/dumped /var/lib/shop',
 };
 
 const oddFiles: TarItem[] = [

@@ -11,6 +11,7 @@ it.each([
   ['_image/srv/storage/cache', 'storage/cache'],
   ['log', '_image/app/log'],
   ['_image/app/log/old', '_image/app/log/old'],
+  ['_image/.claudecluster/state/.cache', '.cache'],
   ['logs', 'logs'],
   ['.cache', '.cache'],
 ])('the snapshot of an image leaves out %s under the name %s', (path, stored) => {

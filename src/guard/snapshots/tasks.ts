@@ -24,6 +24,7 @@ import { isDumps, isSnapshotInfo, listedSnapshotsMax } from '../../services/snap
 import { openRepositoryKeys } from '../../services/snapshots/open-keys.ts';
 import type { MetaFile, Steps } from '../../services/snapshots/steps.ts';
 import { specOfProcess } from '../../services/spec.ts';
+import { copyOf } from '../../services/writable.ts';
 import { openByPurpose } from '../service/registry-logins.ts';
 import { forgetUnstarted, recordUnstarted, releaseOfData } from '../service/unstarted.ts';
 import { createState, discardAside, putAside, rehearseSwap, swap } from './aside.ts';
@@ -123,7 +124,9 @@ async function save(run: Conductor, task: Task<'save'>): Promise<TaskResults['sa
   const env = spec && serviceEnvironment({ ...run, ...given, spec, release: hash, dir, image });
   const dumping = spec && { ...spec, snapshots: { ...spec.snapshots, exclude: excludedPaths(spec, image) } };
   const dirs = { state, release: dir, dumps: workDir(run, 'dumps') };
-  const dumped = await step(run, 'dump', { spec: dumping, env: env ?? run.variables, redis: access.redis }, dirs);
+  const unmounted = run.imports.copies === 'release' && { writable: copyOf(base, hash) };
+  const order = { spec: dumping, env: env ?? run.variables, redis: access.redis, ...unmounted };
+  const dumped = await step(run, 'dump', order, dirs);
   const dumps = checked('dump', dumped.dumps, isDumps);
   const leaveOut = checked('dump', dumped.leaveOut, isTexts);
 

@@ -71,6 +71,8 @@ export interface Steps {
     order: {
       spec: ServiceSpec | null;
       env: Record<string, string>;
+      /** The copy of an image's `writable` directories, where no sandbox mounts them. */
+      writable?: string;
       copyUpToBytes?: number;
       /** It then also writes the recorded queries. This is the release that has their baseline, if any has. */
       queriesOf?: string;

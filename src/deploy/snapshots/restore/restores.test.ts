@@ -615,6 +615,12 @@ describe('the plan of a restore', () => {
     expect((await plan()).release).toBeNull();
   });
 
+  it('refuses an image while a voter is too old to continue its restore', async () => {
+    const { world, plan } = await setUp({ spec: { v: 2, image: {} } });
+    world.host('h3').info = { protocol: { min: 1, max: 6 } };
+    await expect(plan()).rejects.toThrow('on h3 is too old for restoring an image');
+  });
+
   it('never names a blocked release', async () => {
     const { plan, block, release, definition } = await setUp({ runs: '2' });
     await block(release);

@@ -111,11 +111,11 @@ async function requireRoom(state: string, leftOut: string[], spareBytes: number,
 }
 
 export const dump: Step<'dump'> = async (input, { signal, onProgress }) => {
-  const { spec, env, copyUpToBytes } = input.order;
+  const { spec, env, writable, copyUpToBytes } = input.order;
   const { state, dumps, release } = input.dirs;
   if (spec?.snapshots?.dump) {
     onProgress({ step: 'running the dump command' });
-    await runDumpCommand(spec.snapshots.dump, prepareApplication({ dir: release, spec, env }, state), signal);
+    await runDumpCommand(spec.snapshots.dump, prepareApplication({ dir: release, spec, env }, state, writable), signal);
     onProgress({ step: 'copying databases' });
   }
   const excluded = (spec ? excludedBy(spec) : []).flatMap((path) =>

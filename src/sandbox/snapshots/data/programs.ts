@@ -33,11 +33,14 @@ export function runTool([file = '', ...args]: string[], { signal }: { signal: Ab
 
 export type Application = Omit<Launch, 'secrets'>;
 
-/** Creates the release's data directories in `state`, and for an image empty temporary ones. Throws errno errors. */
-export function prepareApplication({ dir, spec, env }: RehearsedRelease, state: string): Application {
+/**
+ * Creates the release's data directories in `state`, and for an image empty temporary ones. Throws errno errors.
+ * @param copy as in `Image`
+ */
+export function prepareApplication({ dir, spec, env }: RehearsedRelease, state: string, copy = dir): Application {
   createData(state, spec, dir);
   const settings = imageSettingsOf(spec, dir);
-  const image = settings && { settings, dir, state, scratch: mkdtempSync(join(tmpdir(), 'image-')) };
+  const image = settings && { settings, dir, copy, state, scratch: mkdtempSync(join(tmpdir(), 'image-')) };
   return { spec, env, cwd: join(dir, startDirectory(spec)), image };
 }
 
