@@ -1,4 +1,5 @@
 /** An image in `dev up`. Each test continues from the one before. */
+
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
@@ -13,6 +14,7 @@ import {
   writeImageShop,
 } from '../support/image-shop.ts';
 import { longer } from '../support/longer.ts';
+import { freePorts } from '../support/ports.ts';
 import { tempDir } from '../support/temp.ts';
 
 let cluster: DevCluster;
@@ -66,6 +68,7 @@ longer("masks secrets in a rehearsal's output, but not the image's variables", a
 
 longer('runs workers, schedules and detached commands in the image, and compares the paths of `rehearse`', async () => {
   const manifest = {
+    health: '/',
     rehearse: ['db', '/usr/share/shop'],
     processes: { mail: ['sh', '-c', 'echo worker $ENTERED $PWD; exec sleep 3600'] },
     schedule: { bill: { at: '@yearly', run: ['sh', '-c', 'echo schedule $ENTERED $PWD'] } },
@@ -92,6 +95,16 @@ longer('rehearses the change from an image to a directory, and keeps the data th
   expect(deployed).toContain('leaves the data directory /var/lib/shop behind');
   await client.run(['rollback', 'shop', '--yes']);
   expect(await run('echo files/* /var/lib/shop/*')).toBe('files/photo /var/lib/shop/notes.db');
+});
+
+longer('passes a held socket and the limit of open files into the image', async () => {
+  const [port] = await freePorts(1);
+  // busybox cannot accept connections on it, so the process only reports it and ends.
+  const script = '[ -S /dev/fd/3 ] && [ /proc/$LISTEN_PID -ef /proc/self ] && echo socket and $(ulimit -n) files';
+  const web = { run: ['sh', '-c', script], health: '/' };
+  const own = { name: 'held', port, socket: true, domain: undefined, database: undefined, limits: { openFiles: 500 } };
+  const failed = await deploy({ version: '1.0.0', migration: '', manifest: { ...web, ...own } }, { code: 4 });
+  expect(failed).toContain('socket and 500 files');
 });
 
 longer('restores an image with its data in another cluster', { timeout: 600_000 }, async () => {
