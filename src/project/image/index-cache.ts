@@ -3,7 +3,7 @@
  * user's counts as absent. Names and limits are checked after it, and contents when they are sent.
  */
 import { createHash } from 'node:crypto';
-import { lstatSync, readdirSync, readFileSync, renameSync, rmSync, utimesSync } from 'node:fs';
+import { appendFileSync, lstatSync, readdirSync, readFileSync, renameSync, rmSync, utimesSync } from 'node:fs';
 import { join } from 'node:path';
 import { orElse, quietly } from '../../base/files.ts';
 import { removeUnused, withNewFile } from '../digest-cache.ts';
@@ -38,7 +38,10 @@ export function openCachedIndex(dir: string | null, layer: ImageLayer): CachedIn
     load: () => orElse(() => readIndex(file, key), null),
     save: (entries) =>
       quietly(() => {
-        withNewFile(file, encodeIndex(entries, key), (created) => renameSync(created, file));
+        withNewFile(file, Buffer.alloc(0), (created) => {
+          writeIndex(created, key, entries);
+          renameSync(created, file);
+        });
         removeUnused(dir, lstatSync(file).mtimeMs);
         removeOldest(dir);
       }),
@@ -46,26 +49,28 @@ export function openCachedIndex(dir: string | null, layer: ImageLayer): CachedIn
   };
 }
 
-/** It covers the key, so the index of another layer counts as damaged. */
-const checksumOf = (key: string, lines: Buffer[]): Buffer =>
-  lines.reduce((hash, line) => hash.update(line), createHash('sha256').update(key)).digest();
-
-function encodeIndex(entries: IndexEntry[], key: string): Buffer {
-  const lines: Buffer[] = [];
-  for (let at = 0; at < entries.length; at += lineEntries)
-    lines.push(Buffer.from(`${JSON.stringify(entries.slice(at, at + lineEntries))}\n`, 'latin1'));
-  return Buffer.concat([checksumOf(key, lines), ...lines]);
+/** The checksum at the end covers the key, so the index of another layer counts as damaged. */
+function writeIndex(file: string, key: string, entries: IndexEntry[]): void {
+  const checksum = createHash('sha256').update(key);
+  for (let at = 0; at < entries.length; at += lineEntries) {
+    const line = Buffer.from(`${JSON.stringify(entries.slice(at, at + lineEntries))}\n`, 'latin1');
+    checksum.update(line);
+    appendFileSync(file, line);
+  }
+  appendFileSync(file, checksum.digest());
 }
 
 function readIndex(file: string, key: string): IndexEntry[] | null {
   const stats = lstatSync(file);
   if (!stats.isFile() || stats.size > cacheBytesMax || stats.uid !== (process.getuid?.() ?? stats.uid)) return null;
   const bytes = readFileSync(file);
-  if (!checksumOf(key, [bytes.subarray(checksumBytes)]).equals(bytes.subarray(0, checksumBytes))) return null;
+  const lines = bytes.subarray(0, -checksumBytes);
+  const checksum = createHash('sha256').update(key).update(lines).digest();
+  if (!checksum.equals(bytes.subarray(-checksumBytes))) return null;
   const entries: IndexEntry[] = [];
-  for (let at = checksumBytes; at < bytes.length; ) {
-    const end = bytes.indexOf('\n', at);
-    entries.push(...JSON.parse(bytes.toString('latin1', at, end)));
+  for (let at = 0; at < lines.length; ) {
+    const end = lines.indexOf('\n', at);
+    entries.push(...JSON.parse(lines.toString('latin1', at, end)));
     at = end + 1;
   }
   // The time says when the index was last used.

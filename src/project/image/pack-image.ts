@@ -5,6 +5,7 @@
  * it, and apply-layer.ts folds the lists into one tree. image-user.ts and places.ts add what hosts need, and list-tree.ts
  * makes the release's list. contents.ts later reads the files that a receiver asks for.
  */
+
 import { temporaryRoot } from '../../base/temporary-root.ts';
 import { ClusterError } from '../../errors.ts';
 import { type ImageSettings, imageRoot, imageSettingsFile } from '../../ports/images.ts';
@@ -26,6 +27,7 @@ import { openCachedIndex } from './index-cache.ts';
 import { indexLayer } from './layer-index.ts';
 import { createEntryCounter } from './limits.ts';
 import { listImageTree } from './list-tree.ts';
+import { MemorySaver } from './memory-saver.ts';
 import { openArchive } from './open-archive.ts';
 import { addMountPoints, addPlaces, addWorkdir, checkAssets, notesOnVolumes } from './places.ts';
 import { Scratch } from './scratch.ts';
@@ -60,10 +62,15 @@ export interface PackedImage extends Stamped {
 /** Throws ClusterError 'release-invalid' or 'disk', and then leaves nothing behind. */
 export async function packImage(options: PackImageOptions): Promise<PackedImage> {
   const scratch = new Scratch(options.tempDir ?? temporaryRoot(process.env));
-  try {
-    return { ...(await describeImage(options, scratch)), done: async () => scratch.remove() };
-  } catch (thrown) {
+  const saver = new MemorySaver();
+  const done = async (): Promise<void> => {
+    saver.stop();
     scratch.remove();
+  };
+  try {
+    return { ...(await describeImage(options, scratch, saver)), done };
+  } catch (thrown) {
+    await done();
     return throwReadError(thrown);
   }
 }
@@ -74,11 +81,15 @@ function throwReadError(thrown: unknown): never {
   throw new ClusterError('disk', 'cannot read the image', { seen: visible(thrown.message, 400), next }, thrown);
 }
 
-async function describeImage(options: PackImageOptions, scratch: Scratch): Promise<Omit<PackedImage, 'done'>> {
+async function describeImage(
+  options: PackImageOptions,
+  scratch: Scratch,
+  saver: MemorySaver,
+): Promise<Omit<PackedImage, 'done'>> {
   const { path, spec, archs, bytesMax, origin } = options;
   const image = chooseImage(await openArchive(path, scratch, bytesMax), archs);
   const { id, arch, config } = image;
-  const layers = await indexLayers(image, options);
+  const layers = await indexLayers(image, options, saver);
   const contents = createContents(layers, scratch);
   const tree = new ImageTree();
   for (const { entries } of layers) applyLayer(tree, entries);
@@ -120,6 +131,7 @@ async function describeImage(options: PackImageOptions, scratch: Scratch): Promi
 async function indexLayers(
   { layers }: Image,
   { bytesMax, cacheDir, onProgress }: PackImageOptions,
+  saver: MemorySaver,
 ): Promise<IndexedLayer[]> {
   const count = createEntryCounter(bytesMax);
   const bytesTotal = layers.reduce((sum, { size }) => sum + size, 0);
@@ -137,6 +149,7 @@ async function indexLayers(
       count(entry.offset + entry.size - end, entry.path.length + entry.target.length);
       end = entry.offset + entry.size;
       files += 1;
+      saver.startIfLarge(bytesTotal, files);
     };
     const cached = openCachedIndex(cacheDir, layer);
     let entries = cached.load();
