@@ -10,6 +10,14 @@ export const shownPath = (path: string): string =>
 export const imageSettingsFile = '.claudecluster/image.json';
 /** Where the service's state directory appears in the image. */
 export const imageState = '/.claudecluster/state';
+/** The other paths on which a host mounts something. The temporary ones start with only the image's directories. */
+export const imageMounts = {
+  hostDirectories: ['/proc', '/sys', '/dev'],
+  hostFiles: ['/etc/resolv.conf', '/etc/hosts', '/etc/hostname'],
+  temporary: ['/tmp', '/var/tmp', '/run'],
+};
+/** Docker's name for hosts with an `arch` of `Platform`. */
+export const imagePlatformOf = (arch: string): string => `linux/${arch === 'x64' ? 'amd64' : arch}`;
 /** Docker's PATH for an image that sets none. */
 export const imageDefaultPath = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
 /** Stands for the image's own command in `run`. */

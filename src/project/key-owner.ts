@@ -5,14 +5,17 @@ import { basename, dirname, join } from 'node:path';
 import { readProjectFile } from './project.ts';
 import { isSearched, pemBlocks } from './secrets.ts';
 
+/** `claudecluster ca` writes this file into the working directory, without a certificate. */
+export const rootKeyName = 'ca-root.key';
+export const isOfCluster = ({ issuer }: X509Certificate): boolean => issuer.includes('CN=claudecluster ');
+
 /** Returns whose private key a file of the project has, or null if it has none. */
 export function findPrivateKey(project: string, path: string, sizeBytes: number): 'cluster' | 'other' | null {
   if (!isSearched(path, sizeBytes)) return null;
   const text = readProjectFile(project, path);
   const keys = pemBlocks(text, 'PRIVATE KEY');
   if (keys.length === 0) return null;
-  // `claudecluster ca` writes this file into the working directory, without a certificate.
-  if (basename(path) === 'ca-root.key') return 'cluster';
+  if (basename(path) === rootKeyName) return 'cluster';
   const dir = join(project, dirname(path));
   const beside = readdirSync(dir).filter((name) => /\.(pem|crt|cert)$/.test(name));
   const texts = [text, ...beside.map((name) => readProjectFile(dir, name))];
@@ -23,7 +26,7 @@ export function findPrivateKey(project: string, path: string, sizeBytes: number)
 function isClusterPair(certificatePem: string, keyPem: string): boolean {
   try {
     const certificate = new X509Certificate(certificatePem);
-    return certificate.issuer.includes('CN=claudecluster ') && certificate.checkPrivateKey(createPrivateKey(keyPem));
+    return isOfCluster(certificate) && certificate.checkPrivateKey(createPrivateKey(keyPem));
   } catch {
     return false;
   }

@@ -59,10 +59,10 @@ export const hintsAtKey = (chunk: Buffer, isStart: boolean): boolean =>
 
 /** Throws errno errors. */
 export const publishesKey = (file: string, sizeBytes: number): boolean =>
-  hasPrivateKey((length) => readStart(file, length), sizeBytes);
+  containsKey((length) => readStart(file, length), sizeBytes);
 
 /** `read` returns the first bytes of the file. */
-export function hasPrivateKey(read: (length: number) => Buffer, sizeBytes: number): boolean {
+export function containsKey(read: (length: number) => Buffer, sizeBytes: number): boolean {
   const head = read(Math.min(sizeBytes, headBytes));
   if ((isWholeSequence(head) && isBinaryKey(head)) || isBinaryPgpKey(head)) return true;
   const start = decodeText(head);

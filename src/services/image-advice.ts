@@ -1,7 +1,9 @@
 /** The remedies for an image that needs root, a low port, another port than PORT, or a read-only path. Pure. */
+
 import { posix } from 'node:path';
 import { isWithin } from '../base/paths.ts';
 import type { KnownImage } from '../ports/images.ts';
+import { imageMounts } from '../ports/images.ts';
 import { type DeniedWrite, parseDeniedWrite } from './denied-write.ts';
 import { needsRoot, wantsLowPort, withPythonCalls } from './image-signs.ts';
 
@@ -52,7 +54,7 @@ function adviseOnWrites(writes: DeniedWrite[], { workdir = '/', writable, data }
       'it cannot write a file, because the image is read-only. List its directory in the manifest: under `data` if its files must survive deployments, or under `writable` for a cache.',
     ];
 
-  const open = ['/tmp', '/var/tmp', '/run', '/var/run', ...writable, ...data].map(resolve);
+  const open = [...imageMounts.temporary, '/var/run', ...writable, ...data].map(resolve);
   const denied = named.filter(({ path }) => !open.some((dir) => isWithin(path, dir)));
   const last = denied.at(-1);
   if (last === undefined) return [];

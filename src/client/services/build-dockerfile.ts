@@ -1,4 +1,5 @@
 /** Builds a Dockerfile on this machine with docker, podman or buildah, and exports the image as an archive. */
+
 import { execFile, spawn, spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
@@ -10,6 +11,7 @@ import { temporaryRoot } from '../../base/temporary-root.ts';
 import { onTermination, removeOnTermination } from '../../base/termination.ts';
 import { userCache } from '../../base/user-cache.ts';
 import { ClusterError } from '../../errors.ts';
+import { imagePlatformOf } from '../../ports/images.ts';
 import type { DockerfileBuild } from '../../project/image-source.ts';
 import type { Context } from '../context.ts';
 import { clean } from '../render/text.ts';
@@ -93,7 +95,6 @@ async function run(
 }
 
 const imageOf = (service: string): string => `localhost/claudecluster/${service}`;
-const platformOf = (arch: string): string => `linux/${arch === 'x64' ? 'amd64' : arch}`;
 
 /** @param help that of `build`. Versions differ, and `docker` may be Buildx, the legacy builder or podman */
 function buildArguments(request: ImageRequest, tag: string, help: string): string[] {
@@ -108,7 +109,7 @@ function buildArguments(request: ImageRequest, tag: string, help: string): strin
     // The OCI format ignores SHELL.
     ifKnown('--format', 'docker'),
     ifKnown('--force-rm'),
-    arch === undefined ? [] : ['--platform', platformOf(arch)],
+    arch === undefined ? [] : ['--platform', imagePlatformOf(arch)],
     target === undefined ? [] : ['--target', target],
     ...Object.entries(args).map(([name, value]) => ['--build-arg', `${name}=${value}`]),
     rebuild ? ['--no-cache'] : [],
@@ -150,7 +151,9 @@ async function build(
   view: BuildView,
 ): Promise<void> {
   const { service, path, context, arch } = request;
-  await view.say(clean(`Building ${basename(path)} with ${builder.program}${arch ? ` for ${platformOf(arch)}` : ''}.`));
+  await view.say(
+    clean(`Building ${basename(path)} with ${builder.program}${arch ? ` for ${imagePlatformOf(arch)}` : ''}.`),
+  );
   const startedMs = clock.nowMs();
   const steps: string[] = [];
   const output = async (lines: string[]): Promise<void> => {

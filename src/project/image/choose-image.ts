@@ -1,8 +1,10 @@
 /** Reads the manifests of an archive, in Docker's format and in OCI's, and chooses the image for the hosts. */
+
 import { createHash } from 'node:crypto';
 import { z } from 'zod';
 import { orElse } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
+import { imagePlatformOf } from '../../ports/images.ts';
 import { sizeText } from '../../release/size-limit.ts';
 import { namesText, visible } from '../field-types.ts';
 import { type Extent, readPart } from './bytes.ts';
@@ -72,12 +74,6 @@ interface Listed {
 type Candidate = z.infer<typeof imageConfig> & { id: string; layers: Member[] };
 
 const manifestsMax = 256;
-const dockerArchs = new Map([
-  ['x64', 'amd64'],
-  ['ia32', '386'],
-  ['ppc64', 'ppc64le'],
-]);
-const platformOfHost = (arch: string): string => `linux/${dockerArchs.get(arch) ?? arch}`;
 const platformOf = ({ os, architecture }: ImagePlatform): string => visible(`${os}/${architecture}`);
 
 function requireMember(find: FindMember, { name, size }: Member): Extent {
@@ -157,16 +153,9 @@ function listCandidates(find: FindMember): Candidate[] {
 /** Returns those that the hosts can run, the best one first. Throws ClusterError 'release-invalid' if there is none. */
 export function forHosts<T extends ImagePlatform>(candidates: T[], archs: string[]): [T, ...T[]] {
   const offered = [...new Set(candidates.map(platformOf))].sort();
-  const needed = [...new Set(archs.map(platformOfHost))];
-  if (needed.length > 1) {
-    throw new ClusterError('release-invalid', 'an image needs hosts of one architecture', {
-      seen: `hosts with ${namesText(needed)}`,
-      next: 'limit `hosts` to one architecture',
-    });
-  }
-  const usual = platformOfHost('x64');
+  const usual = imagePlatformOf('x64');
   const other = offered.includes(usual) ? undefined : offered.find((one) => one.startsWith('linux/'));
-  const platform = needed[0] ?? other ?? usual;
+  const platform = archs[0] === undefined ? (other ?? usual) : imagePlatformOf(archs[0]);
   // The lowest variant runs on the most processors.
   const [chosen, ...others] = candidates
     .filter((one) => platformOf(one) === platform)
@@ -199,7 +188,7 @@ export function chooseImage(find: FindMember, archs: string[]): Image {
     throw damagedImage(`its manifest has ${layers.length} layers, and its configuration ${diffIds.length}`);
   return {
     id,
-    arch: [...dockerArchs].find(([, name]) => name === architecture)?.[0] ?? architecture,
+    arch: architecture === 'amd64' ? 'x64' : architecture,
     config: config ?? {},
     layers: layers.map((member, index) => ({
       ...requireMember(find, member),

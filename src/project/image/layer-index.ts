@@ -1,11 +1,14 @@
 /** Reads an image layer once, to verify it and to list its entries with the digests of their contents. */
 import { createHash } from 'node:crypto';
 import { hintsAtKey } from '../published-keys.ts';
-import { compressionOf, openStream } from './bytes.ts';
+import { isSearched } from '../secrets.ts';
+import { type ByteReader, compressionOf, openStream } from './bytes.ts';
 import type { ImageLayer } from './choose-image.ts';
+import { type FoundKeys, findKeys } from './cluster-keys.ts';
 import { damagedImage } from './limits.ts';
 import { type TarEntry, tarEntries } from './tar-entries.ts';
 
+/** If you change what it has, raise `format` in index-cache.ts. */
 export interface IndexEntry extends TarEntry {
   /** The SHA-256 of a file in hex, and '' for the other kinds. */
   digest: string;
@@ -13,6 +16,7 @@ export interface IndexEntry extends TarEntry {
   text?: string;
   /** It must be read before it is published. */
   mayHaveKey?: true;
+  keys?: FoundKeys;
 }
 
 /** Every deployment needs these, and must not decompress a layer for them. */
@@ -48,19 +52,9 @@ export async function indexLayer(
       onEntry(entry);
       entries.push(entry);
       if (kind !== 'file' && kind !== 'executable') continue;
-      if (accountFiles.test(path) && keptBytes + size <= keptBytesMax) {
-        entry.text = '';
-        keptBytes += size;
-      }
-      const hash = createHash('sha256');
-      let isStart = true;
-      await reader.advance(size, (chunk) => {
-        if (hintsAtKey(chunk, isStart)) entry.mayHaveKey = true;
-        isStart = false;
-        hash.update(chunk);
-        if (entry.text !== undefined) entry.text += chunk.toString('latin1');
-      });
-      entry.digest = hash.digest('hex');
+      const keepsText = accountFiles.test(path) && keptBytes + size <= keptBytesMax;
+      if (keepsText) keptBytes += size;
+      await describeContent(reader, entry, keepsText);
     }
     if ((await reader.advance(trailingBytesMax + 1)) > trailingBytesMax)
       throw damagedImage(`${layer.name} has data after its last file`);
@@ -74,4 +68,22 @@ export async function indexLayer(
   if (diffId !== layer.diffId)
     throw damagedImage(`the content of ${layer.name} does not match its digest ${layer.diffId}`);
   return entries;
+}
+
+async function describeContent(reader: ByteReader, entry: IndexEntry, keepsText: boolean): Promise<void> {
+  const hash = createHash('sha256');
+  const chunks: Buffer[] | null = keepsText || isSearched(entry.path, entry.size) ? [] : null;
+  let isStart = true;
+  await reader.advance(entry.size, (chunk) => {
+    if (hintsAtKey(chunk, isStart)) entry.mayHaveKey = true;
+    isStart = false;
+    hash.update(chunk);
+    chunks?.push(chunk);
+  });
+  entry.digest = hash.digest('hex');
+  if (chunks === null) return;
+  const content = Buffer.concat(chunks);
+  const keys = findKeys(content);
+  if (keys !== null) entry.keys = keys;
+  if (keepsText) entry.text = content.toString('latin1');
 }

@@ -28,6 +28,7 @@ import { receiveRelease } from '../../release/receive.ts';
 import { changedDuringUpload } from '../../release/upload.ts';
 import { createServiceBase } from '../../services/base-directory.ts';
 import { createData, dataRoot } from '../../services/data.ts';
+import { restoreMarker } from '../restore-marker.ts';
 import { createEntryCounter, entriesMax } from './limits.ts';
 import type { PackedImage } from './pack-image.ts';
 
@@ -116,7 +117,6 @@ describe("an image's archive", () => {
     expect((await pack(arm, { archs: [] })).settings.arch).toBe('arm64');
     expect(await refusalOf(arm)).toMatch(/another architecture.*linux\/arm64.*--platform linux\/amd64/);
     expect(await refusalOf({ ...image, os: 'windows' }, { archs: [] })).toContain('windows/amd64');
-    expect(await refusalOf(both, { archs: ['x64', 'arm64'] })).toContain('limit `hosts`');
   });
 
   const oci = archiveOf(imageFiles({ ...image, compress: plain }));
@@ -163,6 +163,21 @@ describe("an image's archive", () => {
     expect(await refusalOf(thrice, options)).toContain('2 MiB (twice pushBytesMax)');
     expect(await refusalOf(gzipSync(archiveOf(imageFiles(thrice, 'docker'))), options)).toContain('an archive of');
     expect(await refusalOf(imageWith([{ big, copy: { hardLink: 'big' } }]), options)).toMatch(/\/copy.*1 MiB/s);
+  });
+
+  it("is refused with a cluster's key or a restore file, unless a later layer deletes it", async () => {
+    const pairOf = (issuer: string): TestLayer => {
+      const args = ['req', '-x509', '-newkey', 'ed25519', '-nodes', '-keyout', '-', '-subj', `/CN=${issuer}`];
+      const pem = String(execFileSync('openssl', args, { stdio: 'pipe' }));
+      const [key = '', certificate = ''] = pem.split(/(?=-----BEGIN CERT)/);
+      return { 'app/me.key': key, 'app/me.pem': certificate };
+    };
+    const own = pairOf('claudecluster test');
+    const cacheDir = scratch();
+    await pack(imageWith([own, { 'app/.wh.me.key': '' }]), { cacheDir });
+    await pack(imageWith([pairOf('another')]));
+    expect(await refusalOf(imageWith([own]), { cacheDir })).toMatch(/app\/me.key .* key of a cluster.*dockerignore/);
+    expect(await refusalOf(imageWith([{ notes: `${restoreMarker}file of shop` }]))).toContain('a restore file');
   });
 
   it('has a limited number of entries', () => {

@@ -20,6 +20,7 @@ import { jsonFile, type Stamped, stampDraft } from '../stamp.ts';
 import { applyLayer, checkEntry } from './apply-layer.ts';
 import { checkCommands } from './check-commands.ts';
 import { chooseImage, type Image, type RunConfig } from './choose-image.ts';
+import { refuseClusterKeys } from './cluster-keys.ts';
 import { createContents, type IndexedLayer } from './contents.ts';
 import { ImageTree } from './image-tree.ts';
 import { addUser } from './image-user.ts';
@@ -39,7 +40,7 @@ export interface PackImageOptions {
   /** The default version comes from the image's id. */
   spec: Omit<ServiceSpec, 'version'> & { version?: string | undefined };
   gitCommit: string;
-  /** Of the hosts, as Node.js names them. Empty if they are unknown. */
+  /** Of the hosts, as Node.js names them. Empty if they are unknown. The caller has refused mixed ones. */
   archs: string[];
   /** The largest size of the release. */
   bytesMax: number;
@@ -118,8 +119,11 @@ async function describeImage(
     );
 
   const data = places.filter(({ field }) => field === 'data');
+  const listed = listImageTree(tree, data, bytesMax);
+  const withKeys = layers.flatMap(({ entries }) => entries.filter(({ keys }) => keys !== undefined));
+  refuseClusterKeys(withKeys, listed);
   const version = spec.version ?? `0.0.0+${id.replace('sha256:', '').slice(0, 12)}`;
-  const stamped = stampDraft(metadata, { ...spec, version }, options.gitCommit, listImageTree(tree, data, bytesMax));
+  const stamped = stampDraft(metadata, { ...spec, version }, options.gitCommit, listed);
   const source: ReleaseSource = {
     list: stamped.source.list,
     prepare: (files) => contents.prepare(files.map(({ content }) => content)).catch(throwReadError),

@@ -1,19 +1,17 @@
 /** Prepares the paths of an image on which hosts mount something, and finds those that the manifest names. */
 import { isWithin } from '../../base/paths.ts';
 import { ClusterError } from '../../errors.ts';
-import { imageRoot, imageState, shownPath } from '../../ports/images.ts';
+import { imageMounts, imageRoot, imageState, shownPath } from '../../ports/images.ts';
 import { listPath } from '../../release/list.ts';
 import { isDataPath } from '../../release/service-spec.ts';
 import { visible } from '../field-types.ts';
 import type { Manifest } from '../manifest.ts';
-import { hasPrivateKey, keyTextBytesMax } from '../published-keys.ts';
+import { containsKey, keyTextBytesMax } from '../published-keys.ts';
 import type { Contents } from './contents.ts';
 import { type ImageTree, isDirectory, leafOf, namesOf, shownNames, walk } from './image-tree.ts';
 
-const hostDirectories = ['/proc', '/sys', '/dev', imageState];
-const hostFiles = ['/etc/resolv.conf', '/etc/hosts', '/etc/hostname'];
-/** They start without the image's files, but with its directories. */
-const temporaryDirectories = ['/tmp', '/var/tmp', '/run'];
+const { hostFiles, temporary: temporaryDirectories } = imageMounts;
+const hostDirectories = [...imageMounts.hostDirectories, imageState];
 const mountPoints = [...hostDirectories, ...hostFiles, ...temporaryDirectories];
 
 /** A path of the manifest in the image. */
@@ -127,7 +125,7 @@ export async function checkAssets(
   await contents.prepare(suspects.map(({ digest }) => digest));
   for (const file of suspects) {
     const content = Buffer.from(await contents.read(file), 'latin1');
-    if (hasPrivateKey((length) => content.subarray(0, length), file.size))
+    if (containsKey((length) => content.subarray(0, length), file.size))
       throw invalidPlace(
         place,
         `would publish the private key ${shownNames(namesOf(file.path))}`,

@@ -2,7 +2,7 @@
 import { existsSync, mkdirSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { orElse, quietly } from '../../base/files.ts';
-import { type ImageSettings, imageCommand, imageRoot, imageState, shownPath } from '../../ports/images.ts';
+import { type ImageSettings, imageCommand, imageMounts, imageRoot, imageState, shownPath } from '../../ports/images.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { placeOf } from '../../release/image-settings.ts';
 import { dataRoot } from '../../services/data.ts';
@@ -39,8 +39,8 @@ export interface Destination {
   image?: Image | undefined;
 }
 
-const ofHost = ['/proc', '/sys', '/dev', '/etc/resolv.conf', '/etc/hosts', '/etc/hostname'];
-const temporary = ['/tmp', '/var/tmp', '/run'];
+const { hostDirectories, hostFiles, temporary } = imageMounts;
+const ofHost = [...hostDirectories, ...hostFiles];
 /** Of each temporary directory. An image may have left a whole build there. */
 const recreatedMax = 100;
 

@@ -4,12 +4,11 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { programLimitMs } from '../../base/program-limit.ts';
-import { type ImageSettings, imageRoot, imageState } from '../../ports/images.ts';
+import { type ImageSettings, imageMounts, imageRoot, imageState } from '../../ports/images.ts';
 import { invocationOf } from './enter.ts';
 import { cannotEnter } from './program.ts';
 
-const directories = ['/proc', '/sys', '/dev', '/tmp', '/var/tmp', '/run', '/etc', imageState];
-const files = ['/etc/resolv.conf', '/etc/hosts', '/etc/hostname'];
+const directories = [...imageMounts.hostDirectories, ...imageMounts.temporary, '/etc', imageState];
 
 const settings: ImageSettings = {
   arch: process.arch,
@@ -30,7 +29,7 @@ export async function probeImage(parent: string): Promise<string> {
     const state = join(dir, 'state');
     mkdirSync(state);
     for (const path of directories) mkdirSync(join(dir, imageRoot, path), { recursive: true });
-    for (const path of files) writeFileSync(join(dir, imageRoot, path), '');
+    for (const path of imageMounts.hostFiles) writeFileSync(join(dir, imageRoot, path), '');
     return await enter(dir, state).then(() => '', reasonOf);
   } finally {
     rmSync(dir, { recursive: true, force: true });
