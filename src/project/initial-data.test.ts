@@ -120,8 +120,8 @@ it('an interrupted copy leaves no partial directory, and the next start fills it
   const { release, wiki, start } = await deliver(project(named));
   execFileSync('chmod', ['-R', 'u+w', release]);
   const unreadable = join(release, initialDataDir, 'var/wiki/z');
-  symlinkSync('missing', unreadable);
-  expect(start).toThrow('ENOENT');
+  symlinkSync('%', unreadable);
+  expect(start).toThrow('malformed');
   expect(existsSync(wiki)).toBe(false);
   rmSync(unreadable);
   expect(start()).toEqual(initial);
