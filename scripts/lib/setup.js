@@ -315,7 +315,8 @@ function aptInstall(prefix, packages) {
 
 /** The package `busybox` has the same path, but needs a C library. `ldd` fails for a static program. */
 function hasStaticBusybox() {
-  return existsSync('/bin/busybox') && spawnSync('ldd', ['/bin/busybox'], { stdio: 'ignore' }).status !== 0;
+  const program = findProgram('busybox');
+  return program !== undefined && spawnSync('ldd', [program], { stdio: 'ignore' }).status !== 0;
 }
 
 /** Debian keeps the server out of PATH. */
