@@ -157,7 +157,7 @@ it("`run --outside` and the database's commands use the host's programs, in the 
   const script = `psql -Atc 'SELECT 42'; echo "[$OWN]" $API_KEY; head -n1 storage/starts; ! unshare -U true 2>&-`;
   expect(await run('--outside', '--', ...shell(script))).toMatchObject(printed(`42\n[] ${secret}\ndirectory\n`));
   await at(0).ok(['claudecluster', 'database', 'reindex', 'shop', '--yes']);
-  const dump = await run('--outside', '--', ...shell("psql -qc 'CREATE TABLE notes ()'; pg_dump"));
+  const dump = await run('--outside', '--', ...shell("psql -qc 'CREATE TABLE notes ()'; pg_dump --create"));
   writeFileSync(join(at(0).root, 'root/shop.sql'), dump.stdout);
   expectCommitted(await change(at(0), 'stop', 'shop'));
   await at(0).ok(['claudecluster', 'database', 'import', 'shop', '/root/shop.sql', '--yes']);
