@@ -13,6 +13,7 @@ import { type BuildInput, type BuildOutcome, createBuildProgram } from '../suppo
 import { type Registry, registryLogin, registryPassword, startRegistry } from '../support/image-registry.ts';
 import { addBlob, digestOf, type ImageFiles, imageFiles, type TestImage } from '../support/images.ts';
 import { freePorts } from '../support/ports.ts';
+import { tempDir } from '../support/temp.ts';
 
 const imageWith = (text: string): TestImage => ({ layers: [{ 'bin/true': { content: 'x', mode: 0o755 } }, { text }] });
 const secrets = { LOGIN: registryLogin };
@@ -223,4 +224,10 @@ it("the registry's token server gets the login, and its error cannot show the pa
   expect(textOf(await build({ image: mock.image, secrets }))).toBe('one');
   const failure = failureOf(await build({ image: mock.image, secrets: { LOGIN: 'ann:hunter2' } }));
   expect(failure).toMatch(/rejects the login.*\*\*\* is wrong/);
+});
+
+it("an image's contents reach root through the spool", async () => {
+  const spoolDir = tempDir('spool');
+  expect(textOf(await createBuildProgram({ spoolDir }).build(fromRegistry('shop:1')))).toBe('one');
+  expect(readdirSync(spoolDir)).toHaveLength(1);
 });

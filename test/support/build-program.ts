@@ -1,6 +1,6 @@
 /** Runs the program of a build in this process, between a real client's upload and a real receiver of releases. */
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, openSync, writeFileSync } from 'node:fs';
 import { connect, createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
@@ -20,6 +20,7 @@ import { releasePath } from '../../src/release/store.ts';
 import { listOfTree } from '../../src/release/stored-list.ts';
 import { hashServiceTreeSync } from '../../src/release/tree-hash.js';
 import { type BuildHost, serveBuild } from '../../src/sandbox/build/serve.ts';
+import { spoolName } from '../../src/services/build-protocol.ts';
 import { writeServiceTree } from '../../src/services/testing/service-tree.ts';
 import { tempDir } from './temp.ts';
 
@@ -52,18 +53,23 @@ export interface BuildProgram {
   build(input: BuildInput): Promise<BuildOutcome>;
 }
 
-export function createBuildProgram(host: Pick<BuildHost, 'registryIdleMs'> = {}): BuildProgram {
+export function createBuildProgram(host: Pick<BuildHost, 'registryIdleMs' | 'spoolDir'> = {}): BuildProgram {
   const root = tempDir('build');
   const [cacheDir, workDir, base] = [join(root, 'cache'), join(root, 'work'), join(root, 'shop')];
   const bytesMax = 1024 ** 3;
   mkdirSync(base);
   writeFileSync(join(base, serviceMarker), 'shop');
 
-  async function receive(hash: string, io: TransferIo): Promise<{ exitCode: number; stderr: string }> {
+  async function receive(
+    hash: string,
+    io: TransferIo & { isSpooled: boolean },
+  ): Promise<{ exitCode: number; stderr: string }> {
     try {
       mkdirSync(incomingPath(base, hash), { recursive: true });
-      await receiveRelease({ inbox: base, store: base, hash, bytesMax }, io);
-      await assembleRelease({ base, inbox: base, hash, bytesMax, share: true });
+      await receiveRelease({ inbox: base, store: base, hash, bytesMax, isSpooled: io.isSpooled }, io);
+      const file = join(host.spoolDir ?? '', spoolName(hash));
+      const spool = io.isSpooled ? { open: () => openSync(file, 'r'), remove() {} } : undefined;
+      await assembleRelease({ base, inbox: base, hash, bytesMax, share: true, spool });
       return { exitCode: 0, stderr: '' };
     } catch (thrown) {
       return { exitCode: 1, stderr: errorLine(asClusterError(thrown)) };
