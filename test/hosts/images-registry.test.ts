@@ -55,8 +55,10 @@ it('no process, run, credential, cache or journal has the login', async () => {
   const places = '/proc/[0-9]*/environ /run/claudecluster-secrets /run/credentials /var/lib/claudecluster/services';
   const search = ['sh', '-c', `journalctl --merge > /root/journal; grep -rlsF -f - ${places} /root/journal`];
   for (const host of hosts) {
-    expect((await host.run(search, { input: 'for-the-application' })).stdout).toContain('/run/claudecluster-secrets/');
-    expect((await host.run(search, { input: `${registryPassword}\n${btoa(registryLogin)}` })).stdout).toBe('');
+    expect((await host.run(search, { input: 'for-the-application' })).stdout).toContain('-secrets/services/shop/');
+    const { stdout } = await host.run(search, { input: `${registryPassword}\n${btoa(registryLogin)}` });
+    // Only root and the log reader see the values to hide.
+    expect(stdout).toBe('/run/claudecluster-secrets/masks/shop\n');
   }
 });
 
