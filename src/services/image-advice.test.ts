@@ -83,7 +83,13 @@ it.each([
   ['connection refused on 127.0.0.1:20001; the proxy connects there', only('`port: 3000`')],
   ['GET /up returned 500', []],
 ])('an image that listens elsewhere gets its port: %s', (seen, advice) => {
-  expect(adviseOnImagePort(seen, image)).toEqual(advice);
+  expect(adviseOnImagePort(seen, { image })).toEqual(advice);
+  expect(adviseOnImagePort(seen, {})).toEqual([]);
+});
+
+it('an image is not told to set a `port` that the host has replaced', () => {
+  const seen = 'nothing listens on port 20001; shop listens on 8080';
+  expect(adviseOnImagePort(seen, { image, port: 8080 })).toEqual(only('`dev up` has assigned it'));
 });
 
 it('the evidence of a trial or a job keeps the sign, although a long report follows it', () => {

@@ -2,6 +2,7 @@
 
 import { posix } from 'node:path';
 import { isWithin } from '../base/paths.ts';
+import type { ReleaseSettings } from '../ports/deployment.ts';
 import type { KnownImage } from '../ports/images.ts';
 import { imageMounts } from '../ports/images.ts';
 import { type DeniedWrite, parseDeniedWrite } from './denied-write.ts';
@@ -18,15 +19,19 @@ const rootAdvice =
   'it needs root to change its user or the owner of a file, but an image runs as one ordinary user, who already owns `data` and `writable`. Remove that step. If it is in the ENTRYPOINT, set `entrypoint: []` under `image`, and name the program in `run`.';
 
 /** @param seen the result of the last health check */
-export function adviseOnImagePort(seen: string, { exposed = [] }: KnownImage): string[] {
+export function adviseOnImagePort(seen: string, { image, port }: Partial<ReleaseSettings>): string[] {
   const checked = /(?:nothing listens on port |connection refused on (?:127\.0\.0\.1:|loopback port ))(\d+)/.exec(
     seen,
   )?.[1];
-  if (checked === undefined) return [];
+  if (image === undefined || checked === undefined) return [];
+  if (port && port !== Number(checked))
+    return [
+      `the check uses port ${checked}, because \`health\` names it or \`dev up\` has assigned it in place of \`port\`. ${onPort}.`,
+    ];
   const actual = /; \S+ listens on (\d+)/.exec(seen)?.[1];
   if (actual !== undefined)
     return [`it listens on port ${actual} instead of $PORT. ${onPort}, or set \`port: ${actual}\` in the manifest.`];
-  const likely = exposed.find((port) => port >= lowestPort && port !== Number(checked));
+  const likely = image.exposed?.find((one) => one >= lowestPort && one !== Number(checked));
   const fixed = likely === undefined ? 'its `port`' : `\`port: ${likely}\`, which the image exposes,`;
   return [
     `it does not listen on $PORT. ${onPort}, or set ${fixed} in the manifest. If it only starts slowly, raise \`ready\`.`,

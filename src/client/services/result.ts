@@ -107,7 +107,7 @@ export function adviceOf({ failure, deployment }: UpdateRecord): string[] {
   const { unit, image } = deployment?.settings ?? {};
   const ofOutput = adviseOnOutput(failure.evidence, { isAdopted: unit !== undefined, image });
   // A process that was healthy has found its port.
-  const ofPort = image && failure.kind !== 'stability' ? adviseOnImagePort(failure.seen, image) : [];
+  const ofPort = failure.kind === 'stability' ? [] : adviseOnImagePort(failure.seen, deployment?.settings ?? {});
   return [...ofOutput, ...ofPort];
 }
 

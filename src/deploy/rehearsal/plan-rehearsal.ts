@@ -88,9 +88,8 @@ function judge(input: DeployInput, host: Host, { output: _, release: __, ...find
     );
   if (failure) return refused('the releaseCommand fails on the copy', `fix it, or the data; its output is in ${log}`);
   if (fails('new')) {
-    const { image } = target.settings;
     const [ofPort] = findings.checks.flatMap((one) =>
-      image && one.release === 'new' ? adviseOnImagePort(one.seen, image) : [],
+      one.release === 'new' ? adviseOnImagePort(one.seen, target.settings) : [],
     );
     const next = ofPort ? `${ofPort} Its output is in ${log}` : `fix it; its output is in ${log}`;
     return refused('the new release fails on the migrated copy', next);
