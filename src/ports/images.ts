@@ -4,7 +4,7 @@ import type { StopSignal } from './services.ts';
 /** The directory of a release that has the image's files. A spec writes the absolute path /a/b as `_image/a/b`. */
 export const imageRoot = '_image';
 /** Returns a path of a spec as the manifest has it, for messages. */
-export const shownPath = (path: string): string =>
+export const withoutImageRoot = (path: string): string =>
   path.startsWith(`${imageRoot}/`) ? path.slice(imageRoot.length) : path;
 /** The hashed file with the release's `ImageSettings`. */
 export const imageSettingsFile = '.claudecluster/image.json';

@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path';
 import { isRecord } from '../base/strict-fields.ts';
-import { type ImageSettings, imageRoot, imageSettingsFile, shownPath } from '../ports/images.ts';
+import { type ImageSettings, imageRoot, imageSettingsFile, withoutImageRoot } from '../ports/images.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import { invalid, invalidFieldIn, readMetadata } from './metadata.ts';
 import {
@@ -87,7 +87,8 @@ export function withImageSettings(spec: ServiceSpec, settings: ImageSettings): S
   const { data = [], writable, assets, processes } = spec;
   const place = (path: string): string => placeOf(settings, path);
   const nested = findNestedPath([...data, ...(writable ?? [])].map(place));
-  if (nested !== undefined) throw invalid(`${shownPath(nested)} lies in another path of \`data\` or \`writable\``);
+  if (nested !== undefined)
+    throw invalid(`${withoutImageRoot(nested)} lies in another path of \`data\` or \`writable\``);
   const defaults = settings.stopSignal && { stopSignal: settings.stopSignal };
   return {
     ...defaults,

@@ -5,7 +5,7 @@ import { dirname, isAbsolute, join } from 'node:path';
 import { hostAndPort } from '../base/address.ts';
 import { orElse, quietly } from '../base/files.ts';
 import { readUserTextOrNull } from '../base/user-text.ts';
-import { type ImageSettings, imageDefaultPath, imageState, shownPath } from '../ports/images.ts';
+import { type ImageSettings, imageDefaultPath, imageState, withoutImageRoot } from '../ports/images.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import { loopbackUrlOf } from '../release/parts.ts';
 import { readServiceVersion } from '../release/service-tree.ts';
@@ -127,7 +127,7 @@ function imageDefaults(host: Variables, image: ImageSettings, dir: string): Vari
 /** A HOME that the image has set for root is read-only, unless the manifest lists it. */
 function homeIn({ env: { HOME: home }, user, places }: ImageSettings): string {
   if (!home) return imageState;
-  const isListed = Object.values(places).some((place) => `${home}/`.startsWith(`${shownPath(place)}/`));
+  const isListed = Object.values(places).some((place) => `${home}/`.startsWith(`${withoutImageRoot(place)}/`));
   return user.isSubstitute && !isListed ? imageState : home;
 }
 

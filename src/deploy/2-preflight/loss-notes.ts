@@ -1,7 +1,7 @@
 /** Names the directories and the domains that a service has before a change, but not after it. Pure. */
 
 import { isWithin } from '../../base/paths.ts';
-import { imageRoot, shownPath } from '../../ports/images.ts';
+import { imageRoot, withoutImageRoot } from '../../ports/images.ts';
 import { publicNames } from '../../release/parts.ts';
 import { dataRoot } from '../../services/data.ts';
 import type { DeployInput } from '../1-gather/input.ts';
@@ -15,8 +15,8 @@ function directoryNotes({ request, dataPaths }: DeployInput): string[] {
     return [
       `no host could compare \`data\` with the previous release. A directory that is no longer listed stays in ${root}`,
     ];
-  const before = dataPaths.before.map(shownPath);
-  const after = dataPaths.after.map(shownPath);
+  const before = dataPaths.before.map(withoutImageRoot);
+  const after = dataPaths.after.map(withoutImageRoot);
   const left = before.filter((path) => !after.some((top) => isWithin(path, top)));
   if (left.length === 0) return [];
   const names = left.map((path) => {

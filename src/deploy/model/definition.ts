@@ -10,7 +10,7 @@ import { createPrefixReader } from '../../base/prefix-reader.ts';
 import { keys } from '../../base/store-keys.ts';
 import { ClusterError } from '../../errors.ts';
 import type { FirstAttempt, ReleaseSettings } from '../../ports/deployment.ts';
-import { shownPath } from '../../ports/images.ts';
+import { withoutImageRoot } from '../../ports/images.ts';
 import type { Gate } from '../../ports/proxy.ts';
 import type { ReleaseRef, VersionInfo } from '../../ports/release-info.ts';
 import type { Adoption, Placement, ServiceSpec } from '../../ports/services.ts';
@@ -290,8 +290,8 @@ export function asKnownRelease({ version, spec, sizeBytes, image }: ServiceRelea
     ...ofHosts,
     image: spec.image && {
       ...image,
-      writable: (spec.writable ?? []).map(shownPath),
-      data: (spec.data ?? []).map(shownPath),
+      writable: (spec.writable ?? []).map(withoutImageRoot),
+      data: (spec.data ?? []).map(withoutImageRoot),
     },
     static: spec.static && true,
     errors: !spec.domain && spec.env[smokeVariable] === 'off' ? false : spec.errors,

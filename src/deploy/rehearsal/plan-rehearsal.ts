@@ -3,7 +3,7 @@
 import { type Refusal, refusal } from '../../base/refusal.ts';
 import { deployCommand } from '../../base/service-names.ts';
 import { outdatedPart } from '../../cluster/control/targets.ts';
-import { shownPath } from '../../ports/images.ts';
+import { withoutImageRoot } from '../../ports/images.ts';
 import type { RehearsalResult } from '../../ports/rehearsal.ts';
 import { protocol6Needs } from '../../release/service-spec.ts';
 import { adviseOnImagePort } from '../../services/image-advice.ts';
@@ -44,8 +44,8 @@ function planRehearsal(input: DeployInput, { isNew }: DeployPlan): Outcome {
   if (input.request.options?.skipRehearsal) return skipped('of --skip-rehearsal');
   if (host === null) return impossible(input, null, 'no responding host in `hosts` has the data', 'start such a host');
   if (Array.isArray(rehearse) && areSame && missing.length === 0)
-    return skipped(`nothing has changed in ${rehearse.map(shownPath).join(', ')}`);
-  const note = `the release has no files in ${missing.map(shownPath).join(', ')} of \`rehearse\`, so every deployment is rehearsed`;
+    return skipped(`nothing has changed in ${rehearse.map(withoutImageRoot).join(', ')}`);
+  const note = `the release has no files in ${missing.map(withoutImageRoot).join(', ')} of \`rehearse\`, so every deployment is rehearsed`;
   return { ...readStatus(input, host), notes: missing.length > 0 ? [note] : [] };
 }
 

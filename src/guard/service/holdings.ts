@@ -7,7 +7,7 @@ import { existsSync, lstatSync, opendirSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { quietly, readOrEmpty } from '../../base/files.ts';
 import type { Clock } from '../../ports/clock.ts';
-import { shownPath } from '../../ports/images.ts';
+import { withoutImageRoot } from '../../ports/images.ts';
 import { dataRoot } from '../../services/data.ts';
 import { boundUdpSockets, type ListeningSocket, listeningSockets } from '../../services/sockets.ts';
 import type { Holdings } from './ports.ts';
@@ -65,7 +65,8 @@ export function findLockedFiles(
   for (const path of queue) if (goesOn()) quietly(() => search(path));
   return found.map((file) => {
     const top = [dataRoot(state), copy].find((dir) => file.startsWith(`${dir}/`));
-    const name = top === undefined ? join('$STATE_DIRECTORY', relative(state, file)) : shownPath(relative(top, file));
+    const name =
+      top === undefined ? join('$STATE_DIRECTORY', relative(state, file)) : withoutImageRoot(relative(top, file));
     return name.replace(/\p{C}/gu, '?');
   });
 }

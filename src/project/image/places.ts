@@ -1,7 +1,7 @@
 /** Prepares the paths of an image on which hosts mount something, and finds those that the manifest names. */
 import { isWithin } from '../../base/paths.ts';
 import { ClusterError } from '../../errors.ts';
-import { imageMounts, imageRoot, imageState, shownPath } from '../../ports/images.ts';
+import { imageMounts, imageRoot, imageState, withoutImageRoot } from '../../ports/images.ts';
 import { listPath } from '../../release/list.ts';
 import { isDataPath } from '../../release/service-spec.ts';
 import { visible } from '../field-types.ts';
@@ -57,8 +57,8 @@ export function addWorkdir(tree: ImageTree, written: string): string {
 }
 
 function invalidPlace({ field, path, real }: Place, fault: string, next: string): ClusterError {
-  const inImage = real === shownPath(path) ? '' : ` (${visible(real, 200)} in the image)`;
-  return new ClusterError('release-invalid', `${field}: ${shownPath(path)}${inImage} ${fault}`, { next });
+  const inImage = real === withoutImageRoot(path) ? '' : ` (${visible(real, 200)} in the image)`;
+  return new ClusterError('release-invalid', `${field}: ${withoutImageRoot(path)}${inImage} ${fault}`, { next });
 }
 
 function checkPlace(tree: ImageTree, place: Place, others: Place[]): void {
@@ -79,7 +79,7 @@ function checkPlace(tree: ImageTree, place: Place, others: Place[]): void {
   if (outer !== undefined)
     throw invalidPlace(
       place,
-      `lies in ${shownPath(outer.path)} of \`${outer.field}\``,
+      `lies in ${withoutImageRoot(outer.path)} of \`${outer.field}\``,
       'list directories that do not overlap',
     );
 }
@@ -88,7 +88,7 @@ function checkPlace(tree: ImageTree, place: Place, others: Place[]): void {
 export function addPlaces(tree: ImageTree, manifest: Manifest, workdir: string): Place[] {
   const placesOf = (field: Place['field'], paths: string[] = []): Place[] =>
     paths.map((path) => {
-      const written = shownPath(path);
+      const written = withoutImageRoot(path);
       return { field, path, real: realPath(tree, written.startsWith('/') ? written : `${workdir}/${written}`) };
     });
   const { data, writable, assets = {}, rehearse } = manifest;

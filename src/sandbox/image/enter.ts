@@ -2,7 +2,14 @@
 import { existsSync, mkdirSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { orElse, quietly } from '../../base/files.ts';
-import { type ImageSettings, imageCommand, imageMounts, imageRoot, imageState, shownPath } from '../../ports/images.ts';
+import {
+  type ImageSettings,
+  imageCommand,
+  imageMounts,
+  imageRoot,
+  imageState,
+  withoutImageRoot,
+} from '../../ports/images.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { placeOf } from '../../release/image-settings.ts';
 import { dataRoot } from '../../services/data.ts';
@@ -97,7 +104,7 @@ function stepsInto({ settings, dir, copy = dir, state, scratch }: Image, spec: D
     ['root', imageRoot],
     // The application can replace the following paths by links. From here on, those lead nowhere outside the image.
     ...temporary.flatMap((path) => directoriesBelow(join(dir, imageRoot), path)).map((path) => ['mkdir', path]),
-    ...data.map((path) => ['bind', join(dataRoot(imageState), path), shownPath(placeOf(settings, path))]),
+    ...data.map((path) => ['bind', join(dataRoot(imageState), path), withoutImageRoot(placeOf(settings, path))]),
     ['chdir', settings.workdir],
   ];
 }

@@ -1,5 +1,5 @@
 /** Says what a snapshot holds, and finds signs of a database outside it. Its texts never have a variable's value. Pure. */
-import { shownPath } from '../../ports/images.ts';
+import { withoutImageRoot } from '../../ports/images.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import type { Coverage, SnapshotContents } from '../../ports/snapshots.ts';
 import { dumpedEngines, type Engine, postgres, redis } from '../databases.ts';
@@ -85,8 +85,8 @@ function someOf(names: string[]): string {
 }
 
 function partsOf({ spec, engines, sqliteFiles = 0 }: CoverageInput): string[] {
-  const data = spec?.data?.map(shownPath) ?? [];
-  const excluded = spec?.snapshots?.exclude?.map(shownPath) ?? [];
+  const data = spec?.data?.map(withoutImageRoot) ?? [];
+  const excluded = spec?.snapshots?.exclude?.map(withoutImageRoot) ?? [];
   let files = 'the state directory';
   if (data.length > 0) files += ` with ${someOf(data)}`;
   if (excluded.length > 0) files += ` (without ${someOf(excluded)})`;

@@ -1,5 +1,5 @@
 /** The input of a restore's plan, and what the service gets beside data and release. Pure. */
-import { shownPath } from '../../../ports/images.ts';
+import { withoutImageRoot } from '../../../ports/images.ts';
 import type { NodeInfo } from '../../../ports/membership.ts';
 import type { SnapshotContents, SnapshotInfo, TaskResults } from '../../../ports/snapshots.ts';
 import { dumpedEngines, type Engine, restoredDumps, urlVariablesOf } from '../../../services/databases.ts';
@@ -30,7 +30,7 @@ export type RestoreInput = Cluster &
   };
 
 export const excludedOf = ({ release }: SnapshotContents): string[] =>
-  release?.spec.snapshots?.exclude?.map(shownPath) ?? [];
+  release?.spec.snapshots?.exclude?.map(withoutImageRoot) ?? [];
 
 export const restoredEngines = ({ contents, copyOf }: RestoreInput): Engine[] =>
   dumpedEngines(restoredDumps(contents.dumps, copyOf));

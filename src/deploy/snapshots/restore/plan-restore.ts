@@ -2,7 +2,7 @@
 
 import { type Refusal, refusal } from '../../../base/refusal.ts';
 import { deployCommand } from '../../../base/service-names.ts';
-import { shownPath } from '../../../ports/images.ts';
+import { withoutImageRoot } from '../../../ports/images.ts';
 import type { NodeInfo } from '../../../ports/membership.ts';
 import { webProcess } from '../../../ports/services.ts';
 import type { SnapshotContents } from '../../../ports/snapshots.ts';
@@ -192,7 +192,7 @@ function releaseNotes({ service, contents, node }: RestoreInput, { release, why,
   const empty = (release.settings.data ?? []).filter((path) => findNestedPath([path, ...saved]) === undefined);
   return [
     empty.length > 0 &&
-      `the snapshot's release has no ${empty.map(shownPath).join(', ')} in \`data\`, so ${version} may find no files there`,
+      `the snapshot's release has no ${empty.map(withoutImageRoot).join(', ')} in \`data\`, so ${version} may find no files there`,
     why && `${why}, so ${version} runs on the restored data, without a migration`,
     change && `${version} ran on ${change}. It fails if it contains compiled programs`,
     ...enginesOf(release.settings).map(

@@ -5,7 +5,7 @@ import { dirname, join } from 'node:path';
 import { orElse } from '../../../base/files.ts';
 import { withSignals } from '../../../base/signals.ts';
 import { ClusterError } from '../../../errors.ts';
-import { shownPath } from '../../../ports/images.ts';
+import { withoutImageRoot } from '../../../ports/images.ts';
 import type { ServiceSpec } from '../../../ports/services.ts';
 import { dataRoot } from '../../../services/data.ts';
 import { engines, rootOf } from '../../../services/databases.ts';
@@ -43,7 +43,7 @@ const createEmpty = (top: string, path: string): unknown =>
 const withCompanions = (path: string): string[] => [path, ...companions.map((ending) => path + ending)];
 
 /** A path of the state directory as the manifest would name it. */
-export const manifestPath = (path: string): string => shownPath(path.replace(`${dataRoot('')}/`, ''));
+export const manifestPath = (path: string): string => withoutImageRoot(path.replace(`${dataRoot('')}/`, ''));
 export const quotedPath = (path: string): string => JSON.stringify(manifestPath(path));
 
 function excludedBy({ data = [], snapshots }: ServiceSpec): string[] {
