@@ -11,12 +11,14 @@ interface Deps {
 
 /** Returns the ports beyond loopback that the service has opened in addition to PORT. Never rejects. */
 export async function findOtherPorts({ host, reachOf }: Deps, name: string, facts: DiskFacts): Promise<number[]> {
-  const { process, beside } = facts;
+  const { process, beside, spec } = facts;
   if (process === null || reachOf === undefined) return [];
   try {
-    // On an installed host, any one process stands for all, because they have the same user.
-    const [replica] = process.idle === 'web' ? (host.replicas?.(name).keys() ?? []) : [process.slot];
-    const { ownPorts } = await host.listener(name, process.port ?? 0, replica);
+    const workers = spec?.image ? [...(host.replicas?.(name).keys() ?? [])].filter((one) => one.endsWith('.1')) : [];
+    // `dev up` stops searching once it has found the port's owner, and port 0 has none.
+    const asked = spec?.image ? 0 : (process.port ?? 0);
+    const found = await Promise.all([process.slot, ...workers].map((replica) => host.listener(name, asked, replica)));
+    const ownPorts = [...new Set(found.flatMap((one) => one.ownPorts))];
     const ofSlots = [process.port, beside?.process.port];
     return ownPorts.filter((port) => !ofSlots.includes(port) && reachOf(port) === 'outside');
   } catch {
