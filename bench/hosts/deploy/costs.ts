@@ -92,12 +92,17 @@ async function diskBytes({ site, method }: Run): Promise<number[]> {
   return (await Promise.all(usages)).map((text) => Number.parseInt(text, 10));
 }
 
+const largestGrowth = (before: number[], after: number[]): number =>
+  Math.max(...after.map((bytes, at) => bytes - (before[at] ?? 0)));
+
 export interface Costs {
   first: Cost;
   /** The medians. */
   change: Cost;
   /** The largest growth of a host's store by four releases; undefined if there were fewer. */
   diskBytes: number | undefined;
+  /** Its largest growth by one of the first three changes. */
+  changeDiskBytes: number;
 }
 
 /** Deploys the application to hosts that do not have it, and then changes one file `runs` times. */
@@ -105,11 +110,17 @@ export async function measureCosts(run: Run): Promise<Costs> {
   await untilIdle(run.site.hosts);
   const before = await diskBytes(run);
   const first = await deploy(run, 1);
+  let latest = await diskBytes(run);
+  let changeDiskBytes = 0;
   const changes: Cost[] = [];
   let grown: number | undefined;
   for (let version = 2; version <= run.runs + 1; version += 1) {
     changes.push(await deploy(run, version));
-    if (version === 4) grown = Math.max(...(await diskBytes(run)).map((bytes, at) => bytes - (before[at] ?? 0)));
+    if (version > 4) continue;
+    const now = await diskBytes(run);
+    changeDiskBytes = Math.max(changeDiskBytes, largestGrowth(latest, now));
+    if (version === 4) grown = largestGrowth(before, now);
+    latest = now;
   }
   const middle = (key: keyof Cost): number => median(changes.map((cost) => cost[key]));
   const change = {
@@ -117,7 +128,7 @@ export async function measureCosts(run: Run): Promise<Costs> {
     cpuSeconds: middle('cpuSeconds'),
     hostCpuSeconds: middle('hostCpuSeconds'),
   };
-  return { first, change, diskBytes: grown };
+  return { first, change, diskBytes: grown, changeDiskBytes };
 }
 
 /** Returns the seconds of claudecluster's rollback after `measureCosts`. */

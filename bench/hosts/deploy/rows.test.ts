@@ -7,6 +7,7 @@ const costs = (seconds: number, cpuSeconds: number): Costs => ({
   first: { seconds: 30, cpuSeconds, hostCpuSeconds: cpuSeconds - 1 },
   change: { seconds, cpuSeconds, hostCpuSeconds: cpuSeconds - 1 },
   diskBytes: undefined,
+  changeDiskBytes: 0,
 });
 
 const table = (...columns: Column[]): string => deploymentTable(columns, 100_000);

@@ -27,7 +27,7 @@ export interface Project {
   replace(path: string, pattern: string | RegExp, text: string): void;
 }
 
-function projectIn(dir: string, rest: Pick<Project, 'dirOnHost' | 'sh'>): Project {
+export function projectIn(dir: string, rest: Pick<Project, 'dirOnHost' | 'sh'>): Project {
   const read = (path: string): string => readFileSync(join(dir, path), 'utf8');
   const write = (path: string, text: string): void => {
     mkdirSync(dirname(join(dir, path)), { recursive: true });

@@ -86,7 +86,7 @@ function treePath(suite: string, more: string[]): string {
 
 async function bootstrap(tree: string, suite: string): Promise<void> {
   const include = `--include=${packages.join(',')}`;
-  await run('debootstrap', ['--variant=minbase', include, suite, tree, await mirror()], { maxBuffer: 1 << 26 });
+  await run('debootstrap', ['--variant=minbase', include, suite, tree, await debianMirror()], { maxBuffer: 1 << 26 });
   // As on a production host, the node runs its own etcd.
   symlinkSync('/dev/null', join(tree, 'etc/systemd/system/etcd.service'));
   rmSync(join(tree, 'etc/machine-id'), { force: true });
@@ -118,7 +118,7 @@ async function install(tree: string, names: string[]): Promise<void> {
 }
 
 /** The Debian mirror that this machine's apt uses. */
-async function mirror(): Promise<string> {
+export async function debianMirror(): Promise<string> {
   const { stdout } = await run('apt-get', ['indextargets', '--format', '$(REPO_URI)', 'Created-By: Packages']);
   const [first] = stdout.split('\n').filter((uri) => /\/debian\/?$/.test(uri));
   if (first === undefined) throw new Error('apt knows no Debian archive: see /etc/apt/sources.list');

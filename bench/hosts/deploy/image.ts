@@ -1,0 +1,85 @@
+/** One server with a domain gets the same application as a directory, and as the archive of an image. */
+import { mkdirSync, rmSync, statSync } from 'node:fs';
+import { join } from 'node:path';
+import { buildah, nodeImage } from '../../../test/apps/support/image-builder.ts';
+import { type App, nodeRed, shop } from './apps.ts';
+import type { Choice, Tables } from './compare.ts';
+import { type Costs, measureCosts } from './costs.ts';
+import { claudecluster, withApp } from './methods.ts';
+import { costRows, markdownTable } from './rows.ts';
+import { type Site, sourceOf } from './site.ts';
+
+interface Subject {
+  title: string;
+  app: App;
+}
+
+const archive = 'image.tar';
+const served = { domain: 'shop.test', ready: 60, drain: 0 };
+const subjects: Record<string, Subject> = {
+  small: { title: 'A small web server', app: { ...shop, ...served } },
+  'node-red': { title: 'Node-RED', app: { ...nodeRed, ...served } },
+};
+
+export const imageParts = Object.keys(subjects);
+
+/** Writes `target`: the image `base` with one more image layer, which has the directory's files in /app. */
+async function addLayer(base: string, dir: string, target: string): Promise<void> {
+  const container = await buildah('from', '--pull-never', base);
+  try {
+    await buildah('copy', container, dir, '/app');
+    await buildah('config', '--workingdir=/app', container);
+    await buildah('commit', container, target);
+  } finally {
+    await buildah('rm', container);
+  }
+}
+
+/** As in a usual Dockerfile, the dependencies have their own image layer, which a change leaves alone. */
+function asImage(app: App, unchanging: string): App {
+  const { run, domain } = app;
+  return {
+    ...app,
+    name: `${app.name}-image`,
+    manifest: () => ({ image: { archive }, run, domain, health: '/healthz', drain: '0s', settle: '0s' }),
+    async create(dir) {
+      const files = join(dir, 'files');
+      mkdirSync(files);
+      await app.create(files);
+      await addLayer(await nodeImage(), files, unchanging);
+      rmSync(files, { recursive: true });
+    },
+    async change(dir, version) {
+      const files = join(dir, 'files');
+      mkdirSync(files, { recursive: true });
+      await app.change(files, version);
+      rmSync(join(dir, archive), { force: true });
+      await addLayer(unchanging, files, `docker-archive:${join(dir, archive)}`);
+    },
+  };
+}
+
+async function measureRows(site: Site, choice: Choice, { title, app }: Subject): Promise<(string | undefined)[][]> {
+  const costsOf = (one: App): Promise<Costs> =>
+    withApp({ ...choice, site, method: claudecluster, app: one }, measureCosts);
+  const unchanging = `localhost/bench-${app.name}`;
+  const imageApp = asImage(app, unchanging);
+  const directory = await costsOf(app);
+  const image = await costsOf(imageApp);
+  await buildah('rmi', unchanging);
+  const { size } = statSync(join(site.desk.root, sourceOf(imageApp), archive));
+  const disk = ({ changeDiskBytes }: Costs): string => `${(changeDiskBytes / 1e6).toFixed(1)} MB`;
+  return [
+    ...costRows(`**${title}, an image of ${(size / 1e6).toFixed(0)} MB**: one changed file`, image, directory),
+    ["the server's disk for one changed file", disk(image), disk(directory)],
+  ];
+}
+
+export async function compareWithImage(site: Site, choice: Choice): Promise<Tables> {
+  await claudecluster.prepare?.(site);
+  const rows = [];
+  for (const [part, subject] of Object.entries(subjects)) {
+    if (choice.parts.includes(part)) rows.push(...(await measureRows(site, choice, subject)));
+  }
+  return { figures: markdownTable(['', 'image', 'directory'], rows) };
+}
