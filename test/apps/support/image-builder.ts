@@ -27,7 +27,6 @@ export function builderVariables(): Record<string, string> {
     CONTAINERS_STORAGE_CONF: storage,
     CONTAINERS_REGISTRIES_CONF: registries,
     BUILDAH_ISOLATION: 'chroot',
-    BUILDAH_LAYERS: 'true',
   };
 }
 
@@ -44,7 +43,7 @@ export async function buildImage(name: string, dockerfile: string, context?: str
   const dir = tempDir('dockerfile');
   try {
     writeFileSync(join(dir, 'Dockerfile'), dockerfile);
-    await buildah('build', '--pull-never', '--tag', image, '--file', join(dir, 'Dockerfile'), context ?? dir);
+    await buildah('build', '--layers', '--pull-never', '--tag', image, '--file', join(dir, 'Dockerfile'), context ?? dir);
     return image;
   } finally {
     removeDir(dir);

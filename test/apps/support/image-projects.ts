@@ -33,6 +33,8 @@ export async function railsProject(): Promise<Project> {
 ${installing(gems)}
 ENV LANG=C.UTF-8 BUNDLE_APP_CONFIG=/usr/local/bundle
 RUN mkdir /usr/local/bundle && echo 'BUNDLE_PATH__SYSTEM: "true"' > /usr/local/bundle/config
+# Debian omits this gem's program.
+RUN (echo '#!/usr/bin/ruby'; echo 'require "bootsnap/cli"; exit Bootsnap::CLI.new(ARGV).run') > /usr/bin/bootsnap && chmod +x /usr/bin/bootsnap
 `,
   );
   const id = createHash('sha256').update([generateRails, ...gems].join());
