@@ -21,8 +21,8 @@ it("Next.js runs from Fly.io's Dockerfile, after the remedy that its first failu
   await type('claudecluster setup root@host1 --yes');
 
   // The entrypoint renders the pages into .next at each start.
-  expect(await deploy(project, '1.0.0', 4)).toMatch(/writable.*\.next|\.next.*writable/);
-  project.write('claudecluster.yaml', `${manifest}writable: [.next]\n`);
+  expect(await deploy(project, '1.0.0', 4)).toContain('writable: [/app/.next]');
+  project.write('claudecluster.yaml', `${manifest}writable: [/app/.next]\n`);
   await deploy(project, '1.0.1');
 
   await type('claudecluster domains export-ca > ca.pem');
