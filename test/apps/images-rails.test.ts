@@ -169,6 +169,7 @@ describe.each(['13', '12'])('Rails from its Dockerfile on Debian %s', { timeout:
     await site.type('claudecluster snapshots restore shop --from shop.restore --yes');
     await site.type('claudecluster domains export-ca > ca.pem');
     await expectServing('1.0.0');
+    await site.type('claudecluster snapshots save shop');
     expect(await site.type('claudecluster snapshots test shop --json')).toMatch(/"started": ?true/);
     expect(await server.ok(['systemctl', '--failed', '--no-legend', 'list-units', 'claudecluster*'])).toBe('');
   });
