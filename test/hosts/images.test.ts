@@ -188,10 +188,10 @@ it('an image gets its held socket, and runs its `quorum` command without the ent
   await expect.poll(() => recorded('status', 'store'), patiently).toBe('rails via=');
 });
 
-it('a check whose program is only on the host fails the deployment, and says so', async () => {
-  const blog = writeImageApp('blog', '1.1.0', { domain: 'blog.test', health: { exec: ['curl'] }, ready: '15s' });
+it('a check whose program is only on the host is refused', async () => {
+  const blog = writeImageApp('blog', '1.1.0', { domain: 'blog.test', health: { exec: ['curl'] } });
   const { code, text } = await deploy(at(0), blog);
-  expect([code, text]).toEqual([4, expect.stringContaining('not found in the image')]);
+  expect([code, text]).toEqual([3, expect.stringContaining('health.exec: curl cannot run')]);
 });
 
 it('a schedule goes through the entrypoint', async () => {
