@@ -110,6 +110,11 @@ it('services check accepts a context inside the repository, and never builds', a
   expect([result.code, calls()]).toEqual([0, '']);
 });
 
+it('--rebuild, which a restore on another architecture advises, deploys an archive as it is', async () => {
+  manifest(`image: {archive: ${at('image.tar')}}`);
+  expect((await cli([...dryRun, '--rebuild'])).upload).toHaveBeenCalledOnce();
+});
+
 it('a project in an archive cannot name an image elsewhere on the machine', async () => {
   manifest(`image: {archive: ${at('image.tar')}}`);
   expect((await cli(dryRun)).upload).toHaveBeenCalledOnce();

@@ -63,9 +63,8 @@ export async function deliverApplication(
       return { release: image.version.buildHash, bytesTransferred, notes: image.notes };
     });
   }
-  if (rebuild && packed.image !== undefined)
-    throw new ClusterError('usage', 'there is nothing to rebuild: the image is an archive', { next: 'omit --rebuild' });
-  if (rebuild) {
+  // The cluster advises --rebuild for any image, because it does not know the source.
+  if (rebuild && packed.image === undefined) {
     const next = 'omit --rebuild, or add a line such as `build: npm ci && npm run build`';
     throw new ClusterError('usage', 'there is nothing to rebuild: the manifest has no `build`', { next });
   }
