@@ -127,6 +127,8 @@ export const image: Field<{ source: ImageSource; entrypoint?: string[] | undefin
       for (const name of own.filter((one) => one in value && !(source in value)))
         refuse(name, inside(at, name), `this setting only with \`${source}\``);
     const { dockerfile, context = '.', target, args = {}, ref, login, archive, entrypoint } = read;
+    if (ref && login && parseReference(ref)?.registry === undefined)
+      refuse(ref, inside(at, 'ref'), "the registry's host name before it, because only that registry gets the `login`");
     if (ref) return { source: { kind: 'reference', ref, ...(login && { login }) }, entrypoint };
     if (archive) return { source: { kind: 'archive', path: archive }, entrypoint };
     if (dockerfile === undefined) return undefined;

@@ -4,8 +4,8 @@ import { fetchRecipe, parseReference } from './image-reference.ts';
 const digest = `sha256:${'a'.repeat(64)}`;
 
 it.each([
-  ['shop', { registry: 'docker.io', repository: 'library/shop' }],
-  ['ann/shop:5000', { registry: 'docker.io', repository: 'ann/shop', tag: '5000' }],
+  ['shop', { repository: 'shop' }],
+  ['ann/shop:5000', { repository: 'ann/shop', tag: '5000' }],
   ['localhost/shop', { registry: 'localhost', repository: 'shop' }],
   ['Images.example:5000/a/b__c:V1.4', { registry: 'images.example:5000', repository: 'a/b__c', tag: 'V1.4' }],
   [`host:5000/shop:1@${digest}`, { registry: 'host:5000', repository: 'shop', tag: '1', digest }],

@@ -2,8 +2,8 @@
 import type { BuildRecipe } from '../ports/builds.ts';
 
 export interface ImageReference {
-  /** In lower case, with its port. Default: Docker Hub. */
-  registry: string;
+  /** In lower case, with its port. Default: that of skopeo. */
+  registry?: string;
   repository: string;
   /** Default: `latest`. A digest wins over it. */
   tag?: string;
@@ -13,7 +13,6 @@ export interface ImageReference {
 /** For errors. */
 export const referenceForm = 'a reference such as registry.example.com/shop:1.4, with the name in lower case';
 
-const dockerHub = 'docker.io';
 const lengthMax = 400;
 const referencePattern = /^(?<name>[^@]+?)(?::(?<tag>\w[\w.-]{0,127}))?(?:@(?<digest>sha256:[\da-f]{64}))?$/;
 const registryPattern = /^[a-z\d]+(?:(?:\.|-+)[a-z\d]+)*(?::\d{1,5})?$/;
@@ -25,12 +24,16 @@ export function parseReference(text: string): ImageReference | null {
   const { name = '', tag, digest } = referencePattern.exec(text)?.groups ?? {};
   const [first = '', ...rest] = name.split('/');
   const namesRegistry = rest.length > 0 && /[.:]|^localhost$/.test(first);
-  const host = namesRegistry ? first.toLowerCase() : dockerHub;
+  const registry = namesRegistry ? first.toLowerCase() : undefined;
   const components = namesRegistry ? rest : [first, ...rest];
-  if (!registryPattern.test(host) || !components.every((one) => componentPattern.test(one))) return null;
-  const registry = host === `index.${dockerHub}` ? dockerHub : host;
-  if (registry === dockerHub && components.length === 1) components.unshift('library');
-  return { registry, repository: components.join('/'), ...(tag && { tag }), ...(digest && { digest }) };
+  if (registry !== undefined && !registryPattern.test(registry)) return null;
+  if (!components.every((one) => componentPattern.test(one))) return null;
+  return {
+    ...(registry && { registry }),
+    repository: components.join('/'),
+    ...(tag && { tag }),
+    ...(digest && { digest }),
+  };
 }
 
 /**

@@ -40,13 +40,14 @@ export function explainFailure(fetch: Fetch, thrown: unknown): ClusterError {
 }
 
 function causesFor({ service, reference, login }: Fetch): { pattern: RegExp; why: string; next: string }[] {
-  const { registry } = reference;
+  const { registry = 'the registry' } = reference;
+  const host = reference.registry ?? 'REGISTRY';
   return [
     { pattern: /no space left|file too large/, why: 'the disk is full', next: 'free up disk space on that host' },
     {
       pattern: /x509: /,
       why: `the host does not trust the certificate of ${registry}`,
-      next: `check its names and dates. For a private CA, save the CA's certificate on the hosts as /etc/containers/certs.d/${registry}/ca.crt`,
+      next: `check its names and dates. For a private CA, save the CA's certificate on the hosts as /etc/containers/certs.d/${host}/ca.crt`,
     },
     {
       pattern: plainHttp,
@@ -73,7 +74,7 @@ function causesFor({ service, reference, login }: Fetch): { pattern: RegExp; why
       why: `${registry} ${login ? `rejects the login in ${login.name}` : 'needs a login'}, or has no such repository`,
       next: login
         ? setLoginAdvice(service, login.name)
-        : `write \`image: {ref: ${registry}/${reference.repository}, login: REGISTRY_LOGIN}\` in the manifest, ${setLoginAdvice(service, 'REGISTRY_LOGIN')}. Only the registry in \`ref\` gets that login`,
+        : `write \`image: {ref: ${host}/${reference.repository}, login: REGISTRY_LOGIN}\` in the manifest, ${setLoginAdvice(service, 'REGISTRY_LOGIN')}. Only the registry in \`ref\` gets that login`,
     },
     { pattern: /blob unknown|fetching blob.* 404\b/, why: `${registry} lacks a part of it`, next: pushAdvice },
     {

@@ -27,8 +27,8 @@ export interface Skopeo {
 const outputBytesMax = 4 * 1024 ** 2;
 
 export function createSkopeo(options: SkopeoOptions): Skopeo {
-  const { registry, repository } = options.reference;
-  const name = `docker://${registry}/${repository}`;
+  const { registry = '', repository } = options.reference;
+  const name = registry ? `docker://${registry}/${repository}` : `docker://${repository}`;
 
   async function run(args: string[], withoutTls: string, cwd = '/', progress = () => 0): Promise<Buffer> {
     const attempt = (...flags: string[]): Promise<Buffer> => runWatched([...args, ...flags], cwd, progress, options);
@@ -63,7 +63,7 @@ async function runWatched(args: string[], cwd: string, progress: () => number, o
     const now = { value: progress(), atMs: performance.now() };
     if (now.value !== last.value) last = now;
     if (now.atMs - last.atMs < idleMs) return null;
-    const why = `${reference.registry} has sent nothing for ${idleMs / 1_000}s`;
+    const why = `${reference.registry ?? 'the registry'} has sent nothing for ${idleMs / 1_000}s`;
     return cannotFetch(options, why, { next: networkAdvice });
   };
   const authFile = openAuthFile(options);
@@ -80,11 +80,11 @@ async function runWatched(args: string[], cwd: string, progress: () => number, o
 }
 
 /** The file is in memory and has no name, so not even a killed build leaves the login behind. */
-function openAuthFile({ reference, login }: Fetch): number {
+function openAuthFile({ reference: { registry }, login }: Fetch): number {
   const path = `/dev/shm/claudecluster-${randomUUID()}`;
   const fd = openSync(path, 'wx', 0o600);
   unlinkSync(path);
-  const auths = login ? { [reference.registry]: { auth: Buffer.from(login.value).toString('base64') } } : {};
+  const auths = login && registry ? { [registry]: { auth: Buffer.from(login.value).toString('base64') } } : {};
   writeFileSync(fd, JSON.stringify({ auths }));
   return fd;
 }
