@@ -5,7 +5,7 @@ import { Agent, get as getSecurely } from 'node:https';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { ask, startWebClient, type WebHost } from '../../scripts/lib/web-client.ts';
-import { readTextOrNull } from '../../src/base/files.ts';
+import { quietly, readTextOrNull } from '../../src/base/files.ts';
 import { lockHolder } from '../../src/base/lock.ts';
 import { proxyPaths, supervisorPaths } from '../../src/supervisor/services/layout.ts';
 import {
@@ -179,7 +179,10 @@ describe('a domain on one node', () => {
       ).on('error', reject);
     });
     expect(redirect).toBe(`${hosts[0]?.url}/cart`);
-    for (const pid of haproxyOf('n1')) killHard(pid);
+    const pids = haproxyOf('n1');
+    // A worker may end with its master, before its own signal.
+    for (const pid of pids) quietly(() => killHard(pid));
+    await eventually('the proxy to end', () => !pids.some(alive));
     await eventually('the next proxy', async () => !(await answersOf(hosts)).includes(null));
   });
 
