@@ -188,6 +188,9 @@ it('the package installs the AppArmor profile only where it parses, and removes 
     );
 
   for (const name of ['shop', 'site', 'queue']) await cli(`stop ${name} --yes`);
+  // The package stays while the guards still record those stops.
+  const mayRemove = () => at(0).run(['/usr/lib/claudecluster/service-units', 'may-remove']);
+  await expect.poll(mayRemove, { timeout: 60_000 }).toMatchObject({ code: 0 });
   await at(0).ok(['dpkg', '--remove', 'claudecluster'], { timeoutMs: 120_000 });
   expect(existsSync(profile)).toBe(false);
 });
