@@ -156,6 +156,7 @@ const core = [
   'apps/docusaurus', // static sites, assets
   'apps/go', // proposals, builds
   'apps/ruby',
+  'apps/images-rails-13', // images
   'hosts/reboots-single',
 ];
 
@@ -205,6 +206,7 @@ function allParts() {
     ...eachFile('apps'),
     oneApp('lost-server', 'django', 'Django.*from.Debian.12'),
     oneApp('rehearsal', 'django', 'Django'),
+    oneApp('images-rails', '13', 'Debian.13'),
     // Each step of this file needs the one before, and npm is slow under emulation.
     ...eachFile('guests').map((part) => (part.name === 'guests/least-memory' ? { ...part, limitMs: 3_600_000 } : part)),
   ];

@@ -37,7 +37,7 @@ function shown(line: string, output: string, code: unknown, expectedCode: number
   return output;
 }
 
-/** Returns the workstation's home. Its `bin` is the whole PATH, so the client finds no other builder. */
+/** Returns the workstation's home. Its `bin` is the whole PATH, so the client asks no Docker of this machine. */
 function createWorkstation(laptop: Laptop): string {
   const home = tempDir('workstation');
   const bin = join(home, 'bin');
