@@ -12,7 +12,7 @@ import { cache, debianMirror } from '../../hosts/support/tree.ts';
 import { removeDir, tempDir } from '../../support/temp.ts';
 
 const run = promisify(execFile);
-/** STORAGE_DRIVER=vfs works too, but copies the whole image in each step. */
+/** The alternative, STORAGE_DRIVER=vfs, copies the whole image in each step. */
 const driver = process.env.STORAGE_DRIVER ?? 'overlay';
 const store = join(cache, `buildah-${driver}`);
 
