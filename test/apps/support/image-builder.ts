@@ -43,7 +43,16 @@ export async function buildImage(name: string, dockerfile: string, context?: str
   const dir = tempDir('dockerfile');
   try {
     writeFileSync(join(dir, 'Dockerfile'), dockerfile);
-    await buildah('build', '--layers', '--pull-never', '--tag', image, '--file', join(dir, 'Dockerfile'), context ?? dir);
+    await buildah(
+      'build',
+      '--layers',
+      '--pull-never',
+      '--tag',
+      image,
+      '--file',
+      join(dir, 'Dockerfile'),
+      context ?? dir,
+    );
     return image;
   } finally {
     removeDir(dir);
