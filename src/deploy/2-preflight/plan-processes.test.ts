@@ -45,6 +45,22 @@ describe('the plan of a release with processes', () => {
     expect(plan.refusals).toMatchObject([{ code, seen, next: expect.stringContaining('environment') }]);
   });
 
+  it('lets a rollback pass without a host for a worker, unless that worker has one now', async () => {
+    const world = await runningShop();
+    const labelled = { processes: { worker: processSpec({ hosts: { ...on().hosts, labels: [{ tier: 'jobs' }] } }) } };
+    world.memory.put(keys.member('h1'), '{}');
+    await world.control.label('h1', { tier: 'jobs' });
+    for (const version of ['2', '3']) await world.deploy(version, labelled);
+    await world.control.label('h1', { tier: null });
+    const { refusals, notes } = await world.plan({ action: 'rollback' });
+    expect(refusals).toEqual([]);
+    expect(notes).toContain('worker does not run, because `processes.worker.hosts` matches no host');
+    expect((await world.run({ action: 'rollback' })).outcome).toBe('committed');
+
+    await world.deploy('4', worker);
+    expect((await world.plan({ action: 'rollback' })).refusals).toMatchObject([{ code: 'no-hosts' }]);
+  });
+
   it('is refused if it would move `web` to an offline host, and only notes that of a worker', async () => {
     const world = await runningShop();
     world.host('h3').online = false;

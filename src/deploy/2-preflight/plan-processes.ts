@@ -61,6 +61,13 @@ export function refuseRestart({ request, target }: DeployInput, order: PlannedHo
   return [refusal('no-hosts', null, `no responding host runs ${process}`, 'at least one host', next)];
 }
 
+/** A rollback may be urgent, and loses nothing by a worker that has no host with the current release either. */
+function mayLackHosts({ request, definition, members, hosts }: DeployInput, process: string): boolean {
+  const current = findRelease(definition, definition?.current);
+  if (request.action !== 'rollback' || process === webProcess || current === undefined) return false;
+  return !members.some((node) => matchesPlacement(hosts, node) && selects(current.settings, process, node));
+}
+
 /** Refuses a release with a process that would have no host. Labels that changed later block no other action. */
 export function refuseProcessHosts(input: DeployInput, order: PlannedHost[]): Refusal[] {
   const { request, target, members, stragglers } = input;
@@ -73,7 +80,7 @@ export function refuseProcessHosts(input: DeployInput, order: PlannedHost[]): Re
     const unknown = request.action === 'deploy' && names.find((one) => !members.some(({ nodeId }) => nodeId === one));
     if (unknown)
       return [refusal('unknown-node', unknown, `the cluster has no node ${unknown}`, 'a node of the cluster', correct)];
-    if (hosts.length === 0) {
+    if (hosts.length === 0 && !mayLackHosts(input, name)) {
       const seen = `${field} matches none of the hosts of ${request.service}: ${own}`;
       const next = labels === undefined ? correct : `${correct}, or run \`claudecluster nodes label NODE KEY=VALUE\``;
       return [refusal('no-hosts', null, seen, `at least one host for ${name}`, next)];
@@ -107,6 +114,9 @@ export function processPlanNotes(input: DeployInput, plan: DeployPlan): string[]
   const dropped = current === undefined ? [] : processesOf(current.settings).filter(([name]) => !kept.has(name));
   return [
     ...dropped.map(([name]) => `${target.version.version} has no process ${name}, so that stops`),
+    ...processes
+      .filter(({ name, hosts }) => hosts.length === 0 && mayLackHosts(input, name))
+      .map(({ name }) => `${name} does not run, because \`processes.${name}.hosts\` matches no host`),
     ...processes
       .filter(({ hosts }) => hosts.length > 0 && responding(input, hosts).length === 0)
       .map(({ name, hosts }) => `no trial covers ${name}, because it runs only on offline hosts: ${nameSome(hosts)}`),
