@@ -213,6 +213,13 @@ export class SimClusterChecker implements ClusterChecker {
     const looksLikeOutage = tasks.some(
       ({ from, failure: own }) => own?.errors === 'dependency' && world.errors.mayFail(from?.buildHash ?? ''),
     );
+    // Nor can it tell a slow start from one that waits for the dependency which kept the new release from listening.
+    const returnedSlowly = tasks.some(
+      ({ nodeId, failure: own }) =>
+        own?.excused &&
+        /nothing listens.*failed in the same way/.test(own.seen) &&
+        (world.host(nodeId).instance(service).app?.startMs ?? 0) > 5_000,
+    );
     const wasUnchecked = tasks.some(
       ({ nodeId, phase, stateBefore, webBefore = stateBefore }) =>
         phase === 'rolled-back' && webBefore === 'starting' && this.justListening.has(`${id} ${nodeId}`),
@@ -221,6 +228,7 @@ export class SimClusterChecker implements ClusterChecker {
     if (outcome !== 'committed') {
       if (this.blocked.has(target.buildHash)) return;
       if (looksLikeOutage) return void world.exempt('P10', 'the previous release fails requests too');
+      if (returnedSlowly) return void world.exempt('P10', 'the previous release took unusually long to listen');
     }
     // To the leader that host was down, so the success of another one with `web` decides.
     const servesElsewhere = tasks.some(({ phase, webBefore }) => phase === 'committed' && webBefore !== 'absent');

@@ -208,6 +208,8 @@ export interface App {
   /** The flaw is one of this host's copy. */
   isDamaged: boolean;
   password: string | undefined;
+  /** How long it takes to open its port. */
+  startMs: number;
   listensAtMs: number;
   /** It has passed a check on trial; a slow request keeps it from answering the daemon until then. */
   hasPassed?: true;

@@ -123,7 +123,7 @@ export class SimWeb implements Web {
     const lifeMs = startMs + waitMs + random.int(100, release.spec.soakMs + 700);
     const listensAtMs = crashes || flaw === 'never listens' ? Infinity : sched.now() + startMs;
     const failsAtMs = flaw === 'healthy, then failing' ? sched.now() + lifeMs : Infinity;
-    const app: App = { unit, release, flaw, isDamaged, password, listensAtMs, failsAtMs, stopping: null };
+    const app: App = { unit, release, flaw, isDamaged, password, startMs, listensAtMs, failsAtMs, stopping: null };
     this.apps.set(unit, app);
     world.members.started(this.instance, app);
     world.oneWay.starts(this.instance, release, unit);
