@@ -4,7 +4,7 @@ import { patience } from '../support/patience.ts';
 import { goProject } from './support/image-projects.ts';
 import { startImageSite } from './support/image-site.ts';
 
-const dockerfile = `FROM docker.io/library/golang:1 AS build
+const dockerfile = `FROM golang:1 AS build
 ENV CGO_ENABLED=0
 RUN go build net/http os/user
 COPY main.go .

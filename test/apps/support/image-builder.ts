@@ -22,7 +22,8 @@ export function builderVariables(): Record<string, string> {
   const registries = join(store, 'registries.conf');
   mkdirSync(store, { recursive: true });
   writeFileSync(storage, `[storage]\ndriver = "${driver}"\ngraphroot = "${store}/images"\nrunroot = "${store}/run"\n`);
-  writeFileSync(registries, '[[registry]]\nlocation = "docker.io"\nblocked = true\n');
+  // A missing base image must fail, instead of coming from a public registry.
+  writeFileSync(registries, '[[registry]]\nprefix = "*.io"\nblocked = true\n');
   return {
     CONTAINERS_STORAGE_CONF: storage,
     CONTAINERS_REGISTRIES_CONF: registries,
@@ -37,9 +38,9 @@ export async function buildah(...args: string[]): Promise<string> {
   return stdout.trim();
 }
 
-/** Builds docker.io/library/NAME, and returns that name. buildah repeats only the steps that have changed. */
+/** Builds localhost/NAME, and returns that name. buildah repeats only the steps that have changed. */
 export async function buildImage(name: string, dockerfile: string, context?: string): Promise<string> {
-  const image = `docker.io/library/${name}`;
+  const image = `localhost/${name}`;
   const dir = tempDir('dockerfile');
   try {
     writeFileSync(join(dir, 'Dockerfile'), dockerfile);

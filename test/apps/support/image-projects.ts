@@ -42,8 +42,10 @@ RUN (echo '#!/usr/bin/ruby'; echo 'require "bootsnap/cli"; exit Bootsnap::CLI.ne
     await runInImage(ruby, dir, generateRails);
   });
   const project = projectFor(ruby, template);
-  const version = /^ARG RUBY_VERSION=(.+)/m.exec(project.read('Dockerfile'))?.[1];
-  await buildah('tag', ruby, `docker.io/library/ruby:${version}-slim`);
+  const dockerfile = project.read('Dockerfile');
+  const version = /^ARG RUBY_VERSION=(.+)/m.exec(dockerfile)?.[1] ?? '';
+  const base = /^FROM (\S+)/m.exec(dockerfile)?.[1] ?? '';
+  await buildah('tag', ruby, base.replace('$RUBY_VERSION', version));
   return project;
 }
 
