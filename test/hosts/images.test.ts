@@ -120,8 +120,7 @@ it.each([
   ['its database', 'test -S $PGHOST/.s.PGSQL.5432; echo $DATABASE_URL | cut -d: -f1', 'postgresql\n'],
   [
     'its Redis',
-    // With a pipe, nc would close its sending side early, and the relay then ends the whole connection.
-    `nc 127.0.0.1 $CLAUDECLUSTER_REDIS_PORT -e sh -c 'printf "AUTH $CLAUDECLUSTER_REDIS_PASSWORD\\nQUIT\\n"; cat >&9' 9>&1`,
+    'printf "AUTH $CLAUDECLUSTER_REDIS_PASSWORD\\nQUIT\\n" | nc 127.0.0.1 $CLAUDECLUSTER_REDIS_PORT',
     '+OK\r\n+OK\r\n',
   ],
   ['no new namespace', 'unshare -U true 2>&1 | grep -o "not permitted"', 'not permitted\n'],

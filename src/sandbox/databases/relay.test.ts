@@ -26,6 +26,15 @@ it.each([
   expect((await buffer(pair[to])).equals(bytes)).toBe(true);
 });
 
+it('the relay passes the reply to a client that has closed only its sending side', async () => {
+  const { client, database } = await relayedPair();
+  database.allowHalfOpen = true;
+  client.end('PING');
+  await once(database.resume(), 'end');
+  database.end('PONG');
+  expect(String(await buffer(client))).toBe('PONG');
+});
+
 it('the relay ends the session of a client that vanishes during a large result', async () => {
   const { client, database } = await relayedPair();
   const ended = new Promise((resolve) => database.on('error', () => {}).once('close', resolve));

@@ -14,11 +14,13 @@ export async function startRelay(
   held: { port: number } | { fd: number },
   find: () => Promise<Endpoint | undefined>,
 ): Promise<() => void> {
-  const listener = createServer({ noDelay: true, pauseOnConnect: true }, async (client) => {
+  const listener = createServer({ noDelay: true, pauseOnConnect: true, allowHalfOpen: true }, async (client) => {
     client.on('error', () => {});
     const endpoint = await find().catch(() => undefined);
     if (endpoint === undefined) return void client.destroy();
     const database = connect({ ...endpoint, noDelay: true }).on('error', () => {});
+    // A client such as `nc` ends its input, and then waits for the reply.
+    client.once('end', () => database.end());
     forward(client, database);
     forward(database, client);
   });
