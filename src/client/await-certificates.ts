@@ -15,7 +15,7 @@ const isBeingOrdered = (certificate: CertificateView | null): boolean =>
 
 const warnAbout = (hosts: string[] | undefined, what: string): Line[] =>
   hosts
-    ? [line(`${what} on ${nameSome(hosts)} yet. The leader keeps trying; see \`claudecluster services\`.`, 'warn')]
+    ? [line(`${what} on ${nameSome(hosts)} yet. claudecluster keeps trying; see \`claudecluster services\`.`, 'warn')]
     : [];
 
 /** Returns no line if all certificates are valid. Never rejects, because the deployment has succeeded either way. */

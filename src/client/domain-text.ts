@@ -26,8 +26,7 @@ export function certificateLines(domain: string, { state, dns, problem }: Certif
     dns.records.length === 0
       ? [line('  Run `claudecluster node public-address ADDRESS` on its hosts to see the records here.', 'dim')]
       : [line('  Create these DNS records:'), ...dns.records.map((record) => line(`    ${record}`, 'bold'))];
-  const retry =
-    problem.retryAt === null ? [] : [line(`  The leader tries again at ${secondOf(problem.retryAt)}.`, 'dim')];
+  const retry = problem.retryAt === null ? [] : [line(`  The next attempt is at ${secondOf(problem.retryAt)}.`, 'dim')];
   return [
     [headline, span(`: ${problem.seen}`)],
     ...(dns.state === 'wrong' ? records : []),

@@ -3,11 +3,11 @@ import type { Audience, ClusterStatus } from '../cluster/control/status.ts';
 import type { ServiceView } from '../deploy/service-api.ts';
 import { conditionsOf } from '../deploy/views/conditions.ts';
 import { asClusterError } from '../errors.ts';
-import type { Condition } from '../ports/conditions.ts';
+import { type Condition, needsAction } from '../ports/conditions.ts';
 import { conditionLines } from './render/conditions.ts';
 import { statusLines } from './render/status.ts';
 import { type Line, line } from './render/text.ts';
-import { servicesStatusLines } from './services/service-text.ts';
+import { neverStartedLines, servicesTable } from './services/service-state.ts';
 import type { Session } from './session.ts';
 
 export interface Overview {
@@ -32,15 +32,29 @@ function nobodyText({ webhooks, pings }: Audience): string {
   return `Nobody would be notified ${of}. As an operator, run: claudecluster notify add NAME URL`;
 }
 
-/** Uses at most `maxRows` lines if possible. */
-export function overviewLines({ status, services }: Overview, maxRows = Number.POSITIVE_INFINITY): Line[] {
-  const { conditions, servicesProblem } = status;
-  const below = [
-    ...(servicesProblem ? [[], line(`services unknown: ${servicesProblem}`, 'bad')] : servicesStatusLines(services)),
-    ...(status.notified?.nobody ? [[], line(nobodyText(status.notified))] : []),
-    ...(conditions.length > 0
-      ? [[], ...conditionLines(conditions, { max: Math.min(20, Math.ceil(maxRows / 6)) })]
-      : []),
+/** What needs action, then the services, then the nodes. Uses at most `maxRows` lines if possible. */
+export function overviewLines(overview: Overview, maxRows = Number.POSITIVE_INFINITY): Line[] {
+  const { status, services } = overview;
+  const above = [...actionLines(overview, Math.min(20, Math.ceil(maxRows / 6))), []];
+  // The services get half of the remaining lines, of which the header, the count of the others and a gap take three.
+  const table = servicesTable(services, Math.max(1, Math.floor((maxRows - above.length) / 2) - 3));
+  if (table.length > 0) above.push(...table, []);
+  return [...above, ...statusLines(status, maxRows - above.length)];
+}
+
+/** @param max how many problems of each kind it names */
+function actionLines({ status, services }: Overview, max: number): Line[] {
+  const { conditions, servicesProblem, notified } = status;
+  const urgent = conditions.filter(needsAction);
+  const expected = conditions.filter((one) => !needsAction(one));
+  const actions = [
+    ...conditionLines(urgent, { max }),
+    ...(servicesProblem ? [line(`services unknown: ${servicesProblem}`, 'bad')] : []),
+    ...neverStartedLines(services, max),
+    ...(notified?.nobody ? [line(nobodyText(notified))] : []),
   ];
-  return [...statusLines(status, maxRows - below.length), ...below];
+  return [
+    ...(actions.length > 0 ? actions : [line('No action required.', 'good')]),
+    ...(urgent.length > max ? [] : conditionLines(expected, { max: max - urgent.length })),
+  ];
 }

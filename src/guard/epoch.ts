@@ -29,7 +29,7 @@ export function readEpoch(base: string): number {
   throw new ClusterError('operator-needed', "cannot parse this node's epoch file", {
     seen: `${path}: ${JSON.stringify(text.slice(0, 60))}`,
     wanted: '{"epoch":N}',
-    next: `write {"epoch":N} into ${path}, where N is the epoch that "claudecluster status" shows`,
+    next: `write {"epoch":N} into ${path}, where N is the epoch that "claudecluster status --json" shows`,
   });
 }
 
@@ -145,7 +145,7 @@ function unknownEpochError(nodeId: string, clusterEpoch: number, epoch: number):
     nodeId,
     seen: `epoch ${epoch}`,
     wanted: `epoch ${clusterEpoch}, as recorded in the store`,
-    next: 'run "claudecluster status" to see the current epoch; nothing was saved',
+    next: 'run "claudecluster status --json" to see the current epoch; nothing was saved',
   });
 }
 

@@ -43,11 +43,11 @@ it('every request finds its repository while Gitea gets three deployments, a rol
     expect(failed).not.toContain('blocked');
     appendFileSync(join(project, 'claudecluster.yaml'), `${/add the line `(.*?)`/.exec(failed)?.[1]}\n`);
     await deploy(2);
-    expect(await type('claudecluster rollback git --yes')).toContain('git 1.0.0 runs on 1 of 1');
+    expect(await type('claudecluster rollback git --yes')).toContain('git 1.0.0 runs on host1');
 
     expect(await type('claudecluster setup root@host1 root@host2 --yes')).toContain('does not start on host2');
     await type('claudecluster restart git --yes');
-    expect(await deploy(3)).toContain('git 3.0.0 runs on 1 of 1');
+    expect(await deploy(3)).toContain('git 3.0.0 runs on host1');
     expect(await type('claudecluster services')).toMatch(/host2.*`hosts/);
     expect((await second.run(['pgrep', '-x', 'gitea'])).stdout).toBe('');
   } finally {

@@ -54,7 +54,7 @@ async function expectRollback(example: Example, variant: Variant, reason: RegExp
   const { stdout } = await client.run(deployArgs(bad), 4);
   expect(stdout).toMatch(reason);
   expect(stdout).toContain('rolled back to 1.0.0');
-  expect(stdout).toContain(`${bad.version} is blocked on all hosts`);
+  expect(stdout).toContain(`${bad.version} is blocked.`);
   const { nodes, deployment, releases } = await client.show(good.name);
   expect(deployment?.outcome).toBe('rolled-back');
   expect(nodes).toMatchObject([{ release: { version: '1.0.0' } }]);

@@ -17,14 +17,14 @@ it('a good version of an application is deployed, and a crashing one rolls back 
   const first = await cluster.cli(['deploy', good.path, '--yes'], { env: { PATH: '/absent', TMPDIR: '/absent' } });
   expect(first.code, first.stderr).toBe(0);
   expect(first.stdout).toContain('shop is new');
-  expect(first.stdout).toContain('shop 1.8.0 runs on 1 of 1 host.');
+  expect(first.stdout).toContain('shop 1.8.0 runs on n1.');
 
   const crashing = application('node', '1.9.0', { before: "import 'pg';" });
   const { stdout } = await run(deployArgs(crashing), 4);
   expect(stdout).toMatch(/interrupt|unavailable/);
   expect(stdout).toMatch(/n1 +failed: started 3 times, exit code 1: .*Cannot find package 'pg'/);
   expect(stdout).toContain('rolled back to 1.8.0 after');
-  expect(stdout).toContain('1.9.0 is blocked on all hosts.  Log: claudecluster logs shop --release 1.9.0');
+  expect(stdout).toContain('1.9.0 is blocked.  Log: claudecluster logs shop --release 1.9.0');
   const [url = ''] = await runsOn(good, ['n1']);
   expect(await get(url)).toBe('shop 1.8.0');
 });

@@ -62,7 +62,7 @@ describe('a cluster that begins as one server', { timeout: 400_000 * patience },
     const memory = await waitFor('a measurement', () => memoryOf(at(0)), { timeoutMs: 10_000 });
     process.stdout.write(`after a deployment:\n${memory.table}\n`);
     expect(await nodeOf(at(0))).toMatchObject({ publicAddresses: ['192.0.2.1'] });
-    expect(await cli(at(0), 'status')).toMatch(/^single voter, healthy/m);
+    expect(await cli(at(0), 'status')).toMatch(/^shop +\S+ +healthy +https:.*^host1 +healthy /ms);
     expect(memory.pssMb, memory.table).toBeLessThanOrEqual(250);
   });
 

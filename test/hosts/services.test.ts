@@ -82,7 +82,7 @@ describe('a good release', () => {
     const app = writeApp(host);
     const { code, stdout, stderr } = await host.run(['env', '-C', app.dir, 'claudecluster', 'deploy', '--yes']);
     expect(code, stdout + stderr).toBe(0);
-    expect(stdout).toContain(`shop ${app.version} runs on 1 of 1 host.`);
+    expect(stdout).toContain(`shop ${app.version} runs on host1.`);
     expect(await answerOf(host)).toBe(greetingOf(app));
     expect(await waitForState(host, 'shop', 'healthy')).toMatchObject({
       release: { version: app.version },

@@ -214,7 +214,7 @@ describe('a change of a service', () => {
   ])('points to `packages` if a start ends with %i after %j', async (code, output, program) => {
     const failure = rolledBack.failure && { ...rolledBack.failure, seen: `exit code ${code}`, evidence: [output] };
     const { out } = await run(rollback, cluster({ ...rolledBack, deployment, failure }));
-    expect(out()).toContain(`lack ${program}, add its Debian package to \`packages\``);
+    expect(out()).toContain(`n1 lacks ${program}, add its Debian package to \`packages\``);
   });
 
   it('does not claim that hosts served because they are healthy now, or that an excused release is blocked', async () => {
@@ -363,7 +363,7 @@ describe('services', () => {
   });
 
   it('appear in status, which also works if they cannot be listed', async () => {
-    expect((await run(['status'], listed())).out()).toContain('services shop (3 of 3 healthy)');
+    expect((await run(['status'], listed())).out()).toMatch(/^shop +1.8.0 +3 of 3 healthy/m);
     expect((await run(['status'], cluster(committed, { list: () => Promise.reject(unavailable) }))).code).toBe(0);
   });
 });

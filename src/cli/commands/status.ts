@@ -32,7 +32,7 @@ const glancedParts = 10;
 
 export const register: Register = (program) => {
   withGlobals(program.command('status'))
-    .description('show the nodes, the services, and what is wrong')
+    .description('show what needs action, the services and the nodes')
     .addOption(
       new Option('--check', 'exit with 5 while a condition needs action (default: exit with 0)').conflicts([
         'watch',

@@ -198,16 +198,25 @@ async function untilHealthy(run: Run, nodeId: string): Promise<void> {
 
 /** The leader runs the update, so that of an interrupted run may still be going on, or may have ended meanwhile. */
 async function update(run: Run, shell: RootShell, acceptsDowntime: boolean): Promise<void> {
+  const before = await readStatus(run);
+  const quote = (text: string): Promise<void> => printRemark(run.ctx, `         | ${text}`);
   const follow = async (words: string[]): Promise<void> => {
-    const onLine = (text: string): void => void (text.trim() !== '' && printRemark(run.ctx, `         | ${text}`));
+    // The update tells of the order of the nodes and of their leader. On one server, that matters only if it fails.
+    const held: string[] = [];
+    const onLine = (text: string): void => {
+      if (text.trim() === '') return;
+      if (before.nodes.length === 1) held.push(text);
+      else void quote(text);
+    };
     const { code, stdout, stderr } = await shell(['claudecluster', ...words], { onLine });
     if (code === 0) return;
+    for (const text of held) await quote(text);
     throw new ClusterError(code === 3 ? 'refused' : 'operator-needed', 'the update did not complete', {
       seen: lastLines(stdout, 6) || lastLines(stderr, 6),
     });
   };
-  await report(run, `updating the nodes to ${run.plan.target.version}`);
-  if ((await readStatus(run)).update !== null) await follow(['updates', 'watch']);
+  await report(run, `updating to ${run.plan.target.version}`);
+  if (before.update !== null) await follow(['updates', 'watch']);
   if ((await readStatus(run)).nodes.every(({ release }) => release?.buildHash === run.plan.target.buildHash)) return;
   await follow(['update', '--installed', '--yes', ...(acceptsDowntime ? ['--accept-downtime'] : [])]);
 }

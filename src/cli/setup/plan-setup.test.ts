@@ -81,6 +81,12 @@ describe('the plan of setup for bare hosts', () => {
     expect(host).toMatchObject({ address: '127.0.0.1', publicAddresses: ['203.0.113.1', '2001:db8::1'] });
   });
 
+  it('shows roles and addresses only for several hosts', () => {
+    const textOf = (count: number): string => paintAll(planLines(planOf({ hosts: bare(count) }), false), false);
+    expect(textOf(2)).toMatch(/ROLE +ADDRESS.*voter/s);
+    expect(textOf(1)).not.toMatch(/ROLE|ADDRESS|voter/);
+  });
+
   it.each([
     ['203.0.113.9', ['203.0.113.9']],
     ['192.168.1.9', []],

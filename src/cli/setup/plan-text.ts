@@ -5,8 +5,12 @@ import { listText } from '../../client/services/words.ts';
 import { isPrivate, portsOf } from './addresses.ts';
 import type { SetupPlan, Step } from './plan-setup.ts';
 
+/** Only a server without other nodes listens on loopback. */
+const isAlone = ({ hosts }: SetupPlan): boolean => hosts.length === 1 && isLoopback(hosts[0]?.address ?? '');
+
 /** Describes steps that differ only in their host. */
-function stepText(step: Step, names: string, { name, target, hosts }: SetupPlan): string {
+function stepText(step: Step, names: string, plan: SetupPlan): string {
+  const { name, target, hosts } = plan;
   const host = hosts.find(({ nodeId }) => nodeId === step.nodeId);
   switch (step.do) {
     case 'install':
@@ -24,7 +28,9 @@ function stepText(step: Step, names: string, { name, target, hosts }: SetupPlan)
     case 'start':
       return `Start the node on ${names}`;
     case 'update':
-      return `Update the nodes to ${releaseText(target)}, one at a time; services keep running`;
+      return isAlone(plan)
+        ? `Update ${names} to ${releaseText(target)}; services keep running`
+        : `Update the nodes to ${releaseText(target)}, one at a time; services keep running`;
     case 'readvertise':
       return `Move ${names} from loopback to ${host?.address}; services keep running`;
     case 'public-address':
@@ -49,6 +55,17 @@ function stepLines(plan: SetupPlan): Line[] {
   return [...groups.values()].map(({ step, names }) => line(`  - ${stepText(step, listText(names), plan)}`));
 }
 
+function hostsTable(plan: SetupPlan): Line[] {
+  const alone = isAlone(plan);
+  const rows = plan.hosts.map(({ nodeId, destination, role, address, publicAddresses, system }) =>
+    [nodeId, destination, ...(alone ? [] : [role, address]), publicAddresses.join(' ') || '-', system].map((text) =>
+      line(text),
+    ),
+  );
+  const head = ['NODE', 'SSH', ...(alone ? [] : ['ROLE', 'ADDRESS']), 'PUBLIC', 'SYSTEM'];
+  return rows.length === 0 ? [] : table(head, rows, '  ');
+}
+
 function portLines({ hosts, closePorts, portsOpenOn }: SetupPlan): Line[] {
   const exposed = hosts.some(({ address }) => !isPrivate(address) && !isLoopback(address));
   const advice = exposed ? ' They use public addresses, so close these to everyone else.' : '';
@@ -66,25 +83,20 @@ function portLines({ hosts, closePorts, portsOpenOn }: SetupPlan): Line[] {
 
 /** @param withHash for a plan that `--plan` may confirm later */
 export function planLines(plan: SetupPlan, withHash: boolean): Line[] {
-  const { name, hosts, steps, problems } = plan;
+  const { name, steps, problems } = plan;
   const added = steps.filter((step) => step.do === 'join').map(({ nodeId }) => nodeId);
   const title = plan.isNew
     ? `New cluster ${name}`
     : added.length > 0
       ? `Add ${listText(added)} to the existing cluster ${name}`
       : `Cluster ${name}`;
-  const rows = hosts.map((host) =>
-    [host.nodeId, host.destination, host.role, host.address, host.publicAddresses.join(' ') || '-', host.system].map(
-      (text) => line(text),
-    ),
-  );
   const indented = (text: string): Line[] => text.split('\n').map((one) => line(`    ${one}`));
   const blocks: Line[][] = [
     [
       line(title, 'bold'),
       ...(plan.isAssumed ? [line('To create a separate cluster instead, run setup with --name NEW.', 'warn')] : []),
     ],
-    hosts.length === 0 ? [] : table(['NODE', 'SSH', 'ROLE', 'ADDRESS', 'PUBLIC', 'SYSTEM'], rows, '  '),
+    hostsTable(plan),
     stepLines(plan),
     plan.isNew || added.length > 0 || steps.some((step) => step.do === 'install')
       ? problems.length > 0

@@ -8,8 +8,9 @@ import { listSavedClusters } from '../../client/saved-clusters.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { fakeWorld, run, unavailable } from '../testing/fakes.ts';
 import { aptScript } from './apt.ts';
+import type { RootShell } from './root-shell.ts';
 import { runSetup, type SetupOptions } from './run-setup.ts';
-import { older } from './testing/facts.ts';
+import { older, own } from './testing/facts.ts';
 import { type FakeHosts, fakeHosts, recoveryKey } from './testing/hosts.ts';
 
 let home: string;
@@ -54,6 +55,29 @@ it('setup creates a cluster, saves it, shows the key once, and leaves no token',
   expect(out()).toContain(named);
   expect((await setup([])).out()).toContain(`${named}host1 is up to date. Nothing was changed`);
   expect(hosts.commands.filter((one) => !/ (status|list) /.test(one))).toEqual([]);
+});
+
+it.each([
+  [[1], 0, false],
+  [[1], 4, true],
+  [[1, 2, 3], 0, true],
+])('for the hosts %j, an update with the exit code %i is quoted: %s', async (numbers, code, isQuoted) => {
+  await setup(numbers);
+  const { shell } = hosts.deps.hosts;
+  const outdated =
+    (inner: RootShell): RootShell =>
+    async (argv, options) => {
+      if (argv.includes('--installed')) {
+        options?.onLine?.('host1 is now the leader');
+        return { code, stdout: '', stderr: '' };
+      }
+      const ran = await inner(argv, options);
+      return argv.includes('status') ? { ...ran, stdout: ran.stdout.replaceAll(own.buildHash, older.buildHash) } : ran;
+    };
+  hosts.deps.hosts.shell = (destination) => outdated(shell(destination));
+  const { err } = await setup([]);
+  expect(err()).toContain('updating to');
+  expect(err().includes('| host1 is now the leader')).toBe(isQuoted);
 });
 
 it('a repeated setup completes one that lost its connection after any command', async () => {

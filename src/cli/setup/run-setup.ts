@@ -156,10 +156,11 @@ async function conclude(ctx: Context, { name, hosts }: SetupPlan, options: Setup
   const saved = findSavedCluster(ctx.env, name);
   const operator = saved?.identity.name;
   const flag = saved?.selected ? '' : ` --cluster ${name}`;
+  const size = status.nodes.length > 1 ? `, with ${hostsText(status.nodes.length)}` : '';
   const warning = line('CLAUDECLUSTER_CONFIG is set, and takes precedence over saved clusters.', 'warn');
   return printResult(ctx, options, { outcome: 'done', name, clusterId: status.cluster.id, file, operator, hosts }, [
     line(''),
-    line(`${name} is ready, with ${hostsText(status.nodes.length)}. Your operator's file is ${file}`, 'good'),
+    line(`${name} is ready${size}. Your operator's file is ${file}`, 'good'),
     ...operatorLines(operator),
     ...(ctx.env.CLAUDECLUSTER_CONFIG ? [warning] : []),
     line(`Next, in your application's directory: claudecluster deploy${flag}`),

@@ -1,6 +1,5 @@
 import { describe, expect, it } from 'vitest';
 import { clusterConditions } from '../../cluster/control/conditions.ts';
-import { overviewLines } from '../overview.ts';
 import { reportOf } from '../report.ts';
 import { fakePlan, fakeRecord, fakeStatus, fakeTask, newRelease, oldRelease } from '../testing/documents.ts';
 import { conditionLines } from './conditions.ts';
@@ -76,26 +75,6 @@ n3    voter  healthy  0.1.0 09ab09ab09  -      400ms  127.0.0.1:21003
     expect(text(conditionLines(clusterConditions(status)))).toMatch(
       /^· node.unhealthy {2}n2 is not healthy \(etcd does not serve yet\)\n.*n2 is 3 h 0 min behind the other nodes\n/,
     );
-  });
-
-  it('keeps its header and lists unhealthy nodes first if not all nodes fit', () => {
-    const status = fakeStatus();
-    const [some] = status.nodes;
-    if (some === undefined) throw new Error('a status without nodes');
-    status.nodes = Array.from({ length: 1000 }, (_, at) => ({ ...some, nodeId: `s${at + 1}` }));
-    const unhealthyNode = status.nodes[700];
-    if (unhealthyNode) Object.assign(unhealthyNode, { healthy: false, reasons: ['its disk is full'] });
-    const conditions = clusterConditions(status);
-    const shown = text(overviewLines({ status: { ...status, conditions }, services: [] }, 12)).split('\n');
-    expect(shown).toHaveLength(12 + 1);
-    expect(shown[0]).toMatch(/^quorum 3 of 3/);
-    expect(shown[4]).toMatch(/^s701 .*unhealthy/);
-    expect(shown.slice(-5, -2)).toEqual([
-      '… 996 more nodes',
-      '',
-      '! node.unhealthy  s701 is not healthy (its disk is full)',
-    ]);
-    expect(text(statusLines(status))).not.toContain('more nodes');
   });
 
   it('without a leader says so', () => {

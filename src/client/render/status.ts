@@ -8,17 +8,17 @@ import { type Line, line, releaseText, type Span, short, span, table } from './t
 
 /** Uses at most `maxRows` lines if possible. If not all nodes fit, those that need attention come first. */
 export function statusLines(status: ClusterStatus, maxRows = Number.POSITIVE_INFINITY): Line[] {
-  const rows: Line[] = [
-    clusterLine(status),
-    [span('release '), span(status.release === null ? 'as installed (no update yet)' : short(status.release))],
-  ];
+  const isAlone = status.nodes.length === 1;
+  const release = status.release === null ? 'as installed (no update yet)' : short(status.release);
+  // The row of the only node says all that these lines would say.
+  const rows: Line[] = isAlone ? [] : [clusterLine(status), line(`release ${release}`)];
   if (status.rebootSchedule) rows.push(line(`reboots ${scheduleText(status.rebootSchedule)}`));
   if (status.update) rows.push(...updateLines(status.update));
-  rows.push([]);
+  if (rows.length > 0) rows.push([]);
   // Two lines are reserved for the table header and the count of hidden nodes.
   const shown = fitting(status.nodes, maxRows - rows.length - 2);
   const left = status.nodes.length - shown.length;
-  return [...rows, ...nodeTable(shown), ...(left === 0 ? [] : [line(`… ${left} more nodes`, 'dim')])];
+  return [...rows, ...nodeTable(shown, isAlone), ...(left === 0 ? [] : [line(`… ${left} more nodes`, 'dim')])];
 }
 
 /** The nodes that fit together with their notes, but at least one. */
@@ -78,24 +78,24 @@ function updateLines(update: UpdateRecord): Line[] {
   return rows;
 }
 
-function nodeTable(nodes: NodeStatusView[]): Line[] {
-  const packages = packageCells(nodes);
-  const expiries = certificateCells(nodes);
-  const rows = nodes.map((node, at) => [
-    [span(node.nodeId, 'bold')],
-    line(node.role),
-    statusCell(node),
-    line(releaseText(node.release)),
-    trialCell(node),
-    line(node.lastSeenMsAgo === null ? 'never' : formatDuration(node.lastSeenMsAgo)),
-    line(node.address),
-    ...expiries.slice(at, at + 1),
-    ...packages.slice(at, at + 1),
-  ]);
-  const head = ['NODE', 'ROLE', 'STATUS', 'RELEASE', 'TRIAL', 'SEEN', 'ADDRESS'];
-  if (expiries.length > 0) head.push('CERT');
-  if (packages.length > 0) head.push('PACKAGE');
-  const lines = table(head, rows);
+/** @param isAlone the cluster has no other node, so roles, heartbeats and addresses say nothing */
+function nodeTable(nodes: NodeStatusView[], isAlone: boolean): Line[] {
+  const ofSeveral = (cellOf: (node: NodeStatusView) => Line): Line[] => (isAlone ? [] : nodes.map(cellOf));
+  const columns = Object.entries({
+    NODE: nodes.map(({ nodeId }) => line(nodeId, 'bold')),
+    ROLE: ofSeveral(({ role }) => line(role)),
+    STATUS: nodes.map(statusCell),
+    RELEASE: nodes.map(({ release }) => line(releaseText(release))),
+    TRIAL: nodes.some(({ trial }) => trial !== null) ? nodes.map(trialCell) : ofSeveral(trialCell),
+    SEEN: ofSeveral(({ lastSeenMsAgo }) => line(lastSeenMsAgo === null ? 'never' : formatDuration(lastSeenMsAgo))),
+    ADDRESS: ofSeveral(({ address }) => line(address)),
+    CERT: certificateCells(nodes),
+    PACKAGE: packageCells(nodes),
+  }).filter(([, cells]) => cells.length > 0);
+  const lines = table(
+    columns.map(([head]) => head),
+    nodes.map((_, at) => columns.map(([, cells]) => cells[at] ?? [])),
+  );
   for (const node of nodes) {
     for (const note of notesOf(node)) lines.push([span(`${node.nodeId}: `, 'bold'), span(note, 'warn')]);
   }

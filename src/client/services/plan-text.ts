@@ -85,7 +85,8 @@ function laterLines(plan: DeployPlan): Line[] {
 }
 
 function unchangedLines(plan: DeployPlan): Line[] {
-  const hosts = hostsText(plan.order.filter(({ state }) => state === 'healthy').length);
+  const healthy = plan.order.filter(({ state }) => state === 'healthy');
+  const hosts = healthy.length === 1 ? healthy[0]?.nodeId : hostsText(healthy.length);
   return [
     line(`${plan.service} ${versionText(plan.target)} already runs on ${hosts}: nothing to do.`, 'good'),
     ...laterLines(plan),
@@ -95,6 +96,7 @@ function unchangedLines(plan: DeployPlan): Line[] {
 /** How a deployment that overlaps proceeds. A note explains any other way. */
 function overlapText({ isNew, atOnce, order, urgent }: DeployPlan): string {
   const others = order.filter(({ does }) => does === 'change').length - 1;
+  if (isNew && others === 0) return 'It gets requests once it is healthy.';
   const start = isNew ? 'It starts on all hosts at once' : 'It starts beside the old process';
   const rest = atOnce >= others ? 'the others together' : `the others ${atOnce} at a time`;
   const where = urgent ? 'all hosts together' : `one host first, then on ${rest}`;
@@ -106,29 +108,33 @@ function stepLines(plan: DeployPlan, { canary, canaryMs, canaryShare }: DeployOp
   const [first, second] = order.filter(({ does }) => does === 'change');
   const [firstJob, lastJob] = [jobAt('before-hosts', jobs), jobAt('after-hosts', jobs)];
   const texts: string[] = [];
-  if (firstJob) texts.push(`${firstJob} runs once, before the first host changes.`);
+  const isAlone = order.length === 1;
+  if (firstJob)
+    texts.push(`${firstJob} runs once, before ${isAlone ? 'the release starts' : 'the first host changes'}.`);
   if (plan.snapshotHosts) texts.push(`A snapshot is taken on ${nameSome(plan.snapshotHosts)} before it.`);
   const until = canaryMs ? `after ${secondsText(canaryMs)}` : 'when you resume';
-  if (canaryShare && first)
+  if (canaryShare && first) {
+    const share = `It starts beside the old process, and gets ${canaryShare} % of the clients`;
     texts.push(
-      `It starts beside the old process, and gets ${canaryShare} % of the clients on every host. The hosts switch ${until}.`,
+      isAlone ? `${share}. It gets the others ${until}.` : `${share} on every host. The hosts switch ${until}.`,
     );
-  else if (plan.overlap && first && plan.action !== 'start') texts.push(overlapText(plan));
+  } else if (plan.overlap && first && plan.action !== 'start') texts.push(overlapText(plan));
   if (rotation && first) {
     const time = (ms: number): string => (ms === 0 ? '0s' : secondsText(ms));
     texts.push(`Load balancer: drain ${time(rotation.drainMs)}, settle ${time(rotation.settleMs)}.`);
   }
   if (canary && first && second) texts.push(`${first.nodeId} is the canary. The others follow ${until}.`);
-  if (lastJob) texts.push(`${lastJob} runs once, after all hosts are committed.`);
+  if (lastJob) texts.push(`${lastJob} runs once, after ${isAlone ? 'the release is' : 'all hosts are'} committed.`);
   const saving = nameSome(plan.snapshotsAfter?.flatMap(({ nodeId, why }) => (why ? [] : nodeId)) ?? []);
-  const when = lastJob ? 'before it' : 'after the stop, and never expires. A host that cannot save keeps its data';
+  const unsaved = isAlone ? 'If that fails, the data stays' : 'A host that cannot save keeps its data';
+  const when = lastJob ? 'before it' : `after the stop, and never expires. ${unsaved}`;
   if (saving) texts.push(`A snapshot is taken on ${saving} ${when}.`);
   return texts.map((text) => line(text));
 }
 
 /** Lists every directory once, with its hosts. */
-function dataLines({ deletes = [] }: DeployPlan, { keepData }: DeployOptions): Line[] {
-  if (keepData) return [line('Its data directories stay on the hosts.')];
+function dataLines({ deletes = [], order }: DeployPlan, { keepData }: DeployOptions): Line[] {
+  if (keepData) return [line(`Its data directories stay on ${order.length === 1 ? order[0]?.nodeId : 'the hosts'}.`)];
   const hostsByPath = new Map<string, string[]>();
   for (const { nodeId, paths } of deletes) {
     for (const path of paths) hostsByPath.set(path, [...(hostsByPath.get(path) ?? []), nodeId]);
@@ -175,7 +181,7 @@ function detailLines(plan: DeployPlan): Line[] {
   return [
     ...table(['#', 'HOST', 'STATE', 'CURRENT', 'ACTION'], rows, '  '),
     [],
-    ...(plan.quorum ? [] : [line(`${first}${hostsText(plan.atOnce)} at a time${serving}.`)]),
+    ...(plan.quorum || plan.order.length === 1 ? [] : [line(`${first}${hostsText(plan.atOnce)} at a time${serving}.`)]),
     [span('Plan hash: '), span(plan.planHash, 'bold')],
   ];
 }

@@ -24,7 +24,7 @@ import { jobStateLine, outputLines, restoreLines, schemaNote, snapshotsBefore } 
 import { noteLine } from './plan-text.ts';
 import { shareLines, trialLines } from './requests-text.ts';
 import { adviceOf, deployReportOf, droppedHosts, openPortWarnings, privateBy } from './result.ts';
-import { actionText, hostsText, listText, realRelease, secondsText, versionText } from './words.ts';
+import { actionText, hostsText, listText, realRelease, secondsText, shareOfHosts, versionText } from './words.ts';
 
 export interface ResultOptions {
   /** The service right after the deployment. */
@@ -315,7 +315,7 @@ function missingProgramLines({ failure, deployment }: UpdateRecord): Line[] {
   if (program && deployment?.settings?.image)
     return [noteLine(`If the image lacks ${program}, add it in its Dockerfile.`)];
   const remedy = 'add its Debian package to `packages` in the manifest, and run `claudecluster setup`';
-  return program ? [noteLine(`If the hosts lack ${program}, ${remedy}.`)] : [];
+  return program ? [noteLine(`If ${failure.nodeId} lacks ${program}, ${remedy}.`)] : [];
 }
 
 export function proxyWarnings(record: UpdateRecord): string[] {
@@ -350,10 +350,9 @@ function jobFailureLines(record: UpdateRecord, { seen, next, evidence }: HostFai
   const version = targetText(record);
   // A job that has ended has a line of its own.
   const isShown = recordedJobs(record).some((job) => !isUnfinished(job) && job.state !== 'succeeded');
-  const verdict =
-    record.outcome === 'committed'
-      ? `${version} stays committed, but its afterCommand has not succeeded.`
-      : `No host was changed, and ${version} is not blocked.`;
+  let verdict = `No host was changed, and ${version} is not blocked.`;
+  if (record.outcome === 'committed') verdict = `${version} stays committed, but its afterCommand has not succeeded.`;
+  else if (untouchedHosts(record).length === 1) verdict = `${version} was not started, and is not blocked.`;
   return [
     ...(isShown ? [] : [line(seen)]),
     ...(cause === '' ? [] : [[span('Its last error: ', 'bad'), span(cause)]]),
@@ -370,7 +369,7 @@ function successText(record: UpdateRecord, now: ServiceView | null): string {
     const kept = deployment.keepData
       ? 'Its data and environment files'
       : 'Environment files, and state outside `data`,';
-    return `${service} is removed. ${kept} stay on the hosts.`;
+    return `${service} is removed. ${kept} stay on ${tasks.length === 1 ? tasks[0]?.nodeId : 'the hosts'}.`;
   }
   if (deployment?.process !== undefined) {
     const restarted = tasks.filter(({ phase }) => phase === 'committed');
@@ -380,7 +379,10 @@ function successText(record: UpdateRecord, now: ServiceView | null): string {
   // Offline hosts have no task, and retired hosts no longer count.
   const all = new Set([...tasks, ...(now?.nodes ?? [])].map(({ nodeId }) => nodeId));
   for (const { nodeId, to } of tasks) if (to === emptyRelease) all.delete(nodeId);
-  const hosts = `${done.length} of ${hostsText(all.size)}`;
+  const hosts = shareOfHosts(
+    done.map(({ nodeId }) => nodeId),
+    all.size,
+  );
   if (deployment?.action === 'secrets') {
     return done.length === 0
       ? `The secrets of ${service} are saved for its next deployment or start.`
@@ -408,8 +410,9 @@ function setbackLines(record: UpdateRecord): Line[] {
   }
   const kept = nodes.filter(({ after }) => after?.buildHash === target.buildHash).map(({ nodeId }) => nodeId);
   if (switches && kept.length > 0) rows.push(line(`${version} still runs on ${listText(kept)}.`, 'warn'));
-  let verdict = `Could not ${actionText(action)} ${service} on all hosts.`;
-  if (blocked) verdict = `${version} is blocked on all hosts.`;
+  const everywhere = nodes.length > 1 ? ' on all hosts' : '';
+  let verdict = `Could not ${actionText(action)} ${service}${everywhere}.`;
+  if (blocked) verdict = `${version} is blocked${everywhere}.`;
   else if (failure === null || failure.kind === 'operator')
     verdict = `The deployment of ${service} was ${record.state}.`;
   else if (switches) verdict = `This failure does not count against ${version}.`;

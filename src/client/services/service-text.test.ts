@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import type { InstanceView, ServiceView, SingletonView } from '../../deploy/service-api.ts';
 import { paintAll } from '../render/text.ts';
 import { fakeDomainsDetail, fakeProcessesDetail, fakeServiceView } from '../testing/services.ts';
-import { serviceDetailLines, servicesLines, servicesStatusLines } from './service-text.ts';
+import { serviceDetailLines, servicesLines } from './service-text.ts';
 
 const now = '2026-02-17T15:00:00.000Z';
 const listed = (service: ServiceView): string => paintAll(servicesLines([service], now), false);
@@ -86,13 +86,6 @@ it.each<[Omit<SingletonView, 'name'>, boolean, string]>([
   [{ nodeId: null, state: 'absent' }, true, 'stopped'],
 ])('the singleton %j of a service that is stopped (%s) reads "%s"', (singleton, stopped, text) => {
   expect(listed(fakeServiceView({ stopped, singletons: [{ name: 'beat', ...singleton }] }))).toContain(`  ${text}\n`);
-});
-
-it('the status names a failed run until its schedule is paused', () => {
-  const status = (paused: boolean) =>
-    servicesStatusLines([fakeServiceView({ schedules: schedules.map((one) => ({ ...one, paused })) })])[1]?.[1];
-  expect(status(false)).toEqual({ text: 'shop (3 of 3 healthy, job cleanup failed)', style: 'bad' });
-  expect(status(true)).toEqual({ text: 'shop (3 of 3 healthy)', style: 'plain' });
 });
 
 it('a stalled schedule is a problem, and says why', () => {

@@ -1,4 +1,4 @@
-/** Renders services: their list, one service in detail, and their line in `status`. */
+/** Renders services: their list, and one service in detail. */
 import type {
   DeploymentSummary,
   InstanceView,
@@ -6,13 +6,13 @@ import type {
   ServiceReleaseRow,
   ServiceView,
 } from '../../deploy/service-api.ts';
-import { expectedQuorum, hasCode, isDeploying, serviceConditions } from '../../deploy/views/conditions.ts';
+import { expectedQuorum, serviceConditions } from '../../deploy/views/conditions.ts';
 import { needsAction } from '../../ports/conditions.ts';
 import type { Placement } from '../../ports/services.ts';
 import { formatLabels } from '../../services/labels.ts';
 import { conditionLines } from '../render/conditions.ts';
 import { minuteOf, outcomeCell, userOf } from '../render/report.ts';
-import { type Line, line, releaseText, type Style, short, span, table } from '../render/text.ts';
+import { type Line, line, releaseText, short, span, table } from '../render/text.ts';
 import { maintenanceNote } from './maintenance-text.ts';
 import { imageLines, noteLine } from './plan-text.ts';
 import {
@@ -27,6 +27,7 @@ import {
   singletonText,
 } from './process-words.ts';
 import { memberRemark, memberStyle, quorumStyle, quorumText } from './quorum-text.ts';
+import { stateSpan } from './service-state.ts';
 import { snapshotsDetail, snapshotsSummary } from './snapshot-text.ts';
 import { trafficLine, trafficTable, type WithTraffic } from './traffic-text.ts';
 import { describeParts, listText, mixedReleasesText, realRelease, restartsText, versionText } from './words.ts';
@@ -113,15 +114,6 @@ export function deploymentsTable(deployments: (DeploymentSummary & { service?: s
   return table(hasReasons ? [...head, 'WHY'] : head, rows, indent);
 }
 
-/** One line that names the services with problems first, or nothing without services. */
-export function servicesStatusLines(services: ServiceView[]): Line[] {
-  if (services.length === 0) return [];
-  const isBad = (service: ServiceView): boolean => healthOf(service).style === 'bad';
-  const sorted = services.toSorted((one, other) => Number(isBad(other)) - Number(isBad(one)));
-  const text = listText(sorted.map((service) => `${service.name} (${healthOf(service).text})`));
-  return [[], [span('services '), span(text, services.some(isBad) ? 'bad' : 'plain')]];
-}
-
 function urlLines(view: ServiceView, indent: string): Line[] {
   const { urls = [], redirects, certificates = [] } = view;
   const parts = describeParts(view).map((text) => line(`${indent}${text}`, 'dim'));
@@ -135,35 +127,14 @@ function quorumLines(service: ServiceView, indent: string): Line[] {
   return quorum === undefined ? [] : [line(indent + quorumText(quorum), quorumStyle(quorum))];
 }
 
-function healthOf(service: ServiceView): { text: string; style: Style } {
-  const { stopped, nodes, deployment, maintenance } = service;
-  const healthy = nodes.filter((node) => node.healthy).length;
-  const conditions = serviceConditions(service);
-  const idle = healthy === 0 && !isDeploying(service) && (hasCode(service) ? stopped && 'stopped' : 'not deployed');
-  // The count says these already.
-  const others = conditions.filter(({ code }) => code !== 'service.unhealthy' && code !== 'service.missing');
-  const remarks = [isDeploying(service) && `${deployment?.action} in progress`, maintenance && 'in maintenance'];
-  const text = [
-    idle || `${healthy} of ${nodes.length} healthy`,
-    ...remarks,
-    listText(others.map(({ summary }) => summary)),
-  ]
-    .filter(Boolean)
-    .join(', ');
-  if (conditions.some(needsAction)) return { text, style: 'bad' };
-  if (idle === 'not deployed') return { text, style: 'dim' };
-  return { text, style: idle || healthy < nodes.length || remarks.some(Boolean) ? 'warn' : 'good' };
-}
-
 function headLine(service: ServiceView): Line {
-  const { text, style } = healthOf(service);
   const release = realRelease(service.release);
   const mixed = mixedReleasesText(service);
   const units = listText([...new Set(service.nodes.flatMap(({ adopted }) => adopted?.unit ?? []))]);
   return [
     span(service.name, 'bold'),
     span(release ? ` ${versionText(release)}  ` : '  '),
-    span(text, style),
+    stateSpan(service),
     ...(mixed ? [span(`  running ${mixed}`, 'warn')] : []),
     ...(service.watchedUntil ? [span(`  watched until ${minuteOf(service.watchedUntil)}`, 'dim')] : []),
     ...(service.minimumVersion ? [span(`  minimum version ${service.minimumVersion}`, 'dim')] : []),

@@ -1,7 +1,7 @@
 /** How texts about services name releases, hosts and times. */
 
 import { describeAccess } from '../../deploy/domains/access.ts';
-import type { InstanceView, ServiceView } from '../../deploy/service-api.ts';
+import type { DeploymentSummary, InstanceView, ServiceView } from '../../deploy/service-api.ts';
 import type { Deployment } from '../../ports/deployment.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
 import { crashCounting } from '../../ports/services.ts';
@@ -37,6 +37,12 @@ export function listText(names: string[]): string {
   return shown.length < 2 ? shown.join('') : `${shown.slice(0, -1).join(', ')} and ${shown.at(-1)}`;
 }
 
+/** "3 of 3 hosts", or the name of the only one. */
+export function shareOfHosts(some: string[], total: number): string {
+  const [only] = some;
+  return total === 1 && only !== undefined ? only : `${some.length} of ${hostsText(total)}`;
+}
+
 export const hostsText = (count: number): string => `${count} ${count === 1 ? 'host' : 'hosts'}`;
 
 /** "4 restarts in 10 min, last: exit code 1", or '' without any. */
@@ -54,6 +60,34 @@ export function mixedReleasesText({ nodes, release: committed }: ServiceView): s
   const countOf = ({ buildHash }: ReleaseRef): number => running.filter((one) => one.buildHash === buildHash).length;
   return listText(releases.map((one) => `${versionText(one, committed)} on ${hostsText(countOf(one))}`));
 }
+
+/** The health of the hosts says nothing about a committed release that they do not run, so this names theirs. */
+export function runningVersion(service: ServiceView): string {
+  const release = realRelease(service.release);
+  if (release === null) return service.nodes.some(({ adopted }) => adopted) ? 'adopted' : '';
+  return mixedReleasesText(service) || versionText(release);
+}
+
+const changeWords = (version: string): Record<DeploymentSummary['action'], [done: string, attempt: string]> => ({
+  deploy: [`Deployed ${version}`, `Deployment of ${version}`],
+  rollback: [`Rolled back to ${version}`, `Rollback to ${version}`],
+  restart: ['Restarted', 'Restart'],
+  stop: ['Stopped', 'Stop'],
+  start: ['Started', 'Start'],
+  remove: ['Removed', 'Removal'],
+  secrets: ['Changed secrets', 'Change of secrets'],
+});
+
+/** "Deployed 1.9.0", "Deployment of 1.9.0", "Restart" */
+export function changeText({ action, target, outcome, kind }: DeploymentSummary): string {
+  const version = versionText(target);
+  if (kind === 'straggler') return `Catch-up to ${version}`;
+  const [done, attempt] = changeWords(version)[action] ?? [action, action];
+  return outcome === 'committed' ? done : attempt;
+}
+
+export const hasFailed = (deployment: Pick<DeploymentSummary, 'outcome'> | null): boolean =>
+  (deployment?.outcome ?? 'committed') !== 'committed';
 
 /** One phrase for each of `internal`, `access`, `routes` and `uses` that the service has. */
 export function describeParts({ internal, access, routes = {}, uses = {} }: ServiceView): string[] {

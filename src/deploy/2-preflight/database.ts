@@ -117,5 +117,6 @@ function notesOf(engine: Engine, input: DeployInput, { service, action }: Deploy
   if (databaseOn === nodeId)
     return isCurrent ? [] : [`${service} uses its earlier ${noun} ${where}, unless you have deleted it`];
   const earlier = databaseOn === undefined ? '' : `. Its earlier ${noun} ${where} is not copied`;
-  return [`${service} gets its own ${product} on ${nodeId}, and stays on that host${earlier}`];
+  const stays = input.members.length > 1 ? ', and stays on that host' : '';
+  return [`${service} gets its own ${product} on ${nodeId}${stays}${earlier}`];
 }

@@ -96,7 +96,7 @@ function watchNotes(
     effect = 'only notifies if it fails, because the previous release would get no requests with this `domain`';
   if (isBelowFloor(previous?.version, oneWay?.below ?? definition?.floor))
     effect = 'only notifies if it fails, because the upgrade is one-way';
-  return [...notes, `the leader watches this release for ${time} after the deployment, and ${effect}`];
+  return [...notes, `claudecluster watches this release for ${time} after the deployment, and ${effect}`];
 }
 
 /** Warns if a load balancer seems intended, but does not follow the readiness of a host that is about to restart. */

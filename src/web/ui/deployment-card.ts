@@ -2,7 +2,7 @@
 import { html } from '../../client/render/html.ts';
 import type { Tree } from '../../client/render/tree.ts';
 import { liveShareOf, previousOf } from '../../client/services/requests-text.ts';
-import { versionText } from '../../client/services/words.ts';
+import { changeText, hasFailed, versionText } from '../../client/services/words.ts';
 import { jobsSection } from '../../client/timeline/report-page.ts';
 import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
@@ -18,7 +18,7 @@ import {
   requiredAction,
   waitOf,
 } from './rollout.ts';
-import { changeText, countText, errorShare, hasFailed, responseText, whoAndWhen } from './service-state.ts';
+import { countText, errorShare, responseText, whoAndWhen } from './service-state.ts';
 
 /** The progress bar counts all hosts, and the timeline of the report shows them. */
 const hostsShown = 10;

@@ -1,7 +1,7 @@
 /** The first screen: one row for each service, those in trouble first. */
 import { html } from '../../client/render/html.ts';
 import type { Tree } from '../../client/render/tree.ts';
-import { listText } from '../../client/services/words.ts';
+import { hasFailed, listText, runningVersion } from '../../client/services/words.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import type { ServiceView } from '../../deploy/service-api.ts';
 import type { TrafficView } from '../../ports/traffic.ts';
@@ -11,16 +11,7 @@ import { aside, badge, notice, type Parts, type Tone, urlOf } from './elements.t
 import type { PageSnapshot } from './live-feed.ts';
 import { progressOf } from './rollout.ts';
 import type { ServiceList, Traffic } from './service-feed.ts';
-import {
-  changeOf,
-  countText,
-  errorShare,
-  hasFailed,
-  runningVersion,
-  type ServiceState,
-  stateOf,
-  whoAndWhen,
-} from './service-state.ts';
+import { changeOf, countText, errorShare, type ServiceState, stateOf, whoAndWhen } from './service-state.ts';
 
 interface Row {
   service: ServiceView;

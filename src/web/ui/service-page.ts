@@ -4,7 +4,7 @@ import { html } from '../../client/render/html.ts';
 import { userOf } from '../../client/render/report.ts';
 import type { Tree } from '../../client/render/tree.ts';
 import { databaseMemoryOf } from '../../client/services/traffic-text.ts';
-import { describeParts, versionText } from '../../client/services/words.ts';
+import { describeParts, hasFailed, runningVersion, versionText } from '../../client/services/words.ts';
 import type { DeploymentSummary } from '../../deploy/service-api.ts';
 import { percentOf } from '../../services/errors.ts';
 import { hourCharts } from './charts.ts';
@@ -25,7 +25,7 @@ import { logsCard } from './logs.ts';
 import { gapsOf } from './overview.ts';
 import type { PlotSpec } from './plot-spec.ts';
 import type { ServiceReading } from './service-feed.ts';
-import { countText, errorShare, hasFailed, responseText, runningVersion, stateOf } from './service-state.ts';
+import { countText, errorShare, responseText, stateOf } from './service-state.ts';
 import { certificatesCard, historyCard, hostsCard, jobsCard, snapshotsCard } from './service-tables.ts';
 
 export function serviceParts(name: string, reading: ServiceReading | Error, given: Access | null): Parts {

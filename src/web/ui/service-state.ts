@@ -5,7 +5,7 @@ import { userOf } from '../../client/render/report.ts';
 import type { Tree } from '../../client/render/tree.ts';
 import { quorumText } from '../../client/services/quorum-text.ts';
 import { liveShareOf } from '../../client/services/requests-text.ts';
-import { hostsText, mixedReleasesText, realRelease, versionText } from '../../client/services/words.ts';
+import { changeText, hasFailed, hostsText } from '../../client/services/words.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import type { DeploymentSummary, ServiceView } from '../../deploy/service-api.ts';
 import { expectedQuorum, hasCode, isMeantToRun, serviceConditions } from '../../deploy/views/conditions.ts';
@@ -64,34 +64,6 @@ export function stateOf(service: ServiceView, running?: UpdateRecord): ServiceSt
   ];
   return { tone, label, problems, remarks };
 }
-
-/** The health of the hosts says nothing about a committed release that they do not run, so this names theirs. */
-export function runningVersion(service: ServiceView): string {
-  const release = realRelease(service.release);
-  if (release === null) return service.nodes.some(({ adopted }) => adopted) ? 'adopted' : '';
-  return mixedReleasesText(service) || versionText(release);
-}
-
-const changeWords = (version: string): Record<DeploymentSummary['action'], [done: string, attempt: string]> => ({
-  deploy: [`Deployed ${version}`, `Deployment of ${version}`],
-  rollback: [`Rolled back to ${version}`, `Rollback to ${version}`],
-  restart: ['Restarted', 'Restart'],
-  stop: ['Stopped', 'Stop'],
-  start: ['Started', 'Start'],
-  remove: ['Removed', 'Removal'],
-  secrets: ['Changed secrets', 'Change of secrets'],
-});
-
-/** "Deployed 1.9.0", "Deployment of 1.9.0", "Restart" */
-export function changeText({ action, target, outcome, kind }: DeploymentSummary): string {
-  const version = versionText(target);
-  if (kind === 'straggler') return `Catch-up to ${version}`;
-  const [done, attempt] = changeWords(version)[action] ?? [action, action];
-  return outcome === 'committed' ? done : attempt;
-}
-
-export const hasFailed = (deployment: Pick<DeploymentSummary, 'outcome'> | null): boolean =>
-  (deployment?.outcome ?? 'committed') !== 'committed';
 
 /** What changed, as a link to its report. */
 export function changeOf(deployment: DeploymentSummary): Tree {
