@@ -5,6 +5,7 @@
 import { copyFileSync, cpSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import type { ServiceView } from '../../../src/deploy/service-api.ts';
 import { patience } from '../../support/patience.ts';
 import { type Bucket, startBucket } from '../../support/s3.ts';
 import { waitFor } from '../../support/wait.ts';
@@ -15,7 +16,7 @@ import type { Fleet } from './fleet.ts';
 import type { Host } from './host.ts';
 import { type Laptop, startWithLaptop } from './laptop.ts';
 import { bootingAgain } from './reboots.ts';
-import { type App, waitForState, writeApp } from './services.ts';
+import { type App, listServices, waitForState, writeApp } from './services.ts';
 import { type Tally, underTraffic } from './traffic.ts';
 
 const timeoutMs = 600_000 * patience;
@@ -24,13 +25,39 @@ const eventually = <T>(read: () => Promise<T>) => expect.poll(read, { timeout: 1
 const login = 'ann:tulip-meadow';
 const redis = 'redis-cli --no-auth-warning -u "$REDIS_URL"';
 
+const orders = 'CREATE TABLE IF NOT EXISTS orders (id serial PRIMARY KEY)';
+const tableOfNumbers = (name: string): string => `CREATE TABLE IF NOT EXISTS ${name} (id integer PRIMARY KEY)`;
+
 const manifest = {
   database: 'postgres',
   data: ['uploads'],
-  releaseCommand: ['psql', '-c', 'CREATE TABLE IF NOT EXISTS orders (id serial PRIMARY KEY)'],
+  releaseCommand: ['psql', '-c', orders],
 };
 
-/** A POST is answered after it has become a row and a line in a file. /sql/QUERY uses the process's own URL. */
+/** From 0.7.0 on, each order is also a job in Redis, which a worker ships. A scheduled job records each minute. */
+const withJobs = {
+  redis: true,
+  releaseCommand: ['psql', '-c', [orders, ...['shipped', 'minutes'].map(tableOfNumbers)].join(';')],
+  processes: { worker: { run: 'sh worker.sh' } },
+  schedule: {
+    tick: {
+      at: '* * * * *',
+      run: ['psql', '-c', 'INSERT INTO minutes VALUES (floor(extract(epoch FROM now()) / 60))'],
+    },
+  },
+};
+
+/** A job leaves the queue only after its row is written. */
+const worker = `
+  while :; do
+    id=$(${redis} LINDEX jobs 0 | grep -x '[0-9]*[0-9]') || { sleep 0.5; continue; }
+    psql -qc "INSERT INTO shipped VALUES ($id) ON CONFLICT DO NOTHING" && ${redis} LREM jobs 1 "$id" >/dev/null
+  done`;
+
+/**
+ * A POST is answered after it has become a row, a line in a file, and with Redis a job. /sql/QUERY uses the process's
+ * own URL.
+ */
 const last = `
   import { execFile } from 'node:child_process';
   const [psql] = fs.readdirSync('/usr/lib/postgresql').map((major) => '/usr/lib/postgresql/' + major + '/bin/psql');
@@ -42,10 +69,13 @@ const last = `
     if (request.url === '/receipts') return response.end(fs.readFileSync('uploads/receipts'));
     if (request.url.startsWith('/sql/')) return query(decodeURI(request.url.slice(5)), (rows) => response.end(rows));
     if (request.method !== 'POST') return routes(request, response);
-    query('INSERT INTO orders DEFAULT VALUES RETURNING id', (id) => {
+    const enqueue = (id, then) => !process.env.REDIS_URL ? then() :
+      execFile('redis-cli', ['--no-auth-warning', '-u', process.env.REDIS_URL, 'RPUSH', 'jobs', id.trim()], (_, length, why) =>
+        Number(length) > 0 ? then() : response.writeHead(500).end(length + why));
+    query('INSERT INTO orders DEFAULT VALUES RETURNING id', (id) => enqueue(id, () => {
       fs.appendFileSync('uploads/receipts', id);
       routes(request, response);
-    });
+    }));
   });`;
 
 let fleet: Fleet;
@@ -54,6 +84,7 @@ let bucket: Bucket;
 let host: Host;
 let shop: Site;
 let blog: Site;
+let hasJobs: boolean;
 let older: App;
 let admin: App;
 let storedByOlder: Awaited<ReturnType<typeof readStored>>;
@@ -63,6 +94,7 @@ let savedByOlder: { id: string; acknowledged: number };
 
 async function setUp(release: Release, version: string): Promise<void> {
   const archive = await clientOf(release);
+  hasJobs = version !== '0.6.0';
   ({ fleet, laptop } = await startWithLaptop(2, { privateNetworks: true }));
   bucket = await startBucket(fleet);
   host = fleet.hosts[0] as Host;
@@ -123,13 +155,16 @@ function declareTests(release: Release, from: string): void {
     await fleet?.stop();
   });
 
-  it('upgrades with `setup`, which loses no request and no row, and restarts no database', async () => {
+  it('upgrades with `setup`, which loses no request, row or job, and restarts no database', async () => {
     const started = await sql('SELECT pg_postmaster_start_time()');
     expect(started).toMatch(/^\d{4}-/);
     await laptop.installClient();
     await withVisitors(async () => {
-      await type('claudecluster setup --yes');
-      for (const name of ['shop', 'blog']) await waitForState(host, name, 'healthy');
+      const upgrade = async (): Promise<void> => {
+        expect(await type('claudecluster setup --yes 2>&1')).not.toMatch(/leader|voter|nodes/i);
+        for (const name of ['shop', 'blog']) await waitForState(host, name, 'healthy');
+      };
+      await (hasJobs ? expectScheduleKept(upgrade) : upgrade());
     });
     const { version } = JSON.parse(await type('claudecluster version --json'));
     expect(version).not.toBe(from);
@@ -167,11 +202,26 @@ function declareTests(release: Release, from: string): void {
     await type(`claudecluster snapshots restore shop ${savedByOlder.id} --from ~/shop.restore --yes`);
     shop = await localSite(host, 'shop.test');
     await waitForSite(host, shop, older);
+    if (hasJobs) await type('claudecluster snapshots resume shop');
     acknowledged = savedByOlder.acknowledged;
     expect(await sql('SELECT count(*), inet_client_addr() FROM orders')).toBe(`${acknowledged}|127.0.0.1`);
     await withOrders(() => type('claudecluster snapshots save shop'));
     await expectIntact();
   });
+}
+
+/** Expects one run of the scheduled job in every minute from before `work` until after it. */
+async function expectScheduleKept(work: () => Promise<void>): Promise<void> {
+  const thisMinute = (): number => Math.floor(Date.now() / 60_000);
+  const latest = async (): Promise<number> => Number(await sql('SELECT max(id) FROM minutes'));
+  await eventually(latest).toBeGreaterThan(0);
+  const first = await latest();
+  await work();
+  await eventually(latest).toBeGreaterThan(thisMinute());
+  const minutes = (await sql(`SELECT id - ${first} FROM minutes WHERE id >= ${first} ORDER BY id`)).split('\n');
+  expect(minutes.map(Number)).toEqual([...minutes.keys()]);
+  const [{ schedules }] = (await listServices(host)).filter(({ name }) => name === 'shop') as [ServiceView];
+  expect(schedules).toMatchObject([{ totals: { failed: 0, skipped: 0, missed: 0, lost: 0 } }]);
 }
 
 async function expectMoveToTcp(): Promise<void> {
@@ -236,7 +286,8 @@ const scriptOf = (edition: number): string => `/assets/main-5f3a9c0${edition}.js
 
 /** Writes the blog and the shop, and returns the shop. */
 async function writeProjects(edition: number): Promise<App> {
-  const app = writeApp(host, behindProxy('shop.test', { manifest, last }));
+  const app = writeApp(host, behindProxy('shop.test', { manifest: { ...manifest, ...(hasJobs && withJobs) }, last }));
+  writeFileSync(join(host.root, app.dir, 'worker.sh'), worker);
   cpSync(join(host.root, app.dir), join(laptop.home, 'shop'), { recursive: true });
   const dir = join(laptop.home, 'blog');
   const fields = ['name: blog', 'static: public', 'assets: {/assets: public/assets}', 'domain: blog.test', 'soak: 1s'];
@@ -265,12 +316,13 @@ async function withVisitors(work: () => Promise<unknown>): Promise<void> {
   await expectNoFailure(fleet, readers, () => withOrders(work));
 }
 
-/** Expects a receipt and a row for each acknowledged order, the secret, and no failed unit. */
+/** Expects a receipt, a row and a finished job for each acknowledged order, the secret, and no failed unit. */
 async function expectIntact(): Promise<void> {
   const receipts = (await fetchFrom(host, shop, '/receipts')).split('\n');
   const rows = new Set((await sql('TABLE orders')).split('\n'));
   expect(new Set(receipts).size).toBe(acknowledged);
   expect(receipts.filter((id) => !rows.has(id))).toEqual([]);
+  if (hasJobs) await eventually(() => sql('TABLE orders EXCEPT TABLE shipped')).toBe('');
   expect(await fetchFrom(host, shop, '/token')).toBe('tulip');
   expect(await host.ok(['systemctl', '--failed', '--no-legend', 'list-units', 'claudecluster*'])).toBe('');
 }
