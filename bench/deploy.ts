@@ -44,13 +44,11 @@ export const deploy: Benchmark = {
     bareStart: { what: 'bare start of the application, until its first answer', unit: 'ms' },
     took: {
       what: 'deployment of a 2 MB application to three hosts with a soak of 10 s each, including packing and upload',
-      published: true,
       unit: 's',
     },
     overFloor: { what: 'the same, as a multiple of the floor: one bare start and one soak per host', unit: 'x' },
     interruption: {
       what: 'time that a host does not answer during a deployment, without a load balancer or a held port',
-      published: true,
       unit: 'ms',
     },
     interruptionRatio: { what: 'the same, as a multiple of a bare start', unit: 'x' },
@@ -66,12 +64,10 @@ export const deploy: Benchmark = {
     cpuRatio: { what: 'the same, as a multiple of the CPU time of a bare start', unit: 'x' },
     residentAtFirst: {
       what: "resident memory of the leader's daemon just after deploying 20 services",
-      published: true,
       unit: 'MB',
     },
     resident: {
       what: `resident memory of the leader's daemon after 20 services were idle for ${settleMs / 1000} s`,
-      published: true,
       unit: 'MB',
     },
     residentRatio: { what: 'the same, as a multiple of that with 1 service', unit: 'x' },

@@ -17,7 +17,6 @@ export const idle: Benchmark = {
   figures: {
     resident: {
       what: 'resident memory of an idle daemon, without its etcd',
-      published: true,
       unit: 'MB',
     },
     cpu: {

@@ -32,10 +32,9 @@ export const speed: Benchmark = {
   figures: {
     took: {
       what: 'update of claudecluster on three nodes with a heartbeat of 1 s, the whole command',
-      published: true,
       unit: 's',
     },
-    tookRatio: { what: `the same, as a multiple of release ${baseline}`, published: true, unit: 'x' },
+    tookRatio: { what: `the same, as a multiple of release ${baseline}`, unit: 'x' },
     staging: { what: 'its staging', unit: 's' },
     stagingRatio: { what: `the same, as a multiple of release ${baseline}`, unit: 'x' },
     cpu: { what: 'CPU time per node: all processes with etcd and the command, above idle', unit: 's' },

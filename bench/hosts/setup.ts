@@ -134,7 +134,7 @@ function asTable(one: Measured, three: Measured): string {
       ({ secondBuildS, downloads }) => `${seconds(secondBuildS)}, ${downloads[1]} downloads`,
     ),
     row(
-      'memory of claudecluster, etcd and the proxy on a host, a minute after the second deployment (PSS)',
+      'idle memory of claudecluster, etcd and the proxy on a host',
       (it) => `${it === one ? '' : 'at most '}${it.memoryMb.toFixed(0)} MB`,
     ),
   ].join('\n');

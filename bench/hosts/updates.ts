@@ -110,10 +110,10 @@ async function compareUpdates(run: Run): Promise<void> {
     // Both scripts take the same steps after a failure.
     if (run.tables.includes('faults') && method !== sharedScript) measured.unshift(await measureFaults(method, run));
   }
-  if (timed.length > 0) publish(run, 'times', [asTimesTable(timed, script)]);
-  if (measured.length === 0) return;
+  if (measured.length > 0) publish(run, 'faults', [asFaultsTable(measured, run.scenarios)]);
+  if (timed.length === 0) return;
   const notes = run.methods.includes(claudecluster) ? [await describeDefaultHeartbeat(run)] : [];
-  publish(run, 'faults', [asFaultsTable(measured, run.scenarios), ...notes]);
+  publish(run, 'times', [asTimesTable(timed, script), ...notes]);
 }
 
 function readOptions(args: string[]): Options {

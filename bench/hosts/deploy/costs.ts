@@ -38,14 +38,8 @@ function formatEvents(output: string, beganAt: number): string {
   return events.map((event) => `${secondsOf(event)}  ${eventText(event)}`).join('\n');
 }
 
-/** Throws unless the command succeeds, and all hosts serve `version` afterwards. `observe` runs beside the command. */
-export async function measure(
-  run: Run,
-  what: string,
-  argv: string[],
-  version: number,
-  observe?: () => Promise<void>,
-): Promise<Cost> {
+/** Throws unless the command succeeds, and all hosts serve `version` afterwards. */
+export async function measure(run: Run, what: string, argv: string[], version: number): Promise<Cost> {
   const { site, method, app } = run;
   const machines = site.fleet.hosts;
   // The machines share a disk, so a method that syncs would otherwise pay for the writes before it.
@@ -56,8 +50,7 @@ export async function measure(
   const showsEvents = run.verbose && method === claudecluster;
   const [beganAt, beganMs, cpuBefore] = [Date.now(), nowMs(), cpuSeconds(machines)];
   const hostCpuBefore = cpuSeconds(site.hosts);
-  const running = runCommand(site, showsEvents ? [...argv, '--json'] : argv);
-  const [{ code, stdout, stderr }] = await Promise.all([running, observe?.()]);
+  const { code, stdout, stderr } = await runCommand(site, showsEvents ? [...argv, '--json'] : argv);
   const seconds = (nowMs() - beganMs) / 1_000;
   if (code !== 0) throw new Error(`${argv.join(' ')}: exit code ${code}\n${stdout}${stderr}`);
   await untilIdle(machines);

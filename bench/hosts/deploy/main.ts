@@ -7,7 +7,6 @@ import { repoRoot } from '../../../test/support/cli.ts';
 import { type Comparison, measuredOn, packageInto } from '../comparison.ts';
 import { writeInto } from '../table.ts';
 import { compareDeployments, deployMethods, parts } from './compare.ts';
-import { compareWithDomain } from './domain.ts';
 import { compareWithImage, imageParts } from './image.ts';
 import { compareOnServer, serverParts } from './server.ts';
 import { startSite } from './site.ts';
@@ -18,7 +17,6 @@ const names = deployMethods.map(({ name }) => name.toLowerCase());
 const tables = {
   server: { hostCount: 1, also: [], parts: serverParts, compare: compareOnServer },
   image: { hostCount: 1, also: [], parts: imageParts, compare: compareWithImage },
-  domain: { hostCount: 3, also: [], parts: ['node-red'], compare: compareWithDomain },
   methods: { hostCount: 3, also: ['ansible-core', 'capistrano', 'socat'], parts, compare: compareDeployments },
 };
 const tableNames = Object.keys(tables) as (keyof typeof tables)[];
@@ -28,13 +26,12 @@ const help = `Usage: npm run bench:hosts -- --deploy [--table TABLE]… [--only 
 
   --table TABLE   server     one server that builds, with a domain, against a script (12 minutes)
                   image      one server: an image against the same application as a directory (6 minutes)
-                  domain     three hosts with a domain, against a script, and a rollback (6 minutes)
                   methods    three hosts without a domain, by all methods (half an hour)
   --only METHOD   ${names.join(', ')}. Ratios need the script
   --part PART     node-red   first deployment, one changed file and its processor time
                   next       server: the same for Next.js
                   small      image: the same for a small web server
-                  memory     server, with node-red or next: claudecluster's peak and idle memory
+                  memory     server, with node-red or next: claudecluster's peak memory
                   ssh        server, with node-red or next: a deployment and "status" through ssh
                   install    server: claudecluster's time with many files from a cached install
                   rollback   methods: node-red, and claudecluster's rollback against three starts and soaks

@@ -2,12 +2,10 @@
 import { execFileSync } from 'node:child_process';
 import { readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { Host } from '../../../test/hosts/support/host.ts';
 import { memoryOf } from '../../../test/hosts/support/memory.ts';
 import { type Mirror, nodeVersions, startMirror } from '../../../test/hosts/support/mirror.ts';
 import { nodeRelease } from '../../../test/hosts/support/mirror-files.ts';
-import { waitFor } from '../../../test/support/wait.ts';
 import { manyInstalledFiles } from './apps.ts';
 import type { Choice, Tables } from './compare.ts';
 import { type Costs, deploy, measureCosts, type Run } from './costs.ts';
@@ -16,9 +14,6 @@ import { costRows, count, markdownTable, withRatio } from './rows.ts';
 import { type Site, sourceOf, writeVersion } from './site.ts';
 import { type Source, sources } from './sources.ts';
 import { measureThroughSsh, type SshCosts } from './through-ssh.ts';
-
-/** The time after a deployment at which the server counts as idle. */
-const idleMs = 30_000;
 
 /** Gives the script the same Node.js, package managers and registry that claudecluster's builds get. */
 async function prepareBuilds(site: Site, mirror: Mirror, apps: Source[]): Promise<void> {
@@ -42,7 +37,7 @@ async function prepareBuilds(site: Site, mirror: Mirror, apps: Source[]): Promis
   writeFileSync(join(host.root, 'etc/environment'), lines.join(''));
 }
 
-/** Deploys one more change, because sampling slows a deployment down. Returns the peak and the idle memory as a cell. */
+/** Deploys one more change, because sampling slows a deployment down. Returns the peak memory as a cell. */
 async function measureMemory(run: Run): Promise<string> {
   const host = run.site.hosts[0] as Host;
   let peak = { pssMb: 0, table: '' };
@@ -55,10 +50,8 @@ async function measureMemory(run: Run): Promise<string> {
     }
   }, 50);
   await deploy(run, run.runs + 2).finally(() => clearInterval(timer));
-  await sleep(idleMs);
-  const idle = await waitFor('the memory of the server', () => memoryOf(host), { timeoutMs: 5_000 });
-  if (run.verbose) console.error(`peak:\n${peak.table}\nidle:\n${idle.table}`);
-  return `${peak.pssMb.toFixed(0)} MB, ${idle.pssMb.toFixed(0)} MB`;
+  if (run.verbose) console.error(`peak:\n${peak.table}`);
+  return `${peak.pssMb.toFixed(0)} MB`;
 }
 
 function sshRows({ change, status, bareLogin }: SshCosts, base: Costs | undefined): (string | undefined)[][] {
@@ -123,7 +116,7 @@ export async function compareOnServer(site: Site, choice: Choice): Promise<Table
   const head = ['', claudecluster.name, script.name];
   const groups = results.map(({ app, ours, base, memory, ssh }) => [
     ...costRows(`**${app.title}**: one changed file`, ours, base),
-    ...(memory ? [["claudecluster's memory on the server: peak, idle", memory, '']] : []),
+    ...(memory ? [["claudecluster's peak memory on the server", memory, '']] : []),
     ...(ssh ? sshRows(ssh, base) : []),
   ]);
   const headlines = groups.flatMap((rows) => rows.slice(0, 1));

@@ -80,8 +80,8 @@ export const askHaproxy = ({ desk }: Site, command: string): Promise<string> =>
   desk.ok(['socat', '-t', '10', '-', '/run/haproxy/admin.sock'], { input: `${command}\n` });
 
 /** The arguments with which curl reaches the application on this host. */
-export const curlTarget = ({ name }: Host, domain?: string, path = '/'): string[] =>
-  domain ? ['--insecure', '--connect-to', `::${name}:`, `https://${domain}${path}`] : [`http://${name}:3000${path}`];
+const curlTarget = ({ name }: Host, domain?: string): string[] =>
+  domain ? ['--insecure', '--connect-to', `::${name}:`, `https://${domain}/`] : [`http://${name}:3000/`];
 
 /** Asks the application, never the method. A page has the version in `<main>`. Returns null if it does not answer. */
 export async function versionOn({ desk }: Site, host: Host, domain?: string): Promise<number | null> {
