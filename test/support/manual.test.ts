@@ -77,13 +77,19 @@ describe('the documentation', () => {
     expect(names.filter((name, at) => names.indexOf(name) !== at)).toEqual([]);
   });
 
-  it('has a README of at most 120 lines whose first screen has the two commands, the demo and the tests', () => {
+  it('has a README of at most 120 lines whose first screen has the deployment, the update, the demo and the tests', () => {
     const lines = readDocument('README.md').split('\n');
     expect(lines.length).toBeLessThanOrEqual(120);
     const commands = lines
       .slice(0, 20)
       .flatMap((line) => /^(npm (run )?|claudecluster )\w+(?= )/.exec(line)?.[0] ?? []);
-    expect(commands).toEqual(['claudecluster setup', 'claudecluster deploy', 'npm run demo', 'npm test']);
+    expect(commands).toEqual([
+      'claudecluster setup',
+      'claudecluster deploy',
+      'claudecluster update',
+      'npm run demo',
+      'npm test',
+    ]);
   });
 
   it('fails its check for a wrong link, heading or path', () => {
