@@ -12,8 +12,11 @@ export function statusLines(status: ClusterStatus, maxRows = Number.POSITIVE_INF
   const release = status.release === null ? 'as installed (no update yet)' : short(status.release);
   // The row of the only node says all that these lines would say.
   const rows: Line[] = isAlone ? [] : [clusterLine(status), line(`release ${release}`)];
-  if (status.rebootSchedule) rows.push(line(`reboots ${scheduleText(status.rebootSchedule)}`));
-  if (status.update) rows.push(...updateLines(status.update));
+  if (status.rebootSchedule) {
+    const nodes = isAlone ? status.nodes.map(({ nodeId }) => nodeId) : status.rebootSchedule.nodes;
+    rows.push(line(`reboots ${scheduleText({ ...status.rebootSchedule, nodes })}`));
+  }
+  if (status.update) rows.push(...updateLines(status.update, isAlone));
   if (rows.length > 0) rows.push([]);
   // Two lines are reserved for the table header and the count of hidden nodes.
   const shown = fitting(status.nodes, maxRows - rows.length - 2);
@@ -62,14 +65,11 @@ export function clusterLine({ cluster }: ClusterStatus): Line {
   ];
 }
 
-function updateLines(update: UpdateRecord): Line[] {
+function updateLines(update: UpdateRecord, isAlone: boolean): Line[] {
   const done = update.tasks.filter(({ phase }) => phase === 'committed' || phase === 'skipped').length;
   const [noun, to] = update.reboot ? ['reboot', ''] : ['update', ` to ${releaseText(update.target)}`];
-  const row: Line = [
-    span(`${noun}  `),
-    span(update.id, 'bold'),
-    span(` ${update.state}${to}, ${done} of ${update.tasks.length} nodes done`),
-  ];
+  const row: Line = [span(`${noun}  `), span(update.id, 'bold'), span(` ${update.state}${to}`)];
+  if (!isAlone) row.push(span(`, ${done} of ${update.tasks.length} nodes done`));
   if (update.requested) row.push(span(`, ${update.requested} requested`, 'warn'));
   // These get their own lines, so that a narrow terminal does not cut them off.
   const rows = [row];

@@ -198,7 +198,7 @@ async function showHosts(
     },
     reconnecting: (why) => {
       lost = { why, sinceMs: lost?.sinceMs ?? clock.nowMs() };
-      if (screen === null) remarks.hold(`looking for the leader: ${why}`);
+      if (screen === null) remarks.hold(`reconnecting: ${why}`);
     },
   });
   ended.abort();
