@@ -53,9 +53,13 @@ export function createNotes({ host, clock, bootId, smoke }: NoteDeps, name: stri
         runningSinceMs = null;
       });
     },
-    /** Repeats the latest result while a slow check runs. */
+    /**
+     * Repeats the latest result while a slow check runs, and when a replica has started. The guard ignores a note about
+     * an earlier incarnation of the instance, and counts no request until it has accepted one.
+     */
     keepFresh(web: ServiceProcess, all: InstanceStatus, watchingSinceMs: number): void {
-      if (last === null || clock.nowMs() - last.atMs >= noteMs) repeat(web, all, watchingSinceMs);
+      const isCurrent = [web, all.process].some((one) => one?.incarnation === last?.incarnation);
+      if (last === null || !isCurrent || clock.nowMs() - last.atMs >= noteMs) repeat(web, all, watchingSinceMs);
     },
   };
 }
