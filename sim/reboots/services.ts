@@ -149,6 +149,10 @@ function checkDeparture(instance: Instance, machines: Machines): void {
   world.count('drained');
   if (outMs < drainMs)
     machines.violateIfCalm('drain', `the host of ${name} reboots ${outMs} ms after it was in rotation`);
-  if (!others.some((one) => world.rotation.timesOf(one).servesMs >= settleMs + drainMs - 2 * askEveryMs))
-    machines.violateIfCalm('settle', `${name} has left the rotation before another host had settled in it`);
+  const times = others.map((one) => world.rotation.timesOf(one));
+  const wantedMs = settleMs + drainMs - 2 * askEveryMs;
+  if (times.some(({ servesMs }) => servesMs >= wantedMs)) return;
+  if (times.some(({ staysMs }) => staysMs >= wantedMs))
+    world.exempt('settle', 'the other hosts failed for a moment between two health checks');
+  else machines.violateIfCalm('settle', `${name} has left the rotation before another host had settled in it`);
 }

@@ -18,6 +18,8 @@ interface Backend {
   inApp: App | null;
   /** Since when it has been in rotation and has served. */
   servesSinceMs: number;
+  /** The same, but across a failure that began and ended in rotation, within two questions of the balancer. */
+  staysSinceMs: number;
   /** When a deployment took it out, unless it has returned or something else keeps it down. */
   takenOutAtMs: number;
   takenOutBy: string;
@@ -58,6 +60,7 @@ export class SimRotationChecker implements RotationChecker {
     backend.bootId = bootId;
     if (this.serves(instance)) {
       backend.servesSinceMs = Math.min(backend.servesSinceMs, nowMs);
+      backend.staysSinceMs = Math.min(backend.staysSinceMs, nowMs);
       backend.takenOutAtMs = -Infinity;
       return;
     }
@@ -67,12 +70,14 @@ export class SimRotationChecker implements RotationChecker {
       world.reach('draining', instance);
     } else if (served) backend.lostAtMs = nowMs;
     backend.servesSinceMs = Infinity;
+    if (!served || state !== 'in') backend.staysSinceMs = Infinity;
     if (cannotReturn(instance)) backend.takenOutAtMs = -Infinity;
   }
 
-  timesOf(instance: Instance): { outMs: number; servesMs: number } {
-    const { inAtMs, servesSinceMs } = this.backendOf(instance);
-    return { outMs: this.nowMs - inAtMs, servesMs: this.nowMs - servesSinceMs };
+  timesOf(instance: Instance): { outMs: number; servesMs: number; staysMs: number } {
+    const { nowMs } = this;
+    const { inAtMs, servesSinceMs, staysSinceMs } = this.backendOf(instance);
+    return { outMs: nowMs - inAtMs, servesMs: nowMs - servesSinceMs, staysMs: nowMs - staysSinceMs };
   }
 
   plannedStop(instance: Instance): void {
@@ -197,6 +202,7 @@ export class SimRotationChecker implements RotationChecker {
       inAtMs: -Infinity,
       inApp: null,
       servesSinceMs: Infinity,
+      staysSinceMs: Infinity,
       takenOutAtMs: -Infinity,
       takenOutBy: '',
       lostAtMs: -Infinity,

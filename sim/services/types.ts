@@ -439,7 +439,7 @@ export interface ClusterChecker {
 export interface RotationChecker {
   heard(instance: Instance, state: Rotation['state']): void;
   /** For how long it has been out of rotation, and for how long it has served in it. */
-  timesOf(instance: Instance): { outMs: number; servesMs: number };
+  timesOf(instance: Instance): { outMs: number; servesMs: number; staysMs: number };
   /** The leader has the process stopped. */
   plannedStop(instance: Instance): void;
   /** Returns how the rotation differs from the health of the instances, or ''. */
