@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { ClusterStatus } from '../cluster/control/status.ts';
+import { rebootScheduleSchema } from '../cluster/reboot/api.ts';
 import type { DeploymentSummary, InstanceView, ServiceView } from '../deploy/service-api.ts';
 import { conditionsOf } from '../deploy/views/conditions.ts';
 import { overviewLines } from './overview.ts';
@@ -76,7 +77,13 @@ n1    healthy  0.1.0 09ab09ab09
 
   it('shows its reboot schedule and its update without counting hosts', () => {
     const nextAt = '2026-02-22T04:00:00.000Z';
-    const rebootSchedule = { nodes: [], ifNeeded: true, at: '0 4 * * 0', nextAt, accepted: [], by: 'ann' };
+    const rebootSchedule = rebootScheduleSchema.parse({
+      ifNeeded: true,
+      at: '0 4 * * 0',
+      nextAt,
+      accepted: [],
+      by: 'ann',
+    });
     const update = fakeRecord({ state: 'running', outcome: null });
     expect(shown(oneServer({ rebootSchedule, update }), [])).toContain(
       'reboots n1 if needed, at "0 4 * * 0" (UTC), next 2026-02-22 04:00Z\nupdate  u-1 running to 0.2.0 1f3c1f3c1f\n',
