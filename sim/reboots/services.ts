@@ -152,7 +152,7 @@ function checkDeparture(instance: Instance, machines: Machines): void {
   const times = others.map((one) => world.rotation.timesOf(one));
   const wantedMs = settleMs + drainMs - 2 * askEveryMs;
   if (times.some(({ servesMs }) => servesMs >= wantedMs)) return;
-  if (times.some(({ staysMs }) => staysMs >= wantedMs))
+  if (times.some(({ servesMs, staysMs }) => servesMs >= 0 && staysMs >= wantedMs))
     world.exempt('settle', 'the other hosts failed for a moment between two health checks');
   else machines.violateIfCalm('settle', `${name} has left the rotation before another host had settled in it`);
 }

@@ -148,6 +148,7 @@ export class SimRotationChecker implements RotationChecker {
     const record = world.checker.running.get(instance.service);
     const backend = this.backendOf(instance);
     backend.servesSinceMs = Infinity;
+    backend.staysSinceMs = Infinity;
     if (record === undefined || endsService(record)) return;
     backend.takenOutAtMs = nowMs;
     backend.takenOutBy = record.id;

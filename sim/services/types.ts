@@ -438,7 +438,7 @@ export interface ClusterChecker {
 
 export interface RotationChecker {
   heard(instance: Instance, state: Rotation['state']): void;
-  /** For how long it has been out of rotation, and for how long it has served in it. */
+  /** For how long it has been out of rotation, and has served in it. `staysMs` spans a moment's failure. */
   timesOf(instance: Instance): { outMs: number; servesMs: number; staysMs: number };
   /** The leader has the process stopped. */
   plannedStop(instance: Instance): void;
