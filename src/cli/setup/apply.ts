@@ -208,14 +208,19 @@ async function update(run: Run, shell: RootShell, acceptsDowntime: boolean): Pro
       if (before.nodes.length === 1) held.push(text);
       else void quote(text);
     };
-    const { code, stdout, stderr } = await shell(['claudecluster', ...words], { onLine });
-    if (code === 0) return;
-    for (const text of held) await quote(text);
-    throw new ClusterError(code === 3 ? 'refused' : 'operator-needed', 'the update did not complete', {
-      seen: lastLines(stdout, 6) || lastLines(stderr, 6),
-    });
+    try {
+      const { code, stdout, stderr } = await shell(['claudecluster', ...words], { onLine });
+      if (code === 0) return;
+      throw new ClusterError(code === 3 ? 'refused' : 'operator-needed', 'the update did not complete', {
+        seen: lastLines(stdout, 6) || lastLines(stderr, 6),
+      });
+    } catch (thrown) {
+      for (const text of held) await quote(text);
+      throw thrown;
+    }
   };
-  await report(run, `updating to ${run.plan.target.version}`);
+  const silence = before.nodes.length === 1 ? ' and watching it, which takes about a minute' : '';
+  await report(run, `updating to ${run.plan.target.version}${silence}`);
   if (before.update !== null) await follow(['updates', 'watch']);
   if ((await readStatus(run)).nodes.every(({ release }) => release?.buildHash === run.plan.target.buildHash)) return;
   await follow(['update', '--installed', '--yes', ...(acceptsDowntime ? ['--accept-downtime'] : [])]);

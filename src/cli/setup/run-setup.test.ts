@@ -60,8 +60,9 @@ it('setup creates a cluster, saves it, shows the key once, and leaves no token',
 it.each([
   [[1], 0, false],
   [[1], 4, true],
+  [[1], 'none, because the connection broke', true],
   [[1, 2, 3], 0, true],
-])('for the hosts %j, an update with the exit code %i is quoted: %s', async (numbers, code, isQuoted) => {
+])('for the hosts %j, an update with the exit code %s is quoted: %s', async (numbers, code, isQuoted) => {
   await setup(numbers);
   const { shell } = hosts.deps.hosts;
   const outdated =
@@ -69,6 +70,7 @@ it.each([
     async (argv, options) => {
       if (argv.includes('--installed')) {
         options?.onLine?.('host1 is now the leader');
+        if (typeof code === 'string') throw new Error('the connection broke');
         return { code, stdout: '', stderr: '' };
       }
       const ran = await inner(argv, options);
