@@ -9,7 +9,7 @@ import { describeOutOfMemory } from '../../services/out-of-memory.ts';
 import { workedOn } from '../model/pages.ts';
 import { type DeploymentRecord, type Host, type HostFailure, isDown } from '../model/record.ts';
 import { checkLogAdvice, commandOf, retires, shouldServe, startsBeside, timingOf } from '../model/task-rules.ts';
-import { describeRequests, errorLimitsFor, findDependencyFailure, sumOfShares } from './plan-errors.ts';
+import { describeRequests, describeShares, errorLimitsFor, findDependencyFailure } from './plan-errors.ts';
 import { describeSmoke, smokeOf } from './plan-smoke.ts';
 
 /** The record is one value in the store, so only the first failures keep the application's output. */
@@ -147,7 +147,7 @@ function describeFailure({ observation, record, task, report }: Host, last: Serv
     const { requests } = last;
     const limits = errorLimitsFor(record, task);
     const isOwn = last !== report.lastBeside || (requests && limits && failsTooOften(limits, requests));
-    if (!isOwn) return `on all hosts together, ${describeRequests(record, task, sumOfShares(observation, record))}`;
+    if (!isOwn) return describeShares(observation, record, task);
     if (requests !== undefined) return describeRequests(record, task, requests);
   }
   const hasSwitched = startsBeside(record, task) && last !== report.lastBeside;

@@ -65,7 +65,7 @@ function assetsFirst<S extends DeploymentStep | null>(observation: ServiceObserv
   const { lackAssets = [] } = observation;
   const bringsClients = step?.kind === 'drain' || (step?.kind === 'share' && step.percent > 0);
   if (!bringsClients || lackAssets.length === 0) return step;
-  const reason = waitReason('unknown', 'the assets to reach all hosts');
+  const reason = waitReason('unknown', 'the assets to arrive');
   return waitFor(observation, 'assets', null, reason, `not yet on ${nameSome(lackAssets, 3)}`, 0);
 }
 

@@ -72,6 +72,12 @@ export function describeRequests(record: DeploymentRecord, task: HostTask, reque
   return describeErrors(requests, previous, errorLimitsFor(record, task));
 }
 
+/** The same for the sum of a canary share. */
+export function describeShares(observation: ServiceObservation, record: DeploymentRecord, task: HostTask): string {
+  const requests = describeRequests(record, task, sumOfShares(observation, record));
+  return record.tasks.length === 1 ? requests : `on all hosts together, ${requests}`;
+}
+
 /** Says where the previous release fails too many requests as well, or returns null. */
 export function findDependencyFailure(
   { nodes, bystanders }: ServiceObservation,

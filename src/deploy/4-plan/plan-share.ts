@@ -10,7 +10,7 @@ import { waitFor } from '../../rollout/waits.ts';
 import { failsTooOften } from '../../services/errors.ts';
 import type { DeploymentRecord, DeploymentStep, Host, ServiceObservation } from '../model/record.ts';
 import { isDue, isSharing } from '../model/task-rules.ts';
-import { countFaults, describeRequests, errorLimitsFor, sumOfShares } from './plan-errors.ts';
+import { countFaults, describeShares, errorLimitsFor, sumOfShares } from './plan-errors.ts';
 import { giveUp, hostOf } from './plan-host.ts';
 import { healthyBeside, isAction, planWaiting, waitingTasks } from './plan-overlap.ts';
 import { waitReason } from './waits.ts';
@@ -66,7 +66,7 @@ function judgeSum(observation: ServiceObservation, record: DeploymentRecord, hos
   if (!limits || sum.before.requests < leastCompared || !failsTooOften(limits, sum)) return null;
   const { task, timer } = worst;
   if (timer('first:failBeside') >= record.options.gateTimeoutMs)
-    return giveUp(worst, 'stability', `on all hosts together, ${describeRequests(record, task, sum)}`);
+    return giveUp(worst, 'stability', describeShares(observation, record, task));
   const { nodeId, address } = task;
   const maySend = isDue(timer('last:failBeside')) && !busyNodes(observation).has(nodeId);
   return maySend ? { kind: 'failBeside', nodeId, address, cause: 'errors' } : waitForResponse(observation);

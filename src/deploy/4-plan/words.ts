@@ -26,8 +26,8 @@ function describeDeploymentStep(step: DeploymentStep): string {
     case 'overlap':
       if (step.failure !== undefined) return 'stop the processes that do not serve';
       return step.healthyAfterMs === undefined
-        ? 'start the new process on all hosts, without requests'
-        : 'the new process is healthy on all hosts';
+        ? 'start the new process, without requests'
+        : 'the new process is healthy, and gets no requests yet';
     case 'floor':
       return `record the minimum version ${step.below} on all hosts`;
     case 'snapshot':
