@@ -75,6 +75,26 @@ n1    healthy  0.1.0 09ab09ab09
     expect(shown(oneServer({ notified }), [])).toMatch(/^Nobody would be notified.*\n\nNODE/);
   });
 
+  const restore = { phase: 'restored', isRunning: false, awaitsResume: false } as const;
+
+  it.each<[Partial<ServiceView>, string]>([
+    [{ awaits: 'answer', deployment: deployment({}) }, 'services answer shop done|again'],
+    [{ awaits: 'approval', deployment: deployment({ outcome: null }) }, 'services approve shop'],
+    [{ awaits: 'resume', deployment: deployment({ outcome: null }) }, 'deployments resume shop'],
+    [{ restore: { ...restore, awaitsStartOn: 'n1' } }, 'start shop'],
+    [{ restore: { ...restore, awaitsResume: true } }, 'snapshots resume shop'],
+    [{ restore: { ...restore, pruningWaits: true } }, 'snapshots resume shop'],
+  ])('names the command that a service waits for: %#', (change, command) => {
+    const [what, next] = shown(oneServer(), [onOneHost('shop', change)]).split('\n');
+    expect(what).toMatch(/^! .*shop/);
+    expect(next).toContain(`claudecluster ${command}`);
+  });
+
+  it('counts the waiting services for which it has no room', () => {
+    const services = ['api', 'blog', 'cart'].map((name) => onOneHost(name, { awaits: 'answer' }));
+    expect(shown(oneServer(), services, 12)).toMatch(/answer blog done.again\n… 1 more: claudecluster services\n/);
+  });
+
   it('shows its reboot schedule and its update without counting hosts', () => {
     const nextAt = '2026-02-22T04:00:00.000Z';
     const rebootSchedule = rebootScheduleSchema.parse({
@@ -101,6 +121,7 @@ n1    healthy  0.1.0 09ab09ab09
     ['offline', {}, { healthy: false, state: 'offline' }],
     ['healthy, in maintenance', { maintenance: { message: '', by: '', since: '' } }, {}],
     ['healthy, deploy in progress', { deployment: deployment({ outcome: null }) }, {}],
+    ['healthy, deploy paused', { deployment: deployment({ outcome: null }), awaits: 'resume' }, {}],
     ['not running, deploy in progress', { ...withoutRelease, deployment: deployment({ outcome: null }) }, {}],
     ['healthy, deployment of 1.9.0 was reverted', { deployment: deployment({ outcome: 'reverted' }) }, {}],
     ['healthy, change of secrets failed', { deployment: deployment({ action: 'secrets' }) }, {}],

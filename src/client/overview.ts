@@ -7,7 +7,7 @@ import { type Condition, needsAction } from '../ports/conditions.ts';
 import { conditionLines } from './render/conditions.ts';
 import { statusLines } from './render/status.ts';
 import { type Line, line } from './render/text.ts';
-import { neverStartedLines, servicesTable } from './services/service-state.ts';
+import { servicesTable, todoLines } from './services/service-state.ts';
 import type { Session } from './session.ts';
 
 export interface Overview {
@@ -50,7 +50,7 @@ function actionLines({ status, services }: Overview, max: number): Line[] {
   const actions = [
     ...conditionLines(urgent, { max }),
     ...(servicesProblem ? [line(`services unknown: ${servicesProblem}`, 'bad')] : []),
-    ...neverStartedLines(services, max),
+    ...todoLines(services, max),
     ...(notified?.nobody ? [line(nobodyText(notified))] : []),
   ];
   return [

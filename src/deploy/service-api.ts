@@ -375,6 +375,8 @@ export interface ServiceView extends Gate {
   nodes: InstanceView[];
   /** The running deployment, or else the last one. */
   deployment: DeploymentSummary | null;
+  /** What its deployments wait for: `services answer`, `services approve` or `deployments resume`. */
+  awaits?: 'answer' | 'approval' | 'resume';
   /** Of the committed release. Both are absent without any. */
   singletons?: SingletonView[];
   schedules?: ScheduleView[];

@@ -276,6 +276,7 @@ export const servicesOutput = z.looseObject({
       minimumVersion: z.string().optional().describe('set by a one-way upgrade: no version below it starts'),
       watchedUntil: z.string().optional().describe('until then, the release is rolled back automatically if it fails'),
       watchOnlyNotifies: z.boolean().optional().describe('a failure causes a notification instead of that rollback'),
+      awaits: z.string().optional().describe('what its deployments wait for: answer, approval or resume'),
       notes: z.array(z.string()).optional().describe('what an operator should know, such as a bypassed guard'),
       quorum: z
         .looseObject({

@@ -1,5 +1,7 @@
 /** Says in a few words how each service is doing: in the rows of `status`, and in the headlines of `services`. */
+import { approveCommand } from '../../deploy/2-preflight/one-way.ts';
 import type { DeploymentSummary, ServiceView } from '../../deploy/service-api.ts';
+import { resumeCommand, startAdvice } from '../../deploy/snapshots/restore/state.ts';
 import { hasCode, isDeploying, serviceConditions } from '../../deploy/views/conditions.ts';
 import { needsAction } from '../../ports/conditions.ts';
 import { fit, type Line, line, type Span, type Style, span, table } from '../render/text.ts';
@@ -35,19 +37,38 @@ function urlText({ internal, urls = [], nodes }: ServiceView): string {
   return others.length === 0 ? first : `${first} and ${others.length} more`;
 }
 
-/**
- * Names at most `max` services that do not run because no deployment of theirs has succeeded. That is no condition,
- * because nothing has stopped working, but their user has to act.
- */
-export function neverStartedLines(services: ServiceView[], max: number): Line[] {
-  const failed = services.flatMap((service) => {
-    const { name, deployment } = service;
-    return hasNeverStarted(service) && deployment !== null ? [{ name, deployment }] : [];
-  });
-  return failed.slice(0, max).flatMap(({ name, deployment }) => [
-    [span('! ', 'warn'), span(`${name} does not run: its ${failureText(deployment)}`)],
-    [span('  next: ', 'dim'), span(`claudecluster deployments show ${deployment.id}`)],
+/** Names at most `max` services that wait for their user. That is no condition, because nothing has stopped working. */
+export function todoLines(services: ServiceView[], max: number): Line[] {
+  const todos = services.flatMap((service) => todoOf(service) ?? []);
+  const rows = todos.slice(0, max).flatMap(({ what, next }) => [
+    [span('! ', 'warn'), span(what)],
+    [span('  next: ', 'dim'), span(next)],
   ]);
+  return todos.length > max ? [...rows, line(`… ${todos.length - max} more: claudecluster services`, 'dim')] : rows;
+}
+
+function todoOf(service: ServiceView): { what: string; next: string } | null {
+  const { name, deployment, awaits, restore } = service;
+  if (awaits === 'answer')
+    return {
+      what: `${name} takes no deployment until you say whether its releaseCommand completed`,
+      next: `check its data, then run: claudecluster services answer ${name} done|again`,
+    };
+  if (awaits === 'approval')
+    return { what: `${name} waits for the approval of a one-way upgrade`, next: approveCommand(name) };
+  if (awaits === 'resume')
+    return { what: `the deployment of ${name} is paused`, next: `claudecluster deployments resume ${name}` };
+  if (restore?.awaitsStartOn) return { what: `${name} was restored with --no-start`, next: startAdvice(name) };
+  if (restore?.awaitsResume || restore?.pruningWaits)
+    return {
+      what: `${name} was restored, and its ${restore.awaitsResume ? 'workers, schedules and pruning wait' : 'pruning waits'}`,
+      next: `once the old server is off, run ${resumeCommand(name)}`,
+    };
+  if (deployment === null || !hasNeverStarted(service)) return null;
+  return {
+    what: `${name} does not run: its ${failureText(deployment)}`,
+    next: `claudecluster deployments show ${deployment.id}`,
+  };
 }
 
 const hasNeverStarted = (service: ServiceView): boolean => !hasCode(service) && hasFailed(service.deployment);
@@ -79,9 +100,9 @@ function healthSpan(service: ServiceView): Span {
 }
 
 /** Empty if the latest change has ended as its user wanted. */
-function changeRemark({ deployment }: ServiceView): string {
+function changeRemark({ deployment, awaits }: ServiceView): string {
   if (deployment === null) return '';
-  if (deployment.outcome === null) return `${deployment.action} in progress`;
+  if (deployment.outcome === null) return `${deployment.action} ${awaits ? 'paused' : 'in progress'}`;
   if (hasFailed(deployment)) return failureText(deployment);
   return deployment.automatic ? 'rolled back automatically' : '';
 }

@@ -62,6 +62,7 @@ describe('the pause of a one-way upgrade', () => {
     await world.clock.pass(90_000);
     expect([world.runs(), floors(world)]).toEqual([runs, '- - -']);
     expect([...world.hosts.values()].map(({ heldBy }) => heldBy)).toEqual([null, null, null]);
+    expect((await world.control.show('shop')).awaits).toBe('approval');
     expect(await world.until(await approve(world, record))).toMatchObject({ outcome: 'committed' });
     expect([world.runs(), floors(world)]).toEqual(['2.0.0 2.0.0 2.0.0', '2 2 2']);
   });
@@ -128,6 +129,7 @@ describe('the pause of a one-way upgrade', () => {
     await world.until(record, ({ waiting }) => waiting?.seen.startsWith('paused before the end,') === true);
     await world.updates.controlUpdate(record.id, action, 'ann', '');
     await world.clock.pass(5_000);
+    expect((await world.control.show('shop')).awaits).toBe(action === 'pause' ? 'resume' : undefined);
     expect(await world.updates.getUpdate(record.id)).toMatchObject(expected);
     expect(floors(world)).toBe('- - -');
   });

@@ -113,7 +113,8 @@ describe('a releaseCommand', () => {
     await expect(world.deploy('3')).rejects.toThrow('unanswered');
     await expect(world.run({ action: 'rollback', release: '2' })).rejects.toThrow('unanswered');
     expect((await world.plan({ action: 'restart' })).refusals).toEqual([]);
-    expect((await world.control.show('shop')).notes).toEqual([expect.stringContaining('wait for an answer')]);
+    const waiting = { awaits: 'answer', notes: [expect.stringContaining('wait for an answer')] };
+    expect(await world.control.show('shop')).toMatchObject(waiting);
     expect((await world.plan({ ...world.upload('3', migrates), options: { answer } })).jobs).toHaveLength(1);
     const request = { service: 'shop', action: 'deploy', by: 'ann', options: { answer } } as const;
     const { deployment } = await succeed(world, await world.control.start(request));

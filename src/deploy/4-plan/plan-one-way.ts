@@ -151,6 +151,14 @@ export function withFloorAdvice(record: DeploymentRecord, step: DeploymentStep):
 export const awaitsApproval = ({ waiting }: Pick<DeploymentRecord, 'waiting'>): boolean =>
   waiting != null && waitCode(waiting) === 'approval';
 
+/** What a user must do before the deployment continues. A canary with a duration continues by itself. */
+export function awaitedAction(record: Pick<DeploymentRecord, 'waiting'>): 'approval' | 'resume' | null {
+  const { waiting } = record;
+  if (!waiting || waiting.atMostMs > 0) return null;
+  if (awaitsApproval(record)) return 'approval';
+  return waitCode(waiting) === 'operator' ? 'resume' : null;
+}
+
 /** Throws ClusterError 'refused' unless the deployment has paused for an approval. */
 export function checkApprovable(record: Rollout & { deployment?: Deployment }): OneWay {
   const { id, service, deployment, requested } = record;

@@ -6,8 +6,7 @@
 import type { NotificationDraft } from '../../cluster/notifications/notification.ts';
 import { crashCounting } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
-import { awaitsApproval, crossesFloor } from '../4-plan/plan-one-way.ts';
-import { waitCode } from '../4-plan/waits.ts';
+import { awaitedAction, crossesFloor } from '../4-plan/plan-one-way.ts';
 import { describePublicAgain } from '../domains/access.ts';
 import { describeBreakage, describeFailingPages, failingPages } from '../model/pages.ts';
 import type { DeploymentRecord } from '../model/record.ts';
@@ -53,9 +52,10 @@ export function automaticRollback(record: DeploymentRecord): NotificationDraft[]
 /** Returns null unless the deployment is paused, or waits for an approval or after a canary without a duration. */
 export function deploymentPaused(record: DeploymentRecord): NotificationDraft | null {
   const { id: subject, waiting } = record;
-  if (!waiting || (waitCode(waiting) !== 'operator' && !awaitsApproval(record)) || waiting.atMostMs > 0) return null;
+  const awaited = awaitedAction(record);
+  if (!waiting || awaited === null) return null;
   const { title, data } = describe(record);
-  const next = awaitsApproval(record) ? '' : `. Continue with: claudecluster updates resume ${subject}`;
+  const next = awaited === 'approval' ? '' : `. Continue with: claudecluster updates resume ${subject}`;
   const text = `${title} is waiting: ${waiting.seen}${next}`;
   return { type: 'deployment.action-required', subject, text, data: { ...data, nodeId: waiting.nodeId } };
 }
@@ -94,7 +94,7 @@ export function deploymentEnded(record: DeploymentRecord): NotificationDraft[] {
   }
   if (deployment?.blocked) {
     const log = `claudecluster logs ${service} --release ${target.buildHash.slice(0, 12)}`;
-    const text = `${service} ${target.version} is blocked on all hosts. Log: ${log}`;
+    const text = `${service} ${target.version} is blocked. Log: ${log}`;
     drafts.push({ type: 'deployment.blocked', subject, text, data });
   }
   return drafts;

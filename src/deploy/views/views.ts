@@ -10,6 +10,7 @@ import { dataNotes, dataViewOf } from '../2-preflight/data-notes.ts';
 import { formatNotes } from '../2-preflight/format.ts';
 import { systemNotes } from '../2-preflight/host-system.ts';
 import { floorNotes } from '../2-preflight/one-way.ts';
+import { awaitedAction } from '../4-plan/plan-one-way.ts';
 import { unplacedOf } from '../7-reconcile/former-hosts.ts';
 import { damageNotes } from '../7-reconcile/repair.ts';
 import { reportedOutages } from '../7-reconcile/unblock.ts';
@@ -116,6 +117,7 @@ export function viewOf(
   const data = dataViewOf(definition, members);
   const until = watchedUntil(definition);
   const awaited = awaitedStart(definition);
+  const awaits = running ? awaitedAction(running) : definition.unanswered && 'answer';
   const current = findRelease(definition, definition.current);
   const image = (current ?? definition.releases[0])?.settings.image;
   const included = new Set(manageable(scopeOf(definition), members));
@@ -170,6 +172,7 @@ export function viewOf(
         };
       }),
     deployment: running === null ? last : summariseDeployment(running),
+    ...(awaits && { awaits }),
     ...(singletons.length > 0 && { singletons }),
     ...(definition.restore && {
       restore: {
