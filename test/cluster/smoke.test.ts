@@ -68,7 +68,20 @@ describe.each([
 
   it('waits beyond `ready` for a page that is slow at first', async () => {
     const page = 'if (globalThis.wasAsked) response.end(); globalThis.wasAsked = true';
-    await client.deploy(release('4.0.0', page, { ready: '8s' }));
+    let isDeploying = true;
+    const deployed = client.deploy(release('4.0.0', page, { ready: '8s' })).finally(() => {
+      isDeploying = false;
+    });
+    // The leader rolls back a process that is still reported as unhealthy once its page has passed.
+    const states = new Set<string>();
+    const observe = async (): Promise<void> => {
+      while (isDeploying) {
+        const [instance] = JSON.parse((await client.run(['services', 'show', name, '--json'])).stdout).nodes;
+        states.add(instance.state);
+      }
+    };
+    await Promise.all([deployed, observe()]);
+    expect([...states]).not.toContain('unhealthy');
     await hostsOfDomain(cluster, `${name}.localhost`);
   });
 

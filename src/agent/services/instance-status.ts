@@ -83,6 +83,8 @@ export interface Checks {
   badStatuses: number;
   /** Its latest answer other than 429 was a good one, whatever its smoke test says. */
   answeredWell?: boolean;
+  /** Its latest check failed only because its smoke test had not ended. That time does not count against `ready`. */
+  awaitsPages?: boolean;
   wasHealthy: boolean;
   /** It was on trial before this daemon started, so it may have passed the checks of the previous one. */
   isInherited: boolean;
@@ -211,13 +213,13 @@ export function untilSwitched(now: InstanceStatus): InstanceStatus {
 
 function judgeRunning(
   { spec, onTrial, upMs }: { spec: ServiceSpec; onTrial: boolean; upMs: number },
-  { wasHealthy, failuresInRow, seen, cause }: Checks,
+  { wasHealthy, failuresInRow, awaitsPages, seen, cause }: Checks,
   crash: string,
 ): Verdict {
   // A crash loop keeps one state and one reason, so that it does not rewrite the node's record at each start (P12).
   const isRecovering = spec.health.kind === 'process' ? upMs < recoverMs : !wasHealthy && upMs < spec.readyMs;
   if (crash !== '' && isRecovering) return ['unhealthy', crash];
-  if (!wasHealthy) return [upMs < spec.readyMs || failuresInRow === 0 ? 'starting' : 'unhealthy', seen];
+  if (!wasHealthy) return [upMs < spec.readyMs || failuresInRow === 0 || awaitsPages ? 'starting' : 'unhealthy', seen];
   // Outside a trial, a second check must confirm any failure but a closed port.
   return failuresInRow < (onTrial || cause === 'refused' ? 1 : 2) ? ['healthy', ''] : ['unhealthy', seen];
 }

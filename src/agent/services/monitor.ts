@@ -244,6 +244,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     noticeGap();
     const atMs = clock.nowMs();
     recordCheck(mine, { seen, cause: result.cause }, atMs);
+    mine.awaitsPages = result.webHealthy === true;
     // A restarted daemon has not seen the process pass, but it has the traffic, so it gets no more time to start.
     const isDecided = mine.failuresInRow > (result.cause === 'timeout' ? 1 : 0);
     const hasFailed = isDecided && !result.webHealthy && !isRateLimit(result);
