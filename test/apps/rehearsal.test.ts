@@ -286,7 +286,7 @@ class Migration(migrations.Migration):
     },
     duplicates: /Key \(title\)=\(same\) is duplicated/,
     dropped:
-      /It drops the column notes_note.title\n.*would fail.*\n.*✓ 2.0.1 answers.*\n.*✗ 1.0.0 answers \/notes\/ with 500/,
+      /It drops the column notes_note.title\n.*would fail.*\n.*✓ 2.0.1 answers.*\n.*\? 2.0.1 answers \/ with 404.*\n.*✗ 1.0.0 answers \/notes\/ with 500/,
   });
   testIsolation();
 
