@@ -78,7 +78,8 @@ n1    healthy  0.1.0 09ab09ab09
   const restore = { phase: 'restored', isRunning: false, awaitsResume: false } as const;
 
   it.each<[Partial<ServiceView>, string]>([
-    [{ awaits: 'answer', deployment: deployment({}) }, 'services answer shop done|again'],
+    [{ awaits: 'answer', deployment: deployment({}) }, 'services answer shop done`'],
+    [{ awaits: 'answer', deployment: deployment({}) }, 'services answer shop again`'],
     [{ awaits: 'approval', deployment: deployment({ outcome: null }) }, 'services approve shop'],
     [{ awaits: 'resume', deployment: deployment({ outcome: null }) }, 'deployments resume shop'],
     [{ restore: { ...restore, awaitsStartOn: 'n1' } }, 'start shop'],
@@ -92,7 +93,7 @@ n1    healthy  0.1.0 09ab09ab09
 
   it('counts the waiting services for which it has no room', () => {
     const services = ['api', 'blog', 'cart'].map((name) => onOneHost(name, { awaits: 'answer' }));
-    expect(shown(oneServer(), services, 12)).toMatch(/answer blog done.again\n… 1 more: claudecluster services\n/);
+    expect(shown(oneServer(), services, 12)).toMatch(/answer blog again.*\n… 1 more: claudecluster services\n/);
   });
 
   it('shows its reboot schedule and its update without counting hosts', () => {

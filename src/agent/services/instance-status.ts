@@ -83,7 +83,7 @@ export interface Checks {
   badStatuses: number;
   /** Its latest answer other than 429 was a good one, whatever its smoke test says. */
   answeredWell?: boolean;
-  /** Its latest check failed only because its smoke test had not ended. That time does not count against `ready`. */
+  /** At its latest check, its smoke test still waited for a page. That time does not count against `ready`. */
   awaitsPages?: boolean;
   wasHealthy: boolean;
   /** It was on trial before this daemon started, so it may have passed the checks of the previous one. */

@@ -1,5 +1,6 @@
 /** Says in a few words how each service is doing: in the rows of `status`, and in the headlines of `services`. */
 import { approveCommand } from '../../deploy/2-preflight/one-way.ts';
+import { answerCommands } from '../../deploy/model/jobs.ts';
 import type { DeploymentSummary, ServiceView } from '../../deploy/service-api.ts';
 import { resumeCommand, startAdvice } from '../../deploy/snapshots/restore/state.ts';
 import { hasCode, isDeploying, serviceConditions } from '../../deploy/views/conditions.ts';
@@ -52,7 +53,7 @@ function todoOf(service: ServiceView): { what: string; next: string } | null {
   if (awaits === 'answer')
     return {
       what: `${name} takes no deployment until you say whether its releaseCommand completed`,
-      next: `check its data, then run: claudecluster services answer ${name} done|again`,
+      next: `check its data, then run ${answerCommands(name)}`,
     };
   if (awaits === 'approval')
     return { what: `${name} waits for the approval of a one-way upgrade`, next: approveCommand(name) };

@@ -67,8 +67,12 @@ export const jobRules: Record<JobKind, JobRules> = {
 export const migration: JobKind = 'releaseCommand';
 
 export function answerAdvice(service: string, nodeId: string): string {
+  return `check whether the releaseCommand completed on ${nodeId}, then run ${answerCommands(service)}`;
+}
+
+export function answerCommands(service: string): string {
   const answer = `claudecluster services answer ${service}`;
-  return `check whether the releaseCommand completed on ${nodeId}, then run \`${answer} done\` to continue without it, or \`${answer} again\` to repeat it`;
+  return `\`${answer} done\` to continue without it, or \`${answer} again\` to repeat it`;
 }
 
 /** False for a kind that only a newer build knows, which its events may name. */
