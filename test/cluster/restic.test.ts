@@ -112,6 +112,19 @@ it('a missing restic names its package', async () => {
   });
 });
 
+longer.each([
+  ['a disk is full', smallDisk],
+  ['restic crashed', () => tempDir('repository')],
+])('an upload in which restic crashes frees its space, and reports that %s', async (reason, createDisk) => {
+  // restic 0.14 does this in some of the runs in which a write fails.
+  const program = join(tempDir('crashing'), 'restic');
+  const crash = 'echo "panic: runtime error: invalid memory address or nil pointer dereference" >&2; exit 2';
+  fs.writeFileSync(program, `#!/bin/sh\nif [ "$1" = backup ]; then ${crash}; fi\n`, { mode: 0o755 });
+  const host = createHost(program, { repository: createDisk() });
+  await expect(host.save()).rejects.toThrow(reason);
+  expect(host.calls()).toEqual(['backup', 'prune']);
+});
+
 const debian13 = isShortRun ? '' : await hostTree(withSsh, '13');
 
 describe.each([

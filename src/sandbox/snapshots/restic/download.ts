@@ -15,7 +15,9 @@ const flushBytes = 128 * 1024 ** 2;
 
 /** Another host's pruning may move data after restic has read the index. */
 const twice = <T>(work: () => Promise<T>): Promise<T> =>
-  work().catch((thrown) => (failedAs(thrown, 'other') ? work() : Promise.reject(thrown)));
+  work().catch((thrown) =>
+    failedAs(thrown, 'other') || failedAs(thrown, 'crashed') ? work() : Promise.reject(thrown),
+  );
 
 /** The regular files of a tar archive with short names. */
 function filesOfTar(tar: Buffer): Map<string, Buffer> {
@@ -95,6 +97,7 @@ export async function download(session: Session, { order, dirs }: StepInput<'dow
   await twice(async () => {
     // restic would follow the links of the first attempt.
     for (const part of parts) await removeTree(join(dirs.copy, part));
+    session.onProgress({ step: 'downloading', bytes: 0, totalBytes });
     let written = 0;
     const flush = createFlusher(dirs.copy);
     await runRestic(session, {

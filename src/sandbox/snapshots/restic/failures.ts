@@ -88,6 +88,12 @@ const causes = {
     says: 'has no such complete snapshot',
     next: 'choose one from `claudecluster snapshots list`',
   },
+  crashed: {
+    pattern: /^panic: /m,
+    code: 'transfer-failed',
+    says: 'could not be used, because restic crashed',
+    next: "check the free space on the host and in the repository's storage, and try again",
+  },
   other: {
     pattern: /^/,
     code: 'transfer-failed',

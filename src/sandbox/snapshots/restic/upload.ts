@@ -13,6 +13,9 @@ import { runLocking } from './locks.ts';
 import type { Session } from './run.ts';
 import { layOutSources, type Sources } from './sources.ts';
 
+/** restic deletes the packs that it could not write, so a disk that was full may have this much space again. */
+const unfinishedPackBytes = 64 * 1024 ** 2;
+
 export async function upload(session: Session, input: StepInput<'upload'>): Promise<Steps['upload']['result']> {
   const { info, service } = input.order;
   const label = { ...info, service, run: randomBytes(8).toString('hex'), bytes: 0, isReceipt: false };
@@ -34,11 +37,15 @@ export async function upload(session: Session, input: StepInput<'upload'>): Prom
     ]);
     return { snapshot: { ...info, id: fullId, bytes }, notes: [] };
   } catch (thrown) {
+    const { repository } = session.keys;
+    const hasCrashed = failedAs(thrown, 'crashed');
+    // If a write fails, restic 0.14 often crashes before it names the reason.
+    const failure = (hasCrashed ? findFullDisk(repository, unfinishedPackBytes) : null) ?? thrown;
     // The part that was uploaded must not keep the disk full. The conductor stops an upload at the disk's reserve.
-    if (failedAs(thrown, 'full') || (session.signal.aborted && session.keys.repository.startsWith('/'))) {
+    if (failedAs(failure, 'full') || ((hasCrashed || session.signal.aborted) && repository.startsWith('/'))) {
       await tidy({ ...session, signal: new AbortController().signal }, ['prune', '--max-repack-size=0']);
     }
-    throw thrown;
+    throw failure;
   } finally {
     rmSync(work, { recursive: true, force: true });
   }
@@ -87,7 +94,10 @@ async function saveFiles(
     args: ['backup', '--json', '--cleanup-cache', ...sources.args, ...options],
     cwd,
     onMessage,
-    onTick: () => requireSpace(session.keys.repository),
+    onTick(): void {
+      const full = findFullDisk(session.keys.repository);
+      if (full !== null) throw full;
+    },
     workDone: () => seen.bytes + seen.files,
   };
   const { skippedFiles, warnings } = await runLocking(session, call, session.limits.uploadLockMs);
@@ -130,12 +140,11 @@ function hasVanished(path: string, { message, Err }: FileError, startedMs: numbe
 }
 
 /** A repository on the host must not take the last space from the application, or from restic's own cleanup. */
-function requireSpace(repository: string): void {
+function findFullDisk(repository: string, leastFreeBytes = 0): ResticError | null {
   const disk = repository.startsWith('/') ? orElse(() => statfsSync(repository), null) : null;
-  if (disk === null || disk.bavail >= Math.min(disk.blocks / 20, (256 * 1024 ** 2) / disk.bsize)) return;
-  throw new ResticError(
-    repository,
-    [`${Math.floor((disk.bavail * disk.bsize) / 1e6)} MB free in ${repository}`],
-    'full',
-  );
+  if (disk === null) return null;
+  const freeBytes = disk.bavail * disk.bsize;
+  const reserveBytes = Math.min((disk.blocks * disk.bsize) / 20, 256 * 1024 ** 2);
+  if (freeBytes >= Math.max(reserveBytes, leastFreeBytes)) return null;
+  return new ResticError(repository, [`${Math.floor(freeBytes / 1e6)} MB free in ${repository}`], 'full');
 }
