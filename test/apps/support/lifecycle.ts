@@ -107,6 +107,8 @@ export function describeLifecycle(application: Application): void {
       const report = await deploy('3.0.0', 4);
       expect(report).toContain('rolled back to 2.0.0');
       expect(report).toMatch(application.cause);
+      const row = new RegExp(`^${recipe.name} +2\\.0\\.0 .*healthy, deployment of 3\\.0\\.0 failed`, 'm');
+      expect(await type(['claudecluster', 'status'])).toMatch(row);
     });
 
     step('rollback', 'serves the first version after `rollback`', '1.0.0', async () => {
