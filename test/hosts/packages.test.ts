@@ -13,11 +13,15 @@ const timeoutMs = 400_000 * patience;
 const slowly = { timeoutMs: 90_000, everyMs: 1_000 };
 const servers = ['nginx', 'apache2', 'lighttpd', 'caddy'];
 
+/** A busy journald reads a line after its process has gone, and then no longer finds the unit. */
+const startBesideBusyJournal =
+  'systemctl kill -s STOP systemd-journald; systemctl enable --now %s; sleep 1; systemctl kill -s CONT systemd-journald';
+
 /** Offers the package $1, which depends on $2. Its server wants port 80, and setup does not know its name. */
 const offerServer = `mkdir -p /tmp/$1/DEBIAN /tmp/$1/usr/lib/systemd/system; cd /tmp/$1
   printf 'Package: %s\\nDepends: %s\\nVersion: 1\\nArchitecture: all\\nMaintainer: a <a@example.invalid>\\nDescription: a\\n' "$@" > DEBIAN/control
   printf '[Service]\\nExecStart=systemd-socket-activate -a -l 80 true\\n[Install]\\nWantedBy=multi-user.target\\n' > usr/lib/systemd/system/$1.service
-  printf '#!/bin/sh\\nsystemctl enable --now %s\\n' $1 > DEBIAN/postinst; chmod 755 DEBIAN DEBIAN/postinst
+  printf '#!/bin/sh\\n${startBesideBusyJournal}\\n' $1 > DEBIAN/postinst; chmod 755 DEBIAN DEBIAN/postinst
   cd /srv/archive; dpkg-deb --build /tmp/$1 $1.deb
   { cat /tmp/$1/DEBIAN/control; echo "Filename: ./$1.deb"; echo "Size: $(stat -c %s $1.deb)"; echo "SHA256: $(sha256sum < $1.deb | cut -c -64)"; echo; } >> Packages`;
 

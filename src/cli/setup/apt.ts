@@ -27,7 +27,8 @@ mkdir -p $dir && echo 'create_main_cluster = false' > $dir/claudecluster.conf`;
  *
  * A preset keeps such a unit from being enabled, so a power cut leaves it off. A condition keeps it from starting, because
  * invoke-rc.d ignores presets. With a mask, dpkg would record no state, and enable the unit at the next upgrade.
- * Any other new unit is disabled if it has taken port 80 or 443, or has failed because its port is taken.
+ * Any other new unit is disabled if it has taken port 80 or 443, or has failed because its port is taken. If a process
+ * exits before journald has read its lines, they have only its pid, and no unit.
  */
 const unitsScript = `trap '' HUP PIPE; umask 022; export LC_ALL=C.UTF-8
 preset=/run/systemd/system-preset/00-claudecluster-setup.preset
@@ -35,12 +36,16 @@ is_installed() { dpkg-query --show --showformat='\${db:Status-Status}' "$1" 2> /
 is_idle() { [ "$(systemctl show --value -p MainPID "$1")" = 0 ]; }
 enabled() { systemctl list-unit-files --no-legend --state=enabled,generated --type=service,socket,timer,path | cut -d ' ' -f 1 | grep -vF @.; }
 disable() { systemctl disable --quiet --now "$1" >> ${aptLog} 2>&1 && echo "disabled $1" || code=1; systemctl reset-failed "$1" 2> /dev/null; }
+log_of() {
+  journalctl --quiet --since "@$began" --unit "$1"
+  journalctl --quiet --since "@$began" "_PID=$(systemctl show --value -p ExecMainPID "$1")"
+}
 takes_port() {
   for pid in $(ss -Hltnp 'sport = :80 or sport = :443' | grep -o 'pid=[0-9]*' | cut -c 5-); do
     grep -qF "/$1" "/proc/$pid/cgroup" && return
   done
   systemctl show -p Listen "$1" | grep -qE ':(80|443) .Stream' ||
-    { is_idle "$1" && journalctl --quiet --unit "$1" --since "@$began" | grep -qiE 'address (already )?in use'; }
+    { is_idle "$1" && log_of "$1" | grep -qiE 'address (already )?in use'; }
 }
 began=$(date +%s); before=$(enabled); held=
 for name in $0; do
