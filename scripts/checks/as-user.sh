@@ -14,6 +14,8 @@ cd "$scratch/clone"
 as_user() { "$@"; }
 if [ "$(id -u)" -eq 0 ]; then
   chown -R 65534:65534 "$scratch"
+  # `npm run` has set these to paths in root's home.
+  unset npm_config_cache npm_config_userconfig
   as_user() { setpriv --reuid 65534 --regid 65534 --clear-groups env "HOME=$scratch/home" "$@"; }
   # With a directory of root in PATH, a shell reports "Permission denied" for a program that is missing.
   PATH=$(as_user sh -fc 'IFS=:; for dir in $PATH; do [ ! -x "$dir" ] || echo "$dir"; done' | paste -s -d :)
