@@ -68,7 +68,7 @@ describe('a run on an installed host', () => {
       touch cache/b; touch server.js || ls /etc/claudecluster || exit 9`;
     const { code, stdout, stderr } = await at(0).run(shell(script), { input: 'a\r\nb' });
     expect({ code, stdout }, stderr).toEqual({ code: 9, stdout: 'ccs-shop\n4321\nswordfish \na\r\nb' });
-    expect(stderr).toMatch(/^touch: .*server.js.*\nls: .*Permission denied\n$/);
+    expect(stderr).toMatch(/^touch: .*server.js.*\nls: .*Permission denied\nNote: it cannot write server.js, .*\n$/);
   });
 
   it('streams 200 MB in both directions', async () => {
