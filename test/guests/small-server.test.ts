@@ -79,7 +79,7 @@ it('after a power cut, the server serves its last release and is healthy', async
   expect(await waitFor('the page', () => get('/'), slowly)).toBe('2.0.0');
   await waitFor(
     'a healthy service',
-    async () => /^shop 2\.0\.0 +healthy\n +https/.test(await type(['services'])),
+    async () => /^shop 2\.0\.0 +healthy, deployment of 3\.0\.0 failed\n +https/.test(await type(['services'])),
     slowly,
   );
   expect(await failedUnits(guest())).toBe('');
