@@ -79,7 +79,7 @@ it('a second deployment builds and rehearses a migration beside the application 
   writeMigration('ALTER TABLE orders ADD note text; INSERT INTO orders VALUES (0)');
   const output = await deploy('2.0.0', { ...shop, install: 'npm ci --omit=dev' });
   expect(output).toMatch(/added \d+ packages/);
-  expect(output).toMatch(/✓ releaseCommand.*\n.*✓ 2.0.0 answers.*\n.*✓ 1.0.0 answers/);
+  expect(output).toMatch(/✓ releaseCommand.*\n.*✓ .* would fit the new schema\n.*✓ 2.0.0 answers.*\n.*✓ 1.0.0 answers/);
   expect(await get('/')).toBe('10001 purchases');
 });
 
