@@ -18,7 +18,8 @@ const invocationOf = (name: string): Promise<string> =>
 
 let releases = 0;
 
-const mustWrite = { run: ['sh', '-ec', 'touch uploads/started; exec sleep infinity'] };
+/** Only the process is checked, and on a busy host the launcher outlasts a soak of one second. */
+const mustWrite = { run: ['sh', '-ec', 'touch uploads/started; exec sleep infinity'], soak: '8s' };
 
 /** Returns the command that deploys a new release. */
 function deployment(name: string, fields: object = {}): string {
