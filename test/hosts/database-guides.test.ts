@@ -65,5 +65,6 @@ describe('database.md and run.md', () => {
       'a scan|\na scan|an invoice\na scan|',
     );
     await sql(deleteAll);
+    await sh('claudecluster start shop');
   });
 });
