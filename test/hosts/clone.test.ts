@@ -44,6 +44,15 @@ it("a clone's commands are refused, and the original keeps serving", async () =>
   expect(await answerOf(original())).toBe(greetingOf(app));
 });
 
+it('while the original is off, a command on its clone ends at once, and names both remedies', async () => {
+  await original().cutPower();
+  const { code, stderr } = await clone().run(['claudecluster', 'stop', app.name, '--yes']);
+  expect([code, stderr]).toEqual([1, expect.stringMatching(/nothing responds there.*systemctl mask.*readvertise/s)]);
+  await original().boot();
+  await waitUntilHealthy(original(), 1);
+  await waitForAnswer(original(), app);
+});
+
 it("the guide's commands make a clone harmless, also after a reboot", async () => {
   const [, block = ''] =
     /## A clone of a server.*?```sh\n(.*?)```/s.exec(readDocument('docs/operating/cluster.md')) ?? [];

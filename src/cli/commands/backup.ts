@@ -46,7 +46,7 @@ export const register: Register = (program) => {
 async function save(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
   const { saveHere } = await import('../compose/backup.ts');
   const file = configFile(ctx, options, 'node');
-  await (await import('../host/clone.ts')).refuseOnClone(file);
+  await (await import('../host/clone.ts')).refuseOnClone(file, ctx);
   const made = await saveHere(file, ctx);
   return printResult(ctx, options, made, `${made.id}: revision ${made.revision}, ${formatBytes(made.bytes)}\n`);
 }

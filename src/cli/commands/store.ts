@@ -15,7 +15,7 @@ export const register: Register = (program) => {
 async function compact(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
   const { compactHere } = await import('../compose/compact-store.ts');
   const file = configFile(ctx, options, 'node');
-  await (await import('../host/clone.ts')).refuseOnClone(file);
+  await (await import('../host/clone.ts')).refuseOnClone(file, ctx);
   const done = await compactHere(file, ctx);
   const lines = done.members.map(
     ({ nodeId, beforeBytes, afterBytes }) => `${nodeId}: ${formatBytes(beforeBytes)}, now ${formatBytes(afterBytes)}`,

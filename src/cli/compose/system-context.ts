@@ -67,7 +67,7 @@ export function systemContext(process: NodeJS.Process, exitProcess: (code: numbe
     },
     async connect(file, via, callsAtOnce) {
       const { env } = this;
-      await (await import('../host/clone.ts')).refuseOnClone(file);
+      await (await import('../host/clone.ts')).refuseOnClone(file, this);
       // ssh prompts on the terminal itself, also if the output goes to a pipe.
       const hasTerminal = Boolean(process.stdin.isTTY || process.stderr.isTTY);
       const config = (await import('../../config/client.ts')).loadClientConfig(file);

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { type AddressOwner, type Answer, judgeAddress } from './clone.ts';
+import { type AddressOwner, type Answer, judgeAddress, warnOfLostAddress } from './clone.ts';
 
 const node = (bootId?: string): Answer => ({ from: 'node', bootId });
 
@@ -9,11 +9,20 @@ it.each<[string, Answer, boolean, AddressOwner]>([
   ['a clone of a node of an older release', node(), false, 'original'],
   ['a clone that listens on all addresses', node('other'), true, 'original'],
   ["a clone while the original's daemon is stopped", { from: 'stranger' }, false, 'stranger'],
-  ['a host whose former address nobody has', { from: 'nobody' }, false, null],
+  ['a clone whose original is off, or a host with a new address', { from: 'nobody' }, false, 'nobody'],
   ['a host behind NAT', node('own'), true, null],
   ['a host behind NAT with an older release', node(), true, null],
   ['a host behind NAT whose daemon is stopped', { from: 'stranger' }, true, null],
   ['a host that does not reach its own public address', { from: 'nobody' }, true, null],
 ])('%s knows whether another machine has its address', (_, answer, canListen, owner) => {
   expect(judgeAddress({ answer, canListen, bootId: 'own' })).toBe(owner);
+});
+
+it('a host without its address warns before it uses other voters, and without any it waits for no original', () => {
+  const config = { nodeId: 'host1', advertise: '192.0.2.1:7420' };
+  const warning = warnOfLostAddress(config, [config.advertise, '192.0.2.2:7420']);
+  expect(warning).toMatch(/^warning: .*the original's cluster.*systemctl mask.*node readvertise/s);
+  expect(() => warnOfLostAddress(config, [config.advertise])).toThrow(
+    expect.objectContaining({ code: 'unavailable', message: expect.stringContaining('nothing responds there') }),
+  );
 });

@@ -10,6 +10,7 @@ import { networkInterfaces } from 'node:os';
 import { hostAndPort, isLoopback } from '../../base/address.ts';
 import { readBootId } from '../../base/boot.ts';
 import { errno, orElse } from '../../base/files.ts';
+import type { Context } from '../../client/context.ts';
 import type { NodeConfig } from '../../config/node.ts';
 import { ClusterError } from '../../errors.ts';
 import type { NodeHealth } from '../../ports/agent.ts';
@@ -30,12 +31,14 @@ export interface AddressFacts {
   bootId: string;
 }
 
-/** `original` runs the same node. Null is this machine, or nobody. */
-export type AddressOwner = 'original' | 'stranger' | null;
+/**
+ * `original` runs the same node. `nobody`: this machine lacks the address, and no other one responds there, as while the
+ * original is off. Null: the address may lead to this machine.
+ */
+export type AddressOwner = 'original' | 'stranger' | 'nobody' | null;
 
 export function judgeAddress({ answer, canListen, bootId }: AddressFacts): AddressOwner {
-  if (answer.from === 'nobody') return null;
-  if (answer.from === 'stranger') return canListen ? null : 'stranger';
+  if (answer.from !== 'node') return canListen ? null : answer.from;
   const isOtherBoot = Boolean(answer.bootId && bootId) && answer.bootId !== bootId;
   return isOtherBoot || !canListen ? 'original' : null;
 }
@@ -51,22 +54,54 @@ export async function findAddressOwner(paths: HostPaths, config: NodeConfig): Pr
 
 /**
  * Throws ClusterError 'refused' if `file` is this host's own configuration, root's or the node's, and another machine
- * has the node's address. Every command calls it, so it loads the rest only on a host.
+ * has the node's address. If nobody has it, see `warnOfLostAddress`. Every command calls it, so it loads the rest only on
+ * a host.
  */
-export async function refuseOnClone(file: string, paths: HostPaths = hostPaths()): Promise<void> {
+export async function refuseOnClone(file: string, { stderr }: Pick<Context, 'stderr'>): Promise<void> {
+  const paths = hostPaths();
   const isFile = (own: string): boolean => orElse(() => realpathSync(own) === realpathSync(file), false);
   if (process.platform !== 'linux' || ![paths.operatorConfig, paths.nodeConfig].some(isFile)) return;
   const { loadNodeConfig } = await import('../../config/node.ts');
   const config = orElse(() => loadNodeConfig(paths.nodeConfig), null);
   const owner = config && (await findAddressOwner(paths, config));
-  if (config && owner) throw foreignAddressError(config, owner);
+  if (!config || !owner) return;
+  if (owner !== 'nobody') throw foreignAddressError(config, owner);
+  const { loadClientConfig } = await import('../../config/client.ts');
+  const addresses = orElse(() => loadClientConfig(paths.operatorConfig).addresses, []);
+  await stderr.write(warnOfLostAddress(config, addresses));
+}
+
+const readvertise = 'claudecluster node readvertise ADDRESS';
+
+const nextSteps = (nodeId: string, toKeep: string): string =>
+  [
+    'to make a clone harmless, and stop its services:',
+    '  systemctl mask --now claudecluster claudecluster-services',
+    "  systemctl stop 'claudecluster-*'",
+    `to run ${nodeId} on this host: ${toKeep}`,
+  ].join('\n');
+
+/**
+ * A host that has got a new address looks like a clone whose original is off, and may still use the other voters.
+ * Throws ClusterError 'unavailable' without other voters, because only the original could respond, after its boot.
+ * @param addresses those of root's configuration
+ */
+export function warnOfLostAddress(
+  { nodeId, advertise }: Pick<NodeConfig, 'nodeId' | 'advertise'>,
+  addresses: string[],
+): string {
+  const seen = `this host does not have the address of ${nodeId} (${advertise}), and nothing responds there`;
+  const next = nextSteps(nodeId, readvertise);
+  if (addresses.length > 0 && addresses.every((address) => address === advertise))
+    throw new ClusterError('unavailable', seen, { nodeId, next });
+  return `warning: ${seen}. If this host is a clone, the command goes to the original's cluster\n${next}\n`;
 }
 
 /** @param toKeep how this host becomes the node */
 export function foreignAddressError(
   { nodeId, advertise }: Pick<NodeConfig, 'nodeId' | 'advertise'>,
-  owner: NonNullable<AddressOwner>,
-  toKeep = 'claudecluster node readvertise ADDRESS',
+  owner: 'original' | 'stranger',
+  toKeep = readvertise,
 ): ClusterError {
   return new ClusterError('refused', `the address of ${nodeId} belongs to another machine`, {
     nodeId,
@@ -75,12 +110,7 @@ export function foreignAddressError(
         ? `another machine runs ${nodeId} at ${advertise}, so this host is probably a clone of it`
         : `another machine responds at ${advertise}`,
     wanted: 'this host at that address. Nothing was changed',
-    next: [
-      'to make a clone harmless, and stop its services:',
-      '  systemctl mask --now claudecluster claudecluster-services',
-      "  systemctl stop 'claudecluster-*'",
-      `to run ${nodeId} on this host: ${toKeep}`,
-    ].join('\n'),
+    next: nextSteps(nodeId, toKeep),
   });
 }
 
