@@ -27,8 +27,13 @@ const firstBlocksOf: Record<string, { page: string; headings: string[] }> = {
   },
 };
 
+/** With one of these, a harmless command is not: a console that reads its input, an output outside the project, a loss. */
+const harmful = [/\|\s*claudecluster run /, />\s*(\/|\$)/, / --accept-empty-data\b/];
+
 function mayChangeData({ script }: GuideBlock): boolean {
-  const commands = script.replace(/(^| )#.*/gm, '').split(/\n|&&|\||;/);
+  const code = script.replace(/(^| )#.*/gm, '');
+  if (harmful.some((sign) => sign.test(code))) return true;
+  const commands = code.split(/\n|[&|;`]|[$<]\(/);
   return commands.map((one) => one.trim()).some((one) => one !== '' && !harmless.some((known) => known.test(one)));
 }
 
@@ -39,7 +44,7 @@ const nameOf = ({ page, heading, number }: Omit<GuideBlock, 'script'>): string =
 function testedBlocks(): string[] {
   const files = repositoryPaths().filter((path) => /^test\/(apps|cluster|guests|hosts)\/.*\.test\.ts$/.test(path));
   return files.flatMap((file) => {
-    const source = readDocument(file);
+    const source = readDocument(file).replace(/^\s*(\/\/|\/?\*).*/gm, '');
     const calls = [...source.matchAll(/guideBlock\(\s*'([\w.-]+)',\s*(['"])(.*?)\2(?:,\s*(\d+))?/g)];
     const { page: own = '', headings = [] } = firstBlocksOf[file] ?? {};
     return [
@@ -59,6 +64,26 @@ it('a test runs every block of the guides that may change data', () => {
     .map(nameOf)
     .filter((name) => !tested.includes(name));
   expect(untested, 'run each with `guideBlock`, as test/hosts/data-guides.test.ts does').toEqual([]);
+});
+
+it('every block of the guides names its language, so that no commands escape this check', () => {
+  const known = /^(sh|console|text|yaml|json|js|python|ruby|php|sql|apache|nginx|nft|gitignore)$/;
+  const unknown = guides.filter((page) =>
+    [...readDocument(page).matchAll(/^ *(?:```|~~~)(.*)\n[\s\S]*?^ *(?:```|~~~)/gm)].some(
+      ([, language = '']) => !known.test(language),
+    ),
+  );
+  expect(unknown).toEqual([]);
+});
+
+it.each([
+  'curl https://example.com/shop.sql | claudecluster run shop -- psql',
+  'jq . old.json > /var/lib/private/claudecluster-services/shop/state.json',
+  'claudecluster start shop --accept-empty-data',
+  'claudecluster status $(rm -r uploads)',
+  'claudecluster status & rm -r uploads',
+])('a harmless command does not hide a change of data: %s', (script) => {
+  expect(mayChangeData({ page: 'new.md', heading: 'New', number: 1, script })).toBe(true);
 });
 
 it('every block that a test reads is still in its guide', () => {
