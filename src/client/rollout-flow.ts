@@ -12,6 +12,7 @@ import { asClusterError, ClusterError } from '../errors.ts';
 import { type Meter, noMeter } from './meter.ts';
 import type { Line } from './render/text.ts';
 import { planLines } from './render/update-plan.ts';
+import { refuseMoveForOlderLeader } from './services/older-leader-move.ts';
 import { deployPlanLines, type ShownPlan } from './services/plan-text.ts';
 import { type RehearsalView, rehearse } from './services/rehearsal.ts';
 import type { Session } from './session.ts';
@@ -88,7 +89,9 @@ export async function planDeployment(
     first.rehearsal?.state === 'due'
       ? await rehearse(session, given, first.rehearsal.nodeId, { ...view, meter }, first.image)
       : { request: given, notes: [] };
-  const fromLeader = markUnchanged(request === given ? first : await ask(request));
+  const last = request === given ? first : await ask(request);
+  const refusals = [...last.refusals, ...(await refuseMoveForOlderLeader(session, last))];
+  const fromLeader = markUnchanged({ ...last, refusals });
   const plan = { ...fromLeader, notes: [...notes, ...fromLeader.notes, ...advice] };
   return {
     plan,

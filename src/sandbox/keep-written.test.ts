@@ -1,4 +1,13 @@
-import { existsSync, mkdirSync, readdirSync, readFileSync, readlinkSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  readlinkSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
@@ -10,7 +19,7 @@ import { createData, dataRoot } from '../services/data.ts';
 import { initialDataDir, initialMarksDir } from '../services/initial-data.ts';
 import { addServiceRelease } from '../services/testing/service-tree.ts';
 import { copyOf, ensureCopy } from '../services/writable.ts';
-import { orderMove } from '../services/writable-move.ts';
+import { orderMove, readMoves, recordCopy } from '../services/writable-move.ts';
 import { asideDir } from '../services/writable-paths.ts';
 import { findWrittenFiles } from '../services/written-files.ts';
 import { type KeepDeps, keepWritten, lendWritten } from './keep-written.ts';
@@ -99,6 +108,23 @@ it('the copy follows the last write of the previous release, and happens once', 
   expect(existsSync(join(dataRoot(host.state), asideDir))).toBe(false);
 });
 
+it('the guard closes the order only after the copy, and restored data then gets no old file back', async () => {
+  const host = await createHost();
+  const isOpen = (): boolean => {
+    recordCopy({ ...host, disk: createDisk() });
+    return readMoves(host.base, host.next) !== null;
+  };
+  host.order('d-1');
+  await expect(host.start({ treeOf: () => join(root, 'unmounted') })).rejects.toThrow();
+  expect(isOpen()).toBe(true);
+  await host.start();
+  expect(isOpen()).toBe(false);
+  rmSync(dataRoot(host.state), { recursive: true });
+  write(host.data, { restored: 'rows' });
+  await host.start();
+  expect(read(host.data)).toEqual({ restored: 'rows' });
+});
+
 it('initial data does not count as existing data', async () => {
   const initial = { [`${initialDataDir}/var/settings`]: 'initial', [`${initialDataDir}/var/INSTALL`]: '' };
   const host = await createHost({ dataDirectories: ['var/logs'] }, initial);
@@ -139,6 +165,7 @@ it.each([
 ])('after %s', async (_, updateId, wanted) => {
   const host = await createHost();
   await host.deploy('d-1');
+  recordCopy({ ...host, disk: createDisk() });
   write(host.data, { settings: 'committed' });
   host.order(updateId, host.next, host.old);
   write(host.written, { settings: 'after' });

@@ -6,7 +6,7 @@
 
 import { execFile } from 'node:child_process';
 import { accessSync, constants, existsSync } from 'node:fs';
-import { lstat, mkdir, readdir, readFile, readlink, rename, rm, symlink } from 'node:fs/promises';
+import { lstat, mkdir, readdir, readFile, readlink, rename, rm, symlink, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { writeJsonAtomic } from '../base/files.ts';
@@ -20,7 +20,7 @@ import { withoutImageRoot } from '../ports/images.ts';
 import { readSpec } from '../release/service-tree.ts';
 import { createData, dataRoot, vanishedData } from '../services/data.ts';
 import { initialDataDir, initialMarksDir } from '../services/initial-data.ts';
-import { type Move, type MoveOrder, readMoves } from '../services/writable-move.ts';
+import { copiedMark, type Move, type MoveOrder, readMoves } from '../services/writable-move.ts';
 import { asideDir } from '../services/writable-paths.ts';
 import type { Image } from './image/enter.ts';
 
@@ -69,13 +69,15 @@ const databaseMarkers = ['CURRENT', 'PG_VERSION', 'WiredTiger', 'ibdata1'];
  * `createData`. Throws ClusterError 'disk', and the reason of the signal.
  */
 export async function keepWritten(deps: KeepDeps): Promise<void> {
-  const { base, release } = deps;
-  const due = findDue(deps);
-  if (due === null || readInstalled(base) !== release) return;
-  await waitForEnd(deps, due.order.from);
+  const { base, state, release } = deps;
+  const { order } = readMoves(base, release) ?? {};
+  if (order === undefined || readInstalled(base) !== release) return;
+  if (findDue(deps) === null && existsSync(copiedMark(state, order))) return;
+  await waitForEnd(deps, order.from);
   await withLock(deps, async () => {
-    for (const places of findDue(deps)?.all ?? []) await copy(deps, due.order, places);
+    for (const places of findDue(deps)?.all ?? []) await copy(deps, order, places);
     completeData(deps);
+    await writeFile(copiedMark(state, order), '');
   });
 }
 

@@ -2,16 +2,26 @@
  * The guard's record of a change from `writable` to `data` (design/instances.md). It names the release whose files the
  * service's user must copy, which ../sandbox/keep-written.ts does. It uses only Node.js builtins.
  */
+import { lstatSync } from 'node:fs';
 import { join } from 'node:path';
 import { isBuildHash } from '../base/build-hash.ts';
-import { type Disk, orElse, removeDurable, writeJsonAtomic } from '../base/files.ts';
+import { type Disk, orElse, quietly, removeDurable, writeJsonAtomic } from '../base/files.ts';
 import { nodePaths } from '../base/paths.ts';
 import { readFields } from '../base/strict-fields.ts';
+import { openTrial } from '../guard/trial/trial-view.ts';
 import type { Clock } from '../ports/clock.ts';
-import { withoutImageRoot } from '../ports/images.ts';
 import { imageSettingsOf, placeOf } from '../release/image-settings.ts';
-import { readStoredSpec, startDirectory } from '../release/service-tree.ts';
-import { findSharedPaths, type SharedPath, type WrittenPaths } from './writable-paths.ts';
+import { readStoredSpec } from '../release/service-tree.ts';
+import { dataRoot } from './data.ts';
+import { initialMarksDir } from './initial-data.ts';
+import {
+  findSharedPaths,
+  isCache,
+  nameInManifest,
+  nameOfShared,
+  type SharedPath,
+  type WrittenPaths,
+} from './writable-paths.ts';
 
 export interface MoveOrder {
   /** The release with `writable`. */
@@ -30,18 +40,24 @@ export type Move = SharedPath;
 type Listed = WrittenPaths & { stored: Map<string, string> };
 
 const orderFile = (base: string): string => join(nodePaths(base).data, 'writable-move.json');
+/** Names the attempt whose copy has ended. The watcher writes it, so it is no part of the order. */
+const receiptFile = (base: string): string => join(nodePaths(base).data, 'writable-moved.json');
+
+/** The service's user creates this empty file when all paths are copied. */
+export const copiedMark = (state: string, { attempt }: MoveOrder): string =>
+  join(dataRoot(state), initialMarksDir, `copied-${attempt}`);
 
 /** For `writable`, `stored` has the directories in the release. A release that cannot be read lists nothing. */
 export function readListed(base: string, release: string, field: 'writable' | 'data'): Listed {
   const read = (): Listed => {
     const dir = join(nodePaths(base).releases, release);
     const spec = readStoredSpec(dir);
-    const paths = spec?.[field] ?? [];
+    if (spec === null) return { paths: [], stored: new Map() };
+    const paths = spec[field] ?? [];
     const image = paths.length > 0 ? imageSettingsOf(spec, dir) : undefined;
-    const home = spec !== null && field === 'writable' ? startDirectory(spec) : '';
     const stored = new Map(
       paths.map((path) => [
-        home === '' ? withoutImageRoot(path) : path.slice(home.length + 1),
+        nameInManifest(spec, field, path),
         image && field === 'writable' ? placeOf(image, path) : path,
       ]),
     );
@@ -61,6 +77,12 @@ function movesBetween(base: string, from: string, to: string): Move[] {
   }));
 }
 
+/** The paths that would lose their files if `to` started beside `from`, without known caches. Never throws. */
+export const pathsToKeep = (base: string, from: string, to: string): string[] =>
+  findSharedPaths(readListed(base, from, 'writable'), readListed(base, to, 'data'))
+    .map(nameOfShared)
+    .filter((path) => !isCache(path));
+
 function readOrder(base: string): (MoveOrder & { hasSucceeded: boolean }) | null {
   const { from, updateId, attempt, series, hasSucceeded } = readFields(orderFile(base));
   if (!isBuildHash(from) || typeof updateId !== 'string') return null;
@@ -68,14 +90,36 @@ function readOrder(base: string): (MoveOrder & { hasSucceeded: boolean }) | null
   return { from, updateId, attempt, series, hasSucceeded: hasSucceeded === true };
 }
 
+function readOpenOrder(base: string): MoveOrder | null {
+  const order = readOrder(base);
+  return order === null || readFields(receiptFile(base)).attempt === order.attempt ? null : order;
+}
+
 /**
- * Returns what a release must have received before it starts, or null. The order outlasts its trial, because a check of
- * the process alone can pass during the copy. Never throws.
+ * Returns what a release must have received before it starts, or null. The order outlasts its trial on a host that runs
+ * only scheduled jobs. Never throws.
  */
 export function readMoves(base: string, release: string): { order: MoveOrder; moves: Move[] } | null {
-  const order = readOrder(base);
+  const order = readOpenOrder(base);
   const moves = order === null ? [] : movesBetween(base, order.from, release);
   return order === null || moves.length === 0 ? null : { order, moves };
+}
+
+/** Whether the release on trial still lacks files. Its processes are only launchers then. Never throws. */
+export function awaitsCopy(base: string): boolean {
+  const order = readOpenOrder(base);
+  const trial = order && openTrial(base);
+  return trial !== null && trial.updateId === order?.updateId && readMoves(base, trial.release) !== null;
+}
+
+/** Closes the order once the files are copied. The daemon cannot see the data, so the guard does this. Never throws. */
+export function recordCopy({ base, state, disk }: { base: string; state?: string; disk: Disk }): void {
+  const order = readOpenOrder(base);
+  if (order === null || state === undefined) return;
+  quietly(() => {
+    if (lstatSync(copiedMark(state, order), { throwIfNoEntry: false }))
+      writeJsonAtomic(receiptFile(base), { v: 1, attempt: order.attempt }, disk);
+  });
 }
 
 export interface Change {
@@ -94,7 +138,8 @@ export function orderMove(
 ): void {
   const last = readOrder(base);
   // A revert has the id of the deployment that it undoes, so that one has not succeeded.
-  const succeedsNow = last?.hasSucceeded === false && last.updateId !== updateId && readMoves(base, from) !== null;
+  const succeedsNow =
+    last?.hasSucceeded === false && last.updateId !== updateId && movesBetween(base, last.from, from).length > 0;
   if (movesBetween(base, from, to).length === 0) {
     if (succeedsNow) writeJsonAtomic(orderFile(base), { v: 1, ...last, hasSucceeded: true }, disk);
   } else if (isBeside) {

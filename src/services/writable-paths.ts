@@ -1,6 +1,9 @@
 /** Compares the paths of `writable` and `data` of two releases, and knows which paths are caches. Pure. */
 import { posix } from 'node:path';
 import { isWithin } from '../base/paths.ts';
+import { withoutImageRoot } from '../ports/images.ts';
+import type { ServiceSpec } from '../ports/services.ts';
+import { startDirectory } from '../release/service-tree.ts';
 
 /** Paths as the manifest has them. */
 export interface WrittenPaths {
@@ -28,6 +31,12 @@ const cacheTop = /^(\/var)?\/(run|lock)(\/|$)|^\/var\/lib\/nginx(\/|$)/;
 /** Whether the path is a known cache or temporary directory, or lies in one. */
 export const isCache = (path: string): boolean =>
   cacheTop.test(path) || path.split('/').some((name) => cacheName.test(name));
+
+/** Returns a path of the stored spec as the manifest has it. */
+export function nameInManifest(spec: ServiceSpec, field: 'writable' | 'data', path: string): string {
+  const home = field === 'writable' ? startDirectory(spec) : '';
+  return home === '' ? withoutImageRoot(path) : path.slice(home.length + 1);
+}
 
 /** A path of an image may be written in two ways, and its WORKDIR may change between releases. */
 function formsOf(path: string, { workdir }: WrittenPaths): string[] {

@@ -22,6 +22,12 @@ export interface CheckResult extends CheckOutcome {
   webHealthy?: true;
 }
 
+/** The result while `awaitsCopy`. A check of the process alone, or of a held socket, would pass meanwhile. */
+export const stillCopying: CheckResult = {
+  seen: 'it has not copied the files of `writable` to `data` yet; raise `ready` for a large directory or a slow worker',
+  portTaken: false,
+};
+
 export interface CheckRequest {
   name: string;
   /** A replica or a slot. Default: `web`. */

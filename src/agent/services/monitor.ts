@@ -12,8 +12,9 @@ import type { InstanceFiles } from '../../guard/service/ports.ts';
 import { type InstanceSummary, webProcess } from '../../ports/services.ts';
 import type { CheckNote, ServiceHost, ServiceProcess } from '../../services/service-host.ts';
 import type { reachOf } from '../../services/sockets.ts';
+import { awaitsCopy } from '../../services/writable-move.ts';
 import { type BesideDeps, closelyMs, createBesideMonitor } from './beside-monitor.ts';
-import { type CheckResult, examine } from './checks.ts';
+import { type CheckResult, examine, stillCopying } from './checks.ts';
 import { createDataWatch } from './data-watch.ts';
 import { createFactsReader } from './disk-facts.ts';
 import { createFindings, type Findings, type FindingsDeps } from './findings.ts';
@@ -215,6 +216,8 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
       if (!isNew && isRateLimit(result)) committedLimitedMs = clock.nowMs();
       return excuseRateLimit(mine, result, { nowMs: clock.nowMs(), isNew, committedLimitedMs });
     };
+    if (isNew && process?.state === 'running' && awaitsCopy(deps.host.baseOf(name)))
+      return Promise.resolve(stillCopying);
     const check = (): Promise<CheckResult> => notes.timed(examine(deps, name, before, ownsSocket, excuse));
     if (process?.port !== null || process.state !== 'running' || spec === null || spec.quorum || isPrevious)
       return check();

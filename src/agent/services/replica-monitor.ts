@@ -17,7 +17,8 @@ import { type InstanceSummary, type ServiceSpec, webProcess } from '../../ports/
 import { assignmentFile, readAssignment } from '../../services/assignment.ts';
 import type { ServiceHost, ServiceProcess } from '../../services/service-host.ts';
 import { hasProcesses, specOfProcess } from '../../services/spec.ts';
-import { type CheckResult, checkHealth, healthOf } from './checks.ts';
+import { awaitsCopy } from '../../services/writable-move.ts';
+import { type CheckResult, checkHealth, healthOf, stillCopying } from './checks.ts';
 import type { Crashes } from './findings.ts';
 import {
   countRestarts,
@@ -76,6 +77,7 @@ export function createReplicaMonitor(deps: ReplicaDeps, name: string, files: Ins
   const checkOnce = async ({ name: replica, spec, checks, record }: ReplicaStatus): Promise<void> => {
     const ask = () => checkHealth(deps, { name, replica, health: healthOf(spec), port: null, ownsSocket: false });
     const check = async (): Promise<CheckResult> => {
+      if (onTrial && awaitsCopy(files.base)) return stillCopying;
       const outcome = await (spec.health.kind === 'exec' ? commands.run(ask) : ask()).then(
         ({ seen, cause }) => ({ seen, cause }),
         (thrown) => ({ seen: `cannot run the health check: ${asClusterError(thrown).message}` }),

@@ -1,7 +1,7 @@
 /** The real agent and guard of a service with several processes. The test plays the service manager. */
 
 import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { httpStatus, noResponse, passed, refused } from '../../../test/support/check-outcomes.ts';
 import { steppedClock } from '../../../test/support/stepped-clock.ts';
@@ -24,6 +24,7 @@ import { createServiceBase, emptyRelease } from '../../services/base-directory.t
 import { createRotationFiles } from '../../services/readiness-files.ts';
 import type { ServiceHost } from '../../services/service-host.ts';
 import { addServiceRelease } from '../../services/testing/service-tree.ts';
+import { copiedMark, readMoves } from '../../services/writable-move.ts';
 import { createServiceNode } from './node.ts';
 
 const root = tempDir('replicas');
@@ -192,6 +193,25 @@ function setUp() {
     incarnations: () => [readProcess(guard), ...readReplicas(guard).values()].map((one) => one?.incarnation),
   };
 }
+
+it.each<[string, Partial<ServiceSpec>]>([
+  ['`web`', {}],
+  ['a worker', { run: [], ...workers }],
+])('%s with a check of the process alone is not healthy until it has copied `writable` to `data`', async (_, spec) => {
+  const { base, guard, deploy, activate, clock, report } = setUp();
+  guard.state = `${base}-state`;
+  const unchecked = { port: null, health: { kind: 'process' }, ...spec } as const;
+  await deploy('1', { ...unchecked, writable: ['var'] });
+  await activate('2', { ...unchecked, data: ['var'] });
+  await clock.pass(2_500);
+  const copying = await report();
+  expect(copying).toMatchObject({ state: 'starting', reason: expect.stringContaining('has not copied the files') });
+  const mark = copiedMark(guard.state, readMoves(base, copying.installed)?.order ?? expect.unreachable());
+  mkdirSync(dirname(mark), { recursive: true });
+  writeFileSync(mark, '');
+  await clock.pass(2_000);
+  expect((await report()).state).toBe('healthy');
+});
 
 describe('the trial of several processes', () => {
   it('rolls them all back without the daemon when a worker has used up its starts, and quotes that worker', async () => {

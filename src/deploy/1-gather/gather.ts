@@ -54,6 +54,7 @@ import { placementAfter } from './data-hosts.ts';
 import { findDataPaths } from './data-paths.ts';
 import { placementWithDatabase } from './database-host.ts';
 import { changesRelease, type DeployInput, isUsersDeploy, judgesRequests, startsRestored } from './input.ts';
+import { withOlderWritable } from './older-writable.ts';
 
 export interface GatherDeps extends DeploymentsDeps {
   definitions(): Promise<Definition[]>;
@@ -343,5 +344,6 @@ async function askHosts(deps: GatherDeps, input: DeployInput): Promise<DeployInp
     );
   const onDisk = asked.map(({ nodeId }) => nodeId).filter((nodeId) => reports.get(nodeId)?.staged.includes(hash));
   const busy = judgesRequests(input) ? await findBusyHosts(deps, service, asked, reports) : [];
-  return { ...input, reports, facts, busy, sources: [...new Set([...input.sources, ...onDisk])].slice(0, maxSources) };
+  const sources = [...new Set([...input.sources, ...onDisk])].slice(0, maxSources);
+  return withOlderWritable(deps, { ...input, reports, facts, busy, sources });
 }

@@ -42,7 +42,16 @@ it('a host whose package would not copy the files is refused', async () => {
   const world = await shopWith(written);
   world.host('h2').info.lastContract = 6;
   expect((await planOf(world, { data: ['var'] })).refusals).toMatchObject([{ code: 'package', nodeId: 'h2' }]);
-  expect((await planOf(world, { data: ['uploads'] })).refusals).toEqual([]);
+  expect((await planOf(world, { data: ['uploads', 'tmp'] })).refusals).toEqual([]);
+});
+
+it('a host of 0.8.0, which does not list `writable`, is refused by the name of the path', async () => {
+  const world = await shopWith(written);
+  delete world.host('h2').facts.writable;
+  world.host('h2').info.lastContract = 6;
+  const seen = expect.stringContaining('too old to keep the files of var');
+  expect((await planOf(world, { data: ['var'] })).refusals).toMatchObject([{ nodeId: 'h2', seen }]);
+  expect(await planOf(world, { data: ['uploads'] })).toMatchObject({ refusals: [], overlap: true });
 });
 
 it('a service with `data` is told once that its processes share it', async () => {

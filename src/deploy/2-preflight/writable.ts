@@ -7,7 +7,8 @@ import { namesText, visible } from '../../project/field-types.ts';
 import { protocol8Needs } from '../../release/service-spec.ts';
 import { dataRoot } from '../../services/data.ts';
 import { asideDir, findSharedPaths, isCache, nameOfShared, type WrittenPaths } from '../../services/writable-paths.ts';
-import { changesRelease, type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
+import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
+import { uncheckedHosts } from '../1-gather/older-writable.ts';
 import { findRelease } from '../model/definition.ts';
 import { nameSome } from '../model/task-rules.ts';
 import type { DeployPlan, PlannedHost } from '../service-api.ts';
@@ -18,7 +19,8 @@ const dataOf = ({ target: { settings } }: DeployInput): WrittenPaths => ({
   workdir: settings.image?.workdir,
 });
 
-function movedOn(input: DeployInput, nodeId: string): string[] {
+/** The paths that change from `writable` to `data` on that host. */
+export function movedOn(input: DeployInput, nodeId: string): string[] {
   const writable = input.facts.get(nodeId)?.writable;
   return writable === undefined ? [] : findSharedPaths(writable, dataOf(input)).map(nameOfShared);
 }
@@ -28,17 +30,6 @@ const movedPaths = (input: DeployInput): string[] => [
   ...new Set([...input.facts.keys()].flatMap((nodeId) => movedOn(input, nodeId))),
 ];
 
-/** The hosts that get a new path of `data`, and have not said whether their release has it under `writable`. */
-function uncheckedHosts(input: DeployInput): string[] {
-  const { reports, facts, definition, target } = input;
-  if (!changesRelease(input)) return [];
-  return [...reports].flatMap(([nodeId, { installed }]) => {
-    const running = findRelease(definition, installed)?.settings;
-    const getsPath = target.settings.data?.some((path) => !running?.data?.includes(path));
-    return running?.format === 2 && getsPath && facts.get(nodeId)?.writable === undefined ? nodeId : [];
-  });
-}
-
 /** The copy needs the old process to have stopped. */
 export const mayMoveFiles = (input: DeployInput): boolean =>
   movedPaths(input).length > 0 || uncheckedHosts(input).length > 0;
@@ -46,10 +37,11 @@ export const mayMoveFiles = (input: DeployInput): boolean =>
 const isOutdated = ({ members }: DeployInput, nodeId: string): boolean =>
   members.some((node) => node.nodeId === nodeId && outdatedPart(node, protocol8Needs) !== undefined);
 
-/** An older host would start with an empty directory. A rollback is never refused, and gets a note instead. */
+/** An older host would start with an empty directory, which only a cache can afford. A rollback is never refused, and gets a note instead. */
 export function refuseMove(input: DeployInput, order: PlannedHost[]): Refusal[] {
   return order.flatMap(({ nodeId, does }) => {
-    const moved = does === 'change' && isUsersDeploy(input) ? movedOn(input, nodeId) : [];
+    const moved =
+      does === 'change' && isUsersDeploy(input) ? movedOn(input, nodeId).filter((path) => !isCache(path)) : [];
     if (moved.length === 0 || !isOutdated(input, nodeId)) return [];
     const seen = `${nodeId} is too old to keep the files of ${namesText(moved)}, which changes from \`writable\` to \`data\``;
     return refusal('package', nodeId, seen, `${protocol8Needs.version} or newer`, packageAdvice(nodeId));

@@ -5,10 +5,13 @@ import { deployCommand } from '../../base/service-names.ts';
 import { outdatedPart } from '../../cluster/control/targets.ts';
 import { withoutImageRoot } from '../../ports/images.ts';
 import type { RehearsalResult } from '../../ports/rehearsal.ts';
+import { namesText } from '../../project/field-types.ts';
 import { protocol6Needs } from '../../release/service-spec.ts';
 import { adviseOnImagePort } from '../../services/image-advice.ts';
+import { isCache } from '../../services/writable-paths.ts';
 import type { DeployInput, RehearsalInput } from '../1-gather/input.ts';
 import { floorOn, isBelowFloor } from '../2-preflight/one-way.ts';
+import { movedOn } from '../2-preflight/writable.ts';
 import { migration } from '../model/jobs.ts';
 import type { DeployPlan } from '../service-api.ts';
 import type { PlannedRehearsal, Rehearsed } from './api.ts';
@@ -46,7 +49,16 @@ function planRehearsal(input: DeployInput, { isNew }: DeployPlan): Outcome {
   if (Array.isArray(rehearse) && areSame && missing.length === 0)
     return skipped(`nothing has changed in ${rehearse.map(withoutImageRoot).join(', ')}`);
   const note = `the release has no files in ${missing.map(withoutImageRoot).join(', ')} of \`rehearse\`, so every deployment is rehearsed`;
-  return { ...readStatus(input, host), notes: missing.length > 0 ? [note] : [] };
+  return { ...readStatus(input, host), notes: [...(missing.length > 0 ? [note] : []), ...uncopiedNotes(input, host)] };
+}
+
+/** A migration may pass on an empty directory and fail on the real files, or the reverse. */
+function uncopiedNotes(input: DeployInput, { nodeId }: Host): string[] {
+  const paths = movedOn(input, nodeId).filter((path) => !isCache(path));
+  if (paths.length === 0) return [];
+  return [
+    `the rehearsal's copy lacks the files of ${namesText(paths)}, which are still under \`writable\`, so its result says nothing about them. To rehearse on them, first deploy only the change to \`data\`, with --skip-rehearsal`,
+  ];
 }
 
 function refuse({ request }: DeployInput, nodeId: string | null, seen: string, next: string): Refusal[] {

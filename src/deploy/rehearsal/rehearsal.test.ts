@@ -65,6 +65,17 @@ it('a rehearsal runs on one host, changes no hash, and gives the plan nothing of
   expect(JSON.stringify([planned.plan, await planned.start({})])).not.toContain('ann@');
 });
 
+it.each(['', 'exit code 1'])(
+  'a rehearsal names the files under `writable` that its copy lacks: %j',
+  async (failure) => {
+    const { host, plan } = await shopThatFinds({ migration: { failure, durationMs: 1 } }, { data: ['var', 'tmp'] });
+    const text = async (): Promise<string> => paintAll((await plan()).lines(false), false).replace(/\s+/g, ' ');
+    expect(await text()).not.toContain('copy lacks');
+    host.facts.writable = { paths: ['var', 'tmp'] };
+    expect(await text()).toContain("the rehearsal's copy lacks the files of var, which");
+  },
+);
+
 it.each<[string, Partial<RehearsalResult>, Partial<ServiceSpec>, DeployOptions, string | null]>([
   ['a failed migration', { migration: { failure: 'exit code 1', durationMs: 1 } }, {}, {}, 'fails on the copy'],
   ['a failing new release', fails('new'), {}, { acceptBreaking: true }, 'the new release fails'],

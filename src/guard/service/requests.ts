@@ -14,7 +14,7 @@ import { deploymentJob } from '../../services/job.ts';
 import type { Fenced } from '../../services/messages.ts';
 import { openRevision } from '../../services/secrets/revisions.ts';
 import type { HostRequest } from '../../services/service-host.ts';
-import { orderMove } from '../../services/writable-move.ts';
+import { awaitsCopy, orderMove, readMoves, recordCopy } from '../../services/writable-move.ts';
 import { beginTrial } from '../commands/activate.ts';
 import { commitTrial } from '../commands/commit.ts';
 import {
@@ -169,7 +169,9 @@ async function prune(deps: ServiceGuardDeps, ...protect: string[]): Promise<unkn
   // After a rollback, a replica may still finish its task in the release that failed.
   const users = [unfinishedJob(deps), ...unfinishedRuns(deps), ...readReplicas(deps).values()];
   const inUse = [...users, ...versionsInSlots(deps), readUnstarted(deps.base)].flatMap((one) => one?.release ?? []);
-  return deps.releases.prune([emptyRelease, ...protect, ...inUse, ...releasesOfTasks(deps)]);
+  recordCopy(deps);
+  const uncopied = readMoves(deps.base, readInstalled(deps.base) ?? emptyRelease)?.order.from ?? [];
+  return deps.releases.prune([emptyRelease, ...protect, ...inUse, ...releasesOfTasks(deps)].concat(uncopied));
 }
 
 /** Adapts the node commands. Any of them may find an expired trial, and every rollback ends with a start. */
@@ -311,6 +313,7 @@ async function commitRelease(
     // The request may have waited seconds for a hash since the daemon's check.
     const { why } = findUnhealthy(deps, readProcess(deps)?.incarnation) ?? {};
     if (why !== undefined) throw new ClusterError('refused', `${deps.service} is no longer healthy`, { seen: why });
+    requireCopy(deps);
     if (checked() !== null) return;
     throw new ClusterError('refused', `the process of ${deps.service} that passed the health checks has ended`, {
       seen: readProcess(deps)?.why || 'it was restarted',
@@ -352,6 +355,19 @@ async function commitRelease(
   const web = readProcess(deps);
   if (web?.slot !== undefined && web.state === 'exited') await deps.unit.restart();
 }
+
+/** An older daemon takes a launcher that still copies for a healthy process. Without a process, the first command copies. */
+function requireCopy(deps: ServiceGuardDeps): void {
+  recordCopy(deps);
+  if (!awaitsCopy(deps.base) || !hasProcess(deps)) return;
+  const next = `wait until it has; otherwise it rolls back automatically. See \`claudecluster logs ${deps.service}\``;
+  throw new ClusterError('refused', `${deps.service} has not copied the files of \`writable\` to \`data\``, { next });
+}
+
+const hasProcess = (deps: ServiceGuardDeps): boolean =>
+  [readProcess(deps), ...readReplicas(deps).values(), ...readSlots(deps).values()].some(
+    (one) => one?.state === 'running',
+  );
 
 /** The installed release does not show that a trial has failed if it changed only the secrets, or the floor kept it. */
 function refuseIfRolledBack(deps: ServiceGuardDeps, updateId: string): void {
@@ -448,9 +464,7 @@ function recordOperation({ base, disk }: ServiceGuardDeps, key: string, replaces
 async function remove(deps: ServiceGuardDeps, keepData: boolean): Promise<void> {
   const installed = readInstalled(deps.base) ?? emptyRelease;
   if (installed === emptyRelease && openTrial(deps.base) === null) await endBeforeRemoval(deps);
-  const records = [readProcess(deps), ...readReplicas(deps).values(), ...readSlots(deps).values()];
-  const runs = records.some((one) => one?.state === 'running');
-  if (installed !== emptyRelease || openTrial(deps.base) !== null || runs) {
+  if (installed !== emptyRelease || openTrial(deps.base) !== null || hasProcess(deps)) {
     throw new ClusterError('refused', `${deps.service} is still deployed on this node`, {
       wanted: 'no installed release, trial or process',
       next: `claudecluster services remove ${deps.service}`,

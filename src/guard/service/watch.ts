@@ -4,6 +4,7 @@
  */
 
 import { asClusterError } from '../../errors.ts';
+import { recordCopy } from '../../services/writable-move.ts';
 import type { GuardResult } from '../trial/guard.ts';
 import type { Trial } from '../trial/trial-file.ts';
 import { openTrial, readHealthyMarker, readInstalled } from '../trial/trial-view.ts';
@@ -85,6 +86,7 @@ export async function watchTrial(
     async refresh() {
       watched = openTrial(deps.base) ?? watched;
       await deps.unit.refresh?.().catch(() => {});
+      recordCopy(deps);
       acceptNote(deps);
       return true;
     },
