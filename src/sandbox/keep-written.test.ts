@@ -1,3 +1,4 @@
+import { execFile } from 'node:child_process';
 import {
   existsSync,
   mkdirSync,
@@ -9,7 +10,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
-import { afterAll, expect, it } from 'vitest';
+import { afterAll, expect, it, vi } from 'vitest';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
 import { createDisk, switchLink } from '../base/files.ts';
 import type { ServiceSpec } from '../ports/services.ts';
@@ -23,6 +24,12 @@ import { orderMove, readMoves, recordCopy } from '../services/writable-move.ts';
 import { asideDir } from '../services/writable-paths.ts';
 import { findWrittenFiles } from '../services/written-files.ts';
 import { type KeepDeps, keepWritten, lendWritten } from './keep-written.ts';
+
+vi.mock('node:child_process', async (original) => {
+  const real = await original<typeof import('node:child_process')>();
+  // A wrapper hides the promisified form, which would go around the mock.
+  return { ...real, execFile: vi.fn((...args: Parameters<typeof execFile>) => real.execFile(...args)) };
+});
 
 const root = tempDir('keep-written');
 afterAll(() => removeDir(root));
@@ -40,6 +47,15 @@ function read(dir: string): Files {
   const files = readdirSync(dir, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile());
   const paths = files.map(({ parentPath, name }) => join(parentPath, name));
   return Object.fromEntries(paths.map((path) => [relative(dir, path), readFileSync(path, 'utf8')]));
+}
+
+/** The next `cp` writes these files and fails, as on a full disk. */
+function failNextCopy(partial: Files): void {
+  vi.mocked(execFile).mockImplementationOnce((program, _args, options) => {
+    expect(program).toBe('cp');
+    write(String(options?.cwd), partial);
+    throw new Error('No space left on device');
+  });
 }
 
 let count = 0;
@@ -182,6 +198,33 @@ it('a copy that a power cut has interrupted is repeated at the next start', asyn
   write(host.data, { orders: 'comp' });
   await host.start();
   expect(read(host.data).orders).toBe('complete');
+});
+
+it('a copy that fails frees the disk, and a rest of it is not taken for existing data', async () => {
+  const host = await createHost();
+  write(host.written, { orders: 'complete' });
+  failNextCopy({ orders: 'comp' });
+  await expect(host.deploy('d-1')).rejects.toThrow('No space left');
+  expect(read(host.data)).toEqual({});
+  write(host.data, { orders: 'comp' });
+  await host.start();
+  expect(read(host.data).orders).toBe('complete');
+});
+
+it('a command of the new release copies nothing while the previous one is installed', async () => {
+  const host = await createHost();
+  host.order('d-1');
+  host.prepare();
+  await keepWritten(host.deps);
+  expect(read(host.data)).toEqual({});
+});
+
+it('a releaseCommand works on existing data, and not on the files of the running release', async () => {
+  const host = await createHost();
+  write(host.data, { orders: 'data' });
+  host.order('d-1');
+  const { lent } = await lendWritten(host.deps, { isImage: false });
+  expect([lent, read(host.data)]).toEqual([[], { orders: 'data' }]);
 });
 
 it.each([

@@ -41,7 +41,7 @@ type Listed = WrittenPaths & { stored: Map<string, string> };
 
 const orderFile = (base: string): string => join(nodePaths(base).data, 'writable-move.json');
 /** Names the attempt whose copy has ended. The watcher writes it, so it is no part of the order. */
-const receiptFile = (base: string): string => join(nodePaths(base).data, 'writable-moved.json');
+const movedFile = (base: string): string => join(nodePaths(base).data, 'writable-moved.json');
 
 /** The service's user creates this empty file when all paths are copied. */
 export const copiedMark = (state: string, { attempt }: MoveOrder): string =>
@@ -92,7 +92,7 @@ function readOrder(base: string): (MoveOrder & { hasSucceeded: boolean }) | null
 
 function readOpenOrder(base: string): MoveOrder | null {
   const order = readOrder(base);
-  return order === null || readFields(receiptFile(base)).attempt === order.attempt ? null : order;
+  return order === null || readFields(movedFile(base)).attempt === order.attempt ? null : order;
 }
 
 /**
@@ -118,7 +118,7 @@ export function recordCopy({ base, state, disk }: { base: string; state?: string
   if (order === null || state === undefined) return;
   quietly(() => {
     if (lstatSync(copiedMark(state, order), { throwIfNoEntry: false }))
-      writeJsonAtomic(receiptFile(base), { v: 1, attempt: order.attempt }, disk);
+      writeJsonAtomic(movedFile(base), { v: 1, attempt: order.attempt }, disk);
   });
 }
 

@@ -71,3 +71,9 @@ it('a voter with older data names the cause and moves nothing if it cannot read 
   });
   expect(seen.moves).toEqual([]);
 });
+
+it("a clone moves nothing while the store has the original's heartbeat", async () => {
+  const { seen, repair } = repairWith(async () => ({ value: '{}' }) as never);
+  expect(await repair(panic)).toEqual({ isRepaired: false, reason: expect.stringContaining('clone') });
+  expect(seen.moves).toEqual([]);
+});

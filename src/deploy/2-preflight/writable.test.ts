@@ -63,3 +63,12 @@ it('a service with `data` is told once that its processes share it', async () =>
   await world.deploy('2', { ...site, data });
   expect(await notesOf(world, { data })).not.toContain('share its `data`');
 });
+
+it('a rollback to `data` is not refused for an older host, and its plan names the files', async () => {
+  const world = await runningShop({ ...site, data: ['var'] });
+  await world.deploy('2', { ...site, writable: ['var'] });
+  world.host('h2').facts.writable = written;
+  world.host('h2').info.lastContract = 6;
+  const { refusals, notes } = await world.plan({ action: 'rollback' });
+  expect([refusals, notes.join()]).toEqual([[], expect.stringContaining('will not see: var/db/a.db')]);
+});

@@ -45,6 +45,19 @@ it('a cache that changes to `data`, and a release that the host has committed be
   expect([cached.beside()?.release, reverted.beside()?.release]).toEqual([cached.next, reverted.a]);
 });
 
+it('the files are ordered before a releaseCommand starts, so that it can work on them', async () => {
+  const host = await hostWith('var');
+  const release = host.add('migrates', { data: ['var'], releaseCommand: ['migrate'] });
+  let from: string | undefined;
+  const start = async (): Promise<void> => {
+    from = readMoves(host.base, release)?.order.from;
+  };
+  host.deps.unit.jobs = { start } as never;
+  const job = { updateId: 'd-2', epoch: 1, kind: 'releaseCommand', release, secrets: '' } as const;
+  await applyRequest(host.deps, { verb: 'start-job', ...job });
+  expect(from).toBe(host.a);
+});
+
 it('a trial is not committed before its copy has ended, nor on the copy of an earlier attempt', async () => {
   const host = await hostWith('var');
   await activate(host, host.next, 'd-2');
