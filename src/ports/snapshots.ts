@@ -62,12 +62,10 @@ export interface ListFilter {
   identify?: boolean;
 }
 
-/** Tells an outdated copy of a repository from another repository, and from one whose snapshot a user has deleted. */
+/** Tells an outdated copy of a repository from another repository. */
 export interface RepositoryIdentity {
   /** restic's id, 64 hex digits. A copy of the repository's files has the same. */
   id: string;
-  /** The snapshots of which only the receipt is left, as after `restic forget ID`. Newest first, at most 1,000. */
-  forgotten: Pick<SnapshotInfo, 'cluster' | 'nodeId' | 'at'>[];
 }
 
 /** What the leader knows about a service beyond its release. */

@@ -152,21 +152,12 @@ describe.each([
     },
   );
 
-  longer('reports its id, and tells a forgotten snapshot from an unreadable one', async () => {
+  longer('reports its id, and does not list a snapshot of which only the receipt has been copied', async () => {
     const host = createHost(program);
     const [kept, gone] = [await host.save({ at: daysAgo(1) }), await host.save()];
-    const { id } = JSON.parse(host.restic('cat', 'config'));
-    expect(await host.identify()).toEqual({ id, forgotten: [] });
-    host.restic('forget', gone.id);
-    expect(await host.identify()).toEqual({
-      id,
-      forgotten: [{ cluster: gone.cluster, nodeId: gone.nodeId, at: gone.at }],
-    });
-    const file = join(host.keys.repository, 'snapshots', kept.id);
-    fs.chmodSync(file, 0o600);
-    fs.truncateSync(file, 50);
-    fs.rmSync(host.env.RESTIC_CACHE_DIR, { recursive: true });
-    expect(await host.identify()).toEqual({ id, forgotten: [] });
+    fs.rmSync(join(host.keys.repository, 'snapshots', gone.id));
+    expect(await host.identify()).toEqual({ id: JSON.parse(host.restic('cat', 'config')).id });
+    expect((await host.list()).map(({ id }) => id)).toEqual([kept.id]);
   });
 
   longer.each([true, false])('does not read an unchanged file again (side by side: %s)', async (areSiblings) => {

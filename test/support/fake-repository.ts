@@ -33,7 +33,6 @@ export class FakeRepository {
   isFull = false;
   /** undefined for hosts with the package of 0.8.0. */
   id: string | undefined = 'a'.repeat(64);
-  forgotten: SnapshotInfo[] = [];
   onExpiry = (_: Saved): void => {};
 
   /** Returns a cluster whose hosts h2 and h3 have a disk for the service "shop". */
@@ -64,7 +63,7 @@ export class FakeRepository {
       case 'list':
         return {
           snapshots: this.snapshots,
-          ...(task.identify && this.id && { identity: { id: this.id, forgotten: this.forgotten } }),
+          ...(task.identify && this.id && { identity: { id: this.id } }),
         };
       case 'rehearse':
         throw new Error('a rehearsal needs no repository');

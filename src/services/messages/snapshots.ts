@@ -31,10 +31,7 @@ const snapshot = z.object({
   final: z.literal(true).exactOptional(),
 });
 
-const identity = z.object({
-  id: hash,
-  forgotten: z.array(snapshot.pick({ cluster: true, nodeId: true, at: true })).max(listedSnapshotsMax),
-});
+const identity = z.object({ id: hash });
 
 const coverage = z.object({ holds: z.array(clipped(1_000)).max(20), warning: clipped(1_000).exactOptional() });
 

@@ -86,11 +86,7 @@ export const isSnapshotInfo = (value: unknown): value is SnapshotInfo =>
     value,
   );
 
-export const isRepositoryIdentity = (value: unknown): value is RepositoryIdentity =>
-  shaped({
-    id: isBuildHash,
-    forgotten: listOf(listedSnapshotsMax, shaped({ at: isText, cluster: isText, nodeId: isText })),
-  })(value);
+export const isRepositoryIdentity = (value: unknown): value is RepositoryIdentity => shaped({ id: isBuildHash })(value);
 
 export const isDumps = (value: unknown): value is Dumps =>
   shaped({

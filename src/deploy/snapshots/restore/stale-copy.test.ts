@@ -123,12 +123,6 @@ describe('a restore is not refused', () => {
     expect((await plan()).refusals).toEqual([]);
   });
 
-  it('after `restic forget` of the newest snapshot', async () => {
-    const { repository, plan } = await setUp();
-    repository.forgotten = repository.snapshots.splice(0, 1);
-    expect((await plan()).refusals).toEqual([]);
-  });
-
   it('from a complete copy with other ids', async () => {
     const { repository, plan } = await setUp();
     repository.id = otherId;

@@ -5,12 +5,10 @@ import { hostOf } from '../../../services/snapshots/retention.ts';
 import type { LastSave } from '../stored.ts';
 import { snapshotText } from './choose.ts';
 
-type Taken = Pick<SnapshotInfo, 'cluster' | 'nodeId' | 'at'>;
-
-const msOf = ({ at }: Taken): number => Date.parse(at);
+const msOf = ({ at }: SnapshotInfo): number => Date.parse(at);
 
 /** Ids do not count, because `restic copy` changes them. */
-const reaches = (all: Taken[], snapshot: SnapshotInfo): boolean =>
+const reaches = (all: SnapshotInfo[], snapshot: SnapshotInfo): boolean =>
   all.some((one) => hostOf(one) === hostOf(snapshot) && msOf(one) >= msOf(snapshot));
 
 /** Returns the saves, in any repository, that are newer than `chosen` and not listed. The newest is first. */
@@ -29,7 +27,7 @@ export interface Listing {
   identity: RepositoryIdentity | undefined;
 }
 
-/** Returns the newest snapshot after `chosen` that the repository should have, and that nobody has deleted from it. */
+/** Returns the newest snapshot after `chosen` that the repository should have. Retention keeps each host's newest. */
 export function findLacking(
   saves: LastSave[],
   { snapshots, identity }: Listing,
@@ -41,8 +39,7 @@ export function findLacking(
     // Older hosts report no id, and the target of `restic copy` has its own. An earlier save to the original tells then.
     return snapshots.some((one) => hostOf(one) === hostOf(snapshot) && msOf(one) >= Date.parse(since));
   };
-  const isLacking = (save: LastSave): boolean => wentHere(save) && !reaches(identity?.forgotten ?? [], save.snapshot);
-  return unlistedSaves(saves, snapshots, chosen).find(isLacking)?.snapshot;
+  return unlistedSaves(saves, snapshots, chosen).find(wentHere)?.snapshot;
 }
 
 export const lackingText = (lacking: SnapshotInfo): string =>

@@ -80,12 +80,6 @@ export async function readRepositoryId(session: Session): Promise<string> {
   return JSON.parse(stdout.toString()).id;
 }
 
-/** The receipts whose snapshot is gone. A receipt is written last, so somebody has deleted that snapshot. */
-export function forgottenOf(entries: Entry[]): Entry[] {
-  const runs = new Set(entries.filter(({ isReceipt }) => !isReceipt).map(({ run }) => run));
-  return entries.filter(({ run }) => !runs.has(run));
-}
-
 /** The snapshots that have a receipt, with its size. */
 export function completeOf(entries: Entry[]): Entry[] {
   const sizes = new Map(entries.filter(({ isReceipt }) => isReceipt).map(({ run, bytes }) => [run, bytes]));

@@ -8,7 +8,7 @@
  */
 import { ClusterError } from '../../../errors.ts';
 import type { StepInput, Steps, StepWatch } from '../../../services/snapshots/steps.ts';
-import { completeOf, forgottenOf, infoOf, readCatalog, readRepositoryId } from './catalog.ts';
+import { completeOf, infoOf, readCatalog, readRepositoryId } from './catalog.ts';
 import { download, read } from './download.ts';
 import { failedAs, ResticError } from './failures.ts';
 import { runLocking } from './locks.ts';
@@ -38,15 +38,11 @@ async function list(
   session: Session,
   { order: { prefix = '', after, identify } }: Pick<StepInput<'list'>, 'order'>,
 ): Promise<Steps['list']['result']> {
-  const { entries, unreadable } = await readCatalog(session);
+  const { entries } = await readCatalog(session);
   const matching = completeOf(entries).filter(({ id }) => id.startsWith(prefix));
   const from = matching.findIndex(({ id }) => id === after) + 1;
   const snapshots = matching.slice(from, from + listedMax).map(infoOf);
-  if (!identify) return { snapshots };
-  // An unreadable snapshot leaves a receipt too, and an interrupted copy can have one.
-  const deleted = unreadable.length > 0 ? [] : forgottenOf(entries);
-  const forgotten = deleted.map(({ cluster, nodeId, at }) => ({ cluster, nodeId, at }));
-  return { snapshots, identity: { id: await readRepositoryId(session), forgotten: forgotten.slice(0, listedMax) } };
+  return identify ? { snapshots, identity: { id: await readRepositoryId(session) } } : { snapshots };
 }
 
 async function prune(session: Session, { order: { keep, only } }: StepInput<'prune'>): Promise<object> {
