@@ -8,7 +8,6 @@ import { isBuildHash } from '../base/build-hash.ts';
 import { type Disk, orElse, quietly, removeDurable, writeJsonAtomic } from '../base/files.ts';
 import { nodePaths } from '../base/paths.ts';
 import { readFields } from '../base/strict-fields.ts';
-import { openTrial } from '../guard/trial/trial-view.ts';
 import type { Clock } from '../ports/clock.ts';
 import { imageSettingsOf, placeOf } from '../release/image-settings.ts';
 import { readStoredSpec } from '../release/service-tree.ts';
@@ -103,13 +102,6 @@ export function readMoves(base: string, release: string): { order: MoveOrder; mo
   const order = readOpenOrder(base);
   const moves = order === null ? [] : movesBetween(base, order.from, release);
   return order === null || moves.length === 0 ? null : { order, moves };
-}
-
-/** Whether the release on trial still lacks files. Its processes are only launchers then. Never throws. */
-export function awaitsCopy(base: string): boolean {
-  const order = readOpenOrder(base);
-  const trial = order && openTrial(base);
-  return trial !== null && trial.updateId === order?.updateId && readMoves(base, trial.release) !== null;
 }
 
 /** Closes the order once the files are copied. The daemon cannot see the data, so the guard does this. Never throws. */

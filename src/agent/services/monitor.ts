@@ -6,13 +6,12 @@ import { summariseDamage } from '../../guard/service/damage.ts';
 import { summariseDatabase } from '../../guard/service/database-record.ts';
 import { summariseOutdated } from '../../guard/service/database-restart.ts';
 import { specOf } from '../../guard/service/files.ts';
-import { readServiceRollback } from '../../guard/service/instance.ts';
+import { awaitsCopy, readServiceRollback } from '../../guard/service/instance.ts';
 import { findOldProcess } from '../../guard/service/old-process.ts';
 import type { InstanceFiles } from '../../guard/service/ports.ts';
 import { type InstanceSummary, webProcess } from '../../ports/services.ts';
 import type { CheckNote, ServiceHost, ServiceProcess } from '../../services/service-host.ts';
 import type { reachOf } from '../../services/sockets.ts';
-import { awaitsCopy } from '../../services/writable-move.ts';
 import { type BesideDeps, closelyMs, createBesideMonitor } from './beside-monitor.ts';
 import { type CheckResult, examine, stillCopying } from './checks.ts';
 import { createDataWatch } from './data-watch.ts';
@@ -216,7 +215,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
       if (!isNew && isRateLimit(result)) committedLimitedMs = clock.nowMs();
       return excuseRateLimit(mine, result, { nowMs: clock.nowMs(), isNew, committedLimitedMs });
     };
-    if (isNew && process?.state === 'running' && awaitsCopy(deps.host.baseOf(name)))
+    if (isNew && process?.state === 'running' && process.idle === undefined && awaitsCopy(deps.host.baseOf(name)))
       return Promise.resolve(stillCopying);
     const check = (): Promise<CheckResult> => notes.timed(examine(deps, name, before, ownsSocket, excuse));
     if (process?.port !== null || process.state !== 'running' || spec === null || spec.quorum || isPrevious)

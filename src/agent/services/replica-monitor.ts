@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs';
 import { orElse } from '../../base/files.ts';
 import { createQueue } from '../../base/queue.ts';
 import { asClusterError } from '../../errors.ts';
+import { awaitsCopy } from '../../guard/service/instance.ts';
 import type { InstanceFiles } from '../../guard/service/ports.ts';
 import {
   incarnationOf,
@@ -17,7 +18,6 @@ import { type InstanceSummary, type ServiceSpec, webProcess } from '../../ports/
 import { assignmentFile, readAssignment } from '../../services/assignment.ts';
 import type { ServiceHost, ServiceProcess } from '../../services/service-host.ts';
 import { hasProcesses, specOfProcess } from '../../services/spec.ts';
-import { awaitsCopy } from '../../services/writable-move.ts';
 import { type CheckResult, checkHealth, healthOf, stillCopying } from './checks.ts';
 import type { Crashes } from './findings.ts';
 import {

@@ -213,6 +213,15 @@ it.each<[string, Partial<ServiceSpec>]>([
   expect((await report()).state).toBe('healthy');
 });
 
+it('a host without a process is healthy without the copy to `data`, which its first command makes', async () => {
+  const { deploy, report } = setUp();
+  const schedule = { mail: { at: '@weekly', run: ['mail'], timeoutMs: 1_000 } };
+  const idle = { run: [], port: null, health: { kind: 'process' as const }, schedule };
+  await deploy('1', { ...idle, writable: ['var'] });
+  await deploy('2', { ...idle, data: ['var'] });
+  expect(await report()).toMatchObject({ state: 'healthy', trial: null });
+});
+
 describe('the trial of several processes', () => {
   it('rolls them all back without the daemon when a worker has used up its starts, and quotes that worker', async () => {
     const { deploy, activate, start, stopDaemon, clock, running, report } = setUp();

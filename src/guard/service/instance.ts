@@ -1,4 +1,5 @@
 /** Reads the state of a service from its files. It changes nothing, so the daemon can use it on root's directories. */
+
 import { join } from 'node:path';
 import { nodePaths } from '../../base/paths.ts';
 import { isCount, readFields } from '../../base/strict-fields.ts';
@@ -7,6 +8,7 @@ import type { Clock } from '../../ports/clock.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import type { InstanceReport, ServiceRollback } from '../../services/messages.ts';
 import type { CheckNote } from '../../services/service-host.ts';
+import { readMoves } from '../../services/writable-move.ts';
 import type { RollbackRecord } from '../trial/evidence.ts';
 import { completeReleases, readDamage } from '../trial/release-integrity.ts';
 import { endedTrialFile, type Trial } from '../trial/trial-file.ts';
@@ -161,4 +163,10 @@ export function readServiceRollback(files: InstanceFiles): ServiceRollback | nul
   const isKept = bare.release !== bare.knownGood && bare.release === readInstalled(files.base);
   const kept = isKept && isBarred(files.base, bare.knownGood) && ({ kept: true } as const);
   return { excuse: diskFullCause, starts: 0, lastCheck: '', ...bare, ...kept };
+}
+
+/** Whether the release on trial has yet to copy `writable` to `data`. Its processes are only launchers until then. */
+export function awaitsCopy(base: string): boolean {
+  const trial = openTrial(base);
+  return trial !== null && readMoves(base, trial.release)?.order.updateId === trial.updateId;
 }

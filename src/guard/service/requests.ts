@@ -14,7 +14,7 @@ import { deploymentJob } from '../../services/job.ts';
 import type { Fenced } from '../../services/messages.ts';
 import { openRevision } from '../../services/secrets/revisions.ts';
 import type { HostRequest } from '../../services/service-host.ts';
-import { awaitsCopy, orderMove, readMoves, recordCopy } from '../../services/writable-move.ts';
+import { orderMove, readMoves, recordCopy } from '../../services/writable-move.ts';
 import { beginTrial } from '../commands/activate.ts';
 import { commitTrial } from '../commands/commit.ts';
 import {
@@ -41,7 +41,7 @@ import { beginCounting, countRequests } from './counting.ts';
 import { awaitsResponses } from './counts.ts';
 import { hasInstalledSecrets, isStopped, readProcess, readRevisions, specOf, stopMark } from './files.ts';
 import { raiseFloor, requireNotBarred } from './floor.ts';
-import { readServiceRollback } from './instance.ts';
+import { awaitsCopy, readServiceRollback } from './instance.ts';
 import { requireNoJob, startJob, stopJob, unfinishedJob } from './jobs.ts';
 import { hasDeletedLayer } from './lost-layers.ts';
 import { acceptEmptyData, checkData, isHeld, rememberData, requireData } from './missing-data.ts';

@@ -4,7 +4,8 @@ import { dirname } from 'node:path';
 import { expect, it } from 'vitest';
 import { createSlotHost, type SlotHost } from '../../../test/support/slot-host.ts';
 import { addServiceRelease } from '../../services/testing/service-tree.ts';
-import { awaitsCopy, copiedMark, readMoves } from '../../services/writable-move.ts';
+import { copiedMark, readMoves } from '../../services/writable-move.ts';
+import { awaitsCopy } from './instance.ts';
 import { applyRequest } from './requests.ts';
 
 async function hostWith(writable: string): Promise<SlotHost & { next: string }> {
