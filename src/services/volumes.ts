@@ -1,6 +1,6 @@
 /** Finds the mounts and links with which an operator has put parts of a state directory on another disk. It only reads. */
 
-import { lstatSync, readlinkSync, realpathSync } from 'node:fs';
+import { lstatSync, readlinkSync, realpathSync, statSync } from 'node:fs';
 import { opendir } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { orElse } from '../base/files.ts';
@@ -103,6 +103,12 @@ export async function findLinkedData(
     if (link !== null && leadsToData(link, allServices)) found.push(link);
   }
   return found;
+}
+
+/** Whether the target is certainly gone. Root's sandboxes hide the home directories, and NFS may deny root. */
+export function isDangling({ target }: OutwardLink): boolean {
+  if (/^\/(home|root)\//.test(target)) return false;
+  return orElse(() => statSync(target, { throwIfNoEntry: false }) === undefined, false);
 }
 
 /** The service chooses the names, so they are quoted. */

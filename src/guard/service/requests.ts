@@ -57,7 +57,15 @@ import {
   startStoppedReplicas,
 } from './replica-requests.ts';
 import { readInstanceStart, readReplicas } from './replicas.ts';
-import { findTrialErrors, findUnhealthy, isSwitched, markHealthy, moveTrafficBack, runServiceGuard } from './run.ts';
+import {
+  factsOf,
+  findTrialErrors,
+  findUnhealthy,
+  isSwitched,
+  markHealthy,
+  moveTrafficBack,
+  runServiceGuard,
+} from './run.ts';
 import { applyRunRequest, endAllRuns, stopScheduledRuns, unfinishedRuns } from './runs.ts';
 import { requireSoundShare, setShare } from './share.ts';
 import {
@@ -262,7 +270,7 @@ async function activateRelease(
   const admit = async (): Promise<'unasked'> => {
     requireOwnRelease(deps, release);
     requireNotBarred(deps, release);
-    requireData(deps, release);
+    requireUsableData(deps, release);
     const version = { release, secrets: secrets ?? committed };
     if (release !== emptyRelease) openRevision(deps, version.secrets);
     if (beside !== undefined) requireSoundShare(deps);
@@ -426,7 +434,7 @@ async function operate(
   if (process !== undefined && isStopped(base))
     throw new ClusterError('refused', `${service} is stopped`, { next: `claudecluster start ${service}` });
   // This also keeps a restart from stopping a process that still has its files open.
-  if (action !== 'stop') requireData(deps, readInstalled(base) ?? emptyRelease);
+  if (action !== 'stop') requireUsableData(deps, readInstalled(base) ?? emptyRelease);
   if (!repeated && action === 'start' && !isStopped(base)) {
     await startStoppedReplicas(deps);
     if (latest?.state === 'running' || latest?.idle === 'web') return recordOperation(deps, key, null);
@@ -474,4 +482,11 @@ async function remove(deps: ServiceGuardDeps, keepData: boolean): Promise<void> 
   await requireNoJob(deps);
   await endAllRuns(deps);
   await deps.releases.removeAll(keepData);
+}
+
+/** Throws ClusterError 'refused' if the data is missing, or lies behind a link with which no process can start. */
+function requireUsableData(deps: ServiceGuardDeps, release: string): void {
+  requireData(deps, release);
+  const { volumeProblem } = factsOf(deps, release);
+  if (volumeProblem?.preventsStart) throw new ClusterError('refused', volumeProblem.seen, { next: volumeProblem.next });
 }

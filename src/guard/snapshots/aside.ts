@@ -14,7 +14,14 @@ import type { AsideOrder } from '../../ports/snapshots.ts';
 import { readSpec } from '../../release/service-tree.ts';
 import { releasePath } from '../../release/store.ts';
 import { enginesIn, keepDatabases } from '../../services/databases.ts';
-import { describeLink, findLinkedData, mountsIn, requireNoMount, volumeAdvice } from '../../services/volumes.ts';
+import {
+  describeLink,
+  findLinkedData,
+  isDangling,
+  mountsIn,
+  requireNoMount,
+  volumeAdvice,
+} from '../../services/volumes.ts';
 import { releaseOfData } from '../service/unstarted.ts';
 import type { ConductorDeps } from './ports.ts';
 
@@ -54,9 +61,8 @@ export async function requireVolumesStay(deps: ConductorDeps, incoming: string):
   requireNoMountToSwap(deps);
   const links = await findLinkedData(deps, readSpec(releasePath(base, releaseOfData(base).release)) ?? {});
   const textOf = (top: string, path: string): string | null => orElse(() => readlinkSync(join(top, path)), null);
-  // A restore is the remedy for a target that is gone. Root's sandbox hides the home directories.
-  const isInUse = (target: string): boolean => existsSync(target) || /^\/(home|root)\//.test(target);
-  const lost = links.find(({ path, target }) => isInUse(target) && textOf(state, path) !== textOf(incoming, path));
+  // A restore is the remedy for a target that is gone.
+  const lost = links.find((link) => !isDangling(link) && textOf(state, link.path) !== textOf(incoming, link.path));
   if (lost === undefined) return;
   const message = `${describeLink(state, lost)}, which a restore or an undo would take away from the service`;
   throw new ClusterError('disk', message, { next: `delete the link, or ${volumeAdvice}` });

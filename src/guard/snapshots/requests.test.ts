@@ -5,9 +5,11 @@ import { createSnapshotHost, writeFiles } from '../../../test/support/snapshot-h
 import { tempDir } from '../../../test/support/temp.ts';
 import { createDisk } from '../../base/files.ts';
 import { whenAborted } from '../../base/signals.ts';
+import { dataRoot } from '../../services/data.ts';
 import { readEnvFile } from '../../services/env-file.ts';
 import { isSnapshotTask } from '../../services/snapshots/format.ts';
 import type { RunStep } from '../../services/snapshots/steps.ts';
+import { addServiceRelease } from '../../services/testing/service-tree.ts';
 import { parseQueueRequest } from '../service/host-request.ts';
 import { applyRequest } from '../service/requests.ts';
 import { afterRun } from '../service/runs.ts';
@@ -221,6 +223,8 @@ it('a swap that would take a linked volume away is refused, and so is its undo w
   await expect(host.swap(first, 'restored')).rejects.toThrow(/videos.* is a link/);
   const beforeUndo = host.perform({ does: 'swap', aside: first, to: 'restored', asItIs: true });
   await expect(beforeUndo).rejects.toThrow(/videos.* is a link/);
+  await host.stopService();
+  await expect(host.swap(first, 'replaced')).rejects.toThrow(/videos.* is a link/);
   expect([host.data(), host.data(first)]).toEqual(['old,videos', 'new']);
 });
 
@@ -232,4 +236,18 @@ it('a link to files that the service may have written stops a save, unless a mig
   await expect(host.perform({ ...host.save, reason: 'migration' })).rejects.toThrow('the dump has begun');
   host.conductor.isConfined = () => true;
   await expect(host.perform(host.save)).rejects.toThrow('the dump has begun');
+  await host.activate(addServiceRelease(host.base, { v: 2, version: '3.0.0', data: ['uploads'] }));
+  host.start();
+  await host.commit();
+  symlinkSync(tempDir('volume'), dataRoot(host.conductor.state));
+  await expect(host.perform(host.save)).rejects.toThrow(/claudecluster-data.* is a link/);
+});
+
+it('a link whose target is gone does not stop a swap', async () => {
+  const host = await withTasks();
+  await host.fetched(first, 'new');
+  symlinkSync('/nonexistent/volume', join(host.conductor.state, '.claudecluster-postgres'));
+  await host.stopService();
+  await host.swap(first, 'restored');
+  expect(host.data()).toBe('new');
 });

@@ -64,7 +64,7 @@ import { recordEndedRuns, withRuns } from '../service/runs.ts';
 import { createSystemdGuard, type SystemdGuard } from '../service/unit.ts';
 import { createVerifier, isReadOnly } from '../service/verified-releases.ts';
 import { verifyService } from '../service/verify.ts';
-import { admitMounts, requirePlainState } from '../service/volumes.ts';
+import { admitMounts } from '../service/volumes.ts';
 import { createWorkAhead, type WorkAhead } from '../service/work-ahead.ts';
 import { withSnapshots } from '../snapshots/task-unit.ts';
 
@@ -127,7 +127,6 @@ async function removeDataAsService(paths: ServicePaths): Promise<void> {
 async function work(guard: SystemdGuard, request: QueueRequest): Promise<object> {
   await admitRequest(guard, request);
   await awaitDatabaseRestart(guard, request.verb);
-  if (request.verb === 'start' || request.verb === 'restart') requirePlainState(guard.paths);
   switch (request.verb) {
     case 'variables': {
       const { values, problem } = readEnvFile(guard.paths.envFile);

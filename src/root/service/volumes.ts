@@ -6,11 +6,13 @@ import { orElse } from '../../base/files.ts';
 import { isWithin } from '../../base/paths.ts';
 import { ClusterError } from '../../errors.ts';
 import type { VolumeProblem } from '../../guard/service/ports.ts';
+import { dataRoot } from '../../services/data.ts';
 import { engines, rootOf, unitOf } from '../../services/databases.ts';
 import {
   type DataFields,
   describeLink,
   findNamedLinks,
+  isDangling,
   mountsIn,
   namedDirectories,
   volumeAdvice,
@@ -70,12 +72,29 @@ function findForeignMount({ state }: ServicePaths, spec: DataFields): VolumeProb
   return { seen: `the mount ${closed} belongs to another user`, next: `run chown -R --reference=${state} ${closed}` };
 }
 
-/** Only an operator's drop-in lets a unit write outside its state directory. An image never sees the target. */
+/** An image never sees the target of a link. Neither does a unit see one that is gone, unless a drop-in mounts it. */
+function findUnusableLink(paths: ServicePaths, spec: DataFields): VolumeProblem | null {
+  for (const link of findNamedLinks(paths.state, spec).filter(({ path }) => isWithin(path, dataRoot('')))) {
+    const described = describeLink(paths.state, link);
+    const isGone = isDangling(link);
+    if (spec.image !== undefined && !isGone) {
+      const next = `replace the link with a bind mount, or ${volumeAdvice}`;
+      return { seen: `${described}, which an image cannot follow`, next, preventsStart: true };
+    }
+    if (!isGone) continue;
+    const next = 'mount its volume, or delete the link';
+    const problem = { seen: `${described}, which the service cannot find`, next };
+    const isCertain = spec.image !== undefined || isUntouched(paths, serviceUnit(paths.name));
+    return isCertain ? { ...problem, preventsStart: true } : problem;
+  }
+  return null;
+}
+
+/** Only an operator's drop-in lets a unit write outside its state directory. */
 function findReadOnlyLink(paths: ServicePaths, spec: DataFields): VolumeProblem | null {
   const link = findNamedLinks(paths.state, spec).find(({ path }) => {
     const engine = engines.find((one) => rootOf(one, '') === path);
-    if (engine !== undefined) return isUntouched(paths, `${unitOf(engine, paths.name)}.service`);
-    return spec.image !== undefined || isUntouched(paths, serviceUnit(paths.name));
+    return isUntouched(paths, engine === undefined ? serviceUnit(paths.name) : `${unitOf(engine, paths.name)}.service`);
   });
   if (link === undefined) return null;
   const next = `replace the link with a bind mount, or ${volumeAdvice}`;
@@ -83,5 +102,10 @@ function findReadOnlyLink(paths: ServicePaths, spec: DataFields): VolumeProblem 
 }
 
 /** Never throws. */
-export const findVolumeProblem = (paths: ServicePaths, spec: DataFields): VolumeProblem | null =>
-  orElse(() => findLinkedState(paths) ?? findForeignMount(paths, spec) ?? findReadOnlyLink(paths, spec), null);
+export function findVolumeProblem(paths: ServicePaths, spec: DataFields): VolumeProblem | null {
+  for (const find of [findLinkedState, findUnusableLink, findForeignMount, findReadOnlyLink]) {
+    const problem = orElse(() => find(paths, spec), null);
+    if (problem !== null) return problem;
+  }
+  return null;
+}
