@@ -322,6 +322,7 @@ it("the leader's commands and their results lose no field, and the audit log get
         diskAvailableBytes: 1,
         data: ['/uploads'],
         dataMounts: ['/uploads'],
+        asideMounts: ['/replaced/uploads'],
         secrets: [['TOKEN', hash]],
         proxyProblem: { seen: 'nginx has port 80', next: 'stop it' },
         memory: { availableBytes: 2, webBytes: 1 },

@@ -5,7 +5,7 @@
  */
 
 import { chmodSync, existsSync, readdirSync, statSync } from 'node:fs';
-import { basename } from 'node:path';
+import { basename, join } from 'node:path';
 import { z } from 'zod';
 import { readBootId } from '../../base/boot.ts';
 import { errno, makeDir, orElse, quietly } from '../../base/files.ts';
@@ -44,9 +44,11 @@ import type { HostRequest } from '../../services/service-host.ts';
 import { quorumLimitsMs, type ServiceHost, type ServiceProcess } from '../../services/service-host.ts';
 import { listeningSockets } from '../../services/sockets.ts';
 import { isSlot } from '../../services/spec.ts';
+import { mountsIn } from '../../services/volumes.ts';
 import type { WrittenFiles } from '../../services/written-files.ts';
 import { readAdoption } from '../../systemd/adoption-record.ts';
 import { usesReplacedServer } from '../../systemd/database-processes.ts';
+import { installedLayout } from '../../systemd/disk-layout.ts';
 import {
   eventFile,
   isRunActive,
@@ -265,6 +267,7 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
       const { base, envFile, state } = of(name);
       const set = await readVariables(of(name));
       const space = await readDiskSpace(host.base, reserveBytes);
+      const asideMounts = mountsIn(join(installedLayout(host).replaced, name));
       return {
         missing: requires.filter((one) => !set.names.includes(one)),
         envFile,
@@ -272,6 +275,7 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
         assignsPorts: false,
         stateDirectory: state,
         diskAvailableBytes: Math.max(0, space.freeBytes + reclaimableBytes(servicesOf(host.base)) - space.reserveBytes),
+        ...(asideMounts.length > 0 && { asideMounts }),
         ...(withData &&
           hasData(base) &&
           (await send<{ data: string[]; dataMounts?: string[] }>(of(name), { verb: 'data' }))),

@@ -445,6 +445,13 @@ describe('a removal with snapshots', () => {
     return world.until(started, ({ waiting }) => waiting?.what === 'the snapshot of h2');
   }
 
+  it('is refused for a mount in the data, except with --keep-data', async () => {
+    const world = await filled();
+    world.host('h2').facts.dataMounts = ['/uploads'];
+    expect((await world.plan(remove)).refusals).toMatchObject([{ code: 'disk', nodeId: 'h2' }]);
+    expect((await world.plan({ ...remove, options: { keepData: true } })).refusals).toEqual([]);
+  });
+
   it.each(['start', 'stop'] as const)('saves the retired release first, across leaders, after a %s', async (action) => {
     const world = await filled();
     if (action === 'stop') await world.run({ action });

@@ -311,6 +311,11 @@ export const hostFacts = z.object({
     .array(sentence)
     .transform((paths) => paths.slice(0, 20))
     .exactOptional(),
+  /** The mounts in the data that restores have replaced, which `snapshots discard` must not empty. */
+  asideMounts: z
+    .array(sentence)
+    .transform((paths) => paths.slice(0, 20))
+    .exactOptional(),
   /** With `withProxy`: why the proxy cannot run, such as the program that has port 80, and the remedy. */
   proxyProblem: z.object({ seen: sentence, next: sentence }).exactOptional(),
   /** With `withProxy`: the memory that the host has available, and what `web` uses now. */

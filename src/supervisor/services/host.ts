@@ -2,7 +2,7 @@
 
 import { existsSync } from 'node:fs';
 import { freemem, tmpdir } from 'node:os';
-import { resolve } from 'node:path';
+import { join, resolve } from 'node:path';
 import { isSameProcess, readBootId } from '../../base/boot.ts';
 import { errorOfReply } from '../../base/error-reply.ts';
 import { createDisk, errno, makeDir, orElse, quietly, readOrEmpty } from '../../base/files.ts';
@@ -38,7 +38,7 @@ import { mountsIn } from '../../services/volumes.ts';
 import { findWrittenFiles } from '../../services/written-files.ts';
 import { readBuildEnd } from './builds.ts';
 import { hasNodeSupervisor, hasServiceSupervisor, keeperArgv, startServiceSupervisor } from './control.ts';
-import { proxyPaths, recordedFamily, serviceNames, servicePaths, supervisorPaths } from './layout.ts';
+import { proxyPaths, recordedFamily, serviceNames, servicePaths, supervisedLayout, supervisorPaths } from './layout.ts';
 import { readLog } from './log-files.ts';
 import { claimOf, findListener, proxyAddresses } from './ports.ts';
 import { type Message, messageLengthMax, replySchema, requestTimeoutMs } from './protocol.ts';
@@ -166,6 +166,7 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
       );
       const { envFile, state } = pathsOf(name);
       const dataMounts = mountsIn(dataRoot(state));
+      const asideMounts = mountsIn(join(supervisedLayout(base).replaced, name));
       return {
         ...envFacts(envFile, requires),
         assignsPorts: true,
@@ -173,6 +174,7 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
         stateDirectory: state,
         data: listData(state),
         ...(dataMounts.length > 0 && { dataMounts }),
+        ...(asideMounts.length > 0 && { asideMounts }),
       };
     },
     written: async (name, release) => findWrittenFiles(pathsOf(name).base, release),

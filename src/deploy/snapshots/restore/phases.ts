@@ -10,8 +10,11 @@ export type Restoring = Definition & { restore: Restores };
 /** How one attempt has ended. */
 export type Outcome =
   | { kind: 'done'; path?: string | null; notes?: string[]; releaseDamage?: string }
-  /** 'refused': the host has done nothing. 'interrupted': another attempt may succeed. 'lost': the host stays silent. */
-  | { kind: 'refused' | 'failed' | 'interrupted' | 'lost'; why: string; next: string }
+  /**
+   * 'refused': the host has done nothing. 'interrupted': another attempt may succeed. 'lost': the host stays silent.
+   * A start that has failed through no fault of the release has a `remedy`.
+   */
+  | { kind: 'refused' | 'failed' | 'interrupted' | 'lost'; why: string; next: string; remedy?: string }
   /** The record comes from a backup, so the host may have got further. */
   | { kind: 'recovered' };
 type Failure = Extract<Outcome, { why: string }>;
@@ -79,7 +82,7 @@ const restart = ({ wasStopped }: Restore): Partial<Restore> =>
 
 function afterFailure(
   { name, restore: { latest, asides } }: Restoring,
-  { kind, why, next }: Failure,
+  { kind, why, next, remedy }: Failure,
 ): Partial<Restore> {
   const { phase, isReverting, nodeId, attempt } = latest;
   if (phase === 'fetching') return { phase: 'failed', why, next };
@@ -98,6 +101,9 @@ function afterFailure(
     const both = `${latest.why}. ${name} has its former data, but did not start again: ${why}`;
     return { phase: 'failed', why: both, next: `\`claudecluster start ${name}\`` };
   }
+  const swapBack = latest.to === 'replaced' ? undoCommand(name, latest.id) : undoCommand(name);
+  const canUndo = latest.to === 'replaced' ? latest.replaced !== null : asides.some(({ undo }) => undo);
+  if (remedy) return { phase: 'unhealthy', why, next: canUndo ? `${remedy}; or swap back with ${swapBack}` : remedy };
   const fix = `check \`claudecluster logs ${name}\`, and run ${deployCommand(name, '--rebuild')} with a fix`;
   if (latest.copyOf)
     return {
@@ -105,8 +111,7 @@ function afterFailure(
       why,
       next: `migrate the copied data with ${deployCommand(name)}, or swap back with ${undoCommand(name)}`,
     };
-  const canUndo = asides.some(({ undo }) => undo);
-  return { phase: 'unhealthy', why, next: canUndo ? `swap back with ${undoCommand(name)}, or ${fix}` : fix };
+  return { phase: 'unhealthy', why, next: canUndo ? `swap back with ${swapBack}, or ${fix}` : fix };
 }
 
 function asidesAfter({ latest, asides }: Restores, next: Restore, mayHaveSwapped: boolean): Aside[] {

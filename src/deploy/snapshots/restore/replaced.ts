@@ -2,7 +2,7 @@
 import { ClusterError } from '../../../errors.ts';
 import { laterNeeds, protocol6Needs } from '../../../release/service-spec.ts';
 import { amendDefinition } from '../../5-record/amend-definition.ts';
-import { readMembers, readNodes } from '../../hosts.ts';
+import { isOnline, readMembers, readNodes } from '../../hosts.ts';
 import { type Definition, findRelease } from '../../model/definition.ts';
 import type { ReplacedData, SnapshotRequest, UndoPlan } from '../api.ts';
 import { refuseOutdated, throwFirst, whyUnsupported } from '../rules.ts';
@@ -68,6 +68,20 @@ export async function planUndo(
   return { aside, plan: { service, data: viewOf(definition, aside), release, why, ...(noStart && { noStart }) } };
 }
 
+/** The host refuses that too, but only when the data has been given up for an undo. Throws ClusterError. */
+async function requireNoMounts(deps: RestoreDeps, service: string, asides: Aside[]): Promise<void> {
+  for (const node of (await readNodes(deps)).filter(isOnline)) {
+    const { nodeId } = node;
+    const ids = asides.filter((one) => one.nodeId === nodeId).map(({ id }) => id);
+    if (ids.length === 0) continue;
+    const { asideMounts = [] } = await deps.agents(node).call(service, 'facts', { requires: [], withData: false });
+    const mount = asideMounts.find((path) => path.split('/').some((name) => ids.includes(name)));
+    if (mount === undefined) continue;
+    const message = `${JSON.stringify(mount)} is a mount, and the deletion would empty its volume`;
+    throw new ClusterError('refused', message, { nodeId, next: `unmount it on ${nodeId}, and try again` });
+  }
+}
+
 /** Throws ClusterError. */
 export async function discard(
   deps: RestoreDeps,
@@ -75,9 +89,11 @@ export async function discard(
   epoch: number,
 ): Promise<{ paths: string[] }> {
   const paths: string[] = [];
-  for (const aside of (await existing(deps, service)).restore?.asides ?? []) {
+  const all = (await existing(deps, service)).restore?.asides ?? [];
+  const chosen = all.filter((aside) => !hasReplacedData(aside) || (only?.includes(idOf(aside)) ?? true));
+  await requireNoMounts(deps, service, chosen);
+  for (const aside of chosen) {
     const { id, nodeId, path } = aside;
-    if (hasReplacedData(aside) && only?.includes(idOf(aside)) === false) continue;
     const amend = (isDeleted: boolean): Promise<void> =>
       amendDefinition(deps, service, epoch, (stored) => {
         if (!isDeleted) throwFirst(refuseDuringRestore(stored));

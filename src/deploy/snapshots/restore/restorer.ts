@@ -243,7 +243,9 @@ async function deploy(deps: RestoreDeps, definition: Restoring, watch: Watch): P
     // A power cut of the only server looks like a crash of the release.
     const isFinal = failure.kind === 'operator' || (watch.hasDeployed && releaseFailureKinds.includes(failure.kind));
     const what = `${service} ${record?.target.version} did not ${phase === 'stopping' ? 'stop' : 'start'}`;
-    return { kind: isFinal ? 'failed' : 'interrupted', why: `${what} on ${failure.nodeId}: ${failure.seen}`, next };
+    const why = `${what} on ${failure.nodeId}: ${failure.seen}`;
+    const remedy = !releaseFailureKinds.includes(failure.kind) && { remedy: failure.next };
+    return { kind: isFinal ? 'failed' : 'interrupted', why, next, ...remedy };
   }
   if (report === null) return { kind: 'done' };
   const { state, reason } = report;

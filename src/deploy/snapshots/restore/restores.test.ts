@@ -295,12 +295,39 @@ describe('a restore of an existing service', () => {
     expect([(await undo()).phase, world.runs()]).toEqual(['failed', 'absent 1 absent']);
   });
 
+  it("an undo that the host cannot start gives the host's remedy, and the way to the data that it has replaced", async () => {
+    const { h2, restore, undo } = await setUp({ runs: '2' });
+    await restore();
+    const commands = h2.commands.bind(h2);
+    const refuse = () => {
+      throw new ClusterError('refused', 'the data of shop is missing: /uploads', { next: 'mount its volume' });
+    };
+    h2.commands = (service) => ({ ...commands(service), activate: refuse });
+    const { id, phase, why, next } = await undo();
+    expect([phase, why]).toEqual(['unhealthy', expect.stringContaining('is missing: /uploads')]);
+    expect(next).toBe(
+      `mount its volume; or swap back with \`claudecluster snapshots restore shop --undo ${id.slice(0, 8)}\``,
+    );
+  });
+
   it('does not return to data whose deletion has begun', async () => {
     const { world, restore, faults } = await setUp({ runs: '2' });
     const { id: data } = await restore();
     faults.discard = [unknown];
     await expect(world.control.snapshots({ ...shop, action: 'discard' })).rejects.toThrow(unknown.why);
     await expect(world.control.snapshots({ ...shop, action: 'planUndo', data })).rejects.toThrow('no replaced data');
+  });
+
+  it('deletes no replaced data while some contains a mount, and can still return to it', async () => {
+    const { world, restore, undo, disk, h2 } = await setUp({ runs: '2' });
+    const { id: first } = await restore();
+    const { replaced } = await restore();
+    h2.facts.asideMounts = [`${replaced}/state/uploads`];
+    const discard = (only = {}) => world.control.snapshots({ ...shop, action: 'discard', ...only });
+    await expect(discard()).rejects.toThrow('uploads" is a mount');
+    expect(disk.asides.size).toBe(2);
+    expect((await discard({ only: [first] })).paths).toHaveLength(1);
+    expect((await undo()).phase).toBe('restored');
   });
 
   it('can be cancelled during the download', async () => {

@@ -137,7 +137,9 @@ export function keptAtRemoval(restore: Restores | undefined): { restore?: Restor
   return restore?.asides.some(hasReplacedData) ? { restore: { latest: restore.latest, asides: restore.asides } } : {};
 }
 
-export const undoCommand = (service: string): string => `\`claudecluster snapshots restore ${service} --undo\``;
+/** @param id of the restore or undo that has replaced the data. Default: the latest restore */
+export const undoCommand = (service: string, id?: string): string =>
+  `\`claudecluster snapshots restore ${service} --undo${id === undefined ? '' : ` ${id.slice(0, 8)}`}\``;
 export const startAdvice = (service: string): string =>
   `prepare the data with \`claudecluster run ${service} -- COMMAND\`, then run \`claudecluster start ${service}\``;
 export const resumeCommand = (service: string): string => `\`claudecluster snapshots resume ${service}\``;
