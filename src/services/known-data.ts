@@ -15,6 +15,9 @@ export interface KnownDirectory {
   mount?: { path: string; sinceMs: number };
 }
 
+/** The `path` that stands for the application's own files in the state directory. */
+export const ownFilesPath = '.';
+
 export const knownDataFile = (base: string): string => join(base, 'known-data.json');
 
 /** An unreadable file lists nothing, because it must not stop a service. Never throws. */

@@ -18,9 +18,17 @@ async function attempt(script: string): Promise<string> {
 }
 const eventually = (script: string) =>
   expect.poll(() => attempt(script), { timeout: 90_000 * patience, interval: 2_000 });
-const isHealthy = (): Promise<void> => eventually('claudecluster services').toMatch(/^shop \S+ healthy/);
+const isHealthy = (name = 'shop'): Promise<void> =>
+  eventually('claudecluster services').toMatch(new RegExp(`(^| )${name} \\S+ healthy`));
 const contents = (): Promise<string> =>
   attempt(`claudecluster run shop -- sh -c 'ls uploads/; psql -Atc "TABLE orders"'`);
+
+function writeWorker(name: string, script: string): void {
+  const dir = join(at(0).root, 'root', name);
+  const run = ['sh', '-ec', `${script}; exec sleep infinity`];
+  mkdirSync(dir);
+  writeFileSync(join(dir, 'claudecluster.yaml'), JSON.stringify({ name, run, soak: '1s' }));
+}
 
 it('without its volume, nothing of a service runs or is saved, and a late mount starts it', { timeout }, async () => {
   const dir = join(at(0).root, 'root/shop');
@@ -29,10 +37,12 @@ it('without its volume, nothing of a service runs or is saved, and a late mount 
   mkdirSync(dir);
   writeFileSync(join(dir, 'claudecluster.yaml'), JSON.stringify(manifest));
   writeFileSync(join(dir, 'server.js'), "require('http').createServer((_, to) => to.end()).listen(process.env.PORT)");
+  writeWorker('notes', 'touch $STATE_DIRECTORY/notes.sqlite');
+  writeWorker('plain', 'mkdir -p ~/.cache; touch ~/.cache/fonts');
   await sh(`mkdir -p /srv/volume ${states}
     echo '/srv/volume ${states} none bind,noauto 0 0' >> /etc/fstab
     mount ${states}
-    claudecluster deploy /root/shop --yes
+    for name in shop notes plain; do claudecluster deploy /root/$name --yes; done
     claudecluster run shop -- sh -c 'touch uploads/a.png; psql -c "CREATE TABLE orders AS SELECT 7"'
     claudecluster snapshots setup shop --repository /var/backups/shop --restore-file /root/shop.restore --yes`);
 
@@ -40,9 +50,11 @@ it('without its volume, nothing of a service runs or is saved, and a late mount 
   await eventually('claudecluster status --check').toContain(`${states} is in /etc/fstab, but not mounted`);
   for (const command of ['run shop -- true', 'snapshots save shop', 'start shop --yes'])
     expect(await attempt(`claudecluster ${command}`)).toContain('the data of shop is missing');
-  expect(await sh(`find ${states} -name '.claudecluster-*'`)).toBe('');
+  await isHealthy('plain');
+  await eventually('claudecluster status --check').toContain('notes: its data is missing');
+  expect(await sh(`find ${states} -name '.claudecluster-*' -o -name '*.sqlite'`)).toBe('');
   await sh(`mount ${states}`);
-  await isHealthy();
+  for (const name of ['shop', 'notes']) await isHealthy(name);
   expect(await contents()).toBe('a.png 7 ');
 });
 

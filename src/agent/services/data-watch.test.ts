@@ -1,3 +1,4 @@
+import { renameSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, it, vi } from 'vitest';
 import { createHost } from '../../../test/support/service-guard.ts';
@@ -11,9 +12,10 @@ import type { HostRequest } from '../../services/service-host.ts';
 import { addServiceRelease } from '../../services/testing/service-tree.ts';
 import { createDataWatch } from './data-watch.ts';
 
-it('a database that is created after the commit gets recorded, and then the host is left alone', async () => {
-  const { base, deps, activate, start, commit } = await createHost();
-  deps.state = join(dirname(base), 'state');
+async function watched() {
+  const { base, deps, activate, start, commit, restart } = await createHost();
+  const state = join(dirname(base), 'state');
+  deps.state = state;
   const installed = addServiceRelease(base, { v: 2, version: '3.0.0', database: 'postgres' });
   await activate(installed);
   start();
@@ -31,9 +33,28 @@ it('a database that is created after the commit gets recorded, and then the host
     await new Promise(setImmediate);
     await deps.clock.sleep(10_000);
   };
+  return { base, state, start, restart, request, observe };
+}
+
+it('a database that is created after the commit gets recorded, and then the host is left alone', async () => {
+  const { base, state, request, observe } = await watched();
   await observe();
-  writeFiles(rootOf(postgres, deps.state), { PG_VERSION: '15' });
+  writeFiles(rootOf(postgres, state), { PG_VERSION: '15' });
   for (let round = 0; round < 3; round += 1) await observe();
   expect(readKnownData(knownDataFile(base))).toMatchObject([{ path: '.claudecluster-postgres' }]);
   expect(request).toHaveBeenCalledTimes(2);
+});
+
+it('a service that waits for its data is started without a command when the data is back', async () => {
+  const { state, start, restart, observe } = await watched();
+  writeFiles(rootOf(postgres, state), { PG_VERSION: '15' });
+  start();
+  renameSync(state, `${state}.away`);
+  start();
+  restart.mockClear();
+  await observe();
+  expect(restart).not.toHaveBeenCalled();
+  renameSync(`${state}.away`, state);
+  await observe();
+  expect(restart).toHaveBeenCalledOnce();
 });

@@ -149,6 +149,7 @@ it.each([
   ['service.errors', { errors: { requests: 9, failures: 9 } }],
   ['service.database-down', { databaseDown: 'it has stopped' }],
   ['service.database-outdated', { databaseOutdated: { kind: 'redis' as const, obstacle: 'dpkg', next: 'wait' } }],
+  ['service.data-missing', { missingData: { paths: ['/uploads'] } }],
   ['service.redis-down', { redisDown: 'it has stopped' }],
   ['service.stop-failed', { oldProcess: { state: 'killed' as const, stopMs: 30_000 } }],
   ['service.stop-failed', { oldProcess: { state: 'stuck' as const, stopMs: 30_000 } }],

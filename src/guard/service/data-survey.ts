@@ -2,12 +2,22 @@
  * Compares the known directories of a service with its disk. It changes nothing. A false alarm takes a healthy site down,
  * so it relies on no inode, device or owner: all of them change when data is copied or the application replaces a directory.
  */
-import { existsSync, lstatSync, opendirSync, readdirSync, readlinkSync, realpathSync, statSync } from 'node:fs';
+import {
+  type Dirent,
+  existsSync,
+  lstatSync,
+  opendirSync,
+  readdirSync,
+  readlinkSync,
+  realpathSync,
+  statSync,
+} from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
 import { errno, orElse, readOrEmpty } from '../../base/files.ts';
 import { engines, rootOf } from '../../services/databases.ts';
 import { isWithin, type Mount, mountOf, readMounts } from '../../services/disks/file-systems.ts';
-import type { KnownDirectory } from '../../services/known-data.ts';
+import { type KnownDirectory, ownFilesPath } from '../../services/known-data.ts';
+import { isCache } from '../../services/writable-paths.ts';
 
 export interface DataPlace {
   state: string;
@@ -21,6 +31,8 @@ export interface DataPlace {
 
 export type Surveyed =
   | { is: 'present'; directory: KnownDirectory }
+  /** The state directory is on the root file system, or has none of the application's own files. */
+  | { is: 'unwatched'; directory: KnownDirectory }
   /** `awaited` is a mount point of /etc/fstab that would hold it, and is not mounted. */
   | { is: 'missing'; directory: KnownDirectory; awaited: string | undefined };
 
@@ -40,29 +52,35 @@ export function surveyData(place: DataPlace, known: KnownDirectory[], wallMs: nu
   // This also triggers an automount, so it precedes the table.
   const found = known.map((directory) => {
     const real = resolveLinks(join(place.state, directory.path));
-    return { directory, real, exists: isDatabase(directory.path) ? exists(real, true) : existsSoon(real, place) };
+    const isOwnFiles = directory.path === ownFilesPath;
+    const isThere = isOwnFiles || isDatabase(directory.path) ? exists(real, !isOwnFiles) : existsSoon(real, place);
+    const hasFiles = (afterMs?: number): boolean => hasFile(real, isOwnFiles ? isLasting : () => true, afterMs);
+    return { directory, real, isOwnFiles, exists: isThere, hasFiles };
   });
   const mounts = readMounts(place.mountTable ?? '/proc/self/mountinfo');
   const isMounted = (path: string): boolean => mounts.some((mount) => mount.path === path);
   const hasLostMount = ({ directory: { mount }, real }: (typeof found)[number]): boolean =>
     mount !== undefined && isWithin(real, mount.path) && !isMounted(mount.path);
-  const isSuspect = found.some((one) => !one.exists || hasLostMount(one));
+  const isSuspect = found.some((one) => (!one.exists && !one.isOwnFiles) || hasLostMount(one));
   const unmounted = isSuspect ? readFstab(place.fstab ?? '/etc/fstab').filter((path) => !isMounted(path)) : [];
   const wasCopiedBack = ({ path, sinceMs }: NonNullable<KnownDirectory['mount']>): boolean =>
-    found.some(({ directory, real }) => directory.mount?.path === path && hasFile(real, sinceMs));
+    found.some(({ directory, hasFiles }) => directory.mount?.path === path && hasFiles(sinceMs));
 
   return found.map((one): Surveyed => {
-    const { directory, real } = one;
+    const { directory, real, isOwnFiles, hasFiles } = one;
     const { mount } = directory;
     const missing = { is: 'missing', directory, awaited: unmounted.findLast((path) => isWithin(real, path)) } as const;
-    if (!one.exists) return missing;
+    // systemd creates a state directory again, so only the loss of its mount shows that it is missing.
+    if (!one.exists && !isOwnFiles) return missing;
     if (mount !== undefined && hasLostMount(one)) {
       // An empty mount point looks like a directory that the application has emptied.
-      if (mount.path === real && !hasFile(real)) return missing;
+      if ((mount.path === real || isOwnFiles) && !hasFiles()) return missing;
       // The volume has covered the files from which it was filled, and they are out of date.
       if (unmounted.includes(mount.path) && !wasCopiedBack(mount)) return missing;
     }
-    return { is: 'present', directory: withMount(directory, mountOf(mounts, real), wallMs) };
+    const present = withMount(directory, mountOf(mounts, real), wallMs);
+    if (isOwnFiles && (present.mount === undefined || !hasFiles())) return { is: 'unwatched', directory };
+    return { is: 'present', directory: present };
   });
 }
 
@@ -109,17 +127,38 @@ function resolveLinks(path: string, linksLeft = linksMax): string {
   return target === null ? own : resolveLinks(resolve(dirname(own), target), linksLeft - 1);
 }
 
-/** Whether a tree has anything but directories, which was written after `afterMs` if that is given. Follows no link. */
-function hasFile(top: string, afterMs?: number): boolean {
-  const queue = [top];
+/** The state directory is also HOME, and a service that has only traces of its programs there needs no volume. */
+function isLasting(entry: Dirent): boolean {
+  if (/^\.claudecluster-|\.(pid|lock)$|^\..*_history$/.test(entry.name)) return false;
+  return entry.isDirectory() ? !isCache(entry.name) : entry.isFile();
+}
+
+/** It reads no further than its caller, because a directory may have millions of entries. Never throws. */
+function* entriesOf(dir: string): Generator<Dirent> {
+  const stream = orElse(() => opendirSync(dir), null);
+  const next = (): Dirent | null => orElse(() => stream?.readSync() ?? null, null);
+  try {
+    for (let entry = next(); entry !== null; entry = next()) yield entry;
+  } finally {
+    stream?.closeSync();
+  }
+}
+
+/**
+ * Whether a tree has anything but directories, which was written after `afterMs` if that is given. It follows no link,
+ * and goes deep first, because a store of uploads may have files only below several levels of directories.
+ */
+function hasFile(top: string, counts: (entry: Dirent) => boolean, afterMs?: number): boolean {
+  const pending = [top];
   let searched = 0;
-  for (const dir of queue) {
-    for (const entry of orElse(() => readdirSync(dir, { withFileTypes: true }), [])) {
-      const path = join(dir, entry.name);
-      if (entry.isDirectory()) queue.push(path);
-      else if (afterMs === undefined || orElse(() => lstatSync(path).ctimeMs, 0) > afterMs) return true;
+  for (let dir = pending.pop(); dir !== undefined; dir = pending.pop()) {
+    for (const entry of entriesOf(dir)) {
       searched += 1;
       if (searched >= searchedMax) return false;
+      if (!counts(entry)) continue;
+      const path = join(dir, entry.name);
+      if (entry.isDirectory()) pending.push(path);
+      else if (afterMs === undefined || orElse(() => lstatSync(path).ctimeMs, 0) > afterMs) return true;
     }
   }
   return false;

@@ -9,9 +9,11 @@ import {
   utimesSync,
   writeFileSync,
 } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { describe, expect, it, vi } from 'vitest';
+import { processSpec } from '../../../test/support/fake-services.ts';
 import { createHost } from '../../../test/support/service-guard.ts';
+import { createSlotHost } from '../../../test/support/slot-host.ts';
 import { createSnapshotHost, writeFiles } from '../../../test/support/snapshot-host.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { releasePath } from '../../release/store.ts';
@@ -21,7 +23,7 @@ import { postgres, rootOf } from '../../services/databases.ts';
 import { knownDataFile, readKnownData, writeKnownData } from '../../services/known-data.ts';
 import { addServiceRelease } from '../../services/testing/service-tree.ts';
 import { prepareCommand } from './jobs.ts';
-import { checkData, isDatabaseMissing, summariseMissingData } from './missing-data.ts';
+import { acceptEmptyData, checkData, isDatabaseMissing, summariseMissingData } from './missing-data.ts';
 import { applyRequest } from './requests.ts';
 
 const remove = (path: string): void => rmSync(path, { recursive: true });
@@ -160,6 +162,11 @@ describe('a service does not start', () => {
       'uploads',
     ],
     [
+      'its database was empty before the first record',
+      ({ base, database }) => [remove(knownDataFile(base)), remove(join(database, 'PG_VERSION'))],
+      'database',
+    ],
+    [
       'its data vanishes after the first start with this package',
       (host) => [remove(knownDataFile(host.base)), host.start(), remove(host.uploads)],
       'uploads',
@@ -171,6 +178,76 @@ describe('a service does not start', () => {
     expect(host.missing()?.paths).toEqual([host[lost]]);
     expect(isDatabaseMissing(host.deps, postgres)).toBe(lost === 'database');
   });
+});
+
+describe('a service that has only files in its state directory', () => {
+  async function onVolume(files: string[]) {
+    const host = await createDataHost();
+    await host.install(host.v2);
+    remove(host.state);
+    mkdirSync(host.state);
+    for (const file of files) writeFiles(join(host.state, dirname(file)), { [basename(file)]: '' });
+    host.mountForGood(host.dir);
+    return host;
+  }
+  const empty = ({ state }: Host): unknown => [remove(state), mkdirSync(state)];
+
+  it('waits for its volume, unless the operator accepts empty data', async () => {
+    const host = await onVolume(['db/shop.sqlite']);
+    host.mount();
+    empty(host);
+    writeFiles(join(host.state, '.claudecluster-bytecode'), { 'a.pyc': '' });
+    expect([host.start().run, host.missing()?.paths]).toEqual([null, [host.state]]);
+    await host.check({ acceptEmpty: true });
+    expect(host.start().why).toBe('');
+  });
+
+  it('does not start on the files from which a volume of /etc/fstab was filled', async () => {
+    const host = await onVolume(['shop.sqlite']);
+    host.listInFstab(host.dir);
+    host.mount();
+    expect([host.start().run, host.missing()]).toEqual([null, { paths: [host.state], mount: host.dir }]);
+  });
+
+  it.each<[string, (host: Host) => unknown]>([
+    ['it has deleted its files', empty],
+    ['its directory was deleted', ({ state }) => remove(state)],
+    ['it had deleted its files before the volume went', (host) => [empty(host), host.start(), host.mount()]],
+    ['its files were copied back', (host) => [copyOver(host.state), host.mount()]],
+    ['its files were deleted on the root disk', (host) => [host.mount(), host.start(), empty(host)]],
+  ])('starts if %s', async (_, change) => {
+    const host = await onVolume(['shop.sqlite']);
+    change(host);
+    expect([host.start().why, host.missing()]).toEqual(['', undefined]);
+  });
+
+  it('is not watched on the root disk', async () => {
+    const host = await onVolume(['shop.sqlite']);
+    host.mount();
+    host.start();
+    expect(readKnownData(knownDataFile(host.base))).toEqual([]);
+  });
+
+  it('starts without its volume if it had only caches there', async () => {
+    const caches = ['.npm/_logs/a.log', '.cache/a', 'app/tmp/a', 'app.pid', '.claudecluster-job.json', '.psql_history'];
+    const host = await onVolume(caches);
+    host.listInFstab(host.dir);
+    host.mount();
+    empty(host);
+    expect([host.start().why, host.missing()]).toEqual(['', undefined]);
+  });
+});
+
+it('without its volume, a release does not start that names a part of the missing directory', async () => {
+  const host = await createDataHost();
+  await host.install(host.stage({ data: ['uploads/small'] }));
+  writeFiles(join(host.uploads, 'small'), {});
+  host.mountForGood(host.uploads);
+  host.listInFstab(host.uploads);
+  host.mount();
+  remove(host.uploads);
+  const lacks = (path: string) => checkData(host.deps, host.stage({ data: [path] })) !== null;
+  expect(['uploads/small/2026', 'uploads/large', 'files'].map(lacks)).toEqual([true, true, false]);
 });
 
 it('without its volume, a service gets no start, job or deployment, and it starts when the volume is back', async () => {
@@ -216,10 +293,28 @@ it('data that vanishes during a trial does not count against the release', async
   expect(host.view().lastRollback?.excuse?.seen).toContain(host.uploads);
 });
 
+it('a link that explains a failed trial excuses the release', async () => {
+  const host = await createDataHost();
+  host.world.facts.volumeProblem = { seen: 'uploads is a link', next: 'use a mount' };
+  await host.activate(host.stage({ data: ['uploads'] }), 'd-next');
+  host.start();
+  for (let crash = 0; crash < 3; crash += 1) host.start('itself');
+  expect(host.view().lastRollback?.excuse?.seen).toBe('uploads is a link');
+});
+
+it('no restart or deployment stops a process whose successor could not start behind a link', async () => {
+  const host = await createDataHost();
+  host.world.facts.volumeProblem = { seen: 'uploads is a link', next: 'use a mount', preventsStart: true };
+  await expect(host.ask('restart', 'd-restart')).rejects.toThrow('uploads is a link');
+  await expect(host.activate(host.v2, 'd-next')).rejects.toThrow('uploads is a link');
+  expect(host.restart).not.toHaveBeenCalled();
+});
+
 it('accepting empty data forgets only what is missing, and only once', async () => {
   const host = await createDataHost();
   remove(host.uploads);
-  await host.check({ acceptEmpty: true });
+  acceptEmptyData(host.deps);
+  expect(readKnownData(knownDataFile(host.base))).toEqual([{ path: '.claudecluster-postgres' }]);
   expect(host.start().why).toBe('');
   remove(host.database);
   host.start();
@@ -253,5 +348,48 @@ it('missing data is not saved, a restore ends the alarm, and an undo brings it b
   };
   expect(await lacksAfter('replaced')).toEqual([uploads]);
   expect([await lacksAfter('restored'), await lacksAfter('restored')]).toEqual([undefined, undefined]);
+  // An undo begins with a swap that exchanges nothing, and may end there.
+  renameSync(host.database, `${host.database}.away`);
+  expect(await lacksAfter('restored')).toEqual([host.database]);
+  renameSync(`${host.database}.away`, host.database);
   expect(await lacksAfter('replaced')).toEqual([uploads]);
+});
+
+it('a finding of an earlier boot is not reported', async () => {
+  const host = await createDataHost();
+  remove(host.uploads);
+  host.start();
+  expect(summariseMissingData({ ...host.deps, bootId: 'boot-2' })).toEqual({});
+});
+
+it('no slot or replica starts without the data, and both start when it is back', async () => {
+  const fields = { data: ['uploads'], processes: { worker: processSpec() } };
+  const host = await createSlotHost(fields);
+  const state = join(dirname(host.base), 'state');
+  const check = () => applyRequest(host.deps, { verb: 'check-data' }).then(host.runRestarts);
+  Object.assign(host.deps, { state, pause: () => {} });
+  writeFiles(join(dataRoot(state), 'uploads'), {});
+  await check();
+  const before = host.running();
+  renameSync(state, `${state}.away`);
+  await expect(host.startBeside(host.add('c', fields), 'd-c')).rejects.toThrow('is missing');
+  for (const name of [...host.apps.keys()]) host.crash(name);
+  await host.runRestarts();
+  expect([before.length, host.running()]).toEqual([2, []]);
+  renameSync(`${state}.away`, state);
+  await check();
+  expect(host.running()).toEqual(before);
+});
+
+it('data that vanishes during the dump is neither uploaded nor rehearsed', async () => {
+  const runStep = vi.fn();
+  const host = await withData(await createSnapshotHost({ repository: '/backups', password: 'secret' }, runStep));
+  runStep.mockImplementationOnce(async () => {
+    remove(host.uploads);
+    return { dumps: { sqlite: [] }, leaveOut: [] };
+  });
+  await expect(host.perform(host.save)).rejects.toThrow(host.uploads);
+  const rehearsal = host.perform({ does: 'rehearse', release: host.release, secrets: '', domains: [] });
+  await expect(rehearsal).rejects.toThrow(host.uploads);
+  expect(runStep).toHaveBeenCalledOnce();
 });

@@ -6,6 +6,7 @@ import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { orElse, quietly } from '../../base/files.ts';
+import { isWithin } from '../../base/paths.ts';
 import { isText, readFields } from '../../base/strict-fields.ts';
 import { ClusterError } from '../../errors.ts';
 import { type MissingData, missingPathsMax } from '../../ports/conditions.ts';
@@ -16,6 +17,7 @@ import {
   describeMissing,
   type KnownDirectory,
   knownDataFile,
+  ownFilesPath,
   readKnownData,
   remedyOfMissing,
   writeKnownData,
@@ -52,6 +54,10 @@ export function hasUnknownData(base: string, release: string): boolean {
   return pathsOf(base, release).some((path) => !known.includes(path));
 }
 
+/** Every release may use the files in the state directory. */
+const isUsed = ({ directory: { path } }: Missing, named: string[]): boolean =>
+  path === ownFilesPath || named.includes(path);
+
 /** Then it was not deleted on purpose. */
 const awaitsItsVolume = ({ directory, awaited }: Missing): boolean =>
   awaited !== undefined && awaited === directory.mount?.path;
@@ -62,8 +68,8 @@ function inspect(deps: DataDeps, state: string): Inspection {
   const { release } = releaseOfData(base);
   const used = pathsOf(base, release);
   // A first deployment that fails leaves nothing worth an alarm.
-  const databases = release === emptyRelease ? [] : engines.map((engine) => rootOf(engine, ''));
-  const added = [...new Set([...used, ...databases])].filter((path) => !before.some((one) => one.path === path));
+  const unnamed = release === emptyRelease ? [] : [...engines.map((engine) => rootOf(engine, '')), ownFilesPath];
+  const added = [...new Set([...used, ...unnamed])].filter((path) => !before.some((one) => one.path === path));
   const wallMs = Date.parse(clock.wallIso());
   const all = surveyData({ ...deps, state }, [...before, ...added.map((path) => ({ path }))], wallMs);
   // PostgreSQL's directory gets its name when it is complete, so an empty one from before the first record has lost its files.
@@ -72,9 +78,11 @@ function inspect(deps: DataDeps, state: string): Inspection {
     !added.includes(path) || (hasLostPostgres && path === rootOf(postgres, ''));
   const lost = all.filter((one): one is Missing => one.is === 'missing' && wasThere(one.directory.path));
   // Users delete what the release no longer names. A removal installs the empty release before its last save.
-  const isInDoubt = release === emptyRelease || lost.some(({ directory }) => used.includes(directory.path));
+  const isInDoubt = release === emptyRelease || lost.some((one) => isUsed(one, used));
   const missing = lost.filter((one) => isInDoubt || awaitsItsVolume(one));
-  const known = all.filter((one) => one.is === 'present' || missing.includes(one)).map(({ directory }) => directory);
+  const known = all
+    .filter((one) => one.is === 'present' || missing.some((other) => other === one))
+    .map(({ directory }) => directory);
   return { known, missing };
 }
 
@@ -88,9 +96,9 @@ function missingFor({ base, state = '' }: DataDeps, { missing }: Inspection, rel
   if (missing.length === 0 || release === emptyRelease) return null;
   const named = pathsOf(base, release);
   const kept = engines.filter((engine) => isKept(engine, base)).map((engine) => rootOf(engine, ''));
-  const needed = missing.filter(
-    (one) => named.includes(one.directory.path) || (kept.includes(one.directory.path) && awaitsItsVolume(one)),
-  );
+  const isReached = ({ directory: { path } }: Missing): boolean =>
+    kept.includes(path) || named.some((other) => isWithin(other, path) || isWithin(path, other));
+  const needed = missing.filter((one) => isUsed(one, named) || (isReached(one) && awaitsItsVolume(one)));
   if (needed.length === 0) return null;
   const mount = needed.find(({ awaited }) => awaited !== undefined)?.awaited;
   const paths = needed.slice(0, missingPathsMax).map(({ directory }) => join(state, directory.path));

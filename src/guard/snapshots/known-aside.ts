@@ -5,6 +5,7 @@
  */
 import { existsSync, lstatSync } from 'node:fs';
 import { join } from 'node:path';
+import { removeDurable } from '../../base/files.ts';
 import { knownDataFile, readKnownData, writeKnownData } from '../../services/known-data.ts';
 import { rememberData } from '../service/missing-data.ts';
 import type { ConductorDeps } from './ports.ts';
@@ -14,13 +15,18 @@ const copyOf = ({ store }: ConductorDeps, id: string, dir: string): string =>
 
 /** Precedes the exchange with the directory that lies aside as `id`. Throws errno errors. */
 export function keepKnownData(deps: ConductorDeps, id: string): void {
-  writeKnownData(copyOf(deps, id, deps.state), readKnownData(knownDataFile(deps.base)), deps.disk);
+  const { base, state, store, disk } = deps;
+  writeKnownData(copyOf(deps, id, state), readKnownData(knownDataFile(base)), disk);
+  const incoming = copyOf(deps, id, join(store, id, 'state'));
+  if (!existsSync(incoming)) writeKnownData(incoming, [], disk);
 }
 
-/** Follows each swap. It changes nothing if there has been no exchange. Throws errno errors. */
+/** Follows each swap. It uses the copy up, so a later swap without an exchange changes nothing. Throws errno errors. */
 export function takeKnownData(deps: ConductorDeps, id: string): void {
-  const { base, state, store, disk } = deps;
-  if (!existsSync(copyOf(deps, id, join(store, id, 'state')))) return;
-  writeKnownData(knownDataFile(base), readKnownData(copyOf(deps, id, state)), disk);
+  const { base, state, disk } = deps;
+  const copy = copyOf(deps, id, state);
+  if (!existsSync(copy)) return;
+  writeKnownData(knownDataFile(base), readKnownData(copy), disk);
+  removeDurable(copy, disk);
   rememberData(deps);
 }
