@@ -21,7 +21,7 @@ const scripts = {
   'var/settings': 'shipped\n',
 };
 
-function writeProject(dir: string, kind: 'directory' | 'image', fields: object): void {
+export function writeProject(dir: string, kind: 'directory' | 'image', fields: object): void {
   if (kind === 'image') {
     const files = Object.fromEntries(Object.entries(scripts).map(([path, text]) => [`app/${path}`, text]));
     writeImage(join(dir, 'image.tar'), busyboxImage(files));
