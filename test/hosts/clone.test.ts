@@ -45,12 +45,11 @@ it("a clone's commands are refused, and the original keeps serving", async () =>
 });
 
 it('while the original is off, a command on its clone ends at once, and names both remedies', async () => {
-  await original().cutPower();
+  // The network of a test host still refuses connections after a power cut.
+  await clone().ok(['ip', 'route', 'add', 'unreachable', original().address]);
   const { code, stderr } = await clone().run(['claudecluster', 'stop', app.name, '--yes']);
   expect([code, stderr]).toEqual([1, expect.stringMatching(/nothing responds there.*systemctl mask.*readvertise/s)]);
-  await original().boot();
-  await waitUntilHealthy(original(), 1);
-  await waitForAnswer(original(), app);
+  await clone().ok(['ip', 'route', 'del', 'unreachable', original().address]);
 });
 
 it("the guide's commands make a clone harmless, also after a reboot", async () => {
