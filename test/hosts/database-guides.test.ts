@@ -46,6 +46,15 @@ describe('database.md and run.md', () => {
     expect(await sh(`echo 'INCR visits' | ${guideBlock('database.md', 'Redis')}`)).toMatch(/^1$/m);
   });
 
+  it('imports the dump of another Redis', async () => {
+    const ask = (command: string): Promise<string> => sh(`echo '${command}' | ${guideBlock('database.md', 'Redis')}`);
+    await ask('SAVE');
+    await sh('mv /var/lib/private/claudecluster-services/shop/.claudecluster-redis/dump.rdb .');
+    await ask('SET visits 7');
+    await sh(`${guideBlock('database.md', 'Import Redis data')}\nrm dump.rdb`);
+    expect(await ask('GET visits')).toMatch(/^1$/m);
+  });
+
   it.each([
     { format: 'plain SQL', block: guideBlock('database.md', 'Import a database', 2) },
     { format: 'an archive', block: 'claudecluster database import shop shop.dump' },

@@ -1,5 +1,5 @@
 import { execFile } from 'node:child_process';
-import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, it, onTestFinished } from 'vitest';
@@ -71,4 +71,16 @@ it('a dump becomes a Redis, unless it is damaged or from a newer version', async
   await load(intact, restored);
   await (await serve(restored)).stop();
   expect(await (await serve(restored)).ask('LPOP jobs')).toBe('first-job');
+});
+
+it('a dump.rdb is loaded only into a Redis without data', async () => {
+  const state = newDir();
+  const first = await serve(state);
+  for (const command of ['SET job saved', 'SAVE', 'SET job newer']) await first.ask(command);
+  await first.stop();
+  const second = await serve(state);
+  expect(await second.ask('GET job')).toBe('newer');
+  await second.stop();
+  rmSync(join(rootOf(redis, state), 'appendonlydir'), { recursive: true });
+  expect(await (await serve(state)).ask('GET job')).toBe('saved');
 });

@@ -1,8 +1,8 @@
 /** Starts the Redis in a state directory, as the user who owns that directory. */
-import { closeSync, fstatSync, ftruncateSync, mkdirSync, openSync, readSync } from 'node:fs';
+import { closeSync, existsSync, fstatSync, ftruncateSync, mkdirSync, openSync, readSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { createDisk, namesIn } from '../../base/files.ts';
+import { createDisk, namesIn, renameDurable } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
 import { redis, rootOf } from '../../services/databases.ts';
 import { programExists } from '../launch.ts';
@@ -57,6 +57,15 @@ function repairLogs(root: string): boolean {
   return namesIn(dir).some((name) => name.endsWith('.incr.aof') && cutTrailingZeros(join(dir, name)));
 }
 
+/** Redis reads only its append-only files, and would start empty beside a dump.rdb that the user has brought. */
+function adoptDump(root: string, { onLines }: ServerOptions): void {
+  const [dump, log] = [join(root, 'dump.rdb'), join(root, 'appendonly.aof')];
+  if (!existsSync(dump)) return;
+  if (existsSync(log) || existsSync(join(root, 'appendonlydir')))
+    onLines?.(['dump.rdb is not loaded, because Redis has data; see docs/guides/database.md#import-redis-data']);
+  else renameDurable(dump, log);
+}
+
 /** Returns when the server has loaded its data. Throws ClusterError or errno errors. */
 export async function startRedis(state: string, options: ServerOptions): Promise<DatabaseServer> {
   const { access, signal } = options;
@@ -64,6 +73,7 @@ export async function startRedis(state: string, options: ServerOptions): Promise
   requireRedis();
   const root = rootOf(redis, state);
   if (mkdirSync(root, { recursive: true, mode: 0o700 })) createDisk().fsyncDir(state);
+  adoptDump(root, options);
   let isReady = false;
   const onLines = (lines: string[]): void => {
     isReady ||= lines.some((line) => /ready to accept connections/i.test(line));
