@@ -30,6 +30,7 @@ it.each([
   [`java.nio.file.FileSystemException: ${release}/tmp: Read-only file system`, 'cannot write tmp,'],
   ['PHP Warning:  mkdir(): Read-only file system in a.php on line 1', 'cannot write a directory,'],
   ['Error: stepping, attempt to write a readonly database (8)', 'SQLite cannot write its database'],
+  ['Error: unable to open database file', 'not the file'],
   ["touch: cannot touch '/var/log/a': Read-only file system", 'Use $STATE_DIRECTORY'],
   ['   - Missing environment variable "PORT"', '`PORT: 3333`'],
   ['/system.slice/shop.service is not a snap cgroup', 'ubuntu.md#browsers'],

@@ -36,7 +36,7 @@ function adviseOnWrite({ path, target }: DeniedWrite, { isAdopted, hidesPath }: 
   if (isAdopted)
     return `it cannot write ${subject}. The release is read-only, except for what stays on the host (docs/reference/adoption-rules.md).`;
   if (target === 'sqlite')
-    return `SQLite cannot write ${subject}. The release is read-only, so keep the file in a directory that you list ${fields}.`;
+    return `SQLite cannot write ${subject}. The release is read-only, so keep the file in a directory that you list ${fields}. List that directory, not the file.`;
   if (path?.startsWith('/'))
     return `it cannot write ${subject}, which is read-only for a service. Use $STATE_DIRECTORY, or a directory that you list ${fields}.`;
 

@@ -56,6 +56,8 @@ const volumeCause = ({ seen, next }: VolumeProblem): ExternalCause => ({
   next: `${next}, then deploy again`,
 });
 
+const deniedAccess = /permission denied|AccessDeniedException|readonly database|unable to open database file/i;
+
 type StartFacts = Pick<TrialFacts, 'modified' | 'facts' | 'port' | 'portWasTaken' | 'crashes' | 'note' | 'logTail'>;
 
 /** Returns what on the host keeps a process from running, or null. */
@@ -63,7 +65,9 @@ export function findStartCause(input: StartFacts): ExternalCause | null {
   if (input.modified) return null;
   const environment = environmentCause(input.facts);
   if (environment !== null) return environment;
-  if (input.facts.volumeProblem) return volumeCause(input.facts.volumeProblem);
+  const { volumeProblem } = input.facts;
+  const wasDenied = input.logTail.some((line) => deniedAccess.test(line));
+  if (volumeProblem && (wasDenied || !volumeProblem.needsDenial)) return volumeCause(volumeProblem);
   if (input.facts.diskFull) return diskFullCause;
   if (input.facts.usesReplacedServer) return replacedServerCause;
   if (failedOnPort(input)) {
@@ -81,7 +85,7 @@ export function findStartCause(input: StartFacts): ExternalCause | null {
 export function findErrorsCause({ facts, modified }: Pick<TrialFacts, 'facts' | 'modified'>): ExternalCause | null {
   if (modified) return null;
   if (facts.missingData) return facts.missingData;
-  if (facts.volumeProblem) return volumeCause(facts.volumeProblem);
+  if (facts.volumeProblem && !facts.volumeProblem.needsDenial) return volumeCause(facts.volumeProblem);
   if (facts.diskFull) return diskFullCause;
   if (facts.usesReplacedServer) return replacedServerCause;
   return facts.hasLostNetwork ? lostNetworkCause : null;

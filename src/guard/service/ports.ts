@@ -49,6 +49,8 @@ export interface VolumeProblem {
   next: string;
   /** No process can start. Otherwise one that writes nothing there may run. */
   preventsStart?: true;
+  /** It may be harmless, so it explains only a failure whose output has a denied access. */
+  needsDenial?: true;
 }
 
 /** What a process has for itself alone: its ports, and the inodes of the files that it has locked exclusively. */

@@ -1,13 +1,14 @@
-/** Lets a service start with mounts in its state directory, and names the mounts and links with which it cannot. */
+/** Lets a service start with mounts in its state directory, and names the mounts, links and owners with which it cannot. */
 
-import { lstatSync, realpathSync, type Stats } from 'node:fs';
+import { lstatSync, opendirSync, realpathSync, type Stats } from 'node:fs';
 import { join } from 'node:path';
 import { orElse } from '../../base/files.ts';
 import { isWithin } from '../../base/paths.ts';
 import { ClusterError } from '../../errors.ts';
 import type { VolumeProblem } from '../../guard/service/ports.ts';
+import type { ServiceSpec } from '../../ports/services.ts';
 import { dataRoot } from '../../services/data.ts';
-import { engines, rootOf, unitOf } from '../../services/databases.ts';
+import { engines, postgres, rootOf, unitOf } from '../../services/databases.ts';
 import {
   type DataFields,
   describeLink,
@@ -21,6 +22,8 @@ import { type ServicePaths, serviceUnit } from '../../systemd/service-paths.ts';
 import { isUntouched, type UnitHost } from './derived-unit.ts';
 
 const nobody = 65_534;
+/** A directory of uploads may have millions of entries. */
+const ownersCheckedMax = 500;
 
 const statsOf = (path: string): Stats | null => orElse(() => lstatSync(path), null);
 
@@ -101,9 +104,57 @@ function findReadOnlyLink(paths: ServicePaths, spec: DataFields): VolumeProblem 
   return { seen: `${describeLink(paths.state, link)}, where the service cannot write`, next };
 }
 
+/** A new PostgreSQL gets its directory by a rename, which cannot replace a mount point. */
+function findBareMount({ state }: ServicePaths, spec: Pick<ServiceSpec, 'database'>): VolumeProblem | null {
+  if (spec.database === undefined) return null;
+  const mount = mountsBelow(state).find((path) => path === rootOf(postgres, realpathSync(state)));
+  if (mount === undefined || !isBare(mount)) return null;
+  const seen = `PostgreSQL cannot create its database on the empty mount ${mount}`;
+  return { seen, next: `unmount it, and ${volumeAdvice}`, preventsStart: true };
+}
+
+function firstNames(dir: string, count: number): string[] {
+  const stream = opendirSync(dir);
+  try {
+    const names = Array.from({ length: count }, () => stream.readSync()?.name ?? []).flat();
+    return names.filter((name) => name !== 'lost+found');
+  } finally {
+    stream.closeSync();
+  }
+}
+
+const isBare = (dir: string): boolean => firstNames(dir, 2).length === 0;
+
+/** Root has copied files in, and has left out the chown. The advice names no file, because the service chooses those names. */
+function findForeignFiles({ state }: ServicePaths, spec: DataFields): VolumeProblem | null {
+  const owner = lstatSync(state).uid;
+  const isClosed = (path: string): boolean => {
+    const stats = statsOf(path);
+    return stats !== null && stats.uid !== owner && !(stats.mode & 0o002);
+  };
+  const hasClosed = (dir: string): boolean =>
+    realpathSync(dir) === dir && ['.', ...firstNames(dir, ownersCheckedMax)].some((name) => isClosed(join(dir, name)));
+  const named = namedDirectories(spec).map((dir) => join(realpathSync(state), dir));
+  const closed = named.find((dir) => orElse(() => hasClosed(dir), false));
+  if (closed === undefined) return null;
+  const next = `run chown -R --reference=${state} ${closed}`;
+  return { seen: `files in ${closed} belong to another user`, next, needsDenial: true };
+}
+
 /** Never throws. */
-export function findVolumeProblem(paths: ServicePaths, spec: DataFields): VolumeProblem | null {
-  for (const find of [findLinkedState, findUnusableLink, findForeignMount, findReadOnlyLink]) {
+export function findVolumeProblem(
+  paths: ServicePaths,
+  spec: DataFields & Pick<ServiceSpec, 'database'>,
+): VolumeProblem | null {
+  const finders = [
+    findLinkedState,
+    findUnusableLink,
+    findBareMount,
+    findForeignMount,
+    findReadOnlyLink,
+    findForeignFiles,
+  ];
+  for (const find of finders) {
     const problem = orElse(() => find(paths, spec), null);
     if (problem !== null) return problem;
   }
