@@ -21,6 +21,7 @@ export type ConditionCode =
   | `service.${'quorum-lost' | 'member-missing' | 'singleton-unknown' | 'singleton-down'}`
   | 'service.collation-changed'
   | 'service.data-missing'
+  | `service.data-${DataFault['kind']}`
   | 'service.database-outdated'
   | 'service.exposed'
   | 'service.stop-failed'
@@ -65,6 +66,7 @@ export interface InstanceFindings {
   collationChanged?: true;
   databaseOutdated?: OutdatedDatabase;
   missingData?: MissingData;
+  dataFault?: DataFault;
   openPorts?: OpenPorts;
   /** The ports other than PORT that the `web` of an image has in the host's network. */
   furtherPorts?: number[];
@@ -110,6 +112,15 @@ export interface MissingData {
   paths: string[];
   /** The mount point of /etc/fstab that would hold them. */
   mount?: string;
+}
+
+/**
+ * The data of a running instance is on the 'read-only' mount `path`, or a mount or a rename has 'replaced' the directory
+ * `path` since its processes started.
+ */
+export interface DataFault {
+  kind: 'read-only' | 'replaced';
+  path: string;
 }
 
 /** A package has replaced the code of a running database, and its restart has been due for ten minutes. */

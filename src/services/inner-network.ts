@@ -19,11 +19,14 @@ export function listenersBeside(pid: number, databasePorts: (number | undefined)
 }
 
 /** Returns a function that finds a process in the own network of a unit, or null. It searches only after a change. */
-export function createNetworkFinder(): (unit: string) => number | null {
+export const createNetworkFinder = (): ((unit: string) => number | null) => createProcessFinder(hasOwnNetwork);
+
+/** The function returns a process of the unit that `counts`, or null. */
+export function createProcessFinder(counts: (pid: number) => boolean = () => true): (unit: string) => number | null {
   const found = new Map<string, number>();
   return (unit) => {
     const isInside = (pid: number): boolean =>
-      (readOrEmpty(`/proc/${pid}/cgroup`) ?? '').includes(`/${unit}\n`) && hasOwnNetwork(pid);
+      (readOrEmpty(`/proc/${pid}/cgroup`) ?? '').includes(`/${unit}\n`) && counts(pid);
     const known = found.get(unit);
     if (known !== undefined && isInside(known)) return known;
     // The lowest id is usually that of the main process, which lasts.

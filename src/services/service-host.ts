@@ -122,6 +122,17 @@ export interface CheckNote {
   smoke?: { updateId: string; state: SmokeState };
 }
 
+/** Except for `state`, these are the texts of files, or '' for one that cannot be read. */
+export interface MountTables {
+  /** The path of the state directory, without links. */
+  state: string;
+  /** The mountinfo of the host. */
+  host: string;
+  /** That of one process each of `web` and the databases. */
+  processes: string[];
+  fstab: string;
+}
+
 /** The latest start of `web`, which stands for the instance, or of a replica. */
 export interface ServiceProcess {
   /** As in `InstanceReport`. */
@@ -285,6 +296,8 @@ export interface ServiceHost {
   baseOf(name: string): string;
   /** Whether the host knows the request 'check-data'. Default: no. */
   remembersData?(): boolean;
+  /** Never throws. Default: the host cannot tell. */
+  mountTables?(name: string): MountTables;
   /** The directory of the guard's files of this boot. Default: `run/` in the base directory. */
   runDirOf?(name: string): string;
   /** Creates and returns the base directory that the daemon fetches releases into. It may equal `baseOf`. */

@@ -100,6 +100,38 @@ describe('a mount', () => {
   });
 });
 
+describe('data that root has changed', () => {
+  const [state, uploads] = [stateOf('mall'), uploadsOf('mall')];
+  const reports = (code: string): Promise<unknown> =>
+    waitFor(code, async () => (await sh('claudecluster status --json')).includes(code), {
+      timeoutMs: 30_000,
+      everyMs: 500,
+    });
+
+  it("is named if the release cannot write root's files, but excuses no other failure", async () => {
+    await deploy('mall');
+    await sh(`rm ${uploads}/started; touch ${uploads}/started`);
+    expect(await refusal(deployment('mall', { run: 'false', soak: '8s' }))).toContain('is blocked');
+    const command = deployment('mall', mustWrite);
+    const [, chown] = /belong to another user.*run (chown [^,]*)/s.exec(await refusal(command)) ?? [];
+    await sh(`${chown}; claudecluster ${command}`);
+  });
+
+  it('is reported if it is swapped under the running service', async () => {
+    await sh(`cp -a ${state} ${state}.new; mv ${state} ${state}.old; mv ${state}.new ${state}`);
+    await reports('service.data-replaced');
+    await sh('claudecluster services remove mall --yes');
+  });
+
+  it('is named if it is an empty volume for a new PostgreSQL, and blocks no release', async () => {
+    const database = `${stateOf('forum')}/.claudecluster-postgres`;
+    await sh(`mkdir -p ${database}; mount -t tmpfs forum ${database}; mkdir ${database}/lost+found`);
+    const command = deployment('forum', { database: 'postgres' });
+    expect(await refusal(command)).toContain('on the empty mount');
+    await sh(`umount ${database}; claudecluster ${command}; claudecluster services remove forum --yes`);
+  });
+});
+
 describe('a link', () => {
   const [state, uploads] = [stateOf('blog'), uploadsOf('blog')];
 

@@ -14,6 +14,7 @@ import type { CheckNote, ServiceHost, ServiceProcess } from '../../services/serv
 import type { reachOf } from '../../services/sockets.ts';
 import { type BesideDeps, closelyMs, createBesideMonitor } from './beside-monitor.ts';
 import { type CheckResult, examine, stillCopying } from './checks.ts';
+import { createFaultWatch } from './data-faults.ts';
 import { createDataWatch } from './data-watch.ts';
 import { createFactsReader } from './disk-facts.ts';
 import { createFindings, type Findings, type FindingsDeps } from './findings.ts';
@@ -114,6 +115,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
   const lasting = createFindings(deps, name);
   const baseline = createBaselineKeeper(deps, name, filesOf(deps, name));
   const watchData = createDataWatch(deps, name, filesOf(deps, name));
+  const watchFaults = createFaultWatch(deps, name);
   let checks = noChecks('');
   /** Of the committed release. */
   let reach: Checks['reach'] = null;
@@ -187,6 +189,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
       ...summariseDatabase(filesOf(deps, name)),
       ...summariseOutdated(filesOf(deps, name), nowMs),
       ...watchData(all),
+      ...watchFaults(all),
       ...replicas.assigned(),
       ...lasting.observe(all, [{ process: webProcess, crashes }, ...replicas.crashes()]),
       ...(ofMember?.summary && { member: ofMember.summary }),

@@ -4,7 +4,7 @@
  * describes, and sends each change to src/root/programs/service-helper.ts.
  */
 
-import { chmodSync, existsSync, readdirSync, statSync } from 'node:fs';
+import { chmodSync, existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { z } from 'zod';
 import { readBootId } from '../../base/boot.ts';
@@ -34,7 +34,7 @@ import { reclaimableBytes } from '../../services/assets.ts';
 import { createServiceInbox } from '../../services/base-directory.ts';
 import { hasData } from '../../services/data.ts';
 import { byKind } from '../../services/databases.ts';
-import { createNetworkFinder, listenersBeside } from '../../services/inner-network.ts';
+import { createNetworkFinder, createProcessFinder, listenersBeside } from '../../services/inner-network.ts';
 import { deploymentJob } from '../../services/job.ts';
 import { clipped, tail } from '../../services/messages/fields.ts';
 import { memberReport } from '../../services/messages/reports.ts';
@@ -60,7 +60,7 @@ import {
 } from '../../systemd/events.ts';
 import { readFirewall } from '../../systemd/firewall.ts';
 import { readHostPackage } from '../../systemd/host-package.ts';
-import type { HostPaths } from '../../systemd/host-paths.ts';
+import { type HostPaths, hostMountTable } from '../../systemd/host-paths.ts';
 import { findListener } from '../../systemd/listeners.ts';
 import { callOnDemand } from '../../systemd/on-demand.ts';
 import {
@@ -142,6 +142,12 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
   };
   const send = createSender(deps);
   const findInNetwork = createNetworkFinder();
+  const findInUnit = createProcessFinder();
+  const databases = byKind((engine) => createHostDatabases(engine, host, bootId));
+  const servingUnit = (name: string): string => {
+    const slot = readProcess({ ...of(name), bootId })?.slot;
+    return slot === undefined ? readEvent(of(name).events, 'unit') || serviceUnit(name) : replicaUnit(name, slot);
+  };
   const readVariables = createVariablesReader(send);
   const names = (): string[] =>
     existsSync(servicesOf(host.base)) ? readdirSync(servicesOf(host.base)).filter(isServiceName) : [];
@@ -149,6 +155,13 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
     names,
     baseOf: (name) => of(name).base,
     remembersData: () => !orElse(() => lacksContract(host, knownDataContract), true),
+    mountTables(name) {
+      const read = (file: string): string => orElse(() => readFileSync(file, 'utf8'), '');
+      const ofDatabases = Object.values(databases).flatMap((one) => orElse(() => one.processes(name).slice(0, 1), []));
+      const pids = [orElse(() => findInUnit(servingUnit(name)), null) ?? [], ofDatabases].flat();
+      const processes = pids.map((pid) => read(`/proc/${pid}/mountinfo`));
+      return { state: of(name).state, host: read(hostMountTable), processes, fstab: read('/etc/fstab') };
+    },
     runDirOf: (name) => of(name).runDir,
     inboxOf(name) {
       const { inbox } = of(name);
@@ -195,16 +208,13 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
       });
       return measureUnits(systemctl, new Map(adopted));
     },
-    databases: byKind((engine) => createHostDatabases(engine, host, bootId)),
+    databases,
     unexplainedKills: hasMemoryController() ? undefined : countMemoryKills,
     proxy: createHostProxy({
       host,
       settings: deps.proxy ?? defaultProxySettings,
       send: (name, request) => send(of(name), request),
-      unitOf(name) {
-        const slot = readProcess({ ...of(name), bootId })?.slot;
-        return slot === undefined ? readEvent(of(name).events, 'unit') || serviceUnit(name) : replicaUnit(name, slot);
-      },
+      unitOf: servingUnit,
     }),
     images: {
       async probe(name, hasOwnNetwork) {

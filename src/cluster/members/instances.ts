@@ -121,6 +121,10 @@ const summarySchema = z.object({
     .object({ paths: z.array(text(400)).max(missingPathsMax), mount: text(400).exactOptional() })
     .optional()
     .catch(undefined),
+  dataFault: z
+    .object({ kind: z.enum(['read-only', 'replaced']), path: text(400) })
+    .optional()
+    .catch(undefined),
   databaseOutdated: z
     .object({ kind: z.enum(['postgres', 'redis']), obstacle: text(200), next: text(400) })
     .optional()

@@ -9,6 +9,8 @@ import { isDeploying } from '../views/conditions.ts';
 const rules = [
   { code: 'service.errors', holds: 'found', end: 'requests no longer keep failing' },
   { code: 'service.data-missing', holds: 'found', end: 'its data is no longer missing' },
+  { code: 'service.data-read-only', holds: 'found', end: 'its data is no longer read-only' },
+  { code: 'service.data-replaced', holds: 'found', end: 'its processes use the directories that the host has now' },
   { code: 'service.database-down', holds: 'found', end: 'its database accepts connections again' },
   { code: 'service.redis-down', holds: 'found', end: 'its Redis server accepts connections again' },
   { code: 'service.database-outdated', holds: 'found', end: 'its database no longer needs a restart' },

@@ -151,6 +151,8 @@ it.each([
   ['service.database-outdated', { databaseOutdated: { kind: 'redis' as const, obstacle: 'dpkg', next: 'wait' } }],
   ['service.data-missing', { missingData: { paths: ['/uploads'] } }],
   ['service.redis-down', { redisDown: 'it has stopped' }],
+  ['service.data-read-only', { dataFault: { kind: 'read-only' as const, path: '/mnt' } }],
+  ['service.data-replaced', { dataFault: { kind: 'replaced' as const, path: '/mnt' } }],
   ['service.stop-failed', { oldProcess: { state: 'killed' as const, stopMs: 30_000 } }],
   ['service.stop-failed', { oldProcess: { state: 'stuck' as const, stopMs: 30_000 } }],
   ['service.collation-changed', { collationChanged: true as const }],

@@ -122,6 +122,28 @@ const instanceRules: InstanceRule[] = [
       },
   },
   {
+    code: 'service.data-read-only',
+    severity: 'critical',
+    of: ({ dataFault: fault }) =>
+      fault?.kind === 'read-only' && {
+        what: 'its data is read-only',
+        detail: `the file system of ${fault.path} accepts no writes`,
+        values: { path: fault.path },
+        next: `on that host, look for disk errors with \`journalctl -k\`. Repair the file system, or run \`mount -o remount,rw ${fault.path}\` if it has none`,
+      },
+  },
+  {
+    code: 'service.data-replaced',
+    severity: 'critical',
+    of: ({ dataFault: fault }, { name }) =>
+      fault?.kind === 'replaced' && {
+        what: 'its data was replaced while it runs',
+        detail: `${fault.path} was mounted, unmounted or renamed, so its writes or snapshots may use the wrong copy`,
+        values: { path: fault.path },
+        next: `delete neither copy. Run \`claudecluster stop ${name}\`, and follow docs/operating/larger-disk.md#a-change-under-a-running-service`,
+      },
+  },
+  {
     code: 'service.crash-loop',
     severity: 'critical',
     of: (node, view) =>

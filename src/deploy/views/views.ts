@@ -257,6 +257,7 @@ function instanceOf(definition: Definition, node: NodeInfo): InstanceView {
     ...(summary.collationChanged && { collationChanged: summary.collationChanged }),
     ...(summary.databaseOutdated && { databaseOutdated: summary.databaseOutdated }),
     ...(summary.missingData && { missingData: summary.missingData }),
+    ...(summary.dataFault && { dataFault: summary.dataFault }),
     ...(summary.memoryKill && { memoryKill: summary.memoryKill }),
     ...(summary.exposed && { exposed: true }),
     ...(summary.oldProcess && { oldProcess: summary.oldProcess }),

@@ -10,21 +10,40 @@ export interface Mount {
   device: string;
 }
 
+export interface MountRow extends Mount {
+  /** The directory of the file system that is mounted. */
+  root: string;
+  type: string;
+  /** Those of the file system, which a sandbox does not change. */
+  options: string[];
+}
+
 /** These are always full, or only stand for another mount. */
-const ignoredTypes = / - (squashfs|erofs|iso9660|autofs) /;
+const ignoredTypes = ['squashfs', 'erofs', 'iso9660', 'autofs'];
 
 export const isWithin = (path: string, dir: string): boolean => dir === '/' || `${path}/`.startsWith(`${dir}/`);
+
+const unescaped = (path: string): string =>
+  path.replace(/\\([0-7]{3})/g, (_, octal) => String.fromCharCode(Number.parseInt(octal, 8)));
+
+/** Takes the text of a /proc/PID/mountinfo, and keeps its order. */
+export function parseMountTable(text: string): MountRow[] {
+  return text.split('\n').flatMap((row) => {
+    const [, , device = '', root = '', path = ''] = row.split(' ', 5);
+    const [type = '', , options = ''] = row.split(' - ')[1]?.split(' ') ?? [];
+    return path === ''
+      ? []
+      : { path: unescaped(path), device, root: unescaped(root), type, options: options.split(',') };
+  });
+}
 
 /** Shortest path first. With `hidepid`, only the reader's own table is there. Throws errno errors. */
 export function readMounts(table: string): Mount[] {
   const text = orElse(() => readFileSync(table, 'utf8'), null) ?? readFileSync('/proc/self/mountinfo', 'utf8');
   // The table of a chroot lacks its root.
   const devices = new Map([['/', '']]);
-  for (const row of text.split('\n')) {
-    const [, , device = '', , escaped = ''] = row.split(' ', 5);
-    const path = escaped.replace(/\\([0-7]{3})/g, (_, octal) => String.fromCharCode(Number.parseInt(octal, 8)));
-    if (path !== '' && !ignoredTypes.test(row)) devices.set(path, device);
-  }
+  for (const { path, device, type } of parseMountTable(text))
+    if (!ignoredTypes.includes(type)) devices.set(path, device);
   return [...devices].map(([path, device]) => ({ path, device })).sort((a, b) => a.path.length - b.path.length);
 }
 
