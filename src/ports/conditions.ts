@@ -112,6 +112,8 @@ export interface MissingData {
   paths: string[];
   /** The mount point of /etc/fstab that would hold them. */
   mount?: string;
+  /** A new, empty mount on a directory that had files. */
+  cover?: string;
 }
 
 /**

@@ -13,6 +13,8 @@ export interface KnownDirectory {
   path: string;
   /** The mount point that holds it, and since when that is known: wall clock, ms. Absent on the root file system. */
   mount?: { path: string; sinceMs: number };
+  /** At the latest check. Only a `data` directory has it. */
+  hadFiles?: true;
 }
 
 /** The `path` that stands for the application's own files in the state directory. */
@@ -23,10 +25,14 @@ export const knownDataFile = (base: string): string => join(base, 'known-data.js
 /** An unreadable file lists nothing, because it must not stop a service. Never throws. */
 export function readKnownData(file: string): KnownDirectory[] {
   const { directories } = readFields(file);
-  return (Array.isArray(directories) ? directories : []).filter(isRecord).flatMap(({ path, mount }) => {
+  return (Array.isArray(directories) ? directories : []).filter(isRecord).flatMap(({ path, mount, hadFiles }) => {
     if (!isText(path, 4096)) return [];
     const hasMount = isRecord(mount) && isText(mount.path, 4096) && isCount(mount.sinceMs);
-    return hasMount ? { path, mount: { path: String(mount.path), sinceMs: Number(mount.sinceMs) } } : { path };
+    return {
+      path,
+      ...(hasMount && { mount: { path: String(mount.path), sinceMs: Number(mount.sinceMs) } }),
+      ...(hadFiles === true && { hadFiles }),
+    };
   });
 }
 
@@ -38,12 +44,15 @@ export function writeKnownData(file: string, directories: KnownDirectory[], disk
 /** Tells the unit of a database, which cannot read the base directory, not to start. `events` is the service's. */
 export const missingDatabaseMark = (events: string, kind: string): string => join(events, `${kind}-missing`);
 
-export function describeMissing({ paths, mount }: MissingData): string {
+export function describeMissing({ paths, mount, cover }: MissingData): string {
+  if (cover !== undefined)
+    return `${paths.join(', ')}; an empty volume covers the files${paths.length > 1 ? ` of ${cover}` : ''}`;
   return `${paths.join(', ')}${mount === undefined ? '' : `; ${mount} is in /etc/fstab, but not mounted`}`;
 }
 
 /** The three ways out. */
-export function remedyOfMissing(service: string, { mount }: MissingData): string {
+export function remedyOfMissing(service: string, { mount, cover }: MissingData): string {
   const mounting = mount === undefined ? 'mount its volume' : `mount its volume (\`mount ${mount}\`)`;
-  return `${mounting}, restore a snapshot (\`claudecluster snapshots restore ${service}\`), or accept empty data (\`claudecluster start ${service} --accept-empty-data\`)`;
+  const first = cover === undefined ? mounting : 'unmount it (and copy the files to it before you mount it again)';
+  return `${first}, restore a snapshot (\`claudecluster snapshots restore ${service}\`), or accept empty data (\`claudecluster start ${service} --accept-empty-data\`)`;
 }

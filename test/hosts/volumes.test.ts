@@ -43,6 +43,10 @@ describe('a mount', () => {
     expect(await sh(`stat -c %u ${stateOf('album')}`)).toBe('65534\n');
     await sh(`claudecluster stop album --yes
       mkdir /mnt/volume/album; mount --bind /mnt/volume/album ${uploadsOf('album')}`);
+    expect(await refusal('start album --yes')).toContain('an empty volume covers the files');
+    await sh(
+      'claudecluster start album --accept-empty-data --yes; claudecluster stop album --yes; rm -f /mnt/volume/album/started',
+    );
     await deploy('album');
     expect(await sh('ls /mnt/volume/album')).toBe('started\n');
   });

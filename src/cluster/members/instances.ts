@@ -118,7 +118,11 @@ const summarySchema = z.object({
   databaseLog: text(300).optional().catch(undefined),
   collationChanged: z.literal(true).optional().catch(undefined),
   missingData: z
-    .object({ paths: z.array(text(400)).max(missingPathsMax), mount: text(400).exactOptional() })
+    .object({
+      paths: z.array(text(400)).max(missingPathsMax),
+      mount: text(400).exactOptional(),
+      cover: text(400).exactOptional(),
+    })
     .optional()
     .catch(undefined),
   dataFault: z

@@ -33,8 +33,11 @@ export type Surveyed =
   | { is: 'present'; directory: KnownDirectory }
   /** The state directory is on the root file system, or has none of the application's own files. */
   | { is: 'unwatched'; directory: KnownDirectory }
-  /** `awaited` is a mount point of /etc/fstab that would hold it, and is not mounted. */
-  | { is: 'missing'; directory: KnownDirectory; awaited: string | undefined };
+  /**
+   * `awaited` is a mount point of /etc/fstab that would hold it, and is not mounted.
+   * `cover` is an empty mount over its files.
+   */
+  | { is: 'missing'; directory: KnownDirectory; awaited: string | undefined; cover?: string };
 
 /** A search for a file ends after this many entries, because `data` may have millions. */
 const searchedMax = 200_000;
@@ -80,7 +83,10 @@ export function surveyData(place: DataPlace, known: KnownDirectory[], wallMs: nu
     }
     const present = withMount(directory, mountOf(mounts, real), wallMs);
     if (isOwnFiles && (present.mount === undefined || !hasFiles())) return { is: 'unwatched', directory };
-    return { is: 'present', directory: present };
+    if (isOwnFiles || isDatabase(directory.path)) return { is: 'present', directory: present };
+    if (hasFiles()) return { is: 'present', directory: { ...present, hadFiles: true } };
+    const isNewMount = present.mount?.path === real && mount?.path !== real;
+    return isNewMount && directory.hadFiles ? { ...missing, cover: real } : { is: 'present', directory: present };
   });
 }
 
@@ -103,7 +109,7 @@ function existsSoon(real: string, { pause = sleep }: DataPlace): boolean {
 function exists(real: string, needsEntries: boolean): boolean {
   try {
     if (!statSync(real).isDirectory()) return true;
-    if (needsEntries) return readdirSync(real).length > 0;
+    if (needsEntries) return readdirSync(real).some((name) => name !== 'lost+found');
     // `stat` alone does not trigger an automount on the directory itself.
     opendirSync(real).closeSync();
     return true;

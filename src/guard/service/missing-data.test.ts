@@ -121,6 +121,15 @@ describe('a service starts without an alarm', () => {
         });
       },
     ],
+    [
+      'a volume was mounted on a directory that was empty at the stop',
+      async (host) => {
+        remove(join(host.uploads, 'a.png'));
+        await applyRequest(host.deps, { verb: 'stop', updateId: 'd-90', epoch: 1 });
+        host.mount(host.uploads);
+        await applyRequest(host.deps, { verb: 'start', updateId: 'd-91', epoch: 1 });
+      },
+    ],
     ['the list is corrupt', ({ base }) => writeFileSync(knownDataFile(base), '{"directories":[1,{"path":')],
     ['the disk is full', (host) => [Object.assign(host.world, { full: true }), host.mount(host.state)]],
     ['a new release renames the directory', (host) => host.install(host.stage({ data: ['files'] }))],
@@ -141,11 +150,26 @@ describe('a service starts without an alarm', () => {
   });
 });
 
+it('an empty volume that covers the files holds the service, until they are copied to it', async () => {
+  const host = await createDataHost();
+  host.mount(host.uploads);
+  remove(join(host.uploads, 'a.png'));
+  expect(host.start()).toMatchObject({ run: null, why: expect.stringContaining('unmount it') });
+  expect(host.missing()).toEqual({ paths: [host.uploads], cover: host.uploads });
+  writeFiles(host.uploads, { 'a.png': 'a' });
+  expect(checkData(host.deps, host.release)).toBeNull();
+});
+
 describe('a service does not start', () => {
   it.each<[string, (host: Host) => unknown, 'uploads' | 'database']>([
     ['its directory is gone', ({ uploads }) => remove(uploads), 'uploads'],
     ['its database is gone', ({ database }) => remove(database), 'database'],
     ['its database is empty', ({ database }) => remove(join(database, 'PG_VERSION')), 'database'],
+    [
+      'its database is an empty volume',
+      ({ database }) => [remove(join(database, 'PG_VERSION')), mkdirSync(join(database, 'lost+found'))],
+      'database',
+    ],
     [
       'its link leads nowhere',
       ({ dir, uploads }) => [remove(uploads), symlinkSync(join(dir, 'disk'), uploads)],

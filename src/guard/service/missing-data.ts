@@ -102,7 +102,8 @@ function missingFor({ base, state = '' }: DataDeps, { missing }: Inspection, rel
   if (needed.length === 0) return null;
   const mount = needed.find(({ awaited }) => awaited !== undefined)?.awaited;
   const paths = needed.slice(0, missingPathsMax).map(({ directory }) => join(state, directory.path));
-  return { paths, ...(mount !== undefined && { mount }) };
+  const cover = needed.find((one) => one.cover !== undefined)?.cover;
+  return { paths, ...(mount !== undefined && { mount }), ...(cover !== undefined && { cover }) };
 }
 
 /** Returns what the release lacks, or null. It writes nothing, and never throws. */
@@ -172,7 +173,13 @@ export function acceptEmptyData(deps: DataDeps): void {
 
 /** What the latest check has found in this boot. Never throws. */
 export function summariseMissingData(files: InstanceFiles): { missingData?: MissingData } {
-  const { bootId, paths, mount } = readFields(runFile(files, 'missing-data.json'));
+  const { bootId, paths, mount, cover } = readFields(runFile(files, 'missing-data.json'));
   if (bootId !== files.bootId || !Array.isArray(paths)) return {};
-  return { missingData: { paths: paths.map(String), ...(isText(mount, 4096) && { mount }) } };
+  return {
+    missingData: {
+      paths: paths.map(String),
+      ...(isText(mount, 4096) && { mount }),
+      ...(isText(cover, 4096) && { cover }),
+    },
+  };
 }

@@ -454,6 +454,8 @@ async function operate(
   if (action === 'restart' && beside === undefined && latest?.slot !== undefined) markOutgoing(deps, incarnation);
   await restartInstance(deps, drainMs.request, () => repeated && readProcess(deps)?.incarnation !== incarnation);
   if (action === 'restart' && beside === undefined) markWebReplaced(deps, latest);
+  // Operators mount a volume after a stop, so the host must know which directories had files then.
+  if (action === 'stop') rememberData(deps);
 }
 
 const operationsFile = (base: string): string => join(nodePaths(base).data, 'operations.json');
