@@ -229,10 +229,10 @@ export interface RequestEntry {
   bytes: number;
   durationMs: number;
   /**
-   * 'upload': its body is large, incomplete or of unknown length. 'navigation': a browser loads a page. 'stream': it asks
-   * for server-sent events. An older proxy does not log it.
+   * 'upload': its body is large, incomplete or of unknown length. 'navigation': a browser loads a page or submits a form.
+   * 'form': a script or a program sends form data. 'stream': it asks for server-sent events. An older proxy does not log it.
    */
-  kind?: 'upload' | 'navigation' | 'stream' | 'other' | undefined;
+  kind?: 'upload' | 'navigation' | 'form' | 'stream' | 'other' | undefined;
 }
 
 /** The daemon's access to the proxy of its host. */

@@ -62,12 +62,20 @@ it('the access log tells abandoned pages and forms from uploads and streams', as
     request.on('error', () => {}).on('data', (chunk: Buffer) => (arrived += chunk.length));
     arrived += 1;
   });
+  const form = { 'content-type': 'application/x-www-form-urlencoded;charset=UTF-8', 'content-length': '20' };
   const cases: [kind: string, headers: Record<string, string>, sentBytes: number][] = [
     ['other', {}, 0],
     ['navigation', { accept: 'text/html,application/xhtml+xml,*/*;q=0.8' }, 0],
     ['stream', { accept: 'text/event-stream' }, 0],
     ['other', { 'content-length': '20' }, 20],
     ['other', { 'content-length': '60000' }, 60_000],
+    ['navigation', { ...form, accept: 'text/html,application/xhtml+xml' }, 20],
+    ['navigation', { ...form, accept: 'text/vnd.turbo-stream.html, text/html, application/xhtml+xml' }, 20],
+    ['navigation', { ...form, accept: 'text/html, application/xhtml+xml' }, 20],
+    ['form', { ...form, 'hx-request': 'true' }, 20],
+    ['form', { ...form, 'content-type': 'multipart/form-data; boundary=a' }, 20],
+    ['other', { ...form, 'content-type': 'application/json' }, 20],
+    ['upload', form, 19],
     ['upload', { 'content-length': '20' }, 19],
     ['upload', { 'content-length': '100000' }, 100_000],
     ['upload', { 'transfer-encoding': 'chunked' }, 20],

@@ -146,6 +146,9 @@ describe('pages that hang', () => {
     ['the home page', {}, 0],
     ['a page in a browser', { path: '/events', kind: 'navigation' }, 1],
     ['an API', { path: '/graphql', method: 'POST' }, 3],
+    ['a form in a browser that never answered', { path: '/events/7/book', method: 'POST', kind: 'navigation' }, 0],
+    ["a script's form that never answered", { path: '/checkout', method: 'POST', kind: 'form' }, 0],
+    ["a script's form that answered once", { path: '/checkout', method: 'POST', kind: 'form' }, 1],
     ['a page behind an older proxy', { path: '/cart', kind: undefined }, 3],
   ])('are found after five visits to a quiet site, until they answer again: %s', async (_, request, answers) => {
     const { pass, wait, changes, reboot } = setUp();
@@ -157,6 +160,33 @@ describe('pages that hang', () => {
     expect(changes).toEqual([{ errors: { requests: 5, failures: 5, hung: 5 } }]);
     await pass(3 * minute, () => wait(0.1, 200, request), minute);
     expect(changes).toEqual([errors, {}]);
+  });
+
+  it.each<[RequestEntry['kind'], string, number, number]>([
+    ['navigation', 'give up', 15, 499],
+    ['form', 'give up', 15, 499],
+    ['navigation', 'wait for the 504', 300, 504],
+    ['form', 'wait for the 504', 300, 504],
+  ])('include a checkout (%s) that is half of all requests, if its visitors %s', async (kind, _, seconds, status) => {
+    const { pass, ask, wait, changes } = setUp();
+    await pass(90, () => [ask(200), wait(seconds, status, { path: '/checkout', method: 'POST', kind })]);
+    expect(changes).toEqual([errors]);
+  });
+
+  it.each(['navigation', 'form'] as const)('include a payment (%s) that usually takes seconds', async (kind) => {
+    const { pass, wait, changes } = setUp();
+    const payment = { path: '/pay', method: 'POST', kind };
+    wait(15, 499, payment);
+    wait(4, 303, payment);
+    await pass(90, () => wait(15, 499, payment));
+    expect(changes).toEqual([errors]);
+  });
+
+  it('do not include a long poll with form data that ends with 408', async () => {
+    const { pass, wait, changes } = setUp();
+    const poll = { path: '/inbox', method: 'POST', kind: 'form' } as const;
+    await pass(hour, (second) => (second % 30 === 25 ? wait(25, 408, poll) : wait(15, 499, poll)));
+    expect(changes).toEqual([]);
   });
 
   it('are found if each visitor opens another page', async () => {
@@ -180,6 +210,13 @@ describe('pages that hang', () => {
     ['a long poll that had news at first', {}, [0]],
     ['a long poll that has answered late', {}, [0, 0, 0, 25, 0, 0, 0]],
     ['a long poll by its name', { query: 'EIO=4&transport=polling' }, [0, 0, 0]],
+    ['a form that is slow by design', { method: 'POST', kind: 'navigation' }, [40]],
+    ['a long poll of GraphQL or JSON-RPC', { path: '/graphql', method: 'POST' }, []],
+    ['a long poll with form data that has answered late', { method: 'POST', kind: 'form' }, [0, 25]],
+    ["Rails' MessageBus", { path: '/message-bus/5f1c/poll', method: 'POST', kind: 'form' }, []],
+    ['a long poll like that of Telegram', { path: '/bot1:a/getUpdates', method: 'POST', kind: 'form' }, []],
+    ['BOSH with the type of a form', { path: '/http-bind', method: 'POST', kind: 'form' }, []],
+    ['a slow upload', { method: 'POST', kind: 'upload' }, []],
     ['a possible upload behind an older proxy', { method: 'POST', kind: undefined }, [0, 0, 0]],
   ])('do not include %s', async (_, request, answers) => {
     const { pass, wait, changes } = setUp();
@@ -228,6 +265,7 @@ it.each([
     const longPolls = [
       use({ path: '/inbox' }, () => [random.int(0, 30), random.pick([200, 204, 499])]),
       use({ path: '/chat' }, () => (random.chance(0.5) ? [0.1, 200] : [30, 499])),
+      use({ path: '/news', method: 'POST', kind: 'form' }, () => (random.chance(0.5) ? [0.1, 200] : [30, 499])),
       use({ path: '/jobs' }, () => [60, 499, { query: 'index=7' }]),
       use({ path: '/poll' }, () => [30, 499]),
     ];

@@ -1,4 +1,4 @@
-/** Tells a page that hangs from a request that waits by design, by its earlier answers (design/traffic.md). */
+/** Tells a page that hangs from a request that waits by design, by its kind and its earlier answers (design/traffic.md). */
 import type { RequestEntry } from '../../services/service-host.ts';
 import { pageOf, remember } from './logged-pages.ts';
 
@@ -6,6 +6,7 @@ interface History {
   /** Since it last behaved like a long poll. */
   quickAnswers: number;
   wasEverQuick: boolean;
+  longestAnswerMs: number;
   /** It has answered after a long wait, or after a client had given up. */
   mayWait: boolean;
   /** A client has given up since its last answer. */
@@ -14,13 +15,21 @@ interface History {
 
 const quickMs = 2_000;
 const hangMs = 10_000;
+/** Some long polls end with this status. */
+const nothingNew = 408;
 /** A long poll also answers at once whenever it has news, so one quick answer proves nothing. */
 const quickAnswersNeeded = { atFirst: 3, afterWaiting: 10 };
 /** The usual words in the path or the parameters of a long poll or a stream. */
 const namesWaiting =
-  /poll(?!s)|(?<![a-z])(?:wait|watch|timeout|since|sync|stream|sse|events|(?:get)?updates|changes|subscribe|listen|socket|sockjs|signalr|cometd?|bus)(?![a-z])/i;
+  /poll(?!s)|(?<![a-z])(?:wait|watch|timeout|since|sync|stream|sse|events|(?:get)?updates|changes|subscribe|listen|socket|sockjs|signalr|cometd?|bus|bosh|http-bind)(?![a-z])/i;
 
-const noHistory = (): History => ({ quickAnswers: 0, wasEverQuick: false, mayWait: false, isUnanswered: false });
+const noHistory = (): History => ({
+  quickAnswers: 0,
+  wasEverQuick: false,
+  longestAnswerMs: 0,
+  mayWait: false,
+  isUnanswered: false,
+});
 const isHomePage = ({ method, path, query }: RequestEntry): boolean => method === 'GET' && path === '/' && query === '';
 
 /** An older proxy does not log the kind, so any request with a body may be an upload. */
@@ -33,10 +42,13 @@ function keyOf(entry: RequestEntry): string {
   return [pageOf(entry), query.replace(/=[^&]*/g, '').slice(0, 80)].join('?');
 }
 
-function isKnownQuick(entry: RequestEntry, { quickAnswers, wasEverQuick, mayWait }: History): boolean {
-  // The home page needs no history, because a daemon that has restarted has none.
+/** The home page and forms need no history: a daemon that has restarted has none, and a checkout is rarely used. */
+function shouldBeQuick(entry: RequestEntry, history: History): boolean {
+  const { quickAnswers, wasEverQuick, longestAnswerMs, mayWait } = history;
   if (isHomePage(entry)) return wasEverQuick || !mayWait;
-  if (entry.kind === 'navigation') return wasEverQuick;
+  if (entry.kind === 'navigation') return wasEverQuick || (entry.method === 'POST' && longestAnswerMs < hangMs);
+  // A script may also send a long poll as form data. That answers late, or at once after a client has given up.
+  if (entry.kind === 'form' && longestAnswerMs < hangMs && !(mayWait && wasEverQuick)) return true;
   return quickAnswers >= (mayWait ? quickAnswersNeeded.afterWaiting : quickAnswersNeeded.atFirst);
 }
 
@@ -48,8 +60,10 @@ export class HangingPages {
   /** Takes any entry, and learns from the application's successes. */
   learn(entry: RequestEntry): void {
     const { handledBy, status, durationMs } = entry;
-    if (handledBy !== 'instance' || status < 200 || status >= 400 || mayBeUpload(entry)) return;
+    const isAnswer = (status >= 200 && status < 400) || (status === nothingNew && durationMs >= hangMs);
+    if (handledBy !== 'instance' || !isAnswer || mayBeUpload(entry)) return;
     const history = this.historyOf(entry);
+    history.longestAnswerMs = Math.max(history.longestAnswerMs, durationMs);
     if (durationMs >= hangMs || history.isUnanswered) {
       history.mayWait = true;
       history.quickAnswers = 0;
@@ -68,7 +82,7 @@ export class HangingPages {
     const history = this.historyOf(entry);
     const isFirstWait = !history.isUnanswered && !history.mayWait;
     history.isUnanswered = true;
-    if (isKnownQuick(entry, history)) {
+    if (shouldBeQuick(entry, history)) {
       this.lastHung = history;
       return true;
     }

@@ -34,7 +34,7 @@ function kindOf(ending: string): RequestEntry['kind'] {
   const bodyBytes = Number(announced) || 0;
   const isIncomplete = bodyBytes > 0 && Number(received) - Number(head) < bodyBytes;
   if (isIncomplete || bodyBytes > formBytesMax) return 'upload';
-  return kind === 'upload' || kind === 'navigation' || kind === 'stream' ? kind : 'other';
+  return kind === 'upload' || kind === 'navigation' || kind === 'form' || kind === 'stream' ? kind : 'other';
 }
 
 /** Returns null for HAProxy's own messages, for unknown domains, and for a request that has another line. */

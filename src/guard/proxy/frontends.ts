@@ -43,7 +43,9 @@ const describeRequest = [
   'http-request set-var(req.arrived) req.body_len',
   'http-request set-var(txn.head_bytes) req.len,sub(req.arrived)',
   'http-request set-var(txn.body_bytes) req.hdr_val(content-length)',
-  'http-request set-var(txn.kind) str(navigation) if { req.fhdr(accept) -m beg text/html,application/xhtml }',
+  'http-request set-var(txn.kind) str(form) if { req.fhdr(content-type) -i -m beg application/x-www-form-urlencoded multipart/form-data } { req.fhdr(content-length) -m found }',
+  // The last two are Turbo's, which loads pages and submits forms in the browser's place.
+  "http-request set-var(txn.kind) str(navigation) if { req.fhdr(accept) -m beg text/html,application/xhtml 'text/html, application/xhtml' text/vnd.turbo-stream.html }",
   'http-request set-var(txn.kind) str(stream) if { req.fhdr(accept) -m sub text/event-stream }',
   'http-request set-var(txn.kind) str(upload) if { req.fhdr(transfer-encoding) -m found }',
 ];
