@@ -29,6 +29,8 @@ export interface ProposalOptions {
   accepted?: ExtraName[] | undefined;
   /** Whether all hosts know `rehearse` and `redis`. Default true. */
   canRehearse?: boolean | undefined;
+  /** Whether the release gets format 2, which `watch` needs. Default true. */
+  canWatch?: boolean | undefined;
 }
 
 interface Facts {

@@ -14,6 +14,7 @@ import type { Extra } from './propose-extras.ts';
 import { onLoopback } from './propose-loopback.ts';
 import { findPort } from './propose-port.ts';
 import { rubyVariables } from './propose-ruby.ts';
+import { proposedWatch } from './propose-watch.ts';
 import { readPyproject } from './pyproject.ts';
 import { startsNode } from './variable-notes.ts';
 
@@ -58,7 +59,7 @@ export function writeProposal(plan: Plan): Proposal {
   return {
     source: guess.source,
     hasWeb: web !== null,
-    text: toYaml(fields) + hintsFor(fields) + extras.comments,
+    text: toYaml(fields) + (plan.options.canWatch === false ? '' : proposedWatch) + hintsFor(fields) + extras.comments,
     extras: extras.open,
     notes: [...new Set(notes)],
   };

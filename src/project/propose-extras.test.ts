@@ -131,3 +131,8 @@ it("a Procfile's migration and worker win over the scripts", () => {
 it('a note says where an SQLite file at the top of the project must move', () => {
   expect(propose(node(['sqlite3'], {}, 'open("a.db")'), all).notes.join()).toContain('must open a.db in data/');
 });
+
+it('a proposal has `watch`, unless its release gets the older format', () => {
+  expect(parseManifest(propose(hono).text).watchMs).toBe(600_000);
+  expect(propose(hono, { canWatch: false }).text).not.toContain('watch');
+});

@@ -14,7 +14,8 @@ async function propose(files: Record<string, string>, options: Parameters<typeof
     accepted: ['database', 'releaseCommand'],
     ...options,
   });
-  const { name: _name, image: _image, domain: _domain, ...fields } = parse(text);
+  const { name: _name, image: _image, domain: _domain, watch, ...fields } = parse(text);
+  expect(watch).toBe('10m');
   return { imagePort: parseManifest(text).network?.port, fields, notes: notes.join(' ') };
 }
 

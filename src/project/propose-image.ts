@@ -10,6 +10,7 @@ import type { ProposalOptions } from './proposal-plan.ts';
 import { offerExtras, type Proposal, present, proposeName, toYaml } from './proposal-text.ts';
 import { type Extra, findExtras } from './propose-extras.ts';
 import { findImagePort } from './propose-image-port.ts';
+import { proposedWatch } from './propose-watch.ts';
 
 interface ImageOptions extends ProposalOptions {
   /** Returns the EXPOSE of an image that this machine has, or undefined. Default: it has none. */
@@ -106,7 +107,7 @@ export async function proposeImage(dir: string, dockerfile: string, options: Ima
   return {
     source: dockerfile,
     hasWeb: true,
-    text: withReason(toYaml(fields) + offer.comments + (offersData ? '# overlap: false\n' : '')),
+    text: withReason(toYaml(fields) + proposedWatch + offer.comments + (offersData ? '# overlap: false\n' : '')),
     extras: offer.open,
     notes,
   };

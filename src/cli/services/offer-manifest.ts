@@ -21,7 +21,7 @@ interface ProposalFlags extends Pick<ProposalOptions, 'accepted' | 'canRehearse'
   manifest?: string;
   env?: string;
   domain?: string;
-  /** Whether the cluster builds. Default true. */
+  /** Whether the release gets format 2, which builds and `watch` need. Default true. */
   canBuild?: boolean;
   /** As in `BuildChoice`. */
   hasOlderHosts?: boolean;
@@ -119,7 +119,7 @@ async function propose(
     return proposeImage(dir, dockerfile, { ...options, exposedBy: (image) => exposedBy(image, ctx.env) });
   }
   const build = canBuild ? { isUnattended: !ctx.canAsk && domain === undefined, hasOlderHosts } : undefined;
-  const proposal = proposeManifest(dir, { ...options, build });
+  const proposal = proposeManifest(dir, { ...options, build, canWatch: canBuild });
   if (dockerfile === undefined) proposal?.notes.push(...notesOnDockerfile(dir));
   return proposal;
 }

@@ -10,6 +10,7 @@ import { openTrial, readInstalled } from '../../guard/trial/trial-view.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { parseManifest } from '../../project/manifest.ts';
 import { readPackageJson } from '../../project/project.ts';
+import { proposedWatch } from '../../project/propose-watch.ts';
 import { specPatterns, specRanges } from '../../release/service-spec.ts';
 import { detectCode, findCode, isSharedDirectory, realPath } from '../../root/adopted/find-code.ts';
 import { adoptedNames } from '../../root/adopted/monitor.ts';
@@ -92,8 +93,10 @@ export async function planAdoption(
     );
   const sockets = wordsOf(unit.TriggeredBy).filter((one) => one.endsWith('.socket'));
   const socketPorts = await portsOfSockets(systemctl, sockets);
-  const manifest = proposeManifest(name, unit, options.port ?? findPort(unit, socketPorts));
-  const spec: ServiceSpec = { v: 1, ...parseManifest(manifest), version: versionOf(place.code) };
+  const settings = proposeManifest(name, unit, options.port ?? findPort(unit, socketPorts));
+  const spec: ServiceSpec = { v: 1, ...parseManifest(settings), version: versionOf(place.code) };
+  // The adopted release has format 1, which lacks `watch`, and no release to roll back to.
+  const manifest = settings + proposedWatch;
   const record = { v: 1, phase: 'adopting', unit: unit.Id, ...account, ...place, kept, sockets, socketPorts } as const;
   const sizeBytes = entries.reduce((sum, { kind, size }) => sum + (kind === 'file' ? size : 0), 0);
   return { name, record, envFiles, first: { spec, manifest, entries, sizeBytes }, notes: notesOn(unit, record) };
