@@ -68,7 +68,8 @@ export function exitOfRecord(
   }
 }
 
-export function exitOfPlan(plan: Pick<UpdatePlan, 'refusals'>): ExitCode {
+export function exitOfPlan(plan: Pick<UpdatePlan, 'refusals'> & { repair?: string }): ExitCode {
+  if (plan.repair === 'failed') return exit.failed;
   return plan.refusals.length === 0 ? exit.done : exit.refused;
 }
 

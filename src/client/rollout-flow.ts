@@ -6,7 +6,6 @@
 import type { StartRequest } from '../cluster/control/control-api.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import type { UpdatePlan } from '../cluster/update/request.ts';
-import { isDown } from '../deploy/model/record.ts';
 import type { DeployPlan, DeployRequest } from '../deploy/service-api.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import { type Meter, noMeter } from './meter.ts';
@@ -15,9 +14,10 @@ import { planLines } from './render/update-plan.ts';
 import { refuseMoveForOlderLeader } from './services/older-leader-move.ts';
 import { deployPlanLines, type ShownPlan } from './services/plan-text.ts';
 import { type RehearsalView, rehearse } from './services/rehearsal.ts';
+import { settleSameRelease } from './services/same-release.ts';
 import type { Session } from './session.ts';
 
-export type RolloutPlan = Pick<ShownPlan, 'planHash' | 'refusals' | 'unchanged'>;
+export type RolloutPlan = Pick<ShownPlan, 'planHash' | 'refusals' | 'unchanged' | 'repair'>;
 
 /** An update or a deployment that the leader has planned. */
 export interface Planned<Plan extends RolloutPlan> {
@@ -28,7 +28,7 @@ export interface Planned<Plan extends RolloutPlan> {
   start(only: { planHash?: string }): Promise<UpdateRecord>;
 }
 
-export type WhyUnstarted = 'dry-run' | 'refused' | 'unchanged' | 'unconfirmed';
+export type WhyUnstarted = 'dry-run' | 'refused' | 'unchanged' | 'repaired' | 'unconfirmed';
 
 /** 'in-advance': the request itself has the consent, for any plan or for the one that it names. */
 type Consent = 'in-advance' | 'this-plan' | 'none';
@@ -49,6 +49,7 @@ export async function runRollout<Result>(
   if (isDryRun) return dialog.unstarted('dry-run');
   if (plan.refusals.length > 0) return dialog.unstarted('refused');
   if (plan.unchanged) return dialog.unstarted('unchanged');
+  if (plan.repair) return dialog.unstarted('repaired');
   const consent = await dialog.confirm();
   if (consent === 'none') return dialog.unstarted('unconfirmed');
   return dialog.follow(await start(consent === 'this-plan' ? { planHash: plan.planHash } : {}));
@@ -91,7 +92,10 @@ export async function planDeployment(
       : { request: given, notes: [] };
   const last = request === given ? first : await ask(request);
   const refusals = [...last.refusals, ...(await refuseMoveForOlderLeader(session, last))];
-  const fromLeader = markUnchanged({ ...last, refusals });
+  const fromLeader = await settleSameRelease(
+    { ...last, refusals },
+    { clock: view.clock, meter, ask: () => services.plan(request) },
+  );
   const plan = { ...fromLeader, notes: [...notes, ...fromLeader.notes, ...advice] };
   return {
     plan,
@@ -136,12 +140,4 @@ function explainOlderLeader({ service, options }: DeployRequest, thrown: unknown
   const next = `run \`claudecluster update\`, or restart all of it: \`claudecluster restart ${service}\``;
   const message = "the leader's release cannot restart a single process; nothing was restarted";
   throw new ClusterError('refused', message, { wanted: '0.5.0 or newer', next }, thrown);
-}
-
-/** Pipelines are run again, so deploying the release that already runs is a success, unless an instance is down. */
-function markUnchanged(plan: DeployPlan): ShownPlan {
-  const { action, refusals, order } = plan;
-  const isAtTarget = refusals.length > 0 && refusals.every(({ code }) => code === 'already-at-target');
-  const serves = order.some(({ state }) => state === 'healthy') && !order.some(({ state }) => isDown(state));
-  return action === 'deploy' && isAtTarget && serves ? { ...plan, refusals: [], unchanged: true } : plan;
 }

@@ -210,6 +210,9 @@ export interface DeployPlan extends Gate, Pick<Deployment, 'moves'> {
   refusals: Refusal[];
   /** Warnings, such as the interruption on a single host. */
   notes: string[];
+  /** For 'deploy': the nodes on which the upload has repaired the target, and the online hosts that report it as damaged. */
+  repaired?: string[];
+  damaged?: string[];
   /** For 'remove': the `data` directories that it deletes. */
   deletes?: { nodeId: string; paths: string[] }[];
   /** The commands of the release that it runs. */

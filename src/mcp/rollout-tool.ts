@@ -61,8 +61,10 @@ export async function runRolloutTool(
         const rows = planned.lines(true);
         const output = outputOf(unstartedReport(elapsedMs()), plan, build);
         if (why === 'refused' || why === 'unchanged') return toolResult(rows, output, why === 'refused');
+        if (why === 'repaired') return toolResult(rows, output, plan.repair === 'failed');
         const planOnly = { ...output, outcome: null, dryRun: true };
-        if (next === null || plan.refusals.length > 0 || plan.unchanged) return toolResult(rows, planOnly);
+        if (next === null || plan.refusals.length > 0 || plan.unchanged || plan.repair)
+          return toolResult(rows, planOnly);
         const message = line(`Nothing was started: ${noun} requires a confirmed plan. To run this one: ${next}`);
         return toolResult([...rows, [], message], { ...planOnly, next });
       },

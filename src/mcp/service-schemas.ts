@@ -137,6 +137,10 @@ export const deployOutput = updateOutput.omit({ raftLeaderChanges: true }).exten
     .optional()
     .describe('for a manifest with `install` or `build`: the build on a host'),
   unchanged: z.boolean().optional().describe('true: the release already runs, so nothing was started'),
+  repaired: z
+    .array(z.string())
+    .optional()
+    .describe('the nodes on which the damaged files of the release were repaired'),
   jobs: z
     .record(
       z.string(),

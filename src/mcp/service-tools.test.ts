@@ -168,6 +168,16 @@ it('the deploy tool succeeds without a deployment if the release already runs', 
   expect(start).not.toHaveBeenCalled();
 });
 
+it('the deploy tool reports that it has repaired the release that runs', async () => {
+  const { session, start, call } = await connect();
+  const refusals = [{ code: 'already-at-target' as const, nodeId: null, seen: '', wanted: '', next: '' }];
+  session.services.plan = async () => fakeDeployPlan({ refusals, repaired: ['n1'] });
+  const result = await call('deploy', confirmed);
+  expect(result).toMatchObject({ isError: false, output: { outcome: 'committed', repaired: ['n1'] } });
+  expect(result.output).not.toHaveProperty('unchanged');
+  expect(start).not.toHaveBeenCalled();
+});
+
 it('the deploy tool deploys an environment as its own service, and never production in its place', async () => {
   const path = mkdtempSync(join(tmpdir(), 'mcp-deploy-'));
   onTestFinished(() => rmSync(path, { recursive: true }));

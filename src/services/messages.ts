@@ -163,6 +163,8 @@ export const instanceCommands = {
       compareWith: z.array(hash).max(maxCompared).exactOptional(),
       /** Hashes the copy. A node of 0.6.0 only compares it with its list. */
       rehash: z.literal(true).exactOptional(),
+      /** Asks for `repaired`. The node reports each repair once. */
+      withRepair: z.literal(true).exactOptional(),
     }),
     result: serviceRelease,
     timeoutMs: 120_000,

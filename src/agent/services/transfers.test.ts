@@ -526,6 +526,19 @@ describe('a shared file that was rewritten with the same size and time', () => {
       for (const hash of [first, next.hash]) await verifyRelease(node.base, hash);
     });
 
+    it('is reported as repaired once, and only after an upload that has repaired it', async () => {
+      const { node, next } = await damaged();
+      const isRepaired = async () =>
+        (await node.transfers.inspect('shop', { release: next.hash, withRepair: true })).repaired;
+      await node[send](next);
+      expect(await isRepaired()).toBeUndefined();
+      await node[send](next);
+      await node.transfers.inspect('shop', { release: next.hash });
+      expect([await isRepaired(), await isRepaired()]).toEqual([true, undefined]);
+      await node[send](next);
+      expect(await isRepaired()).toBeUndefined();
+    });
+
     it('is repaired while a release is marked', async () => {
       const { node, first, next, mark } = await damaged();
       mark();

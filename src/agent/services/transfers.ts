@@ -230,6 +230,26 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
     });
   };
 
+  /** By service: the release that an upload has repaired, until a plan reports that. */
+  const repairs = new Map<string, string>();
+  const receiveUpload = async <Result>(
+    service: string,
+    hash: string,
+    install: () => Promise<Result>,
+  ): Promise<Result> => {
+    const base = host.baseOf(service);
+    const isIntact = (): Promise<boolean> =>
+      verifyRelease(base, hash).then(
+        () => true,
+        () => false,
+      );
+    const wasDamaged = (existsSync(releasePath(base, hash)) || readInstalled(base) === hash) && !(await isIntact());
+    const result = await install();
+    if (wasDamaged && (await isIntact())) repairs.set(service, hash);
+    imported.set(service, { hash, atMs: clock.nowMs() });
+    return result;
+  };
+
   const fetch = (service: string, { release: hash, from, timeoutMs }: StageRequest, signal?: AbortSignal) =>
     retryIfDamaged(async (): Promise<number> => {
       const { base, store } = openInbox(service);
@@ -280,9 +300,8 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
           () => false,
         ));
       if (!isIntact) {
-        const bytes = await assets.withRoom(() => fetch(service, request, signal));
-        if (asUpload) imported.set(service, { hash, atMs: clock.nowMs() });
-        return bytes;
+        const install = (): Promise<number> => assets.withRoom(() => fetch(service, request, signal));
+        return asUpload ? receiveUpload(service, hash, install) : install();
       }
       const { builtAt: own } = readServiceVersion(releasePath(store, hash));
       if (builtAt === undefined || builtAt === own || deps.listJobs() === null) return 0;
@@ -374,6 +393,7 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
     wokenMs.delete(service);
     uploads.delete(service);
     imported.delete(service);
+    repairs.delete(service);
     if (hasSeparateInbox(service) || (isOrphan && installed === null)) await removeTree(inbox);
     else await purgeStale(inbox, { reserveBytes });
     // Only `services remove` deletes data, which an earlier service of this name may have left.
@@ -381,18 +401,21 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
   };
 
   return {
-    async inspect(service, { release, compareWith, rehash }) {
+    async inspect(service, { release, compareWith, rehash, withRepair }) {
       const base = host.baseOf(service);
       const path = releasePath(base, release);
       if (rehash) await verifyRelease(base, release).catch((thrown) => noteDamage(service, thrown));
       // The leader must not reuse a damaged build: on a single host, only another build repairs it.
       else if (!isFresh(service, release)) await (isSuspect(service) ? verifyRelease : compareRelease)(base, release);
       const spec = readSpec(path);
-      if (spec !== null)
-        return { ...describeRelease(path, spec), ...(await compare(base, release, spec, compareWith)) };
-      throw new ClusterError('not-found', `${service} has no such release`, {
-        next: `claudecluster services show ${service}`,
-      });
+      if (spec === null)
+        throw new ClusterError('not-found', `${service} has no such release`, {
+          next: `claudecluster services show ${service}`,
+        });
+      const found = { ...describeRelease(path, spec), ...(await compare(base, release, spec, compareWith)) };
+      if (!withRepair || repairs.get(service) !== release) return found;
+      repairs.delete(service);
+      return { ...found, repaired: true };
     },
     async stage(service, request, signal) {
       const bytesTransferred = await stage(service, request, signal);
@@ -421,11 +444,12 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
     derive: (service, derivation, io) =>
       inTurn(`${service}/${derivation.order.source}`, () => derive(service, derivation, io)),
     finishPush: (service, hash, capabilities) =>
-      inTurn(`${service}/${hash}`, async () => {
-        if (capabilities !== listCapability) await finishPush(openInbox(service).base, hash, pushBytesMax);
-        await importFromInbox(service, hash);
-        imported.set(service, { hash, atMs: clock.nowMs() });
-      }),
+      inTurn(`${service}/${hash}`, () =>
+        receiveUpload(service, hash, async () => {
+          if (capabilities !== listCapability) await finishPush(openInbox(service).base, hash, pushBytesMax);
+          await importFromInbox(service, hash);
+        }),
+      ),
     reserve(service, forMs) {
       const reservation = { service, untilMs: clock.nowMs() + forMs };
       reservations.add(reservation);

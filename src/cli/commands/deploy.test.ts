@@ -397,6 +397,32 @@ describe('deploying the release that already runs', () => {
     ]);
   });
 
+  /** The leader's plans in turn. The last one stays. */
+  const planning = (...plans: [state: 'healthy' | 'unhealthy', more?: object][]): ReturnType<typeof atTarget> => ({
+    plan: async (request) => {
+      const [state, more] = (plans.length > 1 ? plans.shift() : plans[0]) ?? expect.unreachable();
+      return { ...(await (atTarget(state).plan ?? expect.unreachable())(request)), ...more };
+    },
+  });
+
+  it('reports a repair once all hosts are intact and healthy', async () => {
+    const repair = () =>
+      planning(['unhealthy', { repaired: ['n1'], damaged: ['n3'] }], ['healthy', { damaged: ['n3'] }], ['healthy']);
+    const world = cluster(committed, repair());
+    expect((await run(['deploy', '--yes'], world)).code).toBe(0);
+    expect(world.out()).toMatch(/^Repaired the damaged files of shop 1.9.0 on n1, n3.\nIt is healthy/);
+    const { json } = await run(['deploy', '--yes', '--json'], cluster(committed, repair()));
+    expect(json().at(-1)).toMatchObject({ outcome: 'committed', repaired: ['n1', 'n3'], updateId: null, refusals: [] });
+    expect(json().at(-1)).not.toHaveProperty('unchanged');
+  });
+
+  it('fails if an instance stays down after a repair', async () => {
+    const world = cluster(committed, planning(['unhealthy', { repaired: ['n1'] }], ['unhealthy']));
+    const { code, json } = await run(['deploy', '--yes', '--json'], world);
+    const advice = [expect.stringContaining('not healthy on n3')];
+    expect([code, json().at(-1)]).toMatchObject([4, { outcome: 'failed', repaired: ['n1'], advice }]);
+  });
+
   it('is refused if an instance is unhealthy, or as a rollback', async () => {
     expect((await run(['deploy', '--yes'], cluster(committed, atTarget('unhealthy')))).code).toBe(3);
     expect((await run(['rollback', 'shop', '--yes'], cluster(committed, atTarget('healthy')))).code).toBe(3);

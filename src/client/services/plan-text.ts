@@ -16,6 +16,8 @@ import { actionText, hostsText, listText, realRelease, secondsText, versionText 
 export interface ShownPlan extends DeployPlan {
   /** The release already runs everywhere, so nothing is started. */
   unchanged?: true;
+  /** The same, but it was `repaired`. 'failed': an instance is still down or damaged. */
+  repair?: 'succeeded' | 'failed';
 }
 
 /** `detailed` adds the order of the hosts and the plan's hash. */
@@ -24,6 +26,7 @@ export function deployPlanLines(
   { detailed = false, options = {} }: { detailed?: boolean; options?: DeployOptions | undefined } = {},
 ): Line[] {
   if (plan.unchanged) return [...unchangedLines(plan), ...imageLines(plan.image), ...plan.notes.map(noteLine)];
+  if (plan.repair) return [...repairLines(plan), ...laterLines(plan), ...plan.notes.map(noteLine)];
   const isRefused = plan.refusals.length > 0;
   const rows = isRefused
     ? []
@@ -35,12 +38,13 @@ export function deployPlanLines(
         ...stepLines(plan, options),
         ...dataLines(plan, options),
       ];
+  rows.unshift(...repairedLines(plan));
   rows.push(...rehearsalLines(plan), ...plan.notes.map(noteLine));
   if (detailed && plan.order.length > 0) rows.push([], ...detailLines(plan));
   if (!isRefused) return rows;
   const refused = [
     span(`Refused to ${actionText(plan.action)} ${plan.service}.`, 'bad'),
-    span(' Nothing was changed.'),
+    span(plan.repaired ? ' Nothing else was changed.' : ' Nothing was changed.'),
   ];
   return [...rows, refused, ...plan.refusals.flatMap(refusalLines)];
 }
@@ -99,6 +103,29 @@ function unchangedLines(plan: DeployPlan): Line[] {
     line(`${plan.service} ${versionText(plan.target)} already runs on ${hosts}: nothing to do.`, 'good'),
     ...laterLines(plan),
   ];
+}
+
+function repairedLines({ service, target, repaired }: DeployPlan): Line[] {
+  if (repaired === undefined) return [];
+  return [line(`Repaired the damaged files of ${service} ${versionText(target)} on ${nameSome(repaired)}.`, 'good')];
+}
+
+function repairLines(plan: ShownPlan): Line[] {
+  const problems = problemsAfterRepair(plan).map((text) => line(text, 'bad'));
+  const healthy = `It is healthy. If a process may have loaded a damaged file, run: claudecluster restart ${plan.service}`;
+  return [...repairedLines(plan), ...(plan.repair === 'failed' ? problems : [line(healthy)])];
+}
+
+export function problemsAfterRepair({ service, order, damaged }: DeployPlan): string[] {
+  const down = order.filter(({ state }) => state !== 'healthy').map(({ nodeId }) => nodeId);
+  const problems: string[] = [];
+  if (damaged)
+    problems.push(`It is still damaged on ${nameSome(damaged)}: see \`claudecluster services show ${service}\`.`);
+  if (down.length > 0)
+    problems.push(
+      `It is not healthy on ${nameSome(down)}: see \`claudecluster logs ${service}\`, or run \`claudecluster restart ${service}\`.`,
+    );
+  return problems;
 }
 
 /** How a deployment that overlaps proceeds. A note explains any other way. */

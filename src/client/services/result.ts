@@ -17,7 +17,7 @@ import { publicNames } from '../../release/parts.ts';
 import { adviseOnImagePort } from '../../services/image-advice.ts';
 import { refusedReport, reportOf, type UpdateReport } from '../report.ts';
 import { adviseOnOutput } from './output-advice.ts';
-import type { ShownPlan } from './plan-text.ts';
+import { problemsAfterRepair, type ShownPlan } from './plan-text.ts';
 import { furtherPortNotes, sharedPortWarnings } from './port-text.ts';
 import { findLostPages, hadTooFew, judgedRequests, lackedPrevious } from './requests-text.ts';
 import { listText, realRelease } from './words.ts';
@@ -36,7 +36,7 @@ export interface DeployReport
     Pick<Deployment, 'jobs' | 'migratedBy' | 'urls' | 'moves' | 'ignoreErrors' | 'canaryShare' | 'canaryRequests'>,
     Pick<Deployment, 'collision'>,
     Pick<Deployment, 'snapshots' | 'snapshotsAfter' | 'firstAttempts' | 'snapshotsKeptIn'>,
-    Pick<ShownPlan, 'unchanged'> {
+    Pick<ShownPlan, 'unchanged' | 'repaired'> {
   /** Null if the manifest could not be read. */
   service: string | null;
   action: Deployment['action'];
@@ -156,12 +156,14 @@ export function unstartedDeployReport(
     action,
     ...withoutEmptyRelease(refusedReport(plan, pushedBytes, elapsedMs)),
     blocked: false,
+    ...(plan?.repaired && { repaired: plan.repaired }),
   };
-  if (!plan?.unchanged) return report;
+  if (!plan?.unchanged && !plan?.repair) return report;
   const nodes = report.nodes.map((node, index) =>
     plan.order[index]?.does === 'later' ? node : { ...node, phase: 'skipped' },
   );
-  return { ...report, outcome: 'committed', nodes, unchanged: true };
+  if (plan.repair === 'failed') return { ...report, outcome: 'failed', nodes, advice: problemsAfterRepair(plan) };
+  return { ...report, outcome: 'committed', nodes, ...(plan.unchanged && { unchanged: true }) };
 }
 
 /** The untouched hosts whose tasks a revert has removed from the record. */

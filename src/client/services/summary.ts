@@ -54,6 +54,7 @@ function headline({ action, plan, record, error, build }: SummaryInput): string 
   if (record === null) {
     // The response to the start may have been lost, so this does not say that nothing has changed.
     if (error !== null) return `❌ ${noun} stopped with an error`;
+    if (plan?.repair) return plan.repair === 'failed' ? '❌ Repaired, but not healthy' : '✅ Repaired';
     if (plan?.unchanged) return '✅ Already deployed';
     return plan?.refusals.length ? `❌ ${noun} refused` : `${noun} not started`;
   }

@@ -219,7 +219,7 @@ async function inspectUpload(
     definition?.releases[0]?.version.buildHash,
     ...members.map((node) => summaryOf(node, service)?.release),
   ].filter((hash): hash is string => isBuildHash(hash) && hash !== emptyRelease && hash !== release);
-  const asked = { release, compareWith: [...new Set(onHosts)].slice(0, maxCompared) };
+  const asked = { release, compareWith: [...new Set(onHosts)].slice(0, maxCompared), withRepair: true as const };
   try {
     const found = await deps.agents(leader).call(service, 'inspect', asked, { timeoutMs: inspectTimeoutMs });
     if (found.spec.name !== service) return invalid(`a release of ${found.spec.name}`);

@@ -11,7 +11,7 @@ import { matchesPlacement } from '../../services/spec.ts';
 import { awaitsPin } from '../1-gather/data-hosts.ts';
 import { type DeployInput, isUsersDeploy, jobsOf, lacksSecrets, releaseFor, scopeOfInput } from '../1-gather/input.ts';
 import { addressesOf } from '../domains/addresses.ts';
-import { hasInstance, isOnline } from '../hosts.ts';
+import { hasInstance, isOnline, summaryOf } from '../hosts.ts';
 import { manageable } from '../model/adopted.ts';
 import { findRelease, refOf } from '../model/definition.ts';
 import { sum } from '../model/pace.ts';
@@ -111,6 +111,7 @@ export function preflight(input: DeployInput): DeployPlan {
     ...(jobs.length > 0 ? { jobs } : {}),
     ...(rotation === undefined ? {} : { rotation }),
     ...snapshots,
+    ...plannedRepair(input),
     ...(firstAttempts.length > 0 && { firstAttempts }),
     ...plannedQuorum(input, order),
     ...(processes && { processes }),
@@ -155,6 +156,15 @@ export function preflight(input: DeployInput): DeployPlan {
     );
   }
   return withRehearsal(input, plan);
+}
+
+function plannedRepair(input: DeployInput): Pick<DeployPlan, 'repaired' | 'damaged'> {
+  if (!isUsersDeploy(input)) return {};
+  const { request, members, target, comparison, self } = input;
+  const damaged = members
+    .filter((node) => isOnline(node) && summaryOf(node, request.service)?.damaged?.includes(target.version.buildHash))
+    .map(({ nodeId }) => nodeId);
+  return { ...(comparison?.repaired && { repaired: [self] }), ...(damaged.length > 0 && { damaged }) };
 }
 
 /** Connections wait during the restart only if both releases have the same held port. */

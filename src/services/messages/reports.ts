@@ -372,6 +372,8 @@ export const serviceRelease = z.object({
   changes: z.array(releaseChange).max(maxCompared).exactOptional(),
   /** With `compareWith`: the disk space of a copy of its `writable` directories. */
   writableBytes: count.exactOptional(),
+  /** With `withRepair`: the copy was damaged until its last upload. */
+  repaired: z.literal(true).exactOptional(),
 });
 export type ServiceRelease = z.infer<typeof serviceRelease>;
 
