@@ -12,6 +12,7 @@ import { nameSome } from '../model/task-rules.ts';
 import { quorumNotes } from '../quorum/preflight.ts';
 import type { DeployPlan } from '../service-api.ts';
 import { replacedDataNotes } from '../snapshots/restore/state.ts';
+import { watchedUntil } from '../watch/state.ts';
 import { dataPlanNotes } from './data-notes.ts';
 import { databaseNotes } from './database.ts';
 import { systemPlanNotes } from './host-system.ts';
@@ -90,6 +91,8 @@ function watchNotes(
 ): string[] {
   const notes =
     definition?.maintenance && action !== 'remove' ? [`${service} stays in maintenance, so its clients get 503`] : [];
+  if ((action === 'secrets' || action === 'stop') && definition !== null && watchedUntil(definition) !== undefined)
+    notes.push(`this ends the watch, so a later failure does not roll ${target.version.version} back`);
   const { watchMs, jobs } = target.settings;
   const isChange = action === 'deploy' && !isNew && definition?.current !== target.version.buildHash;
   if (watchMs === undefined || !isChange || request.options?.ignoreErrors) return notes;

@@ -7,7 +7,7 @@ import type { ServiceSpec } from '../../ports/services.ts';
 import { defaultErrorLimits } from '../../ports/traffic.ts';
 import { readDefinition } from '../model/definition.ts';
 import { automaticRollback } from '../notifications/service-drafts.ts';
-import type { DeployOptions } from '../service-api.ts';
+import type { DeployOptions, DeployRequest } from '../service-api.ts';
 import { beginRollback } from './state.ts';
 import { judgeRequests } from './verdict.ts';
 
@@ -254,6 +254,16 @@ describe('a watched release', () => {
     const world = await watched();
     expect(await change(world)).toMatchObject({ outcome: 'committed' });
     expect((await world.control.show('shop')).watchedUntil).toBeUndefined();
+  });
+
+  it('is named in the plans that end its watch', async () => {
+    const world = await watched();
+    const secrets = { set: [await secretFor(world)], remove: [] };
+    const notesOf = async (change: Pick<DeployRequest, 'action' | 'secrets'>): Promise<string> =>
+      (await world.control.plan({ service: 'shop', by: '', isOperator: true, ...change })).notes.join();
+    expect(await notesOf({ action: 'secrets', secrets })).toContain('this ends the watch');
+    expect(await notesOf({ action: 'stop' })).toContain('this ends the watch');
+    expect(await notesOf({ action: 'restart' })).not.toContain('watch');
   });
 
   it('is not rolled back for the requests that wrong secrets have failed on their trial', async () => {
