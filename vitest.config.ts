@@ -22,6 +22,7 @@ const inCi = [
   'leadership',
   'mcp',
   'membership',
+  'migration-kinds',
   'migration-locks',
   'migration-pages',
   'migration-rehearsal',

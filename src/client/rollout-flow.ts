@@ -13,7 +13,7 @@ import type { Line } from './render/text.ts';
 import { planLines } from './render/update-plan.ts';
 import { refuseMoveForOlderLeader } from './services/older-leader-move.ts';
 import { deployPlanLines, type ShownPlan } from './services/plan-text.ts';
-import { type RehearsalView, rehearse } from './services/rehearsal.ts';
+import { type RehearsalView, rehearse, withWarnings } from './services/rehearsal.ts';
 import { settleSameRelease } from './services/same-release.ts';
 import type { Session } from './session.ts';
 
@@ -93,7 +93,7 @@ export async function planDeployment(
   const last = request === given ? first : await ask(request);
   const refusals = [...last.refusals, ...(await refuseMoveForOlderLeader(session, last))];
   const fromLeader = await settleSameRelease(
-    { ...last, refusals },
+    { ...withWarnings(last), refusals },
     { clock: view.clock, meter, ask: () => services.plan(request) },
   );
   const plan = { ...fromLeader, notes: [...notes, ...fromLeader.notes, ...advice] };

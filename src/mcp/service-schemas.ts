@@ -191,7 +191,7 @@ export const deployOutput = updateOutput.omit({ raftLeaderChanges: true }).exten
         .looseObject({ state: z.string().describe('passed, failed, skipped, impossible or due') })
         .optional()
         .describe(
-          'releaseCommand on a copy of the data. Tell the user of droppedTables, droppedColumns, lostRows, requiredColumns, queries and unrecorded',
+          'releaseCommand on a copy of the data. Tell the user of droppedTables, droppedColumns, lostRows, requiredColumns, queries with its warnings, and unrecorded',
         ),
       keepServing: z.number().describe('how many healthy instances keep serving at any time'),
       sendBytes: z.number().optional().describe('the contents that the hosts lack, added up'),

@@ -37,7 +37,36 @@ export interface Losses {
 
 /** The time for storing the counters of the queries. */
 export const baselineLimitMs = 10_000;
+/** Of the errors, and of the warnings. */
 export const queryErrorsMax = 20;
+
+/** A later release may add kinds. */
+export type WarningKind =
+  | 'dropped'
+  | 'column-type'
+  | 'column-order'
+  | 'generated-column'
+  | 'not-null'
+  | 'default'
+  | 'enum-value'
+  | 'new-constraint'
+  | 'dropped-constraint'
+  | 'trigger'
+  | 'definition'
+  | 'row-security'
+  | 'partition'
+  | 'sequence'
+  | 'setting';
+
+/** A change that may break queries, although their recorded texts do not fail. */
+export interface QueryWarning {
+  /** A `WarningKind`. */
+  kind: string;
+  /** Such as `users.phone`. */
+  object: string;
+  /** The number of affected queries. */
+  queries: number;
+}
 
 /** The distinct queries that the role `app` has sent while only the running release was installed. */
 export interface RehearsedQueries {
@@ -51,6 +80,11 @@ export interface RehearsedQueries {
   /** The beginning of the recording in ISO 8601, and its length. */
   since: string;
   periodMs: number;
+  /** The number of queries with a warning. Both are absent before 0.9.0, which neither planned nor compared schemas. */
+  warned?: number;
+  warnings?: QueryWarning[];
+  /** Only between host and client: the true `unprepared`. See `maskForOlderReaders`. */
+  maskedUnprepared?: number;
 }
 
 /** Why a database has no recorded queries. A later release may add reasons. */
@@ -84,4 +118,26 @@ export interface RehearsalResult extends Findings {
   bytes: number;
   /** The last lines of the commands that failed. They may quote rows, so no plan has them. */
   output: string[];
+}
+
+/** A client of 0.8.0 prints an unknown reason as it is. */
+export const maskedReason = 'the migration may break them; see `claudecluster logs` with `--job rehearsal`';
+
+/**
+ * A client of 0.8.0 shows a tick unless a query has failed or all are unprepared, and a leader of 0.8.0 drops the
+ * warnings. So a host sends a result with warnings as one that judges no query.
+ */
+export function maskForOlderReaders<Result extends Pick<Findings, 'queries' | 'unrecorded'>>(result: Result): Result {
+  const { queries, unrecorded = [] } = result;
+  if (!queries?.warned || queries.failed > 0) return result;
+  const masked = { ...queries, unprepared: queries.total, maskedUnprepared: queries.unprepared };
+  return { ...result, queries: masked, unrecorded: [...unrecorded, maskedReason] };
+}
+
+/** Undoes `maskForOlderReaders`, unless an older leader has dropped the warnings. */
+export function unmask<Result extends Pick<Findings, 'queries' | 'unrecorded'>>(result: Result): Result {
+  if (result.queries?.maskedUnprepared === undefined) return result;
+  const { maskedUnprepared: unprepared, ...queries } = result.queries;
+  const unrecorded = (result.unrecorded ?? []).filter((reason) => reason !== maskedReason);
+  return { ...result, queries: { ...queries, unprepared }, unrecorded };
 }

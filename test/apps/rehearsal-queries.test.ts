@@ -24,13 +24,13 @@ async function awaitWrites(name: string, table: string) {
 
 describe('Django behind its login', () => {
   let project: Project;
-  const migrate = (operation: string) =>
+  const migrate = (...operations: string[]) =>
     project.write(
       'notes/migrations/0002_change.py',
       `from django.db import migrations, models
 class Migration(migrations.Migration):
     dependencies = [("notes", "0001_initial"), ("auth", "0012_alter_user_first_name_max_length")]
-    operations = [migrations.${operation}]`,
+    operations = [${operations.map((one) => `migrations.${one}`).join(', ')}]`,
     );
   const logIn = () =>
     at(0).ok([
@@ -92,11 +92,26 @@ rehearse: true`,
 
   it('warns about a default that only Django knows', async () => {
     migrate('AddField("note", "pinned", models.BooleanField(default=False))');
-    expect(await deploy(project, '2.0.1', 0, '--dry-run')).toContain('! notes_note.pinned becomes NOT NULL');
+    const plan = await deploy(project, '2.0.1', 0, '--dry-run');
+    expect(plan).toContain('! notes_note.pinned becomes NOT NULL');
+    expect(plan).not.toContain('would fit');
+  });
+
+  it("warns about a shorter column, and quotes the worker's query", async () => {
+    migrate('AlterField("note", "title", models.CharField(max_length=15))');
+    const plan = await deploy(project, '2.0.1', 0, '--dry-run');
+    expect(plan).toMatch(/INSERT INTO "notes_note".*\n.*WARNING: notes_note.title gets another type/);
+    expect(plan).toContain('! notes_note.title gets another type');
+    expect(plan).not.toContain('would fit');
   });
 
   it('deploys a harmless migration, and leaves no extension or failed unit', async () => {
-    migrate('AddField("note", "pinned", models.BooleanField(null=True))');
+    migrate(
+      'AddField("note", "author", models.ForeignKey("auth.User", models.SET_NULL, null=True))',
+      'AddField("note", "stars", models.PositiveIntegerField(null=True))',
+      'AddIndex("note", models.Index(fields=["title"], name="by_title"))',
+      'CreateModel("Tag", [("id", models.AutoField(primary_key=True)), ("note", models.ForeignKey("note", models.CASCADE))])',
+    );
     expect(await deploy(project, '2.0.2')).toMatch(/✓ (\d+) of the \1 queries that 1.9.0 has run/);
     await awaitWrites('shop', 'notes_note');
     expect(await sql('shop', 'SELECT extname FROM pg_extension')).toBe('plpgsql');
@@ -159,7 +174,9 @@ rehearse: true`,
   });
 
   it('refuses to drop it', async () => {
-    expect(await tryDrop('2.0.0', 3)).toMatch(/✗ 1 of the .* that 1.0.0 has run would fail: column "receipt"/);
+    expect(await tryDrop('2.0.0', 3)).toMatch(
+      /✗ (1 of the .*|The only query) that 1.0.0 has run would fail: column "receipt"/,
+    );
   });
 
   it('refuses again after a rollback to the release that writes it', async () => {
@@ -170,7 +187,9 @@ rehearse: true`,
 
   it('drops it once no release uses it, although a migration and the old worker have', async () => {
     await deploy(project, '2.0.3');
-    expect(await tryDrop('3.0.0', 0)).toMatch(/drops the column mails.receipt\n.*✓ (\d+) of the \1 quer.* 2.0.3/);
+    expect(await tryDrop('3.0.0', 0)).toMatch(
+      /drops the column mails.receipt\n.*✓ (The only|(\d+) of the \2) quer.* 2.0.3/,
+    );
     await awaitWrites('mail', 'mails');
     expect(await project.sh('claudecluster logs mail --process worker')).not.toContain('does not exist');
   });

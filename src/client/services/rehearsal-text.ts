@@ -1,7 +1,15 @@
 /** Renders the result of a rehearsal, for a plan and a summary. */
 import type { Rehearsed } from '../../deploy/rehearsal/api.ts';
 import type { DeployPlan } from '../../deploy/service-api.ts';
-import { healthCheck, type Losses, type RehearsedCheck, type Unrecorded } from '../../ports/rehearsal.ts';
+import {
+  healthCheck,
+  type Losses,
+  maskedReason,
+  type RehearsedCheck,
+  type RehearsedQueries,
+  type Unrecorded,
+} from '../../ports/rehearsal.ts';
+import { describeChange } from '../../services/schema-changes.ts';
 import { formatBytes, formatDuration } from '../duration.ts';
 import { type Line, line, span } from '../render/text.ts';
 import { listText, secondsText, versionText } from './words.ts';
@@ -37,6 +45,7 @@ const acceptedText = ({ acceptedBy }: Rehearsed): string =>
   acceptedBy ? `. ${acceptedBy === 'oneWay' ? '`oneWay`' : '--accept-breaking'} accepts that` : '';
 
 const unjudgedLine = (text: string): Line => [marks['not-judged'], span(text)];
+const warningLine = (text: string): Line => [span('  ! ', 'warn'), span(text)];
 
 function unrecordedText(reason: string, { nodeId }: Rehearsed, service: string): string {
   const restart = `On ${nodeId}: systemctl restart claudecluster-postgres@${service}`;
@@ -52,35 +61,62 @@ function unrecordedText(reason: string, { nodeId }: Rehearsed, service: string):
   return texts[reason as Unrecorded] ?? reason;
 }
 
+const shareText = (count: number, { total }: RehearsedQueries, version: string): string =>
+  `${total === 1 ? 'The only query' : `${count} of the ${total} queries`} that ${version} has run`;
+
+const logCommand = (service: string): string => `\`claudecluster logs ${service} --job rehearsal\``;
+
 function queryLines(rehearsal: Rehearsed, service: string, version: string): Line[] {
   const { queries, unrecorded, nodeId } = rehearsal;
-  const reasons = unrecorded?.map((reason) => unrecordedText(reason, rehearsal, service)) ?? [
+  const reasons = unrecorded
+    ?.filter((one) => one !== maskedReason)
+    .map((one) => unrecordedText(one, rehearsal, service)) ?? [
     `that needs claudecluster 0.8.0 on ${nodeId} and on the leader. Run \`claudecluster setup\``,
   ];
   const subject = queries ? 'Its other queries' : `The queries of ${version}`;
   const unjudged = reasons.map((why) => unjudgedLine(`${subject} are not judged: ${why}`));
   if (queries === undefined) return unjudged;
+  // An older leader has dropped the warnings.
+  if (unrecorded?.includes(maskedReason))
+    return [warningLine(`Queries of ${version} may fail; see ${logCommand(service)}`), ...unjudged];
 
-  const { total, unprepared, failed, errors } = queries;
-  const all = `the ${total} ${total === 1 ? 'query' : 'queries'} that ${version} has run`;
+  const { total, unprepared, failed, errors, warned } = queries;
+  const share = (count: number): string => shareText(count, queries, version);
   const period = `in the last ${formatDuration(queries.periodMs)}`;
   const rows: Line[] = [];
   if (failed > 0) {
     const shown = [...errors.slice(0, 3), ...(errors.length > 3 ? ['and more'] : [])].join('; ');
-    rows.push([marks.failed, span(`${failed} of ${all} would fail: ${shown}${acceptedText(rehearsal)}`)]);
-  } else if (total > unprepared)
-    rows.push([marks.passed, span(`${total - unprepared} of ${all} ${period} would fit the new schema`)]);
+    rows.push([marks.failed, span(`${share(failed)} would fail: ${shown}${acceptedText(rehearsal)}`)]);
+  } else if (total > unprepared && warned === undefined) {
+    const needs = `Checking types, indexes and constraints needs claudecluster 0.9.0 on ${nodeId} and on the leader`;
+    rows.push(
+      unjudgedLine(`${share(total - unprepared)} passed only a check of names. ${needs}. Run \`claudecluster setup\``),
+    );
+  } else if (total > unprepared && warned === 0)
+    rows.push([marks.passed, span(`${share(total - unprepared)} ${period} would fit the new schema`)]);
+  rows.push(...warningLines(rehearsal, service, version));
   if (total === 0) rows.push(unjudgedLine(`No query of ${version} was recorded ${period}, so none is judged`));
   if (unprepared > 0)
-    rows.push(unjudgedLine(`${unprepared} of ${all} could not be prepared before the migration: not judged`));
+    rows.push(unjudgedLine(`${share(unprepared)} could not be prepared before the migration: not judged`));
   return [...rows, ...unjudged];
+}
+
+function warningLines({ queries, requiredColumns = [] }: Rehearsed, service: string, version: string): Line[] {
+  if (!queries?.warned) return [];
+  const { warned, warnings = [] } = queries;
+  // Required columns have a line of their own.
+  const changes = warnings
+    .filter(({ kind, object }) => !(/^(not-null|default)$/.test(kind) && requiredColumns.includes(object)))
+    .map((one) => `${describeChange(one)}, which affects ${one.queries} ${one.queries === 1 ? 'query' : 'queries'}`);
+  const summary = `${shareText(warned, queries, version)} may fail; see ${logCommand(service)}`;
+  return [summary, ...changes].map(warningLine);
 }
 
 function requiredLines({ requiredColumns = [] }: Rehearsed, version: string): Line[] {
   if (requiredColumns.length === 0) return [];
   const effect = `an INSERT of ${version} that gives no value would fail. Set a default in the database, or allow NULL`;
   const verb = requiredColumns.length === 1 ? 'becomes' : 'become';
-  return [[span('  ! ', 'warn'), span(`${requiredColumns.join(', ')} ${verb} NOT NULL without a default: ${effect}`)]];
+  return [warningLine(`${requiredColumns.join(', ')} ${verb} NOT NULL without a default: ${effect}`)];
 }
 
 function pageText({ check, status }: RehearsedCheck): string {

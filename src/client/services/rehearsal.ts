@@ -1,8 +1,9 @@
 /** Has a host rehearse a deployment. For the CLI and MCP. */
 
-import type { DeployRequest } from '../../deploy/service-api.ts';
+import type { DeployPlan, DeployRequest } from '../../deploy/service-api.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { KnownImage } from '../../ports/images.ts';
+import { unmask } from '../../ports/rehearsal.ts';
 import type { Meter } from '../meter.ts';
 import type { Session } from '../session.ts';
 import { despiteElection } from './build.ts';
@@ -42,3 +43,7 @@ export async function rehearse(
   const notes = view.output ? [] : adviseOnOutput(output, { hidesPath: true, image });
   return { request: { ...request, rehearsal }, notes };
 }
+
+/** Restores what the host has masked for older clients. */
+export const withWarnings = (plan: DeployPlan): DeployPlan =>
+  plan.rehearsal && 'checks' in plan.rehearsal ? { ...plan, rehearsal: unmask(plan.rehearsal) } : plan;

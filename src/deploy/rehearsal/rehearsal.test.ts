@@ -3,7 +3,7 @@ import { fakeServices, intercept, runningShop } from '../../../test/support/fake
 import { paintAll } from '../../client/render/text.ts';
 import { planDeployment } from '../../client/rollout-flow.ts';
 import type { Session } from '../../client/session.ts';
-import type { RehearsalResult, RehearsedCheck } from '../../ports/rehearsal.ts';
+import { maskForOlderReaders, type RehearsalResult, type RehearsedCheck } from '../../ports/rehearsal.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import type { DeployOptions } from '../service-api.ts';
 
@@ -22,9 +22,22 @@ const queried = (failed: number, unprepared = 0, total = 39) => ({
     errors: ['no such column'],
     since: '2027-01-01T10:00:00.000Z',
     periodMs: 7.2e6,
+    warned: 0,
+    warnings: [],
   },
-  unrecorded: [],
+  unrecorded: [] as string[],
 });
+const warnings = [{ kind: 'dropped', object: 'users.phone', queries: 2 }];
+const warned = maskForOlderReaders({
+  queries: { ...queried(0, 1).queries, warned: 2, warnings },
+  unrecorded: [] as string[],
+});
+
+/** A host of 0.8.0 sends no other fields, and a leader of 0.8.0 passes no others on. */
+function asOf080({ queries, unrecorded }: typeof warned) {
+  const { total, unprepared, failed, errors, since, periodMs } = queries;
+  return { queries: { total, unprepared, failed, errors, since, periodMs }, unrecorded };
+}
 const answers = (status: number): Partial<RehearsalResult> => ({
   checks: [{ release: 'running', state: 'passed', check: '/', seen: '', status }],
 });
@@ -85,6 +98,7 @@ it.each<[string, Partial<RehearsalResult>, Partial<ServiceSpec>, DeployOptions, 
   ['a failing query', queried(8), {}, {}, 'since 2027-01-01 10:00:00 UTC. Manual queries'],
   ['an accepted failing query', queried(8), {}, { acceptBreaking: true }, null],
   ['queries that cannot be prepared', queried(0, 39), {}, {}, null],
+  ['a warning', warned, {}, {}, null],
   ['a required column', { requiredColumns: ['users.plan'] }, {}, {}, null],
   ['a check that is not judged', fails('new', 'not-judged'), {}, {}, null],
   ['the result for another release', { release: 'a'.repeat(64) }, {}, {}, 'deploy again'],
@@ -99,6 +113,7 @@ it.each<[string, Partial<RehearsalResult>]>([
   ['✗ 8 of the 39 queries that 1 has run would fail: no such column', queried(8)],
   ['✓ 37 of the 39 queries that 1 has run in the last 2h 00m', queried(0, 2)],
   ['? 2 of the 39 queries that 1 has run could not be prepared', queried(0, 2)],
+  ['✓ The only query that 1 has run in the last', queried(0, 0, 1)],
   ['? No query of 1 was recorded', queried(0, 0, 0)],
   ['not judged: PostgreSQL records them after its next restart', { unrecorded: ['awaits-restart'] }],
   ['not judged: that needs claudecluster 0.8.0', {}],
@@ -109,6 +124,26 @@ it.each<[string, Partial<RehearsalResult>]>([
 ])('the plan of a rehearsal says "%s"', async (text, findings) => {
   const { lines } = await (await shopThatFinds(findings)).plan();
   expect(paintAll(lines(false), false)).toContain(text);
+});
+
+it.each<[string, Partial<RehearsalResult>]>([
+  ['! 2 of the 39 queries that 1 has run may fail', warned],
+  ['! users.phone is dropped or renamed, which affects 2 queries', warned],
+  ['! Queries of 1 may fail', asOf080(warned)],
+  ['? 39 of the 39 queries that 1 has run passed only a check of names', asOf080(queried(0))],
+])('the plan of a rehearsal gives the queries no tick, and says "%s"', async (text, findings) => {
+  const shown = paintAll((await (await shopThatFinds(findings)).plan()).lines(false), false);
+  expect(shown).toContain(text);
+  expect(shown).not.toContain('would fit');
+});
+
+it('a warning leaves an older client no query to tick, and the JSON of this one has the true counts', async () => {
+  const { world, request, plan } = await shopThatFinds(warned);
+  await world.control.startRehearsal({ ...request, rehearsal: ticket });
+  const sent = await world.plan({ ...request, rehearsal: ticket });
+  expect(sent.rehearsal).toMatchObject({ queries: { total: 39, unprepared: 39 } });
+  const queries = { ...queried(0, 1).queries, warned: 2, warnings };
+  expect((await plan()).plan.rehearsal).toEqual(expect.objectContaining({ queries, unrecorded: [] }));
 });
 
 it('a client cannot leave the rehearsal out, except by its flag', async () => {

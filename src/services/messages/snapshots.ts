@@ -85,6 +85,12 @@ const rehearsedQueries = z.object({
   errors: z.array(sentence).max(queryErrorsMax),
   since: z.iso.datetime().max(40),
   periodMs: count,
+  warned: count.exactOptional(),
+  warnings: z
+    .array(z.object({ kind: word, object: word, queries: count }))
+    .max(queryErrorsMax)
+    .exactOptional(),
+  maskedUnprepared: count.exactOptional(),
 });
 
 const results: { [Does in keyof TaskResults]: z.ZodType<TaskResults[Does]> } = {

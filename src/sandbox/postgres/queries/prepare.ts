@@ -1,97 +1,118 @@
-/** Finds the recorded queries that a migration breaks. PREPARE resolves their names and types, and executes nothing. */
+/** Lets PostgreSQL resolve and plan recorded texts as the application's role. It executes none of them. */
 import { applicationName } from '../../../services/postgres.ts';
 import { type Client, literal } from '../load/client.ts';
-import type { RecordedQuery } from './recorded.ts';
+import { type Dependency, dependenciesOf } from './schema.ts';
+import { replaceParameters } from './sql-text.ts';
 
-export interface Query {
-  database: string;
-  text: string;
+export type Operation = 'insert' | 'update' | 'delete';
+
+export interface Write {
+  relation: string;
+  operation: Operation;
 }
 
-export type FailedQuery = Query & { error: string };
-
-const comments = String.raw`(?:\s|--[^\n]*\n|/\*(?:[^*]|\*(?!/))*\*/)*`;
-const preparable = new RegExp(`^${comments}(?:\\(|(?:SELECT|INSERT|UPDATE|DELETE|MERGE|WITH|VALUES|TABLE)\\b)`, 'i');
-/** The entry of an EXECUTE has the text of its PREPARE. */
-const ownPrepare = new RegExp(`^${comments}PREPARE\\b.*?\\bAS\\b`, 'is');
-const typedConstant = /\b(interval|date|uuid|jsonb?|time(?:stamp)?(?:tz| with(?:out)? time zone)?)\s+\$\d+/gi;
-
-/** The module turns every constant into a parameter, also where SQL allows none or cannot infer its type. */
-const withoutParameters = (text: string): string =>
-  text
-    .replace(typedConstant, 'NULL::$1')
-    .replace(/\bextract\s*\(\s*\$\d+/gi, 'extract(epoch')
-    .replace(/(?<![\w$])\$\d+/g, 'NULL');
+/** How far PostgreSQL got with a text. `parameters` are types. */
+export type Attempt =
+  | { reached: 'nothing'; error: string }
+  | { reached: 'prepared'; error: string; parameters: string[] }
+  | { reached: 'planned'; parameters: string[]; writes: Write[] };
 
 /**
- * Each attempt ends with an exception, which frees its locks. Viewers see the errors, and those outside the classes
- * for syntax and names may quote values.
+ * Runs `statements` for each text, as `one`. They fill `result`. Each round ends with an exception, which undoes it and
+ * frees its locks. Viewers see the errors, and those outside the classes for syntax and names may quote values.
  */
-const prepareScript = (texts: string[]): string => `SET claudecluster.texts = ${literal(JSON.stringify(texts))};
+const forEachText = (texts: string[], statements: string): string => `
+  SET claudecluster.texts = ${literal(JSON.stringify(texts))};
   DO $$
   DECLARE
     one text;
-    errors text[] := '{}';
+    arguments text;
+    plan jsonb;
+    result jsonb;
+    results jsonb[] := '{}';
   BEGIN
     FOR one IN SELECT json_array_elements_text(current_setting('claudecluster.texts')::json) LOOP
+      result := '{}';
       BEGIN
-        EXECUTE 'PREPARE rehearsed AS ' || one;
-        DEALLOCATE rehearsed;
+        ${statements}
         RAISE SQLSTATE 'CC001';
       EXCEPTION WHEN OTHERS THEN
-        errors := errors || CASE
+        results := array_append(results, result || jsonb_build_object('error', CASE
           WHEN SQLSTATE = 'CC001' THEN ''
           WHEN SQLSTATE ~ '^(42|3F)' THEN SQLERRM
-          ELSE 'SQLSTATE ' || SQLSTATE END;
+          ELSE 'SQLSTATE ' || SQLSTATE END));
       END;
     END LOOP;
-    PERFORM set_config('claudecluster.errors', to_json(errors)::text, false);
+    PERFORM set_config('claudecluster.results', to_json(results)::text, false);
   END $$;
-  SHOW claudecluster.errors;`;
-
-/** Only a login gives a session the search path of the role and of its database. */
-const login = `user=${applicationName} client_encoding=UTF8 options='-c statement_timeout=0 -c default_transaction_read_only=on'`;
-
-/** Returns each query with its error, or with ''. Throws ClusterError. */
-async function prepareEach(server: Client, queries: Query[]): Promise<FailedQuery[]> {
-  const open: string[] = JSON.parse(
-    await server.sql(`SELECT to_json(ARRAY(SELECT datname FROM pg_database
-      WHERE datallowconn AND has_database_privilege('${applicationName}', oid, 'CONNECT')))`),
-  );
-  const results: FailedQuery[][] = [];
-  for (const database of new Set(queries.map((one) => one.database))) {
-    const texts = queries.filter((one) => one.database === database).map(({ text }) => text);
-    const psql = ['psql', '--no-psqlrc', '-qAt', '--set=ON_ERROR_STOP=1', login];
-    const errors: string[] = open.includes(database)
-      ? JSON.parse(await server.on(database).run(psql, { input: prepareScript(texts) }))
-      : [];
-    const closed = `${applicationName} cannot connect to the database ${database}`;
-    results.push(texts.map((text, at) => ({ database, text, error: errors[at] ?? closed })));
-  }
-  return results.flat();
-}
+  SHOW claudecluster.results;`;
 
 /**
- * Before the migration: returns the queries that PostgreSQL accepts, and how many were recorded. BEGIN and other
- * utility statements are no queries. Throws ClusterError.
+ * A generic plan ignores the arguments, so NULLs do. An element of a missing array is a NULL that no domain refuses.
+ * Planning finds the index of ON CONFLICT, and EXPLAIN also checks privileges.
  */
-export async function findPreparable(
-  server: Client,
-  recorded: RecordedQuery[],
-): Promise<{ queries: Query[]; total: number }> {
-  const lost = recorded.filter(({ text }) => text === null);
-  const readable = recorded
-    .map(({ database, text }) => ({ database, text: (text ?? '').replace(ownPrepare, '') }))
-    .filter(({ text }) => preparable.test(text));
-  const first = await prepareEach(server, readable);
-  const refused = first.filter(({ error }) => error !== '');
-  const second = await prepareEach(
-    server,
-    refused.map(({ database, text }) => ({ database, text: withoutParameters(text) })),
-  );
-  return { queries: [...first, ...second].filter(({ error }) => error === ''), total: readable.length + lost.length };
+const planOne = `EXECUTE 'DEALLOCATE ALL';
+  EXECUTE 'PREPARE rehearsed AS ' || one;
+  SELECT jsonb_build_object('parameters', coalesce(jsonb_agg(format_type(type, -1) ORDER BY at), '[]')),
+      '(' || string_agg(CASE typtype WHEN 'd' THEN format('(NULL::%s[])[1]', type) ELSE 'NULL' END, ', ' ORDER BY at) || ')'
+    INTO result, arguments
+    FROM pg_prepared_statements, unnest(parameter_types) WITH ORDINALITY given (type, at) JOIN pg_type ON oid = type;
+  EXECUTE concat('EXPLAIN (VERBOSE, COSTS OFF, FORMAT JSON) EXECUTE rehearsed ', arguments) INTO plan;
+  result := result || jsonb_build_object('modified', ARRAY(
+    SELECT node - 'Plans' - 'Output' FROM jsonb_path_query(plan, 'strict $.** ? (@."Node Type" == "ModifyTable")') node));`;
+
+/** PostgreSQL stores what the body of such a function uses, with every `*` expanded. Nothing calls the function. */
+const resolveOne = `EXECUTE E'CREATE FUNCTION pg_temp.rehearsed() RETURNS void BEGIN ATOMIC\\n' || one || E'\\n; END';
+  result := jsonb_build_object('dependencies', ${dependenciesOf('pg_proc', "to_regprocedure('pg_temp.rehearsed()')")});`;
+
+/** Only a login gives a session the search path of the role and of its database. */
+async function runAsApplication<Result>(database: Client, script: string, readOnly: 'on' | 'off'): Promise<Result[]> {
+  const settings = ['statement_timeout=0', 'jit=off', 'plan_cache_mode=force_generic_plan'];
+  const options = [...settings, `default_transaction_read_only=${readOnly}`].map((one) => `-c ${one}`).join(' ');
+  const login = `user=${applicationName} client_encoding=UTF8 options='${options}'`;
+  const psql = ['psql', '--no-psqlrc', '-qAt', '--set=ON_ERROR_STOP=1', login];
+  return JSON.parse(await database.run(psql, { input: script }));
 }
 
-/** After the migration. Throws ClusterError. */
-export const findFailing = async (server: Client, queries: Query[]): Promise<FailedQuery[]> =>
-  (await prepareEach(server, queries)).filter(({ error }) => error !== '');
+interface ModifyNode {
+  Operation: string;
+  Schema: string;
+  'Relation Name': string;
+  'Conflict Resolution'?: string;
+}
+
+function writesOf(node: ModifyNode): Write[] {
+  const relation = node.Schema === 'public' ? node['Relation Name'] : `${node.Schema}.${node['Relation Name']}`;
+  const done = [node.Operation.toLowerCase(), node['Conflict Resolution']?.toLowerCase()];
+  return (['insert', 'update', 'delete'] as const)
+    .filter((operation) => done.includes(operation) || done.includes('merge'))
+    .map((operation) => ({ relation, operation }));
+}
+
+/** Returns one attempt for each text. The session is read-only, because a planner may call functions. Throws ClusterError. */
+export async function planEach(database: Client, texts: string[]): Promise<Attempt[]> {
+  if (texts.length === 0) return [];
+  type Result = { error: string; parameters?: string[]; modified?: ModifyNode[] };
+  const results = await runAsApplication<Result>(database, forEachText(texts, planOne), 'on');
+  return results.map(({ error, parameters, modified }): Attempt => {
+    if (parameters === undefined) return { reached: 'nothing', error };
+    if (modified === undefined) return { reached: 'prepared', error, parameters };
+    return { reached: 'planned', parameters, writes: modified.flatMap(writesOf) };
+  });
+}
+
+/** Returns what each query uses, or null if PostgreSQL does not say. Throws ClusterError. */
+export async function resolveEach(
+  database: Client,
+  queries: { text: string; parameters: string[] }[],
+): Promise<(Dependency[] | null)[]> {
+  if (queries.length === 0) return [];
+  // A function has at most 100 parameters.
+  const texts = queries.map(({ text, parameters }) => replaceParameters(text, (at) => `(NULL::${parameters[at - 1]})`));
+  const results = await runAsApplication<{ dependencies?: Dependency[] }>(
+    database,
+    forEachText(texts, resolveOne),
+    'off',
+  );
+  return results.map(({ dependencies }) => dependencies ?? null);
+}

@@ -7,7 +7,7 @@ import { clientVariables, postgresRoot } from '../../../services/postgres.ts';
 import { findRequiredColumns, readTables } from '../../snapshots/data/tables.ts';
 import { createClient } from '../load/client.ts';
 import { type Server, startServer } from '../server.ts';
-import { findFailing, findPreparable } from './prepare.ts';
+import { beginJudging } from './judge.ts';
 import { readRecording, takeBaseline } from './recorded.ts';
 
 const { signal } = new AbortController();
@@ -35,10 +35,16 @@ async function recorded(of: string | null = release) {
 
 async function rehearse(migration: string) {
   const recording = await readRecording(state, release, signal);
-  const client = createClient(state, signal);
-  const { queries, total } = await findPreparable(client, 'queries' in recording ? recording.queries : []);
+  if ('unrecorded' in recording) throw new Error(recording.unrecorded);
+  const finish = await beginJudging(createClient(state, signal), recording);
   psql(migration);
-  return { total, prepared: queries.length, errors: (await findFailing(client, queries)).map(({ error }) => error) };
+  const { total, unprepared, failures, warnings } = await finish();
+  return {
+    total,
+    prepared: total - unprepared,
+    errors: failures.map(({ error }) => error),
+    warnings: warnings.map(({ kind, object }) => `${kind} ${object}`),
+  };
 }
 
 beforeAll(restart, 120_000);
@@ -65,19 +71,51 @@ it('finds every form of query that needs a dropped column, and executes none', s
     total: queries.length + 2,
     prepared: queries.length + 1,
     errors: queries.map(() => expect.stringMatching(/column "name".* does not exist/)),
+    warnings: [],
   });
   expect(psql("SELECT count(*), nextval('users_id_seq') FROM users")).toBe('2|3');
 });
 
-it('passes harmless changes, and names the columns that an INSERT must now fill', slowly, async () => {
+it('warns about a dropped column under `*`, and names the columns that an INSERT must now fill', slowly, async () => {
   const tables = () => readTables(state, [], createClient(state, signal));
   psql('SELECT name FROM users; TABLE users');
   const before = await tables();
   const migration = `CREATE TABLE fresh (id int NOT NULL); CREATE INDEX ON users (name);
     ALTER TABLE users DROP seen, ADD plan int NOT NULL, ALTER name SET NOT NULL, ADD age int,
       ADD points int NOT NULL DEFAULT 0, ADD number int GENERATED ALWAYS AS IDENTITY`;
-  expect(await rehearse(migration)).toEqual({ total: 2, prepared: 2, errors: [] });
+  expect(await rehearse(migration)).toEqual({ total: 2, prepared: 2, errors: [], warnings: ['dropped users.seen'] });
   expect(findRequiredColumns(before, await tables())).toEqual(['users.name', 'users.plan']);
+});
+
+it('calls no volatile function, and lets none write that the planner calls', slowly, async () => {
+  psql(`CREATE SEQUENCE calls; CREATE FUNCTION counted() RETURNS int LANGUAGE sql AS 'SELECT nextval(''calls'')::int';
+    CREATE FUNCTION disguised() RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN counted(); END';
+    SELECT counted(); SELECT disguised()`);
+  expect(await rehearse('')).toEqual({ total: 2, prepared: 2, errors: [], warnings: [] });
+  expect(psql("SELECT nextval('calls')")).toBe('3');
+});
+
+it('warns by the names in a text that cannot be prepared', slowly, async () => {
+  psql('SELECT name, 1 + 2 FROM users');
+  expect(await rehearse('ALTER TABLE users DROP name, DROP seen')).toMatchObject({
+    prepared: 0,
+    warnings: ['dropped users.name'],
+  });
+});
+
+it('follows the renames of several deployments, and only in the table that had them', slowly, async () => {
+  const query = (table: string, column: string) =>
+    `SELECT ${table}.${column}, tags.name, seen FROM ${table} JOIN tags ON tags.id = ${table}.id`;
+  psql(`CREATE TABLE tags (id int, name text); ${query('users', 'name')}`);
+  await takeBaseline(state, signal);
+  for (const migration of ['users RENAME name TO nick', 'users RENAME nick TO "Login"', 'users RENAME TO people']) {
+    psql(`ALTER TABLE ${migration}`);
+    await takeBaseline(state, signal);
+  }
+  psql(query('people', '"Login"'));
+  expect(await recorded()).toEqual([query('users', 'name')]);
+  expect(await rehearse('ALTER TABLE people ADD age int')).toEqual({ total: 1, prepared: 1, errors: [], warnings: [] });
+  expect((await rehearse('ALTER TABLE people DROP "Login"')).errors).toEqual(['column people.Login does not exist']);
 });
 
 it('prepares a query in its own database, with the search path of `app`', slowly, async () => {

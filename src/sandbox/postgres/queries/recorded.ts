@@ -10,6 +10,7 @@ import { applicationName, postgresRoot } from '../../../services/postgres.ts';
 import { canRecordQueries, hasDefaults, writeDefaults } from '../defaults.ts';
 import { type Client, createClient } from '../load/client.ts';
 import { programsFor } from '../programs.ts';
+import { type NamedObject, noteNames } from './renames.ts';
 
 export interface RecordedQuery {
   database: string;
@@ -17,8 +18,16 @@ export interface RecordedQuery {
   text: string | null;
 }
 
-/** The times are on the wall clock. */
-export type Recording = { queries: RecordedQuery[]; sinceMs: number; untilMs: number } | { unrecorded: Unrecorded };
+export interface Recorded {
+  queries: RecordedQuery[];
+  /** By database. */
+  renamed: Record<string, NamedObject[]>;
+  /** On the wall clock. */
+  sinceMs: number;
+  untilMs: number;
+}
+
+export type Recording = Recorded | { unrecorded: Unrecorded };
 
 interface Entry extends RecordedQuery {
   id: string;
@@ -59,6 +68,19 @@ async function readStatistics(server: Client, withTexts: boolean): Promise<Stati
   return isLoaded && server.major >= 14 ? JSON.parse(await server.sql(statisticsScript(withTexts))) : null;
 }
 
+/** The user may have dropped or closed a database. */
+async function noteNamesFor(state: string, server: Client, { entries }: Statistics): Promise<Recorded['renamed']> {
+  const open: string[] = JSON.parse(
+    await server.sql('SELECT json_agg(datname) FROM pg_database WHERE datallowconn AND datconnlimit <> -2'),
+  );
+  const used = new Set([applicationName, ...entries.map(({ database }) => database)]);
+  return noteNames(
+    state,
+    server,
+    open.filter((name) => used.has(name)),
+  );
+}
+
 /** From now on, only further calls count. Throws ClusterError or errno errors. */
 export async function takeBaseline(state: string, signal: AbortSignal): Promise<void> {
   const server = createClient(state, signal);
@@ -66,6 +88,7 @@ export async function takeBaseline(state: string, signal: AbortSignal): Promise<
   const statistics = await readStatistics(server, false);
   const counters = statistics?.entries.map(({ id, calls }) => `${id} ${calls}`) ?? null;
   writeJsonAtomic(baselineFile(state), { v: 1, atMs, counters }, createDisk());
+  if (statistics !== null) await noteNamesFor(state, server, statistics);
   // The first baseline follows the upgrade from 0.7.0, whose server may keep running for months.
   if (hasDefaults(postgresRoot(state))) return;
   writeDefaults(postgresRoot(state), programsFor(state));
@@ -93,6 +116,7 @@ export async function readRecording(state: string, release: string | null, signa
   if (statistics === null) return { unrecorded: await explainMissingModule(state, server) };
   if ((await server.sql(isTurnedOff)) === 't') return { unrecorded: 'turned-off' };
 
+  const renamed = await noteNamesFor(state, server, statistics);
   const baseline = readFields(baselineFile(state));
   const baselineMs = isCount(baseline.atMs) ? baseline.atMs : 0;
   // A module that was not loaded at the baseline has since read the counters of earlier releases from its file.
@@ -106,5 +130,5 @@ export async function readRecording(state: string, release: string | null, signa
   const used = statistics.entries.filter(({ id, calls }) => known.has(id) || !unchanged.has(`${id} ${calls}`));
   const sinceMs = Math.max(statistics.resetAtMs, isCount(earlier.sinceMs) ? earlier.sinceMs : baselineMs);
   quietly(() => writeJsonAtomic(rehearsedFile(state), { v: 1, release, sinceMs, ids: used.map(({ id }) => id) }));
-  return { queries: used.map(({ database, text }) => ({ database, text })), sinceMs, untilMs: Date.now() };
+  return { queries: used.map(({ database, text }) => ({ database, text })), renamed, sinceMs, untilMs: Date.now() };
 }

@@ -1,15 +1,16 @@
 /** Takes the running release's queries from the step 'dump' to the step 'rehearse'. Their texts never pass through root. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { type Findings, queryErrorsMax, type Unrecorded } from '../../../ports/rehearsal.ts';
+import { type Findings, maskForOlderReaders, queryErrorsMax, type Unrecorded } from '../../../ports/rehearsal.ts';
 import type { Dumps } from '../../../ports/snapshots.ts';
+import { describeChange } from '../../../services/schema-changes.ts';
 import type { Client } from '../../postgres/load/client.ts';
-import { type FailedQuery, findFailing, findPreparable } from '../../postgres/queries/prepare.ts';
+import { beginJudging, type Judgement } from '../../postgres/queries/judge.ts';
 import { type Recording, readRecording } from '../../postgres/queries/recorded.ts';
 
 export interface QueryVerdict {
   findings: Pick<Findings, 'queries' | 'unrecorded'>;
-  /** They quote the queries that fail. */
+  /** They quote the queries that fail or have a warning. */
   lines: string[];
 }
 
@@ -28,9 +29,22 @@ export async function dumpQueries(
 }
 
 /** An ORM lists every column, so the end of a long query says more than its middle. */
-function describeFailure({ text, error }: FailedQuery): string[] {
+function shorten(text: string): string {
   const flat = text.replace(/\s+/g, ' ').trim();
-  return [flat.length > 400 ? `${flat.slice(0, 200)} … ${flat.slice(-200)}` : flat, `  ERROR: ${error.slice(0, 400)}`];
+  return flat.length > 400 ? `${flat.slice(0, 200)} … ${flat.slice(-200)}` : flat;
+}
+
+/** Each warning gets one of its queries before any gets a second. */
+function quoteQueries({ failures, warnings }: Judgement): string[] {
+  const errors = failures.map(({ text, error }) => ({ text, remark: `ERROR: ${error.slice(0, 400)}` }));
+  const warned = warnings
+    .flatMap(({ kind, object, texts }) =>
+      texts
+        .slice(0, shownMax)
+        .map((text, at) => ({ text, at, remark: `WARNING: ${describeChange({ kind, object })}` })),
+    )
+    .sort((a, b) => a.at - b.at);
+  return [...errors, ...warned].slice(0, shownMax).flatMap(({ text, remark }) => [shorten(text), `  ${remark}`]);
 }
 
 /** Call it before the migration, and the function that it returns afterwards. Both throw ClusterError. */
@@ -47,17 +61,20 @@ export async function beginQueryCheck(
   const recording: Recording = JSON.parse(readFileSync(fileIn(join(copy, 'dumps')), 'utf8'));
   if ('unrecorded' in recording) return unjudged(recording.unrecorded);
 
-  const { queries: preparable, total } = await findPreparable(server, recording.queries);
+  const finishJudging = await beginJudging(server, recording);
   return async () => {
-    const failing = await findFailing(server, preparable);
+    const judgement = await finishJudging();
+    const { total, unprepared, failures, warnings } = judgement;
     const queries = {
       total,
-      unprepared: total - preparable.length,
-      failed: failing.length,
-      errors: [...new Set(failing.map(({ error }) => error.slice(0, 300)))].sort().slice(0, queryErrorsMax),
+      unprepared,
+      failed: failures.length,
+      errors: [...new Set(failures.map(({ error }) => error.slice(0, 300)))].sort().slice(0, queryErrorsMax),
       since: new Date(recording.sinceMs).toISOString(),
       periodMs: Math.max(0, recording.untilMs - recording.sinceMs),
+      warned: new Set(warnings.flatMap(({ texts }) => texts)).size,
+      warnings: warnings.slice(0, queryErrorsMax).map(({ texts, ...change }) => ({ ...change, queries: texts.length })),
     };
-    return { findings: { queries, unrecorded }, lines: failing.slice(0, shownMax).flatMap(describeFailure) };
+    return { findings: maskForOlderReaders({ queries, unrecorded }), lines: quoteQueries(judgement) };
   };
 }

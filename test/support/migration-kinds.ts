@@ -1,0 +1,453 @@
+/**
+ * Kinds of migration, each with the queries of a release that it may break. The kinds follow the checks of
+ * strong_migrations (github.com/ankane/strong_migrations) and the rules of Squawk (github.com/sbdchd/squawk), without
+ * those for MySQL and for style. The SQL is ours.
+ */
+
+export interface MigrationKind {
+  /** The guide lists the kinds that only warn by these words. Several cases may share them. */
+  kind: string;
+  /** Tells such cases apart. */
+  when?: string;
+  /** Adds to `shop`. */
+  setup?: string;
+  /** The queries of an earlier release, and then the migration that came with the running one. */
+  earlier?: { queries: string[]; migration?: string };
+  /** What the running release sends. */
+  queries: string[];
+  migration: string;
+  /** Whether one of the queries really fails or returns something else afterwards. */
+  breaks: boolean;
+  verdict: 'refusal' | 'warning' | 'tick';
+  /** The object that a warning names. */
+  names?: string;
+}
+
+export const shop = `CREATE TYPE status AS ENUM ('open', 'paid');
+  CREATE TABLE users (id serial PRIMARY KEY, name varchar(20), mail text, phone text, plan text NOT NULL DEFAULT 'free');
+  CREATE TABLE orders (id serial PRIMARY KEY, user_id int, ref int, status status, total int);
+  CREATE TABLE stock (sku text UNIQUE, count int);
+  INSERT INTO users (name, mail, phone) VALUES ('Ann', 'ann@example.com', '1'), ('Bob', 'bob@example.com', '2');
+  INSERT INTO orders (user_id, ref, status, total) VALUES (1, 42, 'paid', 10);
+  INSERT INTO stock VALUES ('a', 1);`;
+
+const readUser = 'SELECT id, name, mail FROM users WHERE id = 1';
+const addUser = "INSERT INTO users (name, mail) VALUES ('Ann', 'ann@example.com')";
+const removeUser = 'DELETE FROM users WHERE id = 1';
+const addOrder = "INSERT INTO orders (user_id, ref, status, total) VALUES (9, 42, 'open', 0)";
+const upsert = "INSERT INTO stock (sku, count) VALUES ('a', 1) ON CONFLICT (sku) DO UPDATE SET count = excluded.count";
+const everyday = [
+  ...[readUser, addUser, removeUser, addOrder, upsert],
+  "UPDATE users SET name = 'Anna' WHERE id = 1",
+  'SELECT count(*), sum(total * 2) FROM users JOIN orders ON user_id = users.id',
+  'SELECT * FROM stock',
+];
+const trigger = (body: string): string => `CREATE FUNCTION guard() RETURNS trigger LANGUAGE plpgsql
+  AS $$ BEGIN ${body}; RETURN NEW; END $$; CREATE TRIGGER guard BEFORE INSERT ON users FOR EACH ROW EXECUTE FUNCTION guard()`;
+
+type Details = Pick<MigrationKind, 'when' | 'setup' | 'earlier'>;
+
+const refused = (kind: string, migration: string, query: string, details: Details = {}): MigrationKind => ({
+  ...{ kind, migration, queries: [query], breaks: true, verdict: 'refusal' },
+  ...details,
+});
+const warned = (
+  kind: string,
+  names: string,
+  migration: string,
+  query: string,
+  details: Details = {},
+): MigrationKind => ({
+  ...refused(kind, migration, query, details),
+  verdict: 'warning',
+  names,
+});
+const harmless = (kind: string, migration: string, details: Details & { queries?: string[] } = {}): MigrationKind => ({
+  ...{ kind, migration, queries: everyday, breaks: false, verdict: 'tick' },
+  ...details,
+});
+
+const refusals = [
+  refused('dropping a column', 'ALTER TABLE users DROP mail', readUser),
+  refused('dropping a column', 'ALTER TABLE users DROP phone', 'SELECT id, email, phone FROM users', {
+    when: 'after the rename of another',
+    earlier: { queries: ['SELECT id, mail, phone FROM users'], migration: 'ALTER TABLE users RENAME mail TO email' },
+  }),
+  refused('dropping a column', 'ALTER TABLE people DROP mail', "UPDATE people SET mail = 'a' WHERE people.id = 1", {
+    when: 'after the rename of its table',
+    earlier: {
+      queries: ["UPDATE users SET mail = 'a' WHERE users.id = 1"],
+      migration: 'ALTER TABLE users RENAME TO people',
+    },
+  }),
+  refused('dropping a column', 'ALTER TABLE crm.users DROP mail', 'SELECT users.mail FROM crm.users', {
+    when: 'after its table has moved to another schema',
+    earlier: {
+      queries: ['SELECT users.mail FROM users'],
+      migration: 'CREATE SCHEMA crm; ALTER TABLE users SET SCHEMA crm',
+    },
+  }),
+  refused('renaming a column', 'ALTER TABLE users RENAME mail TO email', addUser),
+  refused('dropping a table', 'DROP TABLE users', readUser),
+  refused('renaming a table', 'ALTER TABLE users RENAME TO people', removeUser),
+  refused('replacing a table', 'DROP TABLE users; CREATE TABLE users (id int, name text)', readUser),
+  refused('moving a table to another schema', 'CREATE SCHEMA crm; ALTER TABLE users SET SCHEMA crm', readUser),
+  refused('renaming a schema', 'ALTER SCHEMA crm RENAME TO sales', 'SELECT id FROM crm.leads', {
+    setup: 'CREATE SCHEMA crm; CREATE TABLE crm.leads (id int)',
+  }),
+  refused('dropping a view', 'DROP VIEW names', 'SELECT name FROM names', {
+    setup: 'CREATE VIEW names AS SELECT name FROM users',
+  }),
+  refused('dropping a function', 'DROP FUNCTION twice', 'SELECT twice(total) FROM orders', {
+    setup: 'CREATE FUNCTION twice(int) RETURNS int RETURN 2 * $1',
+  }),
+  refused('dropping an extension', 'DROP EXTENSION pg_trgm', 'SELECT similarity(name, mail) FROM users', {
+    setup: 'CREATE EXTENSION pg_trgm',
+  }),
+  refused(
+    'renaming a type',
+    'ALTER TYPE status RENAME TO stage',
+    "SELECT id FROM orders WHERE status = 'paid'::status",
+  ),
+  refused(
+    "widening an upsert's unique index",
+    'ALTER TABLE stock ADD shop int NOT NULL DEFAULT 1, DROP CONSTRAINT stock_sku_key, ADD UNIQUE (shop, sku)',
+    upsert,
+  ),
+  refused(
+    'dropping a unique index',
+    'DROP INDEX codes_code',
+    "INSERT INTO codes VALUES ('a') ON CONFLICT (code) DO NOTHING",
+    {
+      setup: `CREATE DOMAIN code AS text NOT NULL; CREATE TABLE codes (code code); CREATE UNIQUE INDEX codes_code ON codes (code)`,
+    },
+  ),
+  refused(
+    'renaming a constraint',
+    'ALTER TABLE stock RENAME CONSTRAINT stock_sku_key TO one_sku',
+    "INSERT INTO stock VALUES ('a', 1) ON CONFLICT ON CONSTRAINT stock_sku_key DO NOTHING",
+  ),
+  refused('adding a json column under DISTINCT', 'ALTER TABLE users ADD extra json', 'SELECT DISTINCT * FROM users'),
+  refused(
+    'adding a column that makes a name ambiguous',
+    'ALTER TABLE orders ADD name text',
+    'SELECT name FROM users JOIN orders ON user_id = users.id',
+  ),
+  refused(
+    'making a column an identity',
+    'ALTER TABLE stock ALTER count SET NOT NULL, ALTER count ADD GENERATED ALWAYS AS IDENTITY',
+    "INSERT INTO stock (sku, count) VALUES ('b', 1)",
+  ),
+  refused('revoking a privilege', 'REVOKE INSERT ON users FROM app', addUser),
+];
+
+const dropUnderStar = 'dropping or renaming a column that a recorded `*` covers';
+const dropInCode = 'dropping a column or table that a function or trigger names';
+const newType = "changing a column's type, length or collation";
+const notNull = 'adding `NOT NULL`, or a required column';
+const newConstraint = 'adding a check, unique, exclusion or foreign key constraint';
+const lostConstraint = 'dropping a unique constraint or a cascade';
+const redefinition = 'redefining a view, function, domain or composite type';
+const lostValue = 'renaming or removing a value of an enum';
+const triggers = 'adding, changing or disabling a trigger or rule';
+const sequences = 'restarting, renaming or dropping a sequence';
+const toUsers = 'ALTER TABLE orders ADD CONSTRAINT buyer FOREIGN KEY (user_id) REFERENCES users';
+const paid = "SELECT id FROM orders WHERE status = 'paid'";
+
+const warnings: MigrationKind[] = [
+  warned(
+    dropUnderStar,
+    'users.phone',
+    'ALTER TABLE users DROP phone',
+    'SELECT id, name, mail, phone, plan FROM users',
+    {
+      when: 'the release lists the columns',
+      earlier: { queries: ['SELECT * FROM users'] },
+    },
+  ),
+  warned(dropUnderStar, 'users.phone', 'ALTER TABLE users RENAME phone TO mobile', 'SELECT u.* FROM users u', {
+    when: 'the release has prepared the query',
+  }),
+  warned(dropUnderStar, 'stock.count', 'ALTER TABLE stock DROP count', 'DELETE FROM stock RETURNING sku, count', {
+    when: 'in RETURNING',
+    earlier: { queries: ['DELETE FROM stock RETURNING *'] },
+  }),
+  warned(
+    'dropping a renamed column whose former name is in use again',
+    'users.old_mail',
+    'ALTER TABLE users DROP old_mail',
+    'SELECT old_mail FROM users',
+    {
+      earlier: {
+        queries: ['SELECT mail FROM users'],
+        migration: 'ALTER TABLE users RENAME mail TO old_mail; ALTER TABLE users ADD mail text',
+      },
+    },
+  ),
+  warned(dropInCode, 'users.phone', 'ALTER TABLE users DROP phone', addUser, {
+    when: 'a trigger',
+    setup: trigger('NEW.phone := trim(NEW.phone)'),
+  }),
+  warned(dropInCode, 'stock', 'DROP TABLE stock', 'SELECT in_stock()', {
+    when: 'a function',
+    setup:
+      'CREATE FUNCTION in_stock() RETURNS int LANGUAGE plpgsql AS $$ BEGIN RETURN (SELECT sum(count) FROM stock); END $$',
+  }),
+  warned(newType, 'orders.ref', 'ALTER TABLE orders ALTER ref TYPE text', 'SELECT id FROM orders WHERE ref = 42', {
+    when: 'integer to text',
+  }),
+  warned(newType, 'users.name', 'ALTER TABLE users ALTER name TYPE varchar(3)', "UPDATE users SET name = 'Annabel'", {
+    when: 'a shorter text',
+  }),
+  warned(newType, 'users.id', 'ALTER TABLE users ALTER id TYPE bigint', readUser, {
+    when: 'a prepared query gets a bigint',
+  }),
+  warned(newType, 'users.name', 'ALTER TABLE users ALTER name TYPE varchar(40)', readUser, {
+    when: 'a prepared query gets a longer text',
+  }),
+  {
+    ...warned(newType, 'orders.ref', 'ALTER TABLE orders ALTER ref TYPE bigint', addOrder, {
+      when: 'it is only written',
+    }),
+    breaks: false,
+  },
+  warned('changing the order of columns', 'stock', 'ALTER TABLE stock DROP sku, ADD sku text', 'SELECT * FROM stock'),
+  warned(lostValue, "'paid' of status", "ALTER TYPE status RENAME VALUE 'paid' TO 'settled'", paid, {
+    when: 'renamed',
+  }),
+  warned(
+    lostValue,
+    "'open' of status",
+    `ALTER TYPE status RENAME TO old; CREATE TYPE status AS ENUM ('paid');
+      ALTER TABLE orders ALTER status TYPE status USING status::text::status; DROP TYPE old`,
+    addOrder,
+    { when: 'the type is replaced' },
+  ),
+  warned(notNull, 'users.phone', 'ALTER TABLE users ALTER phone SET NOT NULL', addUser, { when: 'an INSERT omits it' }),
+  warned(
+    notNull,
+    'users.phone',
+    "ALTER TABLE users ALTER phone SET NOT NULL, ALTER phone SET DEFAULT ''",
+    'UPDATE users SET phone = NULL',
+    {
+      when: 'an UPDATE clears it',
+    },
+  ),
+  warned(
+    notNull,
+    'users.age',
+    'ALTER TABLE users ADD age int NOT NULL DEFAULT 0; ALTER TABLE users ALTER age DROP DEFAULT',
+    addUser,
+    {
+      when: 'a new column',
+    },
+  ),
+  warned(notNull, 'orders.user_id', 'ALTER TABLE orders ALTER user_id SET NOT NULL', removeUser, {
+    when: 'a foreign key clears it',
+    setup: `${toUsers} ON DELETE SET NULL`,
+  }),
+  warned("dropping a column's default", 'users.plan', 'ALTER TABLE users ALTER plan DROP DEFAULT', addUser),
+  warned(
+    'adding a generated column',
+    'orders.unit',
+    'ALTER TABLE orders ADD unit int GENERATED ALWAYS AS (ref / total) STORED',
+    addOrder,
+  ),
+  warned(
+    newConstraint,
+    'positive on orders',
+    'ALTER TABLE orders ADD CONSTRAINT positive CHECK (total > 0)',
+    addOrder,
+    {
+      when: 'a check',
+    },
+  ),
+  warned(
+    newConstraint,
+    'large on orders',
+    'ALTER TABLE orders ADD CONSTRAINT large CHECK (total > 99) NOT VALID',
+    'UPDATE orders SET ref = 1',
+    { when: 'a check that old rows fail' },
+  ),
+  warned(
+    newConstraint,
+    'has_age on users',
+    'ALTER TABLE users ADD age int; UPDATE users SET age = 1; ALTER TABLE users ADD CONSTRAINT has_age CHECK (age IS NOT NULL)',
+    addUser,
+    { when: 'a check that requires a new column' },
+  ),
+  warned(
+    newConstraint,
+    'one_mail on users',
+    'CREATE UNIQUE INDEX CONCURRENTLY one_mail ON users (lower(mail))',
+    addUser,
+    {
+      when: 'a unique index',
+    },
+  ),
+  warned(
+    newConstraint,
+    'one_ref on orders',
+    'ALTER TABLE orders ADD CONSTRAINT one_ref EXCLUDE (ref WITH =)',
+    addOrder,
+    {
+      when: 'an exclusion',
+    },
+  ),
+  warned(newConstraint, 'buyer on orders', toUsers, addOrder, { when: 'a foreign key refuses an INSERT' }),
+  warned(newConstraint, 'buyer on orders', toUsers, removeUser, { when: 'a foreign key refuses a DELETE' }),
+  warned(newConstraint, 'buyer on orders', toUsers, 'UPDATE users SET id = 7 WHERE id = 1', {
+    when: 'a foreign key refuses a new key',
+  }),
+  warned(
+    newConstraint,
+    'owner on profiles',
+    'CREATE TABLE profiles (id int CONSTRAINT owner REFERENCES users); INSERT INTO profiles SELECT id FROM users',
+    removeUser,
+    { when: 'the migration fills a table that refers to old rows' },
+  ),
+  warned(
+    lostConstraint,
+    'stock_sku_key on stock',
+    'ALTER TABLE stock DROP CONSTRAINT stock_sku_key',
+    "INSERT INTO stock VALUES ('a', 2) ON CONFLICT DO NOTHING RETURNING sku",
+    { when: 'duplicates get in' },
+  ),
+  warned(
+    lostConstraint,
+    'free_name on users',
+    'DROP INDEX free_name',
+    "INSERT INTO users (name) VALUES ('Ann') ON CONFLICT (name) WHERE plan = 'free' DO NOTHING",
+    {
+      when: 'an upsert needs a partial index',
+      setup: "CREATE UNIQUE INDEX free_name ON users (name) WHERE plan = 'free'",
+    },
+  ),
+  warned(lostConstraint, 'buyer on orders', `ALTER TABLE orders DROP CONSTRAINT buyer; ${toUsers}`, removeUser, {
+    when: 'a cascade',
+    setup: `${toUsers} ON DELETE CASCADE`,
+  }),
+  warned(triggers, 'guard on users', trigger("RAISE 'closed'"), addUser, { when: 'added' }),
+  warned(triggers, 'guard on users', 'ALTER TABLE users DISABLE TRIGGER guard', `${addUser} RETURNING phone`, {
+    when: 'disabled',
+    setup: trigger("NEW.phone := 'none'"),
+  }),
+  warned(
+    redefinition,
+    'names',
+    'CREATE OR REPLACE VIEW names AS SELECT name FROM users WHERE id > 1',
+    'SELECT name FROM names',
+    {
+      when: 'a view',
+      setup: 'CREATE VIEW names AS SELECT name FROM users',
+    },
+  ),
+  warned(redefinition, 'totals', 'REFRESH MATERIALIZED VIEW totals WITH NO DATA', 'SELECT sum FROM totals', {
+    when: 'a materialized view is emptied',
+    setup: 'CREATE MATERIALIZED VIEW totals AS SELECT sum(total) FROM orders',
+  }),
+  warned(
+    redefinition,
+    'label()',
+    'DROP FUNCTION label; CREATE FUNCTION label(text) RETURNS text RETURN $1',
+    'SELECT label(1)',
+    {
+      when: "a function's parameter",
+      setup: 'CREATE FUNCTION label(int) RETURNS text RETURN $1::text',
+    },
+  ),
+  warned(redefinition, 'amount', 'ALTER DOMAIN amount ADD CHECK (VALUE > 0)', 'INSERT INTO fees VALUES (0)', {
+    when: 'a domain',
+    setup: 'CREATE DOMAIN amount AS int; CREATE TABLE fees (fee amount)',
+  }),
+  warned(redefinition, 'place', 'ALTER TYPE place ADD ATTRIBUTE zip text', "INSERT INTO depots VALUES ('(Oslo)')", {
+    when: 'a composite type',
+    setup: 'CREATE TYPE place AS (city text); CREATE TABLE depots (at place)',
+  }),
+  warned(
+    'changing row security',
+    'users',
+    'ALTER TABLE users ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY',
+    addUser,
+  ),
+  warned(
+    'detaching a partition',
+    'events',
+    'ALTER TABLE events DETACH PARTITION early',
+    'INSERT INTO events VALUES (1)',
+    {
+      setup: `CREATE TABLE events (day int) PARTITION BY RANGE (day);
+      CREATE TABLE early PARTITION OF events FOR VALUES FROM (0) TO (9)`,
+    },
+  ),
+  warned(sequences, 'users_id_seq', 'ALTER SEQUENCE users_id_seq RESTART', addUser, {
+    when: 'restarted',
+    setup: "SELECT setval('users_id_seq', 100)",
+  }),
+  warned(sequences, 'invoices', 'ALTER SEQUENCE invoices RENAME TO bills', "SELECT nextval('invoices') > 0", {
+    when: 'renamed',
+    setup: 'CREATE SEQUENCE invoices',
+  }),
+  warned(
+    'changing a setting of the role or the database',
+    'default_transaction_read_only',
+    'ALTER ROLE app SET default_transaction_read_only = on',
+    addUser,
+  ),
+];
+
+const ticks = [
+  harmless(
+    'adding a table',
+    'CREATE TABLE notes (id serial PRIMARY KEY, user_id int NOT NULL REFERENCES users, text text UNIQUE)',
+  ),
+  harmless(
+    'adding an index',
+    'CREATE INDEX ON users (mail); CREATE INDEX CONCURRENTLY ON orders (user_id, ref, status, total)',
+  ),
+  harmless('adding a nullable column', 'ALTER TABLE users ADD age int'),
+  harmless('adding a nullable column', 'ALTER TABLE users ADD age int CHECK (age >= 0), ADD handle text UNIQUE', {
+    when: 'with constraints',
+  }),
+  harmless('adding a nullable column', 'ALTER TABLE orders ADD seller_id int REFERENCES users', {
+    when: 'with a reference',
+  }),
+  harmless('dropping an unused column', 'ALTER TABLE users DROP phone'),
+  harmless('dropping an unused column', 'ALTER TABLE orders DROP mail', {
+    when: 'another table of the query has its name',
+    setup: 'ALTER TABLE orders ADD mail text UNIQUE',
+    queries: ['SELECT u.* FROM users u JOIN orders ON user_id = u.id', addOrder],
+  }),
+  harmless('dropping an unused column', 'ALTER TABLE users DROP phone', {
+    when: 'after the rename of another',
+    earlier: { queries: [readUser], migration: 'ALTER TABLE users RENAME mail TO email' },
+    queries: [readUser.replace('mail', 'email')],
+  }),
+  harmless('dropping an unused column', 'ALTER TABLE orders DROP seller_id', {
+    when: 'a foreign key clears it',
+    setup: 'ALTER TABLE orders ADD seller_id int REFERENCES users ON DELETE SET NULL',
+  }),
+  harmless('dropping an unused table', 'DROP TABLE notes', {
+    setup: 'CREATE TABLE notes (id serial, user_id int REFERENCES users ON DELETE CASCADE)',
+  }),
+  harmless('adding a column with a default', 'ALTER TABLE users ADD points int NOT NULL DEFAULT 0'),
+  harmless(
+    'adding a column with a volatile default',
+    'ALTER TABLE users ADD token uuid UNIQUE DEFAULT gen_random_uuid()',
+  ),
+  harmless('adding a column that counts up', 'ALTER TABLE users ADD number bigserial UNIQUE'),
+  harmless('changing a default', "ALTER TABLE users ALTER plan SET DEFAULT 'trial'"),
+  harmless('changing the type of an unused column', 'ALTER TABLE users ALTER phone TYPE int USING phone::int'),
+  harmless('dropping `NOT NULL`', 'ALTER TABLE users ALTER plan DROP NOT NULL'),
+  harmless('dropping an index', 'DROP INDEX by_mail', { setup: 'CREATE INDEX by_mail ON users (mail)' }),
+  harmless('adding a value to an enum', "ALTER TYPE status ADD VALUE 'sent'"),
+  harmless('validating a constraint', 'ALTER TABLE orders VALIDATE CONSTRAINT sane', {
+    setup: 'ALTER TABLE orders ADD CONSTRAINT sane CHECK (total >= 0) NOT VALID',
+  }),
+  harmless('constraining a table that is only read', 'ALTER TABLE users ADD UNIQUE (mail), ALTER mail SET NOT NULL', {
+    queries: [readUser, addOrder],
+  }),
+  harmless('filling a new column', 'ALTER TABLE users ADD login text; UPDATE users SET login = lower(name)'),
+];
+
+export const migrationKinds: MigrationKind[] = [...refusals, ...warnings, ...ticks];
