@@ -374,6 +374,8 @@ export interface ServiceView extends Gate {
   minimumVersion?: string;
   /** Of the current release. Before the first commit, of the release that was tried last. */
   image?: KnownImage;
+  /** The `data` directories of the same release. Absent without any. */
+  dataPaths?: string[];
   /** Until this time, ISO 8601, the leader rolls the committed release back if it fails. */
   watchedUntil?: string;
   /** It sends a notification instead, because of the minimum version or an `afterCommand`. */

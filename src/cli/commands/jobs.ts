@@ -9,7 +9,7 @@ import { jobErrorLine } from '../../client/services/error-line.ts';
 import { jobsLines, nextText, runLine, type ServiceJobs } from '../../client/services/jobs-text.ts';
 import { collectLogs } from '../../client/services/logs.ts';
 import { adviseOnOutput } from '../../client/services/output-advice.ts';
-import { imageOf } from '../../client/services/partial.ts';
+import { adviceOptionsOf } from '../../client/services/partial.ts';
 import type { Session } from '../../client/session.ts';
 import type { ScheduleRequest } from '../../deploy/schedules/api.ts';
 import type { RunView, ServiceControl } from '../../deploy/service-api.ts';
@@ -138,8 +138,8 @@ async function explainFailure(
   const output = logs?.lines.map(({ text }) => text) ?? [];
   const cause = jobErrorLine(output);
   if (cause !== '') await printRemark(ctx, `Its last error: ${cause}`);
-  const image = await imageOf(session, service);
-  for (const advice of adviseOnOutput(output, { image })) await printRemark(ctx, `Note: ${advice}`);
+  const options = await adviceOptionsOf(session, service);
+  for (const advice of adviseOnOutput(output, options)) await printRemark(ctx, `Note: ${advice}`);
 }
 
 /** Returns the run as it was last seen if the user interrupts, or if the cluster no longer shows it. */

@@ -7,7 +7,7 @@ import { type Context, type GlobalOptions, printRemark, printResult, withSession
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { line } from '../../client/render/text.ts';
 import { adviseOnOutput } from '../../client/services/output-advice.ts';
-import { imageOf, locateService } from '../../client/services/partial.ts';
+import { adviceOptionsOf, locateService } from '../../client/services/partial.ts';
 import { listText } from '../../client/services/words.ts';
 import type { NodeEndpoint, Session } from '../../client/session.ts';
 import type { InstanceView } from '../../deploy/service-api.ts';
@@ -207,8 +207,9 @@ async function attach(
     const io = { ...outputs, stdout: keeping(stdout), stderr: keeping(outputs.stderr), input, started };
     const exitCode = await session.run(node, { ...command, ...(terminal && { terminal }) }, io);
     if (exitCode === exit.done) return exitCode;
-    const image = command.outside ? undefined : await imageOf(session, command.service);
-    for (const advice of adviseOnOutput(tail.text().split('\n'), { image })) await printRemark(ctx, `Note: ${advice}`);
+    const known = await adviceOptionsOf(session, command.service);
+    const options = command.outside ? { data: known.data } : known;
+    for (const advice of adviseOnOutput(tail.text().split('\n'), options)) await printRemark(ctx, `Note: ${advice}`);
     return exitCode;
   } catch (thrown) {
     // The reason is the name of a signal, unless standard output has failed.

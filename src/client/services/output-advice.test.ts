@@ -70,3 +70,32 @@ it.each([
 ])('the advice for the file %s names `data` first, unless it lies in a cache', (path, wanted) => {
   expect(adviseOnOutput([`open ${path}: read-only file system`]).join()).toMatch(wanted);
 });
+
+const withData = { data: { service: 'shop', paths: ['uploads'] } };
+const state = '/var/lib/private/claudecluster-services/shop';
+const chown = `chown -R --reference=${state} ${state}/.claudecluster-data`;
+
+it.each([
+  "touch: cannot touch 'uploads/a': Permission denied",
+  `Error: EACCES: permission denied, open '${release}/uploads/a'`,
+  `PermissionError: [Errno 13] Permission denied: '${state}/.claudecluster-data/uploads/a'`,
+  'Error: stepping, attempt to write a readonly database (8)',
+])('a denied write to `data` names the chown, and does not blame the release: %s', (text) => {
+  const advice = adviseOnOutput([text], withData);
+  expect(advice[0]).toContain(chown);
+  expect(advice.join()).not.toContain('release is read-only');
+});
+
+it("a denied write to an image's `data` names the chown", () => {
+  const image = { workdir: '/app', data: ['/app/uploads'], writable: [] } as never;
+  const options = { image, data: { service: 'shop', paths: ['/app/uploads'] } };
+  const advice = adviseOnOutput(["touch: cannot touch 'uploads/a': Permission denied"], options);
+  expect(advice).toEqual([expect.stringContaining(chown)]);
+});
+
+it.each([
+  "touch: cannot touch 'uploads-old/a': Permission denied",
+  'Error: unable to open database "db/a": unable to open database file',
+])('a denied write beside `data` names no chown: %s', (text) => {
+  expect(adviseOnOutput([text], withData)).toEqual([expect.stringContaining('release is read-only')]);
+});

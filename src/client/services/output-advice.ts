@@ -1,7 +1,9 @@
 /** Finds the remedy in the output of a process, a job or a run that has failed. Only its readers get this advice. Pure. */
 import { posix } from 'node:path';
+import { isWithin } from '../../base/paths.ts';
 import type { KnownImage } from '../../ports/images.ts';
-import { type DeniedWrite, findDeniedWrite } from '../../services/denied-write.ts';
+import { dataRoot } from '../../services/data.ts';
+import { type DeniedWrite, findDeniedWrite, parseDeniedWrite } from '../../services/denied-write.ts';
 import { adviseOnImage } from '../../services/image-advice.ts';
 import { isCache } from '../../services/writable-paths.ts';
 import { plainOutput } from './error-line.ts';
@@ -19,14 +21,42 @@ const portAdvice =
 const failedSnap = /is not a snap cgroup|requires the \w+ snap to be installed/;
 const snapAdvice = 'a snap cannot run in a service. Install the browser as docs/operating/ubuntu.md#browsers says.';
 
-interface AdviceOptions {
+export interface AdviceOptions {
   /** An adopted unit has neither field. Default: false. */
   isAdopted?: boolean;
   /** For a reader who does not get the output. Default: false. */
   hidesPath?: boolean;
   /** The image in which the program ran. Default: it ran on the host. */
   image?: KnownImage | undefined;
+  /** The service's `data` directories. Default: it has none. */
+  data?: { service: string; paths: string[] } | undefined;
 }
+
+const deniedOwner = /permission denied|AccessDeniedException|readonly database|unable to open database/i;
+
+/** Returns null unless files in `data` that belong to root can explain the output. SQLite seldom names its file. */
+function adviseOnOwner(output: readonly string[], { data, image }: AdviceOptions): string[] | null {
+  if (data === undefined || data.paths.length === 0) return null;
+  const state = `/var/lib/private/claudecluster-services/${data.service}`;
+  const remedy = `run \`chown -R --reference=${state} ${dataRoot(state)}\` on the host.`;
+  const resolve = (path: string): string => posix.resolve(image ? (image.workdir ?? '/') : '/release', path);
+  const isData = (path: string): boolean => data.paths.some((dir) => isWithin(resolve(path), resolve(dir)));
+  const lines = output.filter((text) => deniedOwner.test(text));
+  const writes = lines.flatMap((text) => parseDeniedWrite(text, image ? 'image' : 'directory') ?? []);
+  if (
+    lines.some((text) => text.includes(`/${dataRoot('')}/`)) ||
+    writes.some(({ path }) => path !== null && isData(path))
+  )
+    return [`it cannot write a file in \`data\`. If root has copied files there, ${remedy}`];
+  if (writes.length === 0 || writes.some(({ path, target }) => target !== 'sqlite' || path !== null)) return null;
+  return [
+    `SQLite cannot write its database. If root has copied it into \`data\`, ${remedy}`,
+    ...(image ? [] : [sqliteOutsideData]),
+  ];
+}
+
+const sqliteOutsideData =
+  'a database outside `data` is read-only. List its directory under `data` in the manifest, not the file.';
 
 function adviseOnWrite({ path, target }: DeniedWrite, { isAdopted, hidesPath }: AdviceOptions): string {
   const named = path === null || hidesPath ? null : plainOutput(path.slice(0, pathLengthMax));
@@ -49,8 +79,10 @@ function adviseOnWrite({ path, target }: DeniedWrite, { isAdopted, hidesPath }: 
 /** Returns sentences for notes. */
 export function adviseOnOutput(output: readonly string[], options: AdviceOptions = {}): string[] {
   const { image, hidesPath = false } = options;
-  const write = image ? null : findDeniedWrite(output);
+  const ofOwner = options.isAdopted ? null : adviseOnOwner(output, options);
+  const write = image || ofOwner ? null : findDeniedWrite(output);
   return [
+    ...(ofOwner ?? []),
     ...(image ? adviseOnImage(output.map(plainOutput), image, hidesPath) : []),
     ...(write === null ? [] : [adviseOnWrite(write, options)]),
     ...(output.some((text) => missingPort.test(text)) ? [portAdvice] : []),

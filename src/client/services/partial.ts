@@ -8,6 +8,7 @@ import type { Condition } from '../../ports/conditions.ts';
 import type { KnownImage } from '../../ports/images.ts';
 import { type Line, line } from '../render/text.ts';
 import type { Session } from '../session.ts';
+import type { AdviceOptions } from './output-advice.ts';
 import { serviceDetailLines, servicesLines } from './service-text.ts';
 import { listText } from './words.ts';
 
@@ -102,11 +103,16 @@ export function detailLines(detail: MaybePartial<ServiceDetail>, now: string): L
   return [...partialLines(detail.partial), ...serviceDetailLines(detail, now)];
 }
 
-/** For advice, which must not fail a command. */
-export async function imageOf({ services }: Session, service: string): Promise<KnownImage | undefined> {
+/** What `adviseOnOutput` needs to know about a service. Never rejects, because advice must not fail a command. */
+export async function adviceOptionsOf({ services }: Session, service: string): Promise<AdviceOptions> {
   try {
-    return (await services.show(service)).image;
+    const { image, dataPaths = [] } = await services.show(service);
+    return { image, data: { service, paths: image?.data ?? dataPaths } };
   } catch {
-    return undefined;
+    return {};
   }
 }
+
+/** For advice, which must not fail a command. */
+export const imageOf = async (session: Session, service: string): Promise<KnownImage | undefined> =>
+  (await adviceOptionsOf(session, service)).image;

@@ -106,11 +106,12 @@ export function deployReportOf(record: UpdateRecord, pushedBytes: number, elapse
   };
 }
 
-export function adviceOf({ failure, deployment }: UpdateRecord): string[] {
+export function adviceOf({ service, failure, deployment }: UpdateRecord): string[] {
   // The evidence of other failures is our own, as when a host's disk has become read-only.
   if (failure === null || ['internal', 'operator'].includes(failure.kind) || failure.phase === 'pending') return [];
-  const { unit, image } = deployment?.settings ?? {};
-  const ofOutput = adviseOnOutput(failure.evidence, { isAdopted: unit !== undefined, image });
+  const { unit, image, data = [] } = deployment?.settings ?? {};
+  const options = { isAdopted: unit !== undefined, image, data: { service, paths: image?.data ?? data } };
+  const ofOutput = adviseOnOutput(failure.evidence, options);
   // A process that was healthy has found its port.
   const ofPort = failure.kind === 'stability' ? [] : adviseOnImagePort(failure.seen, deployment?.settings ?? {});
   return [...ofOutput, ...ofPort];

@@ -119,7 +119,7 @@ export function viewOf(
   const awaited = awaitedStart(definition);
   const awaits = running ? awaitedAction(running) : definition.unanswered && 'answer';
   const current = findRelease(definition, definition.current);
-  const image = (current ?? definition.releases[0])?.settings.image;
+  const { image, data: dataPaths } = (current ?? definition.releases[0])?.settings ?? {};
   const included = new Set(manageable(scopeOf(definition), members));
   const singletons = singletonViews(definition, members, assignments?.get(name));
   const notes = [
@@ -152,6 +152,7 @@ export function viewOf(
     ...(missing.length > 0 && { missingTargets: missing }),
     ...(current?.settings.packages && { packages: current.settings.packages }),
     ...(image && { image }),
+    ...(dataPaths && { dataPaths }),
     stopped,
     ...(maintenance && { maintenance }),
     ...(definition.floor && { minimumVersion: definition.floor }),
