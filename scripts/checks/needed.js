@@ -243,7 +243,16 @@ export const features = {
     parts: ['writable-to-data', 'data-guides'],
   },
   'missing data': {
-    files: ['missing-data', 'known-data', 'data-survey', 'data-watch', 'known-aside', 'late-mount'],
+    files: [
+      'missing-data',
+      'known-data',
+      'data-survey',
+      'data-watch',
+      'start-mounts',
+      'data-place',
+      'known-aside',
+      'late-mount',
+    ],
     parts: ['missing-data'],
   },
   migrations: {

@@ -114,6 +114,8 @@ export interface MissingData {
   mount?: string;
   /** A new, empty mount on a directory that had files. */
   cover?: string;
+  /** The volume was 'unmounted' under the running service, or a 'blank' disk has replaced it. */
+  cause?: 'unmounted' | 'blank';
 }
 
 /**

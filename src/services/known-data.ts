@@ -8,11 +8,21 @@ import { type Disk, writeTextAtomic } from '../base/files.ts';
 import { isCount, isRecord, isText, readFields } from '../base/strict-fields.ts';
 import type { MissingData } from '../ports/conditions.ts';
 
+export interface KnownMount {
+  path: string;
+  /** Since when the host knows it: wall clock, ms. */
+  sinceMs: number;
+  /** When its top directory was created, if the file system tells that. It identifies a disk across boots. */
+  createdMs?: number;
+  /** It was unmounted while the service ran, so files on the mount point are no copy of the data. */
+  leftInUse?: true;
+}
+
 export interface KnownDirectory {
   /** Relative to the state directory. */
   path: string;
-  /** The mount point that holds it, and since when that is known: wall clock, ms. Absent on the root file system. */
-  mount?: { path: string; sinceMs: number };
+  /** The mount that holds it. Absent on the root file system. */
+  mount?: KnownMount;
   /** At the latest check. Only a `data` directory has it. */
   hadFiles?: true;
 }
@@ -27,13 +37,14 @@ export function readKnownData(file: string): KnownDirectory[] {
   const { directories } = readFields(file);
   return (Array.isArray(directories) ? directories : []).filter(isRecord).flatMap(({ path, mount, hadFiles }) => {
     if (!isText(path, 4096)) return [];
-    const hasMount = isRecord(mount) && isText(mount.path, 4096) && isCount(mount.sinceMs);
-    return {
-      path,
-      ...(hasMount && { mount: { path: String(mount.path), sinceMs: Number(mount.sinceMs) } }),
-      ...(hadFiles === true && { hadFiles }),
-    };
+    const known = isRecord(mount) && parseMount(mount);
+    return { path, ...(known && { mount: known }), ...(hadFiles === true && { hadFiles }) };
   });
+}
+
+function parseMount({ path, sinceMs, createdMs, leftInUse }: Record<string, unknown>): KnownMount | null {
+  if (!isText(path, 4096) || !isCount(sinceMs)) return null;
+  return { path, sinceMs, ...(isCount(createdMs) && { createdMs }), ...(leftInUse === true && { leftInUse }) };
 }
 
 /** Throws errno errors. */
@@ -44,7 +55,13 @@ export function writeKnownData(file: string, directories: KnownDirectory[], disk
 /** Tells the unit of a database, which cannot read the base directory, not to start. `events` is the service's. */
 export const missingDatabaseMark = (events: string, kind: string): string => join(events, `${kind}-missing`);
 
-export function describeMissing({ paths, mount, cover }: MissingData): string {
+const causes = {
+  unmounted: 'its volume was unmounted while the service ran',
+  blank: 'a blank disk has replaced its volume',
+};
+
+export function describeMissing({ paths, mount, cover, cause }: MissingData): string {
+  if (cause !== undefined) return `${paths.join(', ')}; ${causes[cause]}`;
   if (cover !== undefined)
     return `${paths.join(', ')}; an empty volume covers the files${paths.length > 1 ? ` of ${cover}` : ''}`;
   return `${paths.join(', ')}${mount === undefined ? '' : `; ${mount} is in /etc/fstab, but not mounted`}`;

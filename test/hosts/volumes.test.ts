@@ -107,7 +107,7 @@ describe('a mount', () => {
 describe('data that root has changed', () => {
   const [state, uploads] = [stateOf('mall'), uploadsOf('mall')];
   const reports = (code: string): Promise<unknown> =>
-    waitFor(code, async () => (await sh('claudecluster status --json')).includes(code), {
+    waitFor(code, async () => (await sh('claudecluster status --json || true')).includes(code), {
       timeoutMs: 30_000,
       everyMs: 500,
     });
@@ -121,10 +121,39 @@ describe('data that root has changed', () => {
     await sh(`${chown}; claudecluster ${command}`);
   });
 
+  it('is named by a run and a start that cannot write it', async () => {
+    await sh(`claudecluster stop mall --yes; rm ${uploads}/started; touch ${uploads}/started`);
+    expect(await refusal('run mall -- touch uploads/started')).toContain('chown -R');
+    const [, chown = 'false'] = /`(chown -R[^`]*)`/.exec(await refusal('start mall --yes')) ?? [];
+    await sh(`${chown.replace(/\s+/g, ' ')}; claudecluster restart mall --yes || claudecluster start mall --yes`);
+  });
+
   it('is reported if it is swapped under the running service', async () => {
+    await setUpSnapshots('mall');
     await sh(`cp -a ${state} ${state}.new; mv ${state} ${state}.old; mv ${state}.new ${state}`);
     await reports('service.data-replaced');
-    await sh('claudecluster services remove mall --yes');
+    expect(await refusal('snapshots save mall')).toContain('was replaced while it runs');
+    await sh('claudecluster stop mall --yes');
+  });
+
+  it('is missing after an unmount under the running service, also if that writes on the mount point', async () => {
+    await sh(`cp -a ${uploads} /mnt/volume/mall; mount --bind /mnt/volume/mall ${uploads}; claudecluster start mall --yes
+      systemctl stop claudecluster; umount -l ${uploads}; touch ${uploads}/late; systemctl start claudecluster`);
+    await reports('service.data-missing');
+    expect(await refusal('snapshots save mall')).toContain('unmounted while the service ran');
+    await sh('systemctl restart claudecluster-service@mall');
+    expect(await refusal('start mall --yes')).toContain('unmounted while the service ran');
+    await sh(
+      `mount --bind /mnt/volume/mall ${uploads}; claudecluster start mall --yes; claudecluster snapshots save mall`,
+    );
+  });
+
+  it('is missing on a blank disk, and not after a copy back under `systemctl stop`', async () => {
+    await sh(`claudecluster stop mall --yes; umount ${uploads}; mount -t tmpfs blank ${uploads}`);
+    expect(await refusal('start mall --yes')).toContain('a blank disk has replaced its volume');
+    await sh(`umount ${uploads}; mount --bind /mnt/volume/mall ${uploads}; claudecluster start mall --yes
+      systemctl stop claudecluster-service@mall; umount ${uploads}; rm ${uploads}/late; cp -a /mnt/volume/mall/. ${uploads}
+      claudecluster run mall -- true; claudecluster start mall --yes; claudecluster services remove mall --yes`);
   });
 
   it('is named if it is an empty volume for a new PostgreSQL, and blocks no release', async () => {

@@ -5,6 +5,7 @@ import { createHost } from '../../../test/support/service-guard.ts';
 import { writeFiles } from '../../../test/support/snapshot-host.ts';
 import { readProcess } from '../../guard/service/files.ts';
 import { applyRequest } from '../../guard/service/requests.ts';
+import type { DataFault } from '../../ports/conditions.ts';
 import type { Logger } from '../../ports/logger.ts';
 import { postgres, rootOf } from '../../services/databases.ts';
 import { knownDataFile, readKnownData } from '../../services/known-data.ts';
@@ -27,8 +28,8 @@ async function watched() {
     'shop',
     deps,
   );
-  const observe = async (): Promise<void> => {
-    watch({ state: 'healthy', process: readProcess(deps), onTrial: false, installed });
+  const observe = async (fault?: DataFault): Promise<void> => {
+    watch({ state: 'healthy', process: readProcess(deps), onTrial: false, installed }, fault);
     await request.mock.results.at(-1)?.value;
     await new Promise(setImmediate);
     await deps.clock.sleep(10_000);
@@ -57,4 +58,14 @@ it('a service that waits for its data is started without a command when the data
   renameSync(`${state}.away`, state);
   await observe();
   expect(restart).toHaveBeenCalledOnce();
+});
+
+it('replaced data has the host check, so that it remembers a lost volume', async () => {
+  const { state, start, request, observe } = await watched();
+  writeFiles(rootOf(postgres, state), { PG_VERSION: '15' });
+  start();
+  await observe({ kind: 'read-only', path: state });
+  expect(request).not.toHaveBeenCalled();
+  await observe({ kind: 'replaced', path: state });
+  expect(request).toHaveBeenCalledOnce();
 });

@@ -1,13 +1,13 @@
 /**
  * Has the host check the data of an instance: until it has recorded the directories that a start has created, and while
- * data is missing. That check starts the processes once the data is back.
+ * data is missing or replaced. That check remembers a lost volume, and starts the processes once the data is back.
  */
 import { orElse } from '../../base/files.ts';
 import { asClusterError } from '../../errors.ts';
 import { hasUnknownData, isHeld, summariseMissingData } from '../../guard/service/missing-data.ts';
 import type { InstanceFiles } from '../../guard/service/ports.ts';
 import type { Clock } from '../../ports/clock.ts';
-import type { InstanceFindings } from '../../ports/conditions.ts';
+import type { DataFault, InstanceFindings } from '../../ports/conditions.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { ServiceHost } from '../../services/service-host.ts';
 import { type InstanceStatus, never } from './instance-status.ts';
@@ -30,7 +30,7 @@ export function createDataWatch(
   { host, clock, logger }: DataWatchDeps,
   name: string,
   files: InstanceFiles,
-): (instance: Observed) => Pick<InstanceFindings, 'missingData'> {
+): (instance: Observed, fault?: DataFault) => Pick<InstanceFindings, 'missingData'> {
   let askedMs = never;
   /** For one start of the instance. `pauseMs` is null once the host knows all its directories. */
   let recording: { incarnation: string; pauseMs: number | null } | undefined;
@@ -54,13 +54,14 @@ export function createDataWatch(
     if (isDue) void ask();
   };
 
-  return (instance) => {
+  return (instance, fault) => {
     const { state, process } = instance;
     const found = summariseMissingData(files);
     // Another check may have found the data again, and has started nothing.
     const waits = found.missingData !== undefined || isHeld(process) || (state !== 'healthy' && hasHeldReplica());
-    if (!waits) recordNewData(instance);
-    if (!waits || !host.remembersData?.()) return {};
+    const isDue = waits || fault?.kind === 'replaced';
+    if (!isDue) recordNewData(instance);
+    if (!isDue || !host.remembersData?.()) return {};
     if (clock.nowMs() - askedMs >= retryMs) void ask();
     return found;
   };

@@ -14,9 +14,9 @@ import type { CheckNote, ServiceHost, ServiceProcess } from '../../services/serv
 import type { reachOf } from '../../services/sockets.ts';
 import { type BesideDeps, closelyMs, createBesideMonitor } from './beside-monitor.ts';
 import { type CheckResult, examine, stillCopying } from './checks.ts';
-import { createFaultWatch } from './data-faults.ts';
 import { createDataWatch } from './data-watch.ts';
 import { createFactsReader } from './disk-facts.ts';
+import { createFaultWatch } from './fault-watch.ts';
 import { createFindings, type Findings, type FindingsDeps } from './findings.ts';
 import {
   announcedOf,
@@ -115,7 +115,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
   const lasting = createFindings(deps, name);
   const baseline = createBaselineKeeper(deps, name, filesOf(deps, name));
   const watchData = createDataWatch(deps, name, filesOf(deps, name));
-  const watchFaults = createFaultWatch(deps, name);
+  const watchFaults = createFaultWatch(deps, name, filesOf(deps, name));
   let checks = noChecks('');
   /** Of the committed release. */
   let reach: Checks['reach'] = null;
@@ -183,13 +183,14 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     rotation.observe({ ...web, state: all.findings.web ?? state });
     baseline.observe(all);
     const before = summary;
+    const faults = watchFaults(all);
     summary = {
       ...summarise(all, rotation.lastResort),
       ...summariseDamage(deps.host.baseOf(name)),
       ...summariseDatabase(filesOf(deps, name)),
       ...summariseOutdated(filesOf(deps, name), nowMs),
-      ...watchData(all),
-      ...watchFaults(all),
+      ...watchData(all, faults.dataFault),
+      ...faults,
       ...replicas.assigned(),
       ...lasting.observe(all, [{ process: webProcess, crashes }, ...replicas.crashes()]),
       ...(ofMember?.summary && { member: ofMember.summary }),

@@ -4,7 +4,7 @@
  * describes, and sends each change to src/root/programs/service-helper.ts.
  */
 
-import { chmodSync, existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
+import { chmodSync, existsSync, readdirSync, statSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { z } from 'zod';
 import { readBootId } from '../../base/boot.ts';
@@ -47,6 +47,7 @@ import { isSlot } from '../../services/spec.ts';
 import { mountsIn } from '../../services/volumes.ts';
 import type { WrittenFiles } from '../../services/written-files.ts';
 import { readAdoption } from '../../systemd/adoption-record.ts';
+import { readMountTables } from '../../systemd/data-place.ts';
 import { usesReplacedServer } from '../../systemd/database-processes.ts';
 import { installedLayout } from '../../systemd/disk-layout.ts';
 import {
@@ -60,7 +61,7 @@ import {
 } from '../../systemd/events.ts';
 import { readFirewall } from '../../systemd/firewall.ts';
 import { readHostPackage } from '../../systemd/host-package.ts';
-import { type HostPaths, hostMountTable } from '../../systemd/host-paths.ts';
+import type { HostPaths } from '../../systemd/host-paths.ts';
 import { findListener } from '../../systemd/listeners.ts';
 import { callOnDemand } from '../../systemd/on-demand.ts';
 import {
@@ -156,11 +157,9 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
     baseOf: (name) => of(name).base,
     remembersData: () => !orElse(() => lacksContract(host, knownDataContract), true),
     mountTables(name) {
-      const read = (file: string): string => orElse(() => readFileSync(file, 'utf8'), '');
       const ofDatabases = Object.values(databases).flatMap((one) => orElse(() => one.processes(name).slice(0, 1), []));
       const pids = [orElse(() => findInUnit(servingUnit(name)), null) ?? [], ofDatabases].flat();
-      const processes = pids.map((pid) => read(`/proc/${pid}/mountinfo`));
-      return { state: of(name).state, host: read(hostMountTable), processes, fstab: read('/etc/fstab') };
+      return readMountTables(of(name), pids);
     },
     runDirOf: (name) => of(name).runDir,
     inboxOf(name) {

@@ -122,6 +122,7 @@ const summarySchema = z.object({
       paths: z.array(text(400)).max(missingPathsMax),
       mount: text(400).exactOptional(),
       cover: text(400).exactOptional(),
+      cause: z.enum(['unmounted', 'blank']).exactOptional(),
     })
     .optional()
     .catch(undefined),

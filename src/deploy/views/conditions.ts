@@ -14,6 +14,7 @@ import {
   severities,
 } from '../../ports/conditions.ts';
 import type { QuorumView } from '../../ports/quorum.ts';
+import { remedyOfReplaced } from '../../services/data-faults.ts';
 import { byKind, type Engine, engines, tooManyConnections, unitOf } from '../../services/databases.ts';
 import { percentOf } from '../../services/errors.ts';
 import { describeMissing, remedyOfMissing } from '../../services/known-data.ts';
@@ -140,7 +141,7 @@ const instanceRules: InstanceRule[] = [
         what: 'its data was replaced while it runs',
         detail: `${fault.path} was mounted, unmounted or renamed, so its writes or snapshots may use the wrong copy`,
         values: { path: fault.path },
-        next: `delete neither copy. Run \`claudecluster stop ${name}\`, and follow docs/operating/larger-disk.md#a-change-under-a-running-service`,
+        next: remedyOfReplaced(name),
       },
   },
   {

@@ -10,13 +10,16 @@ import {
   readdirSync,
   readlinkSync,
   realpathSync,
+  type Stats,
   statSync,
 } from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
 import { errno, orElse, readOrEmpty } from '../../base/files.ts';
+import type { MissingData } from '../../ports/conditions.ts';
 import { engines, rootOf } from '../../services/databases.ts';
 import { isWithin, type Mount, mountOf, readMounts } from '../../services/disks/file-systems.ts';
-import { type KnownDirectory, ownFilesPath } from '../../services/known-data.ts';
+import { type KnownDirectory, type KnownMount, ownFilesPath } from '../../services/known-data.ts';
+import type { ServiceProcess } from '../../services/service-host.ts';
 import { isCache } from '../../services/writable-paths.ts';
 
 export interface DataPlace {
@@ -25,6 +28,8 @@ export interface DataPlace {
   mountTable?: string | undefined;
   /** Default: /etc/fstab. */
   fstab?: string | undefined;
+  /** Whether this start of `web` still runs. Its record lags behind a `systemctl stop`. Default: no. */
+  isRunning?: ((start: ServiceProcess) => boolean) | undefined;
   /** Blocks while an application replaces a directory. Default: it sleeps. */
   pause?: ((ms: number) => void) | undefined;
 }
@@ -33,11 +38,8 @@ export type Surveyed =
   | { is: 'present'; directory: KnownDirectory }
   /** The state directory is on the root file system, or has none of the application's own files. */
   | { is: 'unwatched'; directory: KnownDirectory }
-  /**
-   * `awaited` is a mount point of /etc/fstab that would hold it, and is not mounted.
-   * `cover` is an empty mount over its files.
-   */
-  | { is: 'missing'; directory: KnownDirectory; awaited: string | undefined; cover?: string };
+  /** `awaited` is a mount point of /etc/fstab that would hold it, and is not mounted. */
+  | ({ is: 'missing'; directory: KnownDirectory; awaited: string | undefined } & Pick<MissingData, 'cover' | 'cause'>);
 
 /** A search for a file ends after this many entries, because `data` may have millions. */
 const searchedMax = 200_000;
@@ -49,8 +51,16 @@ const sleep = (ms: number): void => void Atomics.wait(new Int32Array(new SharedA
 
 const isDatabase = (path: string): boolean => engines.some((engine) => rootOf(engine, '') === path);
 
-/** A directory that is present comes with its current mount. Throws errno errors if no table of mounts can be read. */
-export function surveyData(place: DataPlace, known: KnownDirectory[], wallMs: number): Surveyed[] {
+/**
+ * A directory that is present comes with its current mount. Throws errno errors if no table of mounts can be read.
+ * @param usesFormer whether a running process has started with another directory than the one that is at this path now
+ */
+export function surveyData(
+  place: DataPlace,
+  known: KnownDirectory[],
+  wallMs: number,
+  usesFormer: (path: string) => boolean,
+): Surveyed[] {
   if (known.length === 0) return [];
   // This also triggers an automount, so it precedes the table.
   const found = known.map((directory) => {
@@ -66,13 +76,15 @@ export function surveyData(place: DataPlace, known: KnownDirectory[], wallMs: nu
     mount !== undefined && isWithin(real, mount.path) && !isMounted(mount.path);
   const isSuspect = found.some((one) => (!one.exists && !one.isOwnFiles) || hasLostMount(one));
   const unmounted = isSuspect ? readFstab(place.fstab ?? '/etc/fstab').filter((path) => !isMounted(path)) : [];
-  const wasCopiedBack = ({ path, sinceMs }: NonNullable<KnownDirectory['mount']>): boolean =>
+  const wasCopiedBack = ({ path, sinceMs }: KnownMount): boolean =>
     found.some(({ directory, hasFiles }) => directory.mount?.path === path && hasFiles(sinceMs));
 
   return found.map((one): Surveyed => {
     const { directory, real, isOwnFiles, hasFiles } = one;
     const { mount } = directory;
     const missing = { is: 'missing', directory, awaited: unmounted.findLast((path) => isWithin(real, path)) } as const;
+    if (mount !== undefined && hasLostMount(one) && (mount.leftInUse || usesFormer(real)))
+      return { ...missing, directory: { ...directory, mount: { ...mount, leftInUse: true } }, cause: 'unmounted' };
     // systemd creates a state directory again, so only the loss of its mount shows that it is missing.
     if (!one.exists && !isOwnFiles) return missing;
     if (mount !== undefined && hasLostMount(one)) {
@@ -82,6 +94,10 @@ export function surveyData(place: DataPlace, known: KnownDirectory[], wallMs: nu
       if (unmounted.includes(mount.path) && !wasCopiedBack(mount)) return missing;
     }
     const present = withMount(directory, mountOf(mounts, real), wallMs);
+    const isEmptyVolume = (): boolean =>
+      isOwnFiles ? !hasFiles() : directory.hadFiles === true && mount?.path === real && !exists(real, true);
+    if (mount !== undefined && present.mount?.path === mount.path && isAnotherDisk(mount) && isEmptyVolume())
+      return { ...missing, cause: 'blank' };
     if (isOwnFiles && (present.mount === undefined || !hasFiles())) return { is: 'unwatched', directory };
     if (isOwnFiles || isDatabase(directory.path)) return { is: 'present', directory: present };
     if (hasFiles()) return { is: 'present', directory: { ...present, hadFiles: true } };
@@ -92,7 +108,19 @@ export function surveyData(place: DataPlace, known: KnownDirectory[], wallMs: nu
 
 function withMount({ path, mount: before }: KnownDirectory, now: Mount, wallMs: number): KnownDirectory {
   if (now.path === '/') return { path };
-  return { path, mount: before?.path === now.path ? before : { path: now.path, sinceMs: wallMs } };
+  const sinceMs = before?.path === now.path ? before.sinceMs : wallMs;
+  const { birthtimeMs = 0, ctimeMs = 0 } = statsOf(now.path) ?? {};
+  // Without a time of creation, Node.js reports 0, or the time of the latest change.
+  const created = birthtimeMs > 0 && birthtimeMs !== ctimeMs && { createdMs: Math.floor(birthtimeMs) };
+  return { path, mount: { path: now.path, sinceMs, ...created } };
+}
+
+const statsOf = (path: string): Stats | null => orElse(() => statSync(path), null);
+
+/** An application cannot replace the top directory of a mount, and a boot does not change its time of creation. */
+function isAnotherDisk({ path, createdMs }: KnownMount): boolean {
+  const stats = createdMs === undefined ? null : statsOf(path);
+  return stats !== null && Math.floor(stats.birthtimeMs) !== createdMs;
 }
 
 /** It waits only if the parent directory has just changed. */

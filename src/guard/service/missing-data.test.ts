@@ -2,6 +2,7 @@ import {
   cpSync,
   existsSync,
   mkdirSync,
+  readFileSync,
   renameSync,
   rmSync,
   statSync,
@@ -53,7 +54,7 @@ async function withData<Host extends Awaited<ReturnType<typeof createHost>>>(hos
   host.restart.mockClear();
   return {
     ...host,
-    ...{ dir, state, uploads, database, release, mount, stage, install },
+    ...{ dir, state, uploads, database, release, mountTable, mount, stage, install },
     /** The next start records it. */
     mountForGood(path: string): void {
       mount(path);
@@ -158,6 +159,116 @@ it('an empty volume that covers the files holds the service, until they are copi
   expect(host.missing()).toEqual({ paths: [host.uploads], cover: host.uploads });
   writeFiles(host.uploads, { 'a.png': 'a' });
   expect(checkData(host.deps, host.release)).toBeNull();
+});
+
+describe('a volume that is unmounted under the running service', () => {
+  async function unmounted(host: Host, isRunning = true): Promise<Host> {
+    host.mountForGood(host.uploads);
+    host.deps.isRunning = () => isRunning;
+    host.mount();
+    writeFiles(host.uploads, { 'on-the-mount-point.png': 'b' });
+    return host;
+  }
+
+  it.each<[string, (host: Host) => unknown]>([
+    ['a check', (host) => host.check()],
+    [
+      'a stop',
+      (host) => {
+        host.restart.mockImplementation(async () => void Object.assign(host.deps, { isRunning: () => false }));
+        return host.ask('stop', 'd-stop');
+      },
+    ],
+    ['a crash', (host) => [Object.assign(host.deps, { isRunning: () => false }), host.start('itself')]],
+  ])('stays missing after %s and a boot, until it is mounted again', async (_, notice) => {
+    const host = await unmounted(await createDataHost());
+    await notice(host);
+    const rebooted = { ...host.deps, bootId: 'boot-2' };
+    expect(checkData(rebooted, host.release)).toEqual({ paths: [host.uploads], cause: 'unmounted' });
+    host.mount(host.uploads);
+    expect(checkData(rebooted, host.release)).toBeNull();
+    host.mount();
+    expect(checkData(rebooted, host.release)).toBeNull();
+  });
+
+  it('holds the next start, until the operator accepts the data', async () => {
+    const host = await unmounted(await createDataHost());
+    await host.check();
+    expect(host.start()).toMatchObject({ run: null, why: expect.stringContaining('unmounted while the service ran') });
+    await host.check({ acceptEmpty: true });
+    expect([host.start().why, host.missing()]).toEqual(['', undefined]);
+  });
+
+  it('is no alarm if systemctl had stopped the service', async () => {
+    const host = await unmounted(await createDataHost(), false);
+    expect([checkData(host.deps, host.release), host.start().why]).toEqual([null, '']);
+  });
+
+  it('is no alarm if the directory was mounted on itself', async () => {
+    const host = await createDataHost();
+    const system = '1 1 8:1 / / rw - ext4 /dev/sda rw\n';
+    writeFileSync(host.mountTable, `${system}2 1 8:1 ${host.uploads} ${host.uploads} rw - ext4 /dev/sda rw\n`);
+    host.start();
+    host.deps.isRunning = () => true;
+    writeFileSync(host.mountTable, system);
+    expect(checkData(host.deps, host.release)).toBeNull();
+  });
+});
+
+it('no save starts while the running service has other data than its path, except before a migration', async () => {
+  const runStep = vi.fn().mockRejectedValue(new Error('the dump has begun'));
+  const host = await withData(await createSnapshotHost({ repository: '/backups', password: 'secret' }, runStep));
+  const { state, mountTable } = host;
+  const mountTables = () => ({ state, host: readFileSync(mountTable, 'utf8'), processes: [], fstab: '' });
+  Object.assign(host.conductor, { mountTable, mountTables, isRunning: () => true });
+  host.mount(host.uploads);
+  await expect(host.perform(host.save)).rejects.toThrow('was replaced while it runs');
+  await expect(host.perform({ ...host.save, reason: 'migration' })).rejects.toThrow('the dump has begun');
+  host.start();
+  await expect(host.perform(host.save)).rejects.toThrow('the dump has begun');
+});
+
+describe('another disk in the place of a volume', () => {
+  /** The time of creation counts only after a later change, and the clock of a file system is coarse. */
+  const age = (dir: string): Promise<void> =>
+    vi.waitFor(() => {
+      utimesSync(dir, new Date(), new Date());
+      expect(statSync(dir).ctimeMs).toBeGreaterThan(statSync(dir).birthtimeMs + 1);
+    });
+
+  async function replaced(volume: 'uploads' | 'state', entries: string[]): Promise<Host> {
+    const host = await createDataHost();
+    if (volume === 'state') {
+      await host.install(host.v2);
+      for (const path of [host.uploads, host.database]) remove(path);
+      writeFiles(host.state, { 'shop.sqlite': '' });
+    }
+    await age(host[volume]);
+    host.mountForGood(host[volume]);
+    remove(host[volume]);
+    for (const entry of entries) mkdirSync(join(host[volume], entry), { recursive: true });
+    return host;
+  }
+
+  it.each(['uploads', 'state'] as const)('is missing data if it is blank (%s), until it has files', async (volume) => {
+    const host = await replaced(volume, ['lost+found']);
+    expect([host.start().run, host.missing()]).toEqual([null, { paths: [host[volume]], cause: 'blank' }]);
+    writeFiles(host[volume], { 'a.png': 'a' });
+    expect(host.start().why).toBe('');
+  });
+
+  it('is no alarm if it has the copy of emptied directories', async () => {
+    expect((await replaced('uploads', ['2026/01'])).start().why).toBe('');
+  });
+
+  it('is not the emptied volume under a new device number', async () => {
+    const host = await createDataHost();
+    await age(host.uploads);
+    host.mountForGood(host.uploads);
+    remove(join(host.uploads, 'a.png'));
+    writeFileSync(host.mountTable, `30 1 8:32 / ${host.uploads} rw - ext4 /dev/sdc rw\n`);
+    expect(host.start().why).toBe('');
+  });
 });
 
 describe('a service does not start', () => {
@@ -324,6 +435,19 @@ it('a link that explains a failed trial excuses the release', async () => {
   host.start();
   for (let crash = 0; crash < 3; crash += 1) host.start('itself');
   expect(host.view().lastRollback?.excuse?.seen).toBe('uploads is a link');
+});
+
+it.each([
+  ['touch: uploads/a: Permission denied', 'foreign files'],
+  ['TypeError: undefined is not a function', undefined],
+])("another user's files excuse a failed trial only if it was denied access: %s", async (line, excuse) => {
+  const host = await createDataHost();
+  host.world.facts.volumeProblem = { seen: 'foreign files', next: 'run chown', needsDenial: true };
+  host.deps.unit.logTail = () => [line];
+  await host.activate(host.stage({ data: ['uploads'] }), 'd-next');
+  host.start();
+  for (let crash = 0; crash < 3; crash += 1) host.start('itself');
+  expect(host.view().lastRollback?.excuse?.seen).toBe(excuse);
 });
 
 it('no restart or deployment stops a process whose successor could not start behind a link', async () => {

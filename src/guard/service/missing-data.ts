@@ -2,7 +2,7 @@
  * Keeps a service from running without data that it has had on this host (design/instances.md). Each start, job, run and
  * save asks `checkData`, which also updates the known directories, and tells the daemon in `missing-data.json`.
  */
-import { existsSync, rmSync } from 'node:fs';
+import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { orElse, quietly } from '../../base/files.ts';
@@ -12,6 +12,7 @@ import { ClusterError } from '../../errors.ts';
 import { type MissingData, missingPathsMax } from '../../ports/conditions.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { dataRoot } from '../../services/data.ts';
+import { isSameSource } from '../../services/data-faults.ts';
 import { type Engine, engines, enginesOf, hasFiles, isKept, postgres, rootOf } from '../../services/databases.ts';
 import {
   describeMissing,
@@ -25,8 +26,9 @@ import {
 import type { ExternalCause } from '../../services/messages.ts';
 import type { ServiceProcess } from '../../services/service-host.ts';
 import { type DataPlace, type Surveyed, surveyData } from './data-survey.ts';
-import { runFile, specOf, writeRunFile } from './files.ts';
+import { readProcess, runFile, specOf, writeRunFile } from './files.ts';
 import type { InstanceFiles, ServiceGuardDeps } from './ports.ts';
+import { readStartMounts } from './start-mounts.ts';
 import { releaseOfData } from './unstarted.ts';
 
 export type DataDeps = InstanceFiles & Pick<ServiceGuardDeps, 'service' | 'clock' | 'disk'> & Partial<DataPlace>;
@@ -62,6 +64,20 @@ const isUsed = ({ directory: { path } }: Missing, named: string[]): boolean =>
 const awaitsItsVolume = ({ directory, awaited }: Missing): boolean =>
   awaited !== undefined && awaited === directory.mount?.path;
 
+/** The start of `web` that runs now, or null. */
+export function runningWeb(deps: DataDeps): ServiceProcess | null {
+  const web = readProcess(deps);
+  return web?.state === 'running' && deps.isRunning?.(web) ? web : null;
+}
+
+/** Asked for a path that has lost its mount. A directory that was mounted on itself has stayed the same. */
+function usesFormer(deps: DataDeps, path: string): boolean {
+  const web = runningWeb(deps);
+  if (web === null || deps.mountTable === undefined) return false;
+  const atStart = readStartMounts(deps, web.incarnation);
+  return atStart === null || !isSameSource(atStart, readFileSync(deps.mountTable, 'utf8'), path);
+}
+
 function inspect(deps: DataDeps, state: string): Inspection {
   const { base, clock } = deps;
   const before = readKnownData(knownDataFile(base));
@@ -71,7 +87,8 @@ function inspect(deps: DataDeps, state: string): Inspection {
   const unnamed = release === emptyRelease ? [] : [...engines.map((engine) => rootOf(engine, '')), ownFilesPath];
   const added = [...new Set([...used, ...unnamed])].filter((path) => !before.some((one) => one.path === path));
   const wallMs = Date.parse(clock.wallIso());
-  const all = surveyData({ ...deps, state }, [...before, ...added.map((path) => ({ path }))], wallMs);
+  const candidates = [...before, ...added.map((path) => ({ path }))];
+  const all = surveyData({ ...deps, state }, candidates, wallMs, (path) => orElse(() => usesFormer(deps, path), false));
   // PostgreSQL's directory gets its name when it is complete, so an empty one from before the first record has lost its files.
   const hasLostPostgres = !existsSync(knownDataFile(base)) && hasFiles(postgres, state);
   const wasThere = (path: string): boolean =>
@@ -103,7 +120,13 @@ function missingFor({ base, state = '' }: DataDeps, { missing }: Inspection, rel
   const mount = needed.find(({ awaited }) => awaited !== undefined)?.awaited;
   const paths = needed.slice(0, missingPathsMax).map(({ directory }) => join(state, directory.path));
   const cover = needed.find((one) => one.cover !== undefined)?.cover;
-  return { paths, ...(mount !== undefined && { mount }), ...(cover !== undefined && { cover }) };
+  const cause = needed.find((one) => one.cause !== undefined)?.cause;
+  return {
+    paths,
+    ...(mount !== undefined && { mount }),
+    ...(cover !== undefined && { cover }),
+    ...(cause && { cause }),
+  };
 }
 
 /** Returns what the release lacks, or null. It writes nothing, and never throws. */
@@ -173,13 +196,14 @@ export function acceptEmptyData(deps: DataDeps): void {
 
 /** What the latest check has found in this boot. Never throws. */
 export function summariseMissingData(files: InstanceFiles): { missingData?: MissingData } {
-  const { bootId, paths, mount, cover } = readFields(runFile(files, 'missing-data.json'));
+  const { bootId, paths, mount, cover, cause } = readFields(runFile(files, 'missing-data.json'));
   if (bootId !== files.bootId || !Array.isArray(paths)) return {};
   return {
     missingData: {
       paths: paths.map(String),
       ...(isText(mount, 4096) && { mount }),
       ...(isText(cover, 4096) && { cover }),
+      ...((cause === 'unmounted' || cause === 'blank') && { cause }),
     },
   };
 }

@@ -15,7 +15,7 @@
  * - watch.ts: the deadline watcher
  * - run.ts: one run of the guard, with the evidence of a rollback
  * - floor.ts: the version below which nothing starts
- * - missing-data.ts, data-survey.ts: the data without which nothing starts
+ * - missing-data.ts, data-survey.ts, start-mounts.ts: the data without which nothing starts
  * - external-cause.ts: failures that do not count against a release
  * - verify.ts, damage.ts: damaged releases
  * - files.ts, instance.ts: the state on disk, and the daemon's view of it

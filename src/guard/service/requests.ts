@@ -435,6 +435,8 @@ async function operate(
     throw new ClusterError('refused', `${service} is stopped`, { next: `claudecluster start ${service}` });
   // This also keeps a restart from stopping a process that still has its files open.
   if (action !== 'stop') requireUsableData(deps, readInstalled(base) ?? emptyRelease);
+  // After the stop, nothing shows that a volume was unmounted under the process.
+  else rememberData(deps);
   if (!repeated && action === 'start' && !isStopped(base)) {
     await startStoppedReplicas(deps);
     if (latest?.state === 'running' || latest?.idle === 'web') return recordOperation(deps, key, null);

@@ -23,6 +23,7 @@ import {
   type Target,
   unorderedSlots,
 } from './slots.ts';
+import { recordStartMounts } from './start-mounts.ts';
 import { decrypt, nextRecord, retire, runsNothing, type StartPlan } from './start-plan.ts';
 
 /**
@@ -97,6 +98,7 @@ function startSlot(deps: ServiceGuardDeps, previous: ProcessRecord | null, order
   record.portWasTaken ||= run !== null && factsOf(deps, release, revision, slot).portTaken === true;
   // Another start would not help, so the leader need not wait for the deadline.
   const failed = run === null && 'id' in order && { state: 'exited', crashes: order.crashesBefore + order.bootsMax };
+  if (run !== null) recordStartMounts(deps, record.incarnation, slot);
   writeRunFile(deps, processFile(slot), { ...record, ...failed });
   return { incarnation: record.incarnation, release, run, why, notes: [] };
 }

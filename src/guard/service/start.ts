@@ -29,7 +29,7 @@ import {
 } from './files.ts';
 import { whyBarred } from './floor.ts';
 import { stopDelayMs } from './instance.ts';
-import { whyHeld } from './missing-data.ts';
+import { rememberData, whyHeld } from './missing-data.ts';
 import { recordOldExit } from './old-process.ts';
 import type { ServiceGuardDeps } from './ports.ts';
 import { asOneProcess, isRecycling, successionOf } from './recycling.ts';
@@ -38,6 +38,7 @@ import { factsOf, isSwitched, markHealthy, runServiceGuard } from './run.ts';
 import { beforeSlotStart, slotFields, waitForSlots } from './slot-start.ts';
 import { placeOf } from './slot-states.ts';
 import { chooseSlot, readTarget as readWebTarget, targetOf } from './slots.ts';
+import { recordStartMounts } from './start-mounts.ts';
 import { decrypt, nextRecord, retire, runsNothing, type StartPlan } from './start-plan.ts';
 
 export type { StartPlan };
@@ -100,6 +101,7 @@ export function beforeStart(deps: ServiceGuardDeps): StartPlan {
     record.incarnation = previous.incarnation;
   if (previous?.recycled && readFields(runFile(deps, 'restarts.json')).ends !== asOneProcess(previous).incarnation)
     Object.assign(record, successionOf(previous, record));
+  if (run !== null) recordStartMounts(deps, record.incarnation);
   writeRunFile(deps, 'process.json', record);
   // An assignment that has arrived meanwhile may have seen the previous record.
   if (active !== null && hasWeb !== isWebHere(base, active.spec)) return beforeStart(deps);
@@ -229,6 +231,9 @@ export function afterExit(deps: ServiceGuardDeps, exit: ServiceExit, replica?: s
   const { how, exitCode, signal } = exit;
   const slot = isSlot(replica) ? replica : undefined;
   if (slot !== undefined && how === 'requested') recordOldExit(deps, slot, exit.timedOut ? 'killed' : 'exited');
+  // The loss of its volume may have ended the process before any check. The next start would take that for a copy back.
+  if (how === 'itself' && (replica === undefined || slot !== undefined))
+    rememberData({ ...deps, isRunning: () => true });
   const stoppedManually = how === 'by-hand';
   const trial = openTrial(deps.base);
   const why = describeExit(exit).slice(0, 500);

@@ -12,8 +12,10 @@ import type { Disk } from '../../base/files.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { DatabaseRunners } from '../../services/database-access.ts';
 import type { Variables } from '../../services/environment.ts';
+import type { MountTables } from '../../services/service-host.ts';
 import type { RunStep } from '../../services/snapshots/steps.ts';
 import type { ProxyPaths } from '../proxy/files.ts';
+import type { DataPlace } from '../service/data-survey.ts';
 import type { InstanceFiles } from '../service/ports.ts';
 
 export interface ConductorDeps extends InstanceFiles {
@@ -28,6 +30,9 @@ export interface ConductorDeps extends InstanceFiles {
   state: string;
   /** See `DataPlace`. */
   mountTable?: string | undefined;
+  isRunning?: DataPlace['isRunning'];
+  /** Never throws. Default: the host cannot tell whether a running process has other data than its path. */
+  mountTables?(): MountTables;
   /**
    * This service's private directory in the same mount as `state`, which outlives the service. The conductor creates it.
    * `work/` has the directories of the steps and is deleted before and after each task but 'list' and 'describe'.

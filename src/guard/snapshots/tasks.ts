@@ -15,11 +15,13 @@ import { readServiceVersion, readSpec, readStoredSpec } from '../../release/serv
 import { releasePath } from '../../release/store.ts';
 import { compareRelease, loadList } from '../../release/stored-list.ts';
 import { deleteTrees } from '../../release/trash.ts';
+import { findDataFault, remedyOfReplaced } from '../../services/data-faults.ts';
 import { accessesOf, stopDatabases, withPasswords } from '../../services/database-access.ts';
 import { dumpedEngines, enginesIn, enginesOf, restoredDumps } from '../../services/databases.ts';
 import { recordRepository } from '../../services/disks/layout.ts';
 import { readEnvFile } from '../../services/env-file.ts';
 import { serviceEnvironment } from '../../services/environment.ts';
+import { knownDataFile, readKnownData } from '../../services/known-data.ts';
 import { planNetwork } from '../../services/network.ts';
 import { coverageOfSnapshot } from '../../services/snapshots/coverage.ts';
 import { isDumps, isRepositoryIdentity, isSnapshotInfo, listedSnapshotsMax } from '../../services/snapshots/format.ts';
@@ -27,8 +29,9 @@ import { openRepositoryKeys } from '../../services/snapshots/open-keys.ts';
 import type { MetaFile, Steps } from '../../services/snapshots/steps.ts';
 import { specOfProcess } from '../../services/spec.ts';
 import { copyOf } from '../../services/writable.ts';
-import { requireData } from '../service/missing-data.ts';
+import { requireData, runningWeb } from '../service/missing-data.ts';
 import { openByPurpose } from '../service/registry-logins.ts';
+import { readStartMounts } from '../service/start-mounts.ts';
 import { forgetUnstarted, recordUnstarted, releaseOfData } from '../service/unstarted.ts';
 import { createState, discardAside, putAside, rehearseSwap, requireVolumesStay, swap } from './aside.ts';
 import { accessOnly, accessToCopy, environmentOnCopy, networkOnCopy, rehearse } from './copy.ts';
@@ -104,6 +107,24 @@ export function lackOfSpace({ service }: ConductorDeps, seen: string): ClusterEr
   return new ClusterError('disk', 'not enough disk space', { seen, next });
 }
 
+/**
+ * Throws ClusterError 'refused' if data is missing, or if the running service writes to another copy than the one that a
+ * snapshot would read. For the latter, the snapshot before a migration gets only a note, so that deployments go on.
+ */
+function requireCurrentData(run: Conductor, release: string, reason: Task<'save'>['reason']): string[] {
+  requireData(run, release);
+  const web = runningWeb(run);
+  const tables = run.mountTables?.();
+  if (web === null || !tables?.host) return [];
+  const atStart = readStartMounts(run, web.incarnation) ?? tables.host;
+  const fault = findDataFault(tables, readKnownData(knownDataFile(run.base)), atStart);
+  if (fault?.kind !== 'replaced') return [];
+  const seen = `${fault.path} was mounted, unmounted or renamed`;
+  if (reason === 'migration') return [`${seen} under the running service. The snapshot may lack its latest writes.`];
+  const next = remedyOfReplaced(run.service);
+  throw new ClusterError('refused', `the data of ${run.service} was replaced while it runs`, { seen, next });
+}
+
 async function save(run: Conductor, task: Task<'save'>): Promise<TaskResults['save']> {
   const { base, service, state, envFile } = run;
   const { cluster, nodeId, reason, settings, platform } = task;
@@ -124,7 +145,7 @@ async function save(run: Conductor, task: Task<'save'>): Promise<TaskResults['sa
   const stored = readStoredSpec(dir);
   const release = stored && { version: readServiceVersion(dir), spec: stored, ...(virtualenv && { virtualenv }) };
 
-  requireData(run, hash);
+  requireCurrentData(run, hash, reason);
   createState(run);
   for (const { kind } of enginesIn(state)) await run.databases[kind].start();
   const access = accessesOf(run.databases);
@@ -153,7 +174,7 @@ async function save(run: Conductor, task: Task<'save'>): Promise<TaskResults['sa
     ...(task.final && { final: true as const }),
   };
   // A dump can take long enough for a volume to fail.
-  requireData(run, hash);
+  notes.push(...requireCurrentData(run, hash, reason));
   const uploaded = await step(run, 'upload', { ...repository, info, leaveOut }, { ...dirs, meta: run.metaDir });
   const snapshot = checked('upload', uploaded.snapshot, isSnapshotInfo);
   recordRepository(run, repository.keys.repository);

@@ -40,8 +40,9 @@ import { deploymentJob } from '../../services/job.ts';
 import { mountsIn, requireNoMount } from '../../services/volumes.ts';
 import { ensureCopy, pruneCopies } from '../../services/writable.ts';
 import { findWrittenFiles } from '../../services/written-files.ts';
+import { dataPlaceOf } from '../../systemd/data-place.ts';
 import { invocationsOf } from '../../systemd/events.ts';
-import { daemonUser, hostMountTable, hostPaths } from '../../systemd/host-paths.ts';
+import { daemonUser, hostPaths } from '../../systemd/host-paths.ts';
 import { createHostDisk, createRootLog, exitWith, rootClock } from '../../systemd/program-ports.ts';
 import { installedProxy, runProxySetup } from '../../systemd/proxy.ts';
 import { type ServicePaths, servicePaths, servicesOf, sweepUnit } from '../../systemd/service-paths.ts';
@@ -174,7 +175,7 @@ async function main([command = '', name]: string[]): Promise<number> {
   }
   const paths = servicePaths(host, name);
   if (command !== 'serve') {
-    const files = { ...paths, service: name, bootId: readBootId(), mountTable: hostMountTable };
+    const files = { ...paths, service: name, bootId: readBootId(), ...dataPlaceOf(paths) };
     rememberData({ ...files, clock: rootClock, disk: createHostDisk() });
     if (command === 'verify') await verifyService(paths.base, log);
     return 0;

@@ -4,15 +4,19 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { readBootId } from '../../base/boot.ts';
+import { orElse } from '../../base/files.ts';
 import { keepHeapSmall } from '../../base/small-heap.ts';
+import { readProcess } from '../../guard/service/files.ts';
 import { conductTask } from '../../guard/snapshots/conduct.ts';
 import type { ConductorDeps } from '../../guard/snapshots/ports.ts';
 import { rehearsalJob } from '../../ports/rehearsal.ts';
 import { defaultPushBytesMax } from '../../release/disk-space.ts';
 import { byKind } from '../../services/databases.ts';
 import { installedPath, nodeVariables } from '../../services/environment.ts';
+import { createProcessFinder } from '../../services/inner-network.ts';
 import { packagedKeeper } from '../../services/network.ts';
-import { hostMountTable, hostPaths } from '../../systemd/host-paths.ts';
+import { dataPlaceOf, readMountTables } from '../../systemd/data-place.ts';
+import { hostPaths } from '../../systemd/host-paths.ts';
 import { logIdentifier } from '../../systemd/journal.ts';
 import { createHostDisk, createRootLog, exitWith, rootClock } from '../../systemd/program-ports.ts';
 import { installedProxy } from '../../systemd/proxy.ts';
@@ -22,6 +26,7 @@ import { withLayerGate } from '../layers/gate.ts';
 import { readReleaseRules } from '../release-rules.ts';
 import { createSystemdDatabase } from '../service/database.ts';
 import { isUntouched } from '../service/derived-unit.ts';
+import { unitOf } from '../service/unit-state.ts';
 import { createStepRunner } from '../snapshots/run-step.ts';
 import { taskDirectory, taskUnit } from '../snapshots/task-unit.ts';
 
@@ -42,7 +47,12 @@ async function main([service = '', id = '']: string[]): Promise<number> {
     runDir,
     envFile,
     state,
-    mountTable: hostMountTable,
+    ...dataPlaceOf(paths),
+    mountTables() {
+      const unit = unitOf(paths, readProcess({ base, runDir, bootId: deps.bootId })?.slot);
+      const pid = orElse(() => createProcessFinder()(unit), null);
+      return readMountTables(paths, pid === null ? [] : [pid]);
+    },
     bootId: readBootId(),
     clock: rootClock,
     disk: units.disk,

@@ -32,9 +32,10 @@ import { claimedPort } from '../../services/port-claims.ts';
 import { childrenStopMs, hasPort } from '../../services/spec.ts';
 import { copyOf, ensureCopy } from '../../services/writable.ts';
 import { readDatabaseCredentials, writeCredential } from '../../systemd/credentials.ts';
+import { dataPlaceOf } from '../../systemd/data-place.ts';
 import { usesReplacedServer } from '../../systemd/database-processes.ts';
 import { eventFile, formatPlan, hasInvocation, readHeldPort, readUnitStart } from '../../systemd/events.ts';
-import { type HostPaths, hostMountTable } from '../../systemd/host-paths.ts';
+import type { HostPaths } from '../../systemd/host-paths.ts';
 import { createJournalReader } from '../../systemd/journal.ts';
 import { findListener, hostNet } from '../../systemd/listeners.ts';
 import { readServiceLog } from '../../systemd/logs.ts';
@@ -113,7 +114,7 @@ export function createSystemdGuard(
     runDir,
     paths,
     state: paths.state,
-    mountTable: hostMountTable,
+    ...dataPlaceOf(paths),
     disk,
     releases,
     readOnlyReleases: true,

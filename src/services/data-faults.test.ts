@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import type { MountTables } from '../../services/service-host.ts';
 import { findDataFault } from './data-faults.ts';
+import type { MountTables } from './service-host.ts';
 
 const state = '/states/shop';
 const uploads = `${state}/data/uploads`;
@@ -16,8 +16,7 @@ const tables = (host: string, more: Partial<MountTables> = {}): MountTables => (
   fstab: '',
   ...more,
 });
-const faultOf = (now: MountTables, before = now) =>
-  findDataFault(now, known, findDataFault(before, known).sources).fault;
+const faultOf = (now: MountTables, before = now) => findDataFault(now, known, before.host);
 
 it.each(['ro', 'rw,errors=remount-ro,emergency_ro', 'rw,shutdown'])('a volume with %s is read-only', (options) => {
   expect(faultOf(tables(volume('/states', options)))).toEqual({ kind: 'read-only', path: '/states' });
@@ -25,7 +24,8 @@ it.each(['ro', 'rw,errors=remount-ro,emergency_ro', 'rw,shutdown'])('a volume wi
 
 it('a read-only volume behind a link is found', () => {
   const linked = [{ path: 'data/uploads', mount: { path: '/mnt/big', sinceMs: 1 } }];
-  expect(findDataFault(tables(volume('/mnt/big', 'ro')), linked).fault?.path).toBe('/mnt/big');
+  const now = tables(volume('/mnt/big', 'ro'));
+  expect(findDataFault(now, linked, now.host)?.path).toBe('/mnt/big');
 });
 
 it.each([`${state}.old`, `${state}//deleted`])('a process whose state directory is now %s is found', (root) => {
@@ -36,10 +36,9 @@ it.each([`${state}.old`, `${state}//deleted`])('a process whose state directory 
 it('a volume that leaves or covers a running service is found, until that is undone', () => {
   const [plain, mounted] = [tables(''), tables(volume(uploads))];
   expect(faultOf(mounted, plain)).toEqual({ kind: 'replaced', path: uploads });
-  const lost = findDataFault(plain, known, findDataFault(mounted, known).sources);
-  expect(lost.fault).toEqual({ kind: 'replaced', path: uploads });
-  expect(findDataFault(plain, known, lost.sources).fault).toEqual(lost.fault);
-  expect(findDataFault(mounted, known, lost.sources).fault).toBeUndefined();
+  expect(faultOf(plain, mounted)).toEqual({ kind: 'replaced', path: uploads });
+  expect(faultOf(tables(volume(uploads, 'ro')), plain)?.kind).toBe('replaced');
+  expect(faultOf(mounted, mounted)).toBeUndefined();
 });
 
 const automount = row('0:40', '/', uploads, 'autofs systemd-1 rw');
