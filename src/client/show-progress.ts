@@ -27,6 +27,7 @@ import { outputLines } from './services/job-text.ts';
 import { createHostsView, type HostsView } from './services/progress.ts';
 import { type BuildReport, deployReportOf, withDroppedTasks } from './services/result.ts';
 import { withStaging } from './services/staging.ts';
+import { withStartOutput } from './services/start-output.ts';
 import type { Session } from './session.ts';
 
 interface FollowRequest {
@@ -68,7 +69,9 @@ export async function showProgress(ctx: Context, session: Session, request: Foll
     await (json ? jsonLine(ctx, report) : printLines(ctx, [[], ...reportLines(report)]));
     return exitOfRecord(followed.record);
   }
-  const ended = withDroppedTasks(followed.record, record);
+  const explained =
+    record.outcome === null ? await withStartOutput(session, followed.record, elapsedMs) : followed.record;
+  const ended = withDroppedTasks(explained, record);
   // The current health says nothing about a deployment that ended earlier. The result is complete without it.
   const now = !json && record.outcome === null ? await session.services.show(ended.service).catch(() => null) : null;
   const commandMs = request.commandMs?.();

@@ -124,8 +124,13 @@ describe('data that root has changed', () => {
   it('is named by a run and a start that cannot write it', async () => {
     await sh(`claudecluster stop mall --yes; rm ${uploads}/started; touch ${uploads}/started`);
     expect(await refusal('run mall -- touch uploads/started')).toContain('chown -R');
-    const [, chown = 'false'] = /`(chown -R[^`]*)`/.exec(await refusal('start mall --yes')) ?? [];
-    await sh(`${chown.replace(/\s+/g, ' ')}; claudecluster restart mall --yes || claudecluster start mall --yes`);
+    const output = await refusal('start mall --yes');
+    const chown = `chown -R --reference=${state} ${state}/.claudecluster-data`;
+    // The leader stops a service again whose start has failed.
+    const isStopped = async () => /"state": ?"stopped"/.test(await sh('claudecluster services show mall --json'));
+    await waitFor('the stop', isStopped, { timeoutMs: 30_000, everyMs: 500 });
+    await sh(`${chown}; claudecluster start mall --yes`);
+    expect(output.replace(/\s+/g, ' ')).toContain(chown);
   });
 
   it('is reported if it is swapped under the running service', async () => {
