@@ -67,6 +67,11 @@ const harmless = (kind: string, migration: string, details: Details & { queries?
   ...details,
 });
 
+const inOldNames = `INSERT INTO stock SELECT phone, crm.twice(leads.id) FROM users, crm.leads
+  WHERE name IS DISTINCT FROM mail AND plan::status IS NULL ON CONFLICT ON CONSTRAINT stock_sku_key DO NOTHING`;
+const inNewNames = `INSERT INTO stock SELECT phone, sales.doubled(leads.id) FROM users, sales.leads
+  WHERE name IS DISTINCT FROM email AND plan::stage IS NULL ON CONFLICT ON CONSTRAINT one_sku DO NOTHING`;
+
 const refusals = [
   refused('dropping a column', 'ALTER TABLE users DROP mail', readUser),
   refused('dropping a column', 'ALTER TABLE users DROP phone', 'SELECT id, email, phone FROM users', {
@@ -85,6 +90,16 @@ const refusals = [
     earlier: {
       queries: ['SELECT users.mail FROM users'],
       migration: 'CREATE SCHEMA crm; ALTER TABLE users SET SCHEMA crm',
+    },
+  }),
+  refused('dropping a column', 'ALTER TABLE users DROP phone', inNewNames, {
+    when: 'after the rename of a schema, a function, a type and a constraint',
+    setup:
+      'CREATE SCHEMA crm; CREATE TABLE crm.leads (id int); CREATE FUNCTION crm.twice(int) RETURNS int RETURN 2 * $1',
+    earlier: {
+      queries: [inOldNames],
+      migration: `ALTER SCHEMA crm RENAME TO sales; ALTER FUNCTION sales.twice RENAME TO doubled; ALTER TYPE status RENAME TO stage;
+        ALTER TABLE stock RENAME CONSTRAINT stock_sku_key TO one_sku; ALTER TABLE users RENAME mail TO email`,
     },
   }),
   refused('renaming a column', 'ALTER TABLE users RENAME mail TO email', addUser),
@@ -167,6 +182,9 @@ const warnings: MigrationKind[] = [
   ),
   warned(dropUnderStar, 'users.phone', 'ALTER TABLE users RENAME phone TO mobile', 'SELECT u.* FROM users u', {
     when: 'the release has prepared the query',
+  }),
+  warned(dropUnderStar, 'users.phone', 'ALTER TABLE users DROP phone', 'SELECT to_json(u.*) FROM users u', {
+    when: 'in a whole row',
   }),
   warned(dropUnderStar, 'stock.count', 'ALTER TABLE stock DROP count', 'DELETE FROM stock RETURNING sku, count', {
     when: 'in RETURNING',

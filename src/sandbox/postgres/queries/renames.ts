@@ -100,14 +100,17 @@ function rewrite(sql: string, name: string, replace: (reference: Reference) => s
   return all.map((one) => texts.get(one) ?? one.text).join('');
 }
 
-/** Another table of the query may have a column of that name, so only references like the one in the error change. */
+/**
+ * Another table of the query may have a column of that name, so only references like the one in the error change. The
+ * first text spares a table of that name. The second reaches `IS DISTINCT FROM name`.
+ */
 function renameInTable(sql: string, missing: Missing, object: NamedObject): string[] {
-  const replace = ({ qualifier, previous, next }: Reference): string | null => {
-    const isTable = next === '.' || precedesTable.test(previous);
+  const replace = ({ qualifier, previous, next }: Reference, sparesTables: boolean): string | null => {
+    const isTable = next === '.' || (sparesTables && precedesTable.test(previous));
     if (isTable || qualifier?.name !== missing.qualifier) return null;
     return (qualifier ? `${qualifier.text}.` : '') + identifier(object.name);
   };
-  return [rewrite(sql, missing.name, replace)];
+  return [true, false].map((sparesTables) => rewrite(sql, missing.name, (one) => replace(one, sparesTables)));
 }
 
 /** The first text spares a column that has the name of its table. The second reaches lists of tables, and aliases. */
@@ -132,7 +135,7 @@ interface Missing {
 }
 
 function missingIn(error: string): Missing | null {
-  const [, kind, quoted, plain] = /^(\w+) (?:"(.+?)"|([^\s(]+)).* does not exist$/.exec(error) ?? [];
+  const [, kind, quoted, plain] = /^(\w+) (?:"(.+?)"|([^\s(]+)).* does not exist/.exec(error) ?? [];
   const [name, qualifier] = (quoted ?? plain ?? '').replace(/\[\]$/, '').split('.').reverse();
   return kind && name ? { kind, qualifier, name } : null;
 }

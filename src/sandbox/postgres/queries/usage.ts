@@ -24,6 +24,8 @@ export interface Evidence {
 
 const operations = ['insert', 'update', 'delete'] as const;
 const insertWithoutColumns = /\binsert\s+into\s+[^\s(]+\s+(values|select|table|with|\(\s*select)\b/i;
+/** As in `to_json(users.*)`. PostgreSQL records no column for it. */
+const wholeRow = /(?<!\bcount\s*)\(\s*[^\s(),]+\.\*\s*\)/i;
 
 /** For a trigger or a rule. The part before its action names the events. */
 export const firesOn = (definition: string, operation: Operation): boolean =>
@@ -117,7 +119,7 @@ export function createUsageFinder(schema: Schema, renamed: NamedObject[]): (evid
       if (functions.size > 0) useFunctions(namesIn(expressions.join(' ')));
     }
 
-    if (dependencies === null) useNames(text);
+    if (dependencies === null || wholeRow.test(text)) useNames(text);
     for (const { kind, name } of dependencies ?? []) use(kind, name);
     if (writes === null) writeNames(text);
     for (const { relation, operation } of writes ?? []) write(relation, operation);
