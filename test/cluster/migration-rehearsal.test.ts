@@ -59,6 +59,8 @@ it('refuses a migration that breaks the running release, and names what it takes
   expect(stdout.replace(/[\d.]+( MB|s\.)/g, 'N$1')).toContain(`Rehearsed on a copy of shop's data (N MB):
   ✓ releaseCommand succeeded in Ns. It drops the table files/notes.db:tags. It drops the column users.name. It deletes rows of files/notes.db:notes (1 of 2)
   ✗ 2 of the 3 queries that 1.0.0 has run would fail: INSERT has more expressions than target columns; column "name" does not exist
+  ! 1 of the 3 queries that 1.0.0 has run may fail; see \`claudecluster logs shop --job rehearsal\`
+  ! users.name is dropped or renamed, which affects 1 query
   ? Its other queries are not judged: SQLite records none
   ✓ 2.0.0 answers / and /login
   ✗ 1.0.0 answers / with 500: visitors would get errors until the switch, and a rollback would not help`);
