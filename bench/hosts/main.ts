@@ -1,14 +1,15 @@
 /**
  * `npm run bench:hosts` compares claudecluster with other methods on the same hosts: its own updates, or with `--deploy`
  * deployments of applications. `--setup` measures the way from bare hosts to HTTPS, `--quorum` the gap between writes
- * to clustered services, `--snapshots` saving and restoring, `--rehearsal` the rehearsal of a migration, and
- * `--network` an image's own network.
+ * to clustered services, `--snapshots` saving and restoring, `--rehearsal` the rehearsal of a migration,
+ * `--network` an image's own network, and `--logs` the search of logs for denied writes.
  * Like the host tests, it requires root and Debian.
  */
 import { untilInterrupted } from '../../scripts/lib/interrupts.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
 import type { Comparison } from './comparison.ts';
 import { deployments } from './deploy/main.ts';
+import { logs } from './logs.ts';
 import { network } from './network/main.ts';
 import { quorum } from './quorum.ts';
 import { rehearsal } from './rehearsal.ts';
@@ -23,6 +24,7 @@ const comparisons: Record<string, Comparison> = {
   '--snapshots': snapshots,
   '--rehearsal': rehearsal,
   '--network': network,
+  '--logs': logs,
 };
 
 async function main(args: string[]): Promise<number> {

@@ -24,6 +24,7 @@ const help = `Usage: npm run bench:hosts -- [--table NAME] [--only METHOD]… [-
   --snapshots     measure saving and restoring a service; see --snapshots --help
   --rehearsal     measure the rehearsal of a migration; see --rehearsal --help
   --network       measure an image's own network; see --network --help
+  --logs          measure the search of logs for denied writes; see --logs --help
   --table NAME    only "times" (good updates) or "faults" (gaps between writes, and failures)
   --only METHOD   one of: ${methods.map(({ id }) => id).join(', ')}
   --runs N        time N good updates with each method (default 3)

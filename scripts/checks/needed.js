@@ -270,6 +270,10 @@ export const features = {
   },
   secrets: { files: ['secret', 'credentials'], parts: ['secrets', 'service-settings', 'local-rollback'] },
   conditions: { files: ['conditions', 'notif', 'webhooks', 'disks'], parts: ['conditions', 'notifications', 'disks'] },
+  'failures in logs': {
+    files: ['log-signs', 'log-watch', 'logged-write', 'start-steps', 'visitor-text', 'sign-follower'],
+    parts: ['logged-failures'],
+  },
   'clustered services': {
     files: [
       'src/deploy/quorum/',

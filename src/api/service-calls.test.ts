@@ -273,6 +273,7 @@ it("the leader's commands and their results lose no field, and the audit log get
         openPorts: { ports: [12_000], cause: 'off' },
         furtherPorts: [9000],
         lackedPorts: { release: hash, ports: [9000] },
+        failedSteps: { evidence: ['seteuid: Invalid argument'] },
         beside: {
           release: hash,
           secrets: '',

@@ -375,6 +375,10 @@ export const logsOutput = z.looseObject({
       text: z.string().describe(`${output}. With \`requests\`: client, method, URL, status, duration and size`),
     }),
   ),
+  deniedWrites: z
+    .array(z.looseObject({ nodeId: z.string(), text: z.string().describe(output), advice: z.string() }))
+    .optional()
+    .describe('the lines behind service.write-denied'),
   truncated: z.boolean().describe('true: lines were shortened or left out to limit the size of the result'),
   unreachable: z.array(z.looseObject({ nodeId: z.string(), why: z.string() })),
 });

@@ -5,7 +5,7 @@ import { refuseOtherCluster } from '../client/choose-cluster.ts';
 import type { Context } from '../client/context.ts';
 import { domainsLines } from '../client/domain-text.ts';
 import { line, span } from '../client/render/text.ts';
-import { collectLogs, logLine } from '../client/services/logs.ts';
+import { collectLogs, describeDeniedWrites, logLine } from '../client/services/logs.ts';
 import { detailLines, listLines, partialText, readService, readServices } from '../client/services/partial.ts';
 import { withLags } from '../client/services/quorum-text.ts';
 import type { Session } from '../client/session.ts';
@@ -157,7 +157,7 @@ async function readLogs(session: Session, input: z.infer<typeof logsInput>): Pro
   const sinceMs = sinceSeconds === undefined ? undefined : sinceSeconds * 1_000;
   const requests = input.requests ? { queryStrings: false } : undefined;
   const request = { service, limit, nodes, process, job, release, sinceMs, requests };
-  const { failure, lines: all, unreachable, partial } = await collectLogs(session, request);
+  const { failure, lines: all, unreachable, partial, deniedWrites } = await collectLogs(session, request);
   const lines: typeof all = [];
   let room = maxLogLength;
   let truncated = false;
@@ -183,9 +183,18 @@ async function readLogs(session: Session, input: z.infer<typeof logsInput>): Pro
     ...(truncated
       ? [line(`Shortened. For the full text, run: claudecluster logs ${service}${requests ? ' --requests' : ''}`)]
       : []),
+    ...describeDeniedWrites({ deniedWrites }).map((text) => line(`Note: ${text}`)),
     ...unreachable.map(({ nodeId, why }) => line(`Cannot read the log on ${nodeId}: ${why}`)),
   ];
   const hasNothing = failure === null && lines.length === 0;
-  const result = { service, failure, lines, truncated, unreachable, ...(partial && { partial }) };
+  const result = {
+    service,
+    failure,
+    lines,
+    truncated,
+    unreachable,
+    ...(partial && { partial }),
+    ...(deniedWrites && { deniedWrites }),
+  };
   return toolResult(rows, result, hasNothing && unreachable.length > 0);
 }

@@ -25,6 +25,7 @@ export type ConditionCode =
   | 'service.database-outdated'
   | 'service.exposed'
   | 'service.stop-failed'
+  | 'service.write-denied'
   | `job.${'failed' | 'stalled'}`
   | `snapshot.${'failed' | 'late' | 'test-failed' | 'test-late'}`
   | 'domain.failing';
@@ -67,6 +68,8 @@ export interface InstanceFindings {
   databaseOutdated?: OutdatedDatabase;
   missingData?: MissingData;
   dataFault?: DataFault;
+  /** Its log shows a denied write to the release. The path stays on the host, for readers of the log. */
+  writeDenied?: true;
   openPorts?: OpenPorts;
   /** The ports other than PORT that the `web` of an image has in the host's network. */
   furtherPorts?: number[];

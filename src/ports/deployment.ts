@@ -50,6 +50,8 @@ export interface Deployment {
   pages?: PageChecks;
   /** What the smoke test got on the first host that has committed. */
   smokeTested?: (PageResult & { page: string })[];
+  /** The log lines about start steps that have failed without failing the trial, unless the previous release had them too. */
+  failedSteps?: { evidence: string[] };
   /** The jobs that this deployment has to run. */
   jobsDue?: JobKind[];
   /** The hosts that take a snapshot before the `releaseCommand`. Each gets restic's id when its snapshot is complete. */

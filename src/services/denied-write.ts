@@ -20,7 +20,7 @@ const readOnly = /read-only file system/i;
 const sqlite = /attempt to write a readonly database|unable to open database file|SQLITE_(READONLY|CANTOPEN)/;
 /** A sandbox mounts the release read-only. Without one, only the modes of its files prevent the write. */
 const reason = '(?:[Rr]ead-only file system|[Pp]ermission denied)';
-const mayBeDenied = new RegExp(`${reason}|AccessDeniedException|, mkdir '`);
+const mayBeDenied = new RegExp(`${reason}|AccessDeniedException|, mkdir '|, but \\S+ is not writable`);
 
 /** The first match counts, and its group is the path. */
 const messages = [
@@ -29,13 +29,16 @@ const messages = [
   // A recursive mkdir of Node.js reports a read-only file system like this.
   `ENOENT: no such file or directory, mkdir '([^']+)'`,
   // Ruby
-  `${reason} (?:@ \\w+ )?- (?!\\w+\\(2\\))\\(?(?:[^,]+, )?(.+?)\\)?(?: \\(Errno::\\w+\\))?$`,
+  `${reason} (?:@ \\w+ )?- (?!\\w+\\(2\\))\\(?(?:[^,]+, )?(.+?)\\)?:?(?: \\(Errno::\\w+\\))?$`,
   // PHP, and its Monolog
   `\\w\\(([^()]+)\\): [Ff]ailed to open stream: ${reason}`,
+  `\\brename\\([^(),]+,([^()]+)\\): ${reason}`,
   `Unable to create file (.+) because ${reason}`,
   `"([^"]+)" (?:and it )?could not be (?:opened|created).*${reason}`,
   // nginx
   `\\[(?:emerg|alert|crit)\\].* (?:open|mkdir)\\(\\) "([^"]+)" failed \\(\\d+: ${reason}`,
+  // The entrypoint of nginx's image skips its templates.
+  'ERROR: \\S+ exists, but (\\S+) is not writable',
   // Java
   `Exception: ([^:]+) \\(${reason}\\)`,
   'java\\.nio\\.file\\.AccessDeniedException: (.+)',
@@ -58,7 +61,7 @@ export function parseDeniedWrite(raw: string, within: 'directory' | 'image' = 'd
   }
   if (!mayBeDenied.test(text)) return null;
 
-  const target = /mkdir|create directory/.test(text) ? 'directory' : 'file';
+  const target = /mkdir|create directory|is not writable/.test(text) ? 'directory' : 'file';
   const [named] = messages.flatMap((message) => message.exec(text)?.[1] ?? []);
   const path = named === undefined ? null : fromRelease(named);
   if (within === 'image' && path !== null) return besideImage.test(path) ? null : { path, target };

@@ -4,11 +4,11 @@ import { posix } from 'node:path';
 import { isWithin } from '../base/paths.ts';
 import type { ReleaseSettings } from '../ports/deployment.ts';
 import type { KnownImage } from '../ports/images.ts';
-import { imageMounts } from '../ports/images.ts';
 import { type DeniedWrite, parseDeniedWrite } from './denied-write.ts';
 import { likelyHttpPort } from './http-port.ts';
 import { bindsForeignAddress, lowPortIn, needsRoot, wantsLowPort, withPythonCalls } from './image-signs.ts';
 import { findRefusedConnections } from './refused-connection.ts';
+import { isOpenPath } from './release-writes.ts';
 import { isCache } from './writable-paths.ts';
 
 const lowestPort = 1024;
@@ -120,8 +120,7 @@ function adviseOnWrites(writes: DeniedWrite[], { workdir = '/', writable, data }
       'it cannot write a file, because the image is read-only. List its directory in the manifest: under `data` if its files must survive deployments, or under `writable` for a cache.',
     ];
 
-  const open = [...imageMounts.temporary, '/var/run', ...writable, ...data].map(resolve);
-  const denied = named.filter(({ path }) => !open.some((dir) => isWithin(path, dir)));
+  const denied = named.filter(({ path }) => !isOpenPath(path, { workdir, writable, data }));
   const last = denied.at(-1);
   if (last === undefined) return [];
   const problem = `it cannot write ${last.path}, because the image is read-only`;

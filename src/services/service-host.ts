@@ -11,6 +11,7 @@ import type { SmokeState } from '../ports/smoke.ts';
 import type { SnapshotTask, TaskStatus } from '../ports/snapshots.ts';
 import type { Outcomes, Tally, WaitingStreams } from '../ports/traffic.ts';
 import type { DatabaseKind } from './databases.ts';
+import type { LogSearch } from './log-signs.ts';
 import type {
   HostFacts,
   InstanceCommands,
@@ -233,6 +234,11 @@ export interface RequestEntry {
    * 'form': a script or a program sends form data. 'stream': it asks for server-sent events. An older proxy does not log it.
    */
   kind?: 'upload' | 'navigation' | 'form' | 'stream' | 'other' | undefined;
+  /**
+   * 'quoted': its URL, its headers or its body have the words of a denied write. 'unread': they may have, in a part that
+   * the proxy could not read. An older proxy does not log it.
+   */
+  text?: 'plain' | 'quoted' | 'unread' | undefined;
 }
 
 /** The daemon's access to the proxy of its host. */
@@ -349,6 +355,13 @@ export interface ServiceHost {
   /** It may start a root program. Returns null, the default, if the host's package is too old. */
   written?(name: string, release: string): Promise<WrittenFiles | null>;
   logs(query: LogQuery): Promise<LogPage>;
+  /** Default: no log is searched. */
+  logSigns?: {
+    /** An older package ignores the pattern. */
+    search(query: LogSearch): Promise<LogPage>;
+    /** When the service last logged one of `writeSigns`: on the wall clock, in ms, or 0. It is cheap, and never throws. */
+    latestMs(name: string): number;
+  };
   job(name: string, updateId: string, kind: JobKind): Promise<JobStatus>;
   run(name: string, id: string): Promise<RunStatus>;
   /** Default: this host has no tasks. */

@@ -17,6 +17,8 @@ export interface JournalRead {
   from?: string | undefined;
   reverse: boolean;
   count: number;
+  /** Selects the messages that match `pattern`, in any case, from that time of the wall clock on. It needs `reverse`. */
+  search?: { pattern: string; fromMs: number };
 }
 
 /** `cut` is true if the size limit ended the read. Throws ClusterError 'service-manager'. */
@@ -32,10 +34,17 @@ export const logIdentifier = (service: string, source: string): string => `ccs-$
 
 /** `timeoutMs` limits each read. */
 export function createJournalReader(timeoutMs: number): JournalReader {
-  return ({ matches, from, reverse, count }) => {
+  return ({ matches, from, reverse, count, search }) => {
     const argv = ['--all', '--quiet', '--no-pager', '--output=json', `--output-fields=${outputFields}`];
     if (reverse) argv.push('--reverse');
-    if (from !== undefined) argv.push(`--cursor=${from}`);
+    if (search !== undefined) {
+      // journalctl refuses a cursor beside --since, and without --since it would search the whole journal.
+      const since = Math.floor(search.fromMs / 1_000);
+      const until = from === undefined ? undefined : Number(partOf(from, 't')) / 1e6;
+      if (until !== undefined && until <= since) return { entries: [], cut: false };
+      argv.push(`--grep=${search.pattern}`, '--case-sensitive=no', `--since=@${since}`);
+      if (until !== undefined) argv.push(`--until=@${until.toFixed(6)}`);
+    } else if (from !== undefined) argv.push(`--cursor=${from}`);
     // Without a cursor, --lines counts from the end.
     if (reverse || from !== undefined) argv.push(`--lines=${count}`);
     const options = { timeout: timeoutMs, maxBuffer: outputBytesMax, encoding: 'utf8' } as const;

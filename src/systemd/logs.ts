@@ -9,6 +9,7 @@ import { isBuildHash } from '../base/build-hash.ts';
 import { orElse, readTextOrNull } from '../base/files.ts';
 import { ClusterError } from '../errors.ts';
 import { rehearsalJob } from '../ports/rehearsal.ts';
+import type { LogSearch } from '../services/log-signs.ts';
 import { isSelected, processOf } from '../services/log-sources.ts';
 import type { LogLine, LogPage, LogQuery } from '../services/messages.ts';
 import { isSlot } from '../services/spec.ts';
@@ -47,8 +48,8 @@ const beginning = 'beginning';
 const before = 'before:';
 
 /** Throws ClusterError 'usage' for an invalid cursor, and 'service-manager'. */
-export function readServiceLog(source: LogSource, query: LogQuery): LogPage {
-  const { service, cursor, limit, release, sinceMs = source.nowMs } = query;
+export function readServiceLog(source: LogSource, query: LogSearch): LogPage {
+  const { service, cursor, limit, release, pattern, sinceMs = source.nowMs } = query;
   const { reverse, after } = parseCursor(cursor);
   const spans = readSpans(source, service).filter(
     (span) => (!release || span.release === release) && isSourceSelected(query, span.source),
@@ -56,7 +57,9 @@ export function readServiceLog(source: LogSource, query: LogQuery): LogPage {
   const page: LogPage = { lines: [], cursor: cursor || beginning, more: false };
   let bytes = 0;
   let previous = '';
-  for (const { entry, span } of scan(source, service, spans, { reverse, after, count: limit + 2 })) {
+  const search = pattern !== undefined && reverse && { pattern, fromMs: source.nowMs - sinceMs };
+  const journal: JournalReader = search ? (read) => source.journal({ ...read, search }) : source.journal;
+  for (const { entry, span } of scan({ ...source, journal }, service, spans, { reverse, after, count: limit + 2 })) {
     const line = lineOf(entry, span, source.mask);
     const tooOld = Date.parse(line.at) < source.nowMs - sinceMs;
     bytes += Buffer.byteLength(JSON.stringify(line)) + 1;

@@ -81,6 +81,7 @@ export const hostKeyFile = ({ base }: HostPaths): string => join(base, 'secrets'
 export const servicesOf = (dir: string): string => join(dir, 'services');
 export const proxyStateFile = ({ run }: HostPaths): string => join(servicesOf(run), 'proxy.json');
 export const logsSocket = ({ run }: HostPaths): string => join(run, 'logs.sock');
+export const logSignsSocket = ({ run }: HostPaths): string => join(run, 'log-signs.sock');
 
 /** Throws ClusterError 'usage' for an invalid name. */
 export function servicePaths(host: HostPaths, name: string): ServicePaths {

@@ -130,8 +130,25 @@ describe("the proxy's counters and access log", () => {
       ...{ method: 'PUT', host: shop, path: expect.stringMatching(/^\/a%0A\S+$/), query: 'c=%[src]&d', status: 200 },
       ...{ atMs: expect.closeTo(Date.now(), -6), bytes: expect.closeTo(100, -2), durationMs: expect.any(Number) },
       kind: 'other',
+      text: 'plain',
     });
     expect(entries[1]).toMatchObject({ status: 200, query: '' });
+  });
+
+  it('mark a request that has the words of a denied write, or may hide them', async () => {
+    const { proxy } = await startShop();
+    const entries = follow(proxy);
+    const text = "EROFS: read-only file system, open 'a'";
+    await proxy.ask(shop, { path: '/files?only=1' });
+    await proxy.ask(shop, { path: `/?q=${encodeURIComponent(text)}` });
+    await proxy.ask(shop, { headers: { referer: text } });
+    await proxy.ask(shop, { method: 'POST', headers: { 'content-length': String(text.length) }, body: text });
+    await proxy.ask(shop, { path: '/read-%6fnly+file+system' });
+    await proxy.ask(shop, { method: 'POST', headers: { 'transfer-encoding': 'chunked' }, body: 'a' });
+    await proxy.ask(shop, { method: 'POST', body: 'a'.repeat(100_000) + text });
+    await eventually(() => entries.map((entry) => entry.text).join(' ')).toBe(
+      'plain quoted quoted quoted unread unread unread',
+    );
   });
 
   it('do not hold up requests while nobody reads the log, and give the daemon no control', async () => {

@@ -7,15 +7,14 @@ import { once } from 'node:events';
 import { rmSync, writeFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import type { Condition } from '../../src/ports/conditions.ts';
 import { waitFor } from '../support/wait.ts';
 import { useHosts } from './support/cluster.ts';
+import { expectInEveryView, viewDefaults } from './support/condition-views.ts';
 import { offerPackages } from './support/debian-archive.ts';
 import { behindProxy, fetchFrom, localSite, proxyPackages, type Site, waitForSite } from './support/domains.ts';
 import { change, dataOf, deployGood } from './support/services.ts';
 
-const defaults = 'metrics: { listen: "127.0.0.1:7424" }\nhttp: { anonymous: true }\n';
-const { at, fleet } = useHosts(1, { also: proxyPackages, diskMiB: 1_500, defaults });
+const { at, fleet } = useHosts(1, { also: proxyPackages, diskMiB: 1_500, defaults: viewDefaults });
 const codes = [
   'service.out-of-memory',
   'service.errors',
@@ -47,42 +46,6 @@ const notified = (type: string, timeoutMs: number, meanwhile?: () => Promise<unk
     timeoutMs,
     everyMs: 1_000,
   });
-
-async function askMcp(): Promise<Condition[]> {
-  const [file, ...args] = at(0).command(['claudecluster', 'mcp']);
-  const server = spawn(file, args, { stdio: ['pipe', 'pipe', 'ignore'] });
-  const send = (id: number, method: string, params: object) =>
-    server.stdin.write(`${JSON.stringify({ jsonrpc: '2.0', id, method, params })}\n`);
-  send(1, 'initialize', {
-    protocolVersion: '2025-06-18',
-    capabilities: {},
-    clientInfo: { name: 'test', version: '1' },
-  });
-  send(2, 'tools/call', { name: 'cluster_status', arguments: {} });
-  for await (const line of createInterface(server.stdout)) {
-    const { id, result } = JSON.parse(line);
-    if (id !== 2) continue;
-    server.stdin.end();
-    return result.structuredContent.conditions;
-  }
-  throw new Error('MCP did not answer');
-}
-
-async function expectInEveryView(code: string, isShown: boolean): Promise<void> {
-  const pages = ['cluster', 'services/shop', 'services/cart'].map((path) => `http://127.0.0.1:7425/${path}`);
-  const checked = await at(0).run(['claudecluster', 'status', '--check', '--json']);
-  const views = {
-    json: checked.stdout,
-    status: await cli('status'),
-    ...(code.startsWith('service.') && { services: await cli('services') }),
-    // The history below has the past notifications.
-    page: (await at(0).ok(['curl', '-fsS', ...pages])).match(/<p class="notice.*?<\/p>/gs)?.join() ?? '',
-    mcp: JSON.stringify(await askMcp()),
-    metrics: await shell('curl -fsS http://127.0.0.1:7424/metrics | grep claudecluster_condition'),
-  };
-  for (const [name, text] of Object.entries(views)) expect(text.includes(code), `${name}: ${text}`).toBe(isShown);
-  if (isShown) expect(checked.code).toBe(5);
-}
 
 const shopApp = behindProxy('shop.localhost', {
   manifest: { database: 'postgres' },
@@ -124,7 +87,7 @@ it('a kill for memory is a condition', async () => {
   at(0).limitMemory(1_500);
   await at(0).run(['curl', '--max-time', '60', 'http://127.0.0.1:3000/eat']);
   await notified('service.out-of-memory', minuteMs).finally(() => at(0).limitMemory(null));
-  await expectInEveryView('service.out-of-memory', true);
+  await expectInEveryView(at(0), 'service.out-of-memory', true);
   expect((await change(at(0), 'rollback', 'cart', '--local')).code).toBe(0);
 });
 
@@ -138,21 +101,21 @@ it(
       await shell(grow);
       await waitFor('three seconds', () => countOf('second') >= seconds + 3, { timeoutMs: minuteMs });
     }
-    await expectInEveryView('node.disk-low', true);
+    await expectInEveryView(at(0), 'node.disk-low', true);
     const usage = await cli('status', '--disk');
     for (const kind of [/releases/i, /data/i, /journal/i]) expect(usage).toMatch(kind);
     await shell('rm /var/lib/claudecluster/filler');
     await notified('node.disk-low-ended', 2 * minuteMs);
-    await expectInEveryView('node.disk-low', false);
+    await expectInEveryView(at(0), 'node.disk-low', false);
   },
   5 * minuteMs,
 );
 
 it('a host that stays on an old release is a condition until the next deployment', async () => {
   await notified('service.old-release', 3 * minuteMs);
-  await expectInEveryView('service.old-release', true);
+  await expectInEveryView(at(0), 'service.old-release', true);
   await deployGood(at(0), cartApp);
-  await expectInEveryView('service.old-release', false);
+  await expectInEveryView(at(0), 'service.old-release', false);
 });
 
 it(
@@ -167,11 +130,11 @@ it(
     await waitFor('the leader', async () => JSON.parse(await cli('status', '--json')).cluster.leader, {
       timeoutMs: minuteMs,
     });
-    for (const code of both) await expectInEveryView(code, true);
+    for (const code of both) await expectInEveryView(at(0), code, true);
     rmSync(dataOf(at(0), 'shop', 'broken'));
     await shell('systemctl start claudecluster-postgres@shop.service');
     for (const code of both) await notified(`${code}-ended`, 5 * minuteMs, visit);
-    for (const code of both) await expectInEveryView(code, false);
+    for (const code of both) await expectInEveryView(at(0), code, false);
   },
   10 * minuteMs,
 );
@@ -180,7 +143,7 @@ it(
   'the kill ends after ten quiet minutes, and each code has one beginning and one end',
   async () => {
     await notified('service.out-of-memory-ended', 11 * minuteMs);
-    await expectInEveryView('service.out-of-memory', false);
+    await expectInEveryView(at(0), 'service.out-of-memory', false);
     await cli('status', '--check');
     for (const code of codes) expect(received.filter((type) => type.startsWith(code))).toEqual([code, `${code}-ended`]);
   },

@@ -259,10 +259,16 @@ it('`services remove` lists and deletes the data directories, unless it is told 
   expect(await host.ok(['find', '/run/claudecluster-secrets', '-name', 'wiki'])).toBe('');
 });
 
-it.each(['ready', 'job@shop', 'remove-data@shop', 'unmap@shop', 'query-baseline@shop', 'verify@shop', 'sweep'])(
-  'claudecluster-%s has a strict sandbox',
-  async (name) => {
-    const printed = await host.ok(['systemd-analyze', 'security', '--no-pager', `claudecluster-${name}.service`]);
-    expect(Number(/Overall exposure level for \S+: ([\d.]+)/.exec(printed)?.[1])).toBeLessThanOrEqual(2);
-  },
-);
+it.each([
+  'ready',
+  'job@shop',
+  'remove-data@shop',
+  'unmap@shop',
+  'query-baseline@shop',
+  'verify@shop',
+  'sweep',
+  'log-signs@x',
+])('claudecluster-%s has a strict sandbox', async (name) => {
+  const printed = await host.ok(['systemd-analyze', 'security', '--no-pager', `claudecluster-${name}.service`]);
+  expect(Number(/Overall exposure level for \S+: ([\d.]+)/.exec(printed)?.[1])).toBeLessThanOrEqual(2);
+});

@@ -36,6 +36,7 @@ import {
   unchecked,
   untilSwitched,
 } from './instance-status.ts';
+import { LogWatch } from './log-watch.ts';
 import { createMemberMonitor, type MemberMonitor } from './member-monitor.ts';
 import { createNotes } from './notes.ts';
 import { findImagePorts, findOpenPorts, findOtherPorts } from './open-ports.ts';
@@ -65,6 +66,7 @@ export interface Monitor {
   rotation: InstanceRotation;
   member: Pick<MemberMonitor, 'ask' | 'stepDown' | 'lag'>;
   findings: Omit<Findings, 'observe'>;
+  log: Omit<LogWatch, 'observe'>;
   baseline: Omit<BaselineKeeper, 'observe'>;
   /** Combines the disk as it is now with the checks so far. */
   status(): InstanceStatus;
@@ -116,6 +118,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
   const baseline = createBaselineKeeper(deps, name, filesOf(deps, name));
   const watchData = createDataWatch(deps, name, filesOf(deps, name));
   const watchFaults = createFaultWatch(deps, name, filesOf(deps, name));
+  const log = new LogWatch(deps, name);
   let checks = noChecks('');
   /** Of the committed release. */
   let reach: Checks['reach'] = null;
@@ -191,6 +194,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
       ...summariseOutdated(filesOf(deps, name), nowMs),
       ...watchData(all, faults.dataFault),
       ...faults,
+      ...log.observe(all),
       ...replicas.assigned(),
       ...lasting.observe(all, [{ process: webProcess, crashes }, ...replicas.crashes()]),
       ...(ofMember?.summary && { member: ofMember.summary }),
@@ -339,6 +343,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     rotation,
     member,
     findings: lasting,
+    log,
     baseline,
     status,
     summary() {

@@ -15,6 +15,7 @@
  * - rotation.ts: what load balancers hear about it
  * - traffic.ts: its requests of the last hour, and its memory
  * - findings.ts, failing-requests.ts, database-probe.ts: lasting errors, a database that is down, kills for memory
+ * - log-watch.ts, visitor-text.ts: failed start steps and denied writes in its log
  * - rehearsals.ts, query-baseline.ts: the daemon's part of a rehearsal; which queries belong to the running release
  * - announce.ts: extra heartbeats
  * - transfers.ts, compare-releases.ts: fetching, receiving and serving releases
@@ -55,7 +56,7 @@ import { releasePath } from '../../release/store.ts';
 import { releaseRef } from '../../release/version.ts';
 import { emptyRelease, emptyReleaseRef } from '../../services/base-directory.ts';
 import { minuteMs } from '../../services/messages/traffic.ts';
-import type { InstanceCommand, InstanceReport, ServiceAgent } from '../../services/messages.ts';
+import type { InstanceCommand, InstanceReport, LogLine, ServiceAgent } from '../../services/messages.ts';
 import { digestsOf } from '../../services/secrets/revisions.ts';
 import type { HostRequest } from '../../services/service-host.ts';
 import { createAnnouncer } from './announce.ts';
@@ -101,6 +102,8 @@ export interface ServiceNode extends ServiceAgent, Pick<TrafficRecorder, 'totals
   summaries(): Record<string, InstanceSummary>;
   /** The deployment that holds the host. Never throws. */
   heldBy(): Holder | null;
+  /** The line that has raised `service.write-denied`. Never throws. */
+  deniedWrite(service: string): LogLine | undefined;
   reboot: HostReboot;
   /** Finds the services that were added or removed without a command, as by a push or an adoption. Never throws. */
   rescan(): void;
@@ -114,6 +117,7 @@ const reportAgeMs = { deploying: 2_000, idle: intervals.socket.idle };
 const deploymentSteps: InstanceCommand[] = ['stage', 'hold', 'commit', 'operate'];
 const deployingMs = 60_000;
 const reportWaitMs = 300;
+const searchWaitMs = 2_000;
 /** A switch needs them for its baseline, and so that the requests until then count for the release that served them. */
 const needFreshCounts: InstanceCommand[] = ['hold', 'activate', 'share', 'requests'];
 /** These take effect after their answer, and a heartbeat then wakes the leader. */
@@ -129,6 +133,7 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
     onRequest(entry, release) {
       given.onRequest?.(entry, release);
       monitorOf(entry.service)?.findings.hear(entry, release?.buildHash);
+      monitorOf(entry.service)?.log.hear(entry);
     },
     isHeld: (service) => hold.deployment()?.service === service,
     isDisturbed: (service, sinceMs) =>
@@ -173,6 +178,7 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
   const request = async (service: string, change: HostRequest): Promise<void> => {
     try {
       await host.request(service, change);
+      if (change.verb === 'restart') monitorOf(service)?.log.noteRestart();
     } finally {
       rescan();
       monitorOf(service)?.expectChange();
@@ -204,6 +210,9 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
       if (monitor && before?.onTrial === false) await within(clock, reportWaitMs, monitor.check(reportAgeOf(monitor)));
       // Only a check proves the soak, and the next regular one may be half a second away.
       else if (monitor && soakLeftMs(before, clock) === 0) await within(clock, reportWaitMs, monitor.check(0));
+      // The commit follows this report, and records the failed start steps that it has.
+      const searching = monitor?.log.pending();
+      if (monitor && searching && !soakLeftMs(monitor.status(), clock)) await within(clock, searchWaitMs, searching);
       const staging = releases.progress?.(service);
       const heldBy = hold.deployment() ?? reboot.holder() ?? ownUpdateOf(deps);
       const report = { ...readReport(deps, service, monitor), heldBy, ...(staging && { staging }) };
@@ -268,6 +277,7 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
     totals: traffic.totals,
     summaries: monitors.summaries,
     heldBy: hold.deployment,
+    deniedWrite: (service) => monitorOf(service)?.log.deniedWrite(),
     reboot,
     rescan,
   };
@@ -298,6 +308,7 @@ function createMonitors(deps: MonitorDeps) {
         if (names.includes(name)) continue;
         end.abort();
         monitor.findings.forget();
+        monitor.log.forget();
         all.delete(name);
         deps.rotationFiles?.remove(name);
         deps.onChange();
@@ -334,6 +345,7 @@ function readReport(
   };
   const localRollback = readLocalRollback(base, onDisk.installed);
   const smoke = deps.smoke?.report(service);
+  const evidence = monitor?.log.reportSteps() ?? [];
   // The leader counts `ready` from when the last old process has ended.
   const outdated = now?.outdated;
   const trial = onDisk.trial && openTrial(base);
@@ -354,6 +366,7 @@ function readReport(
     ...(adopted !== null && { adopted }),
     ...(localRollback && { localRollback }),
     ...(smoke && { smoke }),
+    ...(evidence.length > 0 && { failedSteps: { evidence } }),
     ...(leftMs !== null && { soakLeftMs: leftMs }),
     ...(state === 'stopped' && !stopped && { startsAtBoot: true }),
   };

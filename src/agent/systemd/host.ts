@@ -36,6 +36,7 @@ import { hasData } from '../../services/data.ts';
 import { byKind } from '../../services/databases.ts';
 import { createNetworkFinder, createProcessFinder, listenersBeside } from '../../services/inner-network.ts';
 import { deploymentJob } from '../../services/job.ts';
+import type { LogSearch } from '../../services/log-signs.ts';
 import { clipped, tail } from '../../services/messages/fields.ts';
 import { memberReport } from '../../services/messages/reports.ts';
 import type { JobStatus, LogPage, RunStatus } from '../../services/messages.ts';
@@ -68,6 +69,7 @@ import {
   checkSocketOf,
   checkUnit,
   eventsOf,
+  logSignsSocket,
   logsSocket,
   queueUnit,
   replicaUnit,
@@ -84,6 +86,7 @@ import { callQueue, callRootHelper, dropRequestsIn, readAnswer } from './helper-
 import { createHostProxy } from './host-proxy.ts';
 import { measureUnits } from './memory.ts';
 import { operatorsDropIns, stampBuildSettings, stampImageSettings } from './sandbox-settings.ts';
+import { createSignFollower } from './sign-follower.ts';
 import { createSocketUnits } from './socket-units.ts';
 
 export interface SystemdHostDeps {
@@ -149,6 +152,9 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
     const slot = readProcess({ ...of(name), bootId })?.slot;
     return slot === undefined ? readEvent(of(name).events, 'unit') || serviceUnit(name) : replicaUnit(name, slot);
   };
+  const readLog = async (query: LogSearch): Promise<LogPage> =>
+    readAnswer<LogPage>(await callOnDemand(logsSocket(host), 'claudecluster-logs', query, logsTimeoutMs));
+  const latestSignMs = createSignFollower(logSignsSocket(host), clock);
   const readVariables = createVariablesReader(send);
   const names = (): string[] =>
     existsSync(servicesOf(host.base)) ? readdirSync(servicesOf(host.base)).filter(isServiceName) : [];
@@ -292,8 +298,11 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
     },
     written: async (name, release) =>
       lacksContract(host, writtenContract) ? null : send<WrittenFiles>(of(name), { verb: 'written', release }),
-    logs: async (query) =>
-      readAnswer<LogPage>(await callOnDemand(logsSocket(host), 'claudecluster-logs', query, logsTimeoutMs)),
+    logs: readLog,
+    logSigns: {
+      search: readLog,
+      latestMs: (name) => latestSignMs(name, orElse(() => readAdoption(of(name).base), null)?.unit),
+    },
     job: createJobReader(deps, send),
     async run(name, id) {
       const known = readRunStatus({ ...of(name), bootId }, id);

@@ -4,7 +4,14 @@ import { type Context, type GlobalOptions, printLines, printRemark, withSession 
 import { parseCount, parseDuration } from '../../client/duration.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { jsonForTerminal } from '../../client/render/text.ts';
-import { type CollectedLogs, collectLogs, followLogs, type LogRequest, logLine } from '../../client/services/logs.ts';
+import {
+  type CollectedLogs,
+  collectLogs,
+  describeDeniedWrites,
+  followLogs,
+  type LogRequest,
+  logLine,
+} from '../../client/services/logs.ts';
 import { partialText } from '../../client/services/partial.ts';
 import { versionText } from '../../client/services/words.ts';
 import { ClusterError } from '../../errors.ts';
@@ -96,11 +103,13 @@ async function logs(ctx: Context, service: string, options: LogsOptions): Promis
   return exit.done;
 }
 
-function printJson(ctx: Context, { failure, lines, unreachable, missed = [], partial }: CollectedLogs): Promise<void> {
+function printJson(ctx: Context, logs: CollectedLogs): Promise<void> {
+  const { failure, lines, unreachable, missed = [], deniedWrites = [], partial } = logs;
   const documents = [
     ...(partial ? [{ partial }] : []),
     ...(failure ? [{ failure }] : []),
     ...lines,
+    ...deniedWrites.map((deniedWrite) => ({ deniedWrite })),
     ...unreachable.map((host) => ({ unreachable: host })),
     ...missed.map((host) => ({ missed: host })),
   ];
@@ -108,10 +117,8 @@ function printJson(ctx: Context, { failure, lines, unreachable, missed = [], par
 }
 
 /** Standard output gets only log lines, each with its host and release. */
-async function printText(
-  ctx: Context,
-  { failure, lines, unreachable, missed = [], partial }: CollectedLogs,
-): Promise<void> {
+async function printText(ctx: Context, logs: CollectedLogs): Promise<void> {
+  const { failure, lines, unreachable, missed = [], partial } = logs;
   if (failure !== null) {
     const { nodeId, release, seen } = failure;
     const source = { at: '', nodeId, release: release.buildHash, version: release.version };
@@ -124,6 +131,7 @@ async function printText(
     if (lines.length > 0) await printRemark(ctx, '');
   }
   await printLines(ctx, lines.map(logLine));
+  for (const text of describeDeniedWrites(logs)) await printRemark(ctx, `Note: ${text}`);
   if (partial !== undefined) await printRemark(ctx, partialText(partial));
   for (const { nodeId, why } of unreachable) await printRemark(ctx, `warning: no log from ${nodeId}: ${why}`);
   for (const { nodeId, requests } of missed)

@@ -12,6 +12,7 @@ import type { LogLine, LogPage, LogQuery } from '../../services/messages.ts';
 import { type Line, releaseText, short, span } from '../render/text.ts';
 import type { NodeEndpoint, Session } from '../session.ts';
 import { plainOutput, withoutRepeats } from './error-line.ts';
+import { adviseOnOutput } from './output-advice.ts';
 import { locateService, type MaybePartial, type PartialView } from './partial.ts';
 import { listText } from './words.ts';
 
@@ -41,12 +42,17 @@ export interface LogRequest extends LogWriter {
 
 export type HostLogLine = LogLine & { nodeId: string };
 
+type HostPage = Omit<LogPage, 'lines'> & { lines: HostLogLine[] };
+export type DeniedWriteNote = HostLogLine & { advice: string };
+
 export interface CollectedLogs {
   /** The last lines of the requested release if it failed; by default those of a failed latest deployment. */
   failure: { release: ReleaseRef; nodeId: string; seen: string; lines: string[] } | null;
   /** Oldest first, by the hosts' own clocks. */
   lines: HostLogLine[];
   unreachable: { nodeId: string; why: string }[];
+  /** The lines that have raised `service.write-denied`, one for each host, with the remedy. Absent if there is none. */
+  deniedWrites?: DeniedWriteNote[] | undefined;
   /** While following the access log: the requests that a host dropped before they were read. */
   missed?: { nodeId: string; requests: number }[];
   /** Present if the store does not respond, so that only the responding hosts of the service are known. */
@@ -158,10 +164,12 @@ async function readLatest(session: Session, request: LogRequest) {
   const logs: CollectedLogs = { failure: failureOf(detail, request, release), lines: [], unreachable: [] };
   if (detail.partial !== undefined) logs.partial = detail.partial;
   const cursors = new Map<string, string>();
+  const denied = new Map<string, HostLogLine>();
   let hasLines = false;
   const read = async (host: Host): Promise<void> => {
     try {
-      for await (const lines of latestPages(session, host, latest, cursors)) {
+      for await (const { lines, deniedWrite } of latestPages(session, host, latest, cursors)) {
+        if (deniedWrite) denied.set(host.nodeId, { ...deniedWrite, nodeId: host.nodeId });
         hasLines ||= lines.length > 0;
         if (limit > 0) logs.lines = byTime([...lines, ...logs.lines]).slice(-limit);
       }
@@ -175,7 +183,21 @@ async function readLatest(session: Session, request: LogRequest) {
   await Promise.all(hosts.map((host) => limited(() => read(host))));
   // A process of a release that was rolled back is no longer known, but its lines tell why.
   if (unknown !== null && !hasLines) throw unknown;
+  if (denied.size > 0) logs.deniedWrites = byTime([...denied.values()]).map((line) => withAdvice(line, detail));
   return { logs, query, cursors, hosts };
+}
+
+function withAdvice(line: HostLogLine, { image, nodes }: ServiceDetail): DeniedWriteNote {
+  const isAdopted = nodes.some(({ adopted }) => adopted);
+  return { ...line, advice: adviseOnOutput([line.text], { image, isAdopted }).join(' ') };
+}
+
+/** Returns the text of a note about the latest denied write, or none. Several hosts usually have the same one. */
+export function describeDeniedWrites({ deniedWrites = [] }: Pick<CollectedLogs, 'deniedWrites'>): string[] {
+  return deniedWrites
+    .slice(-1)
+    .map(({ at, nodeId, process, job = process, advice }) => `${job ?? webProcess} on ${nodeId} at ${at}: ${advice}`)
+    .map(plainOutput);
 }
 
 /** The error for a service whose requests pass through no proxy, or null. A partial view does not know the domains. */
@@ -210,11 +232,11 @@ async function* latestPages(
   host: Host,
   query: LogQuery,
   cursors: Map<string, string>,
-): AsyncGenerator<HostLogLine[]> {
+): AsyncGenerator<HostPage> {
   let page = await readPage(session, host, query, cursors);
   let { limit } = query;
   for (let count = 1; ; count++) {
-    yield page.lines;
+    yield page;
     limit -= page.lines.length;
     if (page.earlier === undefined || limit <= 0 || page.lines.length === 0) return;
     if (count === maxPages) throw new ClusterError('refused', `lines before its last ${maxPages} MB are left out`);
@@ -228,7 +250,7 @@ async function readPage(
   { nodeId, address, isSkipped, namesWeb }: Host,
   query: LogQuery,
   cursors: Map<string, string>,
-): Promise<Omit<LogPage, 'lines'> & { lines: HostLogLine[] }> {
+): Promise<HostPage> {
   if (isSkipped) throw new ClusterError('unavailable', 'the node is offline');
   const { lines, ...page } = await session.serviceLogs({ nodeId, address }, query);
   // A node of an older release ignores `requests`, and returns the application's output.

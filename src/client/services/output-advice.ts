@@ -5,6 +5,7 @@ import type { KnownImage } from '../../ports/images.ts';
 import { dataRoot } from '../../services/data.ts';
 import { type DeniedWrite, findDeniedWrite, parseDeniedWrite } from '../../services/denied-write.ts';
 import { adviseOnImage } from '../../services/image-advice.ts';
+import { startsCron, usesSnap } from '../../services/start-steps.ts';
 import { isCache } from '../../services/writable-paths.ts';
 import { plainOutput } from './error-line.ts';
 
@@ -18,7 +19,9 @@ const missingPort = /Missing environment variable "PORT"|KeyError: 'PORT'|key no
 const portAdvice =
   'the host gives PORT only to `web`, and a fixed `port` also to jobs and runs. Set any number, such as `PORT: 3333`, in `env`, or in the `env` of a worker.';
 
-const failedSnap = /is not a snap cgroup|requires the \w+ snap to be installed/;
+const cronAdvice =
+  'cron cannot run jobs in a service, which has one ordinary user. Remove its start, and list the jobs under `schedule` in the manifest.';
+
 const snapAdvice = 'a snap cannot run in a service. Install the browser as docs/operating/ubuntu.md#browsers says.';
 
 export interface AdviceOptions {
@@ -77,7 +80,9 @@ function adviseOnWrite({ path, target }: DeniedWrite, { isAdopted, hidesPath }: 
 }
 
 /** Returns sentences for notes. */
-export function adviseOnOutput(output: readonly string[], options: AdviceOptions = {}): string[] {
+export function adviseOnOutput(all: readonly string[], options: AdviceOptions = {}): string[] {
+  // Neither root nor a writable directory would help cron.
+  const output = all.filter((text) => !startsCron(plainOutput(text)));
   const { image, hidesPath = false } = options;
   const ofOwner = options.isAdopted ? null : adviseOnOwner(output, options);
   const write = image || ofOwner ? null : findDeniedWrite(output);
@@ -86,6 +91,7 @@ export function adviseOnOutput(output: readonly string[], options: AdviceOptions
     ...(image ? adviseOnImage(output.map(plainOutput), image, hidesPath) : []),
     ...(write === null ? [] : [adviseOnWrite(write, options)]),
     ...(output.some((text) => missingPort.test(text)) ? [portAdvice] : []),
-    ...(output.some((text) => failedSnap.test(text)) ? [snapAdvice] : []),
+    ...(output.some(usesSnap) ? [snapAdvice] : []),
+    ...(output.length < all.length ? [cronAdvice] : []),
   ];
 }

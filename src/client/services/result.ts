@@ -56,6 +56,8 @@ export interface DeployReport
   openPortWarnings?: string[];
   /** Why it has restarted in place, or which loopback ports its image has opened for the first time. */
   furtherPortNotes?: string[];
+  /** Remedies for start steps that have failed in a successful deployment, and not with the previous release. */
+  startStepNotes?: string[];
   /** Another service with the same image may answer for this one. */
   sharedPortWarnings?: string[];
   /** The time of the whole command that began it, without the waits for the user's answers. */
@@ -78,6 +80,7 @@ export function deployReportOf(record: UpdateRecord, pushedBytes: number, elapse
     report.nodes.push({ nodeId, before: null, after: null, phase: 'pending', durationsMs: {}, bytesTransferred: 0 });
   }
   const advice = adviceOf(record);
+  const stepNotes = startStepNotes(record);
   const requests = judgedRequests(record);
   const { ignoreErrors, canaryShare, canaryRequests } = deployment ?? {};
   return {
@@ -86,6 +89,7 @@ export function deployReportOf(record: UpdateRecord, pushedBytes: number, elapse
     ...report,
     blocked: deployment?.blocked === true,
     ...(advice.length > 0 && { advice }),
+    ...(stepNotes.length > 0 && { startStepNotes: stepNotes }),
     ...pagesReportOf(record),
     ...portsReportOf(record),
     ...(deployment?.jobs ? { jobs: deployment.jobs } : {}),
@@ -115,6 +119,19 @@ export function adviceOf({ service, failure, deployment }: UpdateRecord): string
   // A process that was healthy has found its port.
   const ofPort = failure.kind === 'stability' ? [] : adviseOnImagePort(failure.seen, deployment?.settings ?? {});
   return [...ofOutput, ...ofPort];
+}
+
+export function startStepNotes({ service, deployment, outcome }: UpdateRecord): string[] {
+  if (outcome !== 'committed' || deployment?.failedSteps === undefined) return [];
+  const { evidence } = deployment.failedSteps;
+  const seen = `${service} runs, but a step of its start failed`;
+  if (evidence.length === 0)
+    return [`${seen}. \`claudecluster logs ${service}\` shows it to a role that may read logs.`];
+  const { unit, image } = deployment.settings ?? {};
+  const options = { isAdopted: unit !== undefined, image };
+  // The advice for an image covers all of its directories at once.
+  const groups = image ? [evidence] : evidence.map((text) => [text]);
+  return [...new Set(groups.flatMap((lines) => adviseOnOutput(lines, options)))].map((advice) => `${seen}: ${advice}`);
 }
 
 export function portsReportOf(

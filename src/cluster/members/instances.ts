@@ -116,6 +116,7 @@ const summarySchema = z.object({
   databaseDown: text(120).optional().catch(undefined),
   redisDown: text(120).optional().catch(undefined),
   databaseLog: text(300).optional().catch(undefined),
+  writeDenied: z.literal(true).optional().catch(undefined),
   collationChanged: z.literal(true).optional().catch(undefined),
   missingData: z
     .object({

@@ -54,6 +54,8 @@ export const notificationTypes = [
   'service.data-read-only-ended',
   'service.data-replaced',
   'service.data-replaced-ended',
+  'service.write-denied',
+  'service.write-denied-ended',
   'service.collation-changed',
   'service.collation-changed-ended',
   'service.exposed',

@@ -181,7 +181,9 @@ export function composeServices(
       agent: node,
       logs: async (query) => {
         shared.requireSupport();
-        return query.requests ? requestLog.read(query) : host.logs(query);
+        if (query.requests) return requestLog.read(query);
+        const deniedWrite = node.deniedWrite(query.service);
+        return { ...(await host.logs(query)), ...(deniedWrite && { deniedWrite }) };
       },
       run: async (request, io) => {
         requireContract(config, runsContract, 'one-off commands');

@@ -7,6 +7,7 @@ import { findNode } from '../../rollout/observation.ts';
 import { currentTask, isOpen, releaseFailureKinds } from '../../rollout/record.ts';
 import type { ChangeRules } from '../../rollout/strategy.ts';
 import { plainTally } from '../../services/errors.ts';
+import { failedStepsMax } from '../../services/start-steps.ts';
 import { errorLimitsFor, errorsReported, servedBefore, sumOfShares, wasDown } from '../4-plan/plan-errors.ts';
 import { afterFloor, beforeFloor } from '../4-plan/plan-one-way.ts';
 import { deploymentStepWaitReason, deploymentWords } from '../4-plan/words.ts';
@@ -179,13 +180,18 @@ function noteInstances(
   const runsOldBeside = ({ nodeId, from }: HostTask): boolean =>
     findNode(observation, nodeId)?.healthyBeside === from?.buildHash;
   if (step.kind === 'commit') {
-    const { loopbackOnly, exposed, openPorts, furtherPorts, smoke } = reportOf(step.nodeId) ?? {};
+    const { loopbackOnly, exposed, openPorts, furtherPorts, smoke, failedSteps } = reportOf(step.nodeId) ?? {};
     const smokeTested = smoke?.updateId === record.id && smoke.tested;
     let next = smokeTested ? { ...record, deployment: { smokeTested, ...deployment } } : record;
     // The plan did not know the old release, but its process shows that it can run beside.
     const task = currentTask(record, step.nodeId);
     if (task.beside && task.revertsBeside === undefined && runsOldBeside(task))
       next = changeTask(next, step.nodeId, { revertsBeside: true });
+    if (failedSteps && task.direction === 'forward') {
+      const lines = new Set([...(deployment.failedSteps?.evidence ?? []), ...failedSteps.evidence]);
+      const evidence = [...lines].slice(0, 2 * failedStepsMax);
+      next = { ...next, deployment: { ...next.deployment, failedSteps: { evidence } } };
+    }
     if (openPorts) next = changeTask(next, step.nodeId, { openPorts });
     if (furtherPorts) next = changeTask(next, step.nodeId, { furtherPorts });
     // Behind the proxy, loopback is the right address.

@@ -16,6 +16,7 @@ const rules = [
   { code: 'service.database-outdated', holds: 'found', end: 'its database no longer needs a restart' },
   { code: 'service.out-of-memory', holds: 'found', end: 'no process has been killed for memory for ten minutes' },
   { code: 'service.stop-failed', holds: 'found', end: 'no old process fails to stop any more' },
+  { code: 'service.write-denied', holds: 'found', end: 'its log shows no recent denied write' },
   { code: 'service.collation-changed', holds: 'found', end: "its indexes match the host's collations again" },
   { code: 'service.old-release', holds: 'behind', end: 'no host is left on another release' },
   { code: 'service.target-missing', holds: 'behind', end: 'it reaches the services of its `uses` and `routes` again' },

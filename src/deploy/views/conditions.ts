@@ -195,6 +195,17 @@ const instanceRules: InstanceRule[] = [
   },
   { code: 'service.stop-failed', severity: 'warning', of: findFailedStop },
   {
+    code: 'service.write-denied',
+    severity: 'warning',
+    of: (node, view) =>
+      !view.stopped &&
+      node.writeDenied && {
+        what: 'a write to its read-only release was denied',
+        detail: 'its log names the path and the remedy',
+        next: logs(view, node),
+      },
+  },
+  {
     code: 'service.collation-changed',
     severity: 'warning',
     of: ({ collationChanged }, { name }) =>

@@ -259,6 +259,7 @@ function instanceOf(definition: Definition, node: NodeInfo): InstanceView {
     ...(summary.databaseOutdated && { databaseOutdated: summary.databaseOutdated }),
     ...(summary.missingData && { missingData: summary.missingData }),
     ...(summary.dataFault && { dataFault: summary.dataFault }),
+    ...(summary.writeDenied && { writeDenied: true }),
     ...(summary.memoryKill && { memoryKill: summary.memoryKill }),
     ...(summary.exposed && { exposed: true }),
     ...(summary.oldProcess && { oldProcess: summary.oldProcess }),

@@ -37,6 +37,8 @@ function kindOf(ending: string): RequestEntry['kind'] {
   return kind === 'upload' || kind === 'navigation' || kind === 'form' || kind === 'stream' ? kind : 'other';
 }
 
+const texts = ['plain', 'quoted', 'unread'] as const;
+
 /** Returns null for HAProxy's own messages, for unknown domains, and for a request that has another line. */
 export function parseEntry(line: string): RequestEntry | null {
   const fields = line.replace(/[^\t -~]/g, '?').split('\t');
@@ -61,6 +63,7 @@ export function parseEntry(line: string): RequestEntry | null {
     ...{ fromPeer: forwarded !== '-', client, method, host, path, query: query.slice(1), status },
     ...{ bytes: Number(bytes), durationMs: Math.max(Number(duration), 0) },
     kind: kindOf(ending),
+    text: texts.find((one) => ending.endsWith(`/${one}`)),
   };
 }
 

@@ -8,6 +8,7 @@
  * further ways to `router`, and gate.ts decides which service answers, and whom.
  */
 import { hostAndPort, isNetwork } from '../../base/address.ts';
+import { encodedLetters, quotedSigns } from '../../services/log-signs.ts';
 import { isPort } from '../../services/proxy-settings.ts';
 import { findAsset, isAsset, isMiss, receiveMiss } from './assets.ts';
 import { isGzipOfGet, receiveGzip, wantsGzip } from './compression.ts';
@@ -36,7 +37,9 @@ import {
 import { standings } from './wait-script.ts';
 
 /** Older daemons count the fields, and read only the first two letters of this one. So it has the later additions. */
-const ending = ['%ts', '%U', '%[var(txn.head_bytes)]', '%[var(txn.body_bytes)]', '%[var(txn.kind)]'].join('/');
+const ending = ['%ts', '%U', ...['head_bytes', 'body_bytes', 'kind', 'text'].map((name) => `%[var(txn.${name})]`)].join(
+  '/',
+);
 
 /** These rules come first, because `%U` counts the headers as they arrived. */
 const describeRequest = [
@@ -48,6 +51,16 @@ const describeRequest = [
   "http-request set-var(txn.kind) str(navigation) if { req.fhdr(accept) -m beg text/html,application/xhtml 'text/html, application/xhtml' text/vnd.turbo-stream.html }",
   'http-request set-var(txn.kind) str(stream) if { req.fhdr(accept) -m sub text/event-stream }',
   'http-request set-var(txn.kind) str(upload) if { req.fhdr(transfer-encoding) -m found }',
+];
+
+const hasText = (pattern: string): string =>
+  ['url', 'req.hdrs', 'req.body'].map((part) => `{ ${part} -i -m reg '${pattern}' }`).join(' || ');
+
+/** An application may log what a visitor sends, and that must raise no condition. No request waits for its body here. */
+const describeText = [
+  'http-request set-var(txn.text) str(plain)',
+  `http-request set-var(txn.text) str(unread) if { var(txn.body_bytes),sub(req.arrived) gt 0 } || { req.fhdr(transfer-encoding) -m found } || { req.fhdr(content-encoding) -m found } || ${hasText(encodedLetters)}`,
+  `http-request set-var(txn.text) str(quoted) if ${hasText(quotedSigns)}`,
 ];
 
 /** A line of the access log, for access-log.ts. The client's texts come last, because a long line is cut. */
@@ -76,6 +89,7 @@ const logRequests = ({ binds }: ProxyInput): string[] => [
   `log-format "${logFields.join('\\t')}"`,
   'option dontlognull',
   ...describeRequest,
+  ...describeText,
 ];
 
 /** Sets txn.backend to the first that is healthy: the canary for its share of clients, or this host's instance. */

@@ -2,7 +2,7 @@
 
 import { isCount, isText } from '../../base/strict-fields.ts';
 import { ClusterError } from '../../errors.ts';
-import type { LogQuery } from '../../services/messages.ts';
+import type { LogSearch } from '../../services/log-signs.ts';
 import { createMask } from '../../services/secrets/mask.ts';
 import { readMasks } from '../../systemd/credentials.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
@@ -13,10 +13,10 @@ import { servicePaths } from '../../systemd/service-paths.ts';
 
 const journal = createJournalReader(20_000);
 
-function isQuery(value: unknown): value is LogQuery {
+function isQuery(value: unknown): value is LogSearch {
   const fields = Object(value) as Record<string, unknown>;
-  const { service, release = '', process = '', job = '', cursor = '', sinceMs = 0, limit } = fields;
-  const texts = [service, release, process, job, cursor];
+  const { service, release = '', process = '', job = '', cursor = '', pattern = '', sinceMs = 0, limit } = fields;
+  const texts = [service, release, process, job, cursor, pattern];
   return texts.every((text) => isText(text, 300)) && typeof sinceMs === 'number' && isCount(limit);
 }
 

@@ -42,7 +42,7 @@ const request = z.object({
   handledBy: word,
 });
 
-const logLine = z.object({
+export const logLineSchema = z.object({
   /** ISO 8601, by the host's clock. */
   at: word,
   /** The buildHash and the version of the release that wrote it; '' if unknown. */
@@ -55,11 +55,11 @@ const logLine = z.object({
   /** Every line of the access log has it, and no other line. */
   request: request.exactOptional(),
 });
-export type LogLine = z.infer<typeof logLine>;
+export type LogLine = z.infer<typeof logLineSchema>;
 
 /** Lines of one host, oldest first. A page has at most a megabyte. */
 export const logPageSchema = z.object({
-  lines: z.array(logLine).max(maxLogLines),
+  lines: z.array(logLineSchema).max(maxLogLines),
   cursor,
   /** More lines follow the cursor already. */
   more: z.boolean(),
@@ -67,5 +67,7 @@ export const logPageSchema = z.object({
   earlier: cursor.exactOptional(),
   /** The access log has dropped this many requests that followed the query's cursor. */
   missed: count.exactOptional(),
+  /** The line that has raised `service.write-denied` on this host, whatever the query selects. */
+  deniedWrite: logLineSchema.exactOptional(),
 });
 export type LogPage = z.infer<typeof logPageSchema>;

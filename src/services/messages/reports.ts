@@ -280,6 +280,8 @@ export const report = z.object({
   oldProcess: oldProcessSchema.exactOptional(),
   openPorts: openPortsSchema.exactOptional(),
   furtherPorts: portsSchema.exactOptional(),
+  /** The lines about start steps that have failed on trial, and not with the committed release. */
+  failedSteps: z.object({ evidence: tail }).exactOptional(),
 });
 export type InstanceReport = z.infer<typeof report>;
 

@@ -39,7 +39,7 @@ import { findWrittenFiles } from '../../services/written-files.ts';
 import { readBuildEnd } from './builds.ts';
 import { hasNodeSupervisor, hasServiceSupervisor, keeperArgv, startServiceSupervisor } from './control.ts';
 import { proxyPaths, recordedFamily, serviceNames, servicePaths, supervisedLayout, supervisorPaths } from './layout.ts';
-import { readLog } from './log-files.ts';
+import { latestSignMs, readLog } from './log-files.ts';
 import { claimOf, findListener, proxyAddresses } from './ports.ts';
 import { type Message, messageLengthMax, replySchema, requestTimeoutMs } from './protocol.ts';
 import { findProxyProblem } from './proxy.ts';
@@ -189,6 +189,10 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
     buildEnd: (name, id) => readBuildEnd(pathsOf(name).base, id),
     secrets: async (service, cmd, request) => JSON.parse(await ask({ cmd, service, request }, requestTimeoutMs)),
     logs: async (query) => readLog(pathsOf(query.service).log, query, clock.wallIso()),
+    logSigns: {
+      search: (query) => readLog(pathsOf(query.service).log, query, clock.wallIso()),
+      latestMs: (name) => latestSignMs(pathsOf(name).log),
+    },
   };
 }
 

@@ -2,18 +2,28 @@
  * The log of a service: numbered files with one JSON line for each line of output. Files are never renamed, so a cursor
  * (`FILE:OFFSET`) stays valid across rotations and restarts. `before:FILE:OFFSET` reads backwards.
  */
-import { appendFileSync, createReadStream, rmSync, statSync } from 'node:fs';
+import { appendFileSync, createReadStream, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
-import { namesIn, quietly } from '../../base/files.ts';
+import { namesIn, orElse, quietly } from '../../base/files.ts';
 import { fieldsOf, isText } from '../../base/strict-fields.ts';
 import { ClusterError } from '../../errors.ts';
+import { type LogSearch, writeSigns } from '../../services/log-signs.ts';
 import { isSelected } from '../../services/log-sources.ts';
-import type { LogLine, LogPage, LogQuery } from '../../services/messages.ts';
+import type { LogLine, LogPage } from '../../services/messages.ts';
 
 const keptFiles = 10;
 const pageBytes = 900_000;
 const fileOf = (dir: string, number: number): string => join(dir, `${number}.jsonl`);
+
+/** It is written after each line with the words of a denied write. */
+const signFile = (dir: string): string => join(dir, 'sign');
+const writeSign = new RegExp(writeSigns, 'i');
+
+/** Returns the time of the latest such line on the wall clock, in ms, or 0. Never throws. */
+export function latestSignMs(dir: string): number {
+  return orElse(() => statSync(signFile(dir), { throwIfNoEntry: false })?.mtimeMs ?? 0, 0);
+}
 
 function fileNumbers(dir: string): number[] {
   const names = namesIn(dir).filter((name) => /^\d+\.jsonl$/.test(name));
@@ -37,6 +47,7 @@ export function createLogWriter(dir: string, fileBytes = 2 * 1024 * 1024): (line
   };
   return (lines) => {
     for (let at = 0; at < lines.length; at += 1000) quietly(() => append(lines.slice(at, at + 1000)));
+    if (lines.some(({ text }) => writeSign.test(text))) quietly(() => writeFileSync(signFile(dir), '\n'));
   };
 }
 
@@ -47,10 +58,14 @@ interface Entry {
 }
 
 /** `nowIso` is the host's wall clock. Throws ClusterError 'usage' for an invalid cursor. */
-export async function readLog(dir: string, query: LogQuery, nowIso: string): Promise<LogPage> {
+export async function readLog(dir: string, query: LogSearch, nowIso: string): Promise<LogPage> {
   const sinceMs = Date.parse(nowIso) - (query.sinceMs ?? Number.POSITIVE_INFINITY);
+  const pattern = new RegExp(query.pattern ?? '', 'i');
   const matches = ({ line }: Entry): boolean =>
-    (query.release ?? line.release) === line.release && isSelected(query, line) && Date.parse(line.at) >= sinceMs;
+    pattern.test(line.text) &&
+    (query.release ?? line.release) === line.release &&
+    isSelected(query, line) &&
+    Date.parse(line.at) >= sinceMs;
   const lines: LogLine[] = [];
   let bytes = 0;
   /** Adds the matching entries to the page. Returns the first one that does not fit. */
@@ -64,7 +79,7 @@ export async function readLog(dir: string, query: LogQuery, nowIso: string): Pro
   };
   const before = /^before:(\d{1,12}):(\d{1,12})$/.exec(query.cursor ?? '');
   if (query.cursor && before === null) return { lines, ...(await readForwards(dir, query.cursor, fill)) };
-  const { cursor, earlier } = await readBackwards(dir, before?.slice(1).map(Number) ?? [], fill);
+  const { cursor, earlier } = await readBackwards(dir, before?.slice(1).map(Number) ?? [], fill, sinceMs);
   return { lines: lines.reverse(), cursor, more: false, ...(earlier && lines.length < query.limit ? { earlier } : {}) };
 }
 
@@ -88,6 +103,7 @@ async function readBackwards(
   dir: string,
   [last = Number.POSITIVE_INFINITY, endOffset = 0]: number[],
   fill: Fill,
+  sinceMs: number,
 ): Promise<Pick<LogPage, 'cursor' | 'earlier'>> {
   let cursor = '';
   for (const number of fileNumbers(dir).reverse()) {
@@ -96,6 +112,7 @@ async function readBackwards(
     cursor ||= `${number}:${end}`;
     const next = fill(entries.filter(({ offset }) => number < last || offset < endOffset).reverse());
     if (next !== null) return { cursor, earlier: `before:${number}:${next.offset + next.bytes}` };
+    if (Date.parse(entries[0]?.line.at ?? '') < sinceMs) break;
   }
   return { cursor: cursor || '0:0' };
 }

@@ -2,7 +2,7 @@
 import { html } from '../../client/render/html.ts';
 import type { Tree } from '../../client/render/tree.ts';
 import { plainOutput } from '../../client/services/error-line.ts';
-import { followLogs, type HostLogLine } from '../../client/services/logs.ts';
+import { describeDeniedWrites, followLogs, type HostLogLine } from '../../client/services/logs.ts';
 import type { Session } from '../../client/session.ts';
 import { asClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -53,9 +53,11 @@ export async function streamLogs(
     let rows: Tree[] = [];
     let isShown = false;
     try {
-      await followLogs(clock, session, { service, limit: linesShown }, signal, async ({ lines, unreachable }) => {
+      await followLogs(clock, session, { service, limit: linesShown }, signal, async (logs) => {
+        const { lines, unreachable } = logs;
         const added = [
           ...lines.slice(-linesShown).map((line) => lineOf(line, count++)),
+          ...describeDeniedWrites(logs).map((text) => remark(`Note: ${text}`)),
           ...unreachable.map(({ nodeId, why }) => remark(`Cannot read the log of ${nodeId}: ${why}`)),
         ];
         if (isShown && added.length === 0) return;

@@ -1,0 +1,60 @@
+import { expect, it } from 'vitest';
+import type { UpdateRecord } from '../../cluster/update/record.ts';
+import { startSigns } from '../../services/log-signs.ts';
+import { nameFailedStep } from '../../services/start-steps.ts';
+import { startStepNotes } from './result.ts';
+
+const image = { writable: [], data: [], workdir: '/app' };
+
+const recordWith = (evidence: string[], outcome = 'committed') =>
+  ({
+    service: 'shop',
+    outcome,
+    deployment: { failedSteps: { evidence }, settings: { image } },
+  }) as unknown as UpdateRecord;
+
+it.each([
+  ["sed: couldn't open temporary file /app/dist/sedJl2Mzd: Read-only file system", '`writable: [/app/dist]`'],
+  ["sed: can't create temp file 'dist/index.html9NO0fN': Read-only file system", '`writable: [/app/dist]`'],
+  [
+    '20-envsubst-on-templates.sh: ERROR: /etc/nginx/templates exists, but /etc/nginx/conf.d is not writable',
+    '[/etc/nginx/conf.d]',
+  ],
+  ['Starting periodic command scheduler: cronseteuid: Invalid argument', '`schedule`'],
+  ['Starting periodic command scheduler: cron.', '`schedule`'],
+  ['seteuid: Invalid argument', '`schedule`'],
+  ["cron: can't open or create /var/run/crond.pid: Permission denied", '`schedule`'],
+  ['/var/spool/cron/: mkstemp: Read-only file system', '`schedule`'],
+  ['cron: unrecognized service', '`schedule`'],
+  ['su: cannot set groups: Operation not permitted', 'it needs root'],
+  ['nginx: [emerg] bind() to 0.0.0.0:80 failed (13: Permission denied)', '`port: 80`'],
+])('a failed start step gets one note: %s', (text, wanted) => {
+  expect(text).toMatch(new RegExp(startSigns, 'i'));
+  expect(nameFailedStep(text, image)).not.toBeNull();
+  expect(startStepNotes(recordWith([text]))).toEqual([expect.stringContaining(wanted)]);
+});
+
+it.each([
+  '10-listen-on-ipv6-by-default.sh: info: can not modify /etc/nginx/conf.d/default.conf (read-only file system?)',
+  'nginx: [warn] the "user" directive makes sense only if the master process runs with super-user privileges, ignored',
+  "[04-Jan-2027 15:48:48] NOTICE: [pool www] 'user' directive is ignored when FPM is not running as root",
+  "chmod: changing permissions of '/var/run/postgresql': Operation not permitted",
+  "chown: changing ownership of '/app/public': Read-only file system",
+  "npm warn logfile could not be created: Error: EROFS: read-only file system, open '/root/.npm/_logs/debug-0.log'",
+  "mkdir -p failed for path /root/.config/matplotlib: [Errno 30] Read-only file system: '/root/.config'",
+  '{"level":"error","msg":"unable to autosave config","error":"open /config/caddy/autosave.json: read-only file system"}',
+  'sysctl: setting key "vm.overcommit_memory": Read-only file system',
+  'CRIT Supervisor is running as root.  Privileges were not dropped because no user is specified in the config file.',
+  'time="2027-01-04T15:48:48Z" level=info msg="read crontab: /etc/crontab"',
+  'Starting cron jobs',
+  'cron: job "cleanup" scheduled',
+  'touch: /tmp/a: Permission denied',
+  'connect ECONNREFUSED 127.0.0.1:5432',
+])('a harmless line is no failed step: %s', (text) => {
+  expect(nameFailedStep(text, image)).toBeNull();
+});
+
+it('a reader without the lines gets the logs command, and a failed deployment gets no such note', () => {
+  expect(startStepNotes(recordWith([])).join()).toContain('claudecluster logs shop');
+  expect(startStepNotes(recordWith(['seteuid: Invalid argument'], 'reverted'))).toEqual([]);
+});

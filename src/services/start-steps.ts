@@ -1,0 +1,42 @@
+/** Recognises a step that has failed without ending its process, in output that is untrusted. Pure. */
+import { posix } from 'node:path';
+import { parseDeniedWrite } from './denied-write.ts';
+import { bindsForeignAddress, needsRoot, wantsLowPort } from './image-signs.ts';
+import { isHarmless, isOpenPath, type ReleasePaths } from './release-writes.ts';
+
+export const failedStepsMax = 8;
+
+const cronSigns = [
+  // Debian's cron may start, but it cannot set the groups of any job.
+  /^\W*Starting (periodic command scheduler|crond?:)/,
+  /^(\/usr\/s?bin\/)?(crond?|crontab)(\[\d+\])?: .*(can't|cannot|not permitted|denied|read-only|unrecognized|must be)/i,
+  /\b(crond?|crontab): (command )?not found$/,
+  /^(\/var\/spool\/cron\S*|crontabs\S*): .*(read-only file system|permission denied)/i,
+  /^seteuid: (Operation not permitted|Invalid argument)$/,
+];
+
+export const startsCron = (text: string): boolean => cronSigns.some((sign) => sign.test(text.slice(0, 500).trim()));
+
+export const usesSnap = (text: string): boolean =>
+  /is not a snap cgroup|requires the \w+ snap to be installed/.test(text);
+
+/**
+ * Returns a name for the step that stays the same from one start and one release to the next, or null for any other line.
+ * `text` has no colours.
+ */
+export function nameFailedStep(text: string, paths: ReleasePaths): string | null {
+  if (startsCron(text)) return 'cron';
+  if (isHarmless(text)) return null;
+  if (usesSnap(text)) return 'snap';
+  const isImage = paths.workdir !== undefined;
+  if (isImage && needsRoot(text)) return 'root';
+  if (isImage && wantsLowPort(text)) return 'low port';
+  if (isImage && bindsForeignAddress(text)) return 'address';
+
+  const write = parseDeniedWrite(text, isImage ? 'image' : 'directory');
+  if (write === null || (write.path !== null && isOpenPath(write.path, paths))) return null;
+  if (/^\/(proc|sys|dev)\//.test(write.path ?? '') || /^sysctl: /.test(text)) return null;
+  // A temporary file has another name each time.
+  const program = /[a-z]{2,}/i.exec(text)?.[0] ?? '';
+  return `${program} ${posix.dirname(write.path ?? '')}`.slice(0, 200);
+}
