@@ -301,6 +301,8 @@ export interface FailureNotes {
   lostPage?: string;
   /** Why the release crashed last, if it was for memory. */
   outOfMemory?: OutOfMemory;
+  /** What a database of the service ran out of while the release ran. */
+  overload?: 'connections' | 'memory';
 }
 
 /** What steps have in addition behind a load balancer or the proxy. */

@@ -282,6 +282,16 @@ export interface HostDatabases {
   log?: string;
 }
 
+/** One sample of a service's memory, and of its host's. */
+export interface MemoryUse {
+  /** By `web`, slot, replica or kind of database. */
+  bytes: Map<string, number>;
+  /** Including free swap. */
+  availableBytes: number;
+  /** Grows when the kernel kills any process for memory. */
+  kills: number;
+}
+
 /** Whether the host can run the image of a service, which it need not have yet. */
 export interface ImageSupport {
   /** Enters an empty image in the service's sandbox. Returns '' or why that failed. Throws if it cannot try. */
@@ -318,6 +328,8 @@ export interface ServiceHost {
   beside?(name: string): BesideProcess | null;
   /** The bytes that `web` and the other processes of each service use. Default: unknown. */
   memory?(): Promise<Map<string, number>>;
+  /** Reads only small files, so it may run ten times a second. Never throws. Default: unknown. */
+  memoryUse?(name: string): MemoryUse;
   /** Default: this host runs none. */
   databases?: Record<DatabaseKind, HostDatabases>;
   /** The kernel's count of kills for memory, where the service manager reports them only as a SIGKILL. */

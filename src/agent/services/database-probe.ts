@@ -15,6 +15,8 @@ export interface DatabaseCheck {
 }
 
 const [notRunning, silent] = ['it is not running', 'it does not answer'];
+/** Redis answers nobody while it runs a command. */
+export const busy = 'it is busy';
 /** By SQLSTATE, or by the first words of Redis. */
 const refusals: Record<string, string> = {
   '57P03': 'it is starting, recovering or shutting down',
@@ -55,8 +57,11 @@ const protocols: Record<DatabaseKind, Protocol> = {
   },
 };
 
-/** Hangs up when the server asks for the password, which neither server logs. Returns '' or the problem. */
-export function greet(kind: DatabaseKind, port: number, timeoutMs = 5_000): Promise<string> {
+/**
+ * Hangs up when the server asks for the password, which neither server logs. Returns '' or the problem.
+ * @param connections how many the server must accept at the same time
+ */
+export function greet(kind: DatabaseKind, port: number, timeoutMs = 5_000, connections = 1): Promise<string> {
   const { greeting, welcome, codeOf } = protocols[kind];
   return new Promise((resolve) => {
     const socket = connect({ host: databaseAddress, port, timeout: timeoutMs });
@@ -66,9 +71,11 @@ export function greet(kind: DatabaseKind, port: number, timeoutMs = 5_000): Prom
     };
     socket.on('timeout', () => finish(silent));
     for (const event of ['error', 'end']) socket.on(event, () => finish(notRunning));
-    socket.on('data', (data: Buffer) => {
+    socket.once('data', (data: Buffer) => {
       const answer = data.toString('latin1');
-      finish(welcome.test(answer) ? '' : (refusals[codeOf(answer) ?? ''] ?? 'it refuses them'));
+      if (!welcome.test(answer)) finish(refusals[codeOf(answer) ?? ''] ?? 'it refuses them');
+      else if (connections === 1) finish('');
+      else void greet(kind, port, timeoutMs, connections - 1).then(finish);
     });
     socket.write(greeting);
   });
@@ -80,18 +87,20 @@ export function hasChangedCollation(databases: HostDatabases, service: string, b
   return mark !== undefined || (before && databases.processes(service).length === 0);
 }
 
+const hasState = (pids: number[], state: string): boolean => pids.some((pid) => statFields(pid)?.[0] === state);
+
 /** Returns a function that checks the database. A lost witness shows a crash between two checks. */
 export function createDatabaseProbe(
   kind: DatabaseKind,
   databases: Omit<HostDatabases, 'marks'>,
   service: string,
+  ask: (port: number) => Promise<string> = (port) => greet(kind, port),
 ): () => Promise<DatabaseCheck> {
   const isWitness = (pid: number): boolean => protocols[kind].witness.test(readOrEmpty(`/proc/${pid}/cmdline`) ?? '');
   let witness: number | undefined;
   /** At the last two checks, because the witness ends a moment after the kill. */
   let kills: number[] = [];
-  const withoutPort = (): string =>
-    databases.processes(service).some((pid) => statFields(pid)?.[0] === 'T') ? silent : witness ? '' : notRunning;
+  const withoutPort = (): string => (hasState(databases.processes(service), 'T') ? silent : witness ? '' : notRunning);
   return async () => {
     const hasRestarted = witness !== undefined && !isWitness(witness);
     const count = databases.memoryKills();
@@ -99,7 +108,33 @@ export function createDatabaseProbe(
     kills = hasRestarted ? [count] : [...kills.slice(-1), count];
     if (hasRestarted || witness === undefined) witness = databases.processes(service).find(isWitness);
     const port = databases.port(service);
-    const problem = port === undefined ? withoutPort() : await greet(kind, port);
+    // A held port keeps a connection waiting while the server is gone.
+    if (hasRestarted && witness === undefined) return { problem: notRunning, wasKilledForMemory };
+    const problem = port === undefined ? withoutPort() : await ask(port);
     return { problem: problem || (hasRestarted ? 'it keeps restarting' : ''), wasKilledForMemory };
   };
+}
+
+const closeTimeoutMs = 2_000;
+/** PostgreSQL keeps three connections for superusers, and refuses the others only after their password. */
+const beyondReserve = 4;
+/** With fewer processes, even a small `max_connections` has room. */
+const crowdedProcesses = 15;
+
+/** Like `createDatabaseProbe`, for the frequent checks of a deployment. It also finds short freezes and full pools. */
+export function checkClosely(
+  kind: DatabaseKind,
+  databases: Omit<HostDatabases, 'marks'>,
+  service: string,
+): () => Promise<DatabaseCheck> {
+  let roomAt = 0;
+  return createDatabaseProbe(kind, databases, service, async (port) => {
+    const pids = databases.processes(service);
+    if (hasState(pids, 'T')) return silent;
+    // The further connections could displace those of the application, so they are tried only when it has opened more.
+    const mayBeFull = kind === 'postgres' && pids.length >= crowdedProcesses && pids.length > roomAt;
+    const problem = await greet(kind, port, closeTimeoutMs, mayBeFull ? beyondReserve : 1);
+    if (mayBeFull && problem === '') roomAt = pids.length;
+    return problem === silent && kind === 'redis' && hasState(pids, 'R') ? busy : problem;
+  });
 }

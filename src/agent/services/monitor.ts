@@ -45,10 +45,15 @@ import { type CheckOutcome, isRateLimit, type Probe } from './probe.ts';
 import { type BaselineKeeper, createBaselineKeeper } from './query-baseline.ts';
 import { createReplicaMonitor } from './replica-monitor.ts';
 import { InstanceRotation, type RotationDeps } from './rotation.ts';
+import { type SurroundingsDeps, TrialSurroundings } from './trial-surroundings.ts';
 import type { WatchFiles } from './watch-files.ts';
 import { checkWorker } from './worker-checks.ts';
 
-export interface MonitorDeps extends RotationDeps, FindingsDeps, Pick<BesideDeps, 'smoke' | 'isPortOpen'> {
+export interface MonitorDeps
+  extends RotationDeps,
+    FindingsDeps,
+    Pick<SurroundingsDeps, 'databaseCheckOf'>,
+    Pick<BesideDeps, 'smoke' | 'isPortOpen'> {
   host: ServiceHost;
   probe: Probe;
   /** Without it, no release is taken to listen only on loopback. */
@@ -68,6 +73,7 @@ export interface Monitor {
   findings: Omit<Findings, 'observe'>;
   log: Omit<LogWatch, 'observe'>;
   baseline: Omit<BaselineKeeper, 'observe'>;
+  surroundings: Pick<TrialSurroundings, 'explain'>;
   /** Combines the disk as it is now with the checks so far. */
   status(): InstanceStatus;
   lastNote(): CheckNote | null;
@@ -119,6 +125,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
   const watchData = createDataWatch(deps, name, filesOf(deps, name));
   const watchFaults = createFaultWatch(deps, name, filesOf(deps, name));
   const log = new LogWatch(deps, name);
+  const surroundings = new TrialSurroundings(deps, name);
   let checks = noChecks('');
   /** Of the committed release. */
   let reach: Checks['reach'] = null;
@@ -162,7 +169,9 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     const isUnchecked = state === 'starting' && reason === unchecked;
     if (!onTrial && !facts.isPrevious)
       reach = state === 'stopped' || state === 'absent' ? null : (checks.reach ?? reach);
-    const outageIn = outages.explained(process) ?? (facts.site && readOutage(filesOf(deps, name)));
+    surroundings.observe(facts);
+    const suspectedIn = outages.explained(process) ?? (facts.site && readOutage(filesOf(deps, name)));
+    const outageIn = suspectedIn && surroundings.hasOverloaded(suspectedIn) ? undefined : suspectedIn;
     const ofMember = member.observe(facts);
     const oldProcess = findOldProcess(filesOf(deps, name), facts.beside?.process ?? null, nowMs);
     const lackedPorts = beside.lackedPorts();
@@ -345,6 +354,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     findings: lasting,
     log,
     baseline,
+    surroundings,
     status,
     summary() {
       const latest = summary ?? observe().summary;
@@ -352,7 +362,12 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     },
     async check(maxAgeMs) {
       const besideMs = beside.intervalMs() < idleMs ? maxAgeMs : idleMs;
-      await Promise.all([checkWeb(maxAgeMs), checkReplicas(() => maxAgeMs), checkBeside(besideMs)]);
+      await Promise.all([
+        checkWeb(maxAgeMs),
+        checkReplicas(() => maxAgeMs),
+        checkBeside(besideMs),
+        surroundings.refresh(),
+      ]);
     },
     async checkBeside(incarnation) {
       files.lookAgain();
@@ -381,6 +396,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     async run(signal) {
       signal.addEventListener('abort', () => wake.abort(), { once: true });
       member.start(signal);
+      surroundings.start(signal);
       while (!signal.aborted) {
         if (wake.signal.aborted) wake = new AbortController();
         noticeGap();

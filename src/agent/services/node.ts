@@ -353,6 +353,7 @@ function readReport(
   const release = describeRelease(base, (outdated ?? process)?.release ?? onDisk.installed);
   return {
     ...onDisk,
+    ...monitor?.surroundings.explain(onDisk),
     ...(outdated && onDisk.secrets && { secrets: { ...onDisk.secrets, running: outdated.secrets ?? '' } }),
     ...(hasOldProcess && { hasOldReplica: true }),
     ...findings,

@@ -84,7 +84,7 @@ import { withAdoptedUnits } from './adopted-host.ts';
 import { createHostDatabases, hasMemoryController } from './databases.ts';
 import { callQueue, callRootHelper, dropRequestsIn, readAnswer } from './helper-client.ts';
 import { createHostProxy } from './host-proxy.ts';
-import { measureUnits } from './memory.ts';
+import { measureUnits, sampleMemory } from './memory.ts';
 import { operatorsDropIns, stampBuildSettings, stampImageSettings } from './sandbox-settings.ts';
 import { createSignFollower } from './sign-follower.ts';
 import { createSocketUnits } from './socket-units.ts';
@@ -213,6 +213,7 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
       });
       return measureUnits(systemctl, new Map(adopted));
     },
+    memoryUse: (name) => sampleMemory(name, recordedReplicas({ ...of(name), bootId })),
     databases,
     unexplainedKills: hasMemoryController() ? undefined : countMemoryKills,
     proxy: createHostProxy({

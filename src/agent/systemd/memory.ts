@@ -1,7 +1,12 @@
 /** Measures the memory of the services on an installed host. It needs neither root nor the memory controller of cgroups. */
 
-import { usageOf } from '../../services/process-tracking.ts';
-import { replicaUnit, serviceUnit } from '../../systemd/service-paths.ts';
+import { readOrEmpty } from '../../base/files.ts';
+import { slots, webProcess } from '../../ports/services.ts';
+import { engines } from '../../services/databases.ts';
+import { countMemoryKills, sharedUsageBytes, usageOf } from '../../services/process-tracking.ts';
+import type { MemoryUse } from '../../services/service-host.ts';
+import { databaseProcesses } from '../../systemd/database-processes.ts';
+import { replicaUnit, servicesSlice, serviceUnit } from '../../systemd/service-paths.ts';
 import type { Systemctl } from '../../systemd/systemctl.ts';
 import { processesOf } from '../../systemd/unit-processes.ts';
 
@@ -17,4 +22,17 @@ export async function measureUnits(systemctl: Systemctl, adopted: Map<string, st
     if (service !== undefined) bytes.set(service, (bytes.get(service) ?? 0) + usedBytes);
   }
   return bytes;
+}
+
+/** See `ServiceHost.memoryUse`. A unit that an operator has moved to another slice counts as 0. */
+export function sampleMemory(service: string, replicas: string[]): MemoryUse {
+  const bytesOf = (unit: string): number =>
+    usageOf(processesOf(`system.slice/${servicesSlice}/${unit}`).map((pid) => ({ pid: Number(pid) }))).usedBytes;
+  const bytes = new Map([[webProcess as string, bytesOf(serviceUnit(service))]]);
+  for (const name of [...slots, ...replicas]) bytes.set(name, bytesOf(replicaUnit(service, name)));
+  for (const engine of engines) bytes.set(engine.kind, sharedUsageBytes(databaseProcesses(engine, service)));
+  const info = readOrEmpty('/proc/meminfo') ?? '';
+  const free = [...info.matchAll(/^(?:MemAvailable|SwapFree):\s*(\d+)/gm)].map((match) => 1024 * Number(match[1]));
+  const availableBytes = free.length === 0 ? Number.POSITIVE_INFINITY : free.reduce((sum, one) => sum + one);
+  return { bytes, availableBytes, kills: countMemoryKills() };
 }

@@ -437,7 +437,7 @@ function setbackLines(record: UpdateRecord): Line[] {
       : `set \`smoke: off\`, or repeat the change with ${flags}`;
     rows.push(line(`Fix that page. If it is allowed to fail, ${remedy}.`, 'dim'));
   }
-  if ((!blocked || failure?.outOfMemory) && failure?.next && record.operatorMust === null)
+  if ((!blocked || failure?.outOfMemory || failure?.overload) && failure?.next && record.operatorMust === null)
     rows.push([span('Next: ', 'dim'), span(failure.next)]);
   return rows;
 }

@@ -3,6 +3,7 @@
 import { deployCommand } from '../../base/service-names.ts';
 import { failureOf, kindOfCause } from '../../rollout/plan.ts';
 import { type FailureKind, isOpen, releaseFailureKinds } from '../../rollout/record.ts';
+import { postgres, redis } from '../../services/databases.ts';
 import { failsTooOften } from '../../services/errors.ts';
 import type { ServiceRollback } from '../../services/messages.ts';
 import { describeOutOfMemory } from '../../services/out-of-memory.ts';
@@ -81,6 +82,7 @@ function judgeRollback(host: Host, last: ServiceRollback): HostFailure {
   if (last.verifying && last === report.lastBeside) return causedByDamage(record, failure, undefined);
   if (last.excuse !== null)
     return { ...failure, kind: 'unknown', seen: last.excuse.seen, next: last.excuse.next, excused: true };
+  if (last.overload !== undefined) return causedByOverload(host, failure, last.overload);
   const { failure: smoke, previous, state } = smokeOf(host) ?? {};
   if (state === 'running' && last.cause === 'boots') failure.seen += ', while its smoke test requested a page';
   if (smoke !== undefined) {
@@ -120,6 +122,23 @@ function withOldProcess(
   const then = deployment.action === 'deploy' ? 'again' : 'before you repeat this command';
   const next = `add the line \`overlap: false\` to the manifest, so that the old process stops first, and run ${deployCommand(service)} ${then}`;
   return { ...failure, kind: 'unknown', seen, next };
+}
+
+/** The previous release may fail too, because it shares the database. */
+function causedByOverload(
+  host: Host,
+  failure: HostFailure,
+  { kind, of }: NonNullable<ServiceRollback['overload']>,
+): HostFailure {
+  const { product } = kind === 'redis' ? redis : postgres;
+  const page = smokeOf(host)?.failure;
+  const symptom = page === undefined ? failure.seen : describeSmoke(host, page);
+  const seen = `${symptom}; the ${product} of ${host.record.service} ran out of ${of} while this release ran`;
+  const next = {
+    connections: `open fewer connections to ${product}, or set \`overlap: false\` if only the pools of two releases are too many`,
+    memory: `make the release ask less of ${product}, or add memory on ${host.task.nodeId} and deploy with --again`,
+  }[of];
+  return { ...failure, seen, next, overload: of };
 }
 
 function causedByOutage(record: DeploymentRecord, failure: HostFailure, sign: string): HostFailure {

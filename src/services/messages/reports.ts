@@ -112,6 +112,8 @@ const rollback = z.object({
   servedMs: amount.exactOptional(),
   /** Why the release crashed last, if it was for memory. */
   outOfMemory: outOfMemory.exactOptional(),
+  /** What a database of the service ran out of while the release ran. Failures of the old release then prove no outage. */
+  overload: z.object({ kind: z.enum(['postgres', 'redis']), of: z.enum(['connections', 'memory']) }).exactOptional(),
 });
 export type ServiceRollback = z.infer<typeof rollback>;
 
