@@ -46,6 +46,10 @@ export interface Behaviour {
   /** The process that has the flaw. */
   flawIn: string;
   innerServer?: InnerServer | undefined;
+  /** Before its commit, it exits while its database is down. Otherwise it fails checks and requests. */
+  exitsWithoutDatabase?: boolean;
+  /** What a flawed process uses up: the connections of its database, or the memory of its host. */
+  greed?: 'connections' | 'memory';
   /** It passes its checks. A release is live once its deployment has been committed. */
   failing?: { how: 'at once' | 'when live' | 'crashes when live'; share: number };
 }
@@ -96,6 +100,17 @@ export function pickFailing(random: Random, spec: ServiceSpec, { watch }: Featur
   const isLate = watch || (spec.watchMs !== undefined && random.chance(0.8));
   const how = isLate ? random.pick(['when live', 'when live', 'crashes when live'] as const) : 'at once';
   return { failing: { how, share: random.pick([0.6, 1]) } };
+}
+
+export function pickNeeds(
+  random: Random,
+  { flaw, flawIn }: Behaviour,
+): Pick<Behaviour, 'exitsWithoutDatabase' | 'greed'> {
+  const isGreedy = flaw !== null && flawIn === 'web' && random.chance(0.7);
+  return {
+    exitsWithoutDatabase: random.chance(0.4),
+    ...(isGreedy && { greed: flaw === 'crashes' ? 'memory' : 'connections' }),
+  };
 }
 
 const inTier: Placement = { names: [], roles: [], labels: [{ tier: 'jobs' }] };
@@ -153,7 +168,7 @@ export function releaseFiles(
     Parts &
     Access &
     Verdicts &
-    Partial<Pick<ServiceSpec, 'quorum' | 'oneWay' | 'readyMs'>>,
+    Partial<Pick<ServiceSpec, 'quorum' | 'oneWay' | 'readyMs' | 'database'>>,
 ): ReleaseFiles {
   const key = JSON.stringify(fields);
   const found = known.get(key);

@@ -154,7 +154,8 @@ export class SimClusterChecker implements ClusterChecker {
     const { world } = this;
     world.count('blocked');
     const text = `${service} ${world.label(release)} is blocked, but it never failed by its own fault`;
-    if (!this.suspects.has(release)) world.violate('blame', text, this.mistaken.get(release));
+    const unseen = world.instancesOf(service).map(({ surroundings }) => surroundings.whyUnseen());
+    if (!this.suspects.has(release)) world.violate('blame', text, this.mistaken.get(release) ?? unseen.find(Boolean));
     // The leader lifts this block when the rollback target recovers from the outage.
     if (world.outages.has(service)) this.forgiven.add(release);
     this.blocked.set(release, (this.running.get(service) ?? this.ended.at(-1))?.id ?? '');

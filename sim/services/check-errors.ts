@@ -77,7 +77,13 @@ export class SimErrorChecker implements ErrorChecker {
       world.checker.suspects.add(release.hash);
       this.expose(instance, app, requests);
     } else {
-      world.checker.mistaken.set(release.hash, 'its requests failed for another reason');
+      // The host knows of its own database, so that excuses no block.
+      if (
+        !instance.surroundings.refusesQueries() ||
+        this.downSinceMs.has(instance.service) ||
+        world.outages.has(instance.service)
+      )
+        world.checker.mistaken.set(release.hash, 'its requests failed for another reason');
       world.checker.forgiven.add(release.hash);
     }
     return requests * (isHindered ? 1 : (release.failing?.share ?? 1));
@@ -204,7 +210,9 @@ export class SimErrorChecker implements ErrorChecker {
     if (world.impact.aborted.has(last?.id ?? '')) return 'an abort or a revert';
     if (world.copies === 'damaged' && !world.instancesOf(service).some(({ copies }) => copies.isIntact(previous)))
       return 'no host has the previous release intact';
-    const cause = watch?.rollback?.failed && world.checker.mistaken.get(previous);
+    const hadOutage = world.outcomes['fault: database down'] !== undefined;
+    const cause =
+      watch?.rollback?.failed && (hadOutage ? 'its database was down' : world.checker.mistaken.get(previous));
     return cause !== undefined && `the previous release failed its trial: ${cause}`;
   }
 

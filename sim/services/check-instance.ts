@@ -143,7 +143,7 @@ export class SimInstanceChecker implements InstanceChecker {
     if (app === this.beforeTrial && app.stopping === 'requested') return;
     delete checks.silentSinceMs;
     if (!passed) {
-      if (world.outages.has(service)) world.checker.mistaken.set(app.release.hash, 'the database was down');
+      if (world.outages.has(service)) world.checker.mistaken.set(app.release.hash, 'an outside dependency was down');
       checks.passingSinceMs = Infinity;
       checks.provedUntilMs = Math.min(checks.provedUntilMs, nowMs + hashingMs);
       return;

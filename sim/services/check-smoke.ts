@@ -58,7 +58,8 @@ export class SimSmokeChecker implements SmokeChecker {
     if (isFailing || instance.illness(unit) !== '') {
       world.count('page failed');
       if (isFailing) world.checker.suspects.add(app.release.hash);
-      else world.checker.mistaken.set(app.release.hash, 'its requests failed for another reason');
+      else if (!instance.surroundings.refusesQueries() || world.outages.has(service))
+        world.checker.mistaken.set(app.release.hash, 'its requests failed for another reason');
       if (!isNew) this.answeredIn.delete(instance);
       return { status: 500, end: 'whole' };
     }

@@ -181,9 +181,9 @@ const hasDomain = ({ world, checker }: Instance): boolean =>
   world.releases.get(checker.committed)?.spec.domain !== undefined;
 
 /** Returns the fault that keeps `web` from serving on this host right now. It needs no daemon, leader or store. */
-function whyHindered({ world, host, service, portWanted, stoppedManually }: Instance): string | false {
+function whyHindered({ world, host, service, surroundings, portWanted, stoppedManually }: Instance): string | false {
   if (!host.isUp) return 'the host is off';
-  if (world.outages.has(service)) return 'the database is down';
+  if (world.outages.has(service) || surroundings.refusesQueries()) return 'the database is down';
   return (portWanted && 'the port is taken') || (stoppedManually && 'stopped by hand');
 }
 

@@ -87,6 +87,7 @@ export class SimDaemon implements Daemon {
       rotationFiles: world.features.balancer === null ? undefined : createRotationFiles(rotationPathsOf(host)),
       releases: this.transfers(),
       probe: (request) => this.probe(request),
+      databaseCheckOf: (_kind, service) => host.instance(service).surroundings.createCheck(),
       isPortOpen: async (port) => instanceAt(host, port).portOwner(unitAt(port)) !== 'nobody',
       requestPage: async ({ port }) => world.smoke.answer(instanceAt(host, port), unitAt(port)),
       draining: () => host.ownUpdate === 'drain',
@@ -220,7 +221,7 @@ export class SimDaemon implements Daemon {
     const illness = instance.illness(unit);
     if (unit === web.current) instance.checker.probed(illness === '');
     else if (app !== undefined && world.outages.has(instance.service))
-      world.checker.mistaken.set(app.release.hash, 'the database was down');
+      world.checker.mistaken.set(app.release.hash, 'an outside dependency was down');
     if (world.features.domains && app !== undefined && illness === '') {
       world.traffic.passed(instance, app);
       world.overlap.passed(instance, app);

@@ -184,6 +184,8 @@ const furtherFaults: Record<string, Fault> = {
   'proxy restarted': ({ host }) => void reloadProxy(host, 0),
   'watcher restarted': (instance) => void instance.restartWatcher(),
   'dependency down': ({ world, service }) => world.errors.dependencyDown(service),
+  'database down': ({ surroundings }) => surroundings.stopDatabase(),
+  'memory short': ({ surroundings }) => surroundings.limitMemory(),
   'member lags': afflict('lags'),
   'member objects': afflict('objects'),
   'status hangs': afflict('status hangs'),
@@ -208,7 +210,15 @@ const furtherFaults: Record<string, Fault> = {
 /** These affect every host of their service. */
 const serviceFaults = ['dependency down', 'election'];
 /** These leave their hosts within reach while they last. */
-const hiddenFaults = [...serviceFaults, 'member lags', 'member objects', 'status hangs', 'status fails'];
+const hiddenFaults = [
+  ...serviceFaults,
+  'database down',
+  'memory short',
+  'member lags',
+  'member objects',
+  'status hangs',
+  'status fails',
+];
 
 /** Returns the fault, which also records the hosts that it affects. */
 export const faultNamed =
@@ -374,10 +384,18 @@ function pickAimedFault({ random, features }: World, name: string): PlannedFault
   return { name, aim: [random.pick(['commit', 'watched', 'watch rolls back'] as const)], skips: 0, isLong };
 }
 
+function pickSurroundingFault({ random, features }: World): PlannedFault {
+  if (random.chance(0.25)) return { name: 'memory short', aim: ['stage'], skips: 0, isLong: random.chance(0.3) };
+  const moments: Moment[] = ['startBeside', 'starts beside', 'healthy beside', 'activate', 'start', 'healthy'];
+  const aim = features.watch && random.chance(0.6) ? 'watched' : random.pick(moments);
+  return { name: 'database down', aim: [aim], skips: 0, isLong: random.chance(0.15) };
+}
+
 function pickFault(world: World): PlannedFault {
   const { random, hosts, features } = world;
   const special = featureAims(world);
   const name = random.pick(choices);
+  if (features.surroundings && random.chance(0.75)) return pickSurroundingFault(world);
   if (features.watch || features.brokenMigration) return pickAimedFault(world, name);
   // No other host shows that the previous release serves.
   if (features.errors && hosts.length === 1 && random.chance(0.4))

@@ -36,6 +36,8 @@ export interface Features {
   brokenMigration: boolean;
   /** Only with `domains`: most releases have an inner server on a fixed or a random port. */
   innerPort: boolean;
+  /** Only with `oneServer`: the service has its own database, and the faults aim at that and at the host's memory. */
+  surroundings: boolean;
 }
 
 export const featureNames = [
@@ -59,6 +61,7 @@ export const featureNames = [
   'watch',
   'brokenMigration',
   'innerPort',
+  'surroundings',
 ] as const;
 
 export const noFeatures: Features = {
@@ -82,6 +85,7 @@ export const noFeatures: Features = {
   watch: false,
   brokenMigration: false,
   innerPort: false,
+  surroundings: false,
 };
 
 export function featuresOf(seed: number): Features {
@@ -96,7 +100,11 @@ export function featuresOf(seed: number): Features {
   const defaultTimes = further.chance(fewRequests ? 0.4 : watch || brokenMigration ? 0.2 : 0.02);
   // With this name, each older mutant keeps a seed in sim/mutants/caught-by.json.
   const innerPort = main.domains && !isAimed && !main.errors && random.fork('inner port 250').chance(0.1);
-  return { ...main, watch, brokenMigration, fewRequests, defaultTimes, innerPort };
+  // A database would add rehearsals and dumps to a story with jobs.
+  const mayHaveDatabase = main.oneServer && !main.jobs && !innerPort;
+  // With this name, each older mutant keeps a seed in sim/mutants/caught-by.json.
+  const surroundings = mayHaveDatabase && random.fork('surroundings 184').chance(0.15);
+  return { ...main, watch, brokenMigration, fewRequests, defaultTimes, innerPort, surroundings };
 }
 
 function pickMain(random: Random): Features {

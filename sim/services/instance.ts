@@ -24,6 +24,7 @@ import { SimLoad } from './load.ts';
 import { SimProxy } from './proxy.ts';
 import { SimReplicas } from './replicas.ts';
 import { SimRunRunner } from './runs.ts';
+import { SimSurroundings } from './surroundings.ts';
 import {
   type App,
   type Copies,
@@ -33,6 +34,7 @@ import {
   type InstanceProxy,
   type Load,
   required,
+  type Surroundings,
   type World,
 } from './types.ts';
 import { SimWeb } from './web.ts';
@@ -51,6 +53,7 @@ export class SimInstance implements Instance {
   readonly copies: Copies = new SimCopies(this);
   readonly proxy: InstanceProxy = new SimProxy(this);
   readonly load: Load = new SimLoad(this);
+  readonly surroundings: Surroundings = new SimSurroundings(this);
   readonly output = new Map<string, string[]>();
   web = this.newWeb(nobody);
   replicas = this.newReplicas(nobody);
@@ -194,6 +197,7 @@ export class SimInstance implements Instance {
     if (app === undefined || this.portOwner(unit) !== 'service') return 'connection refused';
     if (app.flaw === 'hangs') return 'no response';
     if (world.sched.now() >= app.failsAtMs || world.outages.has(this.service)) return 'HTTP status 500';
+    if (this.surroundings.refusesQueries()) return 'HTTP status 500';
     return world.quorums.get(this.service)?.illness(this) ?? '';
   }
 

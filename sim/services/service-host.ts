@@ -9,6 +9,7 @@ import { applySecretCommand } from '../../src/guard/service/secret-commands.ts';
 import { readBeside } from '../../src/guard/service/slots.ts';
 import { routeTraffic } from '../../src/guard/service/traffic.ts';
 import { defaultProxySettings } from '../../src/ports/proxy.ts';
+import { postgres } from '../../src/services/databases.ts';
 import { deploymentJob } from '../../src/services/job.ts';
 import type { HostProxy, RequestEntry, ServiceHost, Upstream } from '../../src/services/service-host.ts';
 import type { Proc } from '../world/scheduler.ts';
@@ -71,6 +72,7 @@ export function serviceHostOf(host: Host, proc: Proc): ServiceHost {
     process: (name) => readProcess(filesOf(name)),
     replicas: (name) => readReplicas(filesOf(name)),
     ...(host.world.features.domains && { proxy: proxyOf(host, proc), beside: (name) => readBeside(filesOf(name)) }),
+    ...(host.world.features.surroundings && { memoryUse: (name) => host.instance(name).surroundings.memoryUse() }),
     note(name, note) {
       host.instance(name).note = note;
     },
@@ -79,8 +81,10 @@ export function serviceHostOf(host: Host, proc: Proc): ServiceHost {
       furtherPorts: async (name, { slot }) =>
         furtherPortsOf(host.instance(name), host.instance(name).web.apps.get(slot ?? 'web')),
     }),
-    async facts(name) {
-      const { missing, envFile, envProblem, diskFull } = host.instance(name).facts();
+    async facts(name, requires) {
+      const { missing: lacked, envFile, envProblem, diskFull } = host.instance(name).facts();
+      // The leader asks whether the environment file competes with the database's own URL.
+      const missing = [...lacked, ...requires.filter((variable) => variable === postgres.urlVariable)];
       return { missing, envFile, envProblem, assignsPorts: false, diskAvailableBytes: diskFull ? 0 : 1e10 };
     },
     job: (name, updateId, kind) =>

@@ -14,6 +14,7 @@ import {
   type Parts,
   pickAccess,
   pickFailing,
+  pickNeeds,
   pickParts,
   pickVerdicts,
   type Release,
@@ -151,10 +152,12 @@ export function newRelease(world: World, name: string, label: string, hosts: Pla
       : timing.soakMs;
   const parts = nextParts(world, name);
   const access = nextAccess(world, name);
+  // Only the leader marks a placement, when it binds a service to its database.
+  const { byData: _, ...placement } = hosts;
   const files = releaseFiles({
     name,
     version: label,
-    hosts,
+    hosts: placement,
     soakMs,
     atOnce: random.pick([1, 1, 2]),
     ...features.balancer,
@@ -164,12 +167,14 @@ export function newRelease(world: World, name: string, label: string, hosts: Pla
     ...(features.assets && access.domain && { assets: { '/assets': 'assets' } }),
     ...(features.errors && pickVerdicts(random, access, features)),
     ...pickStateful(world, name, label),
+    ...(features.surroundings && { database: 'postgres' }),
     ...(features.defaultTimes && { readyMs: defaultTiming.readyMs, soakMs: defaultTiming.soakMs }),
   });
   const { version, oneWay, quorum } = files.spec;
   const onlyOn = random.chance(0.4) ? random.pick(world.hosts).id : null;
   const slowness = { slowToStop: random.chance(0.06), slowReplicas: features.processes && random.chance(0.3) };
   const release: Release = { ...files, parts, access, ...placeFlaw(world, files, flaw), onlyOn, ...slowness };
+  if (features.surroundings) Object.assign(release, pickNeeds(random, release));
   if (features.innerPort) release.innerServer = pickInnerServer(random);
   if (features.innerPort) world.trace.line(`${name} ${version}, inner server: ${release.innerServer}`);
   world.releases.set(release.hash, release);

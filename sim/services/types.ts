@@ -1,5 +1,6 @@
 /** The parts of the simulation of services, as they see each other. */
 
+import type { DatabaseCheck } from '../../src/agent/services/database-probe.ts';
 import type { ServiceNode } from '../../src/agent/services/node.ts';
 import type { PageResponse } from '../../src/agent/services/page-request.ts';
 import type { RebootHost } from '../../src/agent/services/reboot.ts';
@@ -27,6 +28,7 @@ import type {
   CheckNote,
   Counters,
   HostRequest,
+  MemoryUse,
   QuorumRequest,
   QuorumResult,
   Upstream,
@@ -101,7 +103,7 @@ export interface World {
   readonly releases: Map<string, Release>;
   readonly outcomes: Record<string, number>;
   readonly onMoment: ((moment: Moment, instance: Instance) => void)[];
-  /** The services whose database is down. */
+  /** The services that lack an outside dependency, which no host can check. */
   readonly outages: Set<string>;
   violation: Violation | null;
   leader: Daemon | null;
@@ -208,6 +210,7 @@ export interface App {
   /** The flaw is one of this host's copy. */
   isDamaged: boolean;
   password: string | undefined;
+  launchedAtMs: number;
   /** How long it takes to open its port. */
   startMs: number;
   listensAtMs: number;
@@ -303,6 +306,22 @@ export interface Copies {
   port(proc: Proc): ServiceReleases;
 }
 
+/** A service's own database on one host, and that host's memory. */
+export interface Surroundings {
+  /** Both begin a fault, and return what ends it. With limited memory, only one process of `web` fits. */
+  stopDatabase(): () => void;
+  limitMemory(): () => void;
+  isDatabaseDown(): boolean;
+  /** The database is down, or a release has used up its connections. */
+  refusesQueries(): boolean;
+  fitsBeside(): boolean;
+  countKill(): void;
+  createCheck(): () => Promise<DatabaseCheck>;
+  memoryUse(): MemoryUse;
+  /** Why the daemon may not know of such a fault. */
+  whyUnseen(): string | false;
+}
+
 export interface Instance {
   readonly world: World;
   readonly host: Host;
@@ -318,6 +337,7 @@ export interface Instance {
   readonly web: Web;
   readonly proxy: InstanceProxy;
   readonly load: Load;
+  readonly surroundings: Surroundings;
   /** The last lines of each release. */
   readonly output: Map<string, string[]>;
   readonly replicas: Replicas;

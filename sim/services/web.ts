@@ -5,11 +5,13 @@ import { followWeb } from '../../src/guard/service/replica-requests.ts';
 import { followSlot } from '../../src/guard/service/slot-requests.ts';
 import { placeOf } from '../../src/guard/service/slot-states.ts';
 import { afterExit, beforeReplicaStart, beforeStart, type ServiceExit } from '../../src/guard/service/start.ts';
+import { killedForMemory } from '../../src/services/out-of-memory.ts';
 import type { Upstream } from '../../src/services/service-host.ts';
 import type { Event, Proc } from '../world/scheduler.ts';
 import type { Release } from './applications.ts';
 import { isWrongPassword } from './check-secrets.ts';
 import { holderOfInnerPort } from './inner-port.ts';
+import { greedMs } from './surroundings.ts';
 import type { App, Instance, Web } from './types.ts';
 
 export class SimWeb implements Web {
@@ -65,17 +67,22 @@ export class SimWeb implements Web {
     this.next.set(unit, sched.after(this.proc, ms, act));
   }
 
-  private exit(unit: Upstream, how: ServiceExit['how']): void {
+  private exit(unit: Upstream, how: ServiceExit['how'], details: Partial<ServiceExit> = {}): void {
     const late = how === 'requested' && this.apps.get(unit)?.release.slowToStop && ({ timedOut: true } as const);
     if (!this.apps.delete(unit)) return;
     const slot = unit === 'web' ? undefined : unit;
     this.instance.world.trace.line(`${this.instance.name}${slot === undefined ? '' : ` ${slot}`} exits: ${how}`);
-    afterExit(this.guard(), { how, exitCode: how === 'itself' ? 1 : 0, signal: null, ...late }, slot);
+    afterExit(this.guard(), { how, exitCode: how === 'itself' ? 1 : 0, signal: null, ...late, ...details }, slot);
   }
 
-  private die(unit: Upstream): void {
-    const { checker } = this.instance;
-    this.exit(unit, 'itself');
+  private die(unit: Upstream, isForMemory = false): void {
+    const { checker, surroundings } = this.instance;
+    if (isForMemory) surroundings.countKill();
+    this.exit(
+      unit,
+      'itself',
+      isForMemory ? { exitCode: null, signal: 'SIGKILL', ...killedForMemory({ cause: 'host' }) } : {},
+    );
     const backoffMs = checker.trial === null ? Math.min(10_000, 2 * (this.backoffsMs.get(unit) ?? 250)) : 250;
     this.backoffsMs.set(unit, backoffMs);
     this.startAfter(backoffMs, unit);
@@ -108,7 +115,7 @@ export class SimWeb implements Web {
   }
 
   private launch(unit: Upstream, release: Release, password: string | undefined): App {
-    const { world, host, copies, checker, output, portWanted } = this.instance;
+    const { world, host, copies, checker, output, portWanted, surroundings } = this.instance;
     const { random, sched } = world;
     const ownFlaw = release.flawIn === 'web' && (release.onlyOn ?? host.id) === host.id ? release.flaw : null;
     const usualFlaw = isWrongPassword(password) ? random.pick(['crashes', 'never listens'] as const) : ownFlaw;
@@ -117,7 +124,10 @@ export class SimWeb implements Web {
     if (world.copies === 'writable' && ownFlaw === 'crashes' && release.hash !== checker.committed)
       copies.spoil(release.hash, { isHidden: true, isFatal: false });
     const collides = release.innerServer === 'exits' && holderOfInnerPort(this.instance) !== undefined;
-    const crashes = flaw === 'crashes' || portWanted || collides;
+    const isNew = release.hash !== checker.committed;
+    const lacksMemory = (ownFlaw !== null && release.greed === 'memory') || (isNew && !surroundings.fitsBeside());
+    const lacksDatabase = isNew && release.exitsWithoutDatabase && surroundings.isDatabaseDown();
+    const crashes = flaw === 'crashes' || portWanted || collides || lacksMemory || lacksDatabase;
     const startsMs = world.features.defaultTimes ? [20, 100, 700, 700, 2_500, 8_000] : [5, 20, 50, 100, 100, 700];
     const startMs = sched.now() <= (unit === 'web' ? 0 : 60) ? 0 : random.pick(startsMs);
     // A process beside proves nothing until its host switches, so some fail only then.
@@ -126,7 +136,13 @@ export class SimWeb implements Web {
     const listensAtMs = crashes || flaw === 'never listens' ? Infinity : sched.now() + startMs;
     const failsAtMs = flaw === 'healthy, then failing' ? sched.now() + lifeMs : Infinity;
     const isInnerLate = release.innerServer === 'random' && random.chance(0.8);
-    const times = { startMs, listensAtMs, failsAtMs, innerAtMs: listensAtMs + (isInnerLate ? 1_500 : 0) };
+    const times = {
+      launchedAtMs: sched.now(),
+      startMs,
+      listensAtMs,
+      failsAtMs,
+      innerAtMs: listensAtMs + (isInnerLate ? 1_500 : 0),
+    };
     const app: App = { unit, release, flaw, isDamaged, password, ...times, stopping: null };
     this.apps.set(unit, app);
     world.members.started(this.instance, app);
@@ -135,7 +151,9 @@ export class SimWeb implements Web {
     const write = (line: string) => output.set(release.hash, [...(output.get(release.hash) ?? []), line].slice(-3));
     if (password !== undefined) write(`connecting with ${password}`);
     if ((portWanted || collides) && flaw !== 'crashes') write('address already in use');
-    if (crashes || flaw === 'healthy, then dead') this.schedule(unit, crashes ? startMs : lifeMs, () => this.die(unit));
+    if (lacksMemory) this.schedule(unit, startMs + greedMs, () => this.die(unit, true));
+    else if (crashes || flaw === 'healthy, then dead')
+      this.schedule(unit, crashes ? startMs : lifeMs, () => this.die(unit));
     return app;
   }
 }

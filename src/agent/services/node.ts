@@ -14,6 +14,7 @@
  * - outage.ts: trials that failed because of a dependency
  * - rotation.ts: what load balancers hear about it
  * - traffic.ts: its requests of the last hour, and its memory
+ * - trial-surroundings.ts, database-history.ts, overlap-memory.ts: the databases and the memory that explain a failed trial
  * - findings.ts, failing-requests.ts, database-probe.ts: lasting errors, a database that is down, kills for memory
  * - log-watch.ts, visitor-text.ts: failed start steps and denied writes in its log
  * - rehearsals.ts, query-baseline.ts: the daemon's part of a rehearsal; which queries belong to the running release

@@ -283,6 +283,15 @@ describe('a deployment that overlaps', () => {
     expect(textOf(record).join()).toMatch(text);
   });
 
+  it('blocks a release that has used up the connections of its database, and says what to do', async () => {
+    const world = await shop();
+    world.host('h3').hangs.add('2');
+    Object.assign(world.host('h3').verdict, { overload: { kind: 'postgres', of: 'connections' } });
+    const record = await world.deploy('2', site);
+    expect(record).toMatchObject({ failure: { overload: 'connections' }, deployment: { blocked: true } });
+    expect(textOf(record).join()).toMatch(/PostgreSQL of shop ran out of connections.*Next: open fewer connections/);
+  });
+
   it('does not switch to a process that has ended since its report', async () => {
     const world = await shop();
     let times = 0;
