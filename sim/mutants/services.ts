@@ -44,27 +44,6 @@ const deploymentMutants: Mutant[] = [
     ['rollout/journal/journal.ts', ', keys.quarantined(buildHash)];', '];'],
     ['deploy/1-gather/gather.ts', 'await journal.quarantine(found.target.version.buildHash)', 'null'],
   ),
-  mutant('an outage of its own database blocks a release', 'blame', [
-    'agent/services/trial-surroundings.ts',
-    'return excuse === undefined ? {} : { excuse };',
-    'return {};',
-  ]),
-  mutant('an outage of its own database blocks a watched release', 'blame', [
-    'agent/services/trial-surroundings.ts',
-    'crashExcuse ?? this.findWatchExcuse()',
-    'crashExcuse',
-  ]),
-  mutant('a release that uses up the connections is excused', 'P10', [
-    'agent/services/database-history.ts',
-    'isFull && !this.isStillFull;',
-    'false;',
-  ]),
-  mutant('a host that is too small for two releases blocks one', 'blame', [
-    'agent/services/trial-surroundings.ts',
-    'shortage !== null &&',
-    'false &&',
-  ]),
-  mutant('a leak is excused', 'P10', ['agent/services/overlap-memory.ts', '!isAbout(ownBytes, oldBytes) ||', '']),
   mutant('the leader ignores excuses', 'blame', ['deploy/4-plan/blame.ts', 'if (last.excuse !== null)', 'if (false)']),
   mutant("claudecluster's update does not see the host hold", 'one disruption', [
     'agent/services/node.ts',
@@ -523,6 +502,30 @@ const assetMutants: Mutant[] = [
   ]),
 ];
 
+const surroundingMutants = [
+  mutant('an outage of its own database blocks a release', 'blame', [
+    'agent/services/trial-surroundings.ts',
+    'return excuse === undefined ? {} : { excuse };',
+    'return {};',
+  ]),
+  mutant('an outage of its own database blocks a watched release', 'blame', [
+    'agent/services/trial-surroundings.ts',
+    'crashExcuse ?? this.findWatchExcuse()',
+    'crashExcuse',
+  ]),
+  mutant('a release that uses up the connections is excused', 'P10', [
+    'agent/services/database-history.ts',
+    'isFull && !this.isStillFull;',
+    'false;',
+  ]),
+  mutant('a host that is too small for two releases blocks one', 'blame', [
+    'agent/services/trial-surroundings.ts',
+    'shortage !== null &&',
+    'false &&',
+  ]),
+  mutant('a leak is excused', 'P10', ['agent/services/overlap-memory.ts', '!isAbout(ownBytes, oldBytes) ||', '']),
+];
+
 export const serviceMutants: Mutant[] = [
   ...deploymentMutants,
   ...processMutants.map((one) => ({ ...one, feature: 'processes' as const })),
@@ -536,4 +539,5 @@ export const serviceMutants: Mutant[] = [
   ...migrationMutants.map((one) => ({ ...one, feature: 'brokenMigration' as const })),
   ...quorumMutants.map((one) => ({ ...one, feature: 'quorum' as const })),
   ...oneWayMutants.map((one) => ({ ...one, feature: 'oneWay' as const })),
+  ...surroundingMutants.map((one) => ({ ...one, feature: 'surroundings' as const })),
 ];

@@ -95,8 +95,10 @@ export function pickVerdicts(random: Random, { domain }: Access, features: Featu
   };
 }
 
-export function pickFailing(random: Random, spec: ServiceSpec, { watch }: Features): Pick<Behaviour, 'failing'> {
-  if (!watch && random.chance(0.4)) return {};
+export function pickFailing(random: Random, spec: ServiceSpec, features: Features): Pick<Behaviour, 'failing'> {
+  const { watch, surroundings } = features;
+  // The outage of a database must hit good releases under `watch` too.
+  if ((!watch || surroundings) && random.chance(watch ? 0.7 : 0.4)) return {};
   const isLate = watch || (spec.watchMs !== undefined && random.chance(0.8));
   const how = isLate ? random.pick(['when live', 'when live', 'crashes when live'] as const) : 'at once';
   return { failing: { how, share: random.pick([0.6, 1]) } };

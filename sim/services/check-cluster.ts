@@ -211,6 +211,8 @@ export class SimClusterChecker implements ClusterChecker {
       else if (this.mistaken.get(target.buildHash) === undeclaredQuorum) world.exempt('progress', undeclaredQuorum);
       else world.violateIfCalm({ service, id }, 'progress', `${id} ends ${outcome} without a fault: ${failure?.seen}`);
     }
+    if (failure?.excused && /PostgreSQL|both releases ran/.test(failure.seen))
+      world.violateIfCalm({ service, id }, 'P10', `${id} is excused for what its release has caused: ${failure.seen}`);
     // A host cannot tell a previous release that has just begun to fail from a dependency that is down.
     const looksLikeOutage = tasks.some(
       ({ from, failure: own }) => own?.errors === 'dependency' && world.errors.mayFail(from?.buildHash ?? ''),

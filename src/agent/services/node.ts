@@ -143,7 +143,9 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
     describe: (service, release) => describeRelease(given.host.baseOf(service), release),
   });
   const { requestPage } = given;
-  const deps = { traffic, smoke: requestPage && createSmokeTests({ ...given, requestPage }), ...given };
+  const isOverloading = (service: string): Promise<boolean> | undefined =>
+    monitorOf(service)?.surroundings.isOverloading();
+  const deps = { traffic, smoke: requestPage && createSmokeTests({ ...given, requestPage, isOverloading }), ...given };
   const { nodeId, host, clock, releases } = deps;
   const announcer = createAnnouncer(clock, deps.touch);
   const reboot: HostReboot = createHostReboot(deps, {

@@ -25,6 +25,8 @@ export interface PageTest {
   ask: Ask;
   /** Returns the response of the old process, or null without one. It is called once, after a failed attempt. */
   askOld(): Promise<PageResponse | null>;
+  /** Whether the new release makes the old process fail, which then excuses no page. Default: no. */
+  hindersOld?(): Promise<boolean> | undefined;
 }
 
 export interface FailedPage {
@@ -66,7 +68,7 @@ export async function testPage(test: PageTest): Promise<FailedPage | 'passed' | 
     if (!isBroken(got) && (!listed || isAnswered(got))) return 'passed';
     if (attempts === 1) before = await askOld();
     const bothStream = isAnswered(got) && isAnswered(before) && before?.end === 'stalled';
-    if (bothStream || (!listed && !isAnswered(before))) return 'passed';
+    if (bothStream || (!listed && !isAnswered(before) && !(await test.hindersOld?.()))) return 'passed';
     if (attempts >= least.attempts && clock.nowMs() - sinceMs >= patienceMs(spec, got))
       return { attempts, got, before };
     await clock.sleep(pauseMs);

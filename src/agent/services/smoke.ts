@@ -27,6 +27,8 @@ export interface SmokeDeps {
   clock: Clock;
   host: ServiceHost;
   requestPage: RequestPage;
+  /** Whether the new release of this service has overloaded a database that it shares with the old one. Default: no. */
+  isOverloading?(name: string): Promise<boolean> | undefined;
 }
 
 export interface SmokeOrder {
@@ -267,7 +269,8 @@ async function run(
       if (worked && isFailure(got)) noteLoss(deps, name, test, page, true);
       return got;
     };
-    const result = await testPage({ clock, spec, startedAtMs, listed, ask, askOld: async () => worked ?? askOld() });
+    const ofOld = { askOld: async () => worked ?? askOld(), hindersOld: () => deps.isOverloading?.(name) };
+    const result = await testPage({ clock, spec, startedAtMs, listed, ask, ...ofOld });
     if (result === 'gone') return;
     if (result !== 'passed') delete report.lostPage;
     if (worked) noteLoss(deps, name, test, page, result !== 'passed');

@@ -105,6 +105,14 @@ export class TrialSurroundings {
     return this.attempt?.updateId === updateId && [...this.attempt.verdicts.values()].some((one) => one?.overload);
   }
 
+  /** The same for the release that is on trial or beside now, after a new check. */
+  async isOverloading(): Promise<boolean> {
+    const open = this.open();
+    if (open === null) return false;
+    await checkAnew(open);
+    return open.databases.some((history) => history.overload() !== undefined);
+  }
+
   /** Returns the fields of a report that replace the guard's. */
   explain({ lastRollback, lastBeside, crashExcuse }: Evidence): Partial<Evidence> {
     const excuse = crashExcuse ?? this.findWatchExcuse();
