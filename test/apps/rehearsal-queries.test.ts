@@ -110,7 +110,7 @@ rehearse: true`,
       'AddField("note", "author", models.ForeignKey("auth.User", models.SET_NULL, null=True))',
       'AddField("note", "stars", models.PositiveIntegerField(null=True))',
       'AddIndex("note", models.Index(fields=["title"], name="by_title"))',
-      'CreateModel("Tag", [("id", models.AutoField(primary_key=True)), ("note", models.ForeignKey("note", models.CASCADE))])',
+      'CreateModel("Tag", [("id", models.AutoField(primary_key=True)), ("note", models.ForeignKey("notes.Note", models.CASCADE))])',
     );
     expect(await deploy(project, '2.0.2')).toMatch(/✓ (\d+) of the \1 queries that 1.9.0 has run/);
     await awaitWrites('shop', 'notes_note');
