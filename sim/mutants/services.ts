@@ -44,6 +44,16 @@ const deploymentMutants: Mutant[] = [
     ['rollout/journal/journal.ts', ', keys.quarantined(buildHash)];', '];'],
     ['deploy/1-gather/gather.ts', 'await journal.quarantine(found.target.version.buildHash)', 'null'],
   ),
+  mutant("the guard ignores the proxy's checks", 'no failed request', [
+    'guard/service/watch.ts',
+    'proxyVerdict.poll();',
+    '',
+  ]),
+  mutant('requests wait for only a minute', 'no failed request', [
+    'guard/proxy/wait-script.ts',
+    'waitMs = 290_000',
+    'waitMs = 60_000',
+  ]),
   mutant('the leader ignores excuses', 'blame', ['deploy/4-plan/blame.ts', 'if (last.excuse !== null)', 'if (false)']),
   mutant("claudecluster's update does not see the host hold", 'one disruption', [
     'agent/services/node.ts',

@@ -1,5 +1,6 @@
 /** Sends requests to the domains of services, and checks which processes get them and that none fails. */
 
+import { waitMs } from '../../src/guard/proxy/wait-script.ts';
 import { emptyRelease } from '../../src/services/base-directory.ts';
 import type { Upstream } from '../../src/services/service-host.ts';
 import { matchesPlacement } from '../../src/services/spec.ts';
@@ -10,8 +11,8 @@ import { predatesRecovery, whyDown } from './convergence.ts';
 import { checkInnerPort } from './inner-port.ts';
 import type { App, Instance, TrafficChecker, World } from './types.ts';
 
-/** A proxy lets a request wait this long for a healthy process. */
-const waitMs = 30_000;
+/** A request must not wait longer than this, except for the `ready` of a flawed release in place. */
+const stallMs = 30_000;
 const durationsMs = [0, 0, 0, 0, 20, 20, 20, 300, 300, 1_200];
 
 export class SimTrafficChecker implements TrafficChecker {
@@ -22,8 +23,8 @@ export class SimTrafficChecker implements TrafficChecker {
   private readonly healthyReleases = new Set<string>();
   /** Since when the oldest request of each host waits. */
   private readonly waitsSinceMs = new Map<Instance, number>();
-  /** When such a request last had only a flawed trial to wait for. */
-  private readonly stuck = new Map<Instance, { why: string; atMs: number }>();
+  /** When such a request last waited for a flawed release that had not used up its `ready`. */
+  private readonly lastTriedMs = new Map<Instance, number>();
 
   constructor(world: World, seed: number) {
     this.world = world;
@@ -127,12 +128,10 @@ export class SimTrafficChecker implements TrafficChecker {
     if (proxy.site === null) world.violate('no failed request', `${name} does not know its domain`);
     const sinceMs = this.waitsSinceMs.get(instance) ?? nowMs;
     this.waitsSinceMs.set(instance, sinceMs);
-    const why = whyOnlyFlawedTrial(instance);
-    if (why) this.stuck.set(instance, { why, atMs: nowMs });
-    if (nowMs - sinceMs <= waitMs) return;
-    const stuck = this.stuck.get(instance);
-    const excuse = stuck !== undefined && nowMs - stuck.atMs <= waitMs && stuck.why;
-    world.violate('no failed request', `a request to ${name} has waited in vain`, excuse);
+    if (awaitsFlawedStart(instance)) this.lastTriedMs.set(instance, nowMs);
+    if (nowMs - sinceMs > waitMs) world.violate('no failed request', `a request to ${name} has waited in vain`);
+    if (nowMs - Math.max(sinceMs, this.lastTriedMs.get(instance) ?? 0) > stallMs)
+      world.violate('no failed request', `a request to ${name} waits, and nothing is starting`);
   }
 
   private deliver(instance: Instance, lastsMs: number, isForwarded: boolean): boolean {
@@ -163,18 +162,15 @@ export class SimTrafficChecker implements TrafficChecker {
 
 const keyOf = ({ name }: Instance, { release, password }: App): string => `${name} ${release.hash} ${password}`;
 
-/** Returns why no host serves, if a flawed trial may last until a deadline that is later than the proxy's. */
-function whyOnlyFlawedTrial({ world, service }: Instance): string | false {
+/** Whether no host serves, and a release that will not become healthy has its trial in place. */
+function awaitsFlawedStart({ world, service }: Instance): boolean {
   const instances = world.instancesOf(service);
   if (instances.some((one) => one.illness() === '')) return false;
-  for (const { app, checker, host } of instances) {
-    if (checker.trial === null || !app?.flaw) continue;
-    const isInPlace = app.unit === 'web' || world.checker.running.get(service)?.deployment?.collision !== undefined;
-    if (isInPlace && app.release.spec.readyMs > waitMs) return 'a flawed release in place uses up `ready`';
-    const isUnchecked = host.daemon === null || host.daemon.proc.frozenUntil > world.sched.now();
-    if (app.flaw === 'healthy, then failing' && isUnchecked) return 'a trial turns unhealthy without its daemon';
-  }
-  return false;
+  const hasCollided = world.checker.running.get(service)?.deployment?.collision !== undefined;
+  return instances.some(({ app, checker }) => {
+    if (checker.trial === null || !app?.flaw || world.traffic.hasPassed(app)) return false;
+    return (app.unit === 'web' || hasCollided) && app.release.spec.readyMs > stallMs;
+  });
 }
 
 const hasDomain = ({ world, checker }: Instance): boolean =>

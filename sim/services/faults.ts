@@ -397,6 +397,8 @@ function pickFault(world: World): PlannedFault {
   const name = random.pick(choices);
   if (features.surroundings && random.chance(0.75)) return pickSurroundingFault(world);
   if (features.watch || features.brokenMigration) return pickAimedFault(world, name);
+  if (features.unattendedTrial && random.chance(0.7))
+    return { name: 'daemon stopped', aim: ['gets requests'], skips: 0, isLong: true };
   // No other host shows that the previous release serves.
   if (features.errors && hosts.length === 1 && random.chance(0.4))
     return { name: 'process killed', aim: ['hold'], skips: 0 };

@@ -38,6 +38,8 @@ export interface Features {
   innerPort: boolean;
   /** Only with `oneServer`: the service has its own database, and the faults aim at that and at the host's memory. */
   surroundings: boolean;
+  /** One server with default times, whose daemon leaves for long once a trial gets requests. */
+  unattendedTrial: boolean;
 }
 
 export const featureNames = [
@@ -62,6 +64,7 @@ export const featureNames = [
   'brokenMigration',
   'innerPort',
   'surroundings',
+  'unattendedTrial',
 ] as const;
 
 export const noFeatures: Features = {
@@ -86,6 +89,7 @@ export const noFeatures: Features = {
   brokenMigration: false,
   innerPort: false,
   surroundings: false,
+  unattendedTrial: false,
 };
 
 export function featuresOf(seed: number): Features {
@@ -104,7 +108,10 @@ export function featuresOf(seed: number): Features {
   const mayHaveDatabase = main.oneServer && !main.jobs && !innerPort;
   // With this name, each older mutant keeps a seed in sim/mutants/caught-by.json.
   const surroundings = mayHaveDatabase && random.fork('surroundings 184').chance(0.15);
-  return { ...main, watch, brokenMigration, fewRequests, defaultTimes, innerPort, surroundings };
+  const isPlain = main.oneServer && main.domains && !isAimed && !main.errors && !innerPort && !surroundings;
+  const unattendedTrial = isPlain && random.fork('unattended trial').chance(0.25);
+  const times = { defaultTimes: defaultTimes || unattendedTrial };
+  return { ...main, ...times, watch, brokenMigration, fewRequests, innerPort, surroundings, unattendedTrial };
 }
 
 function pickMain(random: Random): Features {

@@ -20,7 +20,7 @@ export class SimProxy implements InstanceProxy {
   private readonly instance: Instance;
   private missing: string[] = [];
   /** By upstream. The proxy does not notice that another process has taken the port. */
-  private readonly health = new Map<Upstream, { failures: number; dueAtMs: number }>();
+  private readonly health = new Map<Upstream, { failures: number; dueAtMs: number; wasHealthy: boolean }>();
   private readonly endsOfRequests = new WeakMap<App, number[]>();
 
   constructor(instance: Instance) {
@@ -38,6 +38,7 @@ export class SimProxy implements InstanceProxy {
         recorded = route;
         return sched.later(proc, random.pick([1, 15]), () => this.follow(recorded ?? route));
       },
+      hasTakenOut: async (incarnation) => this.hasTakenOut(incarnation),
       counters: async () => this.instance.load.counters(),
       streams: async (upstream) => this.instance.load.streams(upstream),
       hasSite: () => this.site !== null,
@@ -120,11 +121,11 @@ export class SimProxy implements InstanceProxy {
       route.version !== this.route?.version || route.process?.incarnation !== this.route?.process?.incarnation;
     this.route = route;
     if (serves !== null && isChecked && (isNew || isReplaced))
-      this.health.set(serves, { failures: 0, dueAtMs: world.sched.now() + checks.trialMs });
-    else if (serves !== null && (isNew || isReplaced)) this.markDown(serves);
+      this.health.set(serves, { failures: 0, dueAtMs: world.sched.now() + checks.trialMs, wasHealthy: true });
+    else if (serves !== null && (isNew || isReplaced)) this.markDown(serves, false);
     if (isNewShare) world.trace.line(`${name} gives ${share ? `${share.percent} % to ${share.upstream}` : 'no share'}`);
     if (isNewShare && share !== undefined) {
-      this.health.set(share.upstream, { failures: 0, dueAtMs: world.sched.now() + checks.trialMs });
+      this.health.set(share.upstream, { failures: 0, dueAtMs: world.sched.now() + checks.trialMs, wasHealthy: true });
       world.traffic.shared(this.instance, share.upstream);
     }
     if (!isNew) return;
@@ -139,26 +140,33 @@ export class SimProxy implements InstanceProxy {
     const nowMs = world.sched.now();
     // A refused connection marks the process as down, and the request goes elsewhere.
     if (app === undefined || app.stopping !== null || nowMs < app.listensAtMs) {
-      this.markDown(upstream);
+      this.markDown(upstream, this.health.get(upstream)?.wasHealthy === true);
       return null;
     }
     return app;
   }
 
-  private markDown(upstream: Upstream): void {
-    this.health.set(upstream, { failures: checks.fall, dueAtMs: this.instance.world.sched.now() });
+  private hasTakenOut(incarnation: string): boolean {
+    const { serves = null, process } = this.route ?? {};
+    if (this.site === null || serves === null || process?.incarnation !== incarnation) return false;
+    return !this.check(serves) && this.health.get(serves)?.wasHealthy === true;
+  }
+
+  private markDown(upstream: Upstream, wasHealthy: boolean): void {
+    this.health.set(upstream, { failures: checks.fall, dueAtMs: this.instance.world.sched.now(), wasHealthy });
   }
 
   /** Runs the check if it is due. Returns whether the upstream counts as healthy. */
   private check(upstream: Upstream): boolean {
     const { world, web } = this.instance;
-    const health = this.health.get(upstream) ?? { failures: checks.fall, dueAtMs: 0 };
+    const health = this.health.get(upstream) ?? { failures: checks.fall, dueAtMs: 0, wasHealthy: false };
     this.health.set(upstream, health);
     if (health.dueAtMs <= world.sched.now()) {
       const app = web.apps.get(upstream);
       const passed = app !== undefined && app.stopping === null && this.instance.illness(upstream) === '';
       if (passed) world.traffic.passed(this.instance, app);
       health.failures = passed ? 0 : health.failures + 1;
+      health.wasHealthy ||= passed;
       const isCommitted = upstream === this.route?.serves && !this.route.process?.isOnTrial;
       health.dueAtMs = world.sched.now() + (!passed ? checkGridMs : isCommitted ? checks.committedMs : checks.trialMs);
     }

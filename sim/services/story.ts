@@ -188,7 +188,9 @@ export function newRelease(world: World, name: string, label: string, hosts: Pla
 }
 
 const pickFlaw = ({ random, features }: World): Flaw =>
-  random.pick(features.quorum > 0 ? [...flaws, ...memberFlaws] : flaws);
+  features.unattendedTrial
+    ? random.pick(['hangs', 'healthy, then failing', 'healthy, then failing'])
+    : random.pick(features.quorum > 0 ? [...flaws, ...memberFlaws] : flaws);
 
 function pickPlacement({ random, hosts, features }: World): Placement {
   if (features.labels) return inZone(random.pick(['a', 'b']));

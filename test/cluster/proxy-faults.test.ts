@@ -77,10 +77,17 @@ describe('an unhealthy instance', () => {
     expect((await ask(host)).body).toBe('shop 1');
   });
 
-  longer('gets no request on trial', async () => {
+  it('gets no request on trial, is shown to the guard, and requests wait for the rollback', async () => {
     const host = await startShop();
-    await turnUnhealthy(host, true);
-    expect([(await ask(host)).status, host.first.requests]).toEqual([503, []]);
+    const { service, first, ports } = host;
+    await start(host, { isOnTrial: true, readyMs: 500 });
+    await isHealthy(host).toBe(true);
+    expect(await service.hasTakenOut?.('one')).toBe(false);
+    first.isHealthy = false;
+    await eventually(() => service.hasTakenOut?.('one')).toBe(true);
+    expect(await service.hasTakenOut?.('earlier')).toBe(false);
+    await expectWaitUntil(host, () => service.route(slotRoute('web.2', ports, true)));
+    expect(first.requests).toEqual([]);
   });
 
   longer('comes after a healthy one on another host, and is the last resort of other hosts too', async () => {
@@ -100,6 +107,25 @@ describe('an unhealthy instance', () => {
 });
 
 describe('a request does not wait', () => {
+  it('after its client has left', async () => {
+    const host = await startShop();
+    await host.service.route(slotRoute(null, host.ports, false));
+    const client = new AbortController();
+    const answers = ['GET', 'POST'].map((method) => ask(host, { method, signal: client.signal }));
+    await untilWaiting(host.proxy, 2);
+    client.abort();
+    await Promise.allSettled(answers);
+    await untilWaiting(host.proxy, 0);
+    expect(host.proxy.log()).not.toMatch(/runtime error/);
+  });
+
+  longer('for a trial that somebody has stopped', async () => {
+    const host = await startShop();
+    host.first.stop();
+    await start(host, { isOnTrial: true, readyMs: 0 });
+    expect((await ask(host)).status).toBe(503);
+  });
+
   for (const kind of ['http', 'tcp', 'other-port'] as const)
     longer(`for a dead instance that nothing restarts, with the check ${kind}`, async () => {
       const host = await startShop();

@@ -111,6 +111,60 @@ it('with the daemon stopped throughout a trial, the guard moves the traffic back
   await waitUntilHealthy(host, 1);
 });
 
+const post = (): Promise<string> =>
+  fetchFrom(
+    at(0),
+    site,
+    '/echo/0',
+    '--max-time',
+    '200',
+    '--data',
+    'order',
+    '--output',
+    '/dev/null',
+    '-w',
+    '%{http_code}',
+  );
+
+it('a request waits through the default `ready` of a release that hangs in place, and through its rollback', async () => {
+  const host = at(0);
+  const inPlace = { overlap: false, smoke: false };
+  const old = await deployGood(host, shop({ manifest: inPlace }));
+  const first = "process.on('SIGTERM', () => {}); console.log('hanging'); for (;;);";
+  const deploying = deploy(host, writeApp(host, shop({ manifest: inPlace, first })));
+  await until('the hang', async () => (await host.ok(['claudecluster', 'logs', 'shop'])).includes('hanging'));
+  expect(await Promise.all([fetchFrom(host, site, '/', '--max-time', '200'), post()])).toEqual([
+    greetingOf(old),
+    '200',
+  ]);
+  expect((await deploying).text).toContain('did not become healthy within 60s');
+});
+
+it.each([true, false])('without the daemon, a trial that turns unhealthy ends early (overlap: %s)', async (overlap) => {
+  const host = at(0);
+  const old = await deployGood(host, shop({ manifest: { overlap } }));
+  const last = `const [serve] = server.listeners('request');
+    let isBroken = false;
+    server.removeAllListeners('request').on('request', (request, response) => {
+      isBroken ||= request.url === '/break';
+      return isBroken ? response.writeHead(500).end() : serve(request, response);
+    });`;
+  // Its deadline is further away than a request can wait.
+  const app = writeApp(host, shop({ manifest: { overlap, soak: '10m' }, last }));
+  const deploying = deploy(host, app);
+  await until('the switch', () => answers(app));
+  await host.ok(['systemctl', 'stop', 'claudecluster']);
+  await fetchFrom(host, site, '/break');
+  await until('the proxy', async () =>
+    (await host.ok(['journalctl', '-u', proxyUnit, '-n', '3'])).includes('failed 3 health checks'),
+  );
+  expect(await Promise.all([fetchFrom(host, site), post()])).toEqual([greetingOf(old), '200']);
+  await host.ok(['systemctl', 'start', 'claudecluster']);
+  await deploying;
+  process.stdout.write((await waitForResult(host, 'shop')).text);
+  await waitUntilHealthy(host, 1);
+});
+
 it('a damaged certificate keeps neither the proxy nor other domains from starting, and is replaced', async () => {
   const host = at(0);
   const app = await deployGood(host, shop());

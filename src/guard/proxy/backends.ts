@@ -35,7 +35,7 @@ export const hopRules = (input: ProxyInput): string[] => [
 
 export const hopBackend = (input: ProxyInput): string =>
   section('backend hop', [
-    // HAProxy 3.0 does not notice behind the hop that a waiting client has left, so this table has the open requests.
+    // It has the open requests, from which wait-script.ts learns that a waiting client has left.
     'stick-table type string len 36 size 16k expire 70s store conn_cur',
     ...hopRules(input),
   ]);

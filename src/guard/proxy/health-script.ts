@@ -15,8 +15,14 @@ export const checks = { committedMs: 10_000, trialMs: 2_000, doubtMs: 500, start
 export const checkGridMs = 250;
 /** It is shorter than the grid, so the script disables a check before it runs again. */
 const tickMs = 100;
-/** The proxy learns of a crash or a failed trial before the guard reports the next start. Requests wait this long for it. */
+/** The proxy learns of a crash before the guard reports the next start. Requests wait this long for it. */
 const restartMs = 8_000;
+
+/** Whether a value of health.map says that the process `id` has been healthy, and no longer is. */
+export function saysTakenOut(value: string, id: string): boolean {
+  const [savedId, flags = ''] = value.split('/');
+  return savedId === id && flags.includes('w') && !flags.includes('h');
+}
 
 export const healthScript = `local routes = Map.new("routes.map", Map._str)
 local saved = Map.new("health.map", Map._str)
@@ -82,7 +88,7 @@ local function follow(one)
       end
     end
   end
-  one.entry, one.isOnTrial = entry, id and flags:find("trial")
+  one.entry, one.isOnTrial, one.isStopped = entry, id and flags:find("trial"), readyMs == "0"
   save(one)
 end
 
@@ -102,7 +108,6 @@ local function judge(one, status, code)
   if not one.isHealthy or one.failures < ${checks.fall} then return end
   core.Warning(one.name .. " failed ${checks.fall} health checks (last: " .. (code > 0 and code or status) .. ")")
   one.isHealthy = false
-  if one.isOnTrial then one.waitUntilMs = nowMs() + ${restartMs} end
 end
 
 local function pauseMs(one, now)

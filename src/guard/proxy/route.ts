@@ -6,7 +6,8 @@ import type { Route, ServiceProxy } from '../service/ports.ts';
 import { askAllWorkers, askWorker } from './control.ts';
 import { readCounters } from './counters.ts';
 import { createDirectories, type ProxyHost, readRecord, siteStamp, writeRecord } from './files.ts';
-import { backendOf } from './maps.ts';
+import { saysTakenOut } from './health-script.ts';
+import { backendOf, routeEntries } from './maps.ts';
 import { checkRoute } from './render.ts';
 import { readStreams } from './streams.ts';
 import { asProxyError, noteFailure, syncProxy, withProxyLock } from './sync.ts';
@@ -20,6 +21,7 @@ export function createServiceProxy(host: ProxyHost, name: string): ServiceProxy 
   return {
     route: (route) => changeRoute(host, name, route),
     openRequests: (upstream) => openRequests(host, name, upstream),
+    hasTakenOut: (incarnation) => hasTakenOut(host, name, incarnation),
     counters: () => readCounters(host, name),
     streams: (upstream) => readStreams(host, name, upstream),
     hasSite: () => siteStamp(host, name) !== '',
@@ -53,6 +55,15 @@ async function changeRoute(host: ProxyHost, name: string, given: Route): Promise
 async function hasUpstream(host: ProxyHost, backend: string, port?: number): Promise<boolean> {
   const rows = (await askWorker(host, `show servers state ${backend}`)).split('\n').map((line) => line.split(' '));
   return rows.some((row) => row[3] === 'app' && row[18] === String(port));
+}
+
+async function hasTakenOut(host: ProxyHost, name: string, incarnation: string): Promise<boolean> {
+  const route = readRecord(host, `${name}.route`);
+  if (!route?.serves || route.process?.incarnation !== incarnation || !(await host.isRunning())) return false;
+  const backend = backendOf(name, route.serves);
+  const [id = ''] = new Map(routeEntries(name, route)).get(backend)?.split('/') ?? [];
+  const [, value = ''] = /value="([^"]*)"/.exec(await askWorker(host, `get map health.map ${backend}`)) ?? [];
+  return saysTakenOut(value, id);
 }
 
 async function openRequests(host: ProxyHost, name: string, upstream: Upstream): Promise<number> {

@@ -1,9 +1,14 @@
 /** The Lua script of the proxy. This part runs only for requests that cannot go straight to an instance. */
 import { healthScript } from './health-script.ts';
+import { onceHeader } from './sections.ts';
 
-/** How long a request waits for an instance. */
-const waitMs = 60_000;
-const pollMs = 50;
+/**
+ * How long a request waits while instances start. With default settings, that outlasts a restart in place that fails,
+ * and its rollback. It must end before `serverTimeout`, which runs meanwhile in front of the hop.
+ */
+export const waitMs = 290_000;
+/** The pause grows with the wait, because a long one may have thousands of requests. */
+const pollMs = { first: 50, last: 500 };
 /** A dying process closes its connections before its port, and must not get a request's only repetition. */
 const repeatAfterMs = 200;
 
@@ -27,6 +32,8 @@ local function standingHere(txn, route)
   if serversUp(txn, route) < 2 then setRefusing(one) end
   if one.isHealthy then return ${standings.healthy} end
   if one.wasHealthy and not one.isOnTrial and not one.isRefusing then return ${standings.lastResort} end
+  -- The guard ends every trial, and then the previous release starts.
+  if one.isOnTrial and not one.isStopped then return ${standings.starting} end
   return nowMs() < one.waitUntilMs and ${standings.starting} or ${standings.down}
 end
 
@@ -37,7 +44,7 @@ local byCheckStatus = { L7OK = ${standings.starting}, L7OKC = ${standings.starti
 local readings = {}
 local function standingsElsewhere(peers)
   if readings[peers] and nowMs() < readings[peers].untilMs then return readings[peers] end
-  local reading, backend = { untilMs = nowMs() + ${pollMs} }, core.backends[peers]
+  local reading, backend = { untilMs = nowMs() + ${pollMs.first} }, core.backends[peers]
   for name, server in pairs(backend and backend.servers or {}) do
     local standing = byCheckStatus[(server:get_stats().check_status or ""):match("%w+")] or ${standings.down}
     reading[standing] = reading[standing] or {}
@@ -55,10 +62,17 @@ core.register_action("standing", { "http-req" }, function(txn)
   txn:set_var("txn.standing", here)
 end)
 
+-- HAProxy 3.0 does not notice behind the hop that a client has left. After a reload, the table lacks the request.
+local function hasLeft(txn, id)
+  return id and txn.c:in_table(id, "hop") == 1 and txn.c:table_conn_cur(id, "hop") == 0
+end
+
 core.register_action("wait", { "http-req" }, function(txn)
   local service, mayForward = txn:get_var("txn.service"), not txn:get_var("txn.forwarded")
   local peers = service .. ".peers"
-  for _ = 1, ${waitMs / pollMs} do
+  local id, sinceMs = txn.f:req_fhdr("${onceHeader}"), nowMs()
+  local waitedMs = 0
+  while waitedMs < ${waitMs} do
     -- After a reload, only the new worker learns of changes.
     if txn.f:stopping() == 1 then return txn:set_var("txn.backend", "hop") end
     local route = routes:lookup(service) or "none"
@@ -74,7 +88,9 @@ core.register_action("wait", { "http-req" }, function(txn)
     end
     if here ~= ${standings.starting} and not elsewhere[${standings.starting}] then return end
     txn:set_var("txn.waited", true)
-    core.msleep(${pollMs})
+    core.msleep(math.min(math.max(waitedMs // 200, ${pollMs.first}), ${pollMs.last}))
+    if hasLeft(txn, id) then return end
+    waitedMs = nowMs() - sinceMs
   end
 end)
 

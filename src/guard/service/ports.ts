@@ -180,6 +180,8 @@ export interface ServiceProxy {
   route(route: Route): Promise<void>;
   /** The requests and WebSockets that the upstream has not finished. 0 if the proxy does not run. */
   openRequests(upstream: Upstream): Promise<number>;
+  /** Whether the start that serves has been healthy, and now fails the proxy's own checks. Default false. */
+  hasTakenOut?(incarnation: string): Promise<boolean>;
   /** Empty if the proxy does not run. Cheap enough for four calls a second. */
   counters(): Promise<Counters>;
   /** It lists every connection of the proxy, so it costs far more than `counters`. */

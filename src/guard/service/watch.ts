@@ -13,6 +13,7 @@ import { createCounter } from './counting.ts';
 import { hasInstalledSecrets, type ProcessRecord, readProcess, specOf } from './files.ts';
 import { trialClock } from './instance.ts';
 import type { ServiceGuardDeps } from './ports.ts';
+import { createProxyVerdict } from './proxy-verdict.ts';
 import { isKept, restartAfterTrial } from './replica-requests.ts';
 import { replicasOnTrial } from './replicas.ts';
 import { acceptNote, findFailure, isSwitched, moveTrafficBack, runServiceGuard } from './run.ts';
@@ -71,6 +72,7 @@ export async function watchTrial(
   const endRejected = createRejectedEnder(deps);
   const routeHealthy = createHealthyRouter(deps);
   const count = createCounter(deps);
+  const proxyVerdict = createProxyVerdict(deps);
   const retry = (thrown: unknown): true => {
     report(`${asClusterError(thrown).message}; retrying`);
     return true;
@@ -90,11 +92,11 @@ export async function watchTrial(
       acceptNote(deps);
       return true;
     },
-    isDue: () => findFailure(deps) !== undefined,
+    isDue: () => (findFailure(deps) ?? proxyVerdict.failure()) !== undefined,
     async runGuard() {
-      if (isSwitched(deps)) await moveTrafficBack(deps);
+      if (isSwitched(deps)) await moveTrafficBack(deps, proxyVerdict.failure());
       const latest = readProcess(deps);
-      const result = runServiceGuard(deps, 'tick');
+      const result = runServiceGuard(deps, 'tick', findFailure(deps) ?? proxyVerdict.failure());
       report(result.notes.join('; '));
       return { latest, result };
     },
@@ -107,6 +109,7 @@ export async function watchTrial(
     },
     afterPoll(dueInMs) {
       const isCounting = count();
+      proxyVerdict.poll();
       if (watched !== null && watched.id !== verifiedFor && needsRollbackTarget(deps, watched, dueInMs)) {
         verifiedFor = watched.id;
         verifying += 1;
