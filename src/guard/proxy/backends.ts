@@ -27,6 +27,8 @@ const word = (text: string): string =>
  */
 export const hopRules = (input: ProxyInput): string[] => [
   'option http-server-close',
+  // A request may wait behind the hop, and then has the whole `serverTimeout`. Only that one must end it.
+  'timeout server 11m',
   'http-request set-log-level silent',
   `http-request set-header ${onceHeader} %[uuid]`,
   `http-request track-sc0 req.fhdr(${onceHeader}) table hop`,
