@@ -237,7 +237,10 @@ export const features = {
     files: ['assets', 'src/sandbox/files/', 'site-', 'served-files', 'src/project/rule-'],
     parts: ['assets', 'static', 'old-tabs', 'docusaurus'],
   },
-  databases: { files: ['database', 'postgres', 'redis'], parts: ['database', 'redis', 'drivers'] },
+  databases: {
+    files: ['database', 'postgres', 'redis', 'surroundings', 'overlap-memory'],
+    parts: ['database', 'redis', 'drivers', 'surroundings'],
+  },
   data: {
     files: ['services/data', 'initial-data', 'writable', 'written', 'data-notes'],
     parts: ['writable-to-data', 'data-guides'],

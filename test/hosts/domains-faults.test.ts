@@ -161,7 +161,9 @@ it.each([true, false])('without the daemon, a trial that turns unhealthy ends ea
   expect(await Promise.all([fetchFrom(host, site), post()])).toEqual([greetingOf(old), '200']);
   await host.ok(['systemctl', 'start', 'claudecluster']);
   await deploying;
-  process.stdout.write((await waitForResult(host, 'shop')).text);
+  expect((await waitForResult(host, 'shop')).text).toMatch(
+    /proxy's checks while the daemon was away.*"blocked":false/s,
+  );
   await waitUntilHealthy(host, 1);
 });
 

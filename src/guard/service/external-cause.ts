@@ -101,10 +101,8 @@ export function findExternalCause(input: TrialFacts): ExternalCause | null {
   const next = 'deploy again';
   if (input.rebooted) return { code: 'reboot', seen: 'the host rebooted during the trial', next };
   if (input.stoppedManually) return manualStopCause;
-  if (daemonWasAway(input)) {
-    const seen = 'the daemon did not check the service throughout the trial';
-    return { code: 'daemon-away', seen, next: 'check that claudecluster runs on the host, then deploy again' };
-  }
+  if (onlyProxySawFailure(input)) return daemonAway("it failed the proxy's checks while the daemon was away");
+  if (daemonWasAway(input)) return daemonAway('the daemon did not check the service throughout the trial');
   if (input.note?.healthy && (input.cause === null || input.cause === 'commit-deadline')) {
     const seen = 'the service was healthy, but the leader did not commit it in time';
     return { code: 'leader-away', seen, next: 'check `claudecluster status`, then deploy again' };
@@ -137,6 +135,16 @@ function failedOnPort({ facts, note, portWasTaken, crashes, logTail }: StartFact
   const mentionsPort = (line: string): boolean => /in ?use|\bbind|\blisten|\bport\b/i.test(line);
   return crashes === 0 || logTail.length === 0 || logTail.some(mentionsPort);
 }
+
+const daemonAway = (seen: string): ExternalCause => ({
+  code: 'daemon-away',
+  seen,
+  next: 'check that claudecluster runs on the host, then deploy again',
+});
+
+/** Only the daemon knows whether the service's database was down at that time. */
+const onlyProxySawFailure = ({ cause, note, nowMs }: TrialFacts): boolean =>
+  cause === 'unhealthy' && note?.turnedUnhealthy !== true && nowMs - (note?.atMs ?? 0) > 3_000;
 
 function daemonWasAway({ cause, note, nowMs, startedAtMs, healthTimeoutMs }: TrialFacts): boolean {
   if (note === null || startedAtMs === null) return true;
