@@ -66,7 +66,7 @@ export class SimSurroundings implements Surroundings {
     return async () => {
       const hasRestarted = seenRestarts !== this.restarts;
       seenRestarts = this.restarts;
-      return { problem: this.problem() || (hasRestarted ? 'it keeps restarting' : ''), wasKilledForMemory: false };
+      return { problem: this.problem() || (hasRestarted ? 'it has restarted' : ''), wasKilledForMemory: false };
     };
   }
 

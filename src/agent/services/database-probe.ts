@@ -14,7 +14,7 @@ export interface DatabaseCheck {
   wasKilledForMemory: boolean;
 }
 
-const [notRunning, silent] = ['it is not running', 'it does not answer'];
+const [notRunning, silent, restarting] = ['it is not running', 'it does not answer', 'it keeps restarting'];
 /** Redis answers nobody while it runs a command. */
 export const busy = 'it is busy';
 /** By SQLSTATE, or by the first words of Redis. */
@@ -111,7 +111,7 @@ export function createDatabaseProbe(
     // A held port keeps a connection waiting while the server is gone.
     if (hasRestarted && witness === undefined) return { problem: notRunning, wasKilledForMemory };
     const problem = port === undefined ? withoutPort() : await ask(port);
-    return { problem: problem || (hasRestarted ? 'it keeps restarting' : ''), wasKilledForMemory };
+    return { problem: problem || (hasRestarted ? restarting : ''), wasKilledForMemory };
   };
 }
 
@@ -128,7 +128,7 @@ export function checkClosely(
   service: string,
 ): () => Promise<DatabaseCheck> {
   let roomAt = 0;
-  return createDatabaseProbe(kind, databases, service, async (port) => {
+  const check = createDatabaseProbe(kind, databases, service, async (port) => {
     const pids = databases.processes(service);
     if (hasState(pids, 'T')) return silent;
     // The further connections could displace those of the application, so they are tried only when it has opened more.
@@ -137,4 +137,6 @@ export function checkClosely(
     if (mayBeFull && problem === '') roomAt = pids.length;
     return problem === silent && kind === 'redis' && hasState(pids, 'R') ? busy : problem;
   });
+  // One restart is enough here, while a condition needs several.
+  return () => check().then((one) => (one.problem === restarting ? { ...one, problem: 'it has restarted' } : one));
 }
