@@ -6,6 +6,7 @@ import { parseArgs } from 'node:util';
 import { startFleet } from '../../test/hosts/support/fleet.ts';
 import type { Host } from '../../test/hosts/support/host.ts';
 import { repoRoot } from '../../test/support/cli.ts';
+import { waitFor } from '../../test/support/wait.ts';
 import { type Comparison, measuredOn, packageInto } from './comparison.ts';
 import { writeInto } from './table.ts';
 
@@ -32,20 +33,21 @@ require('node:http').createServer(({ url }, reply) => {
 }).listen(process.env.PORT);`;
 
 const socket = 'claudecluster-log-signs.socket';
+const follower = 'claudecluster-log-signs@*.service';
 
 const columns = {
   'the daemon': ['claudecluster.service'],
-  'the search': ['claudecluster-log-signs@*.service', 'claudecluster-logs.service'],
+  'the search': [follower, 'claudecluster-logs.service'],
   'journald, which stores the lines': ['systemd-journald.service'],
 };
 
-/** The daemon connects again only after half a minute, so the cases with the search come first. */
+/** The case with signs comes last, because the log reader outlasts it. */
 const cases = [
+  { name: 'idle, without the search', mode: '/idle', isOn: false },
+  { name: '1,000 lines a second, without the search', mode: '/chatty', isOn: false },
   { name: 'idle', mode: '/idle', isOn: true },
   { name: '1,000 lines a second', mode: '/chatty', isOn: true },
   { name: 'the same, ten of them with "permission denied"', mode: '/signs', isOn: true },
-  { name: 'idle, without the search', mode: '/idle', isOn: false },
-  { name: '1,000 lines a second, without the search', mode: '/chatty', isOn: false },
 ];
 
 export const logs: Comparison = {
@@ -62,8 +64,8 @@ export const logs: Comparison = {
       await deploy(host);
       const rows = [['percent of one core', ...Object.keys(columns)], Array<string>(4).fill('---')];
       for (const { name, mode, isOn } of cases) {
-        if (!isOn) await host.ok(['systemctl', 'stop', socket, 'claudecluster-logs.service']);
         await host.ok(['curl', '-fsS', `http://127.0.0.1:3000${mode}`]);
+        await (isOn ? startSearch(host) : host.ok(['systemctl', 'stop', socket, 'claudecluster-logs.service']));
         rows.push([name, ...(await measure(host, seconds)).map((percent) => percent.toFixed(2))]);
       }
       const table = `${rows.map((row) => `| ${row.join(' | ')} |`).join('\n')}\n\nOne run of ${seconds} s each. ${measuredOn()}`;
@@ -81,9 +83,14 @@ async function deploy(host: Host): Promise<void> {
   await host.ok(['apt-get', 'install', '-qq', '-y', '/packages/this.deb']);
   await host.ok(['claudecluster', 'init', '--advertise', host.address]);
   await host.ok(['claudecluster', 'deploy', '/root/shop', '--yes']);
-  // The reader of logs ends a minute after the deployment, and the daemon becomes idle.
-  await sleep(70_000);
-  await host.ok(['systemctl', 'is-active', '--quiet', 'claudecluster-log-signs@*.service']);
+  // The daemon becomes idle.
+  await sleep(20_000);
+}
+
+async function startSearch(host: Host): Promise<void> {
+  await host.ok(['systemctl', 'start', socket]);
+  const isActive = async (): Promise<boolean> => (await host.run(['systemctl', 'is-active', follower])).code === 0;
+  await waitFor('the daemon to connect', isActive, { timeoutMs: 90_000, everyMs: 1_000 });
 }
 
 /** Returns the processor use of each column, in percent of one core. */
