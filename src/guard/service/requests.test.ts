@@ -124,6 +124,20 @@ it('a service restarts once for each deployment, and a failed request can be rep
   expect(host.restart).toHaveBeenCalledTimes(2);
 });
 
+it('a start leaves a process alone that the service manager has started meanwhile', async () => {
+  const host = await createHost();
+  await host.ask('stop', 'd-stop');
+  host.start();
+  const needed: boolean[] = [];
+  host.deps.unit.restart = async (isDone) => {
+    needed.push(!isDone?.());
+    host.start();
+    needed.push(!isDone?.());
+  };
+  await host.ask('start', 'd-start');
+  expect(needed).toEqual([true, false]);
+});
+
 it('a repeated restart leaves the new process alone if the old one ends while the proxy drains it', async () => {
   const host = await createSlotHost({ overlap: false });
   await host.ask('restart');

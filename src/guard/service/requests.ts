@@ -454,7 +454,13 @@ async function operate(
   if (action === 'stop') await endBeside(deps);
   if (action === 'restart') endSuccession(deps, latest);
   if (action === 'restart' && beside === undefined && latest?.slot !== undefined) markOutgoing(deps, incarnation);
-  await restartInstance(deps, drainMs.request, () => repeated && readProcess(deps)?.incarnation !== incarnation);
+  const isDone = (): boolean => {
+    const now = readProcess(deps);
+    if (now?.incarnation === incarnation) return false;
+    // The service manager may restart a failed unit just now, and that start sees the change too.
+    return repeated || (action === 'start' && now?.state === 'running');
+  };
+  await restartInstance(deps, drainMs.request, isDone);
   if (action === 'restart' && beside === undefined) markWebReplaced(deps, latest);
   // Operators mount a volume after a stop, so the host must know which directories had files then.
   if (action === 'stop') rememberData(deps);
