@@ -44,11 +44,13 @@ export const queryErrorsMax = 20;
 export type WarningKind =
   | 'dropped'
   | 'column-type'
+  | 'longer-text'
   | 'column-order'
   | 'generated-column'
   | 'not-null'
   | 'default'
   | 'enum-value'
+  | 'new-enum-value'
   | 'new-constraint'
   | 'dropped-constraint'
   | 'trigger'

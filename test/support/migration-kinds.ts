@@ -159,14 +159,17 @@ const refusals = [
 const dropUnderStar = 'dropping or renaming a column that a recorded `*` covers';
 const dropInCode = 'dropping a column or table that a function or trigger names';
 const newType = "changing a column's type, length or collation";
+const longerText = 'allowing a longer text in a column that a query returns';
 const notNull = 'adding `NOT NULL`, or a required column';
 const newConstraint = 'adding a check, unique, exclusion or foreign key constraint';
 const lostConstraint = 'dropping a unique constraint or a cascade';
 const redefinition = 'redefining a view, function, domain or composite type';
 const lostValue = 'renaming or removing a value of an enum';
+const newValue = 'writing a new value of an enum into rows, or making it a default';
 const triggers = 'adding, changing or disabling a trigger or rule';
 const sequences = 'restarting, renaming or dropping a sequence';
 const toUsers = 'ALTER TABLE orders ADD CONSTRAINT buyer FOREIGN KEY (user_id) REFERENCES users';
+const addSent = "ALTER TYPE status ADD VALUE 'sent'";
 const paid = "SELECT id FROM orders WHERE status = 'paid'";
 
 const warnings: MigrationKind[] = [
@@ -220,15 +223,31 @@ const warnings: MigrationKind[] = [
   warned(newType, 'users.id', 'ALTER TABLE users ALTER id TYPE bigint', readUser, {
     when: 'a prepared query gets a bigint',
   }),
-  warned(newType, 'users.name', 'ALTER TABLE users ALTER name TYPE varchar(40)', readUser, {
-    when: 'a prepared query gets a longer text',
-  }),
+  warned(
+    newType,
+    'users.mail',
+    'ALTER TABLE users ALTER mail TYPE varchar(15)',
+    "UPDATE users SET mail = mail || '.org'",
+    {
+      when: 'a text gets a limit',
+    },
+  ),
   {
     ...warned(newType, 'orders.ref', 'ALTER TABLE orders ALTER ref TYPE bigint', addOrder, {
       when: 'it is only written',
     }),
     breaks: false,
   },
+  warned(longerText, 'users.name', 'ALTER TABLE users ALTER name TYPE varchar(40)', readUser, {
+    when: 'a prepared SELECT',
+  }),
+  warned(longerText, 'users.name', 'ALTER TABLE users ALTER name TYPE text', `${addUser} RETURNING name`, {
+    when: 'a prepared INSERT',
+  }),
+  warned(longerText, 'users.name', 'ALTER TABLE users ALTER name TYPE text', addUser, {
+    when: 'a trigger has cached its type',
+    setup: trigger('NEW.phone := lower(NEW.name)'),
+  }),
   warned('changing the order of columns', 'stock', 'ALTER TABLE stock DROP sku, ADD sku text', 'SELECT * FROM stock'),
   warned(lostValue, "'paid' of status", "ALTER TYPE status RENAME VALUE 'paid' TO 'settled'", paid, {
     when: 'renamed',
@@ -240,6 +259,23 @@ const warnings: MigrationKind[] = [
       ALTER TABLE orders ALTER status TYPE status USING status::text::status; DROP TYPE old`,
     addOrder,
     { when: 'the type is replaced' },
+  ),
+  warned(newValue, 'orders.status', `${addSent}; UPDATE orders SET status = 'sent'`, 'SELECT status FROM orders', {
+    when: 'in a row',
+  }),
+  warned(
+    newValue,
+    'crm.Leads.past',
+    `ALTER TYPE status ADD VALUE 'won''t'; INSERT INTO crm."Leads" VALUES ('{open,won''t}')`,
+    'SELECT past FROM crm."Leads"',
+    { when: 'in an array', setup: 'CREATE SCHEMA crm; CREATE TABLE crm."Leads" (past status[])' },
+  ),
+  warned(
+    newValue,
+    'orders.status',
+    `${addSent}; ALTER TABLE orders ALTER status SET DEFAULT 'sent'`,
+    'INSERT INTO orders (total) VALUES (1) RETURNING status',
+    { when: 'as a default' },
   ),
   warned(notNull, 'users.phone', 'ALTER TABLE users ALTER phone SET NOT NULL', addUser, { when: 'an INSERT omits it' }),
   warned(
@@ -458,7 +494,18 @@ const ticks = [
   harmless('changing the type of an unused column', 'ALTER TABLE users ALTER phone TYPE int USING phone::int'),
   harmless('dropping `NOT NULL`', 'ALTER TABLE users ALTER plan DROP NOT NULL'),
   harmless('dropping an index', 'DROP INDEX by_mail', { setup: 'CREATE INDEX by_mail ON users (mail)' }),
-  harmless('adding a value to an enum', "ALTER TYPE status ADD VALUE 'sent'"),
+  harmless('adding a value to an enum', addSent),
+  harmless('adding a value to an enum', addSent, {
+    when: 'an array has only old values',
+    setup: `CREATE SCHEMA crm; CREATE TABLE crm."Leads" (past status[]); INSERT INTO crm."Leads" VALUES ('{open}')`,
+    queries: ['SELECT past FROM crm."Leads"'],
+  }),
+  harmless('adding a value to an enum', `${addSent}; ALTER TABLE orders ADD next status DEFAULT 'sent'`, {
+    when: 'only a new column has it',
+  }),
+  harmless('allowing a longer text in a column that is only written', 'ALTER TABLE users ALTER name TYPE text', {
+    queries: [`${addUser} RETURNING mail`, "UPDATE users SET name = 'Anna' WHERE name = 'Ann'"],
+  }),
   harmless('validating a constraint', 'ALTER TABLE orders VALIDATE CONSTRAINT sane', {
     setup: 'ALTER TABLE orders ADD CONSTRAINT sane CHECK (total >= 0) NOT VALID',
   }),

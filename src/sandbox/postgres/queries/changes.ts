@@ -1,5 +1,6 @@
 /** Compares two schemas for the changes that can break a query although its recorded text still plans. Pure. */
 import type { WarningKind } from '../../../ports/rehearsal.ts';
+import { identifier, literal } from '../load/client.ts';
 import type { Column, Constraint, Relation, Schema, Sequence, Type } from './schema.ts';
 import { firesOn, type Usage } from './usage.ts';
 
@@ -19,6 +20,17 @@ const lacking = <Item extends { definition: string }>(items: Item[], others: Ite
 const fills = (usage: Usage, relation: string, columns: string[]): boolean =>
   usage.writes(relation, 'insert') || columns.some((name) => usage.updates(relation, name));
 
+/** Returns null for any type other than `varchar` and `text`, and for one with a collation of its own. */
+function textLengthOf({ declaration }: Column): number | null {
+  const match = /^(?:text|character varying(?:\((\d+)\))?)$/.exec(declaration);
+  return match && Number(match[1] ?? Number.POSITIVE_INFINITY);
+}
+
+function allowsLongerText(old: Column, now: Column): boolean {
+  const [from, to] = [textLengthOf(old), textLengthOf(now)];
+  return from !== null && to !== null && to >= from;
+}
+
 function columnChanges(table: Relation, old: Column | undefined, now: Column | undefined): Change[] {
   const name = old?.name ?? now?.name ?? '';
   const object = `${table.name}.${name}`;
@@ -27,7 +39,12 @@ function columnChanges(table: Relation, old: Column | undefined, now: Column | u
   if (now === undefined) return [{ kind: 'dropped', object, affects: isUsed }];
 
   const changes: Change[] = [];
-  if (old && old.declaration !== now.declaration) changes.push({ kind: 'column-type', object, affects: isUsed });
+  if (old && old.declaration !== now.declaration) {
+    // Every value still fits. Only the result of a prepared statement must keep its type.
+    const isReturned = (usage: Usage): boolean => isUsed(usage) && usage.mayReturn(name);
+    if (allowsLongerText(old, now)) changes.push({ kind: 'longer-text', object, affects: isReturned });
+    else changes.push({ kind: 'column-type', object, affects: isUsed });
+  }
   if (now.isGenerated && now.default !== old?.default) {
     const sources = table.columns.map((one) => one.name);
     changes.push({ kind: 'generated-column', object, affects: (usage) => fills(usage, table.name, sources) });
@@ -128,6 +145,30 @@ function typeChanges(old: Type, now: Type | undefined): Change[] {
   return hasNewRule ? [...changes, { kind: 'definition', object: old.name, affects }] : changes;
 }
 
+/** A driver with generated types, such as Prisma's, fails on a row with a value that it does not know. */
+function newValueChanges(old: Type, before: Schema, after: Schema): Change[] {
+  const labels = find(after.types, old.name)?.labels ?? [];
+  const added = labels.filter((label) => !old.labels.includes(label));
+  // A renamed value has its own warning.
+  if (added.length === 0 || old.labels.some((label) => !labels.includes(label))) return [];
+
+  const changeOf = (table: Relation, column: Column): Change => {
+    const object = `${table.name}.${column.name}`;
+    const schema = table.name.slice(0, -table.bareName.length - 1) || 'public';
+    const values = column.declaration.endsWith('[]') ? identifier(column.name) : `ARRAY[${identifier(column.name)}]`;
+    const hasRows = `SELECT EXISTS (SELECT FROM ${identifier(schema)}.${identifier(table.bareName)}
+      WHERE ${values}::text[] && ARRAY[${added.map(literal).join(', ')}])`;
+    const isDefault = added.some((label) => column.default?.includes(`'${label.replaceAll("'", "''")}'`));
+    const affects = (usage: Usage): boolean => usage.uses('column', object) && usage.mayReturn(column.name);
+    return { kind: 'new-enum-value', object, affects, probe: isDefault ? null : hasRows };
+  };
+  return after.relations.flatMap((table) => {
+    const known = find(before.relations, table.name)?.columns ?? [];
+    const columns = table.columns.filter(({ name, type }) => type === old.name && find(known, name));
+    return columns.map((column) => changeOf(table, column));
+  });
+}
+
 function sequenceChanges(old: Sequence, after: Schema): Change[] {
   const now = find(after.sequences, old.name);
   const object = old.name;
@@ -163,6 +204,7 @@ export function findChanges(before: Schema, after: Schema): Change[] {
     ...before.relations.flatMap((old) => relationChanges(old, after)),
     ...constraints,
     ...before.types.flatMap((old) => typeChanges(old, find(after.types, old.name))),
+    ...before.types.flatMap((old) => newValueChanges(old, before, after)),
     ...functions,
     ...before.sequences.flatMap((old) => sequenceChanges(old, after)),
     ...settings,

@@ -49,3 +49,11 @@ export function assignedNames(sql: string): Set<string> {
     /^(,|set)$/i.test(tokens[at - 1]?.text ?? '') && tokens[at + 1]?.text === '=';
   return new Set(tokens.flatMap(({ name }, at) => (name !== undefined && isAssigned(at) ? name : [])));
 }
+
+/** A write returns only what its RETURNING names. Any other query may return any column. */
+export function mayReturn(sql: string, column: string): boolean {
+  const tokens = tokenize(sql).filter((one) => !isBlank(one));
+  if (!/^(insert|update|delete)$/.test(tokens[0]?.name ?? '')) return true;
+  const at = tokens.findIndex(({ name }) => name === 'returning');
+  return at >= 0 && tokens.slice(at).some(({ text, name }) => text === '*' || name === column);
+}

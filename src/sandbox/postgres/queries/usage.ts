@@ -2,7 +2,7 @@
 import type { Operation, Write } from './prepare.ts';
 import type { NamedObject } from './renames.ts';
 import type { Dependency, Relation, Schema } from './schema.ts';
-import { assignedNames, hasStar, namesIn } from './sql-text.ts';
+import { assignedNames, hasStar, mayReturn, namesIn } from './sql-text.ts';
 
 export interface Usage {
   uses(kind: Dependency['kind'], name: string): boolean;
@@ -11,6 +11,8 @@ export interface Usage {
   updates(relation: string, column: string): boolean;
   /** Its text assigns to a column of this name. */
   sets(column: string): boolean;
+  /** False only for a write that returns no column of this name, and runs no function or trigger, which may read it. */
+  mayReturn(column: string): boolean;
   /** It names a sequence in a constant, which the recorded text lacks. */
   callsSequence: boolean;
 }
@@ -47,6 +49,7 @@ export function createUsageFinder(schema: Schema, renamed: NamedObject[]): (evid
   return ({ text, dependencies, writes }) => {
     const found = new Set<string>();
     const isFirst = (key: string): boolean => !found.has(key) && Boolean(found.add(key));
+    let runsCode = false;
     let callsSequence = /\b(next|curr|set)val\b/i.test(text);
 
     function use(kind: Dependency['kind'], name: string): void {
@@ -84,6 +87,7 @@ export function createUsageFinder(schema: Schema, renamed: NamedObject[]): (evid
     }
 
     function useCode(code: string): void {
+      runsCode = true;
       callsSequence ||= /\b(next|curr|set)val\b/i.test(code);
       useNames(code);
       writeNames(code);
@@ -142,6 +146,7 @@ export function createUsageFinder(schema: Schema, renamed: NamedObject[]): (evid
         found.has(`update ${relation}`) &&
         ['column', 'cleared'].some((how) => found.has(`${how} ${relation}.${column}`)),
       sets: (column) => assignedNames(text).has(column),
+      mayReturn: (column) => runsCode || mayReturn(text, column),
       callsSequence,
     };
   };
