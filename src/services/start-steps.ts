@@ -17,6 +17,26 @@ const cronSigns = [
 
 export const startsCron = (text: string): boolean => cronSigns.some((sign) => sign.test(text.slice(0, 500).trim()));
 
+const migrationSigns = [
+  // A traceback through the command of Django or Alembic
+  /commands\/migrate\.py", line \d+|^Applying \S+\.\.\.Traceback|, line \d+, in run_migrations/,
+  // Rails, Prisma and Laravel
+  /all later migrations canceled|migrate found failed migrations|^\d{4}_\d\d_\d\d_\w+ .*s FAIL$/,
+  /\bmigrations? (file )?("[^"]+" )?(has |have )?failed\b(?!\W+0\b)/i,
+  /\b(error (during|running|applying)|(failed|unable) to (run|apply)) (the )?(database )?migrations?\b/i,
+  // Many scripts create their tables at every start, and ignore that error.
+  /^psql:\S+:\d+: ERROR: (?!.*already exists)/,
+];
+
+export const failsMigration = (text: string): boolean =>
+  migrationSigns.some((sign) => sign.test(text.slice(0, 500).trim()));
+
+/** Applications often try optional programs with `sh -c`, so only the line of a script counts. */
+export const missingProgramIn = (text: string): string | undefined =>
+  /^(?!(?:\S*\/)?(?:ba|da|a)?sh: )[\w-]*[./][\w./-]+: (?:line )?\d+: ([\w./-]{1,100}): (?:command )?not found$/.exec(
+    text.trim(),
+  )?.[1];
+
 export const usesSnap = (text: string): boolean =>
   /is not a snap cgroup|requires the \w+ snap to be installed/.test(text);
 
@@ -28,6 +48,9 @@ export function nameFailedStep(text: string, paths: ReleasePaths): string | null
   if (startsCron(text)) return 'cron';
   if (isHarmless(text)) return null;
   if (usesSnap(text)) return 'snap';
+  if (failsMigration(text)) return 'migration';
+  const missing = missingProgramIn(text);
+  if (missing !== undefined) return `missing ${missing}`;
   const isImage = paths.workdir !== undefined;
   if (isImage && needsRoot(text)) return 'root';
   if (isImage && wantsLowPort(text)) return 'low port';

@@ -5,7 +5,7 @@ import type { KnownImage } from '../../ports/images.ts';
 import { dataRoot } from '../../services/data.ts';
 import { type DeniedWrite, findDeniedWrite, parseDeniedWrite } from '../../services/denied-write.ts';
 import { adviseOnImage } from '../../services/image-advice.ts';
-import { startsCron, usesSnap } from '../../services/start-steps.ts';
+import { failsMigration, missingProgramIn, startsCron, usesSnap } from '../../services/start-steps.ts';
 import { isCache } from '../../services/writable-paths.ts';
 import { plainOutput } from './error-line.ts';
 
@@ -94,4 +94,15 @@ export function adviseOnOutput(all: readonly string[], options: AdviceOptions = 
     ...(output.some(usesSnap) ? [snapAdvice] : []),
     ...(output.length < all.length ? [cronAdvice] : []),
   ];
+}
+
+/** Returns the remedy for a line that needs one only because the process has gone on. A failure quotes the line itself. */
+export function adviseOnIgnoredFailure(text: string, service: string): string[] {
+  if (failsMigration(text))
+    return [
+      `a migration logged an error, so the schema may be incomplete. Read \`claudecluster logs ${service}\`. Move the migration to \`releaseCommand\`, where a failure stops the deployment.`,
+    ];
+  const missing = startsCron(text) ? undefined : missingProgramIn(text);
+  if (missing === undefined) return [];
+  return [`${missing} is not installed. Install it or remove that step, and begin the script with \`set -e\`.`];
 }

@@ -16,7 +16,7 @@ import type { Comparison } from '../../ports/traffic.ts';
 import { publicNames } from '../../release/parts.ts';
 import { adviseOnImagePort } from '../../services/image-advice.ts';
 import { refusedReport, reportOf, type UpdateReport } from '../report.ts';
-import { adviseOnOutput } from './output-advice.ts';
+import { adviseOnIgnoredFailure, adviseOnOutput } from './output-advice.ts';
 import { problemsAfterRepair, type ShownPlan } from './plan-text.ts';
 import { furtherPortNotes, sharedPortWarnings } from './port-text.ts';
 import { findLostPages, hadTooFew, judgedRequests, lackedPrevious } from './requests-text.ts';
@@ -131,7 +131,11 @@ export function startStepNotes({ service, deployment, outcome }: UpdateRecord): 
   const options = { isAdopted: unit !== undefined, image };
   // The advice for an image covers all of its directories at once.
   const groups = image ? [evidence] : evidence.map((text) => [text]);
-  return [...new Set(groups.flatMap((lines) => adviseOnOutput(lines, options)))].map((advice) => `${seen}: ${advice}`);
+  const remedies = [
+    ...evidence.flatMap((text) => adviseOnIgnoredFailure(text, service)),
+    ...groups.flatMap((lines) => adviseOnOutput(lines, options)),
+  ];
+  return [...new Set(remedies)].map((advice) => `${seen}: ${advice}`);
 }
 
 export function portsReportOf(

@@ -28,6 +28,22 @@ it.each([
   ['cron: unrecognized service', '`schedule`'],
   ['su: cannot set groups: Operation not permitted', 'it needs root'],
   ['nginx: [emerg] bind() to 0.0.0.0:80 failed (13: Permission denied)', '`port: 80`'],
+  ['  File "/venv/lib/django/core/management/commands/migrate.py", line 356, in handle', '`releaseCommand`'],
+  ['  Applying shop.0007_owner...Traceback (most recent call last):', '`releaseCommand`'],
+  ['  File "/app/migrations/env.py", line 78, in run_migrations_online', '`releaseCommand`'],
+  ['StandardError: An error has occurred, this and all later migrations canceled:', '`releaseCommand`'],
+  [
+    'A migration failed to apply. New migrations cannot be applied before the error is recovered from.',
+    '`releaseCommand`',
+  ],
+  ['migrate found failed migrations in the target database, new migrations will not be applied.', '`releaseCommand`'],
+  ['migration file "20270104_owner.js" failed', '`releaseCommand`'],
+  ['Error during migration run:', '`releaseCommand`'],
+  ['2027/01/04 15:48:48 failed to run migrations: pq: relation "users" does not exist', '`releaseCommand`'],
+  ['  2027_01_04_000000_add_owner ......................... 12.31ms FAIL', '`releaseCommand`'],
+  ['psql:schema.sql:3: ERROR:  column "owner" of relation "risks" contains null values', '`releaseCommand`'],
+  ['/entrypoint.sh: line 7: envsubst: command not found', 'envsubst is not installed'],
+  ['start.sh: 3: ./bin/warm-cache: not found', './bin/warm-cache is not installed'],
 ])('a failed start step gets one note: %s', (text, wanted) => {
   expect(text).toMatch(new RegExp(startSigns, 'i'));
   expect(nameFailedStep(text, image)).not.toBeNull();
@@ -50,8 +66,21 @@ it.each([
   'cron: job "cleanup" scheduled',
   'touch: /tmp/a: Permission denied',
   'connect ECONNREFUSED 127.0.0.1:5432',
+  '  Applying shop.0007_owner... OK',
+  'Migrations: 3 applied, 0 failed',
+  'No failed migrations found',
+  'Migrating: 2019_08_19_000000_create_failed_jobs_table',
+  'psql:schema.sql:3: NOTICE:  relation "risks" already exists, skipping',
+  'psql:schema.sql:3: ERROR:  relation "risks" already exists',
+  '/bin/sh: 1: git: not found',
+  'error: 404: /favicon.ico: not found',
 ])('a harmless line is no failed step: %s', (text) => {
   expect(nameFailedStep(text, image)).toBeNull();
+});
+
+it('a failed migration gets its note beside that of another step', () => {
+  const notes = startStepNotes(recordWith(['Error during migration run:', 'cron: unrecognized service']));
+  expect(notes).toEqual([expect.stringContaining('`releaseCommand`'), expect.stringContaining('`schedule`')]);
 });
 
 it('a reader without the lines gets the logs command, and a failed deployment gets no such note', () => {

@@ -16,8 +16,9 @@ const journal = createJournalReader(20_000);
 function isQuery(value: unknown): value is LogSearch {
   const fields = Object(value) as Record<string, unknown>;
   const { service, release = '', process = '', job = '', cursor = '', pattern = '', sinceMs = 0, limit } = fields;
-  const texts = [service, release, process, job, cursor, pattern];
-  return texts.every((text) => isText(text, 300)) && typeof sinceMs === 'number' && isCount(limit);
+  const hasTexts =
+    [service, release, process, job, cursor].every((text) => isText(text, 300)) && isText(pattern, 1_000);
+  return hasTexts && typeof sinceMs === 'number' && isCount(limit);
 }
 
 serveOnDemand(async (query) => {
