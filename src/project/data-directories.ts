@@ -40,7 +40,7 @@ export function checkDataDirectories(project: string, data: string[], initial: s
     const other = initial.some((one) => isWithin(one, path)) ? 'other ' : '';
     return content === ''
       ? []
-      : `${path} is a data directory, so its ${other}content (${content}) is not uploaded. Each host keeps its own.`;
+      : `${path} is a data directory, so its ${other}content (${content}) is not uploaded. Each host keeps its own. If a new one needs these files, list them under \`initialData\`.`;
   });
 }
 

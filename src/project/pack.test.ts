@@ -225,7 +225,7 @@ it('data directories become links, and a note names the content that is left out
     '../../../shared/tmp/pids',
   ]);
   expect(readdirSync(join(packed.dir, 'var/uploads'))).toEqual(['code']);
-  expect(packed.notes).toEqual([expect.stringContaining('(logo.png) is not uploaded')]);
+  expect(packed.notes).toEqual([expect.stringMatching(/\(logo.png\) is not uploaded.*`initialData`/)]);
   expect(readFileSync(join(dir, 'uploads/logo.png'), 'utf8')).toBe('x');
   writeFileSync(join(dir, 'uploads/more'), '');
   expect((await pack(dir)).version.buildHash).toBe(packed.version.buildHash);
