@@ -350,6 +350,15 @@ describe('services', () => {
     expect((await ask('services')).json()).toMatchObject([{ services: [{ conditions }] }]);
   });
 
+  it.each([
+    [8, true],
+    [1, false],
+  ])('with %i hanging requests among 9 failures name the access log: %s', async (hung, namesIt) => {
+    const nodes = fakeServiceView().nodes.map((node) => ({ ...node, errors: { requests: 9, failures: 9, hung } }));
+    const { out } = await run(['status'], cluster(committed, { list: async () => [fakeServiceView({ nodes })] }));
+    expect(/next: claudecluster logs shop .*--requests/.test(out())).toBe(namesIt);
+  });
+
   it('that cannot be read fail `status --check`', async () => {
     const list = () => Promise.reject(new ClusterError('unavailable', 'no response'));
     const { code, out } = await run(['status', '--check'], cluster(committed, { list }));

@@ -173,7 +173,7 @@ const instanceRules: InstanceRule[] = [
         what: 'requests keep failing',
         detail: `${node.errors.failures} of ${node.errors.requests}, or ${percentOf(node.errors)}, ${describeFailures(node.errors)}`,
         values: { ...node.errors },
-        next: logs(view, node),
+        next: `${logs(view, node)}${hasMostlyHung(node.errors) ? ' --requests' : ''}`,
       },
   },
   {
@@ -393,6 +393,9 @@ function* ofSnapshots({ name, snapshots }: ServiceView): Generator<Condition> {
     });
   }
 }
+
+/** An application seldom logs a request that hangs, so only the access log names the page. */
+const hasMostlyHung = ({ failures, hung = 0 }: FailedRequests): boolean => hung > failures / 2;
 
 function describeFailures({ failures, hung = 0 }: FailedRequests): string {
   if (hung === 0) return 'got errors';
