@@ -37,7 +37,8 @@ function filesOf({ root }: Host): string[] {
   return ['etc', 'usr', 'lib', 'var', 'opt', 'srv', 'home', 'root'].flatMap((dir) =>
     readdirSync(join(root, dir), { recursive: true, encoding: 'utf8' })
       .map((name) => `${dir}/${name}`)
-      .filter((name) => !others.test(name))
+      // These two are absolute links, which lead out of the host and to the machine that runs the test.
+      .filter((name) => !others.test(name) && !/^var\/(run|lock)\//.test(name))
       .map((name) => `${name} ${contentOf(join(root, name))}`),
   );
 }
