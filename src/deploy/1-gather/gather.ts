@@ -300,11 +300,10 @@ async function askHosts(deps: GatherDeps, input: DeployInput): Promise<DeployInp
       matchesPlacement(hosts, node) ||
       (definition !== null && matchesPlacement(definition.hosts, node)));
   const running = online.filter((node) => summaryOf(node, service)?.release === hash);
-  // If no host runs the release, one that has moved on may still have it on disk.
-  const holders = (running.length > 0 ? running : online.filter((node) => hasInstance(node, service))).slice(
-    0,
-    maxSources,
-  );
+  // If no host runs the release, one that has moved on or has retired may still have it on disk.
+  const current = online.filter((node) => hasInstance(node, service));
+  const former = online.filter((node) => !current.includes(node) && summaryOf(node, service) !== undefined);
+  const holders = (running.length > 0 ? running : [...current, ...former]).slice(0, maxSources);
   const asked = online.filter((node) => isHost(node) || holders.includes(node) || node.nodeId === input.self);
   const { reports } = await pollReports(deps, service, asked);
   const requires = target.settings.requires.filter((name) => !input.secrets?.secrets.some((one) => one.name === name));

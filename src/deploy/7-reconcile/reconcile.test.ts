@@ -21,6 +21,18 @@ describe('between deployments the leader', () => {
     expect((await world.control.show('shop')).releases).toMatchObject([{ role: 'current', blocked: null }]);
   });
 
+  it('takes a release from a former host if no other one has it', async () => {
+    const world = await runningShop();
+    const hosts = { names: ['h1', 'h2'], roles: [] };
+    await world.deploy('2', { hosts });
+    for (const name of hosts.names) {
+      const instance = world.host(name).instance('shop');
+      instance.staged = new Set([instance.installed]);
+    }
+    await world.run({ action: 'rollback' });
+    expect(world.runs()).toBe('1 1 absent');
+  });
+
   it('takes the current release from a host that keeps it on disk but runs another one', async () => {
     const world = await runningShop();
     world.host('h3').broken.add('2');
