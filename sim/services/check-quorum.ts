@@ -85,7 +85,13 @@ export class SimQuorumChecker implements QuorumChecker {
     const quorum = this.world.quorums.get(service);
     quorum?.update();
     const isFit = (one: Member): boolean => quorum?.counts(one) === true && one.app?.flaw === null;
-    if (quorum?.members.every(isFit)) this.changesBefore.set(id, quorum.changes);
+    if (!quorum?.members.every(isFit)) return;
+    const isHeld = ({ instance }: Member): boolean => {
+      const holder = instance.host.daemon?.node.heldBy();
+      return holder?.service === service && holder.updateId !== id;
+    };
+    if (quorum.members.some(isHeld)) this.world.exempt('one change of leader', 'an earlier deployment holds a member');
+    else this.changesBefore.set(id, quorum.changes);
   }
 
   ends({ id, service, outcome, target, deployment, failure }: UpdateRecord): void {

@@ -25,7 +25,7 @@ export class SimSmokeChecker implements SmokeChecker {
   private readonly answeredIn = new Map<Instance, string | undefined>();
   private readonly failed = new Set<string>();
   /** By deployment: each request that its release failed because of its migration, on a host that answered before it. */
-  private readonly broken = new Map<string, { host: Host; bootId: string }[]>();
+  private readonly broken = new Map<string, { host: Host; bootId: string; isBeside: boolean }[]>();
   private readonly world: World;
 
   constructor(world: World) {
@@ -49,7 +49,7 @@ export class SimSmokeChecker implements SmokeChecker {
       if (isNew && this.answeredIn.get(instance) === id)
         this.broken.set(migration.updateId, [
           ...(this.broken.get(migration.updateId) ?? []),
-          { host, bootId: host.bootId },
+          { host, bootId: host.bootId, isBeside: checker.trial === null },
         ]);
       world.reach('page broken', instance);
       return { status: 500, end: 'whole' };
@@ -92,6 +92,8 @@ export class SimSmokeChecker implements SmokeChecker {
     const failedHosts = record.tasks.filter(({ failure }) => failure !== null).map(({ nodeId }) => world.host(nodeId));
     if (failedHosts.length > 0 && !requests.some(({ host }) => failedHosts.includes(host)))
       return void world.exempt('smoke', 'only a warning if another host ends the deployment during the smoke test');
+    if (deployment?.collision !== undefined && requests.every(({ isBeside }) => isBeside))
+      return void world.exempt('smoke', 'only a warning if the page failed only while the old process held a port');
     if (second === undefined && first.bootId !== first.host.bootId)
       return void world.exempt('smoke', 'only a warning after a reboot at the first failed request');
     const isDown = world.instancesOf(service).every((one) => one.illness() !== '' || !isInReach(one));
