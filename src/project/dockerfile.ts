@@ -1,33 +1,59 @@
 /** Reads the instructions of a Dockerfile that a proposal needs. It runs nothing. */
+import { posix } from 'node:path';
 import { z } from 'zod';
 import { parseAs } from '../base/parse-as.ts';
 
 interface Instruction {
   name: string;
   words: string[];
+  /** All that follows the name, as written. */
+  text: string;
 }
 
 /** The ARGs before the first FROM, then the instructions of the stages that the last one starts from, then its own. */
 export type Stage = Instruction[];
 
-export function readLastStage(text: string): Stage {
-  const stages = new Map<string | undefined, Stage>();
-  const joined = text.replace(/^[ \t]*#.*\r?\n/gm, '').replace(/\\[ \t]*\r?\n/g, ' ');
-  const globals: Stage = [];
-  let stage = globals;
-  for (const [, keyword = '', rest = ''] of joined.matchAll(/^[ \t]*(\w+)[ \t]+(.*)/gm)) {
-    const name = keyword.toUpperCase();
+function readInstructions(text: string): Instruction[] {
+  const joined = text
+    .replace(/\r\n?/g, '\n')
+    .replace(/^[ \t]*(#.*)?\n/gm, '')
+    .replace(/\\[ \t]*\n[ \t]*/g, ' ');
+  return [...joined.matchAll(/^[ \t]*(\w+)[ \t]+(.*)/gm)].map(([, keyword = '', rest = '']) => {
     const list = parseAs(rest, z.array(z.string()));
     const words = 'value' in list ? list.value : rest.trim().split(/\s+/);
-    if (name === 'FROM') {
-      const [base, , alias] = words.filter((word) => !word.startsWith('--'));
+    return { name: keyword.toUpperCase(), words, text: rest.trim() };
+  });
+}
+
+const withoutOptions = (words: string[]): string[] => words.filter((word) => !word.startsWith('--'));
+
+export const hasStage = (text: string, alias: string): boolean =>
+  readInstructions(text).some(({ name, words }) => name === 'FROM' && withoutOptions(words)[2] === alias);
+
+/** @param target the stage with which the build ends. Default: the last one of the file */
+export function readLastStage(text: string, target?: string): Stage {
+  const stages = new Map<string | undefined, Stage>();
+  const globals: Stage = [];
+  let stage = globals;
+  for (const instruction of readInstructions(text)) {
+    if (instruction.name === 'FROM') {
+      const [base, , alias] = withoutOptions(instruction.words);
       stage = [...(stages.get(base) ?? globals)];
       stages.set(alias, stage);
     }
-    stage.push({ name, words });
+    stage.push(instruction);
   }
-  return stage;
+  return (target && stages.get(target)) || stage;
 }
+
+const copiesFromContext = ({ name, words }: Instruction): boolean =>
+  (name === 'COPY' || name === 'ADD') && !words.some((word) => word.startsWith('--from'));
+
+/** The paths that any stage copies from the build's directory. */
+export const copiedPathsOf = (text: string): string[] =>
+  readInstructions(text)
+    .filter(copiesFromContext)
+    .flatMap(({ words }) => withoutOptions(words).slice(0, -1));
 
 export const wordsOf = (stage: Stage, wanted: string): string[] =>
   stage.flatMap(({ name, words }) => (name === wanted ? words : []));
@@ -65,4 +91,20 @@ export function baseImageOf(stage: Stage): string {
   const first = stage.findIndex(({ name }) => name === 'FROM');
   const written = stage[first]?.words.find((word) => !word.startsWith('--')) ?? '';
   return expand(written, variablesOf(stage.slice(0, first)));
+}
+
+/** Returns `/` if the stage inherits its WORKDIR from a base image. */
+export function workdirOf(stage: Stage): string {
+  const variables = variablesOf(stage);
+  return posix.resolve('/', ...wordsOf(stage, 'WORKDIR').map((word) => expand(word, variables)));
+}
+
+/** The working directory, and the directories into which the stage copies the whole project. */
+export function codeRootsOf(stage: Stage): string[] {
+  const copies = stage.flatMap((instruction, index) => {
+    const [source = '', destination = ''] = withoutOptions(instruction.words);
+    if (!copiesFromContext(instruction) || !/^\.\/?$/.test(source)) return [];
+    return posix.resolve(workdirOf(stage.slice(0, index)), expand(destination, variablesOf(stage)));
+  });
+  return [workdirOf(stage), ...copies];
 }

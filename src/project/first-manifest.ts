@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { orElse } from '../base/files.ts';
 import { isDataPath } from '../release/service-spec.ts';
 import { namesText, visible } from './field-types.ts';
+import { findDockerfile, readStatements, settingsOf } from './find-dockerfile.ts';
 import { fromStartScript, isPhp, readProcfile } from './find-start.ts';
 import { detectBundle, detectFramework } from './frameworks.ts';
 import { findJars } from './jar.ts';
@@ -71,15 +72,13 @@ function adviseOnProject(dir: string): string {
   return known[1] + (names.includes('index.html') || known === languages.at(-1) ? orStatic : '');
 }
 
-export const findDockerfile = (dir: string): string | undefined =>
-  ['Dockerfile', 'Containerfile'].find((name) => /^\s*FROM\s/im.test(readProjectFile(dir, name)));
-
 /** For those who are not asked whether to deploy it. */
 export function notesOnDockerfile(dir: string): string[] {
   const name = findDockerfile(dir);
   if (name === undefined) return [];
+  const settings = Object.entries(settingsOf(readStatements(dir, name).build)).map((entry) => entry.join(': '));
   return [
-    `To deploy the project's ${name} instead, write a manifest with \`image: {dockerfile: ${name}, port: 80}\`, where \`port\` is the one that it listens on, or let \`claudecluster deploy\` ask on a terminal.`,
+    `To deploy the project's ${visible(name, 200)} instead, write a manifest with \`image: {${visible(settings.join(', '), 500)}, port: 80}\`, where \`port\` is the one that it listens on, or let \`claudecluster deploy\` ask on a terminal.`,
   ];
 }
 

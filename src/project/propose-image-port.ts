@@ -1,7 +1,9 @@
 /** Finds the port on which the image of a Dockerfile serves HTTP. */
 import { likelyHttpPort } from '../services/http-port.ts';
 import { baseImageOf, expand, lastOf, type Stage, variablesOf, wordsOf } from './dockerfile.ts';
+import type { Statement } from './image-statement.ts';
 import type { Framework } from './proposal-parts.ts';
+import { checkedPortOf } from './propose-image-health.ts';
 import { findPort } from './propose-port.ts';
 
 /** The EXPOSE of well-known base images, for a machine that has not pulled them yet. The first match counts. */
@@ -30,10 +32,11 @@ interface PortInput {
   framework: Framework | null;
   /** The EXPOSE of the base image. Undefined if no builder has that image. */
   baseExposes: string[] | undefined;
+  statements: Statement[];
 }
 
 /** Returns a note too if the Dockerfile and its command do not name the port. */
-export function findImagePort({ dir, stage, command, framework, baseExposes }: PortInput): {
+export function findImagePort({ dir, stage, command, framework, baseExposes, statements }: PortInput): {
   port: number;
   notes: string[];
 } {
@@ -47,11 +50,22 @@ export function findImagePort({ dir, stage, command, framework, baseExposes }: P
   const found = findPort(dir, line.replace(address, ' --bind :'), undefined);
   if (found.isFixed && found.port !== undefined) return { port: found.port, notes: [] };
   const exposed = httpPortOf(wordsOf(stage, 'EXPOSE').map((word) => expand(word, variables)));
-  const named = exposed ?? httpPortOf([variables.get('PORT')]) ?? found.port;
+  const stated = statements.find(({ ports }) => ports.length > 0);
+  const published = likelyHttpPort(stated?.ports ?? []);
+  if (stated !== undefined && published !== undefined) {
+    if (exposed === undefined || stated.ports.includes(exposed)) return { port: exposed ?? published, notes: [] };
+    const conflict = `${stated.file} has the port ${published}, and the Dockerfile exposes ${exposed}.`;
+    return {
+      port: published,
+      notes: [`${conflict} If the image listens on ${exposed}, correct \`port\` under \`image\`.`],
+    };
+  }
+  const named = exposed ?? httpPortOf([variables.get('PORT')]) ?? found.port ?? httpPortOf([checkedPortOf(stage)]);
   if (named !== undefined) return { port: named, notes: [] };
 
   const inherited = inheritedPort(baseImageOf(stage), baseExposes);
-  const port = inherited ?? framework?.port ?? 3000;
+  const doubtful = likelyHttpPort(statements.flatMap(({ doubtfulPorts }) => doubtfulPorts));
+  const port = inherited ?? doubtful ?? framework?.port ?? 3000;
   if (inherited === undefined && framework?.inImage !== undefined) return { port, notes: [] };
   const like = inherited === undefined ? 'or reads PORT' : 'as is usual with its base image';
   const guess = `The Dockerfile has no EXPOSE, so the proposal assumes that the image listens on ${port}, ${like}.`;

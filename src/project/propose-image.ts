@@ -1,7 +1,8 @@
-/** Proposes a manifest that deploys the project's Dockerfile, with what the framework's row knows. */
-import { findNestedPath, isDataPath } from '../release/service-spec.ts';
+/** Proposes a manifest that deploys the project's Dockerfile, with what the project states and the framework's row knows. */
+import { join } from 'node:path';
 import { splitCommand } from './command-line.ts';
-import { baseImageOf, lastOf, readLastStage, type Stage, wordsOf } from './dockerfile.ts';
+import { baseImageOf, lastOf, readLastStage } from './dockerfile.ts';
+import { readStatements, settingsOf } from './find-dockerfile.ts';
 import { readProcfile } from './find-start.ts';
 import { notesOnDjango } from './framework-servers.ts';
 import { detectFramework } from './frameworks.ts';
@@ -9,12 +10,17 @@ import { readPackageJson, readProjectFile } from './project.ts';
 import type { ProposalOptions } from './proposal-plan.ts';
 import { offerExtras, type Proposal, present, proposeName, toYaml } from './proposal-text.ts';
 import { type Extra, findExtras } from './propose-extras.ts';
+import { findImageData } from './propose-image-data.ts';
+import { findImageHealth, isHealth } from './propose-image-health.ts';
 import { findImagePort } from './propose-image-port.ts';
+import { findImageVariables } from './propose-image-variables.ts';
 import { proposedWatch } from './propose-watch.ts';
 
 interface ImageOptions extends ProposalOptions {
   /** Returns the EXPOSE of an image that this machine has, or undefined. Default: it has none. */
   exposedBy?: (image: string) => Promise<string[] | undefined>;
+  /** For git, which says what the project ignores. Default: no variables. */
+  env?: NodeJS.ProcessEnv;
 }
 
 /** The host's proxy needs ports 80 and 443 as soon as any service has a domain. */
@@ -30,20 +36,7 @@ function commandInImage(dir: string, line: string): string | string[] {
   return 'argv' in splitCommand(command) ? command : ['sh', '-c', command];
 }
 
-/** Returns the VOLUMEs that `data` can have beside these other directories. */
-function volumesOf(stage: Stage, others: string[]): string[] {
-  const workdir = lastOf(stage, 'WORKDIR').replace(/\/?$/, '/');
-  const volumes: string[] = [];
-  for (const written of wordsOf(stage, 'VOLUME')) {
-    const path = (written.startsWith(workdir) && workdir !== '/' ? written.slice(workdir.length) : written).replace(
-      /\/$/,
-      '',
-    );
-    const isValid = isDataPath(path.replace(/^\//, '')) && !/^(\/var)?\/(tmp|run)\b/.test(path);
-    if (isValid && findNestedPath([...others, ...volumes, path]) === undefined) volumes.push(path);
-  }
-  return volumes;
-}
+const listOf = (field: unknown): string[] => [field ?? []].flat().map(String);
 
 const overlapReason = [
   "Two releases side by side could overwrite each other's changes in `data`, so a deployment restarts in place.",
@@ -52,19 +45,24 @@ const overlapReason = [
 const withReason = (yaml: string): string =>
   yaml.replace(/^(# )?overlap: false$/m, (line) => [...overlapReason.map((text) => `# ${text}`), line].join('\n'));
 
-export async function proposeImage(dir: string, dockerfile: string, options: ImageOptions): Promise<Proposal> {
-  const { domain = [], accepted = [] } = options;
-  const stage = readLastStage(readProjectFile(dir, dockerfile));
+export async function proposeImage(project: string, dockerfile: string, options: ImageOptions): Promise<Proposal> {
+  const { domain = [], accepted = [], env = {} } = options;
+  const { build, statements, notes: notesOnFiles } = readStatements(project, dockerfile);
+  const dir = join(project, build.context);
+  const stage = readLastStage(readProjectFile(project, dockerfile), build.target);
   const command = lastOf(stage, 'CMD');
   const framework = detectFramework(dir, command, true, domain[0]);
   const { run, note = [] } = framework?.inImage?.replacements?.find(({ of }) => of.test(command)) ?? {};
   const baseExposes = await options.exposedBy?.(baseImageOf(stage));
-  const listener = findImagePort({ dir, stage, command: run ?? command, framework, baseExposes });
-  const notes = [note, listener.notes].flat();
+  const listener = findImagePort({ dir, stage, command: run ?? command, framework, baseExposes, statements });
+  const statedPath = statements.flatMap(({ healthPath }) => healthPath ?? []).find(isHealth);
+  const check = statedPath ? { health: statedPath, notes: [] } : findImageHealth(stage, listener.port);
+  const notes = [note, listener.notes, check.notes].flat();
   const { health, writable, ...settings } = framework?.fields ?? {};
   const known = Object.entries(framework?.inImage?.extras ?? {}) as [Extra['name'], string][];
   const found = findExtras(dir, { migrate: framework?.migrate && withImagePython(framework.migrate) });
-  const extras = [
+  const statedExtras = statements.flatMap((statement) => statement.extras);
+  const guessed = [
     ...found.filter((extra) => !known.some(([name]) => name === extra.name)),
     ...known.map(([name, value]) => ({
       reason: '',
@@ -74,24 +72,43 @@ export async function proposeImage(dir: string, dockerfile: string, options: Ima
       value,
     })),
   ];
+  const extras = [...statedExtras, ...guessed].filter(
+    ({ name }, index, all) => all.findIndex((other) => other.name === name) === index,
+  );
+  const certain = [...known.map(([name]) => name), ...statedExtras.map(({ name }) => name)];
   const offer = offerExtras(
-    { dir, build: null, release: null, extras, options: { accepted: [...accepted, ...known.map(([name]) => name)] } },
+    { dir, build: null, release: null, extras, options: { accepted: [...accepted, ...certain] } },
     (line) => commandInImage(dir, line),
   );
-  const own = [offer.fields.data ?? []].flat().map(String);
-  const data = [...own, ...volumesOf(stage, [...own, ...[writable ?? []].flat().map(String)])];
+  const taken = { data: listOf(offer.fields.data), writable: listOf(writable) };
+  const { data, notes: notesOnMounts } = await findImageData({
+    dir: project,
+    context: build.context,
+    stage,
+    statements,
+    taken,
+    env,
+  });
+  const provided = [
+    'PORT',
+    ...(offer.fields.database ? ['DATABASE_URL'] : []),
+    ...(offer.fields.redis ? ['REDIS_URL'] : []),
+  ];
+  const variables = findImageVariables(statements, provided);
+  const requires = [...new Set([...listOf(settings.requires), ...variables.requires])];
   // Without a database server, the application probably keeps its state in those files.
   const keepsStateInFiles = offer.fields.database === undefined;
   const restartsInPlace = keepsStateInFiles && data.length > 0;
   const offersData = keepsStateInFiles && !restartsInPlace && offer.open.some(({ name }) => name === 'data');
   const fields = present({
-    name: proposeName(dir),
-    image: { dockerfile, port: listener.port },
+    name: proposeName(project),
+    image: { ...settingsOf(build), port: listener.port },
     run,
-    health,
+    health: check.health ?? health,
     domain: domain.length > 1 ? domain : domain[0],
     port: domain.length > 0 ? undefined : publicPortFor(listener.port),
     ...settings,
+    requires: requires.length > 0 ? requires : undefined,
     ...offer.fields,
     data: data.length > 0 ? data : undefined,
     writable,
@@ -103,9 +120,10 @@ export async function proposeImage(dir: string, dockerfile: string, options: Ima
     notes.push(
       'The proposal leaves out the Procfile. Copy the commands that you need to `processes` and `releaseCommand`.',
     );
+  notes.push(...notesOnFiles, ...notesOnMounts, ...variables.notes, ...statements.flatMap((one) => one.notes));
   notes.push(...(framework?.notes ?? []), ...offer.notes, ...notesOnDjango(dir, true).map(withImagePython));
   return {
-    source: dockerfile,
+    source: [dockerfile, ...statements.map(({ file }) => file)].join(', '),
     hasWeb: true,
     text: withReason(toYaml(fields) + proposedWatch + offer.comments + (offersData ? '# overlap: false\n' : '')),
     extras: offer.open,

@@ -8,7 +8,8 @@ import { noteLine } from '../../client/services/plan-text.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import type { Problem } from '../../project/field-types.ts';
-import { findDockerfile, notesOnDockerfile } from '../../project/first-manifest.ts';
+import { findDockerfile } from '../../project/find-dockerfile.ts';
+import { notesOnDockerfile } from '../../project/first-manifest.ts';
 import { findManifest, manifestName } from '../../project/manifest.ts';
 import { domain as domainField } from '../../project/manifest-values.ts';
 import { type Proposal, type ProposalOptions, proposeManifest } from '../../project/propose.ts';
@@ -89,8 +90,8 @@ async function askAboutDockerfile(ctx: Context, dir: string, flags: ProposalFlag
   const builder = await findBuilder(ctx.env).catch(() => null);
   const answer = await ctx.askLine(
     builder === null
-      ? `The project has a ${name}, but no docker, podman or buildah works here. Use it anyway? [y/N] `
-      : `The project has a ${name}. Build it here with ${builder.program}, and deploy the image? [Y/n] `,
+      ? `The project has a ${clean(name)}, but no docker, podman or buildah works here. Use it anyway? [y/N] `
+      : `The project has a ${clean(name)}. Build it here with ${builder.program}, and deploy the image? [Y/n] `,
   );
   if (answer === null) return null;
   const isAccepted = answer.trim() === '' ? builder !== null : /^y(es)?$/i.test(answer.trim());
@@ -116,7 +117,7 @@ async function propose(
   if (dockerfile) {
     const { proposeImage } = await import('../../project/propose-image.ts');
     const { exposedBy } = await import('../../client/services/base-image-ports.ts');
-    return proposeImage(dir, dockerfile, { ...options, exposedBy: (image) => exposedBy(image, ctx.env) });
+    return proposeImage(dir, dockerfile, { ...options, env: ctx.env, exposedBy: (image) => exposedBy(image, ctx.env) });
   }
   const build = canBuild ? { isUnattended: !ctx.canAsk && domain === undefined, hasOlderHosts } : undefined;
   const proposal = proposeManifest(dir, { ...options, build, canWatch: canBuild });

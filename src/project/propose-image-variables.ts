@@ -1,0 +1,29 @@
+/** Proposes `requires` from the names of the variables that a project's statements have. */
+import { specPatterns } from '../release/service-spec.ts';
+import { listText, type Statement } from './image-statement.ts';
+
+/** @param provided the variables that the host sets */
+export function findImageVariables(
+  statements: Statement[],
+  provided: string[],
+): { requires: string[]; notes: string[] } {
+  const requires: string[] = [];
+  const notes: string[] = [];
+  const seen = new Set(provided);
+  for (const { file, requiredVariables, setVariables } of statements) {
+    const names = [...new Set([...requiredVariables, ...setVariables])].filter((name) => !seen.has(name));
+    const required = names.filter((name) => requiredVariables.includes(name) && specPatterns.variable.test(name));
+    const others = names.filter((name) => !required.includes(name));
+    if (required.length > 0)
+      notes.push(
+        `${file} takes ${listText(required)} from its user. Set each with \`claudecluster secrets set\`, or remove it from \`requires\` if it is optional.`,
+      );
+    if (others.length > 0)
+      notes.push(
+        `${file} sets ${listText(others)}. The proposal copies no values: write those that production needs in \`env\`, or set them with \`claudecluster secrets set\`.`,
+      );
+    requires.push(...required);
+    for (const name of names) seen.add(name);
+  }
+  return { requires, notes };
+}
