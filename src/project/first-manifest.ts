@@ -12,8 +12,11 @@ import { findDevelopmentServer, forProduction } from './production-command.ts';
 import { readProjectFile } from './project.ts';
 import { findRefusal } from './propose.ts';
 import { resolveScripts } from './propose-command.ts';
+import { findUploadDirectories } from './propose-data.ts';
 import { findPreview } from './propose-site.ts';
+import { notesOnSqlite } from './sqlite-drivers.ts';
 import { readToml } from './toml.ts';
+import { notesOnPins } from './toolchain-pins.ts';
 
 const create = (run: string): string => `create it with two lines such as \`name: shop\` and \`run: ${run}\``;
 const orStatic = ' (for a site without a server, write `static: DIRECTORY` and a `domain` instead of `run`)';
@@ -69,7 +72,7 @@ function adviseOnProject(dir: string): string {
   const known = languages.find(([file]) => names.some((name) => file.test(name)));
   if (known === undefined)
     return `create it with \`name: shop\`, and \`run\` with the command that starts the application${orStatic}`;
-  return known[1] + (names.includes('index.html') || known === languages.at(-1) ? orStatic : '');
+  return known[1] + orStatic;
 }
 
 /** For those who are not asked whether to deploy it. */
@@ -80,6 +83,13 @@ export function notesOnDockerfile(dir: string): string[] {
   return [
     `To deploy the project's ${visible(name, 200)} instead, write a manifest with \`image: {${visible(settings.join(', '), 500)}, port: 80}\`, where \`port\` is the one that it listens on, or let \`claudecluster deploy\` ask on a terminal.`,
   ];
+}
+
+/** What a manifest that the user writes must allow for. */
+export function notesOnNeeds(dir: string): string[] {
+  const paths = findUploadDirectories(dir).join(', ');
+  const uploads = paths && `The project seems to write to ${paths}. To keep those files, add \`data: [${paths}]\`.`;
+  return [...(uploads ? [uploads] : []), ...notesOnSqlite(dir), ...notesOnPins(dir)];
 }
 
 export function adviseOnManifest(dir: string): string {

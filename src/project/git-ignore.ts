@@ -29,6 +29,28 @@ async function readExcludes(root: string, top: string, git: Git, env: NodeJS.Pro
   return files.flatMap((file) => readPatterns(resolve(root, file)) ?? []);
 }
 
+/** Matches paths from `top` against its .gitignore files, tracked or not. The result throws like `readPatterns`. */
+export function createGitRules(top: string, excludes: string[] = [], ignorecase = false): IsIgnored {
+  const createRules = (): Ignore => ignore({ ignorecase, allowRelativePaths: true });
+  const rulesByDirectory = new Map<string, Ignore>();
+
+  /** `dir` starts at the top of the work tree. */
+  function rulesIn(dir: string): Ignore {
+    const known = rulesByDirectory.get(dir);
+    if (known !== undefined) return known;
+    const outer = dir === '.' ? createRules().add(excludes) : rulesIn(posix.dirname(dir));
+    const file = join(top, dir, '.gitignore');
+    // Like git, this follows no link.
+    const own = lstatSync(file, { throwIfNoEntry: false })?.isFile() ? (readPatterns(file) ?? []) : [];
+    const rebased = own.map((pattern) => rebase(dir, pattern));
+    const rules = own.length === 0 ? outer : createRules().add(outer).add(rebased);
+    rulesByDirectory.set(dir, rules);
+    return rules;
+  }
+
+  return (path) => rulesIn(posix.dirname(path)).ignores(path);
+}
+
 /**
  * A file that git tracks is never ignored. Throws like `readPatterns`, also from the result.
  * @param root the real path of the project
@@ -46,24 +68,7 @@ export async function readGitIgnore(
     git('config', '--bool', 'core.ignorecase'),
     repository === null ? [] : readExcludes(root, top, git, env),
   ]);
-  const createRules = (): Ignore => ignore({ ignorecase: ignorecase === 'true', allowRelativePaths: true });
-  const rulesByDirectory = new Map<string, Ignore>();
-
-  /** `dir` starts at the top of the work tree. */
-  function rulesIn(dir: string): Ignore {
-    const known = rulesByDirectory.get(dir);
-    if (known !== undefined) return known;
-    const outer = dir === '.' ? createRules().add(excludes) : rulesIn(posix.dirname(dir));
-    const file = join(top, dir, '.gitignore');
-    // Like git, this follows no link.
-    const own = lstatSync(file, { throwIfNoEntry: false })?.isFile() ? (readPatterns(file) ?? []) : [];
-    const rebased = own.map((pattern) => rebase(dir, pattern));
-    const rules = own.length === 0 ? outer : createRules().add(outer).add(rebased);
-    rulesByDirectory.set(dir, rules);
-    return rules;
-  }
-
-  const isListed = (path: string): boolean => rulesIn(posix.dirname(path)).ignores(path);
+  const isListed = createGitRules(top, excludes, ignorecase === 'true');
   const below = pathBelow(top, root) ?? '';
   const prefix = below === '' ? '' : `${below}/`;
   // The project only lies in an ignored directory of some other repository, such as one for the user's dotfiles.

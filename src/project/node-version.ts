@@ -5,6 +5,7 @@ import { ClusterError } from '../errors.ts';
 import { type BuildSettings, parseNodeVersion } from './build-fields.ts';
 import { visible } from './field-types.ts';
 import { readPackageJson, readProjectFile } from './project.ts';
+import { findPin } from './toolchain-pins.ts';
 
 /** nvm allows comments, and lines of the form key=value. */
 const versionIn = (text: string): string =>
@@ -37,7 +38,10 @@ export function chooseNode(
     })),
   ].find(({ written }) => written !== '' && written !== 'system');
   if (stated === undefined) {
-    const note = 'The build takes the newest LTS release of Node.js. To pin it, add a line such as `runtime: node 22`.';
+    const pin = findPin(root, 'node');
+    const note = pin
+      ? `${pin.file} names Node.js ${pin.version}, but the build takes the newest LTS release. To keep that version, add \`runtime: node ${pin.version}\`.`
+      : 'The build takes the newest LTS release of Node.js. To pin it, add a line such as `runtime: node 22`.';
     return isNodeProject ? { node: 'lts/*', notes: [note] } : { notes: [] };
   }
   const node = stated.written.includes('\n') ? null : parseNodeVersion(stated.written);

@@ -72,6 +72,9 @@ it.each<[string, Files, string]>([
   ['two jars', { 'a.jar': jar, 'b.jar': jar }, 'only one of a.jar and b.jar'],
   ['Go', { 'go.mod': '', 'package.json': '{}' }, '`run: ./shop`'],
   ['Python', { 'bot.py': '' }, '`run: python3'],
+  ['a generator of sites in Python', { 'pelicanconf.py': '' }, '`static: DIRECTORY`'],
+  ['Rust with SQLite', { 'Cargo.toml': 'rusqlite = "1"' }, 'SQLite (rusqlite in Cargo.toml)'],
+  ['PHP with uploads', { 'index.php': '', 'uploads/.keep': '' }, '`data: [uploads]`'],
   ['an unknown language', { 'main.zig': '' }, 'the command that starts'],
   ['Node.js', { 'package.json': '{}' }, '`run: node server.js`'],
 ])('a project of %s gets no proposal, and advice for its language', async (_, files, advice) => {

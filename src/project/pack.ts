@@ -25,7 +25,7 @@ import { draftRelease } from './draft-release.ts';
 import { draftSource } from './draft-source.ts';
 import { checkEnvironment } from './environments.ts';
 import { visible } from './field-types.ts';
-import { adviseOnManifest, notesOnDockerfile } from './first-manifest.ts';
+import { adviseOnManifest, notesOnDockerfile, notesOnNeeds } from './first-manifest.ts';
 import { readGitIgnore } from './git-ignore.ts';
 import { ignoreFile, readIgnoreRules } from './ignore-rules.ts';
 import type { DockerfileBuild } from './image-source.ts';
@@ -197,7 +197,11 @@ function readManifest(
   if (file !== null) return { content: readManifestFile(file), name: basename(file), isInProject: true };
   const next =
     options.image === undefined
-      ? [`${adviseOnManifest(project)}, or pass --manifest FILE`, ...notesOnDockerfile(project)].join('.\n')
+      ? [
+          `${adviseOnManifest(project)}, or pass --manifest FILE`,
+          ...notesOnNeeds(project),
+          ...notesOnDockerfile(project),
+        ].reduce((text, note) => `${text.replace(/\.$/, '')}.\n${note}`)
       : 'create it with `name: shop`, `image: REF` and a `domain` or `port`, or pass --manifest FILE';
   throw new ClusterError('not-found', `${path} has no ${manifestName}`, { next });
 }

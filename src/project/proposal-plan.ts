@@ -16,6 +16,7 @@ import type { Framework, ProposedBuild } from './proposal-parts.ts';
 import { maintenanceName } from './proposal-rule.ts';
 import { type BuildChoice, proposeBuild } from './propose-build.ts';
 import { commandOf, resolveScripts } from './propose-command.ts';
+import { offerUploads } from './propose-data.ts';
 import { type Extra, type ExtraName, findExtras } from './propose-extras.ts';
 import { proposeSite, type Site } from './propose-site.ts';
 import type { Steps } from './propose-steps.ts';
@@ -89,10 +90,13 @@ function planOf(facts: Facts, start: Start): Plan | null {
     database: !servesFiles(options),
     redis: !servesFiles(options) || options.canRehearse === false,
     data: false,
+    uploads: false,
     releaseCommand: release !== null,
     worker: others.length > 0,
   };
-  const extras = (site ? [] : findExtras(dir, framework ?? {})).filter(
+  const found = site ? [] : findExtras(dir, framework ?? {});
+  const uploads = site ? [] : offerUploads(dir, found, [framework?.fields?.writable ?? []].flat().map(String));
+  const extras = [...found, ...uploads].filter(
     ({ name, value }) => !isSettled[name] && resolveScripts(dir, value, build).line !== web?.line,
   );
   return { ...facts, ...start, guess, web, steps, extras };

@@ -1,6 +1,7 @@
 /** Writes a checked plan as a manifest with its notes. */
 import { basename, resolve } from 'node:path';
 import { Document, isPair, isSeq, visit } from 'yaml';
+import { isWithin } from '../base/paths.ts';
 import { isServiceName } from '../base/service-names.ts';
 import { isRecord } from '../base/strict-fields.ts';
 import { notesOnDjango } from './framework-servers.ts';
@@ -10,12 +11,14 @@ import { readPackageJson } from './project.ts';
 import { type Plan, type ProposedProcess, proposeProcess, servesFiles, splitLine } from './proposal-plan.ts';
 import { proposeAssets } from './propose-assets.ts';
 import { commandOf, resolveScripts } from './propose-command.ts';
-import type { Extra } from './propose-extras.ts';
+import { type Extra, fieldOf } from './propose-extras.ts';
 import { onLoopback } from './propose-loopback.ts';
-import { findPort } from './propose-port.ts';
+import { findPort, isPortGuessed } from './propose-port.ts';
 import { rubyVariables } from './propose-ruby.ts';
 import { proposedWatch } from './propose-watch.ts';
 import { readPyproject } from './pyproject.ts';
+import { notesOnSqlite } from './sqlite-drivers.ts';
+import { notesOnPins } from './toolchain-pins.ts';
 import { startsNode } from './variable-notes.ts';
 
 export interface Proposal {
@@ -70,8 +73,11 @@ function hintsFor({ run, port, domain, health }: Fields): string {
   return (port || domain ? '' : '# port: 3000\n') + (health ? '' : '# health: /healthz\n');
 }
 
-function notesOnProject({ dir, build, site, web }: Plan): string[] {
+function notesOnProject({ dir, build, site, web, extras, isJar }: Plan): string[] {
   const notes = site ? [] : notesOnDjango(dir, build !== null);
+  if (!site && !extras.some(({ name }) => name === 'data')) notes.push(...notesOnSqlite(dir));
+  // A jar names its own Java, and a site that is deployed as it is needs no tool.
+  if (!isJar && (!site || build !== null)) notes.push(...notesOnPins(dir));
   if (build === null && readScripts(dir).get('heroku-postbuild'))
     notes.push('The directory is deployed as it is, so run the script heroku-postbuild before you deploy.');
   if (site && web?.line) notes.push(`The hosts serve the site's files, so the proposal leaves out \`${web.line}\`.`);
@@ -107,7 +113,11 @@ function addressSection({ dir, options, guess, web, site, framework, steps }: Pl
   if (web === null) return { fields: {}, notes: [] };
   const { domain = [] } = options;
   const found = findPort(dir, web.line, framework?.port ?? (guess.listens && 3000));
-  if (domain.length === 0) return { fields: { port: found.port }, notes: [] };
+  const isGuessed = !site && found.port !== undefined && isPortGuessed(dir, web.line, framework);
+  if (domain.length === 0) {
+    const guessed = `Port ${found.port} is a guess: nothing shows that the application reads PORT. If it listens on another port, correct \`port\`.`;
+    return { fields: { port: found.port }, notes: isGuessed ? [guessed] : [] };
+  }
   // Behind the proxy the host chooses the port, so that two releases can run side by side.
   const port = (found.isFixed && !site) || framework?.hasFixedPort ? found.port : undefined;
   const built = {
@@ -116,6 +126,10 @@ function addressSection({ dir, options, guess, web, site, framework, steps }: Pl
   };
   const assets = servesFiles(options) ? proposeAssets(dir, built, site?.bundle) : null;
   const notes: string[] = [];
+  if (isGuessed)
+    notes.push(
+      'The proposal guesses that the application listens on PORT. If it has a fixed port, add that as `port`.',
+    );
   if (assets && !site)
     notes.push(`The hosts serve ${Object.keys(assets)} to everyone, without the application's login or headers.`);
   return { fields: { domain: domain.length === 1 ? domain[0] : domain, assets: assets ?? undefined, port }, notes };
@@ -207,10 +221,12 @@ export function offerExtras(
     if (worker && values.worker && toCommand) worker.run = toCommand(values.worker);
     // A rehearsal cannot copy an external database.
     const isLocal = extras.some(({ name }) => name === 'database') ? database : data;
+    const paths = [...(data ? [data] : []), ...(values.uploads?.split(' ') ?? [])];
+    const outermost = paths.filter((path) => !paths.some((other) => other !== path && isWithin(path, other)));
     const fields = present({
       database,
       redis: values.redis ? true : undefined,
-      data: data && [data],
+      data: outermost.length > 0 ? outermost : undefined,
       releaseCommand: line && (toCommand?.(line) ?? commandOf(dir, resolveScripts(dir, line, build).line, build)),
       rehearse: canRehearse && isLocal && (line || release) ? true : undefined,
       processes: worker && processFields([worker]),
@@ -221,11 +237,11 @@ export function offerExtras(
   const { fields, worker } = describe(extras.filter((extra) => !open.includes(extra)));
   const rest = Object.entries(describe(extras).fields).filter(([key]) => !(key in fields));
   const comments = rest.length > 0 ? toYaml(Object.fromEntries(rest)).replace(/^(?=.)/gm, '# ') : '';
-  const notes = extras.flatMap(({ name, reason, purpose, advice = '' }) => {
-    const field = name === 'worker' ? 'processes' : name;
-    return (
-      (accepted.includes(name) ? advice : `${reason} To ${purpose}, uncomment \`${field}\`. ${advice}`.trim()) || []
-    );
+  const notes = extras.flatMap(({ name, value, reason, purpose, advice = '' }) => {
+    const field = fieldOf(name);
+    // Two offers share `data`, and a field that the manifest has gets no comment.
+    const edit = field in fields ? `add ${value.replaceAll(' ', ', ')} to` : 'uncomment';
+    return (accepted.includes(name) ? advice : `${reason} To ${purpose}, ${edit} \`${field}\`. ${advice}`.trim()) || [];
   });
   return { fields, worker, open, comments, notes };
 }

@@ -4,7 +4,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { chooseManager, type ManagerUse } from './choose-manager.ts';
 import { buildScriptsOf } from './package-scripts.ts';
-import { readPackageJson } from './project.ts';
+import { hasNodeModules, readPackageJson } from './project.ts';
 import type { ProposedBuild } from './proposal-parts.ts';
 import { goToolchain } from './propose-go.ts';
 import { pythonSteps } from './propose-python.ts';
@@ -46,7 +46,7 @@ export function proposeBuild(dir: string, choice: BuildChoice): ProposedBuild | 
   if (toolchain === null) return otherLanguages.some((file) => has(dir, file)) ? null : nodeAndPython(dir, choice);
   const first = nodeAndPython(dir, { ...choice, isUnattended: false });
   // A source would lose these.
-  if (first === null && (has(dir, 'node_modules') || hasVirtualenv(dir))) return null;
+  if (first === null && (hasNodeModules(dir) || hasVirtualenv(dir))) return null;
   // Go embeds the bundler's output, and Rails compiles it, so they come last.
   const both = (part: 'install' | 'build' | 'packages'): string[] => [...(first?.[part] ?? []), ...toolchain[part]];
   return {
@@ -65,12 +65,12 @@ export function proposeBuild(dir: string, choice: BuildChoice): ProposedBuild | 
 function nodeAndPython(dir: string, choice: BuildChoice): ProposedBuild | null {
   // Older hosts would refuse the workspace, but may run the package as it is.
   const workspace = choice.hasOlderHosts ? null : proposeInWorkspace(dir, choice.isUnattended);
-  if (choice.isUnattended && ((workspace === null && has(dir, 'node_modules')) || hasVirtualenv(dir))) return null;
+  if (choice.isUnattended && ((workspace === null && hasNodeModules(dir)) || hasVirtualenv(dir))) return null;
   const use = chooseManager(dir);
   const [node, python] = [withPrebuild(dir, workspace ?? nodeSteps(dir, use, choice)), pythonSteps(dir, choice)];
   // A source has no virtual environment, so a build that does not make one would lose it.
   if (python === null && (node === null || hasVirtualenv(dir) || has(dir, 'manage.py'))) return null;
-  if (node === null && has(dir, 'node_modules')) return null;
+  if (node === null && hasNodeModules(dir)) return null;
   const both = (part: keyof Steps): string[] => [...(python?.[part] ?? []), ...(node?.[part] ?? [])];
   return {
     install: both('install'),
@@ -100,7 +100,7 @@ function nodeSteps(dir: string, use: ManagerUse, { isUnattended, hasOlderHosts }
   const needsPackages = Object.keys({ ...project.dependencies, ...project.devDependencies }).length > 0;
   const hasHerokuScript = Object.keys(project.scripts ?? {}).some((name) => name.startsWith('heroku-'));
   const isSource =
-    !isUnattended && (needsPackages || hasHerokuScript) && !has(dir, 'node_modules') && findWorkspace(dir) === null;
+    !isUnattended && (needsPackages || hasHerokuScript) && !hasNodeModules(dir) && findWorkspace(dir) === null;
   if (lockFile === undefined && !isSource) return null;
   const install = manager.install(major, lockFile !== undefined);
   const build = buildScriptsOf(dir).map((name) => `${manager.name} run ${name}`);

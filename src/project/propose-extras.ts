@@ -7,13 +7,20 @@ import { readScripts } from './package-scripts.ts';
 import { readPackageJson, readProjectFile } from './project.ts';
 import type { Framework } from './proposal-parts.ts';
 import { readPyproject } from './pyproject.ts';
+import { withoutTestGems } from './sqlite-drivers.ts';
 import { keysAt, readToml } from './toml.ts';
 
-export type ExtraName = 'database' | 'redis' | 'data' | 'releaseCommand' | 'worker';
+export type ExtraName = 'database' | 'redis' | 'data' | 'uploads' | 'releaseCommand' | 'worker';
+
+/** The field of the manifest that an offer fills. */
+export function fieldOf(name: ExtraName): string {
+  if (name === 'uploads') return 'data';
+  return name === 'worker' ? 'processes' : name;
+}
 
 export interface Extra {
   name: ExtraName;
-  /** The value of the field. A command is for a shell. */
+  /** The value of the field. A command is for a shell, and the directories of `uploads` have spaces between them. */
   value: string;
   /** What the project has, as a sentence. */
   reason: string;
@@ -31,7 +38,7 @@ const redisClient =
 const sqliteDriver = /^((better-|aio)?sqlite3?|libsql|@libsql\/client)$|[/-]sqlite3?$/;
 const postgresInCode = /\bprovider\s*=\s*"postgres(ql)?"/;
 const sqliteInCode =
-  /["'](node|bun):sqlite["']|^import sqlite3|\bbackends\.sqlite3|sqlite:\/\/\/|\bprovider\s*=\s*"sqlite"/m;
+  /["'](node|bun):sqlite["']|^\s*(import (\w+, *)*|from )sqlite3\b|\bnew \\?(SQLite3\(|PDO\(["']sqlite:)|\bbackends\.sqlite3|sqlite:\/\/\/|\bprovider\s*=\s*"sqlite"/m;
 
 /** A command fits a project that has its package and its file. */
 type Tool = { package?: string; file?: string; line: string };
@@ -68,7 +75,7 @@ function listDependencies(dir: string): string[] {
   const read = (file: string): string => readProjectFile(dir, file).replace(/(^|\s)#.*/g, '');
   const names = (text: string, pattern: RegExp): string[] =>
     [...text.matchAll(pattern)].map(([, name = '']) => name.toLowerCase());
-  const gems = read('Gemfile').replace(/^group(?!.*production).*[\s\S]*?^end|^.*\bgroups?:(?!.*production).*/gm, '');
+  const gems = withoutTestGems(read('Gemfile'));
   const python = ['requirements.txt', 'requirements/base.txt', 'requirements/production.txt'];
   return [
     ...Object.keys(readPackageJson(dir)?.dependencies ?? {}),
@@ -80,11 +87,11 @@ function listDependencies(dir: string): string[] {
   ];
 }
 
-const sourceFile = /\.([cm]?[jt]sx?|py|rb|go|prisma)$|^(database\.yml|\.env\.(example|sample))$/;
+const sourceFile = /\.([cm]?[jt]sx?|py|rb|go|php|prisma)$|^(database\.yml|\.env\.(example|sample))$/;
 const notSource = /^\.|^(node_modules|vendor|venv|dist|build|public|static|tests?|spec)$/;
 
 /** Returns texts by their paths. It reads the top levels first, and stops early in a large project. */
-function readSources(dir: string): [string, string][] {
+export function readSources(dir: string): [string, string][] {
   const [queue, files]: [string[], string[]] = [['.'], []];
   for (const at of queue)
     for (const entry of orElse(() => readdirSync(join(dir, at), { withFileTypes: true }), [])) {

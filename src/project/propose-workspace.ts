@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { chooseManager } from './choose-manager.ts';
 import { ignoreFile } from './ignore-rules.ts';
 import { buildScriptsOf } from './package-scripts.ts';
-import { readPackageJson } from './project.ts';
+import { hasNodeModules, readPackageJson } from './project.ts';
 import { divideNodeSteps, type Steps } from './propose-steps.ts';
 import { findWorkspacePackage } from './workspace-package.ts';
 
@@ -13,8 +13,8 @@ import { findWorkspacePackage } from './workspace-package.ts';
 function mayRunAsItIs(dir: string, root: string, isPnpm: boolean): boolean {
   const { dependencies = {}, scripts } = readPackageJson(dir) ?? {};
   // The links in pnpm's node_modules leave the package, which is refused.
-  if (existsSync(join(dir, 'node_modules'))) return !isPnpm || existsSync(join(dir, ignoreFile));
-  return scripts?.build ? existsSync(join(root, 'node_modules')) : Object.keys(dependencies).length === 0;
+  if (hasNodeModules(dir)) return !isPnpm || existsSync(join(dir, ignoreFile));
+  return scripts?.build ? hasNodeModules(root) : Object.keys(dependencies).length === 0;
 }
 
 /** Returns null for any other project. It installs and builds only what the package depends on. */

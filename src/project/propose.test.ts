@@ -132,14 +132,14 @@ it('a proposal has every line of a Procfile, and keeps the variables of each to 
 });
 
 it('a proposal warns of a pasted space in a Procfile, which joins two arguments', () => {
-  expect(propose({ Procfile: 'web: a\nworker: celery\u00a0worker' }).notes).toEqual([
+  expect(propose({ Procfile: 'web: a $PORT\nworker: celery\u00a0worker' }).notes).toEqual([
     expect.stringContaining('line 2 has a non-breaking'),
   ]);
 });
 
 it('a proposal names the lines and scripts that it leaves out', () => {
   const Procfile = '# processes\nweb: npm start\nconsole: a\n\nweb: b\nweb node c\nrun: d';
-  expect(propose({ Procfile, ...packageJson({ prestart: 'tsc', start: 'node a' }) }).notes).toEqual([
+  expect(propose({ Procfile, ...packageJson({ prestart: 'tsc', start: 'node a $PORT' }) }).notes).toEqual([
     expect.stringMatching(/line 3 .*claudecluster run/),
     expect.stringMatching(/line 5 .*earlier line/),
     expect.stringMatching(/line 6 .*name: command/),
@@ -388,4 +388,17 @@ it.each([
     Procfile,
   });
   expect(notes.some((note) => /manage.py migrate.*uncomment `releaseCommand`/.test(note))).toBe(isAdvised);
+});
+
+it.each<[string, Files, boolean]>([
+  ['an unknown program', { Procfile: 'web: shop' }, true],
+  ['a constant named PORT', { Procfile: 'web: python3 a.py', 'a.py': 'PORT = 8000' }, true],
+  ['a port from its own settings', { ...packageJson({ start: 'node a.js' }, { express: '5' }) }, true],
+  ['PORT in another file', { Procfile: 'web: node a.js', 'lib/config.js': 'process.env.PORT' }, false],
+  ['a port in its code', { Procfile: 'web: node a.js', 'a.js': 'app.listen(8080)' }, false],
+  ['a server that reads PORT', { Procfile: 'web: gunicorn a' }, false],
+  ['a framework', next, false],
+])('a proposal says whether it guesses the port of a project with %s', (_, files, isGuessed) => {
+  for (const domain of [[], ['shop.example.com']])
+    expect(proposeManifest(projectWith(files), { domain })?.notes.join().includes('guess')).toBe(isGuessed);
 });

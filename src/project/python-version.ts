@@ -3,10 +3,10 @@ import satisfies from 'semver/functions/satisfies.js';
 import validRange from 'semver/ranges/valid.js';
 import { ClusterError } from '../errors.ts';
 import { visible } from './field-types.ts';
-import { readProjectFile } from './project.ts';
 import { hostsPython } from './propose-python.ts';
 import { describeHosts, type Host } from './target-nodes.ts';
 import { readToml, textAt } from './toml.ts';
+import { findPin } from './toolchain-pins.ts';
 
 const minorOf = (version = ''): string => version.split('.', 2).join('.');
 
@@ -56,10 +56,11 @@ export function checkPythonVersion(dir: string, script: string, allHosts: Host[]
   const hosts = allHosts.filter(({ python = '' }) => /^\d+\.\d+\.\d+$/.test(python));
   const describe = (some: Host[]): string => describeHosts(some, ({ python }) => `Python ${python}`);
 
-  for (const { file, key, range } of tool === undefined ? [] : readRequirements(dir, tool)) {
+  for (const { file, key, range } of readRequirements(dir, tool ?? 'pip')) {
     const unfit = hosts.filter(({ python = '' }) => !allows(range, python));
     if (unfit.length === 0) continue;
     const wanted = `Python ${visible(range)} (${key} in ${file})`;
+    if (tool === undefined) return [`The project needs ${wanted}, but a build gets ${describe(unfit)}.`];
     const line = `${key} = ">=${minorOf(unfit[0]?.python)}${tool === 'uv' ? '' : ',<4'}"`;
     const next = `write \`${line}\` in pyproject.toml and run \`${tool} lock\`, or use hosts with the project's Python`;
     if (!usesHosts) return [`The project needs ${wanted}, but a build gets ${describe(unfit)}. If it fails, ${next}.`];
@@ -67,12 +68,10 @@ export function checkPythonVersion(dir: string, script: string, allHosts: Host[]
     throw new ClusterError('release-invalid', "the project does not allow the hosts' Python", detail);
   }
 
-  for (const file of ['.python-version', 'runtime.txt']) {
-    const pinned = /^(?:c?python[-@]?)?(\d+\.\d+)/m.exec(readProjectFile(dir, file))?.[1];
-    if (pinned === undefined) continue;
-    const found = describe(hosts.filter(({ python }) => minorOf(python) !== pinned));
-    const remedy = tool === 'uv' && !usesHosts ? ` To use it, add \`--python ${hostsPython}\` to \`uv sync\`.` : '';
-    return found === '' ? [] : [`${file} names Python ${pinned}, but a build gets ${found}.${remedy}`];
-  }
-  return [];
+  const pin = findPin(dir, 'python');
+  if (pin === undefined) return [];
+  const pinned = minorOf(pin.version);
+  const found = describe(hosts.filter(({ python }) => !python?.startsWith(`${pinned}.`)));
+  const remedy = tool === 'uv' && !usesHosts ? ` To use it, add \`--python ${hostsPython}\` to \`uv sync\`.` : '';
+  return found === '' ? [] : [`${pin.file} names Python ${pinned}, but a build gets ${found}.${remedy}`];
 }

@@ -3,6 +3,7 @@ import { ClusterError } from '../errors.ts';
 import type { Manifest } from './manifest.ts';
 import { readProjectFile } from './project.ts';
 import { describeHosts, type Host } from './target-nodes.ts';
+import { findPin } from './toolchain-pins.ts';
 
 interface Requirement {
   /** With its file. */
@@ -35,6 +36,7 @@ function goRequirements(dir: string, settings: string): Requirement[] {
     isRecent(version) && mayFetch
       ? 'let the host reach a module proxy, from which Go fetches that version'
       : 'use hosts with a newer Go';
+  const pin = findPin(dir, 'go');
   const namesCompiler = patch !== undefined || /^toolchain\s+go/m.test(goMod) || /\bGOTOOLCHAIN=go/.test(settings);
   return [
     {
@@ -50,6 +52,12 @@ function goRequirements(dir: string, settings: string): Requirement[] {
       isFatal: (version) => (isRecent(version) ? !mayFetch : patch !== undefined),
       next: (version) =>
         `run \`go get go@${isRecent(version) ? version : minorOf(version)} toolchain@none\`, or ${instead(version)}`,
+    },
+    {
+      wanted: `Go ${pin?.version} (${pin?.file})`,
+      isMet: (version) => pin === undefined || compare(minorOf(version), minorOf(pin.version)) >= 0,
+      isFatal: () => false,
+      next: (version) => (pin?.file === 'go.mod' ? instead(version) : 'use hosts with a newer Go'),
     },
   ];
 }
@@ -70,7 +78,7 @@ function rubyRequirements(dir: string): Requirement[] {
   const file = /\.ruby-version|\.tool-versions/.exec(line)?.[0];
   const written = line.replace(/\b(engine|patchlevel).*/, '').match(/(?<=["'])[<>=!~]* *\d+(\.\d+)*(?=["'])/g);
   const clauses = file ? pinnedIn(file) : (written ?? []);
-  const [preferred] = pinnedIn('.ruby-version');
+  const preferred = findPin(dir, 'ruby');
   const isRails8 = /^ {4}railties \(8\./m.test(readProjectFile(dir, 'Gemfile.lock'));
   const otherHosts = "use hosts with the project's Ruby";
   return [
@@ -88,8 +96,8 @@ function rubyRequirements(dir: string): Requirement[] {
         `write \`ruby ">= ${minorOf(version)}"\` in the Gemfile and run \`bundle lock\`, or ${otherHosts}`,
     },
     {
-      wanted: `Ruby ${preferred} (.ruby-version)`,
-      isMet: (version) => preferred === undefined || minorOf(preferred) === minorOf(version),
+      wanted: `Ruby ${preferred?.version} (${preferred?.file})`,
+      isMet: (version) => preferred === undefined || `${version}.`.startsWith(`${minorOf(preferred.version)}.`),
       isFatal: () => false,
       next: (version) => `lock the gems with Ruby ${minorOf(version)}, or ${otherHosts}`,
     },

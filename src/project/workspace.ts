@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { type Draft, follow } from './draft.ts';
 import { namesText, visible } from './field-types.ts';
-import { pathBelow, readPackageJson } from './project.ts';
+import { isLeftover, pathBelow, readPackageJson } from './project.ts';
 
 /** Returns the workspace that `project` is a package of, and how to deploy that package. */
 export function findWorkspace(project: string): { root: string; remedy: string } | null {
@@ -24,6 +24,15 @@ export function findWorkspace(project: string): { root: string; remedy: string }
   return null;
 }
 
+/** Any other kind of entry is a link to the packages. */
+function hasInstallation(draft: Draft): boolean {
+  if (draft.entries.get('node_modules')?.kind !== 'directory') return follow(draft, 'node_modules') !== null;
+  return [...draft.entries.keys()].some((path) => {
+    const [top, name] = path.split('/', 2);
+    return top === 'node_modules' && name !== undefined && !isLeftover(name);
+  });
+}
+
 /** `project` is null for an archive, which has no surroundings. */
 export function notesOnDependencies(project: string | null, draft: Draft, dependencies: string[]): string[] {
   const missing = dependencies.filter((name) => follow(draft, `node_modules/${name}`) === null);
@@ -35,9 +44,9 @@ export function notesOnDependencies(project: string | null, draft: Draft, depend
       `This is one package of a workspace, and its node_modules lacks ${names}. To include them, ${workspace.remedy}.`,
     ];
   }
-  return follow(draft, 'node_modules') !== null
+  return hasInstallation(draft)
     ? []
     : [
-        'package.json has dependencies, but the release has no node_modules. Add `install: npm ci` to the manifest, or run `npm ci` first.',
+        'package.json has dependencies, but the release has no node_modules, or an empty one. Add `install: npm ci` to the manifest, or run `npm ci` first.',
       ];
 }

@@ -13,7 +13,7 @@ import { notesOnDockerfile } from '../../project/first-manifest.ts';
 import { findManifest, manifestName } from '../../project/manifest.ts';
 import { domain as domainField } from '../../project/manifest-values.ts';
 import { type Proposal, type ProposalOptions, proposeManifest } from '../../project/propose.ts';
-import type { ExtraName } from '../../project/propose-extras.ts';
+import { type ExtraName, fieldOf } from '../../project/propose-extras.ts';
 import { refuseHome } from '../../project/secrets.ts';
 import type { ConsentOptions } from '../consent.ts';
 
@@ -75,7 +75,7 @@ async function askAbout(
   if (domains === null) return null;
   const accepted: ExtraName[] = [];
   for (const { name, reason, purpose } of extras) {
-    const answer = await ctx.askLine(`${clean(reason)} Add \`${name}\` to ${purpose}? [y/N] `);
+    const answer = await ctx.askLine(`${clean(reason)} Add \`${fieldOf(name)}\` to ${purpose}? [y/N] `);
     if (answer === null) return null;
     if (/^y(es)?$/i.test(answer.trim())) accepted.push(name);
   }
