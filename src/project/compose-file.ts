@@ -2,7 +2,14 @@
 import { parseDocument } from 'yaml';
 import { z } from 'zod';
 import { orElse } from '../base/files.ts';
-import { describeIssue, type ImageBuild, type Mount, noteOnUnreadable, pathInProject } from './image-statement.ts';
+import {
+  describeIssue,
+  type ImageBuild,
+  type Mount,
+  noteOnUnreadable,
+  notesOnUnread,
+  pathInProject,
+} from './image-statement.ts';
 import { readProjectFile } from './project.ts';
 
 /** The files for production come first, because they override the others. */
@@ -115,7 +122,10 @@ export function readComposeFiles(dir: string): { files: ComposeFile[]; notes: st
   const notes: string[] = [];
   for (const file of fileNames) {
     const source = readProjectFile(dir, file);
-    if (source === '') continue;
+    if (source === '') {
+      notes.push(...notesOnUnread(dir, file));
+      continue;
+    }
     const parsed = parseCompose(source);
     if (typeof parsed === 'string') notes.push(noteOnUnreadable(file, parsed));
     else files.push({ ...parsed, file });

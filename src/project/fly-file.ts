@@ -6,6 +6,7 @@ import {
   listText,
   noteOnUnreadable,
   notesOnBuildArguments,
+  notesOnUnread,
   pathInProject,
   type Statement,
   type Statements,
@@ -103,7 +104,7 @@ function statementOf(fly: Fly): Statement {
 
 export function readFlyFile(dir: string): Statements {
   const text = readProjectFile(dir, file);
-  if (text === '') return { statements: [], notes: [] };
+  if (text === '') return { statements: [], notes: notesOnUnread(dir, file) };
   const table = parseToml(text);
   if (table === null) return { statements: [], notes: [noteOnUnreadable(file, 'it is not valid TOML')] };
   const parsed = flySchema.safeParse(table);

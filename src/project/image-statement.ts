@@ -1,6 +1,8 @@
 /** What a file for another platform, such as fly.toml, says about the project's image. */
-import { posix } from 'node:path';
+import { statSync } from 'node:fs';
+import { join, posix } from 'node:path';
 import type { z } from 'zod';
+import { orElse } from '../base/files.ts';
 import { namesText, visible } from './field-types.ts';
 import type { Extra } from './propose-extras.ts';
 
@@ -60,6 +62,12 @@ export const describeIssue = (error: z.ZodError): string =>
 
 export const noteOnUnreadable = (file: string, reason: string): string =>
   `The proposal leaves out ${file}: ${reason}. Correct the file, or list the directories of its volumes under \`data\` yourself.`;
+
+/** For a file of which `readProjectFile` has returned nothing. A missing or empty one needs no note. */
+export const notesOnUnread = (dir: string, file: string): string[] =>
+  orElse(() => statSync(join(dir, file)).size, 0) > 0
+    ? [noteOnUnreadable(file, 'it is not a readable file of at most 1 MiB')]
+    : [];
 
 export const notesOnBuildArguments = (file: string, names: string[]): string[] =>
   names.length === 0

@@ -60,6 +60,7 @@ export function findImageHealth(stage: Stage, port: number): { health?: Health; 
   });
   if (/(^|[\s/(;|&])(ps|pgrep|pidof|kill)(\s|$)/.test(argv.join(' ')))
     return leftOut("a check does not see the image's processes");
+  if (/(^|[\s;&(])[A-Z_][A-Z\d_]*=/.test(argv.join(' '))) return leftOut('it sets a variable, which may be a secret');
   // The host would otherwise replace the variables before the command sees them.
   const health = { exec: argv.map((word) => word.split('$').join('$$')) };
   return isHealth(health) ? { health, notes: [] } : leftOut('it is not a valid command');

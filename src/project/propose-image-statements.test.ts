@@ -32,6 +32,7 @@ it.each([
   ['CMD curl localhost:9001/$KEY', { exec: ['/bin/sh', '-c', 'curl localhost:9001/$$KEY'] }],
   ['CMD ["/healthcheck", "a b"]', { exec: ['/healthcheck', 'a b'] }],
   ['CMD pgrep serve', undefined],
+  ['CMD TOKEN=hunter2 check', undefined],
   ['CMD []', undefined],
   ['CMD check\nHEALTHCHECK NONE', undefined],
   ['CMD check\nFROM other', undefined],
@@ -155,6 +156,10 @@ it.each([
   const { name: _name, notes, ...fields } = await propose({ Dockerfile, [file]: text });
   expect(Object.keys(fields)).toEqual(['image', 'domain', 'watch']);
   expect(notes).toContain(note);
+});
+
+it.each(['compose.yaml', 'fly.toml'])('a %s that is too large to read gets a note', async (file) => {
+  expect((await propose({ Dockerfile, [file]: '#'.repeat(2 ** 21) })).notes).toContain(`leaves out ${file}`);
 });
 
 const staged = 'FROM a AS dev\nFROM a AS api\nFROM a';
