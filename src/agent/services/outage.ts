@@ -39,6 +39,8 @@ export function createOutageDetector(readRollback: () => ServiceRollback | null)
     const rollback = lastedMs.size === 0 ? null : readRollback();
     if (rollback === null || rollback.release !== follows || rollback.knownGood !== release) return undefined;
     if (rollback.starts !== 1 || rollback.exitCode !== null || rollback.signal !== null) return undefined;
+    // Those three fields describe `web`, and another process may have crashed.
+    if (rollback.cause === 'boots') return undefined;
     const way = wayOf(rollback.lastCheck);
     const known = warmUps.get(release);
     const usualMs = known?.get(way) ?? 0;
