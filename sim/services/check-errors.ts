@@ -297,7 +297,8 @@ export class SimErrorChecker implements ErrorChecker {
         world.checker.suspects.add(release.hash);
         for (const { host, web } of instances) if ((onlyOn ?? host.id) === host.id) web.crash();
       });
-    if (spec.watchMs === undefined) return;
+    // A deployment of the current release begins no watch, and the earlier one continues.
+    if (spec.watchMs === undefined || this.replaced.get(service) === release.hash) return;
     const isExempt = world.checker.requestOf(record.id)?.options?.ignoreErrors || spec.afterCommand !== undefined;
     const target = world.releases.get(this.replaced.get(service) ?? '');
     const previous = [target, ...instances.map((one) => this.previous.get(one)?.release)];

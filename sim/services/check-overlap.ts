@@ -8,6 +8,7 @@ import { matchesPlacement } from '../../src/services/spec.ts';
 import type { Release } from './applications.ts';
 import { OldExitChecker } from './check-old-exit.ts';
 import { assignedProcesses } from './check-processes.ts';
+import { isWrongPassword } from './check-secrets.ts';
 import type { App, Daemon, Instance, OverlapChecker, World } from './types.ts';
 
 /** From a switch or a rollback until the traffic has moved. */
@@ -217,11 +218,14 @@ export class SimOverlapChecker implements OverlapChecker {
   /** After a collision, the hosts restart in place, and the order of a start beside no longer applies. */
   private followCollision(service: string): void {
     const { world } = this;
-    const { deployment, target, revertBegun } = world.checker.running.get(service) ?? {};
+    const { id = '', deployment, target, revertBegun } = world.checker.running.get(service) ?? {};
     if (deployment?.collision === undefined || !this.running.delete(service)) return;
     world.count('restarted in place after a collision');
     const release = world.releases.get(target?.buildHash ?? '');
-    if (release?.innerServer === 'random' && !release.flaw && !revertBegun)
+    const password = world.checker.requestOf(id)?.password ?? world.secrets.committed(service);
+    // A process that fails may never open its port.
+    const isGood = !release?.flaw && !isWrongPassword(password);
+    if (release?.innerServer === 'random' && isGood && !revertBegun)
       world.violateIfCalm(service, 'inner port', `${release.spec.version} has a random port, but restarts in place`);
   }
 
