@@ -300,12 +300,18 @@ async function askHosts(deps: GatherDeps, input: DeployInput): Promise<DeployInp
       matchesPlacement(hosts, node) ||
       (definition !== null && matchesPlacement(definition.hosts, node)));
   const running = online.filter((node) => summaryOf(node, service)?.release === hash);
-  // If no host runs the release, one that has moved on or has retired may still have it on disk.
+  // If no host runs the release, one that has moved on may still have it on disk.
   const current = online.filter((node) => hasInstance(node, service));
-  const former = online.filter((node) => !current.includes(node) && summaryOf(node, service) !== undefined);
-  const holders = (running.length > 0 ? running : [...current, ...former]).slice(0, maxSources);
+  const holders = (running.length > 0 ? running : current).slice(0, maxSources);
   const asked = online.filter((node) => isHost(node) || holders.includes(node) || node.nodeId === input.self);
   const { reports } = await pollReports(deps, service, asked);
+  // Former hosts are asked only as the last source.
+  if (input.sources.length === 0 && ![...reports.values()].some(({ staged }) => staged.includes(hash))) {
+    const isFormer = (node: NodeInfo): boolean => !asked.includes(node) && summaryOf(node, service) !== undefined;
+    const former = online.filter(isFormer).slice(0, maxSources);
+    for (const [nodeId, report] of (await pollReports(deps, service, former)).reports) reports.set(nodeId, report);
+    asked.push(...former);
+  }
   const requires = target.settings.requires.filter((name) => !input.secrets?.secrets.some((one) => one.name === name));
   const { packages, image, network } = target.settings;
   // The answer shows whether the environment file sets it too.
