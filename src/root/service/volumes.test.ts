@@ -45,7 +45,8 @@ it("an empty mount on PostgreSQL's directory prevents a start, and one with a da
   onTestFinished(() => void vi.mocked(mountsIn).mockReset());
   expect(findVolumeProblem(paths, { database: 'postgres' })?.preventsStart).toBe(true);
   writeFileSync(join(path, 'PG_VERSION'), '15');
-  expect(findVolumeProblem(paths, { database: 'postgres' })).toBeNull();
+  // If the tests run as nobody, the mount has another problem, which prevents no start.
+  expect(findVolumeProblem(paths, { database: 'postgres' })?.preventsStart).toBeUndefined();
 });
 
 it("another user's file in `data` is named, unless everybody may write it", { tags: 'root' }, () => {
