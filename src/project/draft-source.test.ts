@@ -183,6 +183,15 @@ it("a project without a version of Node.js takes its repository's, or the newest
   expect(await pack(join(top, 'api'))).toMatchObject({ recipe: { node: '22' }, notes: [] });
 });
 
+it.each([
+  ['.tool-versions', 'nodejs 20.11.1\n'],
+  ['package.json', '{"volta": {"node": "20.11.1"}}'],
+])('a Node.js that %s pins for a version manager gets a note with the line that keeps it', async (file, text) => {
+  const dir = project({ 'claudecluster.yaml': manifest, 'package.json': '{}', [file]: text });
+  const note = `${file} names Node.js 20.11.1, but the build takes the newest LTS release. To keep that version, add \`runtime: node 20.11.1\`.`;
+  expect(await pack(dir)).toMatchObject({ recipe: { node: 'lts/*' }, notes: [note] });
+});
+
 it.each(['twenty', '20\n22', 'lts/-1'])('an .nvmrc with %j is refused', async (text) => {
   await expect(pack(project({ '.nvmrc': text }))).rejects.toThrow('.nvmrc names no version of Node.js');
 });

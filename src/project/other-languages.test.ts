@@ -83,3 +83,14 @@ it.each<[string, Files, string]>([
   expect(proposeManifest(path, attended)).toBeNull();
   await expect(packService({ path })).rejects.toMatchObject({ detail: { next: expect.stringContaining(advice) } });
 });
+
+it('a project without a proposal is told of `run` and `static`, and then of its needs, each on its own line', async () => {
+  const path = writeProject(root, { 'main.zig': '', 'uploads/.keep': '', '.tool-versions': 'zig 0.14.0' });
+  rmSync(join(path, 'claudecluster.yaml'));
+  const next = [
+    'create it with `name: shop`, and `run` with the command that starts the application (for a site without a server, write `static: DIRECTORY` and a `domain` instead of `run`), or pass --manifest FILE.',
+    'The project seems to write to uploads. To keep those files, add `data: [uploads]`.',
+    "The project pins zig 0.14.0 (.tool-versions), which hosts do not install: they have only their distribution's `packages`. If it needs that version, build it on your machine or deploy an image.",
+  ].join('\n');
+  await expect(packService({ path })).rejects.toMatchObject({ detail: { next } });
+});

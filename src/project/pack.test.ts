@@ -379,3 +379,19 @@ it('a manifest of 600 MB and 200,000 ignore patterns are refused', async () => {
   await expect(pack(path)).rejects.toMatchObject({ detail: { seen: expect.stringContaining('at most 65536') } });
   await expect(pack(project({ '.claudeclusterignore': 'a\n'.repeat(200_000) }))).rejects.toThrow('too large');
 });
+
+it.each([
+  [
+    'node_modules/.vite/deps.json',
+    [expect.stringContaining('no node_modules, or an empty one. Add `install: npm ci`')],
+  ],
+  ['node_modules/other/index.js', []],
+])('a project with dependencies and only %s gets the notes %j', async (file, notes) => {
+  const dir = project({
+    'claudecluster.yaml': 'name: shop\nrun: node a.js\nenv: {NODE_ENV: production}',
+    'package.json': '{"dependencies": {"express": "5"}}',
+    'a.js': '',
+    [file]: '',
+  });
+  expect((await pack(dir)).notes).toEqual(notes);
+});

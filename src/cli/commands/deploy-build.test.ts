@@ -206,6 +206,16 @@ it('deploy asks about the database, the migration and the worker, also with --do
   expect(existsSync(join(cancelled.cwd, 'claudecluster.yaml'))).toBe(false);
 });
 
+it('the question about a directory of uploads names the field `data`', async () => {
+  const askLine = vi.fn(async (_question: string) => 'y');
+  const world = cluster({ canAsk: true, ask: async () => true, askLine }, { ...npmProject, 'uploads/.keep': '' });
+  await run(['deploy', '--domain', 'a.example.com'], world);
+  expect(askLine).toHaveBeenCalledExactlyOnceWith(
+    'The project seems to write to uploads, whose files git does not keep. Add `data` to allow those writes and keep the files across releases? [y/N] ',
+  );
+  expect(world.saved()).toContain('\ndata: [uploads]\n');
+});
+
 it('without a manifest, deploy proposes `build`, and asks for the domain until it is valid', async () => {
   const answers = ['https://shop.example.com/', 'Shop.example.com, www.example.com'];
   const world = cluster(
