@@ -1,10 +1,14 @@
 /** Parses a project's Compose files into one form, whichever of the short and long syntaxes they use. */
+import { posix } from 'node:path';
 import { parseDocument } from 'yaml';
 import { z } from 'zod';
 import { orElse } from '../base/files.ts';
+import { listContainerFiles } from './container-files.ts';
 import {
   describeIssue,
   type ImageBuild,
+  type ImageCheck,
+  listText,
   type Mount,
   noteOnUnreadable,
   notesOnUnread,
@@ -49,23 +53,55 @@ const port = z
   ])
   .transform((written) => Number(/(?:^|:)(\d+)(?:-\d+)?(?:\/tcp)?$/i.exec(written)?.[1]));
 
-function mountOf(source: string | undefined, target: string, isReadOnly: boolean): Mount {
+interface WrittenMount {
+  source: string | undefined;
+  target: string;
+  isReadOnly: boolean;
+}
+
+/** @param at the directory of the Compose file */
+function mountOf(at: string, { source, target, isReadOnly }: WrittenMount): Mount {
   if (source === undefined || isReadOnly) return { kind: 'other', target };
   if (/^\w[\w.-]*$/.test(source)) return { kind: 'volume', target };
-  const path = pathInProject(source);
+  const path = pathInProject(at, source);
   return path === undefined ? { kind: 'other', target } : { kind: 'project', target, source: path };
 }
 
-const shortMount = text.transform((written) => {
+const shortMount = text.transform((written): WrittenMount => {
   const [, source, target = '$', options = ''] = /^(?:(.+?):)?([/$][^:]*)(?::([\w,]+))?$/.exec(written) ?? [];
-  return mountOf(source, target, options.split(',').includes('ro'));
+  return { source, target, isReadOnly: options.split(',').includes('ro') };
 });
 const longMount = z
   .object({ type: text.optional(), source: text.optional(), target: text, read_only: text.optional() })
-  .transform(({ type, source, target, read_only }) => {
+  .transform(({ type, source, target, read_only }): WrittenMount => {
     const path = type === 'bind' ? source?.replace(/^(?=\w)/, './') : source;
-    return mountOf(path, target, read_only === 'true' || type === 'image');
+    return { source: path, target, isReadOnly: read_only === 'true' || type === 'image' };
   });
+
+/** Compose replaces `$NAME` itself, and passes `$$` on as `$`. */
+function commandOf([form, ...words]: string[]): ImageCheck['command'] {
+  if (form === undefined) return { kind: 'inherited' };
+  if (form === 'NONE') return { kind: 'disabled' };
+  const written = form === 'CMD-SHELL' ? ['/bin/sh', '-c', words.join(' ')] : words;
+  const hasVariables = written.some((word) => /\$[\w{]/.test(word.replaceAll('$$', '')));
+  return { kind: hasVariables ? 'template' : 'command', argv: written.map((word) => word.split('$$').join('$')) };
+}
+
+const healthcheck = z
+  .object({
+    test: z.union([z.string().transform((line) => ['CMD-SHELL', line]), listOf(scalar)]).default([]),
+    disable: text.optional(),
+    start_period: text.optional(),
+    interval: text.optional(),
+    timeout: text.optional(),
+    retries: text.optional(),
+  })
+  .transform(
+    ({ test, disable, ...timings }): Omit<ImageCheck, 'source'> => ({
+      command: commandOf(disable === 'true' ? ['NONE'] : test),
+      timings: Object.fromEntries(Object.entries(timings).map(([key, value = '']) => [key.replace('_', '-'), value])),
+    }),
+  );
 
 const build = z.preprocess(
   (value) => (typeof value === 'string' ? { context: value } : value),
@@ -87,6 +123,7 @@ const serviceSchema = z.object({
   environment: entries,
   depends_on: z.union([listOf(scalar), z.record(z.string(), z.unknown()).transform(Object.keys)]).default([]),
   links: listOf(scalar),
+  healthcheck: healthcheck.nullish(),
 });
 const fileSchema = z.object({
   services: z.record(z.string(), serviceSchema.loose()),
@@ -94,15 +131,35 @@ const fileSchema = z.object({
 });
 
 /** It also has the keys that the schema does not know, as written. */
-export type ComposeService = z.infer<typeof fileSchema>['services'][string];
-export type ComposeFile = z.infer<typeof fileSchema> & { file: string };
+type WrittenService = z.infer<typeof fileSchema>['services'][string];
 
-/** Returns undefined unless the service builds a Dockerfile of the project. */
-export function buildOf({ build }: ComposeService): ImageBuild | undefined {
+/** The paths of `imageBuild` and `mounts` start at the project's directory. */
+export type ComposeService = WrittenService & {
+  /** Undefined unless the service builds a Dockerfile of the project. */
+  imageBuild: ImageBuild | undefined;
+  mounts: Mount[];
+};
+
+export interface ComposeFile {
+  file: string;
+  services: Record<string, ComposeService>;
+  include: unknown;
+}
+
+function buildOf(at: string, { build }: WrittenService): ImageBuild | undefined {
   if (!build || build.dockerfile_inline !== undefined) return undefined;
-  const context = pathInProject(build.context);
-  const dockerfile = pathInProject(build.context, build.dockerfile);
+  const context = pathInProject(at, build.context);
+  const dockerfile = pathInProject(at, build.context, build.dockerfile);
   return context === undefined || dockerfile === undefined ? undefined : { dockerfile, context, target: build.target };
+}
+
+function withProjectPaths(file: string, { services, include }: z.infer<typeof fileSchema>): ComposeFile {
+  const at = posix.dirname(file);
+  const resolved = Object.entries(services).map(([name, service]) => [
+    name,
+    { ...service, imageBuild: buildOf(at, service), mounts: service.volumes.map((mount) => mountOf(at, mount)) },
+  ]);
+  return { file, services: Object.fromEntries(resolved), include };
 }
 
 /** Returns the reason if it fails. The library's messages quote the text, which may have a password. */
@@ -116,11 +173,22 @@ function parseCompose(source: string): z.infer<typeof fileSchema> | string {
   return parsed.success ? parsed.data : describeIssue(parsed.error);
 }
 
-/** Returns a note for each file that it cannot parse. */
+/** Chooses the top of the project, or else the only directory with such files, because several are alternatives. */
+function chooseFiles(found: string[]): string[] {
+  const usual = found.filter((path) => fileNames.includes(posix.basename(path)));
+  const directories = [...new Set(usual.map((path) => posix.dirname(path)))];
+  const [at] = directories;
+  if (at === undefined || (at !== '.' && directories.length > 1)) return [];
+  return fileNames.map((name) => posix.join(at, name)).filter((path) => found.includes(path));
+}
+
+/** Returns notes on the files that it leaves out or cannot parse. */
 export function readComposeFiles(dir: string): { files: ComposeFile[]; notes: string[] } {
+  const found = listContainerFiles(dir, /^(docker-)?compose([._-].+)?\.ya?ml$/);
+  const chosen = chooseFiles(found);
   const files: ComposeFile[] = [];
   const notes: string[] = [];
-  for (const file of fileNames) {
+  for (const file of chosen) {
     const source = readProjectFile(dir, file);
     if (source === '') {
       notes.push(...notesOnUnread(dir, file));
@@ -128,7 +196,12 @@ export function readComposeFiles(dir: string): { files: ComposeFile[]; notes: st
     }
     const parsed = parseCompose(source);
     if (typeof parsed === 'string') notes.push(noteOnUnreadable(file, parsed));
-    else files.push({ ...parsed, file });
+    else files.push(withProjectPaths(file, parsed));
   }
+  const unread = found.filter((file) => !chosen.includes(file));
+  if (unread.length > 0)
+    notes.push(
+      `The proposal does not read ${listText(unread)}. If production needs volumes or variables from there, write them in \`data\` and \`env\`.`,
+    );
   return { files, notes };
 }

@@ -1,6 +1,7 @@
 /** Finds what the Compose services that build a Dockerfile say about its image. */
-import { buildOf, type ComposeFile, type ComposeService, readComposeFiles } from './compose-file.ts';
+import { type ComposeFile, type ComposeService, readComposeFiles } from './compose-file.ts';
 import { listText, notesOnBuildArguments, type Statement, type Statements } from './image-statement.ts';
+import { proposeName } from './proposal-text.ts';
 import type { Extra } from './propose-extras.ts';
 
 type Named = [name: string, service: ComposeService];
@@ -66,8 +67,11 @@ function statementOf({ file, services, include }: ComposeFile, own: [Named, ...N
   const [[name, service], ...workers] = own;
   const others = Object.entries(services).filter(([other]) => !own.some(([one]) => one === other));
   const neighbours = describeNeighbours(file, own, others);
-  const build = buildOf(service);
+  const build = service.imageBuild;
   const isDevelopment = isForDevelopment(build?.target);
+  // Another stage or command may listen on another port than the deployed image, and have another check.
+  const runsAsDeployed = !isDevelopment && !service.command;
+  const check = service.healthcheck ? { ...service.healthcheck, source: `the healthcheck in ${file}` } : undefined;
   const isRequired = (value: string | null): boolean => value === null || /^\$(\w+|\{\w+(:?\?[^}]*)?\})$/.test(value);
   const notes = [
     ...neighbours.notes,
@@ -80,15 +84,17 @@ function statementOf({ file, services, include }: ComposeFile, own: [Named, ...N
     notes.push(
       `${file} also runs this Dockerfile as ${listText(workers.map(([worker]) => worker))}. Copy the commands that you need to \`processes\` and \`releaseCommand\`.`,
     );
+  if (check !== undefined && !runsAsDeployed)
+    notes.push(`The proposal leaves out ${check.source}, because it checks another command or stage.`);
   if (include) notes.push(`The proposal does not read the files that ${file} includes.`);
   return {
     file,
     build: build && { ...build, target: isDevelopment ? undefined : build.target },
-    // Another stage or command may listen on another port than the deployed image.
-    ports: isDevelopment || service.command ? [] : portsOf(service),
+    ports: runsAsDeployed ? portsOf(service) : [],
     doubtfulPorts: isDevelopment ? [] : portsOf(service),
     healthPath: undefined,
-    mounts: own.flatMap(([, one]) => one.volumes),
+    check: runsAsDeployed ? check : undefined,
+    mounts: own.flatMap(([, one]) => one.mounts),
     setVariables: service.environment.filter(([, value]) => !isRequired(value)).map(([variable]) => variable),
     requiredVariables: service.environment.filter(([, value]) => isRequired(value)).map(([variable]) => variable),
     extras: neighbours.extras,
@@ -98,15 +104,20 @@ function statementOf({ file, services, include }: ComposeFile, own: [Named, ...N
 
 export function readComposeStatements(dir: string, dockerfile: string): Statements {
   const { files, notes } = readComposeFiles(dir);
-  const builds = (service: ComposeService): boolean => buildOf(service)?.dockerfile === dockerfile;
-  const building = files.flatMap(({ services }) => Object.entries(services)).filter(([, service]) => builds(service));
+  const all = files.flatMap(({ services }) => Object.entries(services));
+  // A project that publishes its image often runs that one, such as acme/shop. A name without an owner is an official image.
+  const publishedName = all.some(([, { build }]) => build) ? undefined : proposeName(dir);
+  const isOwn = (service: ComposeService): boolean =>
+    service.imageBuild?.dockerfile === dockerfile ||
+    (imageNameOf(service) === publishedName && service.image?.includes('/') === true);
+  const building = all.filter(([, service]) => isOwn(service));
   // A file that overrides another one repeats only the name, and a worker may name only the built image.
   const sharesImage = ([name, { build, image }]: Named): boolean =>
     !build && building.some(([other, service]) => (image ? image === service.image : name === other));
   const statements: Statement[] = [];
   for (const compose of files) {
     const [server, ...workers] = Object.entries(compose.services)
-      .filter((named) => builds(named[1]) || sharesImage(named))
+      .filter((named) => isOwn(named[1]) || sharesImage(named))
       .sort((one, other) => rankOf(one) - rankOf(other));
     // Another stage of the Dockerfile is another image, with its own volumes.
     const ofSameStage = workers.filter(([, { build }]) => !build || build.target === server?.[1].build?.target);

@@ -2,17 +2,20 @@
 import { existsSync, readdirSync } from 'node:fs';
 import { join, posix } from 'node:path';
 import { orElse } from '../base/files.ts';
-import { buildOf, readComposeFiles } from './compose-file.ts';
+import { readComposeFiles } from './compose-file.ts';
 import { readComposeStatements } from './compose-statement.ts';
+import { listContainerFiles, otherPurpose } from './container-files.ts';
 import { baseImageOf, copiedPathsOf, hasStage, readLastStage } from './dockerfile.ts';
 import { readFlyFile } from './fly-file.ts';
 import type { ImageBuild, Statements } from './image-statement.ts';
 import { readProjectFile } from './project.ts';
 
 const usualNames = ['Dockerfile', 'Containerfile'];
-const notSearched = /^\.(?!docker$)|^(node_modules|vendor|venv|third[_-]party|docs?|examples?|samples?|spec|e2e)$/;
-/** A word in the path of a Dockerfile for development, or for a server beside the application. */
-const otherPurpose = /(^|[/._-])(dev|development|devcontainer|local|tests?|ci|nginx|proxy|db|database)([/._-]|$)/i;
+const anyName = /^(Docker|Container)file([._-].+)?$|\.([Dd]ocker|[Cc]ontainer)file$/;
+/** The end or the start of a name: a template, a text about a Dockerfile, or an image with tools. */
+const otherVariant =
+  /file.*\.(dockerignore|md|txt|j2|tmpl|template|in|bak|orig)$|(file[._-]|(^|\/)(?=\w+\.\w+file$))(base|build(er)?|docs?|e2e|lint)\b/;
+const productionVariant = /(^|[/._-])(prod|production|default)([/._-]|$)/i;
 const otherServer = /(^|\/)(postgres|postgis|mysql|mariadb|mongo|redis|rabbitmq|elasticsearch)([:@]|$)/;
 const projectFile =
   /^(package\.json|requirements\.txt|pyproject\.toml|Gemfile|go\.mod|Cargo\.toml|pom\.xml|composer\.json)$/;
@@ -24,29 +27,30 @@ const isOfApplication = (dir: string, path: string): boolean =>
   !otherPurpose.test(path) &&
   !otherServer.test(baseImageOf(readLastStage(readProjectFile(dir, path))));
 
-/** Searches three levels, and stops early in a large project. */
-function listNested(dir: string): string[] {
-  const queue = ['.'];
-  for (const at of queue)
-    for (const entry of orElse(() => readdirSync(join(dir, at), { withFileTypes: true }), [])) {
-      const path = posix.join(at, entry.name);
-      const isSearched = entry.isDirectory() && !notSearched.test(entry.name) && path.split('/').length <= 3;
-      if (isSearched && queue.length < 500) queue.push(path);
-    }
-  return queue.flatMap((at) => usualNames.map((name) => posix.join(at, name)));
+/** Returns the Dockerfiles that may be the application's. Several remain if nothing chooses among them. */
+export function listDockerfiles(dir: string): string[] {
+  const ofFly = readFlyFile(dir).statements.flatMap(({ build }) => build?.dockerfile ?? []);
+  const stated = [...ofFly, ...usualNames].find((path) => isDockerfile(dir, path));
+  if (stated !== undefined) return [stated];
+  const built = readComposeFiles(dir)
+    .files.flatMap(({ services }) => Object.values(services).flatMap(({ imageBuild }) => imageBuild?.dockerfile ?? []))
+    .filter((path) => isOfApplication(dir, path));
+  if (built.length > 0) return [...new Set(built)];
+  const found = listContainerFiles(dir, anyName).filter(
+    (path) => !otherVariant.test(path) && isOfApplication(dir, path),
+  );
+  const forProduction = found.filter((path) => productionVariant.test(path));
+  const usual = found.filter((path) => usualNames.includes(posix.basename(path)));
+  // Dockerfiles in several directories may be those of several applications.
+  const areVariants = new Set(found.map((path) => posix.dirname(path))).size === 1;
+  if (areVariants && forProduction.length === 1) return forProduction;
+  return areVariants && usual.length === 1 ? usual : found;
 }
 
 /** Returns undefined if the project has no Dockerfile, or several and nothing chooses among them. */
 export function findDockerfile(dir: string): string | undefined {
-  const ofFly = readFlyFile(dir).statements.flatMap(({ build }) => build?.dockerfile ?? []);
-  const stated = [...ofFly, ...usualNames].find((path) => isDockerfile(dir, path));
-  if (stated !== undefined) return stated;
-  const built = readComposeFiles(dir)
-    .files.flatMap(({ services }) => Object.values(services).flatMap((service) => buildOf(service) ?? []))
-    .map(({ dockerfile }) => dockerfile)
-    .filter((path) => isOfApplication(dir, path));
-  const paths = built.length > 0 ? built : listNested(dir).filter((path) => isOfApplication(dir, path));
-  return new Set(paths).size === 1 ? paths[0] : undefined;
+  const paths = listDockerfiles(dir);
+  return paths.length === 1 ? paths[0] : undefined;
 }
 
 /** Chooses between the project's directory and the Dockerfile's own, by where the files are that it copies. */

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { orElse } from '../base/files.ts';
 import { isDataPath } from '../release/service-spec.ts';
 import { namesText, visible } from './field-types.ts';
-import { findDockerfile, readStatements, settingsOf } from './find-dockerfile.ts';
+import { listDockerfiles, readStatements, settingsOf } from './find-dockerfile.ts';
 import { fromStartScript, isPhp, readProcfile } from './find-start.ts';
 import { detectBundle, detectFramework } from './frameworks.ts';
 import { findJars } from './jar.ts';
@@ -77,8 +77,16 @@ function adviseOnProject(dir: string): string {
 
 /** For those who are not asked whether to deploy it. */
 export function notesOnDockerfile(dir: string): string[] {
-  const name = findDockerfile(dir);
+  const paths = listDockerfiles(dir);
+  const [name] = paths;
   if (name === undefined) return [];
+  if (paths.length > 1)
+    return [
+      `The project has several Dockerfiles: ${namesText(
+        paths.map((path) => visible(path, 200)),
+        10,
+      )}. To deploy one, write a manifest with \`image: {dockerfile: FILE, port: 80}\`, where \`port\` is the one that it listens on.`,
+    ];
   const settings = Object.entries(settingsOf(readStatements(dir, name).build)).map((entry) => entry.join(': '));
   return [
     `To deploy the project's ${visible(name, 200)} instead, write a manifest with \`image: {${visible(settings.join(', '), 500)}, port: 80}\`, where \`port\` is the one that it listens on, or let \`claudecluster deploy\` ask on a terminal.`,

@@ -20,6 +20,19 @@ export type Mount =
   /** It is read-only, has no name, or comes from outside the project. */
   | { kind: 'other'; target: string };
 
+/** A HEALTHCHECK, or a check that overrides it. */
+export interface ImageCheck {
+  /** How a note names it. */
+  source: string;
+  command:
+    | { kind: 'inherited' | 'disabled' }
+    | { kind: 'command'; argv: string[] }
+    /** It has variables that only the file's user knows. `argv` has their names. */
+    | { kind: 'template'; argv: string[] };
+  /** As written, by Docker's options without their dashes, such as start-period. */
+  timings: Record<string, string>;
+}
+
 /** It never has the value of a variable, because that may be a secret. */
 export interface Statement {
   file: string;
@@ -28,6 +41,7 @@ export interface Statement {
   /** The ports of another command than the image's own, which may listen elsewhere. */
   doubtfulPorts: number[];
   healthPath: string | undefined;
+  check?: ImageCheck | undefined;
   mounts: Mount[];
   /** The variables to which the file gives a value. */
   setVariables: string[];

@@ -27,6 +27,8 @@ import { readStart } from './project.ts';
 import { resolveOneWay, resolveQuorum } from './quorum-fields.ts';
 import { resolveSite } from './site-fields.ts';
 
+export const defaultReadyMs = 60_000;
+
 export const manifestName = 'claudecluster.yaml';
 export const manifestNames = [manifestName, 'claudecluster.yml'];
 const problemsShownMax = 20;
@@ -296,7 +298,7 @@ function toManifest(
     hosts: fields.hosts ?? { names: [], roles: [] },
     env: skipsPages ? { ...env, [smokeVariable]: 'off' } : env,
     requires: (fields.requires ?? []).filter((variable) => !provided.includes(variable)),
-    readyMs: fields.ready ?? 60_000,
+    readyMs: fields.ready ?? defaultReadyMs,
     soakMs: fields.soak ?? 10_000,
     stopMs,
     ...(fields.atOnce ?? { atOnce: 1 }),

@@ -208,10 +208,14 @@ interface Offer {
   notes: string[];
 }
 
-/** @param toCommand turns a line for a shell into a command. Default: one that runs in the project's release */
+/**
+ * @param toCommand turns a line for a shell into a command. Default: one that runs in the project's release
+ * @param otherFields the fields that the proposal has for other reasons
+ */
 export function offerExtras(
   { dir, options, build, release, extras }: Pick<Plan, 'dir' | 'options' | 'build' | 'release' | 'extras'>,
   toCommand?: (line: string) => string | string[],
+  otherFields: string[] = [],
 ): Offer {
   const { accepted = [], canRehearse = true } = options;
   const describe = (chosen: Extra[]): Pick<Offer, 'fields' | 'worker'> => {
@@ -235,12 +239,13 @@ export function offerExtras(
   };
   const open = extras.filter(({ name }) => !accepted.includes(name));
   const { fields, worker } = describe(extras.filter((extra) => !open.includes(extra)));
-  const rest = Object.entries(describe(extras).fields).filter(([key]) => !(key in fields));
+  const written = [...Object.keys(fields), ...otherFields];
+  const rest = Object.entries(describe(extras).fields).filter(([key]) => !written.includes(key));
   const comments = rest.length > 0 ? toYaml(Object.fromEntries(rest)).replace(/^(?=.)/gm, '# ') : '';
   const notes = extras.flatMap(({ name, value, reason, purpose, advice = '' }) => {
     const field = fieldOf(name);
     // Two offers share `data`, and a field that the manifest has gets no comment.
-    const edit = field in fields ? `add ${value.replaceAll(' ', ', ')} to` : 'uncomment';
+    const edit = written.includes(field) ? `add ${value.replaceAll(' ', ', ')} to` : 'uncomment';
     return (accepted.includes(name) ? advice : `${reason} To ${purpose}, ${edit} \`${field}\`. ${advice}`.trim()) || [];
   });
   return { fields, worker, open, comments, notes };

@@ -112,6 +112,10 @@ export function offerUploads(dir: string, others: Extra[], writable: string[]): 
   const paths = findUploadDirectories(dir).filter(
     (path) => !isOffered(path) && findNestedPath([...writable, path]) === undefined,
   );
+  return uploadsOffer(paths);
+}
+
+export function uploadsOffer(paths: string[]): Extra[] {
   if (paths.length === 0) return [];
   return [
     {

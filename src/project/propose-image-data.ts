@@ -3,11 +3,13 @@ import { readdirSync, realpathSync, statSync } from 'node:fs';
 import { join, posix } from 'node:path';
 import { orElse } from '../base/files.ts';
 import { findNestedPath, isDataPath } from '../release/service-spec.ts';
-import { codeRootsOf, type Stage, wordsOf, workdirOf } from './dockerfile.ts';
+import { codeRootsOf, expand, type Stage, variablesOf, wordsOf, workdirOf } from './dockerfile.ts';
 import { readGitIgnore } from './git-ignore.ts';
 import type { IsIgnored } from './ignore-rules.ts';
 import { listText, type Mount, type Statement } from './image-statement.ts';
 import { askGit, findRepository } from './project.ts';
+import { findUploadDirectories, uploadsOffer } from './propose-data.ts';
+import type { Extra } from './propose-extras.ts';
 
 /** The image brings these, and `data` would keep those of the first release for ever. */
 const dependencies =
@@ -70,6 +72,12 @@ function holdsData(mount: Mount, { dir, context, stage }: DataInput, isIgnored: 
   return stats.isDirectory() && isEmptyInGit(dir, mount.source, isIgnored);
 }
 
+/** A variable of the base image stays as it is, and so gives no path. */
+function expandKnown(word: string, stage: Stage): string {
+  const variables = variablesOf(stage);
+  return word.replace(/\$(\w+|\{[^}]*\})/g, (reference) => expand(reference, variables) || reference);
+}
+
 /** Returns the whole of `data`, and a note about the mounts that it does not cover. */
 export async function findImageData(input: DataInput): Promise<{ data: string[]; notes: string[] }> {
   const { dir, stage, statements, taken, env } = input;
@@ -81,7 +89,8 @@ export async function findImageData(input: DataInput): Promise<{ data: string[];
   );
   const isIgnored = mounts.length > 0 ? await readIgnored(dir, env) : () => false;
   const kept = mounts.filter((mount) => holdsData(mount, input, isIgnored)).map(({ target }) => target);
-  const paths = [...wordsOf(stage, 'VOLUME').map(tidy), ...kept]
+  const volumes = wordsOf(stage, 'VOLUME').map((word) => tidy(expandKnown(word, stage)));
+  const paths = [...volumes, ...kept]
     .filter((path) => !temporary.test(path))
     .map(asWritten)
     .filter((path) => isDataPath(path.replace(/^\//, '')));
@@ -99,4 +108,16 @@ export async function findImageData(input: DataInput): Promise<{ data: string[];
     return `The proposal leaves out what ${file} mounts at ${listText(missed)}. If the application keeps data there, list a directory without code under \`data\`. Copy files that it only reads into the image.`;
   });
   return { data, notes };
+}
+
+/**
+ * Offers the project's directories of uploads, at their place in the image.
+ * @param dir the build's directory
+ * @param taken the paths that the proposal has or offers under `data` and `writable`
+ */
+export function offerImageUploads(dir: string, stage: Stage, taken: string[]): Extra[] {
+  const [workdir, ...copies] = codeRootsOf(stage);
+  const root = copies.find((copy) => copy === workdir) ?? copies.at(-1) ?? workdir;
+  const paths = findUploadDirectories(dir).map((path) => (root === workdir ? path : posix.join(root ?? '/', path)));
+  return uploadsOffer(paths.filter((path) => taken.every((other) => findNestedPath([other, path]) === undefined)));
 }

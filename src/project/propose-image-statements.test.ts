@@ -174,10 +174,110 @@ it.each<[Record<string, string>, string | undefined]>([
     'dockerfile: b/Dockerfile, context: b, target: api',
   ],
   [{ Dockerfile: staged, 'compose.yml': building('{target: dev}') }, 'dockerfile: Dockerfile'],
-  [{ 'a/Dockerfile': Dockerfile, 'b/Dockerfile': Dockerfile }, undefined],
+  [{ 'a/Dockerfile': Dockerfile, 'b/Dockerfile': Dockerfile }, 'dockerfile: FILE'],
   [{ '.devcontainer/Dockerfile': Dockerfile, 'store/Dockerfile': 'FROM postgres:17' }, undefined],
   [{ 'Dockerfile.dev': Dockerfile, 'compose.yml': building('{dockerfile: Dockerfile.dev}') }, undefined],
 ])('the note about the Dockerfile of %j has %j', (files, settings) => {
   const [note = ''] = notesOnDockerfile(writeProject(root, files));
   expect(/image: \{(.*), port: 80/.exec(note)?.[1]).toBe(settings);
+});
+
+it.each<[string[], string | undefined]>([
+  [['docker/app.Dockerfile'], 'docker/app.Dockerfile'],
+  [['docker/alpine.Dockerfile', 'docker/default.Dockerfile'], 'docker/default.Dockerfile'],
+  [['Dockerfile.alpine', 'Dockerfile.prod', 'Dockerfile.prod.dockerignore'], 'Dockerfile.prod'],
+  [['build/Dockerfile', 'build/Dockerfile.arm64'], 'build/Dockerfile'],
+  [['Dockerfile.dev', 'Dockerfile.build', 'Dockerfile.j2', 'dockerfile.md', 'dockerfile.test.ts'], undefined],
+])('among %j, the Dockerfile of the application is %s', (paths, found) => {
+  const dir = writeProject(root, Object.fromEntries(paths.map((path) => [path, Dockerfile])));
+  expect(findDockerfile(dir)).toBe(found);
+  expect(notesOnDockerfile(dir)).toHaveLength(found === undefined ? 0 : 1);
+});
+
+it('a note names the Dockerfiles among which nothing chooses', () => {
+  const dir = writeProject(root, { 'api.Dockerfile': Dockerfile, 'web/Containerfile.arm': Dockerfile });
+  expect(findDockerfile(dir)).toBeUndefined();
+  expect(notesOnDockerfile(dir).join()).toContain('several Dockerfiles: api.Dockerfile and web/Containerfile.arm.');
+});
+
+it("the paths of a Compose file in a subdirectory start at that file's directory", async () => {
+  const compose = `services:
+  app:
+    build: {context: .., dockerfile: deploy/Dockerfile}
+    volumes: ["../ignored:/photos", "../lib:/opt/lib", "../../outside:/outside"]
+`;
+  const files = { ...tree, 'deploy/Dockerfile': Dockerfile, 'deploy/compose.yaml': compose };
+  expect(await propose(files)).toMatchObject({
+    image: { dockerfile: 'deploy/Dockerfile' },
+    data: ['/photos'],
+    notes: expect.stringContaining('deploy/compose.yaml mounts at /opt/lib and /outside.'),
+  });
+});
+
+it.each([
+  [['compose.yaml', 'compose.override.yaml'], 'compose.override.yaml'],
+  [['compose.yaml', 'docker-compose.postgres.yml'], 'docker-compose.postgres.yml'],
+  [['compose.yaml', 'deploy/compose.yaml'], 'deploy/compose.yaml'],
+  [['a/compose.yaml', 'b/compose.yaml'], 'a/compose.yaml and b/compose.yaml'],
+  [['compose.override.yaml', 'dev/compose.yaml', 'compose.test.yml'], 'compose.override.yaml'],
+])('of the Compose files %j, a note names %s as unread', async (paths, unread) => {
+  const textOf = (path: string): string =>
+    `services: {app: {build: ${path.includes('/') ? '..' : '.'}, volumes: ["files:/${path.replace(/\W/g, '')}"]}}`;
+  const { data, notes } = await propose({ Dockerfile, ...Object.fromEntries(paths.map((one) => [one, textOf(one)])) });
+  expect(data).toEqual(paths.includes('compose.yaml') ? ['/composeyaml'] : undefined);
+  expect(notes).toContain(`does not read ${unread}.`);
+});
+
+it.each([
+  ['ghcr.io/acme/shop:latest', ['/data']],
+  ['acme/other', undefined],
+  ['shop', undefined],
+])('a Compose service of the project "shop" that runs the image %s gives the `data` %j', async (image, data) => {
+  const compose = `services: {app: {image: "${image}", volumes: ["files:/data"]}}`;
+  expect((await propose({ Dockerfile, 'package.json': '{"name": "shop"}', 'compose.yml': compose })).data).toEqual(
+    data,
+  );
+});
+
+it.each([
+  ['{test: [CMD, curl, -f, "http://localhost:9001/up"]}', '/up'],
+  ['{test: "wget -q --spider localhost:$$PORT/up || exit 1"}', '/up'],
+  [`{test: "curl -f localhost:\${PORT:-9001}/up"}`, '/up'],
+  ['{test: [CMD-SHELL, "check $$HOME"]}', { exec: ['/bin/sh', '-c', 'check $$HOME'] }],
+  [`{test: [CMD, check, "\${TOKEN:-hunter2}"]}`, undefined],
+  [`{test: "curl -f localhost:9001/\${TOKEN:-hunter2}"}`, undefined],
+  ['{test: [NONE]}', undefined],
+  ['{disable: true}', undefined],
+  ['{interval: 5s}', '/own'],
+  ['{test: [CMD, check]}\n    command: vite', '/own'],
+])('the Compose healthcheck %s over a HEALTHCHECK is proposed as the `health` %j', async (check, health) => {
+  const files = { Dockerfile: `${Dockerfile}EXPOSE 9001\nHEALTHCHECK CMD curl -f localhost:9001/own` };
+  expect((await withService(`healthcheck: ${check}`, files)).health).toEqual(health);
+});
+
+it.each([
+  ['--start-period=30s CMD check', '{}', undefined],
+  ['--interval=5s --start-period=1m30s CMD check', '{}', '180s'],
+  ['--start-period=2m CMD pgrep serve', '{}', '240s'],
+  ['--start-period=5h CMD check', '{}', '3600s'],
+  ['--start-period=90000ms CMD check --start-period=1h', '{}', '180s'],
+  ['--start-period=soon CMD check', '{}', undefined],
+  ['--start-period=5s CMD check', '{start_period: 45s}', '90s'],
+  ['--start-period=45s CMD check', '{test: other}', '90s'],
+  ['--start-period=45s CMD check', '{disable: true}', undefined],
+])('HEALTHCHECK %s with the Compose healthcheck %s is proposed with `ready` %s', async (own, stated, ready) => {
+  const files = { Dockerfile: `${Dockerfile}HEALTHCHECK ${own}` };
+  expect((await withService(`healthcheck: ${stated}`, files)).ready).toBe(ready);
+});
+
+it('a note names the timings of a check that hosts do not take', async () => {
+  const files = { Dockerfile: `${Dockerfile}HEALTHCHECK --timeout=30s CMD check` };
+  expect((await withService('healthcheck: {retries: 9}', files)).notes).toContain("check's timeout and retries.");
+  expect((await withService('healthcheck: {test: check}')).notes).not.toContain("check's");
+});
+
+it('a note says how to pass on the parts of the URL of a database', async () => {
+  const { notes } = await withService('ports: [80]\n  cache: {image: redis}');
+  expect(notes).toContain('`REDIS_HOST: {expand: $CLAUDECLUSTER_REDIS_HOST}`');
+  expect(notes).not.toContain('CLAUDECLUSTER_DATABASE');
 });

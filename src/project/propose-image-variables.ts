@@ -27,3 +27,21 @@ export function findImageVariables(
   }
   return { requires, notes };
 }
+
+/** An image's code often cannot be changed to read a URL. */
+export function notesOnUrlParts(provided: string[]): string[] {
+  const examples = [
+    {
+      url: 'DATABASE_URL',
+      line: 'DB_HOST: {expand: $CLAUDECLUSTER_DATABASE_HOST}',
+      more: '_USER, _PASSWORD and _NAME',
+    },
+    { url: 'REDIS_URL', line: 'REDIS_HOST: {expand: $CLAUDECLUSTER_REDIS_HOST}', more: '_USER and _PASSWORD' },
+  ];
+  return examples
+    .filter(({ url }) => provided.includes(url))
+    .map(
+      ({ url, line, more }) =>
+        `If the application wants the parts of ${url} instead, write lines such as \`${line}\` in \`env\`. The other parts end in _PORT, ${more}.`,
+    );
+}

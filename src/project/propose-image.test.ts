@@ -108,3 +108,44 @@ it('an image with `data` and without `database` is proposed to restart in place,
   expect(text).toMatch(/^# Two releases .*overwrite.*\n#.*\noverlap: false$/m);
   expect(parseManifest(text).overlap).toBe(false);
 });
+
+const app = 'FROM base\nWORKDIR /app\nCOPY . .\n';
+const uploads = { '.gitignore': 'public/uploads/\n', 'public/index.html': '' };
+const sqlite = { 'package.json': '{"dependencies": {"better-sqlite3": "12"}}' };
+
+it('a VOLUME with a variable of the Dockerfile is proposed as `data`', async () => {
+  expect((await propose({ Dockerfile: `${app}ENV STORE=/store\nVOLUME $STORE` })).fields.data).toEqual(['/store']);
+});
+
+it.each([
+  [app, ['public/uploads']],
+  ['FROM base\nCOPY . /var/www', ['/var/www/public/uploads']],
+  [`${app}VOLUME /data`, ['public/uploads', '/data']],
+  [`${app}VOLUME /app/public`, ['public']],
+])('with %j, an accepted directory of uploads is proposed as the `data` %j', async (Dockerfile, data) => {
+  expect((await propose({ Dockerfile, ...uploads }, { accepted: ['uploads'] })).fields.data).toEqual(data);
+});
+
+it('uploads beside a VOLUME are to be added to `data`, which no comment repeats', async () => {
+  const dir = writeProject(root, { Dockerfile: `${app}VOLUME /data`, ...uploads });
+  const { text, notes } = await proposeImage(dir, 'Dockerfile', {});
+  expect(text).not.toContain('# data:');
+  expect(notes.join()).toContain('add public/uploads to `data`');
+});
+
+it.each([
+  [app, ['data']],
+  [`${app}VOLUME /var/lib/shop`, []],
+  [`${app}VOLUME /tmp`, ['data']],
+])('with %j, a project that uses SQLite gets the questions %j', async (Dockerfile, names) => {
+  const { extras } = await proposeImage(writeProject(root, { Dockerfile, ...sqlite }), 'Dockerfile', {});
+  expect(extras.map(({ name }) => name)).toEqual(names);
+});
+
+it.each([
+  ['an indirect driver of SQLite gets a note', { Dockerfile: app, 'Cargo.lock': 'name = "libsqlite3-sys"' }, true],
+  ['a driver of SQLite beside a VOLUME gets a note', { Dockerfile: `${app}VOLUME /data`, ...sqlite }, true],
+  ['a driver of SQLite that gets a question gets no second note', { Dockerfile: app, ...sqlite }, false],
+])('in the offer for a Dockerfile, %s', async (_, files, isNoted) => {
+  expect((await propose(files)).notes.includes('keeps a database file')).toBe(isNoted);
+});

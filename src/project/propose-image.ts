@@ -6,15 +6,18 @@ import { readStatements, settingsOf } from './find-dockerfile.ts';
 import { readProcfile } from './find-start.ts';
 import { notesOnDjango } from './framework-servers.ts';
 import { detectFramework } from './frameworks.ts';
+import type { Statement } from './image-statement.ts';
 import { readPackageJson, readProjectFile } from './project.ts';
+import type { Framework } from './proposal-parts.ts';
 import type { ProposalOptions } from './proposal-plan.ts';
 import { offerExtras, type Proposal, present, proposeName, toYaml } from './proposal-text.ts';
-import { type Extra, findExtras } from './propose-extras.ts';
-import { findImageData } from './propose-image-data.ts';
-import { findImageHealth, isHealth } from './propose-image-health.ts';
+import { type Extra, type ExtraName, findExtras } from './propose-extras.ts';
+import { findImageData, offerImageUploads } from './propose-image-data.ts';
+import { findImageHealth } from './propose-image-health.ts';
 import { findImagePort } from './propose-image-port.ts';
-import { findImageVariables } from './propose-image-variables.ts';
+import { findImageVariables, notesOnUrlParts } from './propose-image-variables.ts';
 import { proposedWatch } from './propose-watch.ts';
+import { notesOnSqlite } from './sqlite-drivers.ts';
 
 interface ImageOptions extends ProposalOptions {
   /** Returns the EXPOSE of an image that this machine has, or undefined. Default: it has none. */
@@ -45,6 +48,36 @@ const overlapReason = [
 const withReason = (yaml: string): string =>
   yaml.replace(/^(# )?overlap: false$/m, (line) => [...overlapReason.map((text) => `# ${text}`), line].join('\n'));
 
+/** Returns the offers, and the names of those that need no question. */
+function findImageExtras(
+  dir: string,
+  framework: Framework | null,
+  statements: Statement[],
+  hasData: boolean,
+): { extras: Extra[]; certain: ExtraName[]; notes: string[] } {
+  const known = Object.entries(framework?.inImage?.extras ?? {}) as [ExtraName, string][];
+  const found = findExtras(dir, { migrate: framework?.migrate && withImagePython(framework.migrate) });
+  const stated = statements.flatMap((statement) => statement.extras);
+  const ofFramework = known.map(([name, value]) => ({
+    reason: '',
+    purpose: '',
+    ...found.find((one) => one.name === name),
+    name,
+    value,
+  }));
+  // An image with volumes keeps its SQLite file in one of them, so a guessed directory would only mislead.
+  const guessed = found.filter(({ name }) => !known.some(([other]) => other === name) && !(name === 'data' && hasData));
+  const extras = [...stated, ...guessed, ...ofFramework].filter(
+    ({ name }, index, all) => all.findIndex((other) => other.name === name) === index,
+  );
+  const certain = [...ofFramework, ...stated].map(({ name }) => name);
+  if (extras.some(({ name }) => name === 'data')) return { extras, certain, notes: [] };
+  const sqlite = found.find(({ name }) => name === 'data');
+  if (sqlite === undefined) return { extras, certain, notes: notesOnSqlite(dir) };
+  const note = `${sqlite.reason} If it keeps a database file, that must lie in a directory that \`data\` lists.`;
+  return { extras, certain, notes: [note] };
+}
+
 export async function proposeImage(project: string, dockerfile: string, options: ImageOptions): Promise<Proposal> {
   const { domain = [], accepted = [], env = {} } = options;
   const { build, statements, notes: notesOnFiles } = readStatements(project, dockerfile);
@@ -55,40 +88,24 @@ export async function proposeImage(project: string, dockerfile: string, options:
   const { run, note = [] } = framework?.inImage?.replacements?.find(({ of }) => of.test(command)) ?? {};
   const baseExposes = await options.exposedBy?.(baseImageOf(stage));
   const listener = findImagePort({ dir, stage, command: run ?? command, framework, baseExposes, statements });
-  const statedPath = statements.flatMap(({ healthPath }) => healthPath ?? []).find(isHealth);
-  const check = statedPath ? { health: statedPath, notes: [] } : findImageHealth(stage, listener.port);
+  const check = findImageHealth(stage, listener.port, statements);
   const notes = [note, listener.notes, check.notes].flat();
   const { health, writable, ...settings } = framework?.fields ?? {};
-  const known = Object.entries(framework?.inImage?.extras ?? {}) as [Extra['name'], string][];
-  const found = findExtras(dir, { migrate: framework?.migrate && withImagePython(framework.migrate) });
-  const statedExtras = statements.flatMap((statement) => statement.extras);
-  const guessed = [
-    ...found.filter((extra) => !known.some(([name]) => name === extra.name)),
-    ...known.map(([name, value]) => ({
-      reason: '',
-      purpose: '',
-      ...found.find((one) => one.name === name),
-      name,
-      value,
-    })),
-  ];
-  const extras = [...statedExtras, ...guessed].filter(
-    ({ name }, index, all) => all.findIndex((other) => other.name === name) === index,
-  );
-  const certain = [...known.map(([name]) => name), ...statedExtras.map(({ name }) => name)];
+  const taken = { data: listOf(framework?.inImage?.extras?.data), writable: listOf(writable) };
+  const volumes = await findImageData({ dir: project, context: build.context, stage, statements, taken, env });
+  const {
+    extras,
+    certain,
+    notes: notesOnExtras,
+  } = findImageExtras(dir, framework, statements, volumes.data.length > 0);
+  const offeredData = extras.filter(({ name }) => name === 'data').map(({ value }) => value);
+  extras.push(...offerImageUploads(dir, stage, [...volumes.data, ...offeredData, ...taken.writable]));
   const offer = offerExtras(
     { dir, build: null, release: null, extras, options: { accepted: [...accepted, ...certain] } },
     (line) => commandInImage(dir, line),
+    volumes.data.length > 0 ? ['data'] : [],
   );
-  const taken = { data: listOf(offer.fields.data), writable: listOf(writable) };
-  const { data, notes: notesOnMounts } = await findImageData({
-    dir: project,
-    context: build.context,
-    stage,
-    statements,
-    taken,
-    env,
-  });
+  const data = [...new Set([...listOf(offer.fields.data), ...volumes.data])];
   const provided = [
     'PORT',
     ...(offer.fields.database ? ['DATABASE_URL'] : []),
@@ -105,6 +122,7 @@ export async function proposeImage(project: string, dockerfile: string, options:
     image: { ...settingsOf(build), port: listener.port },
     run,
     health: check.health ?? health,
+    ready: check.ready,
     domain: domain.length > 1 ? domain : domain[0],
     port: domain.length > 0 ? undefined : publicPortFor(listener.port),
     ...settings,
@@ -120,8 +138,9 @@ export async function proposeImage(project: string, dockerfile: string, options:
     notes.push(
       'The proposal leaves out the Procfile. Copy the commands that you need to `processes` and `releaseCommand`.',
     );
-  notes.push(...notesOnFiles, ...notesOnMounts, ...variables.notes, ...statements.flatMap((one) => one.notes));
-  notes.push(...(framework?.notes ?? []), ...offer.notes, ...notesOnDjango(dir, true).map(withImagePython));
+  notes.push(...notesOnFiles, ...volumes.notes, ...variables.notes, ...statements.flatMap((one) => one.notes));
+  notes.push(...(framework?.notes ?? []), ...offer.notes, ...notesOnUrlParts(provided));
+  notes.push(...notesOnExtras, ...notesOnDjango(dir, true).map(withImagePython));
   return {
     source: [dockerfile, ...statements.map(({ file }) => file)].join(', '),
     hasWeb: true,
