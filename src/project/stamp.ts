@@ -2,6 +2,7 @@
 import { ClusterError } from '../errors.ts';
 import type { VersionInfo } from '../ports/release-info.ts';
 import type { ServiceSpec } from '../ports/services.ts';
+import { storedBytes } from '../release/hard-links.ts';
 import type { ListEntry, ReleaseSource } from '../release/list.ts';
 import { invalidSpecField, specBytesMax } from '../release/service-spec.ts';
 import { serviceStamp, specFile } from '../release/service-tree.ts';
@@ -37,5 +38,5 @@ export function stampDraft(draft: Draft, spec: ServiceSpec, gitCommit: string, o
   const stampOf = (buildHash: string): VersionInfo =>
     serviceStamp({ buildHash, version: spec.version, gitCommit }, builtAt);
   const source = finishDraft(draft, (hash) => jsonFile(stampOf(hash)), others);
-  return { source, version: stampOf(source.list.hash), spec, sizeBytes: source.list.totalBytes };
+  return { source, version: stampOf(source.list.hash), spec, sizeBytes: storedBytes(source.list) };
 }

@@ -30,6 +30,7 @@ import { type ImageSettings, imageSettingsFile } from '../ports/images.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import { chooseLayerPaths, layerAt } from './choose-layers.ts';
 import { bytesOfEntries, diskError, requireDiskSpace } from './disk-space.ts';
+import { findHardLinks } from './hard-links.ts';
 import { readList } from './hash.ts';
 import { invalidImageField, withImageSettings } from './image-settings.ts';
 import {
@@ -42,7 +43,7 @@ import {
   wantedBytesMax,
 } from './incoming.ts';
 import { findIntactRelease, placeRelease } from './install.ts';
-import { hasLayer, isBelow, type Layer, layerTree, readKeptLayers, readLayers } from './layers.ts';
+import { hasLayer, isBelow, type Layer, layerSource, layerTree, readKeptLayers, readLayers } from './layers.ts';
 import {
   type ListEntry,
   listPath,
@@ -60,7 +61,7 @@ import { checkServiceTree, readSpec, serviceOfBase, specFile } from './service-t
 import { isDirectory, partialPath, releaseHashes, releasePath } from './store.ts';
 import { createLocator, earlierLists, isIntact, looksIntact, matchesList } from './stored-list.ts';
 import { discard } from './trash.ts';
-import { syncDirectory, syncFile } from './tree.ts';
+import { sealedMode, syncDirectory, syncFile } from './tree.ts';
 import { inSlices, serviceStampFile, toRead } from './tree-hash.js';
 import type { VerifiedRelease } from './verify.ts';
 
@@ -138,7 +139,7 @@ export async function assembleRelease(options: AssembleOptions): Promise<void> {
     const layers = (mountPoints ?? []).map((path) => layerAt(list, path));
     // The receiver fetches a file of a layer again if it has found it damaged.
     const isSound = (layer: Layer): boolean =>
-      hasLayer(base, layer) && !files.some(({ path }) => isBelow(path, layer.path));
+      hasLayer(base, layer) && hasSealedMode(base, layer) && !files.some(({ path }) => isBelow(path, layer.path));
     const reused = trustsLstat ? layers.filter(isSound) : [];
     const build: Build = { ...received, dir, layers, reused, pending: new Map(), damaged: new Map() };
     const assembled = await assemble({ ...options, trustsLstat }, build);
@@ -158,6 +159,10 @@ export async function assembleRelease(options: AssembleOptions): Promise<void> {
     if (contents !== undefined) closeSync(contents);
   }
 }
+
+/** Up to 0.8.0, a host stored the directories of an image without their write bit. */
+const hasSealedMode = (base: string, layer: Layer): boolean =>
+  (lstatSync(layerSource(base, layer)).mode & 0o777) === sealedMode(layer.path);
 
 /** Closes the file. A longer one is cut, which its parser refuses. */
 function readAtMost(fd: number, bytesMax: number): Buffer {
@@ -220,6 +225,8 @@ async function assemble(options: AssembleOptions, build: Build): Promise<Verifie
   if (taken === null) mkdirSync(dir, { mode: 0o700 });
   keepLayers(base, list.hash, layers);
   await inSlices(createSkeleton(build, written, taken?.present));
+  // The first name of each file is made like any other, and its further names at the end.
+  const hardLinks = [...findHardLinks(written)].filter(([link]) => pending.delete(link.path));
   if (taken !== null) await inSlices(linkUnchanged(build, taken.earlier, trustsLstat));
   for await (const earlier of share && !(taken && hasAll()) ? earlierLists(base, [list.hash], { skipped }) : []) {
     await inSlices(linkUnchanged(build, earlier, trustsLstat));
@@ -239,6 +246,9 @@ async function assemble(options: AssembleOptions, build: Build): Promise<Verifie
     const detail = { seen, wanted: list.hash, next: 'try again: the next transfer fetches the damaged files' };
     throw new ClusterError('verify-failed', `this node has no intact copy of ${seen}`, detail);
   }
+  const unlinked = await inSlices(addHardLinks(build, hardLinks));
+  await requireSpace(unlinked.map(([link]) => link));
+  await inSlices(copyInstead(build, unlinked));
   writeStamp(join(dir, serviceStampFile), list);
   // `admitList` has checked the modes of the files, and no later step needs their entries.
   const links = treeOf({ ...list, entries: list.entries.filter(({ kind }) => kind === 'link') });
@@ -361,6 +371,32 @@ function copyUnlessDenied(source: string | Buffer, file: string | Buffer): boole
   }
 }
 
+type HardLink = [link: ListEntry, first: ListEntry];
+
+/** Returns those that it could not add, because the file system has no hard links or limits their number. */
+function* addHardLinks({ dir, damaged }: Build, links: HardLink[]): Generator<unknown, HardLink[]> {
+  const unlinked: HardLink[] = [];
+  for (const [link, first] of links) {
+    // Earlier releases have a damaged inode under each of its names.
+    const inodes = damaged.get(first.path);
+    if (inodes !== undefined) damaged.set(link.path, inodes);
+    try {
+      linkSync(pathIn(dir, first.path), pathIn(dir, link.path));
+    } catch {
+      unlinked.push([link, first]);
+    }
+    yield;
+  }
+  return unlinked;
+}
+
+function* copyInstead({ dir }: Build, links: HardLink[]): Generator<unknown, void> {
+  for (const [{ path, mtimeS }, first] of links) {
+    copyFileSync(pathIn(dir, first.path), pathIn(dir, path), constants.COPYFILE_EXCL | constants.COPYFILE_FICLONE);
+    yield utimesSync(pathIn(dir, path), mtimeS, mtimeS);
+  }
+}
+
 /** The stamp is never shared: views of adopted units notice a repair by its inode. */
 function writeStamp(file: string, { stamp, entries }: ReleaseList): void {
   const newestS = entries.reduce((newest, { mtimeS }) => Math.max(newest, mtimeS), 0);
@@ -395,7 +431,7 @@ async function repairSharedFiles({ base, list, damaged }: Build, shared: SharedD
     await create();
     chmodSync(parent, 0o755);
     renameSync(spare, pathIn(release, path));
-    chmodSync(parent, 0o555);
+    chmodSync(parent, sealedMode(posix.dirname(path)));
     await syncDirectory(parent);
   };
   for (const [hash, files] of shared) {

@@ -3,6 +3,7 @@
 import { join } from 'node:path';
 import { ClusterError } from '../errors.ts';
 import { bytesOfEntries, pushLimitError } from './disk-space.ts';
+import { storedSizes } from './hard-links.ts';
 import { checkList, decodeList, type ListEntry, type ReleaseList, shownPath } from './list.ts';
 import { releasePath } from './store.ts';
 
@@ -60,7 +61,7 @@ export const listBytesMax = (bytesMax: number): number => Math.max(blockBytes, M
 /** Parses a list that another process wrote. Throws ClusterError 'release-invalid', 'verify-failed' or 'refused'. */
 export function admitList(bytes: Buffer, hash: string, bytesMax: number): ReleaseList {
   const list = checkList(decodeList(bytes, hash));
-  const over = pushLimitError(bytesOfEntries(list.entries), bytesMax);
+  const over = pushLimitError(bytesOfEntries(storedSizes(list)), bytesMax);
   if (over !== null) throw over;
   return list;
 }

@@ -4,7 +4,7 @@
  * a lock that the long-lived daemon failed to remove would block that release until the daemon exits.
  */
 import { chmod, mkdir, readdir, rename } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { dirname, join, relative } from 'node:path';
 import { type LockAttempt, tryLock, unlockInBackground } from '../base/lock.ts';
 import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
@@ -20,7 +20,7 @@ import { kindOfBase } from './service-tree.ts';
 import type { Admit } from './signed/admit.ts';
 import { isDirectory, partialPath, releaseHashes, releasePath } from './store.ts';
 import { listOfTree } from './stored-list.ts';
-import { below, removeTree, sealLargeTree, sealTree, syncDirectory } from './tree.ts';
+import { below, removeTree, sealedMode, sealLargeTree, sealTree, syncDirectory } from './tree.ts';
 import type { TreeEntry } from './tree-hash.js';
 import { type VerifiedRelease, verifyRelease, verifyTreeFor } from './verify.ts';
 
@@ -59,8 +59,9 @@ async function syncRepair({ path, tree }: VerifiedRelease): Promise<void> {
 /**
  * Moves the files of a durable tree into a running release or a rollback target, because dist must never dangle (P2).
  * Each file is replaced with a rename, so a crash in between leaves the release less damaged. No link is followed.
+ * @param path of `to` in the release
  */
-async function mergeInto(from: Buffer, to: Buffer): Promise<void> {
+async function mergeInto(from: Buffer, to: Buffer, path: string): Promise<void> {
   const read = async (dir: Buffer): Promise<Map<string, boolean>> => {
     await chmod(dir, 0o755);
     const entries = await readdir(dir, { withFileTypes: true, encoding: 'buffer' });
@@ -74,9 +75,9 @@ async function mergeInto(from: Buffer, to: Buffer): Promise<void> {
     if (isDir === false) await rename(source, target);
     if (isDir !== true) continue;
     await mkdir(target, { recursive: true });
-    await mergeInto(source, target);
+    await mergeInto(source, target, join(path, name));
   }
-  await sealDirectory(to);
+  await sealDirectory(to, path);
 }
 
 export interface InstallOptions {
@@ -137,7 +138,7 @@ async function placeLayer(base: string, partial: string, layer: Layer): Promise<
   await chmod(dirname(mountPoint), 0o755);
   await chmod(mountPoint, 0o755);
   if (await isDirectory(layerSource(base, layer))) {
-    await mergeInto(Buffer.from(mountPoint), Buffer.from(layerSource(base, layer)));
+    await mergeInto(Buffer.from(mountPoint), Buffer.from(layerSource(base, layer)), layer.path);
     await removeFromBase(base, mountPoint);
   } else {
     const unnamed = `${tree}.partial`;
@@ -145,15 +146,16 @@ async function placeLayer(base: string, partial: string, layer: Layer): Promise<
     for (const rest of [tree, unnamed]) await removeFromBase(base, rest);
     await mkdir(dirname(source), { recursive: true, mode: 0o755 });
     await rename(mountPoint, source);
-    for (let dir = source; dir !== layersDir(base); dir = dirname(dir)) await sealDirectory(dir);
+    for (let dir = source; dir !== layersDir(base); dir = dirname(dir))
+      await sealDirectory(dir, relative(unnamed, dir));
     await rename(unnamed, tree);
   }
   await mkdir(mountPoint);
-  for (const dir of [mountPoint, dirname(mountPoint)]) await sealDirectory(dir);
+  for (const dir of [mountPoint, dirname(mountPoint)]) await sealDirectory(dir, relative(partial, dir));
 }
 
-async function sealDirectory(dir: string | Buffer): Promise<void> {
-  await chmod(dir, 0o555);
+async function sealDirectory(dir: string | Buffer, path: string): Promise<void> {
+  await chmod(dir, sealedMode(path));
   await syncDirectory(dir);
 }
 
@@ -191,7 +193,7 @@ export async function placeRelease(
   if (await isDirectory(release)) {
     // The removal of a mount point would take the layer from a process that still runs.
     if (layers.length > 0 || (await protectedHashes(base)).has(hash))
-      await mergeInto(Buffer.from(partial), Buffer.from(release));
+      await mergeInto(Buffer.from(partial), Buffer.from(release), '');
     else await removeFromBase(base, release);
   }
   if (await isDirectory(release)) await removeFromBase(base, partial);

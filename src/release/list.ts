@@ -218,6 +218,17 @@ export function indexRecords(records: Buffer): RecordIndex {
   return { offsets: offsets.subarray(0, count + 1), totalBytes, rangeOf: (dir) => findRange(count, pathAt, dir) };
 }
 
+/** Yields the files of complete records without decoding their paths. `modeAt` is where the record has the mode. */
+export function* fileRecords(records: Buffer): Generator<{ modeAt: number; size: number; content: string }, void> {
+  const view = viewOf(records);
+  for (const at of indexRecords(records).offsets.subarray(0, -1)) {
+    if (kinds[view.getUint8(at)] !== 'file') continue;
+    const modeAt = afterText(view, at + 1, records.length);
+    const content = records.toString('hex', modeAt + digestOffset, modeAt + digestOffset + digestBytes);
+    yield { modeAt, size: sizeAt(view, modeAt + 4), content };
+  }
+}
+
 /** Where the text ends whose length is at `at`. That is beyond `limit` if the text is incomplete. */
 function afterText(view: DataView, at: number, limit: number): number {
   return at + 4 > limit ? limit + 1 : at + 4 + view.getUint32(at);

@@ -42,7 +42,7 @@ import {
  * An entry as it was read. A file has the SHA-256 of its content as `digest`, and a link has a `target`.
  * @typedef {Omit<TreeEntry, 'content'> & { digest?: Buffer, target: Buffer | null }} ReadEntry
  */
-/** @typedef {ReadEntry & { full: Buffer }} DiskEntry `full` is where the entry is on this disk. */
+/** @typedef {ReadEntry & { full: Buffer, inode: string | null }} DiskEntry `full` is its place on this disk. */
 /** @typedef {Map<string, string>} LayerSources The directories that are read in place of mount points, by path. */
 /** @typedef {{ path: Buffer, target: Buffer }} Link */
 /** @typedef {{ prefix: string, stamp: Buffer, outside: readonly string[], hasData: boolean }} Rules */
@@ -149,7 +149,18 @@ function kindOf(stats, name) {
  */
 function entryOf(path, full, stats) {
   const kind = kindOf(stats, printable(path));
-  return { path, full, kind, mode: stats.mode & 0o7777, size: kind === 'file' ? stats.size : 0, target: null };
+  const size = kind === 'file' ? stats.size : 0;
+  return { path, full, kind, mode: stats.mode & 0o7777, size, target: null, inode: sharedInodeOf(stats) };
+}
+
+/**
+ * Names the inode of a file that has further links and is worth reading only once. Returns null for any other entry, and
+ * for an inode whose number is too large to be exact.
+ * @param {Stats} stats
+ */
+export function sharedInodeOf(stats) {
+  const { nlink, size, dev, ino } = stats;
+  return stats.isFile() && nlink > 1 && size > 4096 && Number.isSafeInteger(ino) ? `${dev}:${ino}` : null;
 }
 
 const bytes = /** @type {const} */ ({ encoding: 'buffer' });
@@ -470,8 +481,14 @@ function* hashInSteps(dir, treeKind, layers) {
   // A tree with such a link is refused before any content is read.
   refuseLinksThatLeave(entries.filter(isLink), rules);
   const buffer = Buffer.allocUnsafe(chunkBytes);
+  /** @type {Map<string | null, { digest: Buffer, size: number }>} */
+  const byInode = new Map();
   for (const entry of entries) {
-    if (entry.kind === 'file') Object.assign(entry, yield* digestInSteps(entry.full, buffer));
+    if (entry.kind === 'file') {
+      const read = byInode.get(entry.inode) ?? (yield* digestInSteps(entry.full, buffer));
+      if (entry.inode !== null) byInode.set(entry.inode, read);
+      Object.assign(entry, read);
+    }
     yield;
   }
   return sum(entries, treeKind);

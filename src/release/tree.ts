@@ -5,6 +5,7 @@ import { chmod, lstat, open, readdir, readlink, rm, rmdir, stat, unlink, writeFi
 import { join } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { errno, tmpName } from '../base/files.ts';
+import { imageRoot } from '../ports/images.ts';
 import { sharedLink, type TreeEntry } from './tree-hash.js';
 
 /** Joins a root and a relative path as bytes. */
@@ -88,13 +89,19 @@ export const syncFile = syncPath;
 
 const syncsAtOnce = 16;
 
+/**
+ * The mode of the directory at `path` of a stored release. Entrypoints copy directories into their data with the modes,
+ * so those of an image keep the owner's write bit. The application sees them through a read-only mount.
+ */
+export const sealedMode = (path: string): number => (`${path}/`.startsWith(`${imageRoot}/`) ? 0o755 : 0o555);
+
 /** Like `sealTree`, with one syncfs(2) for all `entries`. If that call fails or is unavailable, it syncs each file. */
 export async function sealLargeTree(dir: string, entries: Pick<TreeEntry, 'path' | 'kind'>[]): Promise<void> {
   const directories = [...entries.filter(({ kind }) => kind === 'dir').map(({ path }) => path), Buffer.alloc(0)];
   // A trip to the thread pool costs more than this call.
   for (const [index, path] of directories.entries()) {
     try {
-      chmodSync(below(dir, path), 0o555);
+      chmodSync(below(dir, path), sealedMode(path.toString('latin1')));
     } catch (error) {
       ignoreDenied(error);
     }
@@ -119,19 +126,23 @@ export async function linksToHostDirectory(dir: string | Buffer): Promise<boolea
   return false;
 }
 
-/** Makes a tree read-only (its directories: 0555; a file's mode is part of the hash) and durable, bottom-up. */
-export async function sealTree(dir: string | Buffer): Promise<void> {
-  const at = Buffer.from(dir as string);
+/** Gives each directory its `sealedMode`, and makes the tree durable, bottom-up. A file's mode is part of the hash. */
+export function sealTree(dir: string | Buffer): Promise<void> {
+  const top = Buffer.from(dir as string);
+  return sealBelow(top, top);
+}
+
+async function sealBelow(top: Buffer, at: Buffer): Promise<void> {
   const fresh: Buffer[] = [];
   for (const child of await children(at)) {
     const stats = await lstat(child);
-    if (stats.isDirectory()) await sealTree(child);
+    if (stats.isDirectory()) await sealBelow(top, child);
     else if (stats.isFile()) fresh.push(child);
   }
   for (let start = 0; start < fresh.length; start += syncsAtOnce) {
     await Promise.all(fresh.slice(start, start + syncsAtOnce).map(syncPath));
   }
-  await setMode(at, 0o555);
+  await setMode(at, sealedMode(at.toString('latin1', top.length + 1)));
   await syncPath(at);
 }
 

@@ -1,12 +1,18 @@
 /** Packs test images, and shows the releases. */
-import { writeFileSync } from 'node:fs';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { PassThrough } from 'node:stream';
 import { onTestFinished } from 'vitest';
+import { importList } from '../../src/guard/service/import.ts';
 import { imageCommand } from '../../src/ports/images.ts';
 import type { ServiceSpec } from '../../src/ports/services.ts';
 import { type PackedImage, type PackImageOptions, packImage } from '../../src/project/image/pack-image.ts';
 import { parseManifest } from '../../src/project/manifest.ts';
-import { writeSource } from '../../src/release/upload.ts';
+import { sendRelease } from '../../src/release/exchange.ts';
+import { incomingPath } from '../../src/release/incoming.ts';
+import { receiveRelease } from '../../src/release/receive.ts';
+import { changedDuringUpload, writeSource } from '../../src/release/upload.ts';
+import { createServiceBase } from '../../src/services/base-directory.ts';
 import { archiveOf, imageFiles, type TestImage, type TestLayer } from './images.ts';
 import { tempDir } from './temp.ts';
 
@@ -48,4 +54,32 @@ export async function unpack({ source }: PackedImage): Promise<string> {
   const dir = join(tempDir('image'), 'release');
   await writeSource(source, dir);
   return dir;
+}
+
+/** A host's store of the service `shop`, with layers. */
+export function createImageHost(bytesMax = 2 ** 30) {
+  const base = join(tempDir('image'), 'shop');
+  createServiceBase(base);
+  const options = { inbox: tempDir('image'), bytesMax, reserveBytes: 0 };
+  /** Returns the bytes of the contents that were sent. */
+  async function receive({ source }: PackedImage): Promise<number> {
+    const { hash } = source.list;
+    mkdirSync(incomingPath(options.inbox, hash), { recursive: true });
+    const there = new PassThrough();
+    const back = new PassThrough();
+    const { signal } = new AbortController();
+    const sent: number[] = [];
+    await Promise.all([
+      sendRelease(
+        source,
+        { input: back, output: there, signal, onProgress: ({ bytes }) => sent.push(bytes) },
+        changedDuringUpload,
+      ),
+      receiveRelease({ ...options, hash, store: base }, { input: there, output: back, signal }),
+    ]);
+    return Math.max(...sent);
+  }
+  const install = ({ source }: PackedImage) =>
+    importList({ ...options, hash: source.list.hash, base, share: true, layered: true });
+  return { base, inbox: options.inbox, receive, install };
 }

@@ -2,11 +2,13 @@
  * A release from 0.8.0 on stores images, their data, their snapshot and a baseline of their queries. This build takes
  * them over, and hands them back (P11). Each test continues from the one before.
  */
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { lockHolder } from '../../src/base/lock.ts';
 import { hasBaseline } from '../../src/guard/service/query-baseline.ts';
 import { readInstalled } from '../../src/guard/trial/trial-view.ts';
+import { imageState } from '../../src/ports/images.ts';
 import { olderSupervisorContract } from '../../src/supervisor/services/control.ts';
 import { supervisorPaths } from '../../src/supervisor/services/layout.ts';
 import { clientOf, eventually } from '../support/applications.ts';
@@ -14,6 +16,7 @@ import { dist } from '../support/cli.ts';
 import { type DevCluster, startDevCluster, stopDevCluster } from '../support/dev-cluster.ts';
 import { exportCa, proxyPort } from '../support/domains.ts';
 import { createUsers, listImageFiles, sql, writeImageShop } from '../support/image-shop.ts';
+import { busyboxImage, writeImage } from '../support/images.ts';
 import { send } from '../support/proxy.ts';
 import { tempDir } from '../support/temp.ts';
 import { buildDir, buildOf } from './support/build.ts';
@@ -47,6 +50,18 @@ describe.each(releasesFrom('0.8.0-5ce70289'))('an image that $name has stored', 
       return (await send({ ...to, ca: await exportCa(cluster), path: '/' })).body === 'hello\n';
     });
 
+  /** Deploys an image with hard links, which fails unless the service's state has the file `mended`. */
+  async function deployBroken(whose: Whose, flags: string[], code: number): Promise<string> {
+    const dir = tempDir('kiosk');
+    const linked = { 'tools/all': 'tool'.repeat(10_000), 'tools/one': { hardLink: 'tools/all' } };
+    const script = `test -e ${join(imageState, 'mended')} && exec httpd -f -p 127.0.0.1:$PORT`;
+    writeImage(join(dir, 'kiosk.tar'), busyboxImage(linked, { Cmd: ['sh', '-c', script] }));
+    const manifest = { name: 'kiosk', image: { archive: 'kiosk.tar' }, domain: 'kiosk.localhost', soak: '1s' };
+    writeFileSync(join(dir, 'claudecluster.yaml'), JSON.stringify(manifest));
+    const { stdout, stderr } = await client(whose).run(['deploy', dir, '--yes', ...flags], code);
+    return stdout + stderr;
+  }
+
   async function replaceSupervisor(): Promise<void> {
     const supervisor = (): number | undefined => lockHolder(supervisorPaths(base()).lock)?.pid;
     const pid = supervisor();
@@ -60,7 +75,11 @@ describe.each(releasesFrom('0.8.0-5ce70289'))('an image that $name has stored', 
     await waitForSite();
     const script = `echo $ENTERED $EDITION files/* /var/lib/shop/*.db $(${sql('SELECT name FROM users')})`;
     expect(await shell(whose, script)).toBe(`yes edition-${version} files/photo /var/lib/shop/notes.db ann`);
-    expect(await shell(whose, listImageFiles)).toBe(files);
+    // The releases of this build also have the owner's write bit.
+    const modes = ['3.0.0', '4.0.0'].includes(version)
+      ? files.replace(/^555/gm, '755').replace(/^444/gm, '644')
+      : files;
+    expect(await shell(whose, listImageFiles)).toBe(modes);
   }
 
   beforeAll(async () => {
@@ -73,6 +92,7 @@ describe.each(releasesFrom('0.8.0-5ce70289'))('an image that $name has stored', 
     await shell('old', sql('SELECT upper(name) FROM users'));
     files = await shell('old', listImageFiles);
     expect(files).toMatch(/^[0-9a-f]{64} +\/bin\/busybox$/m);
+    await deployBroken('old', [], 4);
     const dir = tempDir('snapshots');
     restoreFile = join(dir, 'shop.restore');
     await run('old', 'snapshots setup shop --yes --repository', join(dir, 'all'), '--restore-file', restoreFile);
@@ -88,6 +108,16 @@ describe.each(releasesFrom('0.8.0-5ce70289'))('an image that $name has stored', 
     await replaceSupervisor();
     expect(olderSupervisorContract(base())).toBeUndefined();
     await expectWhole('new', '2.0.0');
+  });
+
+  it('stays blocked if that release has blocked it, although this build gives it another hash', async () => {
+    const blocked = async () => JSON.parse((await run('new', 'services show kiosk --json')).stdout).blocked;
+    const [{ buildHash }] = await blocked();
+    expect(await deployBroken('new', [], 3)).toMatch(/kiosk \S+ is blocked/);
+    writeFileSync(join(base(), 'services/kiosk/state/mended'), '');
+    await deployBroken('new', ['--again'], 0);
+    expect(readInstalled(join(base(), 'services/kiosk'))).not.toBe(buildHash);
+    expect(await blocked()).toEqual([]);
   });
 
   it('is rehearsed against the queries that it has sent since the baseline of that release', async () => {

@@ -1,8 +1,10 @@
 /** Tells the leader what a release costs a host that has an earlier one, for the plan's estimate and its disk check. */
 import type { ServiceSpec } from '../../ports/services.ts';
+import { findHardLinks, storedBytes } from '../../release/hard-links.ts';
 import { readList } from '../../release/hash.ts';
 import { isBelow, readLayers } from '../../release/layers.ts';
 import { countEntries, createCursor, type ListEntry, listPath, type ReleaseList } from '../../release/list.ts';
+import { readOnlyTwinOf } from '../../release/read-only-twin.ts';
 import { loadList } from '../../release/stored-list.ts';
 import type { ReleaseChange, ServiceRelease } from '../../services/messages.ts';
 
@@ -15,12 +17,13 @@ const spaceOf = ({ kind, size }: ListEntry): number =>
 /** A host links a file that has the same path, content, mode and time in the earlier release, and copies any other. */
 export function changeBetween(earlier: ReleaseList, { entries, records }: ReleaseList): ReleaseChange {
   const findEarlier = createCursor(earlier);
+  const hardLinks = findHardLinks({ entries });
   const missing = new Map<string, number>();
   const change = { from: earlier.hash, missingBytes: 0, addedBytes: records.length };
   for (const entry of entries) {
     const { kind, content, mode, mtimeS } = findEarlier(entry.path) ?? {};
     if (kind === 'file' && content === entry.content && mode === entry.mode && mtimeS === entry.mtimeS) continue;
-    change.addedBytes += spaceOf(entry);
+    if (!hardLinks.has(entry)) change.addedBytes += spaceOf(entry);
     if (entry.kind === 'file') missing.set(entry.content, entry.size);
   }
   for (const { kind, content } of earlier.entries) if (kind === 'file') missing.delete(content);
@@ -49,7 +52,12 @@ function findFreeLayers(base: string, hash: string, others: string[], writable: 
  */
 export function createComparer() {
   let last: { key: string; comparison: Comparison } | null = null;
-  return async (base: string, hash: string, { writable = [] }: ServiceSpec, others?: string[]): Promise<Comparison> => {
+  return async (
+    base: string,
+    hash: string,
+    { writable = [], image }: ServiceSpec,
+    others?: string[],
+  ): Promise<Comparison> => {
     const key = JSON.stringify([base, hash, others]);
     if (last?.key === key) return last.comparison;
     const skipped = findFreeLayers(base, hash, others ?? [], writable);
@@ -58,10 +66,11 @@ export function createComparer() {
       const earlier = readList(base, other, skipped);
       return earlier === null ? [] : changeBetween(earlier, list);
     });
-    const sizes = { sizeBytes: list.totalBytes, inodes: countEntries(list) + 2 };
+    const sizes = { sizeBytes: storedBytes(list), inodes: countEntries(list) + 2 };
+    const twin = image && others && { readOnlyTwin: readOnlyTwinOf(list) };
     last = {
       key,
-      comparison: { ...sizes, ...(changes && { changes, writableBytes: writableBytesOf(list, writable) }) },
+      comparison: { ...sizes, ...twin, ...(changes && { changes, writableBytes: writableBytesOf(list, writable) }) },
     };
     return last.comparison;
   };

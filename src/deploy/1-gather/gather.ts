@@ -136,7 +136,7 @@ export async function gather(
   for (const { buildHash } of request.action === 'secrets' ? await journal.quarantined() : [])
     input.unblocks.push(findRelease(definition, buildHash)?.version.version ?? buildHash.slice(0, 12));
   if (singletonsOf(found.target.settings).length > 0) input.assignments = (await deps.assignments()).get(service);
-  const blocked = await journal.quarantine(found.target.version.buildHash);
+  const blocked = await findBlock(journal, { ...input, ...found });
   Object.assign(input, namesAfter({ ...input, ...found }));
   Object.assign(input, planMoves(input));
   const hosts = placementWithTargets({ ...input, ...found }, (one) => placementWithDatabase(one, placementAfter(one)));
@@ -144,6 +144,16 @@ export async function gather(
   if (isUsersDeploy(asked) && asked.target.settings.rehearse && !unbuilt)
     asked.rehearsal = await gatherRehearsal(deps, asked);
   return { ...asked, newerSecrets: await findNewerSecrets(deps, asked), dataPaths: await findDataPaths(deps, asked) };
+}
+
+/** An image that 0.8.0 has blocked has another hash today. */
+async function findBlock(
+  journal: ServiceJournal,
+  { target, comparison }: DeployInput,
+): Promise<DeployInput['blocked']> {
+  const own = await journal.quarantine(target.version.buildHash);
+  if (own !== null || comparison?.readOnlyTwin === undefined) return own;
+  return journal.quarantine(comparison.readOnlyTwin);
 }
 
 /** A change of secrets gets a new revision. Every other deployment has the committed one. */

@@ -45,7 +45,7 @@ export interface DeployInput {
   running: DeploymentRecord | null;
   target: KnownRelease;
   /** For an upload: how it differs from the releases that the hosts have. */
-  comparison?: Pick<ServiceRelease, 'changes' | 'writableBytes' | 'repaired'>;
+  comparison?: Pick<ServiceRelease, 'changes' | 'writableBytes' | 'repaired' | 'readOnlyTwin'>;
   hosts: Placement;
   /** The domains that the service has afterwards. Absent if it has none. */
   domains?: string[] | undefined;

@@ -3,10 +3,11 @@
 import { closeSync, lstatSync, mkdirSync, openSync, writeFileSync } from 'node:fs';
 import { orElse, quietly } from '../../base/files.ts';
 import { encodeWanted } from '../../release/exchange.ts';
+import { findHardLinks } from '../../release/hard-links.ts';
 import { admitList, blockBytes, incomingFiles, incomingPath } from '../../release/incoming.ts';
 import { findIntactRelease } from '../../release/install.ts';
-import { encodeList, pathIn, type ReleaseList, readListed, shownPath } from '../../release/list.ts';
-import { inSlices, toRead } from '../../release/tree-hash.js';
+import { encodeList, type ListEntry, pathIn, type ReleaseList, readListed, shownPath } from '../../release/list.ts';
+import { inSlices, sharedInodeOf, toRead } from '../../release/tree-hash.js';
 import { ensureCopy } from '../../services/writable.ts';
 import { importList } from '../service/import.ts';
 import { unmarkDamaged } from '../trial/release-integrity.ts';
@@ -21,15 +22,17 @@ export function listOf(deps: ConductorDeps, files: MetaFiles, hash: string): Rel
 
 /**
  * Reads the listed files of the real directory `dir`, which no process can change any more. A list names each directory
- * before its entries, so no link is followed.
+ * before its entries, so no link is followed. `onPiece` gets only the files in `wanted`.
  */
 function* readFiles(
   deps: ConductorDeps,
   dir: string,
   list: ReleaseList,
+  wanted: Set<ListEntry>,
   onPiece: (piece: Buffer) => void,
-): Generator<void, void> {
+): Generator<unknown, void> {
   const buffer = Buffer.allocUnsafe(blockBytes);
+  const contentByInode = new Map<string | null, string>();
   for (const entry of list.entries) {
     const path = pathIn(dir, entry.path);
     const refusal = (): Error => damaged(deps, `release/${shownPath(entry.path)}`);
@@ -37,11 +40,14 @@ function* readFiles(
     if (entry.kind === 'dir' && !stats?.isDirectory()) throw refusal();
     if (entry.kind !== 'file') continue;
     if (!stats?.isFile() || stats.size !== entry.size) throw refusal();
+    const inode = sharedInodeOf(stats);
+    if (!wanted.has(entry) && contentByInode.get(inode) === entry.content) continue;
+    if (inode !== null) contentByInode.set(inode, entry.content);
     const fd = openSync(path, toRead);
     try {
       const pieces = readListed(fd, entry, buffer);
       let piece = pieces.next();
-      for (; !piece.done; piece = pieces.next()) yield onPiece(piece.value);
+      for (; !piece.done; piece = pieces.next()) yield wanted.has(entry) && onPiece(piece.value);
       if (!piece.value) throw refusal();
     } finally {
       closeSync(fd);
@@ -51,7 +57,7 @@ function* readFiles(
 
 /** Throws ClusterError 'verify-failed' if an import would. */
 export const checkRelease = (deps: ConductorDeps, dir: string, list: ReleaseList): Promise<void> =>
-  inSlices(readFiles(deps, dir, list, () => {}));
+  inSlices(readFiles(deps, dir, list, new Set(), () => {}));
 
 /** `inbox` is a private directory, which the caller deletes. Throws ClusterError and errno errors. */
 export async function importRelease(deps: ConductorDeps, dir: string, list: ReleaseList, inbox: string): Promise<void> {
@@ -61,10 +67,12 @@ export async function importRelease(deps: ConductorDeps, dir: string, list: Rele
   const files = incomingFiles(inbox, hash);
   mkdirSync(incomingPath(inbox, hash), { recursive: true, mode: 0o700 });
   writeFileSync(files.list, encodeList(list));
-  const positions = entries.flatMap(({ kind }, at) => (kind === 'file' ? at : []));
+  const hardLinks = findHardLinks(list);
+  const wanted = new Set(entries.filter((entry) => entry.kind === 'file' && !hardLinks.has(entry)));
+  const positions = entries.flatMap((entry, at) => (wanted.has(entry) ? at : []));
   writeFileSync(files.wanted, encodeWanted({ positions, skipBytes: 0 }));
   const contents = openSync(files.contents, 'wx', 0o600);
-  await inSlices(readFiles(deps, dir, list, (piece) => writeFileSync(contents, piece))).finally(() =>
+  await inSlices(readFiles(deps, dir, list, wanted, (piece) => writeFileSync(contents, piece))).finally(() =>
     closeSync(contents),
   );
   await withLayerGate((layered) => importList({ base, inbox, hash, reserveBytes, layered, ...imports }, disk));

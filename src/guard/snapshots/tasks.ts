@@ -10,6 +10,7 @@ import type {
   SnapshotTask,
   TaskResults,
 } from '../../ports/snapshots.ts';
+import { storedBytes } from '../../release/hard-links.ts';
 import { imageSettingsOf, withImageSettings } from '../../release/image-settings.ts';
 import { readServiceVersion, readSpec, readStoredSpec } from '../../release/service-tree.ts';
 import { releasePath } from '../../release/store.ts';
@@ -252,7 +253,7 @@ async function fetch(run: Conductor, task: Task<'fetch'>): Promise<TaskResults['
   const { release } = found.contents;
   const dumps = restoredDumps(found.contents.dumps, task.of);
   const files = task.release && release !== null ? listOf(run, found.files, release.version.buildHash) : null;
-  const copy = await download(run, repository, found, 2 * (files?.totalBytes ?? 0));
+  const copy = await download(run, repository, found, files === null ? 0 : 2 * storedBytes(files));
   const damage: Pick<TaskResults['fetch'], 'releaseDamage'> = {};
   if (files !== null) {
     run.onProgress({ step: 'importing the release' });

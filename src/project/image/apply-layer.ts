@@ -50,7 +50,7 @@ export function applyLayer(tree: ImageTree, entries: IndexEntry[]): void {
     if (entry.kind === 'dir') return isDirectory(present) ? present : new Map();
     if (entry.kind !== 'hardlink') return entry;
     const original = leafOf(tree.get(namesOf(entry.target)));
-    if (original !== undefined) return { ...original };
+    if (original !== undefined) return { ...original, original: original.original ?? original };
     throw invalidEntry(entry, `is a hard link to ${shownPath(entry.target)}, which is not a file of the image`);
   }
 

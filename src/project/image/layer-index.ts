@@ -17,6 +17,8 @@ export interface IndexEntry extends TarEntry {
   /** It must be read before it is published. */
   mayHaveKey?: true;
   keys?: FoundKeys;
+  /** In the image's tree, for a hard link: the entry that brought the file. */
+  original?: IndexEntry;
 }
 
 /** Every deployment needs these, and must not decompress a layer for them. */
@@ -47,8 +49,9 @@ export async function indexLayer(
   const entries: IndexEntry[] = [];
   let keptBytes = 0;
   try {
-    for await (const { path, kind, target, offset, size } of tarEntries(reader)) {
+    for await (const { path, kind, target, offset, size, isReadOnly } of tarEntries(reader)) {
       const entry: IndexEntry = { path, kind, target, offset, size, digest: '' };
+      if (isReadOnly) entry.isReadOnly = true;
       onEntry(entry);
       entries.push(entry);
       if (kind !== 'file' && kind !== 'executable') continue;

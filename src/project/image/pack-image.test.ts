@@ -2,7 +2,6 @@ import { execFileSync } from 'node:child_process';
 import { generateKeyPairSync, randomBytes } from 'node:crypto';
 import * as fs from 'node:fs';
 import { join } from 'node:path';
-import { PassThrough } from 'node:stream';
 import zlib, { gzipSync } from 'node:zlib';
 import { describe, expect, it } from 'vitest';
 import {
@@ -17,16 +16,11 @@ import {
   tarOf,
   writeImage,
 } from '../../../test/support/images.ts';
-import { imageWith, type PackTestOptions, pack, unpack } from '../../../test/support/pack-image.ts';
+import { createImageHost, imageWith, type PackTestOptions, pack, unpack } from '../../../test/support/pack-image.ts';
 import { tempDir } from '../../../test/support/temp.ts';
 import { digestPaths } from '../../agent/services/rehearsals.ts';
 import { ClusterError } from '../../errors.ts';
-import { importList } from '../../guard/service/import.ts';
-import { sendRelease } from '../../release/exchange.ts';
-import { incomingFiles, incomingPath } from '../../release/incoming.ts';
-import { receiveRelease } from '../../release/receive.ts';
-import { changedDuringUpload } from '../../release/upload.ts';
-import { createServiceBase } from '../../services/base-directory.ts';
+import { incomingFiles } from '../../release/incoming.ts';
 import { createData, dataRoot } from '../../services/data.ts';
 import { restoreMarker } from '../restore-marker.ts';
 import { createEntryCounter, entriesMax } from './limits.ts';
@@ -99,7 +93,7 @@ describe("an image's archive", () => {
     const files = imageFiles(twice, 'docker');
     files.delete('3/layer.tar');
     const link = tarEntry({ path: './3/layer.tar', link: '../1/layer.tar' });
-    expect(shown(await pack(Buffer.concat([link, archiveOf(files)])))).toEqual(['a 1 444']);
+    expect(shown(await pack(Buffer.concat([link, archiveOf(files)])))).toEqual(['a 1 644']);
   });
 
   it('may have several zstd frames in a layer, or else names the Node.js that reads them', async () => {
@@ -162,7 +156,8 @@ describe("an image's archive", () => {
     await pack(imageWith([{ big }, { big }]), options);
     expect(await refusalOf(thrice, options)).toContain('2 MiB (twice pushBytesMax)');
     expect(await refusalOf(gzipSync(archiveOf(imageFiles(thrice, 'docker'))), options)).toContain('an archive of');
-    expect(await refusalOf(imageWith([{ big, copy: { hardLink: 'big' } }]), options)).toMatch(/\/copy.*1 MiB/s);
+    expect(await refusalOf(imageWith([{ big, copy: big }]), options)).toMatch(/\/copy.*1 MiB/s);
+    await pack(imageWith([{ big, link: { hardLink: 'big' } }]), options);
   });
 
   it("is refused with a cluster's key or a restore file, unless a later layer deletes it", async () => {
@@ -195,7 +190,7 @@ describe('folding an image', () => {
         { 'x/a/b': '', 'x/c': '' },
         { 'x/.wh.a': '', 'x/no/.wh.b': '' },
       ],
-      ['c 0 444'],
+      ['c 0 644'],
     ],
     [
       'keeps the own files of an opaque directory',
@@ -203,20 +198,20 @@ describe('folding an image', () => {
         { 'x/a/old': '', 'x/b': '' },
         { 'x/a/new': '', 'x/.wh..wh..opq': '' },
       ],
-      ['a/', 'a/new 0 444'],
+      ['a/', 'a/new 0 644'],
     ],
     [
       'keeps the content of a hard link whose original changes',
       [{ 'x/a': '1' }, { 'x/b': { hardLink: './x/a' } }, { 'x/a': '22' }],
-      ['a 2 444', 'b 1 444'],
+      ['a 2 644', 'b 1 644'],
     ],
-    ['writes through linked parents', [{ lib: { link: '../../x' } }, { '/lib/a': '' }], ['a 0 444']],
+    ['writes through linked parents', [{ lib: { link: '../../x' } }, { '/lib/a': '' }], ['a 0 644']],
     [
       'drops devices and set-id bits',
       [{ 'x/a': '' }, { 'x/a': { type: '3' }, 'x/su': { mode: 0o6750 } }],
-      ['su 0 555'],
+      ['su 0 755'],
     ],
-    ['keeps names that are not UTF-8', [[{ path: Buffer.from('x/\xff', 'latin1') }]], ['\xff 0 444']],
+    ['keeps names that are not UTF-8', [[{ path: Buffer.from('x/\xff', 'latin1') }]], ['\xff 0 644']],
     [
       'keeps links inside',
       [
@@ -242,7 +237,7 @@ describe('folding an image', () => {
     fs.mkdirSync(join(dir, 'x', name), { recursive: true });
     fs.writeFileSync(join(dir, 'x', name, name), 'abc');
     const layer = execFileSync('tar', ['-c', `--format=${format}`, '-C', dir, '.']);
-    expect(shown(await pack(imageWith([layer])))).toEqual([`${name}/`, `${name}/${name} 3 444`]);
+    expect(shown(await pack(imageWith([layer])))).toEqual([`${name}/`, `${name}/${name} 3 644`]);
   });
 });
 
@@ -290,35 +285,8 @@ describe('the cache of image layers', () => {
 });
 
 describe('sending an image', () => {
-  function createHost() {
-    const base = join(scratch(), 'shop');
-    createServiceBase(base);
-    const options = { inbox: scratch(), bytesMax: 2 ** 30, reserveBytes: 0 };
-    /** Returns the bytes of the contents that were sent. */
-    async function receive({ source }: PackedImage): Promise<number> {
-      const { hash } = source.list;
-      fs.mkdirSync(incomingPath(options.inbox, hash), { recursive: true });
-      const there = new PassThrough();
-      const back = new PassThrough();
-      const { signal } = new AbortController();
-      const sent: number[] = [];
-      await Promise.all([
-        sendRelease(
-          source,
-          { input: back, output: there, signal, onProgress: ({ bytes }) => sent.push(bytes) },
-          changedDuringUpload,
-        ),
-        receiveRelease({ ...options, hash, store: base }, { input: there, output: back, signal }),
-      ]);
-      return Math.max(...sent);
-    }
-    const install = ({ source }: PackedImage) =>
-      importList({ ...options, hash: source.list.hash, base, share: true, layered: true });
-    return { base, inbox: options.inbox, receive, install };
-  }
-
   it.each([plain, gzipSync])('resumes, and later reads only the missing contents (%o)', async (compress) => {
-    const host = createHost();
+    const host = createImageHost();
     const base = { z: { content: randomBytes(700_000) }, a: { content: randomBytes(700_000) } };
     const first = await pack({ ...imageWith([base]), compress });
     const all = await host.receive(first);
@@ -337,7 +305,7 @@ describe('sending an image', () => {
   });
 
   it('lets a host compare the paths of `rehearse`, which start at WORKDIR', async () => {
-    const host = createHost();
+    const host = createImageHost();
     const rehearse = ['db', '_image/none'];
     const digestWith = async (layer: TestLayer) => {
       const packed = await pack(imageWith([{ 'app/db/1.sql': '' }, layer], { WorkingDir: '/app' }), {

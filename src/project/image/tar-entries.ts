@@ -16,6 +16,8 @@ export interface TarEntry {
   /** Where the content begins. */
   offset: number;
   size: number;
+  /** A file that its owner cannot write. */
+  isReadOnly?: true;
 }
 
 const blockBytes = 512;
@@ -84,7 +86,9 @@ function entryOf(header: Buffer, fields: Map<string, string>, offset: number): T
   if (kind !== 'file') return { path, kind, target, offset, size: 0 };
   if (path.endsWith('/')) return { path, kind: 'dir', target, offset, size: 0 };
   const size = Number(fields.get('size') || numberAt(header, 124, 12));
-  return { path, kind: numberAt(header, 100, 8) & 0o111 ? 'executable' : 'file', target, offset, size };
+  const mode = numberAt(header, 100, 8);
+  const file: TarEntry = { path, kind: mode & 0o111 ? 'executable' : 'file', target, offset, size };
+  return mode & 0o200 ? file : { ...file, isReadOnly: true };
 }
 
 async function take(reader: ByteReader, length: number): Promise<Buffer> {
