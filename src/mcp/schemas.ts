@@ -166,6 +166,7 @@ export const pagesOutput = {
     .optional()
     .describe('other machines can reach a port around the proxy. Tell the user'),
   startStepNotes: z.array(z.string()).optional().describe('a start step failed, but the release runs. Tell the user'),
+  healthNote: z.string().optional().describe('a new image has no `health`: the line to add. Tell the user'),
   furtherPortNotes: z.array(z.string()).optional().describe('a further port prevents a start side by side'),
   sharedPortWarnings: z.array(z.string()).optional().describe('another service may answer for it. Tell the user'),
   brokenByMigration: z.boolean().optional().describe('true: both releases fail, so a rollback does not help'),

@@ -235,6 +235,8 @@ export type ReleaseSettings = ReleaseTiming &
     format?: 2;
     /** It has neither `port` nor `health`. */
     checksProcessOnly?: true;
+    /** It is an image without `health`, so an open port counts as healthy. From 0.9.0 on. */
+    checksPortOnly?: true;
     socket?: true;
     /** The architecture of its image, or of the host that built it. Absent if a client brought a directory. */
     arch?: string;

@@ -86,6 +86,24 @@ export function variablesOf(stage: Stage): Variables {
   return variables;
 }
 
+/**
+ * The ARGs of all stages up to `target`, each with its default, or '' without one. An ARG without a value repeats the
+ * default from before the first FROM.
+ */
+export function argumentsOf(text: string, target?: string): Variables {
+  const found = new Map<string, string>();
+  let isInTarget = false;
+  for (const { name, words } of readInstructions(text)) {
+    if (name === 'FROM' && isInTarget) break;
+    if (name === 'FROM') isInTarget = target !== undefined && withoutOptions(words)[2] === target;
+    for (const word of name === 'ARG' ? words : []) {
+      const [, key, value] = /^(\w+)(?:=(.*))?$/.exec(word) ?? [];
+      if (key !== undefined) found.set(key, value === undefined ? (found.get(key) ?? '') : expand(value, found));
+    }
+  }
+  return found;
+}
+
 /** The image that the stage starts from, such as nginx:1.27. */
 export function baseImageOf(stage: Stage): string {
   const first = stage.findIndex(({ name }) => name === 'FROM');

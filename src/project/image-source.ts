@@ -3,7 +3,7 @@
  * which a host fetches it, and a Dockerfile the build that the client runs (client/services/build-dockerfile.ts).
  */
 import { existsSync, realpathSync, statSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { basename, dirname, join, resolve } from 'node:path';
 import { userCache } from '../base/user-cache.ts';
 import { ClusterError } from '../errors.ts';
 import type { BuildRecipe } from '../ports/builds.ts';
@@ -11,11 +11,13 @@ import type { ImageSource } from '../ports/images.ts';
 import type { Progress } from '../ports/transfer.ts';
 import { specPatterns } from '../release/service-spec.ts';
 import { fetchRecipe, parseReference } from '../services/image-reference.ts';
+import { notesOnBuildArguments } from './build-argument-notes.ts';
 import type { BuildLimits } from './build-fields.ts';
+import { codeRootsOf, readLastStage } from './dockerfile.ts';
 import { type Problem, visible } from './field-types.ts';
 import { imageReference } from './image-field.ts';
 import type { Manifest } from './manifest.ts';
-import { pathBelow } from './project.ts';
+import { pathBelow, readProjectFile } from './project.ts';
 import { checkOneWayVersion } from './quorum-fields.ts';
 import { refuseHome } from './secrets.ts';
 import { type Stamped, stampDraft } from './stamp.ts';
@@ -58,6 +60,8 @@ export interface ImageProject {
   hosts: Host[];
   bytesMax: number;
   env: NodeJS.ProcessEnv;
+  /** Returns the names of the service's secrets, for notes. */
+  listSecrets(): Promise<string[]>;
   onProgress: OnProgress | undefined;
 }
 
@@ -70,15 +74,33 @@ export async function packImageSource(project: ImageProject): Promise<PackedSour
   if (manifest.oneWay !== undefined) checkOneWayVersion(manifest.oneWay, version);
   if (source.kind === 'archive')
     return packArchive(project, locate(project, 'archive', source.path), project.onProgress);
+  return packDockerfile(project, source);
+}
+
+async function packDockerfile(project: ImageProject, source: DockerfileSource): Promise<PackedSource> {
+  const { manifest, version, hosts } = project;
+  const path = locate(project, 'dockerfile', source.path);
+  const text = readProjectFile(dirname(path), basename(path));
+  const codeRoots = codeRootsOf(readLastStage(text, source.target));
   const dockerfile: DockerfileBuild = {
     ...source,
-    path: locate(project, 'dockerfile', source.path),
+    path,
     context: locate(project, 'context', source.context),
     arch: hosts[0]?.arch,
-    pack: (archive, onProgress) => packArchive(project, archive, onProgress),
+    pack: (archive, onProgress) => packArchive(project, archive, onProgress, codeRoots),
   };
   refuseHome(dockerfile.context, project.env);
-  return { ...stampManifest(project, version ?? '0.0.0'), dockerfile, notes: [] };
+  const notes = await notesOnBuildArguments({
+    dockerfile: text,
+    target: source.target,
+    args: source.args,
+    env: manifest.env,
+    listSecrets: async () => [
+      ...manifest.requires.filter((name) => !manifest.env[name]),
+      ...(await project.listSecrets()),
+    ],
+  });
+  return { ...stampManifest(project, version ?? '0.0.0'), dockerfile, notes };
 }
 
 function refuseMixedHosts(hosts: Host[]): void {
@@ -139,7 +161,12 @@ function packReference(project: ImageProject, ref: string): PackedSource {
   return { ...stampManifest(project, version), recipe, notes };
 }
 
-async function packArchive(project: ImageProject, path: string, onProgress?: OnProgress): Promise<PackedSource> {
+async function packArchive(
+  project: ImageProject,
+  path: string,
+  onProgress?: OnProgress,
+  codeRoots?: string[],
+): Promise<PackedSource> {
   const { manifest, version, gitCommit, hosts, bytesMax, env } = project;
   const { packImage } = await import('./image/pack-image.ts');
   const cache = userCache(env);
@@ -150,6 +177,7 @@ async function packArchive(project: ImageProject, path: string, onProgress?: OnP
     archs: [...new Set(hosts.map(({ arch }) => arch))],
     bytesMax,
     cacheDir: cache && join(cache, 'image-layers'),
+    codeRoots,
     onProgress,
   });
 }

@@ -353,6 +353,7 @@ async function packWithImage(
     hosts: hostsOf(manifest, options.nodes),
     bytesMax: options.pushBytesMax,
     env: options.env,
+    listSecrets: async () => options.listSecrets?.(manifest.name) ?? [],
     onProgress: options.onProgress,
   });
   const notes = [...notesOnInherited(loaded), ...notesOnManifest(manifest), ...packed.notes];

@@ -149,3 +149,15 @@ it.each([
 ])('in the offer for a Dockerfile, %s', async (_, files, isNoted) => {
   expect((await propose(files)).notes.includes('keeps a database file')).toBe(isNoted);
 });
+
+it.each([
+  ['USER node\nVOLUME /home/node/.n8n', '/home/node', ['/home/node/.cache']],
+  ['WORKDIR /home/node\nVOLUME /home/node/.n8n', '/home/node', ['/home/node/.cache']],
+  ['VOLUME /root', '/root', undefined],
+  ['ENV HOME=/config\nVOLUME /config/db', '/config', ['/config/.cache']],
+  ['USER node\nWORKDIR /home/node/app\nVOLUME /home/node/app/uploads', undefined, undefined],
+  ['USER web\nVOLUME /home/shared', undefined, undefined],
+])('an image with %j is proposed with the HOME %s', async (lines, home, writable) => {
+  const { fields } = await propose({ Dockerfile: `FROM base\n${lines}\nEXPOSE 80\n` });
+  expect([fields.env?.HOME, fields.writable]).toEqual([home, writable]);
+});

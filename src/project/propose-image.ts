@@ -14,6 +14,7 @@ import { offerExtras, type Proposal, present, proposeName, toYaml } from './prop
 import { type Extra, type ExtraName, findExtras } from './propose-extras.ts';
 import { findImageData, offerImageUploads } from './propose-image-data.ts';
 import { findImageHealth } from './propose-image-health.ts';
+import { findImageHome } from './propose-image-home.ts';
 import { findImagePort } from './propose-image-port.ts';
 import { findImageVariables, notesOnUrlParts } from './propose-image-variables.ts';
 import { proposedWatch } from './propose-watch.ts';
@@ -117,6 +118,7 @@ export async function proposeImage(project: string, dockerfile: string, options:
   const keepsStateInFiles = offer.fields.database === undefined;
   const restartsInPlace = keepsStateInFiles && data.length > 0;
   const offersData = keepsStateInFiles && !restartsInPlace && offer.open.some(({ name }) => name === 'data');
+  const home = findImageHome(stage, { data, writable: taken.writable });
   const fields = present({
     name: proposeName(project),
     image: { ...settingsOf(build), port: listener.port },
@@ -129,7 +131,8 @@ export async function proposeImage(project: string, dockerfile: string, options:
     requires: requires.length > 0 ? requires : undefined,
     ...offer.fields,
     data: data.length > 0 ? data : undefined,
-    writable,
+    writable: home?.writable.length ? home.writable : writable,
+    ...(home && { env: { ...(settings.env as object), ...home.env } }),
     overlap: restartsInPlace ? false : undefined,
   });
   if (domain.length === 0)

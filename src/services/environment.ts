@@ -128,7 +128,7 @@ function imageDefaults(host: Variables, image: ImageSettings, dir: string): Vari
 }
 
 /** A HOME that the image has set for root is read-only, unless the manifest lists it. */
-function homeIn({ env: { HOME: home }, user, places }: ImageSettings): string {
+export function homeIn({ env: { HOME: home }, user, places }: ImageSettings): string {
   if (!home) return imageState;
   const isListed = Object.values(places).some((place) => `${home}/`.startsWith(`${withoutImageRoot(place)}/`));
   return user.isSubstitute && !isListed ? imageState : home;

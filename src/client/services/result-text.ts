@@ -24,7 +24,15 @@ import { jobStateLine, outputLines, restoreLines, schemaNote, snapshotsBefore } 
 import { noteLine } from './plan-text.ts';
 import { furtherPortNotes, sharedPortWarnings } from './port-text.ts';
 import { shareLines, trialLines } from './requests-text.ts';
-import { adviceOf, deployReportOf, droppedHosts, openPortWarnings, privateBy, startStepNotes } from './result.ts';
+import {
+  adviceOf,
+  deployReportOf,
+  droppedHosts,
+  healthNotes,
+  openPortWarnings,
+  privateBy,
+  startStepNotes,
+} from './result.ts';
 import { actionText, hostsText, listText, realRelease, secondsText, shareOfHosts, versionText } from './words.ts';
 
 export interface ResultOptions {
@@ -296,7 +304,7 @@ function summaryLines(record: UpdateRecord, now: ServiceView | null, commandMs: 
       ),
     );
   if (outcome === 'committed') rows.push(...openPortLines(record));
-  rows.push(...[...startStepNotes(record), ...furtherPortNotes(record)].map(noteLine));
+  rows.push(...[...startStepNotes(record), ...furtherPortNotes(record), ...healthNotes(record)].map(noteLine));
   rows.push(...sharedPortWarnings(record).map((text) => [span('Warning: ', 'bad'), span(text)]));
   const schema = schemaNote(record);
   if (schema !== null) rows.push(noteLine(schema));

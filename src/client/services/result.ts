@@ -11,7 +11,7 @@ import {
 } from '../../deploy/model/open-ports.ts';
 import { failingPages, findBreakage, redirectedCall } from '../../deploy/model/pages.ts';
 import type { Deployment } from '../../ports/deployment.ts';
-import type { FailingPage } from '../../ports/smoke.ts';
+import type { FailingPage, PageResult } from '../../ports/smoke.ts';
 import type { Comparison } from '../../ports/traffic.ts';
 import { publicNames } from '../../release/parts.ts';
 import { adviseOnImagePort } from '../../services/image-advice.ts';
@@ -58,6 +58,8 @@ export interface DeployReport
   furtherPortNotes?: string[];
   /** Remedies for start steps that have failed in a successful deployment, and not with the previous release. */
   startStepNotes?: string[];
+  /** After the first deployment of an image without `health`: the line to add, or the request for a path. */
+  healthNote?: string;
   /** Another service with the same image may answer for this one. */
   sharedPortWarnings?: string[];
   /** The time of the whole command that began it, without the waits for the user's answers. */
@@ -138,6 +140,18 @@ export function startStepNotes({ service, deployment, outcome }: UpdateRecord): 
   return [...new Set(remedies)].map((advice) => `${seen}: ${advice}`);
 }
 
+/** Many images open their port long before they can answer, and then get requests too early. */
+export function healthNotes({ service, deployment, outcome }: UpdateRecord): string[] {
+  if (outcome !== 'committed' || !deployment?.isFirst || !deployment.settings?.checksPortOnly) return [];
+  const { paths = [], after = [] } = deployment.pages ?? {};
+  const answers = after.flatMap(({ results }) => results[paths.indexOf('/')] ?? []);
+  const isSuccess = ({ status, end }: PageResult): boolean => Math.floor((status ?? 0) / 100) === 2 && end === 'whole';
+  const seen = `${service} has no \`health\`, so it counts as healthy as soon as its port is open, even if it cannot answer yet`;
+  if (answers.length > 0 && answers.every(isSuccess))
+    return [`${seen}. GET / works, so add \`health: /\` to the manifest.`];
+  return [`${seen}. Set \`health\` to a path that answers with 2xx once it is ready, or to {exec: [COMMAND]}.`];
+}
+
 export function portsReportOf(
   record: UpdateRecord,
 ): Pick<DeployReport, 'openPortWarnings' | 'furtherPortNotes' | 'sharedPortWarnings' | 'collision'> {
@@ -154,15 +168,17 @@ export function portsReportOf(
 
 export function pagesReportOf(
   record: UpdateRecord,
-): Pick<DeployReport, 'failingPages' | 'brokenByMigration' | 'redirectedCall' | 'publicAgain'> {
+): Pick<DeployReport, 'failingPages' | 'brokenByMigration' | 'redirectedCall' | 'publicAgain' | 'healthNote'> {
   const failing = failingPages(record);
   const redirected = redirectedCall(record);
   const names = publicAgain(record);
+  const [healthNote] = healthNotes(record);
   return {
     ...(failing.length > 0 && { failingPages: failing }),
     ...(findBreakage(record) && { brokenByMigration: true }),
     ...(redirected && { redirectedCall: redirected }),
     ...(names && { publicAgain: names }),
+    ...(healthNote && { healthNote }),
   };
 }
 

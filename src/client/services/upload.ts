@@ -1,5 +1,6 @@
 /** Packs an application and brings its release to the leader, for the CLI and MCP. */
 import { ClusterError } from '../../errors.ts';
+import { isNoteOnHome, noteOnOldHome } from '../../project/home-notes.ts';
 import type { PackedService, PackOptions } from '../../project/pack.ts';
 import type { Context } from '../context.ts';
 import { type Meter, noMeter } from '../meter.ts';
@@ -38,6 +39,11 @@ export interface DeliveryView extends BuildView {
   report(text: string): Promise<void>;
 }
 
+interface DeliveryOptions {
+  rebuild?: boolean | undefined;
+  takeDomain?: boolean | undefined;
+}
+
 /**
  * Pushes a release to the leader, after any build of its Dockerfile, or has a host build it from a source.
  * Throws ClusterError 'usage', 'denied', 'transfer-failed', 'release-invalid', … No service is changed.
@@ -46,7 +52,22 @@ export async function deliverApplication(
   ctx: Pick<Context, 'clock' | 'env'>,
   session: Session,
   packed: PackedService,
-  { rebuild, takeDomain }: { rebuild?: boolean | undefined; takeDomain?: boolean | undefined },
+  options: DeliveryOptions,
+  view: DeliveryView,
+): Promise<Built> {
+  const built = await makeRelease(ctx, session, packed, options, view);
+  if (![...packed.notes, ...built.notes].some(isNoteOnHome)) return built;
+  const { name } = packed.spec;
+  // A new service has no view.
+  const running = await session.services.show(name).catch(() => null);
+  return running?.release ? { ...built, notes: [...built.notes, noteOnOldHome(name)] } : built;
+}
+
+async function makeRelease(
+  ctx: Pick<Context, 'clock' | 'env'>,
+  session: Session,
+  packed: PackedService,
+  { rebuild, takeDomain }: DeliveryOptions,
   view: DeliveryView,
 ): Promise<Built> {
   const { recipe, dockerfile } = packed;

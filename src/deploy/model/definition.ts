@@ -288,6 +288,7 @@ export function asKnownRelease({ version, spec, sizeBytes, image }: ServiceRelea
     initialData: spec.initialData,
     socket: spec.socket,
     checksProcessOnly,
+    checksPortOnly: (spec.image !== undefined && spec.health.kind === 'tcp' && hasWeb(parts)) || undefined,
     ...behindProxy,
     ...ofHosts,
     image: spec.image && {

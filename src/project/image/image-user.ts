@@ -7,11 +7,12 @@ import type { Contents } from './contents.ts';
 import { type ImageTree, leafOf } from './image-tree.ts';
 import { documentBytesMax, tooLarge } from './limits.ts';
 
-/** `gid` is only meaningful for a user. */
+/** `gid` and `home` are only meaningful for a user. */
 interface Account {
   name: string;
   id: number;
   gid: number;
+  home: string;
 }
 
 interface AccountFile {
@@ -23,6 +24,7 @@ interface AccountFile {
 }
 
 const firstOrdinaryId = 1000;
+const accountLine = /^([^\s:#]+):[^:\n]*:(\d+):(\d*)(?::[^:\n]*:([^:\n]*))?/gm;
 
 async function openAccountFile(tree: ImageTree, contents: Contents, file: 'passwd' | 'group'): Promise<AccountFile> {
   const entry = leafOf(tree.resolve(['etc', file])?.node);
@@ -31,8 +33,8 @@ async function openAccountFile(tree: ImageTree, contents: Contents, file: 'passw
   const text = entry?.size ? await contents.read(entry) : '';
   const accounts = new Map<string | number, Account>();
   // The first line for a name or an id counts.
-  for (const [, name = '', id, gid] of [...text.matchAll(/^([^\s:#]+):[^:\n]*:(\d+):(\d*)/gm)].reverse()) {
-    const account = { name: Buffer.from(name, 'latin1').toString(), id: Number(id), gid: Number(gid) };
+  for (const [, name = '', id, gid, home = ''] of [...text.matchAll(accountLine)].reverse()) {
+    const account = { name: Buffer.from(name, 'latin1').toString(), id: Number(id), gid: Number(gid), home };
     accounts.set(account.name, account).set(account.id, account);
   }
   return {
@@ -61,15 +63,21 @@ async function openAccountFile(tree: ImageTree, contents: Contents, file: 'passw
 }
 
 /**
- * Throws ClusterError 'release-invalid', and like `Contents.read`.
+ * `home` is that of the image's own USER, also if it is root, or '' without one. Throws ClusterError 'release-invalid',
+ * and like `Contents.read`.
  * @param written the image's USER, as USER[:GROUP], or ''
  */
-export async function addUser(tree: ImageTree, contents: Contents, written: string): Promise<ImageSettings['user']> {
+export async function addUser(
+  tree: ImageTree,
+  contents: Contents,
+  written: string,
+): Promise<{ user: ImageSettings['user']; home: string }> {
   const users = await openAccountFile(tree, contents, 'passwd');
   const groups = await openAccountFile(tree, contents, 'group');
   const [user = '', group = ''] = written.split(':');
   let uid = users.idOf(user || 'root');
   const isSubstitute = uid === 0;
+  const home = (users.find(user) ?? users.find(uid))?.home ?? (isSubstitute ? '/root' : '');
   if (isSubstitute) {
     uid = firstOrdinaryId;
     while (users.find(uid) ?? groups.find(uid)) uid += 1;
@@ -77,5 +85,6 @@ export async function addUser(tree: ImageTree, contents: Contents, written: stri
   const ownGid = isSubstitute ? uid : ((users.find(user) ?? users.find(uid))?.gid ?? uid);
   const gid = group === '' || isSubstitute ? ownGid : groups.idOf(group);
   groups.ensure(gid, '');
-  return { uid, gid, name: users.ensure(uid, `${gid}::${imageState}:/bin/sh`), isSubstitute };
+  const name = users.ensure(uid, `${gid}::${imageState}:/bin/sh`);
+  return { user: { uid, gid, name, isSubstitute }, home };
 }

@@ -31,8 +31,10 @@ import { listImageTree } from './list-tree.ts';
 import { MemorySaver } from './memory-saver.ts';
 import { openArchive } from './open-archive.ts';
 import { addMountPoints, addPlaces, addWorkdir, checkAssets, notesOnVolumes } from './places.ts';
+import { notesOnPrivateFiles } from './private-files.ts';
 import { Scratch } from './scratch.ts';
 import type { TarEntry } from './tar-entries.ts';
+import { notesOnHome } from './user-home.ts';
 
 export interface PackImageOptions {
   /** The output of `docker save`, an OCI archive, or an OCI layout. It must stay until the release is sent. */
@@ -49,6 +51,8 @@ export interface PackImageOptions {
   /** For decompressed contents. Default: TMPDIR or /var/tmp. */
   tempDir?: string | undefined;
   origin?: ImageSettings['origin'] | undefined;
+  /** The directories beside WORKDIR into which a Dockerfile copies the project. Default: none. */
+  codeRoots?: string[] | undefined;
   /** Counts the stored bytes of the layers. */
   onProgress?: ((progress: Progress) => void) | undefined;
 }
@@ -87,7 +91,7 @@ async function describeImage(
   scratch: Scratch,
   saver: MemorySaver,
 ): Promise<Omit<PackedImage, 'done'>> {
-  const { path, spec, archs, bytesMax, origin } = options;
+  const { path, spec, archs, bytesMax, origin, codeRoots = [] } = options;
   const image = chooseImage(await openArchive(path, scratch, bytesMax), archs);
   const { id, arch, config } = image;
   const layers = await indexLayers(image, options, saver);
@@ -96,7 +100,7 @@ async function describeImage(
   for (const { entries } of layers) applyLayer(tree, entries);
 
   addMountPoints(tree, contents);
-  const user = await addUser(tree, contents, config.User ?? '');
+  const { user, home } = await addUser(tree, contents, config.User ?? '');
   const workdir = addWorkdir(tree, config.WorkingDir ?? '/');
   const places = addPlaces(tree, spec, workdir);
   const settings: ImageSettings = {
@@ -111,6 +115,9 @@ async function describeImage(
   const metadata = draftSettings(settings);
   checkCommands({ tree, settings, places }, spec);
   const notes = notesOnVolumes(tree, Object.keys(config.Volumes ?? {}), places);
+  notes.push(...notesOnHome({ tree, settings, places }, spec, home));
+  // An image in a registry is often somebody else's, and its files are already published.
+  if (origin === undefined) notes.push(...notesOnPrivateFiles(tree, [workdir, ...codeRoots]));
   for (const place of places)
     if (place.field === 'assets') notes.push(...(await checkAssets(tree, contents, place, workdir)));
   if (config.StopSignal && !settings.stopSignal && !spec.stopSignal)

@@ -1,0 +1,77 @@
+import { describe, expect, it } from 'vitest';
+import type { TestImage } from '../../../test/support/images.ts';
+import { imageWith, type PackTestOptions, pack } from '../../../test/support/pack-image.ts';
+import { parseManifest } from '../manifest.ts';
+
+const passwd = 'root:x:0:0:root:/root:/bin/sh\ndaemon:x:1:1::/usr/sbin:/bin/sh\nweb:x:4321:4321::/home/web:/bin/sh\n';
+
+interface Case {
+  files?: string[];
+  config?: TestImage['config'];
+  /** Further lines of the manifest. */
+  lines?: string;
+}
+
+async function notesOf({ files = [], config = {}, lines = '' }: Case, options: PackTestOptions = {}): Promise<string> {
+  const layer = { 'etc/passwd': passwd, ...Object.fromEntries(files.map((path) => [path, 'text'])) };
+  const spec = parseManifest(`name: shop\nimage: {archive: shop.tar}\n${lines}`);
+  return (await pack(imageWith([layer], { User: 'web', ...config }), { ...options, spec })).notes.join('\n');
+}
+
+describe("the note about the home of an image's user", () => {
+  const browser = 'home/web/.cache/browser';
+
+  it.each<[string, Case, string]>([
+    ['a browser', { files: [browser] }, '`env: {HOME: /home/web}`, and write `writable: [/home/web]`.'],
+    ['a numeric user', { files: [browser], config: { User: '4321:0' } }, '~/.cache in'],
+    ['root', { files: ['root/.cache/browser'], config: { User: '' } }, '{HOME: /root}`, and write `writable: [/root]`'],
+    ["root's ENV HOME", { files: ['config/a'], config: { User: 'root', Env: ['HOME=/config'] } }, '{HOME: /config}'],
+    ['the WORKDIR', { files: [browser, 'home/web/a.js'], config: { WorkingDir: '/home/web' } }, 'find ~/.cache in'],
+    [
+      'other lines',
+      { files: [browser], lines: 'env: {A: b}\nwritable: [/cache]' },
+      'add `HOME: /home/web` to `env`, and write `writable: [/cache, /home/web]`.',
+    ],
+    [
+      'data in it',
+      { files: ['home/web/.local/tool'], lines: 'data: [/home/web/.n8n]' },
+      '`writable: [/home/web/.cache, /home/web/.local]`.',
+    ],
+    ['data that is the home', { lines: 'data: [/home/web]' }, 'write `env: {HOME: /home/web}`.'],
+  ])('has the lines to write for %s', async (_, image, expected) => {
+    expect(await notesOf(image)).toContain(expected);
+  });
+
+  it.each<[string, Case]>([
+    ['the skeleton', { files: ['home/web/.profile', 'home/web/.config/a', 'etc/skel/.config/a'] }],
+    ['an application below the home', { files: ['home/web/app/a.js'], config: { WorkingDir: '/home/web/app' } }],
+    ["another user's home", { files: ['root/.cache/pip'] }],
+    ['a directory of the system', { files: ['usr/sbin/tool'], config: { User: 'daemon' } }],
+    ['ENV HOME', { files: [browser], config: { Env: ['HOME=/home/web'] } }],
+    ['HOME in the manifest', { files: [browser], lines: 'env: {HOME: /.claudecluster/state}' }],
+  ])('is absent for %s', async (_, image) => {
+    expect(await notesOf(image)).toBe('');
+  });
+});
+
+describe("the note about a project's private files", () => {
+  const config = { WorkingDir: '/app' };
+
+  it('names them in WORKDIR, and where the Dockerfile has copied the project', async () => {
+    const files = ['app/.env', 'app/api/.env.production', 'srv/site/.git/HEAD'];
+    expect(await notesOf({ files, config }, { codeRoots: ['/app', '/srv/site'] })).toContain(
+      'The image has /app/.env, /app/api/.env.production and /srv/site/.git,',
+    );
+  });
+
+  it('names only those at the top of an image without WORKDIR', async () => {
+    expect(await notesOf({ files: ['.env', 'opt/tool/.git/HEAD'] })).toContain('The image has /.env, so');
+  });
+
+  it('is absent for examples, dependencies, the base image and a reference', async () => {
+    const files = ['app/.env.example', 'app/node_modules/a/.env', 'app/.nvm/.git/HEAD', 'opt/tool/.git/HEAD'];
+    expect(await notesOf({ files, config })).toBe('');
+    const origin = { ref: 'shop:1', digest: `sha256:${'a'.repeat(64)}` };
+    expect(await notesOf({ files: ['app/.env'], config }, { origin })).toBe('');
+  });
+});
