@@ -112,7 +112,7 @@ describe('the hard links of an image', () => {
     vi.mocked(fs.linkSync).mockImplementation((from, to) =>
       String(to).includes('_image') ? expect.unreachable('EPERM') : linkSync(from, to),
     );
-    onTestFinished(() => vi.mocked(fs.linkSync).mockReset());
+    onTestFinished(() => void vi.mocked(fs.linkSync).mockReset());
     const hash = await host.deploy({ 'opt/tool': program, ...linksTo('opt/tool', 2) });
     expect(host.inodes(hash, ['opt/tool', 'opt/tool0', 'opt/tool1'])).toBe(3);
     expect(fs.lstatSync(host.at(hash, 'opt/tool1')).mtimeMs).toBe(fs.lstatSync(host.at(hash, 'opt/tool')).mtimeMs);
