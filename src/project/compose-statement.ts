@@ -58,7 +58,7 @@ function describeNeighbours(file: string, own: Named[], others: Named[]): Pick<S
     const advice = `${reason} \`${server.extra.name}\` replaces it and starts empty. \`claudecluster setup\` installs ${server.product}, and the application must read ${server.variable}.`;
     extras.push({ ...server.extra, reason, purpose: `give it ${server.product} on its host`, advice });
   }
-  const note = `The proposal does not provide ${listText(missing)} of ${file}. Deploy or rent those that the application needs, and give it their addresses.`;
+  const note = `The proposal does not provide ${listText(missing)} of ${file}. Deploy or rent those that the application needs, and give it their addresses. For one on the host's 127.0.0.1, list its port in \`hostPorts\` under \`image\`.`;
   return { extras, notes: missing.length > 0 ? [note] : [] };
 }
 

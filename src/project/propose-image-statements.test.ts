@@ -276,6 +276,11 @@ it('a note names the timings of a check that hosts do not take', async () => {
   expect((await withService('healthcheck: {test: check}')).notes).not.toContain("check's");
 });
 
+it('the note on a Compose neighbour that hosts do not provide says how the image reaches it on the host', async () => {
+  const { notes } = await withService('ports: [80]\n  cache: {image: memcached}');
+  expect(notes).toMatch(/provide cache of compose\.yaml\..*127\.0\.0\.1.*`hostPorts` under `image`/);
+});
+
 it('a note says how to pass on the parts of the URL of a database', async () => {
   const { notes } = await withService('ports: [80]\n  cache: {image: redis}');
   expect(notes).toContain('`REDIS_HOST: {expand: $CLAUDECLUSTER_REDIS_HOST}`');
