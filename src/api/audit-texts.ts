@@ -62,7 +62,8 @@ export function oneOff({ request = '' }: RunInputMessage): AuditText {
   if ('stop' in asked) return { what: `service ${asked.service}: stop run ${asked.stop}`, stopsOrRollsBack: true };
   const how = asked.detach ? ' detached' : asked.terminal ? ' on a terminal' : '';
   const where = asked.outside ? ' outside the image' : '';
-  return { what: `service ${asked.service}: run${how}${where}: ${redactCommand(asked.argv)}` };
+  const entry = asked.direct ? ' without the entrypoint' : '';
+  return { what: `service ${asked.service}: run${how}${where}${entry}: ${redactCommand(asked.argv)}` };
 }
 
 export const drain = ({ draining, updateId, epoch }: DrainRequestMessage): AuditText => ({

@@ -3,7 +3,7 @@ import { createHash, randomBytes } from 'node:crypto';
 import { existsSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, it } from 'vitest';
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { z } from 'zod';
 import { auditInMemory } from '../../test/support/audit.ts';
 import { createFixture, type Fixture, tlsFor } from '../../test/support/grpc-fixture.ts';
@@ -14,7 +14,13 @@ import type { AuditEvent } from '../agent/audit/line.ts';
 import { createOneOffs } from '../agent/services/one-off.ts';
 import { acceptDaemon, serveOneOff } from '../sandbox/one-off/serve.ts';
 import { importCommand, reindexCommand } from '../services/database-import.ts';
-import type { OneOffInput, OneOffIo, OneOffRequest } from '../services/one-off-protocol.ts';
+import {
+  type OneOffInput,
+  type OneOffIo,
+  type OneOffRequest,
+  readFrames,
+  writeFrame,
+} from '../services/one-off-protocol.ts';
 import type { HostRequest, ServiceHost } from '../services/service-host.ts';
 import { oneOffsOn } from './one-off-call.ts';
 import { loadProto } from './proto.ts';
@@ -26,7 +32,8 @@ const requested: HostRequest[] = [];
 let fixture: Fixture;
 let address: string;
 let cwd: string;
-let served: Promise<number | string[]>;
+let served: ReturnType<typeof serveOneOff>;
+let serve = serveOneOff;
 
 beforeAll(async () => {
   fixture = await createFixture();
@@ -37,7 +44,7 @@ beforeAll(async () => {
     writeFileSync(join(cwd, 'notes.txt'), '');
     const server = createServer().listen(runSocket(name, 'id' in change ? change.id : ''));
     const surroundings = { spec: {}, cwd, env: { PATH: '/usr/bin:/bin', TOKEN: 'secret' }, version: '1.8.0' };
-    served = acceptDaemon(server).then((socket) => serveOneOff(socket ?? expect.unreachable(), surroundings));
+    served = acceptDaemon(server).then((socket) => serve(socket ?? expect.unreachable(), surroundings));
   };
   const host = { names: () => ['shop'], runSocket, request } as ServiceHost;
   const run = createOneOffs({ report: async () => ({}), nodeId: 'n1', host, clock: jumpingClock() });
@@ -87,16 +94,44 @@ it('only `outside` and the commands for the database ask the host for a sandbox 
   expect(requested.slice(-4).map((one) => 'outside' in one)).toEqual([true, true, true, false]);
 });
 
-it('the refusal of `outside` by an older node names the option and the remedy', async () => {
+it.each([
+  ['--outside', { outside: true }],
+  ['--no-entrypoint', { direct: true }],
+])('the refusal of %s by an older node names the option and the remedy', async (flag, option) => {
   const refuse = async (): Promise<number> => parseRequest('{}', z.never(), 'run');
   const older = await fixture.serve({ nodeServices: { run: refuse } });
-  await expect(
-    run({ service: 'shop', argv: ['psql'], outside: true }, {}, undefined, older.address),
-  ).rejects.toMatchObject({
-    code: 'refused',
-    message: 'n1 runs a release of claudecluster without `run --outside`',
-    detail: { next: expect.stringContaining('claudecluster update') },
+  await expect(run({ service: 'shop', argv: ['psql'], ...option }, {}, undefined, older.address)).rejects.toMatchObject(
+    {
+      code: 'refused',
+      message: `n1 runs a release of claudecluster without \`run ${flag}\``,
+      detail: { next: expect.stringContaining('claudecluster update') },
+    },
+  );
+});
+
+it('a direct command runs, and the audit log says that it skips the entrypoint', async () => {
+  expect(await run({ service: 'shop', argv: ['echo', 'a'], direct: true })).toMatchObject({ code: 0, stdout: 'a\n' });
+  expect(JSON.stringify(audited)).toContain('service shop: run without the entrypoint: echo a');
+});
+
+it('an older package gets no command that it could give to the entrypoint, and its refusal names the remedy', async () => {
+  let received: unknown;
+  serve = async (socket) => {
+    const { value: first } = await readFrames(socket).next();
+    received = JSON.parse(String(first?.data));
+    await writeFrame(socket, 'stderr', 'claudecluster: cannot start the command\n');
+    await writeFrame(socket, 'exit', '126');
+    return 126;
+  };
+  onTestFinished(() => {
+    serve = serveOneOff;
   });
+  await expect(run({ service: 'shop', argv: ['sh'], direct: true })).rejects.toMatchObject({
+    code: 'refused',
+    message: expect.stringContaining('too old for `run --no-entrypoint`'),
+    detail: { next: expect.stringContaining('claudecluster setup') },
+  });
+  expect(received).toEqual({ directArgv: ['sh'] });
 });
 
 it('a one-off command passes binary data of many windows byte for byte', async () => {

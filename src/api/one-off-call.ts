@@ -3,7 +3,13 @@ import type { ClientDuplexStream, ServerDuplexStream } from '@grpc/grpc-js';
 import { z } from 'zod';
 import { ClusterError } from '../errors.ts';
 import type { Logger } from '../ports/logger.ts';
-import type { OneOffInput, OneOffIo, OneOffRequest, RunOneOff } from '../services/one-off-protocol.ts';
+import {
+  commandToSend,
+  type OneOffInput,
+  type OneOffIo,
+  type OneOffRequest,
+  type RunOneOff,
+} from '../services/one-off-protocol.ts';
 import { send, serverStream } from './calls.ts';
 import { type ChannelSettings, createChannel } from './channel.ts';
 import { fromStatus, isUnknownCall } from './errors.ts';
@@ -50,7 +56,15 @@ const startedSchema = z.object({ id: z.string(), version: z.string() });
 function encodeRequest(request: OneOffRequest): string {
   if ('stop' in request) return JSON.stringify(request);
   const { argv, outside, ...options } = request;
-  return JSON.stringify(outside ? { ...options, outsideArgv: argv } : { ...options, argv });
+  return JSON.stringify(outside ? { ...options, outsideArgv: argv } : commandToSend({ ...options, argv }));
+}
+
+/** Returns the command that an older node lacks, or null if the error has another cause. */
+function lackedCommand(request: OneOffRequest, error: ClusterError): string | null {
+  if (isUnknownCall(error)) return 'run';
+  if (error.code !== 'usage' || error.message !== 'invalid run request') return null;
+  if ('outside' in request) return 'run --outside';
+  return 'direct' in request ? 'run --no-entrypoint' : null;
 }
 
 /** Returns the runner of one-off commands on this node. Each has a connection of its own. */
@@ -67,11 +81,10 @@ export function oneOffsOn(
       return await follow(call, io);
     } catch (thrown) {
       const error = fromStatus(thrown, nodeId);
-      const lacksOutside = 'outside' in request && error.code === 'usage' && error.message === 'invalid run request';
-      if (!isUnknownCall(error) && !lacksOutside) throw error;
-      const lacking = lacksOutside ? '`run --outside`' : '`run`';
+      const lacking = lackedCommand(request, error);
+      if (lacking === null) throw error;
       const next = 'update the cluster with `claudecluster update`, or choose another host with --node';
-      throw new ClusterError('refused', `${nodeId} runs a release of claudecluster without ${lacking}`, {
+      throw new ClusterError('refused', `${nodeId} runs a release of claudecluster without \`${lacking}\``, {
         nodeId,
         next,
       });

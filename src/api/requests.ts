@@ -172,4 +172,7 @@ export const oneOffSchema: z.ZodType<OneOffRequest> = z.union([
   oneOffOptions
     .extend({ outsideArgv: oneOffArgv })
     .transform(({ outsideArgv, ...options }) => ({ ...options, argv: outsideArgv, outside: true })),
+  oneOffOptions
+    .extend({ directArgv: oneOffArgv })
+    .transform(({ directArgv, ...options }) => ({ ...options, argv: directArgv, direct: true })),
 ]);

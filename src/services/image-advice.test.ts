@@ -45,6 +45,38 @@ it.each([
   'su: must be suid to work properly',
 ])('an image that needs root is told so: %s', (text) => {
   expect(advise(text)).toEqual(only('it needs root'));
+  expect(advise(text)).toEqual(only("skips the entrypoint's other steps"));
+});
+
+it.each([
+  ['s6-overlay-suexec: fatal: can only run as pid 1', 's6-overlay, which must be process 1'],
+  ['/package/admin/s6-overlay/libexec/preinit: fatal: /run belongs to uid 0 instead of 999', 'without s6-overlay'],
+  ['s6-overlay-preinit: fatal: unable to chown /var/run/s6: Operation not permitted', 'without s6-overlay'],
+  ['s6-mkdir: warning: unable to mkdir /var/run/s6: Permission denied', 'without s6-overlay'],
+  ['- runit: fatal: must be run as process no 1.', 'must be process 1'],
+  ['s6-svscan: fatal: unable to open .s6-svscan/lock: Read-only file system', '`-rootless`'],
+  [
+    "mkdir: can't create directory '/data/': Read-only file system\ns6-svscan: fatal: unable to mkdir .s6-svscan: Read-only file system",
+    '`-rootless`',
+  ],
+  ['tar: wp-admin/index.php: Cannot open: Function not implemented', '`bsdtar`'],
+  ["chmod: changing permissions of '/srv/files': Operation not permitted", 'set-group-ID'],
+  ["Error: EPERM: operation not permitted, chmod '/srv/files'", 'set-group-ID'],
+  ['tar: shared: Cannot change mode to rwxrwsr-x: Operation not permitted', 'set-group-ID'],
+  ["start.sh: line 2: can't create /proc/1/fd/1: nonexistent directory", '/dev/stdout'],
+  ["PermissionError: [Errno 13] Permission denied: '/proc/1/fd/2'", '/dev/stdout'],
+])('an image that meets a limit of the sandbox gets only its remedy: %s', (text, remedy) => {
+  expect(advise(text)).toEqual(only(remedy));
+  const last = text.split('\n').at(-1) ?? '';
+  expect(shortenStackTraces([last, ...Array(200).fill('retrying')]).slice(-30)).toContain(last);
+});
+
+it.each([
+  "[WARN  tini (812)] Tini is not running as PID 1 and isn't registered as a child subreaper.",
+  'To fix the problem, use the -s option or set the environment variable TINI_SUBREAPER to register Tini as a child subreaper, or run Tini as PID 1.',
+  'logging to /proc/1/fd/1',
+])('a harmless line about process 1 gets no advice: %s', (text) => {
+  expect(advise(text)).toEqual([]);
 });
 
 it.each([

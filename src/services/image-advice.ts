@@ -1,4 +1,4 @@
-/** The remedies for an image that needs root, a low port, another port than PORT, a port of the host, or a read-only path. Pure. */
+/** The remedies for an image that needs what its sandbox lacks, such as root, a low port or a writable path. Pure. */
 
 import { posix } from 'node:path';
 import { isWithin } from '../base/paths.ts';
@@ -6,7 +6,15 @@ import type { ReleaseSettings } from '../ports/deployment.ts';
 import type { KnownImage } from '../ports/images.ts';
 import { type DeniedWrite, parseDeniedWrite } from './denied-write.ts';
 import { likelyHttpPort } from './http-port.ts';
-import { bindsForeignAddress, lowPortIn, needsRoot, wantsLowPort, withPythonCalls } from './image-signs.ts';
+import {
+  bindsForeignAddress,
+  lowPortIn,
+  needsRoot,
+  type Obstacle,
+  obstacleIn,
+  wantsLowPort,
+  withPythonCalls,
+} from './image-signs.ts';
 import { findRefusedConnections } from './refused-connection.ts';
 import { isOpenPath } from './release-writes.ts';
 import { isCache } from './writable-paths.ts';
@@ -21,8 +29,21 @@ const onPort = 'make it listen on $PORT, through `run` or a variable in `env`';
 const ifSlow = 'If it only starts slowly, raise `ready`.';
 const addressAdvice =
   "it uses an address that its own network lacks, such as that of the host's name. Make it listen on 0.0.0.0.";
-const rootAdvice =
-  'it needs root to change its user or the owner of a file, but an image runs as one ordinary user, who already owns `data` and `writable`. Remove that step. If it is in the ENTRYPOINT, set `entrypoint: []` under `image`, and name the program in `run`.';
+const skipEntrypoint =
+  "set `entrypoint: []` under `image`, and name the program in `run`. That also skips the entrypoint's other steps, such as writing a configuration or migrating a database.";
+const rootAdvice = `it needs root to change its user or the owner of a file, but an image runs as one ordinary user, who already owns \`data\` and \`writable\`. Use a rootless variant of the image, or remove that step. If it is in the ENTRYPOINT, you can ${skipEntrypoint}`;
+
+const obstacleAdvice: Record<Obstacle, string> = {
+  's6-overlay': `it starts with s6-overlay, which must be process 1 and usually needs root. An image gets neither. Use an image without s6-overlay, such as the application's official one. Or ${skipEntrypoint}`,
+  'process 1': `its init system must be process 1, which an image never is. Use an image without it. Or ${skipEntrypoint}`,
+  s6: "it starts its programs with s6, which expects root, but an image runs as one ordinary user. Use a rootless variant of the image: for Gitea and Forgejo, the tag that ends in `-rootless`. If none of its programs changes its user, list s6's directory under `writable` instead.",
+  tar: 'its GNU tar cannot unpack, because the sandbox blocks the system call openat2. Unpack in the Dockerfile, or use `bsdtar` (package libarchive-tools) or `busybox tar`.',
+  'set-id':
+    'a change of mode was refused. The sandbox forbids the set-user-ID and set-group-ID bits, as in `chmod g+s` or `chmod 2775`. An image has one user and one group, so leave those bits out.',
+  'log of process 1': 'it cannot log to /proc/1/fd on this host. Make it write to /dev/stdout or /dev/stderr.',
+};
+/** Their image cannot start at all, so advice on its other lines would mislead. */
+const initSystems: Obstacle[] = ['s6-overlay', 'process 1', 's6'];
 
 /** A reference may be written as a plain value, which has no room for a setting. */
 function portLine(port: number, { origin, port: present }: KnownImage): string {
@@ -73,10 +94,15 @@ const adviseOnMemberPort = (actual: number | undefined): string =>
 
 /** `output` has no colours. With `hidesPath`, the sentences quote nothing of it but the number of a port. */
 export function adviseOnImage(output: readonly string[], image: KnownImage, hidesPath: boolean): string[] {
+  const obstacles = [...new Set(output.flatMap((text) => obstacleIn(text) ?? []))];
+  const init = initSystems.find((name) => obstacles.includes(name));
+  if (init !== undefined) return [obstacleAdvice[init]];
+
   const withoutRoot = withPythonCalls(output).filter((text) => !needsRoot(text));
   const writes = withoutRoot.flatMap((text) => parseDeniedWrite(text, 'image') ?? []);
   return [
     ...(withoutRoot.length < output.length ? [rootAdvice] : []),
+    ...obstacles.map((name) => obstacleAdvice[name]),
     ...(image.port === undefined ? adviseOnLowPort(output, image) : adviseOnHostPorts(output, image)),
     ...(image.port !== undefined && output.some(bindsForeignAddress) ? [addressAdvice] : []),
     ...(writes.length > 0 ? adviseOnWrites(hidesPath ? [] : writes, image) : []),

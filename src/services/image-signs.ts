@@ -18,7 +18,7 @@ const refused = /not permitted|invalid argument|read-only file system|permission
 const privileged =
   /\b([fl]?chown|chgrp|(set|init) ?groups|set(e|re|res)?[ug]id|change_privilege|su-exec|setpriv|(user|group)(add|mod)|failed switching to)\b/i;
 const wantsRoot =
-  /(^|\s)(su|sudo|runuser): |(must|needs? to) (be |run |be run )(as )?root|are you root|only root (can|may)|drop privilege as nonroot|s6-overlay-suexec: fatal/i;
+  /(^|\s)(su|sudo|runuser): |(must|needs? to) (be |run |be run )(as )?root|are you root|only root (can|may)|drop privilege as nonroot/i;
 
 /** Node.js has this form for process.setuid and its siblings, and names the call only further down. */
 const ofNode = /Error: (EINVAL, Invalid argument|EPERM, Operation not permitted)\s*$/;
@@ -44,6 +44,22 @@ export function needsRoot(text: string): boolean {
   return wantsRoot.test(line) || ofNode.test(line) || (refused.test(line) && privileged.test(line));
 }
 
+/** The first match counts. The warning of tini that it is not process 1 is harmless, and matches none. */
+const obstacles = {
+  's6-overlay': /\bs6-overlay[\w/.-]*: fatal: |\bs6-\w+: \w+: unable to \w+ \/var\/run\/s6\b/,
+  'process 1': /\b(can only|must|needs to) (be |run |be run )as (pid|process( no\.?)?) ?1\b/i,
+  s6: /\bs6-(svscan|supervise)\b.*: fatal: unable to .*(read-only file system|permission denied)/i,
+  tar: /\btar: .*Function not implemented/,
+  'set-id': /\b(f?chmod\b.*not permitted|not permitted, f?chmod\b|Cannot change mode to \S*s.*not permitted)/i,
+  'log of process 1': /^(?=.*\/proc\/1\/fd\/[12]\b).*(denied|no such (file|device)|nonexistent|ENOENT|EACCES)/i,
+};
+
+/** Something that works under Docker, and that neither `data` nor `writable` allows. */
+export type Obstacle = keyof typeof obstacles;
+
+export const obstacleIn = (text: string): Obstacle | undefined =>
+  (Object.keys(obstacles) as Obstacle[]).find((name) => obstacles[name].test(text.slice(0, lineLengthMax)));
+
 /** Python names a failed call only in its traceback. This puts it before the error. */
 export function withPythonCalls(output: readonly string[]): string[] {
   return output.map((text, at) => {
@@ -56,7 +72,11 @@ export function withPythonCalls(output: readonly string[]): string[] {
 
 /** The evidence of a failure keeps such a line, however much follows it. */
 export const isImageSign = (text: string): boolean =>
-  wantsLowPort(text) || bindsForeignAddress(text) || needsRoot(text) || parseDeniedWrite(text, 'image') !== null;
+  wantsLowPort(text) ||
+  bindsForeignAddress(text) ||
+  needsRoot(text) ||
+  obstacleIn(text) !== undefined ||
+  parseDeniedWrite(text, 'image') !== null;
 
 /** The evidence keeps such a line too, because an image with its own network may lack that port in `hostPorts`. */
 export const isRefusedOnLoopback = (text: string): boolean => parseRefusedConnection(text)?.to === 'loopback';

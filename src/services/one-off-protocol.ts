@@ -16,8 +16,25 @@ export interface Command {
   detach?: boolean;
   /** It is a program of the host, even if the release is an image. From protocol 7 on. */
   outside?: boolean;
+  /** It skips the image's entrypoint. From protocol 8 and contract 7 on. */
+  direct?: boolean;
   /** The command gets a terminal of this size. `term` is the value of TERM. */
   terminal?: WindowSize & { term: string };
+}
+
+/**
+ * A direct command travels without `argv`, so that an older receiver fails instead of giving it to the entrypoint. A newer
+ * sandbox first answers with the frame 'direct'.
+ */
+export type SentCommand = Command | (Omit<Command, 'argv'> & { directArgv: string[] });
+
+export const commandToSend = ({ argv, direct, ...options }: Command): SentCommand =>
+  direct ? { ...options, directArgv: argv } : { ...options, argv };
+
+export function receivedCommand(sent: SentCommand): Command {
+  if (!('directArgv' in sent)) return sent;
+  const { directArgv, ...options } = sent;
+  return { ...options, argv: directArgv, direct: true };
 }
 
 /** `stop` is the id of a run to end. */
@@ -44,6 +61,7 @@ export type RunOneOff = (request: OneOffRequest, io: OneOffIo) => Promise<number
 const kinds = [
   ...(['command', 'stdin', 'endOfInput', 'resize', 'started', 'stdout', 'stderr', 'alive', 'exit'] as const),
   ...(['received', 'built', 'failed', 'basis'] as const),
+  'direct' as const,
 ];
 export type FrameKind = (typeof kinds)[number];
 

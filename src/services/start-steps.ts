@@ -1,7 +1,7 @@
 /** Recognises a step that has failed without ending its process, in output that is untrusted. Pure. */
 import { posix } from 'node:path';
 import { parseDeniedWrite } from './denied-write.ts';
-import { bindsForeignAddress, needsRoot, wantsLowPort } from './image-signs.ts';
+import { bindsForeignAddress, needsRoot, obstacleIn, wantsLowPort } from './image-signs.ts';
 import { isHarmless, isOpenPath, type ReleasePaths } from './release-writes.ts';
 
 export const failedStepsMax = 8;
@@ -52,6 +52,8 @@ export function nameFailedStep(text: string, paths: ReleasePaths): string | null
   const missing = missingProgramIn(text);
   if (missing !== undefined) return `missing ${missing}`;
   const isImage = paths.workdir !== undefined;
+  const obstacle = isImage ? obstacleIn(text) : undefined;
+  if (obstacle !== undefined) return obstacle;
   if (isImage && needsRoot(text)) return 'root';
   if (isImage && wantsLowPort(text)) return 'low port';
   if (isImage && bindsForeignAddress(text)) return 'address';

@@ -22,6 +22,7 @@ beforeAll(() => {
   const input = tarOf([
     ...busyboxLayer(),
     ...`${empty} etc/hosts etc/hostname etc/resolv.conf app/notes`.split(' ').map((path) => ({ path })),
+    { path: 'app/out.log', link: '../proc/1/fd/1' },
     { path: 'app/ruby', content: '#!/usr/bin/ruby\n' },
     { path: 'app/crlf', content: '#!/bin/sh\r\n' },
     { path: 'app/dynamic', content: readFileSync('/bin/true'), mode: 0o755 },
@@ -51,6 +52,12 @@ it('a command writes only to its own directories, and cannot create a namespace'
     'touch: a: Read-only file system',
     expect.stringMatching(/^unshare.*not permitted/),
   ]);
+});
+
+it("/proc/1/fd leads to the command's own output, also from a child whose output goes elsewhere", () => {
+  const script =
+    'echo a > /proc/1/fd/1; (exec > /dev/null 2>&1; echo b > /proc/1/fd/2; echo c >> out.log); ls /proc/1/';
+  expect(run(['sh', '-c', script]).lines).toEqual(['a', 'b', 'c', 'fd']);
 });
 
 it('a data directory that has become a link does not bring a directory of the host into the image', () => {

@@ -73,9 +73,10 @@ function nginxImage(port: number): TestImage {
 
 const dropIn = '/etc/systemd/system/claudecluster-service@shop.service.d/hardening.conf';
 
-async function setDropIn(lines: string): Promise<void> {
-  mkdirSync(dirname(onHost(dropIn)), { recursive: true });
-  writeFileSync(onHost(dropIn), `[Service]\n${lines}\n`);
+async function setDropIn(lines: string, service = 'shop'): Promise<void> {
+  const file = onHost(dropIn.replace('shop', service));
+  mkdirSync(dirname(file), { recursive: true });
+  writeFileSync(file, `[Service]\n${lines}\n`);
   await at(0).ok(['systemctl', 'daemon-reload']);
 }
 
@@ -163,6 +164,67 @@ it("the remedies lead Debian's nginx to a working deployment", slowly, async () 
   await expect.poll(visit, { timeout: 60_000 }).toContain('Welcome to nginx');
 });
 
+it(
+  'an image logs through process 1, sees its own control group, and lets `run` skip its entrypoint',
+  slowly,
+  async () => {
+    const server = `#!/bin/sh -e
+    [ "$1" = --serve ] || { echo "unknown argument $1"; exit 2; }
+    (exec > /dev/null 2>&1; echo by-path > /proc/1/fd/2; echo by-link >> /var/log/app.log)
+    echo by-stdout > /var/log/access.log
+    grep -qx $$ /sys/fs/cgroup/cgroup.procs && grep -qx 0::/ /proc/self/cgroup && echo own-group
+    exec httpd -f -p 80`;
+    const files = [
+      { path: 'bin/server', content: server },
+      { path: 'var/log/app.log', link: '/proc/1/fd/1' },
+      { path: 'var/log/access.log', link: '/dev/stdout' },
+    ];
+    const image = busyboxImage(files, { Entrypoint: ['server'], Cmd: ['--serve'] });
+    const fields = { domain: 'logs.localhost', image: { archive: 'image.tar', port: 80 } };
+    // On a machine with both versions of control groups, the unit sees version 2 where Debian has it.
+    await setDropIn('BindReadOnlyPaths=-/sys/fs/cgroup/unified:/sys/fs/cgroup', 'logs');
+    expect(await deploy('logs', image, fields)).toContain('exit 0');
+    expect.soft(await cli('logs logs')).toMatch(/by-path.*by-link.*by-stdout.*own-group/s);
+
+    expect.soft(await cli('run logs -- sh')).toMatch(/unknown argument sh.*run --no-entrypoint\nexit 2/s);
+    const direct = (script: string, flags = ''): Promise<string> =>
+      cli(`run logs --no-entrypoint ${flags} -- sh -c '${script}'`);
+    expect.soft(await direct('tar -c index.html | tar -xvC /tmp; exit 5')).toBe('index.html\nexit 5\n');
+    expect.soft(await direct('chmod g+s /tmp')).toContain('leave those bits out');
+    expect.soft(await direct('mkdir /sys/fs/cgroup/a; unshare -U true')).toMatch(/Read-only.*not permitted/s);
+    await direct('echo detached-$((1+1))', '--detach');
+    await expect.poll(() => cli('logs logs --job run'), { timeout: 30_000 }).toContain('detached-2');
+  },
+);
+
+it('a Buildpacks image runs its jobs and workers instead of its web server', slowly, async () => {
+  // Like the real launcher, it chooses the process type by its own name.
+  const launcher = `#!/bin/sh
+    export PATH=/layers/shop/tools/bin:$PATH
+    case $0 in
+      */web) exec httpd -f -p 127.0.0.1:$PORT ;;
+      */worker) echo working; exec sleep 3600 ;;
+    esac
+    [ "$1" = -- ] && shift && exec "$@"`;
+  const files = [
+    { path: 'cnb/lifecycle/launcher', content: launcher },
+    ...['web', 'worker'].map((type) => ({ path: `cnb/process/${type}`, link: '/cnb/lifecycle/launcher' })),
+    { path: 'layers/shop/tools/bin/manage', content: '#!/bin/sh\necho "managed $1"' },
+  ];
+  const image = busyboxImage(files, { Entrypoint: ['/cnb/process/web'], Cmd: [] });
+  const fields = {
+    domain: 'packed.localhost',
+    releaseCommand: 'manage migrate',
+    processes: { mail: 'worker' },
+    schedule: { bill: { at: '@yearly', run: 'manage bills' } },
+  };
+  expect(await deploy('packed', image, fields)).toContain('exit 0');
+  expect.soft(await cli('logs packed')).toContain('working');
+  expect.soft(await cli('jobs run packed bill')).toContain('exit 0');
+  expect.soft(await cli('logs packed --job bill')).toContain('managed bills');
+  expect.soft(await cli("run packed -- manage '$HOME'")).toBe('managed $HOME\nexit 0\n');
+});
+
 it('an image that has only a worker warns about its listener', slowly, async () => {
   const fields = { processes: { worker: 'httpd -f -p 9200' }, soak: '5s' };
   expect(await deploy('queue', shopImage, fields)).toMatch(/further ports of queue .* on port 9200\..*exit 0/s);
@@ -190,7 +252,7 @@ it('the package installs the AppArmor profile only where it parses, and removes 
       `AppArmorProfile=-${await at(0).ok(['apparmor_parser', '--names', '/etc/apparmor.d/claudecluster-image'])}`,
     );
 
-  for (const name of ['shop', 'site', 'queue']) await cli(`stop ${name} --yes`);
+  for (const name of ['shop', 'site', 'queue', 'logs', 'packed']) await cli(`stop ${name} --yes`);
   // The package stays while the guards still record those stops.
   const mayRemove = () => at(0).run(['/usr/lib/claudecluster/service-units', 'may-remove']);
   await expect.poll(mayRemove, { timeout: 60_000 }).toMatchObject({ code: 0 });

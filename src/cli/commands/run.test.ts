@@ -26,6 +26,12 @@ it('run leaves the flags after -- to the command, and adds nothing to its output
   expect(remote.mock.calls[0]?.slice(0, 2)).toMatchObject([{ nodeId: 'n3' }, { service: 'shop-staging', argv }]);
 });
 
+it('run --no-entrypoint asks for a direct command', async () => {
+  const { remote, world } = worldOf();
+  await run(['run', 'shop', '--no-entrypoint', '--', 'sh'], world);
+  expect(remote.mock.calls[0]?.[1]).toEqual({ service: 'shop', argv: ['sh'], direct: true });
+});
+
 it.each<[string, Partial<InstanceView>[], string]>([
   ['all are healthy', [], 'n1'],
   ['the first is unhealthy', [{ healthy: false }], 'n2'],
@@ -43,6 +49,7 @@ it.each([
   ['shop bash -- -l', 'must follow --'],
   ['-- ls', "missing required argument 'NAME'"],
   ['shop --json -- ls', '--json needs --detach'],
+  ['shop --outside --no-entrypoint -- ls', '--outside runs no entrypoint'],
   ['shop --node n9 -- ls', 'unknown node'],
   ['shop --host n9 -- ls', 'unknown node'],
   [`shop --stop ${id}`, '--stop takes'],

@@ -26,6 +26,7 @@ interface RunOptions extends GlobalOptions, EnvOption {
   node?: string;
   detach?: boolean;
   outside?: boolean;
+  entrypoint: boolean;
   stop?: string;
 }
 
@@ -37,12 +38,14 @@ export const register: Register = (program) => {
     .option('--host, --node <node>', 'the host (default: the first healthy one)')
     .option('--detach', 'keep it running, with its output in `logs` (default: it ends with this command)')
     .option('--outside', "run a program of the host, such as psql (default: one of the service's image, if it has one)")
+    .option('--no-entrypoint', "start the command itself (default: an image's ENTRYPOINT gets it as arguments)")
     .option('--stop <id>', 'end a detached command on the host of --node (default: start a command)')
     .examples(
       'claudecluster run shop -- python manage.py createsuperuser',
       'claudecluster run shop -- sh -c \'pg_dump "$DATABASE_URL"\' > shop.sql',
       'claudecluster run shop --detach -- bin/rails search:reindex',
       'claudecluster run shop --outside -- psql',
+      'claudecluster run shop --no-entrypoint -- sh',
       "claudecluster run --env staging -- sh    in the project's directory",
     )
     .runs(
@@ -60,12 +63,15 @@ If the host refused it or its result is unknown: 1 to 4, with the reason on stde
     );
 };
 
-function checkUsage(names: string[], argv: string[], { stop, node, detach, outside, json }: RunOptions): void {
+function checkUsage(names: string[], argv: string[], options: RunOptions): void {
+  const { stop, node, detach, outside, entrypoint, json } = options;
+  const hasRunOption = detach || outside || !entrypoint;
   const refuse = (message: string, next: string): ClusterError => new ClusterError('usage', message, { next });
   if (stop === undefined) {
     if (names.length > 1 || !argv[0]) throw refuse('the command must follow --', 'claudecluster run NAME -- CMD...');
     if (json && !detach) throw refuse('--json needs --detach', "omit --json to get the command's own output");
-  } else if (names.length > 1 || argv.length > 0 || detach || outside || node === undefined || !isRunId(stop)) {
+    if (outside && !entrypoint) throw refuse('--outside runs no entrypoint', 'omit --outside or --no-entrypoint');
+  } else if (names.length > 1 || argv.length > 0 || hasRunOption || node === undefined || !isRunId(stop)) {
     const next = 'claudecluster run NAME --node NODE --stop ID, as --detach printed it';
     throw refuse('--stop takes the id of a run and --node, and no command', next);
   }
@@ -74,8 +80,8 @@ function checkUsage(names: string[], argv: string[], { stop, node, detach, outsi
 async function run(ctx: Context, names: string[], argv: string[], options: RunOptions): Promise<ExitCode> {
   checkUsage(names, argv, options);
   const service = checkServiceName(await serviceOf(ctx, names[0], options));
-  const { stop, detach, outside } = options;
-  const command = { service, argv, ...(outside && { outside }) };
+  const { stop, detach, outside, entrypoint } = options;
+  const command = { service, argv, ...(outside && { outside }), ...(!entrypoint && { direct: true }) };
   return withSession(ctx, options, async (session) => {
     const node = await chooseHost(ctx, session, service, options);
     if (stop === undefined && !detach) return attach(ctx, session, node, command);

@@ -39,7 +39,9 @@ it('a unit gets the layers of each release with the same settings, so systemd ne
 });
 
 it('only a unit that enters an image may create namespaces', () => {
-  expect(prepareMounts(paths, 'image', { image: {} }, { handOver: true })).toContain('RestrictNamespaces=user mnt\n');
+  expect(prepareMounts(paths, 'image', { image: {} }, { handOver: true })).toContain(
+    'RestrictNamespaces=user mnt cgroup\n',
+  );
   expect(prepareMounts(paths, 'image', { image: {} }, { handOver: true, outside: true })).toBe('');
 });
 

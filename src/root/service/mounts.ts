@@ -16,7 +16,7 @@ const forOwnNetwork = ['RestrictNamespaces=net ipc uts', 'BindPaths=-/dev/net/tu
 
 /** What a unit needs beyond a service's sandbox in order to enter an image (design/images.md). */
 export const imageSandbox = ({ hasOwnNetwork }: { hasOwnNetwork: boolean }): string[] => [
-  'RestrictNamespaces=user mnt',
+  'RestrictNamespaces=user mnt cgroup',
   ...(hasOwnNetwork ? forOwnNetwork : []),
   'SystemCallFilter=@mount',
   // Ubuntu allows user namespaces only with a profile. A host without it ignores the line.

@@ -18,6 +18,7 @@ import type { Variables } from '../../services/environment.ts';
 import { ignoresArguments } from '../../services/expand.ts';
 import { lossMarkOf, type NetworkPlan } from '../../services/network.ts';
 import { postgresRoot, socketDirectory } from '../../services/postgres.ts';
+import { isProcessType, throughLauncher } from './buildpacks.ts';
 import { hostsFileOf } from './network/hosts-file.ts';
 import type { KeeperOrder } from './network/keeper.ts';
 import { keepaliveFilter } from './network/old-pasta.ts';
@@ -51,7 +52,10 @@ export function besideProcess<Launch extends Pick<Destination, 'image'>>(launch:
   return image?.network === undefined ? launch : { ...launch, image: { ...image, network: { kind: 'joined', pid } } };
 }
 
-/** Processes, jobs and runs go through the image's ENTRYPOINT. Checks, `quorum` commands and dumps are direct. */
+/**
+ * Processes, jobs and runs go through the image's ENTRYPOINT. Checks, `quorum` commands, dumps and `run --no-entrypoint`
+ * are direct.
+ */
 export type Entry = 'entrypoint' | 'direct';
 
 export interface Invocation {
@@ -79,28 +83,45 @@ const recreatedMax = 100;
  */
 export function invocationOf(argv: string[], { spec, env, image }: Destination, entry: Entry): Invocation {
   if (image === undefined) return { argv, env };
-  const command = entry === 'direct' ? argv : throughEntrypoint(argv, image.settings);
+  const lastSteps = entry === 'direct' ? ['run', ...argv] : stepsThroughEntrypoint(argv, image, env);
   const renamed = Object.entries(env).flatMap(([name, value], index) => [
     [`CLAUDECLUSTER_NAME_${index}`, name],
     [`CLAUDECLUSTER_VALUE_${index}`, value],
   ]);
   return {
-    argv: [...enteringProgram(), ...stepsInto(image, spec).flat(), 'run', ...command],
+    argv: [...enteringProgram(), ...stepsInto(image, spec).flat(), ...lastSteps],
     env: Object.fromEntries(renamed),
   };
 }
 
-function throughEntrypoint(argv: string[], { entrypoint, command }: ImageSettings): string[] {
+function stepsThroughEntrypoint(argv: string[], { settings, dir }: Image, env: Variables): string[] {
+  const { entrypoint, command } = settings;
   if (argv[0] === imageCommand) {
     if (entrypoint.length + command.length === 0)
       throw new Error('the image has no command. Set `run` in the manifest');
-    return [...entrypoint, ...command];
+    return ['run', ...entrypoint, ...command];
   }
   if (ignoresArguments(entrypoint))
     throw new Error(
-      "the image's ENTRYPOINT is in shell form, and would ignore the command. Write it as a JSON list, or set `image.entrypoint: []` in the manifest",
+      "the image's ENTRYPOINT is in shell form, and would ignore the command. Write it as a JSON list, or set `image.entrypoint: []` in the manifest. For one command, use claudecluster run --no-entrypoint",
     );
-  return [...entrypoint, ...argv];
+  const usual = ['run', ...entrypoint, ...argv];
+  if (!isProcessType(entrypoint) || argv[0]?.startsWith('-')) return usual;
+  const launched = throughLauncher(argv, join(dir, imageRoot), settings, env.PATH);
+  if (launched !== null) return ['run', ...launched];
+  // A server may have subcommands, such as `migrate`.
+  return [
+    'say',
+    `${argv[0]} is no program or process type of the image, so ${entrypoint[0]} gets it as an argument`,
+    ...usual,
+  ];
+}
+
+/** Returns the line for a one-off command that has failed, or '' if no entrypoint can be the cause. */
+export function describeEntrypoint({ image }: Destination, entry: Entry): string {
+  const { entrypoint = [] } = image?.settings ?? {};
+  if (entry === 'direct' || entrypoint.length === 0 || isProcessType(entrypoint)) return '';
+  return `claudecluster: the image's entrypoint, ${entrypoint[0]}, got this command as its arguments. To skip it, use claudecluster run --no-entrypoint\n`;
 }
 
 function createNamespaces({ settings, dir, state, network }: Image): string[][] {
@@ -133,6 +154,8 @@ function stepsInto(image: Image, spec: Destination['spec']): string[][] {
     // The sandbox of a copy has no name servers.
     ...ofHost.filter((path) => existsSync(path)).map((path) => ['bind', path, join(imageRoot, path)]),
     ...(hostsFile ? [['bind', hostsFile, join(imageRoot, '/etc/hosts')]] : []),
+    ['process_one', join(imageRoot, '/proc')],
+    ['cgroup', join(imageRoot, '/sys/fs/cgroup')],
     ['tmpfs', join(imageRoot, '/dev/shm')],
     ...temporary.map((path) => mountTemporary(path, scratch)),
     ['bind', state, join(imageRoot, imageState)],

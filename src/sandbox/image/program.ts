@@ -23,6 +23,7 @@ my ($CLONE_NEWUSER, $CLONE_NEWNS, $MS_BIND, $MS_REC, $MNT_DETACH) = (0x10000000,
 my ($AT_FDCWD, $MOUNT_ATTR_RDONLY, $PR_CAPBSET_DROP, $PR_SET_NO_NEW_PRIVS, $ENOENT) = (-100, 1, 24, 38, 2);
 my ($CLONE_NEWNET, $SIOCSIFFLAGS, $F_SETFD, $F_SETFL, $F_SETOWN, $F_SETSIG) = (0x40000000, 0x8914, 2, 4, 8, 10);
 my ($O_ASYNC, $SIGKILL, $PR_SET_SECCOMP, $PR_CAP_AMBIENT, $CAP_NET_BIND_SERVICE) = (0x2000, 9, 22, 47, 10);
+my $CLONE_NEWCGROUP = 0x2000000;
 my $keeper;
 
 sub quit { print STDERR "claudecluster: $_[1]\n"; exit $_[0] }
@@ -155,6 +156,21 @@ my %steps = (
     my ($to) = take(1);
     call('mount', 'tmpfs', $to, 'tmpfs', 0, 0) or fail("mounting $to");
   },
+  # Images log to /proc/1/fd/1. The next two steps may fail, because most images need neither.
+  process_one => sub {
+    my ($proc) = take(1);
+    my $pid = readlink("$proc/self");
+    $pid > 1 and call('mount', 'tmpfs', "$proc/1", 'tmpfs', 0, 'size=4k,nr_inodes=2') and symlink("../$pid/fd", "$proc/1/fd");
+  },
+  # Some programs read their limits at the top, and others below the path in /proc/self/cgroup. Both must agree.
+  cgroup => sub {
+    my ($top, $file) = take(1);
+    -e "$top/cgroup.controllers" and open($file, '<', '/proc/self/cgroup') or return;
+    my ($own) = map { m{\A0::(/.+)} } <$file>;
+    $own and call('mount', "$top$own", $top, 0, $MS_BIND, 0) or return;
+    call('unshare', $CLONE_NEWCGROUP) or call('umount2', $top, $MNT_DETACH);
+  },
+  say => sub { print STDERR 'claudecluster: ', take(1), "\n" },
   chdir => sub {
     my ($dir) = take(1);
     chdir($dir) or fail("changing to $dir");

@@ -6,8 +6,8 @@ import type { Readable } from 'node:stream';
 import { realTimers, within } from '../../base/within.ts';
 import { runStopMs } from '../../guard/service/runs.ts';
 import { importCommand, reindexCommand } from '../../services/database-import.ts';
-import { type Command, type FrameKind, readFrames, writeFrame, written } from '../../services/one-off-protocol.ts';
-import { type Destination, invocationOf } from '../image/enter.ts';
+import { type FrameKind, readFrames, receivedCommand, writeFrame, written } from '../../services/one-off-protocol.ts';
+import { type Destination, describeEntrypoint, type Entry, invocationOf } from '../image/enter.ts';
 import { programExists, whyNotLaunchable } from '../launch.ts';
 import { preparePipes, type Streams, type Surroundings, signalGroup, startOnTerminal } from './streams.ts';
 
@@ -20,6 +20,11 @@ export interface OneOffHost extends Surroundings, Destination {
   importProgram?: string[];
   /** Receives the id of the process that leads the command's session. */
   onSpawn?(pid: number): void;
+}
+
+export interface DetachedCommand {
+  argv: string[];
+  entry: Entry;
 }
 
 /** The daemon may have died after it requested the start. */
@@ -45,33 +50,37 @@ export async function acceptDaemon(server: Server, signal?: AbortSignal): Promis
 }
 
 /**
- * Runs the command that arrives on the socket, and returns its exit code. For a detached command it returns the
- * arguments instead, which the caller starts. Never rejects.
+ * Runs the command that arrives on the socket, and returns its exit code. It returns a detached command
+ * instead, which the caller starts. Never rejects.
  */
-export async function serveOneOff(socket: Socket, host: OneOffHost): Promise<number | string[]> {
+export async function serveOneOff(socket: Socket, host: OneOffHost): Promise<number | DetachedCommand> {
   const gone = new Promise<null>((resolve) => socket.once('close', () => resolve(null)));
   const frames = readFrames(socket);
   const { value: first } = await frames.next();
   if (first?.kind !== 'command') return 1;
   let streams: Streams | undefined;
   void passInput(frames, () => streams);
-  let result: number | string[];
+  let result: number | DetachedCommand;
   try {
-    const { argv: given, detach, terminal } = JSON.parse(first.data.toString()) as Command;
+    const { argv: given, detach, direct, terminal } = receivedCommand(JSON.parse(first.data.toString()));
+    if (direct) await writeFrame(socket, 'direct');
+    const entry = direct ? 'direct' : 'entrypoint';
     const argv = withOwnProgram(given, host);
-    const invocation = invocationOf(argv, host, 'entrypoint');
+    const invocation = invocationOf(argv, host, entry);
     const why = whyNotLaunchable(argv, host);
     if (why !== '') {
       await writeFrame(socket, 'stderr', `claudecluster: cannot run ${argv[0]}: ${why}\n`);
       result = programExists(argv[0] ?? '', host.cwd, host.env.PATH) ? 126 : 127;
     } else if (detach) {
       await writeFrame(socket, 'started', host.version);
-      result = argv;
+      result = { argv, entry };
     } else {
       const wrapped = [...(host.wrapper ?? []), ...invocation.argv];
       const around = { cwd: host.cwd, env: invocation.env };
       streams = terminal ? startOnTerminal(wrapped, around, terminal) : (await preparePipes(around))(wrapped);
       result = await follow(socket, gone, streams, host);
+      const hint = result === 0 ? '' : describeEntrypoint(host, entry);
+      if (hint !== '') await writeFrame(socket, 'stderr', hint);
     }
   } catch (thrown) {
     await writeFrame(socket, 'stderr', `claudecluster: cannot start the command: ${(thrown as Error).message}\n`);

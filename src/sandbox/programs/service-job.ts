@@ -17,7 +17,7 @@ import { readCredential, readDatabaseCredentials } from '../../systemd/credentia
 import type { JobOutput } from '../../systemd/events.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
 import { servicePaths } from '../../systemd/service-paths.ts';
-import { invocationOf } from '../image/enter.ts';
+import { type Entry, invocationOf } from '../image/enter.ts';
 import { keepWritten, lendWritten } from '../keep-written.ts';
 import { keepDepsInUnit } from '../keep-written-in-unit.ts';
 import { explain, type Launch, prepareLaunch, resolveCommand, throughPipe } from '../launch.ts';
@@ -74,7 +74,7 @@ async function run(): Promise<number> {
   const importProgram = [process.execPath, join(hostPaths().package, 'database-import.js')];
   const result = await serveOneOff(socket, { ...launch, importProgram, version: launch.spec.version });
   if (typeof result === 'number') return result;
-  const code = await runLogged(result, launch);
+  const code = await runLogged(result.argv, launch, result.entry);
   print([detachedEnd(job.id, code)]);
   return code;
 }
@@ -90,9 +90,9 @@ async function runMonitored(argv: string[], launch: Launch): Promise<number> {
   return code;
 }
 
-async function runLogged(argv: string[], launch: Launch): Promise<number> {
+async function runLogged(argv: string[], launch: Launch, entry: Entry = 'entrypoint'): Promise<number> {
   if (interrupted) return 1;
-  const invocation = invocationOf(argv, launch, 'entrypoint');
+  const invocation = invocationOf(argv, launch, entry);
   const [shell = '', ...args] = throughPipe(invocation.argv);
   const child = spawn(shell, args, {
     cwd: launch.cwd,

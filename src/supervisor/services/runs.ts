@@ -88,8 +88,8 @@ export async function listenForDaemon(path: string, signal?: AbortSignal): Promi
   return { daemon };
 }
 
-async function runLogged(run: Run, argv: string[], format = run.options.format): Promise<ServiceExit> {
-  run.launched = launch({ ...run.options, argv, format });
+async function runLogged(run: Run, argv: string[], changed: Partial<LaunchOptions> = {}): Promise<ServiceExit> {
+  run.launched = launch({ ...run.options, argv, ...changed });
   run.family = run.launched.family;
   return { ...(await run.launched.exited), how: 'itself' };
 }
@@ -114,8 +114,8 @@ async function runOneOff(run: Run, daemon: Promise<Socket | null>, importProgram
   if (typeof result === 'number') return { how: 'itself', exitCode: result, signal: null };
   if (run.over.signal.aborted) return run.over.signal.reason;
   // `launch` expands variables, and reads `$$` as a dollar sign.
-  const literal = result.map((word) => word.split('$').join('$$'));
-  return runLogged(run, literal, 2);
+  const literal = result.argv.map((word) => word.split('$').join('$$'));
+  return runLogged(run, literal, { format: 2, entry: result.entry });
 }
 
 /** Enforces the timeout and the limits, and ends all processes of the run. */
