@@ -13,6 +13,13 @@ interface Instruction {
 /** The ARGs before the first FROM, then the instructions of the stages that the last one starts from, then its own. */
 export type Stage = Instruction[];
 
+/** What a stage inherits from its base image. `exposed` has entries such as 80/tcp. */
+export interface BaseImage {
+  exposed: string[];
+  volumes: string[];
+  workdir: string;
+}
+
 function readInstructions(text: string): Instruction[] {
   const joined = text
     .replace(/\r\n?/g, '\n')
@@ -115,6 +122,16 @@ export function baseImageOf(stage: Stage): string {
 export function workdirOf(stage: Stage): string {
   const variables = variablesOf(stage);
   return posix.resolve('/', ...wordsOf(stage, 'WORKDIR').map((word) => expand(word, variables)));
+}
+
+/** The paths to which the stage copies files, also from another stage. `baseWorkdir` is that of its base image. */
+export function destinationsOf(stage: Stage, baseWorkdir: string): string[] {
+  const variables = variablesOf(stage);
+  return stage.flatMap(({ name, words }, index) => {
+    if (name !== 'COPY' && name !== 'ADD') return [];
+    const steps = [...wordsOf(stage.slice(0, index), 'WORKDIR'), ...words.slice(-1)];
+    return posix.resolve('/', baseWorkdir, ...steps.map((word) => expand(word, variables)));
+  });
 }
 
 /** The working directory, and the directories into which the stage copies the whole project. */

@@ -3,7 +3,16 @@ import { readdirSync, realpathSync, statSync } from 'node:fs';
 import { join, posix } from 'node:path';
 import { orElse } from '../base/files.ts';
 import { findNestedPath, isDataPath } from '../release/service-spec.ts';
-import { codeRootsOf, expand, type Stage, variablesOf, wordsOf, workdirOf } from './dockerfile.ts';
+import {
+  type BaseImage,
+  codeRootsOf,
+  destinationsOf,
+  expand,
+  type Stage,
+  variablesOf,
+  wordsOf,
+  workdirOf,
+} from './dockerfile.ts';
 import { readGitIgnore } from './git-ignore.ts';
 import type { IsIgnored } from './ignore-rules.ts';
 import { listText, type Mount, type Statement } from './image-statement.ts';
@@ -46,6 +55,8 @@ interface DataInput {
   /** The build's directory, from `dir`. */
   context: string;
   stage: Stage;
+  /** Undefined if no builder has that image. */
+  base: BaseImage | undefined;
   statements: Statement[];
   /** The paths that the proposal already has under `data` and `writable`. */
   taken: { data: string[]; writable: string[] };
@@ -78,6 +89,13 @@ function expandKnown(word: string, stage: Stage): string {
   return word.replace(/\$(\w+|\{[^}]*\})/g, (reference) => expand(reference, variables) || reference);
 }
 
+/** `data` would keep the first version of the files that the stage copies into a volume. The plan names such a volume. */
+function inheritedVolumes({ stage, base }: DataInput): string[] {
+  if (base === undefined) return [];
+  const destinations = destinationsOf(stage, base.workdir);
+  return base.volumes.map(tidy).filter((volume) => !destinations.some((path) => contains(volume, path)));
+}
+
 /** Returns the whole of `data`, and a note about the mounts that it does not cover. */
 export async function findImageData(input: DataInput): Promise<{ data: string[]; notes: string[] }> {
   const { dir, stage, statements, taken, env } = input;
@@ -90,7 +108,7 @@ export async function findImageData(input: DataInput): Promise<{ data: string[];
   const isIgnored = mounts.length > 0 ? await readIgnored(dir, env) : () => false;
   const kept = mounts.filter((mount) => holdsData(mount, input, isIgnored)).map(({ target }) => target);
   const volumes = wordsOf(stage, 'VOLUME').map((word) => tidy(expandKnown(word, stage)));
-  const paths = [...volumes, ...kept]
+  const paths = [...volumes, ...inheritedVolumes(input), ...kept]
     .filter((path) => !temporary.test(path))
     .map(asWritten)
     .filter((path) => isDataPath(path.replace(/^\//, '')));

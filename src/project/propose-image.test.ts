@@ -85,10 +85,19 @@ it.each([
 ])('without an EXPOSE, %j is proposed with `image.port` %i, as an assumption', async (Dockerfile, imagePort) => {
   const local: Record<string, string[]> = { 'local/base': ['22/tcp', '5232/tcp'], 'php:8.4-fpm': ['9000/tcp'] };
   const notes = expect.stringContaining(`assumes that the image listens on ${imagePort}`);
-  expect(await propose({ Dockerfile }, { exposedBy: async (image) => local[image] })).toMatchObject({
-    imagePort,
-    notes,
-  });
+  const inspectBase = async (image: string) => local[image] && { exposed: local[image], volumes: [], workdir: '/' };
+  expect(await propose({ Dockerfile }, { inspectBase })).toMatchObject({ imagePort, notes });
+});
+
+it.each([
+  ['COPY php.ini /usr/local/etc/php/', ['/var/www/html']],
+  ['COPY . /var/www', ['/var/www/html']],
+  ['COPY theme /var/www/html/wp-content/themes/own', undefined],
+  ['COPY --from=build /out .', undefined],
+  ['WORKDIR ../tools\nCOPY . .', ['/var/www/html']],
+])("the base image's VOLUME becomes `data` unless that would freeze copied files: %j", async (line, data) => {
+  const inspectBase = async () => ({ exposed: ['80/tcp'], volumes: ['/var/www/html/'], workdir: '/var/www/html' });
+  expect((await propose({ Dockerfile: `FROM wordpress\n${line}\n` }, { inspectBase })).fields.data).toEqual(data);
 });
 
 it.each([

@@ -1,7 +1,7 @@
 /** Proposes a manifest that deploys the project's Dockerfile, with what the project states and the framework's row knows. */
 import { join } from 'node:path';
 import { splitCommand } from './command-line.ts';
-import { baseImageOf, lastOf, readLastStage } from './dockerfile.ts';
+import { type BaseImage, baseImageOf, lastOf, readLastStage } from './dockerfile.ts';
 import { readStatements, settingsOf } from './find-dockerfile.ts';
 import { readProcfile } from './find-start.ts';
 import { notesOnDjango } from './framework-servers.ts';
@@ -21,8 +21,8 @@ import { proposedWatch } from './propose-watch.ts';
 import { notesOnSqlite } from './sqlite-drivers.ts';
 
 interface ImageOptions extends ProposalOptions {
-  /** Returns the EXPOSE of an image that this machine has, or undefined. Default: it has none. */
-  exposedBy?: (image: string) => Promise<string[] | undefined>;
+  /** Returns the settings of an image that this machine has, or undefined. Default: it has none. */
+  inspectBase?: (image: string) => Promise<BaseImage | undefined>;
   /** For git, which says what the project ignores. Default: no variables. */
   env?: NodeJS.ProcessEnv;
 }
@@ -87,13 +87,14 @@ export async function proposeImage(project: string, dockerfile: string, options:
   const command = lastOf(stage, 'CMD');
   const framework = detectFramework(dir, command, true, domain[0]);
   const { run, note = [] } = framework?.inImage?.replacements?.find(({ of }) => of.test(command)) ?? {};
-  const baseExposes = await options.exposedBy?.(baseImageOf(stage));
+  const base = await options.inspectBase?.(baseImageOf(stage));
+  const baseExposes = base?.exposed;
   const listener = findImagePort({ dir, stage, command: run ?? command, framework, baseExposes, statements });
   const check = findImageHealth(stage, listener.port, statements);
   const notes = [note, listener.notes, check.notes].flat();
   const { health, writable, ...settings } = framework?.fields ?? {};
   const taken = { data: listOf(framework?.inImage?.extras?.data), writable: listOf(writable) };
-  const volumes = await findImageData({ dir: project, context: build.context, stage, statements, taken, env });
+  const volumes = await findImageData({ dir: project, context: build.context, stage, base, statements, taken, env });
   const {
     extras,
     certain,

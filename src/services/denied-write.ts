@@ -20,6 +20,8 @@ const readOnly = /read-only file system/i;
 const sqlite = /attempt to write a readonly database|unable to open database file|SQLITE_(READONLY|CANTOPEN)/;
 /** A sandbox mounts the release read-only. Without one, only the modes of its files prevent the write. */
 const reason = '(?:[Rr]ead-only file system|[Pp]ermission denied)';
+/** GNU tar's paths start at the directory into which it unpacks, and the message lacks that one. */
+const fromTar = /\btar: .*: Cannot [\w ]+: /;
 const mayBeDenied = new RegExp(`${reason}|AccessDeniedException|, mkdir '|, but \\S+ is not writable`);
 
 /** The first match counts, and its group is the path. */
@@ -42,6 +44,8 @@ const messages = [
   // Java
   `Exception: ([^:]+) \\(${reason}\\)`,
   'java\\.nio\\.file\\.AccessDeniedException: (.+)',
+  // rsync
+  `rsync: .*"([^"]+)"(?: failed)?: ${reason}`,
   // coreutils, BusyBox, dash and Go
   `(?:cannot|can't|failed to) (?:create|touch|remove|move).* ['‘]([^'’]+)['’]: ${reason}`,
   `\\b(?:cannot create|can't create|temporary file|open|mkdir|remove|chmod) ([^\\s:]+): ${reason}`,
@@ -62,7 +66,7 @@ export function parseDeniedWrite(raw: string, within: 'directory' | 'image' = 'd
   if (!mayBeDenied.test(text)) return null;
 
   const target = /mkdir|create directory|is not writable/.test(text) ? 'directory' : 'file';
-  const [named] = messages.flatMap((message) => message.exec(text)?.[1] ?? []);
+  const [named] = fromTar.test(text) ? [] : messages.flatMap((message) => message.exec(text)?.[1] ?? []);
   const path = named === undefined ? null : fromRelease(named);
   if (within === 'image' && path !== null) return besideImage.test(path) ? null : { path, target };
   if (readOnly.test(text)) return { path, target };

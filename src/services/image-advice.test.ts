@@ -86,6 +86,11 @@ it.each([
   ["PermissionError: [Errno 13] Permission denied: '/app/log/a'", '/app/log'],
   ["Error: ENOENT: no such file or directory, mkdir '/app/.next/cache'", '/app/.next/cache'],
   ['listen unix /sockets/app.sock: bind: permission denied', '/sockets'],
+  [
+    'rsync: [generator] recv_generator: mkdir "/srv/html/3rdparty" failed: Read-only file system (30)',
+    '/srv/html/3rdparty',
+  ],
+  ['rsync: [receiver] mkstemp "/srv/html/.index.php.a1B2c3" failed: Read-only file system (30)', '/srv/html'],
   ['Errno::EROFS: Read-only file system @ rb_sysopen - /app/log/a', '/app/log'],
   ["mkdir: can't create directory '/data/': Read-only file system", '/data'],
   ['open /a/b/c: read-only file system\nopen /a/d: read-only file system\nmkdir /e: read-only file system', '/a, /e'],
@@ -185,3 +190,10 @@ it.each([
   const output = paths.split(' ').map((path) => `open ${path}: read-only file system`);
   expect(advise(output.join('\n'))).toEqual([expect.stringMatching(wanted)]);
 });
+
+it.each(['tar: data: Cannot mkdir: Read-only file system', 'tar: ./index.php: Cannot open: Read-only file system'])(
+  'no directory is guessed from a path of tar, which starts at an unknown one: %s',
+  (text) => {
+    expect(advise(text)).toEqual(only('it cannot write a file, because the image is read-only. List its directory'));
+  },
+);

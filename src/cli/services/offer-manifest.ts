@@ -116,8 +116,12 @@ async function propose(
   const options = { domain: parseDomains(domain ?? ''), accepted, canRehearse };
   if (dockerfile) {
     const { proposeImage } = await import('../../project/propose-image.ts');
-    const { exposedBy } = await import('../../client/services/base-image-ports.ts');
-    return proposeImage(dir, dockerfile, { ...options, env: ctx.env, exposedBy: (image) => exposedBy(image, ctx.env) });
+    const { inspectBase } = await import('../../client/services/base-image.ts');
+    return proposeImage(dir, dockerfile, {
+      ...options,
+      env: ctx.env,
+      inspectBase: (image) => inspectBase(image, ctx.env),
+    });
   }
   const build = canBuild ? { isUnattended: !ctx.canAsk && domain === undefined, hasOlderHosts } : undefined;
   const proposal = proposeManifest(dir, { ...options, build, canWatch: canBuild });

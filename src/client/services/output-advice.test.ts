@@ -86,6 +86,14 @@ it.each([
   expect(advice.join()).not.toContain('release is read-only');
 });
 
+it('a denied write of an image to `data` also names the chmod for the read-only copies of 0.8.0', () => {
+  const image = { workdir: '/app', writable: [], data: ['uploads'] };
+  const output = ["Error: EACCES: permission denied, open '/app/uploads/logs/a'"];
+  const chmod = `chmod -R u+w ${state}/.claudecluster-data`;
+  expect(adviseOnOutput(output, { ...withData, image })).toEqual([expect.stringContaining(chmod)]);
+  expect(adviseOnOutput(["touch: cannot touch 'uploads/a': Permission denied"], withData).join()).not.toContain(chmod);
+});
+
 it("a denied write to an image's `data` names the chown", () => {
   const image = { workdir: '/app', data: ['/app/uploads'], writable: [] } as never;
   const options = { image, data: { service: 'shop', paths: ['/app/uploads'] } };

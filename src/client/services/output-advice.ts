@@ -42,6 +42,7 @@ function adviseOnOwner(output: readonly string[], { data, image }: AdviceOptions
   if (data === undefined || data.paths.length === 0) return null;
   const state = `/var/lib/private/claudecluster-services/${data.service}`;
   const remedy = `run \`chown -R --reference=${state} ${dataRoot(state)}\` on the host.`;
+  const ofOlderCopies = ` If the image has copied them under claudecluster 0.8.0, run \`chmod -R u+w ${dataRoot(state)}\` there.`;
   const resolve = (path: string): string => posix.resolve(image ? (image.workdir ?? '/') : '/release', path);
   const isData = (path: string): boolean => data.paths.some((dir) => isWithin(resolve(path), resolve(dir)));
   const lines = output.filter((text) => deniedOwner.test(text));
@@ -50,7 +51,9 @@ function adviseOnOwner(output: readonly string[], { data, image }: AdviceOptions
     lines.some((text) => text.includes(`/${dataRoot('')}/`)) ||
     writes.some(({ path }) => path !== null && isData(path))
   )
-    return [`it cannot write a file in \`data\`. If root has copied files there, ${remedy}`];
+    return [
+      `it cannot write a file in \`data\`. If root has copied files there, ${remedy}${image ? ofOlderCopies : ''}`,
+    ];
   if (writes.length === 0 || writes.some(({ path, target }) => target !== 'sqlite' || path !== null)) return null;
   return [
     `SQLite cannot write its database. If root has copied it into \`data\`, ${remedy}`,
