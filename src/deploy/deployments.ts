@@ -70,6 +70,7 @@ import { scheduleRecordSchema } from './schedules/record.ts';
 import { createScheduler, type Scheduler } from './schedules/scheduler.ts';
 import { viewHistories } from './schedules/views.ts';
 import { findRecipients } from './secrets/hosts.ts';
+import { newestRevision } from './secrets/renewal.ts';
 import { readSecrets, viewSecrets } from './secrets/sets.ts';
 import type { DeployPlan, DeployRequest, ServiceControl, ServiceView } from './service-api.ts';
 import type { CallSnapshots, SnapshotAction } from './snapshots/api.ts';
@@ -334,8 +335,7 @@ function createServiceControl(
       return storedForm(record);
     },
     staging: (name) => asLeader(async () => (await existing(name)).running && deployerOf(name).staging()),
-    secrets: async (name) =>
-      viewSecrets(await readSecrets(store, name, (await existing(name)).secrets?.revision ?? '')),
+    secrets: async (name) => viewSecrets(await readSecrets(store, name, newestRevision(await existing(name)))),
     recipients: (name, hosts = { names: [], roles: [] }) =>
       asLeader(async () => {
         const { definition } = await readDefinition(store, checkServiceName(name));

@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { fakeServices, intercept, runningShop, type World } from '../../test/support/fake-services.ts';
 import { keys } from '../base/store-keys.ts';
 import { ClusterError } from '../errors.ts';
+import type { ServiceSpec } from '../ports/services.ts';
 import type { DeployRequest } from './service-api.ts';
 
 const box = 'b'.repeat(64);
@@ -151,5 +152,61 @@ describe('a change of secrets', () => {
     claimed.secrets.committed = revision;
     expect((await world.run({ action: 'restart' })).failure?.seen).toContain('gets no secrets');
     expect(world.calls).not.toContain('shareSecrets h1');
+  });
+});
+
+describe("renewing a registry's login", () => {
+  const spec = { v: 2, image: { login: 'LOGIN' } } as const;
+
+  async function shopWithLogin(more: Partial<ServiceSpec> = {}): Promise<{ world: World; revision: string }> {
+    const world = await runningShop();
+    const revision = await set(world, 'LOGIN');
+    await world.deploy('2', { ...spec, ...more });
+    return { world, revision };
+  }
+
+  it('touches no host, also later and in a deployment of the same release', async () => {
+    const { world, revision } = await shopWithLogin();
+    await set(world, 'LOGIN');
+    const renewed = await set(world, 'LOGIN');
+    await world.clock.pass(60_000);
+    const { order } = await world.plan(world.upload('2', spec));
+    expect(order.map(({ does }) => does)).toEqual(['nothing', 'nothing', 'nothing']);
+    expect(revisionsOn(world)).toEqual([revision]);
+    expect(keysWithSecrets(world)).toEqual([revision, renewed].map((one) => keys.secretSet('shop', one)));
+  });
+
+  it('lifts no block', async () => {
+    const { world } = await shopWithLogin();
+    world.host('h1').broken.add('3');
+    await world.deploy('3', spec);
+    expect((await world.plan(await setting(world, 'LOGIN'))).notes).toEqual([]);
+    await set(world, 'LOGIN');
+    expect((await world.plan(world.upload('3', spec))).refusals).toMatchObject([{ code: 'quarantined' }]);
+  });
+
+  it('ends no watch', async () => {
+    const { world } = await shopWithLogin({ domain: ['shop.localhost'], port: null, watchMs: 600_000 });
+    await set(world, 'LOGIN');
+    expect((await world.control.show('shop')).watchedUntil).toBeDefined();
+  });
+
+  it('has a trial after a recovery, if the hosts may have newer secrets', async () => {
+    const { world } = await shopWithLogin();
+    const backup = { ...world.memory.held };
+    await set(world, 'A');
+    for (const [key, value] of Object.entries(backup)) world.memory.put(key, value);
+    world.elect('h1', 1_000_001);
+    await world.clock.pass(10_000);
+    const { order } = await world.plan({ ...(await setting(world, 'LOGIN')), options: { acceptOld: true } });
+    expect(order.map(({ does }) => does)).toEqual(['change', 'change', 'change']);
+  });
+
+  it('reaches the hosts with the next change of another secret', async () => {
+    const { world } = await shopWithLogin();
+    await world.run({ ...(await setting(world, 'LOGIN')), by: 'ci' });
+    const revision = await set(world, 'A');
+    expect([revisionsOn(world), keysWithSecrets(world).length]).toEqual([[revision], 1]);
+    expect((await world.control.secrets('shop')).secrets).toMatchObject([{ name: 'A' }, { setBy: 'ci' }]);
   });
 });

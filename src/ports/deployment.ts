@@ -97,6 +97,8 @@ export interface Deployment {
   urls?: string[];
   /** The revision that the hosts get, and the one that a revert restores. Absent if the service never had secrets. */
   secrets?: { revision: string; before: string };
+  /** The change of secrets only renews a registry's login, and touches no host. From 0.9.0 on. */
+  renewsLogin?: true;
   /** The series of passed checks that a few healthy hosts had at the start, by nodeId (`InstanceReport`). */
   passingSince?: [string, number][];
   /** Those of them whose series still lasted when the deployment failed, if nothing suggests that visitors suffered. */
@@ -241,6 +243,8 @@ export type ReleaseSettings = ReleaseTiming &
     /** The architecture of its image, or of the host that built it. Absent if a client brought a directory. */
     arch?: string;
     image?: KnownImage;
+    /** The name of the secret in `image.login`. From 0.9.0 on. */
+    imageLogin?: string;
     network?: NonNullable<ServiceSpec['network']>;
     packages?: string[];
     /** All processes by name, with `web` if it has one. Absent if it has only `web`, on all of its hosts. */

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { fetchRecipe, parseReference } from './image-reference.ts';
+import { fetchRecipe, parseReference, parseRegistryLogin } from './image-reference.ts';
 
 const digest = `sha256:${'a'.repeat(64)}`;
 
@@ -34,4 +34,13 @@ it.each([
   ['a.example', []],
 ])('with a login for a.example, %s gets the secrets %j', (ref, secrets) => {
   expect(fetchRecipe(ref, { ref: 'a.example/shop', login: 'LOGIN' })).toEqual({ image: ref, secrets });
+});
+
+it("Google's key file is a login of _json_key, with or without that user before it", () => {
+  const key = { type: 'service_account', private_key: 'first\nsecond\n' };
+  const file = `${JSON.stringify(key, null, 2)}\n`;
+  for (const secret of [file, `_json_key:${file}`, JSON.stringify(key)])
+    expect(parseRegistryLogin(secret)).toBe(`_json_key:${JSON.stringify(key)}`);
+  expect(parseRegistryLogin('AWS:token\n')).toBe('AWS:token');
+  expect(parseRegistryLogin('{\n"type": "authorized_user"\n}')).toBeNull();
 });

@@ -1,5 +1,8 @@
 /** The name of an image in a registry, as Docker reads it: `[registry/]repository[:tag][@digest]`. Pure. */
+import { orElse } from '../base/files.ts';
+import { isRecord } from '../base/strict-fields.ts';
 import type { BuildRecipe } from '../ports/builds.ts';
+import { parseLogin } from './site.ts';
 
 export interface ImageReference {
   /** In lower case, with its port. Default: that of skopeo. */
@@ -34,6 +37,18 @@ export function parseReference(text: string): ImageReference | null {
     ...(tag && { tag }),
     ...(digest && { digest }),
   };
+}
+
+/** Returns the key of a Google service account on one line, or null for any other text. */
+function compactGoogleKey(text: string): string | null {
+  const key: unknown = orElse(() => JSON.parse(text), null);
+  return isRecord(key) && key.type === 'service_account' ? JSON.stringify(key) : null;
+}
+
+/** Returns a registry's login as one line of user:password, or null. Google's key file needs no user before it. */
+export function parseRegistryLogin(secret: string): string | null {
+  const key = compactGoogleKey(secret.replace(/^_json_key:/, ''));
+  return key === null ? parseLogin(secret) : `_json_key:${key}`;
 }
 
 /**

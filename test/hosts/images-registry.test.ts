@@ -3,7 +3,13 @@ import { copyFileSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { stringify } from 'yaml';
-import { type Registry, registryLogin, registryPassword, startRegistry } from '../support/image-registry.ts';
+import {
+  googleKeyFile,
+  type Registry,
+  registryLogin,
+  registryPassword,
+  startRegistry,
+} from '../support/image-registry.ts';
 import { busyboxImage } from '../support/images.ts';
 import { useHosts } from './support/cluster.ts';
 import { answerOf, change, expectCommitted, setSecret } from './support/services.ts';
@@ -69,6 +75,16 @@ it('a deployment changes nothing until the tag has moved', async () => {
   await push('stable', 'two');
   expectCommitted(await deploy());
   expect(await answers()).toBe('two two two');
+});
+
+it('a renewed login restarts nothing, and the next download uses it, also as a key file of Google', async () => {
+  const processes = (): Promise<string[]> => Promise.all(hosts.map((host) => host.ok(['pgrep', '-f', 'httpd'])));
+  const before = await processes();
+  expectCommitted(await setSecret(at(0), 'shop', 'LOGIN', 'ann:expired'));
+  expect.soft((await deploy()).text).toContain('claudecluster secrets set shop LOGIN');
+  expectCommitted(await setSecret(at(0), 'shop', 'LOGIN', googleKeyFile));
+  expect.soft((await deploy()).unchanged).toBe(true);
+  expect(await processes()).toEqual(before);
 });
 
 it('--image deploys another tag with the login', async () => {

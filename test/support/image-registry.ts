@@ -11,7 +11,12 @@ import { waitFor } from './wait.ts';
 
 export const registryPassword = 'open:sesame-42';
 export const registryLogin = `ann:${registryPassword}`;
-const htpasswd = 'ann:$2b$04$abcdefghijklmnopqrstuuBc4e36OXDPKkHFiuAucR699tbazuK6S\n';
+/** The registry takes its JSON, on one line, as the password of _json_key. */
+export const googleKeyFile = `${JSON.stringify({ type: 'service_account', private_key: 'one\ntwo\n' }, null, 2)}\n`;
+const htpasswd = [
+  'ann:$2b$04$abcdefghijklmnopqrstuuBc4e36OXDPKkHFiuAucR699tbazuK6S\n',
+  '_json_key:$2b$04$abcdefghijklmnopqrstuup1TXL0lMOkAo32jekaKDxMmGbFfQ8ZW\n',
+].join('');
 
 export interface Registry {
   /** With its port. */

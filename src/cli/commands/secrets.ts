@@ -7,6 +7,7 @@ import { noteLine } from '../../client/services/plan-text.ts';
 import type { Session } from '../../client/session.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Manifest } from '../../project/manifest.ts';
+import { parseRegistryLogin } from '../../services/image-reference.ts';
 import { minMaskedChars } from '../../services/secrets/mask.ts';
 import { sealSecret } from '../../services/secrets/seal.ts';
 import { parseLogin } from '../../services/site.ts';
@@ -86,27 +87,22 @@ async function set(ctx: Context, service: string, words: string[], options: SetO
   const prepare = async ({ services }: Session, attempt: DeployAttempt): Promise<DeployTarget> => {
     const manifest = await manifestOf(ctx, service);
     const recipients = await services.recipients(service, manifest?.hosts);
-    const {
-      values: [...values],
-      notes,
-    } =
+    const { values: given, notes } =
       from === undefined
         ? { values: new Map([[key, await readValue(ctx, key, raw)]]), notes: [] as string[] }
         : await readValues(ctx, from);
     const running = await services.show(service).catch(() => undefined);
     const isImageLogin = (name: string): boolean => manifest?.image?.login === name;
-    for (const [name, value] of values) {
+    const values = [...given].map(([name, value]): [string, string] => {
       const isPassword = [manifest, running].some((one) => one?.access?.password === name);
-      if ((isPassword || isImageLogin(name)) && parseLogin(value) === null)
-        throw new ClusterError(
-          'usage',
-          `\`${isPassword ? 'access' : 'image'}\` uses ${name}, so its value needs the form user:password`,
-          {
-            next: 'repeat the command, and enter a user name, a colon and the password on one line',
-          },
-        );
-      if (isImageLogin(name)) notes.push(`${name} is the registry's login, so the application does not get it`);
-    }
+      if (isPassword && parseLogin(value) === null) throw invalidLogin('access', name);
+      if (!isImageLogin(name)) return [name, value];
+      // A host before 0.9.0 takes Google's key only as such a line.
+      const login = parseRegistryLogin(value);
+      if (login === null) throw invalidLogin('image', name);
+      notes.push(`${name} is the registry's login, so the application does not get it`);
+      return [name, login];
+    });
     attempt.notes = [...notes, ...values.flatMap(([name, value]) => notesOn(name, value))];
     if (!options.json) await printLines(ctx, attempt.notes.map(noteLine));
     const publicKeys = recipients.map(({ publicKey }) => publicKey);
@@ -118,6 +114,11 @@ async function set(ctx: Context, service: string, words: string[], options: SetO
   const args = ['set', service, ...(from === undefined ? words : ['--from', 'FILE'])];
   return changeService(ctx, { action: 'secrets', args, service, prepare }, options);
 }
+
+const invalidLogin = (field: 'access' | 'image', name: string): ClusterError =>
+  new ClusterError('usage', `\`${field}\` uses ${name}, so its value needs the form user:password`, {
+    next: 'repeat the command, and enter a user name, a colon and the password on one line',
+  });
 
 function notesOn(name: string, value: string): string[] {
   return [

@@ -398,6 +398,7 @@ function successText(record: UpdateRecord, now: ServiceView | null): string {
     done.map(({ nodeId }) => nodeId),
     all.size,
   );
+  if (deployment?.renewsLogin) return `The registry's login of ${service} is renewed. Nothing was restarted.`;
   if (deployment?.action === 'secrets') {
     return done.length === 0
       ? `The secrets of ${service} are saved for its next deployment or start.`

@@ -44,6 +44,7 @@ import { withFreshMembers } from '../quorum/ask.ts';
 import { gatherRehearsal } from '../rehearsal/gather.ts';
 import type { ScheduleRecord } from '../schedules/record.ts';
 import { findNewerSecrets } from '../secrets/recovered.ts';
+import { newestRevision } from '../secrets/renewal.ts';
 import { changeSecrets, readSecrets, type SecretSet } from '../secrets/sets.ts';
 import type { DeployRequest } from '../service-api.ts';
 import type { createDueTimes } from '../snapshots/due.ts';
@@ -131,7 +132,7 @@ export async function gather(
     const { refusals } = await checkOwnUpdate(deps.store, protocolNeededBy(request.action, found.target.settings));
     if (refusals.length > 0) return { ...input, obstacles: refusals };
   }
-  input.secrets = await chooseSecrets(deps, input, stored.definition);
+  input.secrets = await chooseSecrets(deps, input, stored.definition, unbuilt ? 'build' : 'hosts');
   if (isUsersDeploy(input)) input.unansweredJob = await askAboutJob(deps, input);
   for (const { buildHash } of request.action === 'secrets' ? await journal.quarantined() : [])
     input.unblocks.push(findRelease(definition, buildHash)?.version.version ?? buildHash.slice(0, 12));
@@ -156,22 +157,23 @@ async function findBlock(
   return journal.quarantine(comparison.readOnlyTwin);
 }
 
-/** A change of secrets gets a new revision. Every other deployment has the committed one. */
+/** A change of secrets gets a new revision. Every other deployment has the committed one, and a build the newest. */
 async function chooseSecrets(
   { store, clock }: GatherDeps,
   input: DeployInput,
   stored: Definition | null,
+  receiver: 'build' | 'hosts',
 ): Promise<SecretSet | null> {
   const { service, action, by, options, secrets: change = { set: [], remove: [] } } = input.request;
   const committed = stored?.secrets;
   if (action === 'secrets') {
-    const before = await readSecrets(store, service, committed?.revision ?? '');
+    const before = await readSecrets(store, service, newestRevision(stored));
     const revision = clock.randomId(16);
     if (options?.acceptOld && change.set.length + change.remove.length === 0) return { ...before, revision };
     return changeSecrets(before, change, { service, revision, by, at: clock.wallIso() });
   }
   if (committed === undefined || action === 'stop' || action === 'remove') return null;
-  return readSecrets(store, service, committed.revision);
+  return readSecrets(store, service, receiver === 'build' ? newestRevision(stored) : committed.revision);
 }
 
 async function askAboutJob(deps: GatherDeps, { definition, members }: DeployInput): Promise<JobStatus | null> {

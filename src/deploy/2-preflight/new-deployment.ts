@@ -26,6 +26,7 @@ import type { DeploymentRecord, HostTask } from '../model/record.ts';
 import { allowsRevert, defaultTiming } from '../model/task-rules.ts';
 import { quorumOfInput } from '../quorum/preflight.ts';
 import { revisionBefore } from '../secrets/recovered.ts';
+import { isRenewal } from '../secrets/renewal.ts';
 import type { DeployPlan, PlannedHost } from '../service-api.ts';
 import { portNotesOf } from './image-twins.ts';
 import { hostsWithoutRollback, oneWayPartsOf } from './one-way.ts';
@@ -127,6 +128,7 @@ function optionalPartsOf(input: DeployInput, plan: DeployPlan): Partial<Deployme
   // A restart has no trial, so it keeps the secrets of the host.
   if (input.secrets !== null && action !== 'restart')
     parts.secrets = { revision: input.secrets.revision, before: revisionBefore(input) };
+  if (isRenewal(input)) parts.renewsLogin = true;
   if (input.target.isOriginal === true) parts.isOriginal = true;
   if (action === 'remove' && input.request.options?.keepData === true) parts.keepData = true;
   if (input.request.options?.acceptEmptyData === true) parts.acceptEmptyData = true;

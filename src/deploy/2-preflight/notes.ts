@@ -10,6 +10,7 @@ import { findRelease } from '../model/definition.ts';
 import { breaksOlderReleases } from '../model/jobs.ts';
 import { nameSome } from '../model/task-rules.ts';
 import { quorumNotes } from '../quorum/preflight.ts';
+import { isRenewal } from '../secrets/renewal.ts';
 import type { DeployPlan } from '../service-api.ts';
 import { replacedDataNotes } from '../snapshots/restore/state.ts';
 import { watchedUntil } from '../watch/state.ts';
@@ -24,7 +25,7 @@ import { plannedWeb, processPlanNotes, sparesWeb } from './plan-processes.ts';
 import { writableNotes } from './writable.ts';
 
 export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
-  if (input.obstacles.length > 0) return [];
+  if (input.obstacles.length > 0 || isRenewal(input)) return [];
   const { service, action, order, target } = plan;
   const notes: string[] = [];
   const later = order.filter(({ does }) => does === 'later').map(({ nodeId }) => nodeId);

@@ -20,6 +20,7 @@ import { isDown } from '../model/record.ts';
 import { staysStopped } from '../model/task-rules.ts';
 import { orderMembers, plannedQuorum, quorumOfInput } from '../quorum/preflight.ts';
 import { withRehearsal } from '../rehearsal/plan-rehearsal.ts';
+import { isRenewal } from '../secrets/renewal.ts';
 import type { DeployPlan, PlannedHost } from '../service-api.ts';
 import { plannedSnapshots, snapshotNotes } from '../snapshots/plan-migration.ts';
 import { missingDataNotes, missingDataOf, missingDataOn } from './data-notes.ts';
@@ -37,7 +38,7 @@ export const balanced: RotationTiming = { drainMs: 5_000, settleMs: 10_000 };
 export function preflight(input: DeployInput): DeployPlan {
   const { request, target, definition, stragglers } = input;
   const { service, action, options = {} } = request;
-  const onlyStores = action === 'secrets' && (definition?.current == null || definition.stopped);
+  const onlyStores = action === 'secrets' && (definition?.current == null || definition.stopped || isRenewal(input));
   const candidates = input.obstacles.length > 0 || onlyStores ? [] : manageable(scopeOfInput(input), input.members);
   const withWeb = webHostsOf(input);
   // Only a host that has requests can prove the release for the others.

@@ -94,6 +94,7 @@ function afterOutcome(before: Definition, record: DeploymentRecord): Definition 
   // Nobody reads the plan of an automatic rollback.
   if (record.deployment.toldOfSharedData && !record.deployment.automatic) next.toldOfSharedData = true;
   if (action === 'restart') return next;
+  if (record.deployment.renewsLogin) return afterRenewal(next, record);
   // A rollback skips a host without starting or stopping it.
   const reached = record.tasks.filter((task) => (action === 'rollback' ? task.phase === 'committed' : isDone(task)));
   const done = new Set(reached.map(({ nodeId }) => nodeId));
@@ -192,6 +193,11 @@ function afterJobs(before: Definition, record: DeploymentRecord): Definition {
   if (jobs[lastJob]?.state === 'succeeded') delete next.afterCommandDue;
   else if (record.outcome === 'committed') next.afterCommandDue = release;
   return next;
+}
+
+function afterRenewal(before: Definition, { outcome, deployment: { secrets } }: DeploymentRecord): Definition {
+  if (outcome !== 'committed' || secrets === undefined) return before;
+  return { ...before, renewal: { of: secrets.before, revision: secrets.revision } };
 }
 
 /** New secrets may cure a host on which the release has failed. Hosts that an abort left on another release stay. */

@@ -16,6 +16,7 @@ import { claimDomains, moveDomains } from '../domains/claims.ts';
 import type { DeploymentsDeps } from '../hosts.ts';
 import { definitionOp, readDefinition } from '../model/definition.ts';
 import type { DeploymentRecord } from '../model/record.ts';
+import { newestRevision } from '../secrets/renewal.ts';
 import { pruneSecretsOps } from '../secrets/sets.ts';
 import { admitDeployment } from '../snapshots/restore/state.ts';
 import { beginRollback } from '../watch/state.ts';
@@ -76,11 +77,12 @@ export function createServiceJournal(
     const { definition: next, compares, ops } = await moveDomains(store, ended, moves);
     ops.push(definitionOp(next), { remove: keys.deploying(name) });
     if (record.deployment.action === 'secrets' || next.removedAt !== null)
-      ops.push(...(await pruneSecretsOps(store, name, [next.secrets?.revision ?? ''])));
+      ops.push(...(await pruneSecretsOps(store, name, [next.secrets?.revision ?? '', newestRevision(next)])));
     if (next.removedAt !== null && record.kind === 'update') ops.push({ remove: keys.builds(name) });
     if (definition?.snapshots && !next.snapshots) ops.push({ removeAll: keys.snapshotsOf(name) });
     // Every blocked release has failed without the new secrets, which may be all that it lacked.
-    const hasNewSecrets = record.deployment.action === 'secrets' && record.outcome === 'committed';
+    const { action, renewsLogin } = record.deployment;
+    const hasNewSecrets = action === 'secrets' && !renewsLogin && record.outcome === 'committed';
     if (next.removedAt !== null || hasNewSecrets) ops.push({ removeAll: own.quarantine });
     else if (record.deployment.blocked === true || record.deployment.automatic !== undefined) {
       const blocked = (await journal.quarantined()).sort((one, two) => (one.at < two.at ? 1 : -1));

@@ -179,6 +179,18 @@ describe('a build is refused before it begins', () => {
   });
 });
 
+it("a build gets the renewed login of a registry, which the service's hosts do not run with", async () => {
+  const world = await runningShop();
+  await setSecret(world, 'LOGIN');
+  await world.deploy('3', { v: 2, image: { login: 'LOGIN' } });
+  await setSecret(world, 'LOGIN', 'c');
+  const { id, node } = await ticketFor(world, { recipe: { secrets: ['LOGIN'] } });
+  const host = world.host(node.nodeId);
+  const { secrets = '' } = host.builds.get(id) ?? {};
+  expect(world.memory.held[keys.secretSet('shop', secrets)]).toContain('c'.repeat(64));
+  expect(host.instance('shop').secrets.installed).not.toBe(secrets);
+});
+
 describe('the build host', () => {
   const withLibc = (libc: string) => ({ platform: { arch: 'x64', libc } });
 

@@ -105,6 +105,8 @@ export interface Definition extends Gate {
   last: DeploymentSummary | null;
   /** The committed secrets, and the cluster generation in which a deployment confirmed them. */
   secrets?: { revision: string; generation: number | null };
+  /** A revision for builds, which differs from the revision `of` only in a registry's login (secrets/renewal.ts). */
+  renewal?: { of: string; revision: string };
   /** A `releaseCommand` with an unknown result. Nothing is deployed until an operator has answered. */
   unanswered?: { updateId: string; nodeId: string; release: string; hosts: Placement };
   /** The buildHash of a committed release whose `afterCommand` has not succeeded. */
@@ -186,6 +188,7 @@ const schema = z.looseObject({
     .nullable(),
   last: z.looseObject({ id: z.string() }).nullable(),
   secrets: z.looseObject({ revision: z.string(), generation: z.number().nullable() }).optional(),
+  renewal: z.looseObject({ of: z.string(), revision: z.string() }).optional(),
   unanswered: z
     .looseObject({ updateId: z.string(), nodeId: z.string(), release: z.string(), hosts: placement })
     .optional(),
@@ -297,6 +300,7 @@ export function asKnownRelease({ version, spec, sizeBytes, image }: ServiceRelea
       writable: (spec.writable ?? []).map(withoutImageRoot),
       data: (spec.data ?? []).map(withoutImageRoot),
     },
+    imageLogin: spec.image?.login,
     network: spec.network,
     static: spec.static && true,
     errors: !spec.domain && spec.env[smokeVariable] === 'off' ? false : spec.errors,

@@ -113,6 +113,7 @@ export function beginRollback(
 export function watchAfter({ watch, current }: Watched, record: DeploymentRecord): Watch | undefined {
   const { action, automatic, ignoreErrors, jobs = {}, settings } = record.deployment;
   if (record.kind === 'straggler' || action === 'restart' || action === 'start') return watch;
+  if (record.deployment.renewsLogin) return watch;
   if (automatic !== undefined) return afterRollback(watch, record);
   // After new secrets, a failure may not be the fault of the release. The requests of their trial count for it too.
   if (action === 'secrets') return undefined;

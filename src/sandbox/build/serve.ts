@@ -23,6 +23,7 @@ import type { FilePlace, ListEntry, ReleaseSource } from '../../release/list.ts'
 import { chunkBytes, hashPieces, inSlices, toRead } from '../../release/tree-hash.js';
 import { basisBytesMax, nodeDirectory, outputPath, spoolName } from '../../services/build-protocol.ts';
 import type { Variables } from '../../services/environment.ts';
+import { parseRegistryLogin } from '../../services/image-reference.ts';
 import { readFrames, writeFrame } from '../../services/one-off-protocol.ts';
 import { createMask } from '../../services/secrets/mask.ts';
 import { findSourceRules } from './basis.ts';
@@ -68,7 +69,10 @@ export async function serveBuild(socket: Socket, host: BuildHost): Promise<numbe
     const order = JSON.parse(first.data.toString()) as BuildOrder & { maySpool?: true };
     const hidden = [...Object.values(host.secrets), ...[host.env, order.spec.env, host.secrets].flatMap(passwordsIn)];
     // A registry's error may quote the password without its user.
-    if (order.recipe.image) hidden.push(...Object.values(host.secrets).map((login) => login.replace(/^[^:]*:/, '')));
+    const logins = order.recipe.image
+      ? Object.values(host.secrets).flatMap((one) => parseRegistryLogin(one) ?? [])
+      : [];
+    hidden.push(...logins, ...logins.map((login) => login.replace(/^[^:]*:/, '')));
     mask = createMask(hidden);
     const log = (text: string): Promise<void> => writeFrame(socket, 'stderr', text);
     const onPacking = (): Promise<void> => writeFrame(socket, 'started');

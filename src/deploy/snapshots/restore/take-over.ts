@@ -8,6 +8,7 @@ import { amendDefinition } from '../../5-record/amend-definition.ts';
 import type { LeaderCertificates } from '../../domains/certificates/certificates.ts';
 import { newRecord } from '../../schedules/plan-schedule.ts';
 import { scheduleOps } from '../../schedules/record.ts';
+import { newestRevision } from '../../secrets/renewal.ts';
 import { changeSecrets, pruneSecretsOps, readSecrets, secretsOp } from '../../secrets/sets.ts';
 import type { Restoring } from './phases.ts';
 
@@ -16,11 +17,13 @@ const fromSnapshot = ', from a snapshot';
 /** For an existing service, whose own secrets stay. Throws ClusterError. */
 export async function addSecrets(
   deps: GatherDeps,
-  { name: service, secrets: committed, restore: { latest } }: Restoring,
+  definition: Restoring,
   epoch: number,
   secrets: SealedSecret[],
 ): Promise<void> {
-  const before = await readSecrets(deps.store, service, committed?.revision ?? '');
+  const { name: service, secrets: committed } = definition;
+  const { latest } = definition.restore;
+  const before = await readSecrets(deps.store, service, newestRevision(definition));
   const set = secrets.filter(({ name }) => !before.secrets.some((one) => one.name === name));
   if (set.length === 0) return;
   const [revision, at, by] = [deps.clock.randomId(16), deps.clock.wallIso(), latest.by + fromSnapshot];
@@ -41,11 +44,13 @@ export async function addSecrets(
 /** For a new service. Returns notes. Throws ClusterError. */
 export async function takeOver(
   deps: GatherDeps & { certificates: LeaderCertificates },
-  { name: service, secrets: committed, restore: { latest } }: Restoring,
+  definition: Restoring,
   epoch: number,
   { settings, secrets, certificates }: TaskResults['fetch'] & { settings: ServiceSettings },
 ): Promise<string[]> {
   const { store, clock } = deps;
+  const { name: service } = definition;
+  const { latest } = definition.restore;
   const { nodeId, generation, task } = latest;
   const [at, by] = [clock.wallIso(), latest.by + fromSnapshot];
   const notes: string[] = [];
@@ -62,7 +67,7 @@ export async function takeOver(
     });
   }
 
-  const before = await readSecrets(store, service, committed?.revision ?? '');
+  const before = await readSecrets(store, service, newestRevision(definition));
   const usersOwn = before.secrets.filter(({ setBy }) => !setBy.endsWith(fromSnapshot)).map(({ name }) => name);
   if (usersOwn.length > 0) notes.push(`the secrets that were set in this cluster stay: ${usersOwn.join(', ')}`);
   const set = secrets.filter(({ name }) => !usersOwn.includes(name));

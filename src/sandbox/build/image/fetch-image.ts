@@ -8,8 +8,7 @@ import { type PackedImage, packImage } from '../../../project/image/pack-image.t
 import { requireDiskSpace } from '../../../release/disk-space.ts';
 import { sizeText } from '../../../release/size-limit.ts';
 import { defaultPath, type Variables } from '../../../services/environment.ts';
-import { parseReference, referenceForm } from '../../../services/image-reference.ts';
-import { parseLogin } from '../../../services/site.ts';
+import { parseReference, parseRegistryLogin, referenceForm } from '../../../services/image-reference.ts';
 import { type BuildCache, remove } from '../cache.ts';
 import { bytesIn, keepOnly, linkLayout } from './blobs.ts';
 import { cannotFetch, type Fetch, setLoginAdvice } from './failures.ts';
@@ -61,7 +60,7 @@ function describeFetch(ref: string, { order, host }: FetchOptions): Fetch {
   if (reference === null) throw cannotFetch({ ref }, 'it is not a reference', { wanted: referenceForm });
   const [name] = order.recipe.secrets;
   if (name === undefined) return { service, ref, reference, login: undefined };
-  const value = parseLogin(host.secrets[name] ?? '');
+  const value = parseRegistryLogin(host.secrets[name] ?? '');
   if (value !== null) return { service, ref, reference, login: { name, value } };
   throw cannotFetch({ ref }, `${name} does not have the form user:password`, { next: setLoginAdvice(service, name) });
 }
