@@ -4,7 +4,9 @@
  */
 import { execFile } from 'node:child_process';
 import { cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect } from 'vitest';
 import { findProgram } from '../../../scripts/lib/setup.js';
 import type { Fleet } from '../../hosts/support/fleet.ts';
@@ -13,6 +15,8 @@ import { type Laptop, startWithLaptop } from '../../hosts/support/laptop.ts';
 import { underTraffic } from '../../hosts/support/traffic.ts';
 import { patience } from '../../support/patience.ts';
 import { tempDir } from '../../support/temp.ts';
+import { openTerminal } from '../../support/terminal.ts';
+import { waitFor } from '../../support/wait.ts';
 import { builderVariables } from './image-builder.ts';
 import type { Project } from './project.ts';
 
@@ -23,6 +27,8 @@ export interface ImageSite {
   type(line: string, env?: Record<string, string>): Promise<string>;
   /** Runs `deploy` on the workstation, with the laptop's saved cluster. Prints and returns what its user sees. */
   deploy(project: Project, versionAndFlags: string, exitCode?: number): Promise<string>;
+  /** Runs `deploy` on a terminal there, in a project without a manifest. Answers with `domain`, and otherwise with yes. */
+  acceptOffer(project: Project, domain: string, exitCode?: number): Promise<string>;
   /** The beginning of a line for `type` that sends a request to this host over HTTPS. Default: the first host. */
   curl(host?: Host): string;
   /** Runs `work` while visitors request a text of one line, and expects no failure. Returns the different texts. */
@@ -58,6 +64,13 @@ export async function startImageSite(debians: string[]): Promise<ImageSite> {
   const { fleet, laptop } = await startWithLaptop(debians.length, { debians, privateNetworks: true });
   const first = fleet.hosts[0] as Host;
   const home = createWorkstation(laptop);
+  const prepareClient = (): { client: string[]; env: Record<string, string> } => {
+    cpSync(join(laptop.home, '.config'), join(home, '.config'), { recursive: true });
+    return {
+      client: [fleet.nodeInLan, join(laptop.home, '.local/bin/claudecluster')],
+      env: { ...builderVariables(), HOME: home, PATH: join(home, 'bin'), TMPDIR: tmpdir() },
+    };
+  };
   return {
     fleet,
     laptop,
@@ -66,10 +79,8 @@ export async function startImageSite(debians: string[]): Promise<ImageSite> {
       return shown(line, stdout, code, 0);
     },
     async deploy(project, versionAndFlags, exitCode = 0) {
-      cpSync(join(laptop.home, '.config'), join(home, '.config'), { recursive: true });
-      const client = [fleet.nodeInLan, join(laptop.home, '.local/bin/claudecluster')];
+      const { client, env } = prepareClient();
       const args = ['deploy', '--yes', '--version', ...versionAndFlags.split(' ')];
-      const env = { ...builderVariables(), HOME: home, PATH: join(home, 'bin'), TMPDIR: process.env.TMPDIR };
       const options = { cwd: project.dir, env, timeout: timeoutMs * patience, maxBuffer: 1 << 26 };
       const { code, output } = await new Promise<{ code: unknown; output: string }>((resolve) => {
         execFile('sh', ['-c', 'exec "$@" 2>&1', 'sh', ...client, ...args], options, (error, stdout) =>
@@ -77,6 +88,23 @@ export async function startImageSite(debians: string[]): Promise<ImageSite> {
         );
       });
       return shown(`claudecluster ${args.join(' ')}`, output, code, exitCode);
+    },
+    async acceptOffer(project, domain, exitCode = 0) {
+      const { client, env } = prepareClient();
+      const variables = Object.entries(env).map(([name, value]) => `${name}=${value}`);
+      const terminal = openTerminal(['env', '-i', ...variables, ...client, 'deploy'], { cwd: project.dir });
+      let answered = '';
+      const answerUntilExit = async (): Promise<boolean> => {
+        const text = terminal.text();
+        const question = text === answered ? null : /(?:\[y\/n\]|(for none)\):) $/i.exec(text);
+        if (question !== null) {
+          terminal.type(question[1] === undefined ? 'y\r' : `${domain}\r`);
+          answered = text;
+        }
+        return Promise.race([terminal.exited.then(() => true), nextTurn(false)]);
+      };
+      await waitFor('the end of the deployment', answerUntilExit, { timeoutMs });
+      return shown('claudecluster deploy', terminal.text(), await terminal.exited, exitCode);
     },
     curl: (host = first) => `curl -fsS -m 60 --cacert ~/ca.pem --resolve '*:443:${host.address}'`,
     async whileVisited(url, work) {
