@@ -42,7 +42,7 @@ const deploymentMutants: Mutant[] = [
     'a blocked release is deployed',
     'P10',
     ['rollout/journal/journal.ts', ', keys.quarantined(buildHash)];', '];'],
-    ['deploy/1-gather/gather.ts', 'await journal.quarantine(found.target.version.buildHash)', 'null'],
+    ['deploy/1-gather/gather.ts', 'await findBlock(journal, { ...input, ...found })', 'null'],
   ),
   mutant("the guard ignores the proxy's checks", 'no failed request', [
     'guard/service/watch.ts',

@@ -197,3 +197,8 @@ it.each(['tar: data: Cannot mkdir: Read-only file system', 'tar: ./index.php: Ca
     expect(advise(text)).toEqual(only('it cannot write a file, because the image is read-only. List its directory'));
   },
 );
+
+it("nginx's rendered configuration is advised as `writable`, because `data` would freeze the image's", () => {
+  const skipped = '20-envsubst: ERROR: /etc/nginx/templates exists, but /etc/nginx/conf.d is not writable';
+  expect(advise(skipped)).toEqual(only('read-only. Set `writable: [tmp, /etc/nginx/conf.d]` in the manifest.'));
+});

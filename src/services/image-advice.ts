@@ -162,7 +162,7 @@ function adviseOnWrites(writes: DeniedWrite[], { workdir = '/', writable, data }
     const outermost = [...listed, ...more].filter((path) => !more.some((dir) => dir !== path && contains(dir, [path])));
     return `\`${field}: [${outermost.join(', ')}]\``;
   };
-  const [caches, kept] = [added.filter(isCache), added.filter((dir) => !isCache(dir))];
+  const [caches, kept] = [added.filter(isRecreated), added.filter((dir) => !isRecreated(dir))];
   const allWritable = lineOf('writable', writable, added);
   // `data` around the code or the system would keep their first version forever.
   const canKeep = !added.some((dir) => contains(dir, [workdir, '/etc', '/usr/lib', '/var/lib', ...writable]));
@@ -177,6 +177,9 @@ function adviseOnWrites(writes: DeniedWrite[], { workdir = '/', writable, data }
   const lines = [lineOf('data', data, kept), ...(apart.length > 0 ? [lineOf('writable', writable, apart)] : [])];
   return [`${problem}. To keep its files, set ${lines.join(' and ')} in the manifest. ${toDiscard} instead.`];
 }
+
+/** nginx's entrypoint renders its configuration at each start. `data` would keep the rest of it from the first image. */
+const isRecreated = (dir: string): boolean => isCache(dir) || isWithin(dir, '/etc/nginx');
 
 /** A server creates several directories in its own part of /var, and reports only the first. */
 function directoryOf({ path, target }: DeniedWrite & { path: string }): string {
