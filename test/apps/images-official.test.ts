@@ -112,7 +112,7 @@ it('WordPress installs itself, can change its own files, and keeps its posts and
     'compose.yaml': compose,
   });
   const refusal = await site.acceptOffer(project, 'blog.test', 3);
-  expect(refusal).toMatch(/mariadb.*hostPorts/s);
+  expect(refusal).toMatch(/does not provide db of compose.yaml.*list its port in `hostPorts` under `image`/);
   expect(refusal).toContain('claudecluster secrets set blog');
   project.replace('claudecluster.yaml', 'port: 80', '$&, hostPorts: [3306]');
   await site.type(`printf 'WORDPRESS_DB_HOST=127.0.0.1\\nWORDPRESS_DB_PASSWORD=only-a-test\\n' > blog.env
