@@ -1,9 +1,27 @@
-/** Proposes `requires` from the names of the variables that a project's statements have. */
+/** Proposes `requires` and notes from the names of the variables that a project states. */
 import { specPatterns } from '../release/service-spec.ts';
 import { listText, type Statement } from './image-statement.ts';
+import { readProjectFile } from './project.ts';
+
+const exampleFiles = ['.env.example', '.env.sample', '.env.template', '.example.env', 'example.env', 'env.example'];
+const secretName = /SECRET|(PASSWORD|TOKEN|_KEY|SALT)$/;
+
+/** Under Compose, such variables come from a copy of that file, so the Compose file need not name them. */
+function notesOnExample(dir: string, named: ReadonlySet<string>): string[] {
+  const file = exampleFiles.find((name) => readProjectFile(dir, name) !== '');
+  if (file === undefined) return [];
+  const names = [...readProjectFile(dir, file).matchAll(/^(?:export )?(\w+)=/gm)]
+    .map(([, name = '']) => name)
+    .filter((name) => secretName.test(name) && !named.has(name));
+  if (names.length === 0) return [];
+  return [
+    `${file} lists ${listText(names)}. Set those that production needs with \`claudecluster secrets set\`, and write its other settings in \`env\`.`,
+  ];
+}
 
 /** @param provided the variables that the host sets */
 export function findImageVariables(
+  dir: string,
   statements: Statement[],
   provided: string[],
 ): { requires: string[]; notes: string[] } {
@@ -25,7 +43,7 @@ export function findImageVariables(
     requires.push(...required);
     for (const name of names) seen.add(name);
   }
-  return { requires, notes };
+  return { requires, notes: [...notes, ...notesOnExample(dir, seen)] };
 }
 
 /** An image's code often cannot be changed to read a URL. */

@@ -170,3 +170,22 @@ it.each([
   const { fields } = await propose({ Dockerfile: `FROM base\n${lines}\nEXPOSE 80\n` });
   expect([fields.env?.HOME, fields.writable]).toEqual([home, writable]);
 });
+
+it.each(['.env.example', '.example.env', '.env.sample'])('a note names the secrets that %s lists', async (file) => {
+  const text =
+    'PORT=80\r\nJWT_SECRET=\r\nexport API_KEY=hunter2\n# OLD_TOKEN=\nKEY_LENGTH=8\nSECRET_KEY_BASE=\nDB_PASSWORD=';
+  const compose = 'services: {app: {build: ., environment: [DB_PASSWORD]}}';
+  const { notes } = await propose({ Dockerfile: app, [file]: text, 'compose.yaml': compose });
+  expect(notes).toContain(`${file} lists JWT_SECRET, API_KEY and SECRET_KEY_BASE. Set those`);
+  expect(notes).not.toContain('hunter2');
+});
+
+it.each<[Record<string, string>, boolean]>([
+  [{ Dockerfile: app }, true],
+  [{ Dockerfile: app, '.dockerignore': '.git\n' }, true],
+  [{ Dockerfile: app, '.dockerignore': '.git\nclaudecluster.yaml\n' }, false],
+  [{ Dockerfile: app, '.dockerignore': '*\n!src\n' }, false],
+  [{ Dockerfile: 'FROM base\nCOPY src /src' }, false],
+])('the offer for %j says that the manifest belongs in .dockerignore: %s', async (files, isNoted) => {
+  expect((await propose(files)).notes.includes('List claudecluster.yaml in .dockerignore')).toBe(isNoted);
+});

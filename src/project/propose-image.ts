@@ -1,12 +1,13 @@
 /** Proposes a manifest that deploys the project's Dockerfile, with what the project states and the framework's row knows. */
 import { join } from 'node:path';
 import { splitCommand } from './command-line.ts';
-import { type BaseImage, baseImageOf, lastOf, readLastStage } from './dockerfile.ts';
+import { type BaseImage, baseImageOf, copiedPathsOf, lastOf, readLastStage } from './dockerfile.ts';
 import { readStatements, settingsOf } from './find-dockerfile.ts';
 import { readProcfile } from './find-start.ts';
 import { notesOnDjango } from './framework-servers.ts';
 import { detectFramework } from './frameworks.ts';
-import type { Statement } from './image-statement.ts';
+import type { ImageBuild, Statement } from './image-statement.ts';
+import { manifestName } from './manifest.ts';
 import { readPackageJson, readProjectFile } from './project.ts';
 import type { Framework } from './proposal-parts.ts';
 import type { ProposalOptions } from './proposal-plan.ts';
@@ -48,6 +49,16 @@ const overlapReason = [
 ];
 const withReason = (yaml: string): string =>
   yaml.replace(/^(# )?overlap: false$/m, (line) => [...overlapReason.map((text) => `# ${text}`), line].join('\n'));
+
+/** The first deployments often need edits of the manifest, and each would build the image again. */
+function notesOnCopiedManifest(project: string, { dockerfile, context }: ImageBuild): string[] {
+  const copiesAll = copiedPathsOf(readProjectFile(project, dockerfile)).some((path) => /^\.\/?$/.test(path));
+  const isIgnored = /^(\*\*\/|\/)?(claudecluster[.*].*|\*+|\*\.yaml)\s*$/m.test(
+    readProjectFile(project, '.dockerignore'),
+  );
+  if (context !== '.' || !copiesAll || isIgnored) return [];
+  return [`List ${manifestName} in .dockerignore. Otherwise each edit of it repeats the build from \`COPY .\` on.`];
+}
 
 /** Returns the offers, and the names of those that need no question. */
 function findImageExtras(
@@ -113,7 +124,7 @@ export async function proposeImage(project: string, dockerfile: string, options:
     ...(offer.fields.database ? ['DATABASE_URL'] : []),
     ...(offer.fields.redis ? ['REDIS_URL'] : []),
   ];
-  const variables = findImageVariables(statements, provided);
+  const variables = findImageVariables(dir, statements, provided);
   const requires = [...new Set([...listOf(settings.requires), ...variables.requires])];
   // Without a database server, the application probably keeps its state in those files.
   const keepsStateInFiles = offer.fields.database === undefined;
@@ -145,6 +156,7 @@ export async function proposeImage(project: string, dockerfile: string, options:
   notes.push(...notesOnFiles, ...volumes.notes, ...variables.notes, ...statements.flatMap((one) => one.notes));
   notes.push(...(framework?.notes ?? []), ...offer.notes, ...notesOnUrlParts(provided));
   notes.push(...notesOnExtras, ...notesOnDjango(dir, true).map(withImagePython));
+  notes.push(...notesOnCopiedManifest(project, build));
   return {
     source: [dockerfile, ...statements.map(({ file }) => file)].join(', '),
     hasWeb: true,
