@@ -128,14 +128,18 @@ export async function findImageData(input: DataInput): Promise<{ data: string[];
   return { data, notes };
 }
 
-/**
- * Offers the project's directories of uploads, at their place in the image.
- * @param dir the build's directory
- * @param taken the paths that the proposal has or offers under `data` and `writable`
- */
-export function offerImageUploads(dir: string, stage: Stage, taken: string[]): Extra[] {
-  const [workdir, ...copies] = codeRootsOf(stage);
+/** Offers the project's directories of uploads that `taken` does not cover, at their place in the image. */
+export function offerImageUploads({ dir, context, stage, statements, taken }: Omit<DataInput, 'env'>): Extra[] {
+  const [workdir = '/', ...copies] = codeRootsOf(stage);
   const root = copies.find((copy) => copy === workdir) ?? copies.at(-1) ?? workdir;
-  const paths = findUploadDirectories(dir).map((path) => (root === workdir ? path : posix.join(root ?? '/', path)));
-  return uploadsOffer(paths.filter((path) => taken.every((other) => findNestedPath([other, path]) === undefined)));
+  const mounts = statements.flatMap((statement) => statement.mounts);
+  // Such a directory serves only on the developer's machine. The image has it at another path, which `data` keeps.
+  const isElsewhere = (path: string): boolean =>
+    taken.data.some((kept) => posix.basename(kept) === posix.basename(path)) ||
+    mounts.some((mount) => mount.kind === 'project' && mount.source === posix.join(context, path));
+  const paths = findUploadDirectories(join(dir, context))
+    .filter((path) => !isElsewhere(path))
+    .map((path) => (root === workdir ? path : posix.join(root, path)));
+  const others = [...taken.data, ...taken.writable];
+  return uploadsOffer(paths.filter((path) => others.every((other) => findNestedPath([other, path]) === undefined)));
 }

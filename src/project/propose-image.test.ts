@@ -189,3 +189,12 @@ it.each<[Record<string, string>, boolean]>([
 ])('the offer for %j says that the manifest belongs in .dockerignore: %s', async (files, isNoted) => {
   expect((await propose(files)).notes.includes('List claudecluster.yaml in .dockerignore')).toBe(isNoted);
 });
+
+it("uploads that Compose mounts, or that have a volume's name, are not offered again", async () => {
+  const files = {
+    Dockerfile: app,
+    '.gitignore': 'local_uploads/\nuploads/\nmedia/\n',
+    'compose.yaml': 'services: {app: {build: ., volumes: ["./local_uploads:/srv/uploads"]}}',
+  };
+  expect((await propose(files, { accepted: ['uploads'] })).fields.data).toEqual(['media', '/srv/uploads']);
+});

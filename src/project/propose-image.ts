@@ -105,18 +105,16 @@ export async function proposeImage(project: string, dockerfile: string, options:
   const notes = [note, listener.notes, check.notes].flat();
   const { health, writable, ...settings } = framework?.fields ?? {};
   const taken = { data: listOf(framework?.inImage?.extras?.data), writable: listOf(writable) };
-  const volumes = await findImageData({ dir: project, context: build.context, stage, base, statements, taken, env });
-  const {
-    extras,
-    certain,
-    notes: notesOnExtras,
-  } = findImageExtras(dir, framework, statements, volumes.data.length > 0);
+  const image = { dir: project, context: build.context, stage, base, statements };
+  const volumes = await findImageData({ ...image, taken, env });
+  const hasData = volumes.data.length > 0;
+  const { extras, certain, notes: notesOnExtras } = findImageExtras(dir, framework, statements, hasData);
   const offeredData = extras.filter(({ name }) => name === 'data').map(({ value }) => value);
-  extras.push(...offerImageUploads(dir, stage, [...volumes.data, ...offeredData, ...taken.writable]));
+  extras.push(...offerImageUploads({ ...image, taken: { ...taken, data: [...volumes.data, ...offeredData] } }));
   const offer = offerExtras(
     { dir, build: null, release: null, extras, options: { accepted: [...accepted, ...certain] } },
     (line) => commandInImage(dir, line),
-    volumes.data.length > 0 ? ['data'] : [],
+    hasData ? ['data'] : [],
   );
   const data = [...new Set([...listOf(offer.fields.data), ...volumes.data])];
   const provided = [
