@@ -1,6 +1,7 @@
 /** Requests pages from the process that serves, around a migration. The leader polls, and records the results. */
 import { within } from '../../base/within.ts';
 import { isStopped, specOf } from '../../guard/service/files.ts';
+import { openTrial, readInstalled } from '../../guard/trial/trial-view.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import type { PageResult } from '../../ports/smoke.ts';
 import { loopbackAddressOf } from '../../release/parts.ts';
@@ -31,6 +32,8 @@ export function createPagesCommand(deps: SmokeDeps): Handlers['pages'] {
       const process = host.process(name);
       const spec = process?.port && process.idle !== 'web' ? specOf(host.baseOf(name), process.release) : null;
       if (!process || !spec || !pageTargetOf(spec) || isStopped(host.baseOf(name))) return noPages;
+      // The release that has failed may take a while to stop. The leader asks again, for the previous one's pages.
+      if (isRolledBack(host.baseOf(name), process)) return { ...noPages, done: false };
       const found = { release: process.release, results: [], done: false };
       check = { id: request.id, found, work: requestAll(deps, name, spec, request, found) };
       latest.set(name, check);
@@ -39,6 +42,9 @@ export function createPagesCommand(deps: SmokeDeps): Handlers['pages'] {
     return { ...check.found, results: [...check.found.results] };
   };
 }
+
+const isRolledBack = (base: string, { trialId, release }: { trialId?: string; release: string }): boolean =>
+  !!trialId && openTrial(base) === null && readInstalled(base) !== release;
 
 /** Never rejects. */
 async function requestAll(
