@@ -91,7 +91,10 @@ export function planSchedule(stored: ScheduleRecord | null, input: ScheduleInput
   followDefinition(plan.record, before.paused, input);
 
   const isExpired = nowMs - record.cursorMs > keptMs && !Object.values(record.problems).some(({ count }) => count > 0);
-  const isGone = spec === undefined && record.running.length === 0 && (service === 'removed' || isExpired || !stored);
+  // After a clock has gone back, a new deployment of a removed service would repeat the due times up to the cursor.
+  const isAhead = record.cursorMs > nowMs && record.cursorMs - nowMs < keptMs;
+  const isOver = (service === 'removed' && !isAhead) || isExpired || !stored;
+  const isGone = spec === undefined && record.running.length === 0 && isOver;
   return isGone ? { ...plan, record: null } : plan;
 }
 

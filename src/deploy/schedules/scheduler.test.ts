@@ -263,6 +263,18 @@ describe('a run', () => {
 });
 
 describe('a clock that jumps', () => {
+  it('back repeats no due time, even if the service is removed and deployed again', async () => {
+    const world = await scheduled();
+    world.endRuns(succeeded);
+    await world.to('02:05');
+    world.setClockAhead(-100_000);
+    await world.run({ action: 'remove' });
+    await world.to('02:30');
+    await world.deploy('2', withTick());
+    await world.to('03:30');
+    expect([await world.history(), world.starts()]).toEqual([['00:01 succeeded', '00:02 succeeded'], 2]);
+  });
+
   it('back doubles nothing, also under a new leader', async () => {
     const world = await scheduled();
     world.endRuns(succeeded);
