@@ -210,7 +210,7 @@ export class SimErrorChecker implements ErrorChecker {
     if (world.impact.aborted.has(last?.id ?? '')) return 'an abort or a revert';
     if (world.copies === 'damaged' && !world.instancesOf(service).some(({ copies }) => copies.isIntact(previous)))
       return 'no host has the previous release intact';
-    const hadOutage = world.outcomes['fault: database down'] !== undefined;
+    const hadOutage = last !== undefined && world.impact.hadFault('database down', service, last.id);
     const cause =
       watch?.rollback?.failed && (hadOutage ? 'its database was down' : world.checker.mistaken.get(previous));
     return cause !== undefined && `the previous release failed its trial: ${cause}`;

@@ -54,6 +54,10 @@ export class SimImpact implements Impact {
     return marks.some(({ host }) => this.isHostOf(host, service, id)) && 'a fault on one of its hosts';
   }
 
+  hadFault(fault: string, service: string, id: string): boolean {
+    return this.marksSince(id).some((mark) => mark.fault === fault && this.isHostOf(mark.host, service, id));
+  }
+
   describe({ service, id }: { service: string; id: string }): string {
     return `${this.world.hosts.length === 1 ? ' on one server' : ''}${this.whyFaulty(service, id) ? ' after a fault' : ''}`;
   }

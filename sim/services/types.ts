@@ -536,6 +536,8 @@ export interface Impact {
    * since it began. The default is the running deployment.
    */
   whyFaulty(service: string, id?: string, except?: string): string | false;
+  /** Whether this fault has affected a host of the deployment since it began. */
+  hadFault(fault: string, service: string, id: string): boolean;
   /** Like `whyFaulty`, but an abort or a revert of this deployment counts too. */
   whyDisturbed(service: string, id?: string): string | false;
   /** Returns the suffix for a count, such as ' on one server after a fault'. */
