@@ -167,10 +167,7 @@ async function build(
   view.record({ state: failure ? 'failed' : 'built', nodeId: null, durationMs });
   await replaceImages(builder, service, steps, failure ? null : tag).catch(() => undefined);
   if (failure) {
-    const next =
-      arch !== process.arch && /exec format error/i.test(failure.evidence.join())
-        ? "install an emulator such as qemu-user-static, or build on a machine with the hosts' architecture"
-        : 'correct the error in its output, and deploy again. No service was changed';
+    const next = adviseOnBuild(failure.evidence.join('\n'), builder.program, arch);
     const message = `${builder.program} could not build ${clean(basename(path))}`;
     throw new ClusterError('release-invalid', message, { ...failure, next });
   }
@@ -220,4 +217,15 @@ export async function withBuiltImage<T>(
     await Promise.allSettled([ask(builder, 'rmi', tag), rm(dir, { recursive: true, force: true })]);
     for (const cancel of cancels) cancel();
   }
+}
+
+/** How buildah and podman refuse a relative target of `RUN --mount`, a heredoc, and options such as `COPY --link`. */
+const newerSyntax = /must be an absolute path|unknown instruction|COPY only supports the/i;
+
+export function adviseOnBuild(output: string, program: string, arch: string): string {
+  if (arch !== process.arch && /exec format error/i.test(output))
+    return "install an emulator such as qemu-user-static, or build on a machine with the hosts' architecture";
+  if (program !== 'docker' && newerSyntax.test(output))
+    return `the Dockerfile may use syntax that this ${program} is too old for. Install a newer one, or build with Docker. No service was changed`;
+  return 'correct the error in its output, and deploy again. No service was changed';
 }

@@ -24,6 +24,17 @@ it('the plan names the written files that the new release will not see', async (
   expect(await notesOf(world, { data: ['var'] })).not.toContain('will not see');
 });
 
+it("an image's WORKDIR is not advised as `data`", async () => {
+  const world = await shopWith(written);
+  expect(await notesOf(world, {})).toContain('from `writable` to `data`');
+  world.host('h2').facts.writable = {
+    paths: ['/app'],
+    workdir: '/app',
+    written: { files: ['/app/a'], unsearched: [] },
+  };
+  expect(await notesOf(world, {})).toContain('/app/a. To keep them, let it write them to a directory without code');
+});
+
 it('a host that cannot search gets its directories named, except for caches', async () => {
   expect(await notesOf(await shopWith({ paths: ['var', 'tmp'] }), {})).toContain('has written in var. ');
   expect(await notesOf(await shopWith({ paths: ['tmp'] }), {})).toBe('');

@@ -1,5 +1,7 @@
 /** Says what becomes of the files that the running release has written under `writable`. Pure. */
 
+import { posix } from 'node:path';
+import { isWithin } from '../../base/paths.ts';
 import { type Refusal, refusal } from '../../base/refusal.ts';
 import { outdatedPart } from '../../cluster/control/targets.ts';
 import { withoutImageRoot } from '../../ports/images.ts';
@@ -71,6 +73,11 @@ export function writableNotes(input: DeployInput, { service, order }: DeployPlan
   return notes;
 }
 
+/** As `data`, an image's WORKDIR would keep the code of one release for ever. */
+function holdsCode({ paths, workdir }: WrittenPaths = { paths: [] }): boolean {
+  return workdir !== undefined && paths.some((path) => isWithin(workdir, posix.resolve(workdir, path)));
+}
+
 function leftNotes(input: DeployInput, service: string, changed: string[]): string[] {
   const left = changed.flatMap((nodeId) => {
     const writable = input.facts.get(nodeId)?.writable;
@@ -81,7 +88,9 @@ function leftNotes(input: DeployInput, service: string, changed: string[]): stri
     const { files = [], unsearched = writable.paths.filter((path) => !isCache(path)) } = writable.written ?? {};
     return { nodeId, files: files.filter(isLeft), unsearched: unsearched.filter(isLeft) };
   });
-  const remedy = 'To keep them, move their directory from `writable` to `data`';
+  const remedy = changed.some((nodeId) => holdsCode(input.facts.get(nodeId)?.writable))
+    ? 'To keep them, let it write them to a directory without code, and list that under `data`'
+    : 'To keep them, move their directory from `writable` to `data`';
   const withFiles = left.filter(({ files }) => files.length > 0);
   const files = [...new Set(withFiles.flatMap((one) => one.files))];
   const unknown = [...new Set(left.flatMap((one) => one.unsearched))].filter(
