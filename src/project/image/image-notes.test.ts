@@ -75,3 +75,31 @@ describe("the note about a project's private files", () => {
     expect(await notesOf({ files: ['app/.env'], config }, { origin })).toBe('');
   });
 });
+
+describe('the note about files in temporary directories', () => {
+  it('names those that an application may read', async () => {
+    const files = ['tmp/site/index.html', 'var/tmp/model.bin', 'run/keeper/settings.ini'];
+    expect(await notesOf({ files })).toContain(
+      'will not find /run/keeper/settings.ini, /tmp/site/index.html and /var/tmp/model.bin,',
+    );
+  });
+
+  it('names a file in a cache that the image has configured', async () => {
+    const config = { Env: ['MODELS=/tmp/model-cache'] };
+    expect(await notesOf({ files: ['tmp/model-cache/a.bin'], config })).toContain('/tmp/model-cache/a.bin');
+  });
+
+  it('names a file under `writable`, which the temporary directory hides', async () => {
+    expect(await notesOf({ files: ['tmp/site/a'], lines: 'writable: [/tmp/site]' })).toContain('/tmp/site/a');
+  });
+
+  it.each<[string, Case]>([
+    ['caches', { files: ['tmp/node-compile-cache/v22/a', 'tmp/v8-compile-cache-0/a', 'tmp/hsperfdata_root/7'] }],
+    ['the inputs of a build', { files: ['tmp/requirements.txt', 'tmp/tool.tar.gz', 'tmp/yarn--17-0.3/node'] }],
+    ['the state of a system', { files: ['run/systemd/container', 'run/blkid/blkid.tab', 'run/nginx.pid'] }],
+    ['a cache in TMPDIR', { files: ['tmp/node-compile-cache/a'], config: { Env: ['TMPDIR=/tmp'] } }],
+    ['`data`, which gets the files', { files: ['tmp/site/a'], lines: 'data: [/tmp/site]' }],
+  ])('is absent for %s', async (_, image) => {
+    expect(await notesOf(image)).toBe('');
+  });
+});

@@ -391,7 +391,7 @@ describe("an image's settings", () => {
   });
 
   const key = String(generateKeyPairSync('ed25519').privateKey.export({ type: 'pkcs8', format: 'pem' }));
-  const files = { 'bin/sh': '#!', 'app/start': '#!', 'app/text': '', 'app/public/key': key, 'tmp/a/tool': '#!' };
+  const files = { 'bin/sh': '#!', 'app/start': '#!', 'app/text': '', 'app/public/key': key };
   const shellForm = { Entrypoint: ['/bin/sh', '-c', './start'] };
   const assets = (dir: string) => ({ domain: ['a.test'], assets: { '/a': dir } });
   type Case = [NonNullable<TestImage['config']>, NonNullable<PackTestOptions['spec']>];
@@ -417,7 +417,9 @@ describe("an image's settings", () => {
     [/whole WORKDIR/, {}, assets('_image/app')],
     [/private key \/app\/public\/key/, {}, assets('public')],
   ])('are refused with %s', async (expected, config, spec) => {
-    expect(await refusalOf(imageWith([files], { WorkingDir: '/app', ...config }), { spec })).toMatch(expected);
+    expect(
+      await refusalOf(imageWith([{ ...files, 'tmp/a/tool': '#!' }], { WorkingDir: '/app', ...config }), { spec }),
+    ).toMatch(expected);
   });
 
   it.each<Case>([

@@ -34,6 +34,7 @@ import { addMountPoints, addPlaces, addWorkdir, checkAssets, notesOnVolumes } fr
 import { notesOnPrivateFiles } from './private-files.ts';
 import { Scratch } from './scratch.ts';
 import type { TarEntry } from './tar-entries.ts';
+import { notesOnTemporaryFiles } from './temporary-files.ts';
 import { notesOnHome } from './user-home.ts';
 
 export interface PackImageOptions {
@@ -116,6 +117,7 @@ async function describeImage(
   checkCommands({ tree, settings, places }, spec);
   const notes = notesOnVolumes(tree, Object.keys(config.Volumes ?? {}), places);
   notes.push(...notesOnHome({ tree, settings, places }, spec, home));
+  notes.push(...notesOnTemporaryFiles(tree, settings, places));
   // An image in a registry is often somebody else's, and its files are already published.
   if (origin === undefined) notes.push(...notesOnPrivateFiles(tree, [workdir, ...codeRoots]));
   for (const place of places)
