@@ -65,6 +65,12 @@ it.each([
   ['tar: shared: Cannot change mode to rwxrwsr-x: Operation not permitted', 'set-group-ID'],
   ["start.sh: line 2: can't create /proc/1/fd/1: nonexistent directory", '/dev/stdout'],
   ["PermissionError: [Errno 13] Permission denied: '/proc/1/fd/2'", '/dev/stdout'],
+  ['hostname: Name or service not known', '/etc/hosts'],
+  ['worker.1: hostname: Temporary failure in name resolution', '/etc/hosts'],
+  ['hostname: web-1: Host name lookup failure', '/etc/hosts'],
+  ['hostname: web-1: Unknown host', '/etc/hosts'],
+  ['Caused by: java.net.UnknownHostException: web-1: web-1: Name does not resolve', '/etc/hosts'],
+  ['    address = socket.gethostbyname(socket.gethostname())', '/etc/hosts'],
 ])('an image that meets a limit of the sandbox gets only its remedy: %s', (text, remedy) => {
   expect(advise(text)).toEqual(only(remedy));
   const last = text.split('\n').at(-1) ?? '';
@@ -117,6 +123,8 @@ it.each([
   'open /proc/1/environ: permission denied',
   "Error: ENOENT: no such file or directory, mkdir '/app/tmp/a/b'",
   '+ chown app /srv/files',
+  'java.net.UnknownHostException: db: Name or service not known',
+  'ssh: Could not resolve hostname: Name or service not known',
 ])('another line of an image gets no advice: %s', (text) => {
   expect(advise(text)).toEqual([]);
 });

@@ -41,6 +41,8 @@ const obstacleAdvice: Record<Obstacle, string> = {
   'set-id':
     'a change of mode was refused. The sandbox forbids the set-user-ID and set-group-ID bits, as in `chmod g+s` or `chmod 2775`. An image has one user and one group, so leave those bits out.',
   'log of process 1': 'it cannot log to /proc/1/fd on this host. Make it write to /dev/stdout or /dev/stderr.',
+  'own name':
+    'it cannot resolve its host name. An image has the name and the /etc/hosts of its host, so add the line `127.0.1.1 NAME` there, with the name that `hostname` prints. If the release is blocked, deploy it with --again.',
 };
 /** Their image cannot start at all, so advice on its other lines would mislead. */
 const initSystems: Obstacle[] = ['s6-overlay', 'process 1', 's6'];

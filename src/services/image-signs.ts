@@ -52,6 +52,9 @@ const obstacles = {
   tar: /\btar: .*Function not implemented/,
   'set-id': /\b(f?chmod\b.*not permitted|not permitted, f?chmod\b|Cannot change mode to \S*s.*not permitted)/i,
   'log of process 1': /^(?=.*\/proc\/1\/fd\/[12]\b).*(denied|no such (file|device)|nonexistent|ENOENT|EACCES)/i,
+  // Java names the host twice only if it has looked up its own.
+  'own name':
+    /(^|: )hostname: (\S+: )?(Name or service not known|Temporary failure in name|Unknown host|Host name lookup failure|No address associated)|UnknownHostException: ([\w.-]+): \4\b|gethostbyname\(socket\.gethostname\(\)\)/,
 };
 
 /** Something that works under Docker, and that neither `data` nor `writable` allows. */
