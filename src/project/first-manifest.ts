@@ -3,6 +3,7 @@ import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { orElse } from '../base/files.ts';
 import { isDataPath } from '../release/service-spec.ts';
+import { lastOf, readLastStage } from './dockerfile.ts';
 import { namesText, visible } from './field-types.ts';
 import { listDockerfiles, readStatements, settingsOf } from './find-dockerfile.ts';
 import { fromStartScript, isPhp, readProcfile } from './find-start.ts';
@@ -13,6 +14,7 @@ import { readProjectFile } from './project.ts';
 import { findRefusal } from './propose.ts';
 import { resolveScripts } from './propose-command.ts';
 import { findUploadDirectories } from './propose-data.ts';
+import { findImagePort } from './propose-image-port.ts';
 import { findPreview } from './propose-site.ts';
 import { notesOnSqlite } from './sqlite-drivers.ts';
 import { readToml } from './toml.ts';
@@ -75,6 +77,16 @@ function adviseOnProject(dir: string): string {
   return known[1] + orStatic;
 }
 
+function findImageSettings(project: string, dockerfile: string): Record<string, string | number> {
+  const { build, statements } = readStatements(project, dockerfile);
+  const dir = join(project, build.context);
+  const stage = readLastStage(readProjectFile(project, dockerfile), build.target);
+  const command = lastOf(stage, 'CMD');
+  const framework = detectFramework(dir, command, true);
+  const { port } = findImagePort({ dir, stage, command, framework, baseExposes: undefined, statements });
+  return { ...settingsOf(build), port };
+}
+
 /** For those who are not asked whether to deploy it. */
 export function notesOnDockerfile(dir: string): string[] {
   const paths = listDockerfiles(dir);
@@ -87,9 +99,9 @@ export function notesOnDockerfile(dir: string): string[] {
         10,
       )}. To deploy one, write a manifest with \`image: {dockerfile: FILE, port: 80}\`, where \`port\` is the one that it listens on.`,
     ];
-  const settings = Object.entries(settingsOf(readStatements(dir, name).build)).map((entry) => entry.join(': '));
+  const settings = Object.entries(findImageSettings(dir, name)).map((entry) => entry.join(': '));
   return [
-    `To deploy the project's ${visible(name, 200)} instead, write a manifest with \`image: {${visible(settings.join(', '), 500)}, port: 80}\`, where \`port\` is the one that it listens on, or let \`claudecluster deploy\` ask on a terminal.`,
+    `To deploy the project's ${visible(name, 200)} instead, write a manifest with \`image: {${visible(settings.join(', '), 500)}}\`, where \`port\` is the one that it listens on, or let \`claudecluster deploy\` ask on a terminal.`,
   ];
 }
 

@@ -179,7 +179,16 @@ it.each<[Record<string, string>, string | undefined]>([
   [{ 'Dockerfile.dev': Dockerfile, 'compose.yml': building('{dockerfile: Dockerfile.dev}') }, undefined],
 ])('the note about the Dockerfile of %j has %j', (files, settings) => {
   const [note = ''] = notesOnDockerfile(writeProject(root, files));
-  expect(/image: \{(.*), port: 80/.exec(note)?.[1]).toBe(settings);
+  expect(/image: \{(.*), port: \d/.exec(note)?.[1]).toBe(settings);
+});
+
+it.each<[Record<string, string>, number]>([
+  [{ Dockerfile: `${Dockerfile}EXPOSE 8080` }, 8080],
+  [{ Dockerfile, 'compose.yml': 'services: {app: {build: ., ports: ["80:8123"]}}' }, 8123],
+  [{ Dockerfile: 'FROM a AS api\nEXPOSE 81\nFROM a\nEXPOSE 82', 'compose.yml': building('{target: api}') }, 81],
+  [{ Dockerfile: 'FROM nginx' }, 80],
+])('the note about the Dockerfile of %j has the port %i', (files, port) => {
+  expect(notesOnDockerfile(writeProject(root, files)).join()).toContain(`, port: ${port}}`);
 });
 
 it.each<[string[], string | undefined]>([
