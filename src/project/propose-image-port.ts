@@ -1,5 +1,6 @@
 /** Finds the port on which the image of a Dockerfile serves HTTP. */
 import { likelyHttpPort } from '../services/http-port.ts';
+import { ifWorker } from '../services/image-advice.ts';
 import { baseImageOf, expand, lastOf, type Stage, variablesOf, wordsOf } from './dockerfile.ts';
 import type { Statement } from './image-statement.ts';
 import type { Framework } from './proposal-parts.ts';
@@ -69,5 +70,6 @@ export function findImagePort({ dir, stage, command, framework, baseExposes, sta
   if (inherited === undefined && framework?.inImage !== undefined) return { port, notes: [] };
   const like = inherited === undefined ? 'or reads PORT' : 'as is usual with its base image';
   const guess = `The Dockerfile has no EXPOSE, so the proposal assumes that the image listens on ${port}, ${like}.`;
-  return { port, notes: [`${guess} If it does not, correct \`port\` under \`image\`.`] };
+  const note = `${guess} If it does not, correct \`port\` under \`image\`.`;
+  return { port, notes: [inherited === undefined ? `${note} ${ifWorker}` : note] };
 }

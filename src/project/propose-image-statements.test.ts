@@ -191,6 +191,13 @@ it.each<[Record<string, string>, number]>([
   expect(notesOnDockerfile(writeProject(root, files)).join()).toContain(`, port: ${port}}`);
 });
 
+it('the offer for a stage without EXPOSE says how to run it as a worker, and takes nothing from another stage', async () => {
+  const stages = 'FROM a AS api\nEXPOSE 81\nHEALTHCHECK CMD check\nFROM a AS worker';
+  const { health, notes } = await propose({ Dockerfile: stages, 'compose.yml': building('{target: worker}') });
+  expect(health).toBeUndefined();
+  expect(notes).toContain('If it is a worker that serves nothing, remove');
+});
+
 it.each<[string[], string | undefined]>([
   [['docker/app.Dockerfile'], 'docker/app.Dockerfile'],
   [['docker/alpine.Dockerfile', 'docker/default.Dockerfile'], 'docker/default.Dockerfile'],

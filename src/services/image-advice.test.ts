@@ -151,6 +151,13 @@ it.each([
   expect(adviseOnImagePort(seen, { image: { ...image, port: 81 }, port: 8080 })).toEqual(only(advice));
 });
 
+it.each([{ port: 3000 }, {}])('a silent image without EXPOSE and with %j is told how to run as a worker', (network) => {
+  const seen = 'nothing listens on port 3000';
+  const worker = 'If it is a worker that serves nothing, remove';
+  expect(adviseOnImagePort(seen, { image: { ...image, ...network, exposed: [] } })).toEqual(only(worker));
+  expect(adviseOnImagePort(seen, { image: { ...image, ...network } })).not.toEqual(only(worker));
+});
+
 it('a member of a quorum is not told to write `image.port`, which it cannot have', () => {
   const seen = 'nothing listens on port 4000; shop listens on 8080';
   expect(adviseOnImagePort(seen, { image, port: 4000, quorum: {} })).toEqual(only('Set `port: 8080` in the manifest'));

@@ -27,6 +27,9 @@ const plainPath = /^[\w./@+-]{1,200}$/;
 
 const onPort = 'make it listen on $PORT, through `run` or a variable in `env`';
 const ifSlow = 'If it only starts slowly, raise `ready`.';
+/** For an image that exposes no port, in a manifest that expects a server. */
+export const ifWorker =
+  'If it is a worker that serves nothing, remove `domain`, `internal`, `health` and the top-level `port`.';
 const addressAdvice =
   "it uses an address that its own network lacks, such as that of the host's name. Make it listen on 0.0.0.0.";
 const skipEntrypoint =
@@ -73,8 +76,10 @@ export function adviseOnImagePort(seen: string, { image, port, quorum }: Partial
     exposed === undefined
       ? 'Write its port as `port` under `image`'
       : `It exposes ${exposed}, so write ${portLine(exposed, image)}`;
-  return [`it does not listen on $PORT. ${remedy}, or ${onPort}. ${ifSlow}`];
+  return [`it does not listen on $PORT. ${remedy}, or ${onPort}. ${otherCauses(image)}`];
 }
+
+const otherCauses = ({ exposed = [] }: KnownImage): string => (exposed.length > 0 ? ifSlow : `${ifSlow} ${ifWorker}`);
 
 /** Another port may be that of an inner server, whose HTTP server has not started. */
 function adviseOnOwnPort(image: KnownImage, actual: number | undefined): string {
@@ -85,7 +90,7 @@ function adviseOnOwnPort(image: KnownImage, actual: number | undefined): string 
     exposed === undefined || exposed === image.port
       ? ''
       : ` It exposes ${exposed}, so try ${portLine(exposed, image)}.`;
-  return `it does not listen on port ${image.port}, which \`image.port\` names.${remedy} ${ifSlow}`;
+  return `it does not listen on port ${image.port}, which \`image.port\` names.${remedy} ${otherCauses(image)}`;
 }
 
 /** The members of a quorum cannot have `image.port`. */
