@@ -16,10 +16,12 @@ const releaseTop = /^\/.*?\/((releases|writable)\/[0-9a-f]{64}|services\/[\w-]+\
 /** Every other path that an image sees is in its release. */
 const besideImage = /^\/(proc|sys|dev|\.claudecluster)\//;
 
-const readOnly = /read-only file system/i;
+/** With a question mark, a script only guesses why it skips an optional step. */
+const readOnly = /read-only file system(?!\?)/i;
 const sqlite = /attempt to write a readonly database|unable to open database file|SQLITE_(READONLY|CANTOPEN)/;
 /** A sandbox mounts the release read-only. Without one, only the modes of its files prevent the write. */
 const reason = '(?:[Rr]ead-only file system|[Pp]ermission denied)';
+const label = '(?:[\\w.]*(?:Error|Exception)|error|ERROR|[Ff]atal|FATAL|panic|[Ff]ailed|[Ww]arning)';
 /** GNU tar's paths start at the directory into which it unpacks, and the message lacks that one. */
 const fromTar = /\btar: .*: Cannot [\w ]+: /;
 const mayBeDenied = new RegExp(`${reason}|AccessDeniedException|, mkdir '|, but \\S+ is not writable`);
@@ -41,6 +43,10 @@ const messages = [
   `\\[(?:emerg|alert|crit)\\].* (?:open|mkdir)\\(\\) "([^"]+)" failed \\(\\d+: ${reason}`,
   // The entrypoint of nginx's image skips its templates.
   'ERROR: \\S+ exists, but (\\S+) is not writable',
+  // Apache names the reason first, and may end with a full stop.
+  `\\(\\d+\\)${reason}: AH\\d+: .*\\b(?:create|open)\\b[^/]* (/\\S*[^\\s.])`,
+  // MariaDB and MySQL
+  `Can't create.* '([^']+)' \\((?:Errcode:|OS errno) \\d+\\W+${reason}`,
   // Java
   `Exception: ([^:]+) \\(${reason}\\)`,
   'java\\.nio\\.file\\.AccessDeniedException: (.+)',
@@ -52,7 +58,9 @@ const messages = [
   `listen unix ([^\\s:]+): bind: ${reason}`,
   // bash says the same about a script that is not executable.
   'line \\d+: (?!\\./|.*bin/|.*\\.sh:)([^:]+): Permission denied',
-  `(?:^|[\\s'"‘])([^\\s:'"‘’()]+)['"’]?: [Rr]ead-only file system`,
+  // The word before the reason, unless it only labels the error. In Rust, any description may stand there.
+  `(?:^|[\\s'"‘])(?!${label}:)([^\\s:'"‘’()]+)['"’]?: [Rr]ead-only file system(?! \\(os error)`,
+  `(?:^|[\\s'"‘])([^\\s:'"‘’()/]*/[^\\s:'"‘’()]*)['"’]?: Read-only file system \\(os error`,
 ].map((source) => new RegExp(source));
 
 const fromRelease = (path: string): string => path.replace(releaseTop, '').replace(/^\.\//, '');

@@ -217,3 +217,61 @@ it("nginx's rendered configuration is advised as `writable`, because `data` woul
   const skipped = '20-envsubst: ERROR: /etc/nginx/templates exists, but /etc/nginx/conf.d is not writable';
   expect(advise(skipped)).toEqual(only('read-only. Set `writable: [tmp, /etc/nginx/conf.d]` in the manifest.'));
 });
+
+it.each([
+  [
+    '/start: 12: cannot create /usr/local/etc/php/conf.d/session.ini: Read-only file system',
+    '/usr/local/etc/php/conf.d',
+  ],
+  ['Could not remove /etc/apache2/conf-enabled/proxy.conf: Read-only file system', '/etc/apache2/conf-enabled'],
+  ['/start: 3: cannot create /etc/supervisor/conf.d/queue.conf: Read-only file system', '/etc/supervisor/conf.d'],
+  [
+    '[core:error] (30)Read-only file system: AH00099: could not create /opt/httpd/logs/httpd.pid.7PrBlo',
+    '/opt/httpd/logs',
+  ],
+  ['open /opt/shop/run/shop.pid: read-only file system', '/opt/shop/run'],
+])('a file that each start writes anew is advised as `writable`: %s', (text, dir) => {
+  expect(advise(text)).toEqual(only(`read-only. Set \`writable: [tmp, ${dir}]\` in the manifest.`));
+});
+
+it.each([
+  ['open /etc/forge/app.ini: read-only file system', '/etc/forge'],
+  ['open /var/lib/shop/shop.pid: read-only file system', '/var/lib/shop'],
+  [
+    '(30)Read-only file system: AH00091: httpd: could not open error log file /opt/httpd/logs/error_log.',
+    '/opt/httpd/logs',
+  ],
+  [`[ERROR] mariadbd: Can't create/write to file '/db/aria_log' (Errcode: 30 "Read-only file system")`, '/db'],
+  [`[ERROR] mysqld: Can't create/write to file '/db/ibdata1' (OS errno 30 - Read-only file system)`, '/db'],
+])('a directory that may have state is advised as `data`: %s', (text, dir) => {
+  expect(advise(text)).toEqual(only(`To keep its files, set \`data: [/srv/files, ${dir}]\``));
+});
+
+it('a WORKDIR that may be a volume gets its line for `data` before the one that discards its files', () => {
+  const output = ['/start: 9: cannot create /app/setup.lock: Read-only file system'];
+  expect(adviseOnImage(output, { ...image, writable: [] }, false)).toEqual(
+    only('To keep its files, set `data: [/srv/files, /app]` if that directory is a VOLUME or has no code. Otherwise'),
+  );
+  const withoutData = [image, { ...image, writable: [], workdir: '/app/server' }];
+  for (const one of withoutData) expect(adviseOnImage(output, one, false)).toEqual(only('To keep its files, move'));
+});
+
+it.each([
+  'Error: Read-only file system (os error 30)',
+  'ERROR search: cannot open the index: Read-only file system (os error 30)',
+  'java.io.IOException: Read-only file system',
+  'fatal: read-only file system',
+])('a word before the reason is not taken for a path: %s', (text) => {
+  expect(advise(text)).toEqual(only("It is usually the image's VOLUME"));
+});
+
+it("a path before Rust's reason is named", () => {
+  expect(advise('cannot open /db/index: Read-only file system (os error 30)')).toEqual(only('[/srv/files, /db]'));
+});
+
+it("the guess of nginx's entrypoint at an optional step adds nothing to the advice on a failure", () => {
+  const guess = '10-ipv6.sh: info: can not modify /etc/nginx/conf.d/default.conf (read-only file system?)';
+  expect(advise(`${guess}\nnginx: [emerg] bind() to 0.0.0.0:80 failed (13: Permission denied)`)).toEqual(
+    only('`port: 80`'),
+  );
+});

@@ -150,7 +150,7 @@ function adviseOnWrites(writes: DeniedWrite[], { workdir = '/', writable, data }
   );
   if (named.length === 0)
     return [
-      'it cannot write a file, because the image is read-only. List its directory in the manifest: under `data` if its files must survive deployments, or under `writable` for a cache.',
+      "it cannot write a file, because the image is read-only. List its directory in the manifest: under `data` if its files must survive deployments, or under `writable` for a cache. It is usually the image's VOLUME, or what its documentation mounts with `docker run -v`.",
     ];
 
   const denied = named.filter(({ path }) => !isOpenPath(path, { workdir, writable, data }));
@@ -169,24 +169,40 @@ function adviseOnWrites(writes: DeniedWrite[], { workdir = '/', writable, data }
     const outermost = [...listed, ...more].filter((path) => !more.some((dir) => dir !== path && contains(dir, [path])));
     return `\`${field}: [${outermost.join(', ')}]\``;
   };
-  const [caches, kept] = [added.filter(isRecreated), added.filter((dir) => !isRecreated(dir))];
+  const kept = added.filter((dir) => denied.some((write) => directoryOf(write) === dir && !isRecreated(write)));
+  const caches = added.filter((dir) => !kept.includes(dir));
   const allWritable = lineOf('writable', writable, added);
   // `data` around the code or the system would keep their first version forever.
-  const canKeep = !added.some((dir) => contains(dir, [workdir, '/etc', '/usr/lib', '/var/lib', ...writable]));
+  const holdsSystem = (dir: string): boolean => contains(dir, ['/etc', '/usr/lib', '/var/lib', ...writable]);
+  const canKeep = !added.some((dir) => contains(dir, [workdir]) || holdsSystem(dir));
   const ownDirectory = 'move them to a directory of their own, and list that under `data`';
   if (kept.length === 0) {
     const toKeep = canKeep ? `set ${lineOf('data', data, added)} instead` : ownDirectory;
     return [`${problem}. Set ${allWritable} in the manifest. If those files must survive deployments, ${toKeep}.`];
   }
   const toDiscard = `If each deployment may discard them, set ${allWritable}`;
-  if (!canKeep) return [`${problem}. To keep its files, ${ownDirectory}. ${toDiscard} in the manifest.`];
+  if (!canKeep) {
+    // Some images keep all their state in the WORKDIR, and only the plan knows their volumes.
+    const mayBeVolume = kept.includes(workdir) && !holdsSystem(workdir);
+    const inPlace = `set ${lineOf('data', data, [workdir])} if that directory is a VOLUME or has no code. Otherwise `;
+    return [
+      `${problem}. To keep its files, ${mayBeVolume ? inPlace : ''}${ownDirectory}. ${toDiscard} in the manifest.`,
+    ];
+  }
   const apart = caches.filter((dir) => !kept.some((outer) => isWithin(dir, outer)));
   const lines = [lineOf('data', data, kept), ...(apart.length > 0 ? [lineOf('writable', writable, apart)] : [])];
   return [`${problem}. To keep its files, set ${lines.join(' and ')} in the manifest. ${toDiscard} instead.`];
 }
 
-/** nginx's entrypoint renders its configuration at each start. `data` would keep the rest of it from the first image. */
-const isRecreated = (dir: string): boolean => isCache(dir) || isWithin(dir, '/etc/nginx');
+/** Entrypoints render such configuration at each start. `data` would keep the rest of it from the first image. */
+const renderedConfiguration = /^(\/usr\/local)?\/etc\/((nginx|apache2|httpd|php\d*)(\/|$)|.*\.d$)/;
+/** Elsewhere a pid file may lie beside the state. Apache adds a random suffix until it has written the file. */
+const lonePidFile = /\/(logs?|run)\/[^/]+\.pid(\.\w+)?$/;
+
+function isRecreated(write: DeniedWrite & { path: string }): boolean {
+  const dir = directoryOf(write);
+  return isCache(dir) || renderedConfiguration.test(dir) || lonePidFile.test(write.path);
+}
 
 /** A server creates several directories in its own part of /var, and reports only the first. */
 function directoryOf({ path, target }: DeniedWrite & { path: string }): string {
