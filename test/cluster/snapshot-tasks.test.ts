@@ -1,6 +1,7 @@
 /** The conductor with the real steps, restic and a repository in a directory. */
 
 import { execFileSync, spawn } from 'node:child_process';
+import { createHash } from 'node:crypto';
 import {
   appendFileSync,
   chmodSync,
@@ -16,6 +17,7 @@ import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { applySiteCommand } from '../../src/guard/proxy/store.ts';
 import { certificateContext } from '../../src/ports/proxy.ts';
+import { hardLinksDir } from '../../src/release/hard-links.ts';
 import { encodeList } from '../../src/release/list.ts';
 import { specFile } from '../../src/release/service-tree.ts';
 import { releasePath } from '../../src/release/store.ts';
@@ -24,6 +26,7 @@ import { verifyRelease } from '../../src/release/verify.ts';
 import { openSecret } from '../../src/services/secrets/seal.ts';
 import { followStep } from '../../src/services/snapshots/follow-step.ts';
 import type { Dirs, RunStep } from '../../src/services/snapshots/steps.ts';
+import { addServiceRelease } from '../../src/services/testing/service-tree.ts';
 import { dist } from '../support/cli.ts';
 import { createProxyHost, createTestCa, sealCertificate, siteOf } from '../support/proxy.ts';
 import { createSnapshotHost, writeFiles } from '../support/snapshot-host.ts';
@@ -124,4 +127,26 @@ it('a host below its reserve downloads nothing, and still saves before the first
   host.conductor.reserveBytes = 2 ** 52;
   await expect(host.fetch()).rejects.toThrow('needs 1 MB, and 0 MB are free above the reserve');
   expect(await host.perform(host.save)).toMatchObject({ snapshot: { version: '' } });
+});
+
+it('the space for a restore counts the hard links of a release once', async () => {
+  const host = await createSnapshotHost({ ...keys, repository: join(tempDir('repository'), 'shop') }, runStep);
+  const program = 'x'.repeat(1e6);
+  const marker = join(hardLinksDir, createHash('sha256').update(program).digest('hex'));
+  const linked = addServiceRelease(
+    host.base,
+    { version: '3.0.0' },
+    { [marker]: '', a: program, b: program, c: program },
+  );
+  await host.activate(linked);
+  host.start();
+  await host.commit();
+  await host.perform({ ...host.order, does: 'open', create: true });
+  const saved = (await host.perform(host.save)).snapshot;
+  const { neededBytes } = await host.perform({ ...host.order, does: 'describe', snapshot: saved.id });
+  expect(neededBytes).toBe(saved.bytes - 2 * program.length);
+
+  host.conductor.reserveBytes = 2 ** 52;
+  const fetching = host.perform({ ...host.order, does: 'fetch', snapshot: saved.id, release: false, secrets: false });
+  await expect(fetching).rejects.toThrow('needs 2 MB');
 });

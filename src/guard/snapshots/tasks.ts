@@ -1,6 +1,7 @@
 /** The steps of each task. */
 
 import { isBuildHash } from '../../base/build-hash.ts';
+import { orElse } from '../../base/files.ts';
 import { type Fields, isRecord } from '../../base/strict-fields.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type {
@@ -84,12 +85,16 @@ async function read(run: Conductor, repository: Repository, snapshot: string, mo
   };
 }
 
+/** restic counts each hard link in full, but restores it as a link. A damaged list must not keep the data from a restore. */
+function repeatedBytes(run: Conductor, { files, contents: { release } }: Found): number {
+  const listed = release && orElse(() => listOf(run, files, release.version.buildHash), null);
+  return listed === null ? 0 : listed.totalBytes - storedBytes(listed);
+}
+
 /** A database is loaded beside its dump. */
-async function spaceFor(
-  run: Conductor,
-  { snapshot, contents }: Found,
-): Promise<{ neededBytes: number; spareBytes: number }> {
-  return { neededBytes: snapshot.bytes + (contents.dumps.postgres?.bytes ?? 0), spareBytes: await spareBytesOf(run) };
+async function spaceFor(run: Conductor, found: Found): Promise<{ neededBytes: number; spareBytes: number }> {
+  const copyBytes = Math.max(0, found.snapshot.bytes - repeatedBytes(run, found));
+  return { neededBytes: copyBytes + (found.contents.dumps.postgres?.bytes ?? 0), spareBytes: await spareBytesOf(run) };
 }
 
 async function download(run: Conductor, repository: Repository, found: Found, moreBytes = 0): Promise<string> {
@@ -247,7 +252,7 @@ async function fetch(run: Conductor, task: Task<'fetch'>): Promise<TaskResults['
   const repository = repositoryOf(run, task);
   await rehearseSwap(run, workDir(run, 'rehearsal'));
   const found = await read(run, repository, task.snapshot, [
-    ...(task.release ? (['release.list'] as const) : []),
+    'release.list',
     ...(task.secrets ? (['secrets.json', 'environment', 'certificates.json'] as const) : []),
   ]);
   const { release } = found.contents;
@@ -297,7 +302,7 @@ const tasks: { [One in Does]: (run: Conductor, task: Task<One>) => Promise<TaskR
     return list(run, { ...repositoryOf(run, task), ...filter });
   },
   async describe(run, task) {
-    const found = await read(run, repositoryOf(run, task), task.snapshot, []);
+    const found = await read(run, repositoryOf(run, task), task.snapshot, ['release.list']);
     return { contents: found.contents, ...(await spaceFor(run, found)) };
   },
   async swap(run, task) {
