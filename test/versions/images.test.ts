@@ -111,7 +111,10 @@ describe.each(releasesFrom('0.8.0-5ce70289'))('an image that $name has stored', 
   });
 
   it('stays blocked if that release has blocked it, although this build gives it another hash', async () => {
-    const blocked = async () => JSON.parse((await run('new', 'services show kiosk --json')).stdout).blocked;
+    const blocked = async () => {
+      const { releases } = JSON.parse((await run('new', 'services show kiosk --json')).stdout);
+      return releases.filter((one: { blocked: unknown }) => one.blocked !== null);
+    };
     const [{ buildHash }] = await blocked();
     expect(await deployBroken('new', [], 3)).toMatch(/kiosk \S+ is blocked/);
     writeFileSync(join(base(), 'services/kiosk/state/mended'), '');

@@ -222,7 +222,7 @@ export async function withBuiltImage<T>(
 /** How buildah and podman refuse a relative target of `RUN --mount`, a heredoc, and options such as `COPY --link`. */
 const newerSyntax = /must be an absolute path|unknown instruction|COPY only supports the/i;
 
-export function adviseOnBuild(output: string, program: string, arch: string): string {
+export function adviseOnBuild(output: string, program: string, arch: string | undefined): string {
   if (arch !== process.arch && /exec format error/i.test(output))
     return "install an emulator such as qemu-user-static, or build on a machine with the hosts' architecture";
   if (program !== 'docker' && newerSyntax.test(output))
