@@ -201,9 +201,13 @@ export class SimClusterChecker implements ClusterChecker {
         ({ updateId, kind, result }) => updateId === id && kind === 'releaseCommand' && result === 'failed',
       );
     if (isGood && !hasCause && outcome !== 'committed') {
-      const hasHost = world.hosts.some((host) => !deployment || matchesPlacement(deployment.hosts, host.asMember()));
+      const isPlaced = (nodeId: string): boolean =>
+        !deployment || matchesPlacement(deployment.hosts, world.host(nodeId).asMember());
+      const hasHost = world.hosts.some((host) => isPlaced(host.id));
       if (!hasHost && failure?.seen.includes('no node matches'))
         world.exempt('progress', 'the last host has lost its label');
+      else if (failure?.seen.endsWith('so it gets no secrets') && !isPlaced(failure.nodeId))
+        world.exempt('progress', 'a host has lost its label before it got the secrets');
       else if (failure?.excused && this.beforeOutage.has(id))
         world.exempt('progress', 'the other members have failed during a trial');
       else if (failure?.kind === 'quorum' && world.host(failure.nodeId).instance(service).app?.flaw === 'no status')

@@ -295,7 +295,8 @@ export class SimErrorChecker implements ErrorChecker {
         // With the flaw in another process, `web` would crash only once.
         release.flawIn = 'web';
         world.checker.suspects.add(release.hash);
-        for (const { host, web } of instances) if ((onlyOn ?? host.id) === host.id) web.crash();
+        for (const { host, web, app } of instances)
+          if (app?.release === release && (onlyOn ?? host.id) === host.id) web.crash();
       });
     // A deployment of the current release begins no watch, and the earlier one continues.
     if (spec.watchMs === undefined || this.replaced.get(service) === release.hash) return;
