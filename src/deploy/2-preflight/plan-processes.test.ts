@@ -188,14 +188,6 @@ describe('the restart of one process', () => {
     expect((await world.plan(restart('worker'))).notes).toEqual([]);
   });
 
-  it('is refused before anything restarts if an aborted `stop` has left a host stopped', async () => {
-    const world = await runningShop(spec);
-    world.host('h3').instance('shop').stopped = true;
-    const refusals = [{ code: 'stopped', nodeId: 'h3', next: '`claudecluster start shop`' }];
-    expect(await world.plan(restart('worker'))).toMatchObject({ refusals });
-    expect(await world.plan({ action: 'restart' })).toMatchObject({ refusals: [] });
-  });
-
   it('is refused for an unknown process, a schedule, and a process on no responding host', async () => {
     const world = await runningShop({ ...spec, schedule: { cleanup: { at: '@daily', run: ['x'], timeoutMs: 1_000 } } });
     const refusalsOf = async (process: string) => (await world.plan(restart(process))).refusals;

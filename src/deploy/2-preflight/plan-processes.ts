@@ -9,7 +9,7 @@ import type { DeployInput } from '../1-gather/input.ts';
 import { summaryOf } from '../hosts.ts';
 import { findRelease } from '../model/definition.ts';
 import { processesOf, reportedWeb, selects, singletonsOf } from '../model/processes.ts';
-import { nameSome, staysStopped } from '../model/task-rules.ts';
+import { nameSome } from '../model/task-rules.ts';
 import type { DeployPlan, PlannedHost, PlannedProcess } from '../service-api.ts';
 
 export const plannedWeb = ({ web, state }: PlannedHost): InstanceState | 'offline' => web ?? state;
@@ -44,8 +44,8 @@ export function plannedProcesses(input: DeployInput): PlannedProcess[] | undefin
 
 const responding = ({ reports }: DeployInput, hosts: string[]): string[] => hosts.filter((one) => reports.has(one));
 
-/** Refuses the restart of a process that does not exist, that runs on no responding host, or whose instance is stopped. */
-export function refuseRestart({ request, target, reports }: DeployInput, order: PlannedHost[]): Refusal[] {
+/** Refuses the restart of a process that does not exist, or that runs on no responding host. */
+export function refuseRestart({ request, target }: DeployInput, order: PlannedHost[]): Refusal[] {
   const { service, options: { process } = {} } = request;
   if (process === undefined) return [];
   const names = processesOf(target.settings).map(([name]) => name);
@@ -56,16 +56,7 @@ export function refuseRestart({ request, target, reports }: DeployInput, order: 
     const next = isSchedule ? `it is a schedule: \`claudecluster jobs run ${service} ${process}\`` : others;
     return [refusal('unknown-process', null, seen, 'a process of the committed release', next)];
   }
-  const changed = order.filter(({ does }) => does === 'change');
-  // Only a restart of the whole instance starts one that an aborted `stop` has left behind.
-  const stopped = changed.filter(({ nodeId }) => {
-    const report = reports.get(nodeId);
-    return report !== undefined && staysStopped(report);
-  });
-  if (changed.length > 0)
-    return stopped.map(({ nodeId }) =>
-      refusal('stopped', nodeId, `${service} is stopped`, 'a running service', `\`claudecluster start ${service}\``),
-    );
+  if (order.some(({ does }) => does === 'change')) return [];
   const next = `\`claudecluster services show ${service}\` shows where it runs`;
   return [refusal('no-hosts', null, `no responding host runs ${process}`, 'at least one host', next)];
 }
