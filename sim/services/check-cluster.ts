@@ -188,6 +188,11 @@ export class SimClusterChecker implements ClusterChecker {
     if (kind === 'update') world.after(0, () => this.checkCalmOutcome(record));
   }
 
+  private followsAbortedStop(service: string, id: string): boolean {
+    const before = this.ended.findLast((one) => one.service === service && one.id !== id);
+    return before?.deployment?.action === 'stop' && this.world.impact.aborted.has(before.id);
+  }
+
   /** Without faults, a good release is committed even during an outage of the old one, and a bad one is blocked. */
   private checkCalmOutcome({ id, service, outcome, target, tasks, failure, deployment }: UpdateRecord): void {
     const { world } = this;
@@ -208,6 +213,8 @@ export class SimClusterChecker implements ClusterChecker {
         world.exempt('progress', 'the last host has lost its label');
       else if (failure?.seen.endsWith('so it gets no secrets') && !isPlaced(failure.nodeId))
         world.exempt('progress', 'a host has lost its label before it got the secrets');
+      else if (failure?.seen === `${service} is stopped` && this.followsAbortedStop(service, id))
+        world.exempt('progress', 'an aborted stop has still stopped the host');
       else if (failure?.excused && this.beforeOutage.has(id))
         world.exempt('progress', 'the other members have failed during a trial');
       else if (failure?.kind === 'quorum' && world.host(failure.nodeId).instance(service).app?.flaw === 'no status')
