@@ -30,6 +30,7 @@ const rootOnly = {
 /** @type {Part[]} */
 const staticChecks = [
   { name: 'lint', argv: npm('lint') },
+  { name: 'shell', argv: npm('lint:shell') },
   { name: 'types', argv: npm('typecheck') },
   { name: 'alerts', argv: npm('test:alerts') },
 ];
@@ -165,7 +166,10 @@ const alwaysNeeded = [
   // They fail most often, and a fix would outdate the core.
   ['fresh seeds', ['fresh']],
   ['core', core],
-  ['every release', ['lint', 'types', 'alerts', 'test', 'demo', 'root', 'sim/tests', 'sim/mutants', 'versions']],
+  [
+    'every release',
+    ['lint', 'shell', 'types', 'alerts', 'test', 'demo', 'root', 'sim/tests', 'sim/mutants', 'versions'],
+  ],
 ];
 
 /**

@@ -79,6 +79,7 @@ const programs = {
   forPackages: [{ program: 'lintian', package: 'lintian' }],
   forPage: [{ program: 'chromium', package: 'chromium' }],
   forAlerts: [{ program: 'promtool', package: 'prometheus' }],
+  forShell: [{ program: 'shellcheck', package: 'shellcheck' }],
   forFaults: [
     { program: 'nft', package: 'nftables' },
     { program: 'ip', package: 'iproute2' },
@@ -112,7 +113,8 @@ export async function setup(purpose) {
   if (forHosts) installPrograms(programs.forHosts, { optional: purpose === 'ci' });
   if (purpose === 'lintian') installPrograms(programs.forPackages, { optional: false });
   if (purpose === 'guests') installPrograms(programs.forGuests, { optional: false });
-  if (purpose === 'ci') installPrograms([...programs.forAlerts, ...programs.forPage], { optional: true });
+  if (purpose === 'ci')
+    installPrograms([...programs.forAlerts, ...programs.forShell, ...programs.forPage], { optional: true });
   if (['bench', 'apps'].includes(purpose)) installPrograms(programs.forPage, { optional: true });
   if (purpose === 'page') installPrograms([...programs.forPage, ...programs.forAlerts], { optional: false });
   checkEtcd(spawnSync(findProgram('etcd') ?? 'etcd', ['--version'], { encoding: 'utf8' }).stdout);
