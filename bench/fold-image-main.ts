@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { PassThrough } from 'node:stream';
 import { packImage } from '../src/project/image/pack-image.ts';
-import { parseManifest } from '../src/project/manifest.ts';
+import { parseManifest } from '../src/project/manifest/manifest.ts';
 import { encodeWanted, sendMessage, sendRelease } from '../src/release/exchange.ts';
 import type { ReleaseSource } from '../src/release/list.ts';
 import { changedDuringUpload } from '../src/release/upload.ts';

@@ -1,6 +1,6 @@
 // Writes the JSON Schema of claudecluster.yaml: node --import tsx scripts/manifest-schema.ts && npm run format
 import { writeFileSync } from 'node:fs';
-import { manifestJsonSchema } from '../src/project/manifest-fields.ts';
+import { manifestJsonSchema } from '../src/project/manifest/manifest-fields.ts';
 
 writeFileSync(
   new URL('../contrib/claudecluster.schema.json', import.meta.url),

@@ -234,7 +234,7 @@ export const features = {
     parts: ['errors', 'requests', 'smoke', 'verdict', 'proxy-outcomes'],
   },
   'static sites': {
-    files: ['assets', 'src/sandbox/files/', 'site-', 'served-files', 'src/project/rule-'],
+    files: ['assets', 'src/sandbox/files/', 'site-', 'served-files', 'src/project/pack/rule-'],
     parts: ['assets', 'static', 'old-tabs', 'docusaurus'],
   },
   databases: {

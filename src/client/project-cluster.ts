@@ -10,8 +10,8 @@ import {
   parseClusterName,
   parseServiceName,
   readManifestFile,
-} from '../project/manifest.ts';
-import { pushBytesMaxOf } from '../project/target-nodes.ts';
+} from '../project/manifest/manifest.ts';
+import { pushBytesMaxOf } from '../project/pack/target-nodes.ts';
 import { specBytesMax } from '../release/service-spec.ts';
 import type { Context } from './context.ts';
 

@@ -10,7 +10,7 @@ export interface BuildRecipe {
   /** The reference of an image to fetch. `secrets` then has its login, or nothing. Needs protocol 7 and contract 6. */
   image?: string;
   /**
-   * Runs before `script`, in the same directory, and sees only its inputs (project/install-inputs.ts). `inputs` has the
+   * Runs before `script`, in the same directory, and sees only its inputs (project/pack/install-inputs.ts). `inputs` has the
    * files and directories that the manifest adds, relative to that directory. Needs protocol 5 and contract 4.
    */
   install?: { script: string; inputs: string[] };
@@ -69,7 +69,7 @@ export interface BuildResult {
   notes: string[];
 }
 
-/** Says which changes of a source pass straight into its release (project/plain-files.ts). Paths are those of a list. */
+/** Says which changes of a source pass straight into its release (project/pack/plain-files.ts). Paths are those of a list. */
 export interface SourceRules {
   /** These must not change, nor anything below them. */
   fixed: string[];

@@ -22,8 +22,8 @@ import { hashRelease } from '../release/hash.ts';
 import { checkServiceTree } from '../release/service-tree.ts';
 import { linksToHostDirectory, removeTree } from '../release/tree.ts';
 import { writeSource } from '../release/upload.ts';
-import { readIgnoreRules } from './ignore-rules.ts';
-import { parseManifest } from './manifest.ts';
+import { parseManifest } from './manifest/manifest.ts';
+import { readIgnoreRules } from './pack/ignore-rules.ts';
 import { type PackOptions, packService, type TargetNode } from './pack.ts';
 
 const root = tempDir('pack');

@@ -1,9 +1,14 @@
 /**
  * Describes a directory or an archive as a service's release, or as the source of its build, without copying a file.
- * manifest.ts parses the manifest. draft-release.ts or draft-source.ts lists and hashes the files in a draft (draft.ts), and
- * stamp.ts finishes it. pack-built.ts does the same for the output of a build, and image-source.ts for an image. The other
- * files here complete the draft and look for mistakes.
  * The same files and version give the same hash, whatever their times and umask.
+ *
+ * Each folder beside this file imports only those above it:
+ *
+ *   manifest/    parses the manifest (manifest.ts), and reads what else a project says about itself (project.ts)
+ *   pack/        lists and hashes the files in a draft (draft-release.ts, draft-source.ts, and pack-built.ts for the output
+ *                of a build). stamp.ts finishes the draft. The other files complete it and look for mistakes
+ *   image/       does the same for a container image (image-source.ts, pack-image.ts)
+ *   proposals/   writes a manifest for a project that has none (propose.ts, and image/propose-image.ts for a Dockerfile)
  */
 
 import { existsSync, lstatSync, readdirSync, realpathSync, statSync } from 'node:fs';
@@ -18,19 +23,10 @@ import type { UnpackedArchive } from '../release/archive.ts';
 import { specPatterns } from '../release/service-spec.ts';
 import { wholeScript, withOneScript } from '../services/build-script.ts';
 import { servesOnlyFiles } from '../services/spec.ts';
-import { addDataDirectories } from './data-directories.ts';
-import { cacheDirectory } from './digest-cache.ts';
-import { type Draft, follow, hashDraft } from './draft.ts';
-import { draftRelease } from './draft-release.ts';
-import { draftSource } from './draft-source.ts';
-import { checkEnvironment } from './environments.ts';
-import { visible } from './field-types.ts';
-import { adviseOnManifest, notesOnDockerfile, notesOnNeeds } from './first-manifest.ts';
-import { readGitIgnore } from './git-ignore.ts';
-import { ignoreFile, readIgnoreRules } from './ignore-rules.ts';
-import type { DockerfileBuild } from './image-source.ts';
-import { notesOnInherited } from './inherited-addresses.ts';
-import { notesOnInstall } from './install-needs.ts';
+import type { DockerfileBuild } from './image/image-source.ts';
+import { checkEnvironment } from './manifest/environments.ts';
+import { visible } from './manifest/field-types.ts';
+import { notesOnInherited } from './manifest/inherited-addresses.ts';
 import {
   findManifest,
   manifestName,
@@ -38,25 +34,34 @@ import {
   parseVariants,
   readManifestFile,
   type Variant,
-} from './manifest.ts';
-import { notesOnManifest, notesOnScript } from './manifest-notes.ts';
-import { adviseOnMissedFile } from './missed-files.ts';
-import { checkNetlifyFile, findNetlifyFilesAbove, netlifyFile } from './netlify-config.ts';
-import { chooseNode } from './node-version.ts';
-import { askGit, findRepository, type Git, pathBelow, readPackageJson } from './project.ts';
-import { notesOnAssets } from './propose-assets.ts';
-import { checkPythonVersion } from './python-version.ts';
-import { checkOneWayVersion } from './quorum-fields.ts';
-import type { Tree } from './read-tree.ts';
-import { notesOnOlderHosts } from './rule-files.ts';
-import { notesOnEngines, notesOnNativeModules } from './runtime-notes.ts';
-import { refuseHome } from './secrets.ts';
-import { type Stamped, stampDraft } from './stamp.ts';
-import { chooseFormat, hasOlderVoter, hostsOf, pushBytesMaxOf, type TargetNode } from './target-nodes.ts';
-import { checkToolchains } from './toolchain-version.ts';
-import { notesOnGit, notesOnNodeEnv, notesOnPublicVariables } from './variable-notes.ts';
-import { notesOnDependencies } from './workspace.ts';
-import { chooseWorkspace } from './workspace-package.ts';
+} from './manifest/manifest.ts';
+import { notesOnManifest, notesOnScript } from './manifest/manifest-notes.ts';
+import { askGit, findRepository, type Git, pathBelow, readPackageJson } from './manifest/project.ts';
+import { checkOneWayVersion } from './manifest/quorum-fields.ts';
+import { addDataDirectories } from './pack/data-directories.ts';
+import { cacheDirectory } from './pack/digest-cache.ts';
+import { type Draft, follow, hashDraft } from './pack/draft.ts';
+import { draftRelease } from './pack/draft-release.ts';
+import { draftSource } from './pack/draft-source.ts';
+import { readGitIgnore } from './pack/git-ignore.ts';
+import { ignoreFile, readIgnoreRules } from './pack/ignore-rules.ts';
+import { adviseOnMissedFile } from './pack/missed-files.ts';
+import { checkNetlifyFile, findNetlifyFilesAbove, netlifyFile } from './pack/netlify-config.ts';
+import { chooseNode } from './pack/node-version.ts';
+import type { Tree } from './pack/read-tree.ts';
+import { notesOnOlderHosts } from './pack/rule-files.ts';
+import { notesOnEngines, notesOnNativeModules } from './pack/runtime-notes.ts';
+import { refuseHome } from './pack/secrets.ts';
+import { type Stamped, stampDraft } from './pack/stamp.ts';
+import { chooseFormat, hasOlderVoter, hostsOf, pushBytesMaxOf, type TargetNode } from './pack/target-nodes.ts';
+import { notesOnGit, notesOnNodeEnv, notesOnPublicVariables } from './pack/variable-notes.ts';
+import { notesOnDependencies } from './pack/workspace.ts';
+import { chooseWorkspace } from './pack/workspace-package.ts';
+import { adviseOnManifest, notesOnDockerfile, notesOnNeeds } from './proposals/first-manifest.ts';
+import { notesOnInstall } from './proposals/install-needs.ts';
+import { notesOnAssets } from './proposals/propose-assets.ts';
+import { checkPythonVersion } from './proposals/python-version.ts';
+import { checkToolchains } from './proposals/toolchain-version.ts';
 
 export type { TargetNode };
 
@@ -336,7 +341,7 @@ async function packWithImage(
   chooseFormat(manifest, options.nodes, options.format);
   const { repository, git } = openRepository(dir, options);
   const [{ packImageSource }, gitCommit, version] = await Promise.all([
-    import('./image-source.ts'),
+    import('./image/image-source.ts'),
     git('rev-parse', 'HEAD'),
     options.version ?? findVersion(dir, git, false),
   ]);

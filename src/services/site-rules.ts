@@ -1,5 +1,5 @@
 /**
- * The form in which a release has a site's `_headers` and `_redirects`. Packing writes it (project/rule-files.ts), and the
+ * The form in which a release has a site's `_headers` and `_redirects`. Packing writes it (project/pack/rule-files.ts), and the
  * file server applies it (sandbox/files/rules.ts). So an older release keeps its behaviour. Builtins only.
  */
 

@@ -10,7 +10,7 @@ import { basename, join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, it, onTestFinished } from 'vitest';
 import { stringify } from 'yaml';
-import { proposeBuild } from '../../src/project/propose-build.ts';
+import { proposeBuild } from '../../src/project/proposals/propose-build.ts';
 import { nodeRelease } from '../hosts/support/mirror-files.ts';
 import { createBuildDaemon } from '../support/build-daemon.ts';
 import { type BuildInput, type BuildOutcome, createBuildProgram } from '../support/build-program.ts';

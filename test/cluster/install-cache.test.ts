@@ -3,7 +3,7 @@ import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'no
 import { basename, dirname, join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { BuildOrder } from '../../src/ports/builds.ts';
-import { inputsIn } from '../../src/project/install-inputs.ts';
+import { inputsIn } from '../../src/project/pack/install-inputs.ts';
 import type { ListEntry } from '../../src/release/list.ts';
 import { type BuildInput, type BuildProgram, createBuildProgram } from '../support/build-program.ts';
 import { longer } from '../support/longer.ts';

@@ -7,7 +7,7 @@ import { importList } from '../../src/guard/service/import.ts';
 import { imageCommand } from '../../src/ports/images.ts';
 import type { ServiceSpec } from '../../src/ports/services.ts';
 import { type PackedImage, type PackImageOptions, packImage } from '../../src/project/image/pack-image.ts';
-import { parseManifest } from '../../src/project/manifest.ts';
+import { parseManifest } from '../../src/project/manifest/manifest.ts';
 import { sendRelease } from '../../src/release/exchange.ts';
 import { incomingPath } from '../../src/release/incoming.ts';
 import { receiveRelease } from '../../src/release/receive.ts';

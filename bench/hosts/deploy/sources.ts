@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parse } from 'yaml';
-import { proposeManifest } from '../../../src/project/propose.ts';
+import { proposeManifest } from '../../../src/project/proposals/propose.ts';
 import { nextJs, scriptOf } from '../../../test/apps/support/generators.ts';
 import { generateOnce } from '../../../test/apps/support/project.ts';
 import { type App, nodeRedWithDomain } from './apps.ts';

@@ -10,7 +10,7 @@ import { orElse, readLinkHash } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { ClusterError } from '../../errors.ts';
 import type { BuildOrder, SourceRules } from '../../ports/builds.ts';
-import { asReleased, isPlainContent, isSameEntry, matchPlain, shapeOf } from '../../project/plain-files.ts';
+import { asReleased, isPlainContent, isSameEntry, matchPlain, shapeOf } from '../../project/pack/plain-files.ts';
 import { bytesOfEntries, requireDiskSpace } from '../../release/disk-space.ts';
 import { encodeWanted, receiveMessage, sendMessage, type TransferIo } from '../../release/exchange.ts';
 import { byPath, type FoldedList, foldList, hasFoldsOf, unfoldList } from '../../release/folded-list.ts';

@@ -64,7 +64,8 @@ async function list(ctx: Context, given: string | undefined, options: GlobalOpti
   const byDefault = options.json ? Infinity : 5;
   const limit = options.limit === undefined ? byDefault : parseCount(options.limit, '--limit');
   const isAll =
-    (given ?? options.env) === undefined && (await import('../../project/manifest.ts')).findManifest(ctx.cwd) === null;
+    (given ?? options.env) === undefined &&
+    (await import('../../project/manifest/manifest.ts')).findManifest(ctx.cwd) === null;
   const name = isAll ? undefined : checkServiceName(await serviceOf(ctx, given, options));
   const found = await withSession(ctx, options, async ({ services }): Promise<ServiceJobs[]> => {
     const all =

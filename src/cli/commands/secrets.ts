@@ -6,7 +6,7 @@ import { line, table } from '../../client/render/text.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
 import type { Session } from '../../client/session.ts';
 import { ClusterError } from '../../errors.ts';
-import type { Manifest } from '../../project/manifest.ts';
+import type { Manifest } from '../../project/manifest/manifest.ts';
 import { parseRegistryLogin } from '../../services/image-reference.ts';
 import { minMaskedChars } from '../../services/secrets/mask.ts';
 import { sealSecret } from '../../services/secrets/seal.ts';
@@ -129,7 +129,7 @@ function notesOn(name: string, value: string): string[] {
 
 /** Before the first deployment, only the manifest in the current directory says where the service will run. */
 async function manifestOf({ cwd }: Context, service: string): Promise<Manifest | undefined> {
-  const { findManifest, parseVariants, readManifestFile } = await import('../../project/manifest.ts');
+  const { findManifest, parseVariants, readManifestFile } = await import('../../project/manifest/manifest.ts');
   const file = findManifest(cwd);
   const variants = file === null ? [] : parseVariants(readManifestFile(file), file);
   return variants.find(({ manifest }) => manifest.name === service)?.manifest;

@@ -173,6 +173,6 @@ function processLines({ run, web, processes, hosts: all, static: site }: Service
 /** Only `--live` reads a configuration, so the command would silently check another manifest than the one that the user named. */
 async function refuseManifestInConfig({ cwd }: Context, file: string): Promise<void> {
   const { refuseManifest } = await import('../../config/file.ts');
-  const { readProjectFile } = await import('../../project/project.ts');
+  const { readProjectFile } = await import('../../project/manifest/project.ts');
   refuseManifest(readProjectFile(resolve(cwd, file), ''), file);
 }

@@ -7,14 +7,14 @@ import { clean, line } from '../../client/render/text.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
-import type { Problem } from '../../project/field-types.ts';
-import { findDockerfile } from '../../project/find-dockerfile.ts';
-import { notesOnDockerfile } from '../../project/first-manifest.ts';
-import { findManifest, manifestName } from '../../project/manifest.ts';
-import { domain as domainField } from '../../project/manifest-values.ts';
-import { type Proposal, type ProposalOptions, proposeManifest } from '../../project/propose.ts';
-import { type ExtraName, fieldOf } from '../../project/propose-extras.ts';
-import { refuseHome } from '../../project/secrets.ts';
+import type { Problem } from '../../project/manifest/field-types.ts';
+import { findManifest, manifestName } from '../../project/manifest/manifest.ts';
+import { domain as domainField } from '../../project/manifest/manifest-values.ts';
+import { refuseHome } from '../../project/pack/secrets.ts';
+import { notesOnDockerfile } from '../../project/proposals/first-manifest.ts';
+import { findDockerfile } from '../../project/proposals/image/find-dockerfile.ts';
+import { type Proposal, type ProposalOptions, proposeManifest } from '../../project/proposals/propose.ts';
+import { type ExtraName, fieldOf } from '../../project/proposals/propose-extras.ts';
 import type { ConsentOptions } from '../consent.ts';
 
 interface ProposalFlags extends Pick<ProposalOptions, 'accepted' | 'canRehearse'> {
@@ -115,7 +115,7 @@ async function propose(
 ): Promise<Proposal | null> {
   const options = { domain: parseDomains(domain ?? ''), accepted, canRehearse };
   if (dockerfile) {
-    const { proposeImage } = await import('../../project/propose-image.ts');
+    const { proposeImage } = await import('../../project/proposals/image/propose-image.ts');
     const { inspectBase } = await import('../../client/services/base-image.ts');
     return proposeImage(dir, dockerfile, {
       ...options,

@@ -4,7 +4,7 @@ import { isServiceName } from '../../base/service-names.ts';
 import type { Context } from '../../client/context.ts';
 import type { ExitCode } from '../../client/exit-codes.ts';
 import { ClusterError } from '../../errors.ts';
-import { environmentPattern, environmentRule, serviceIn } from '../../project/environments.ts';
+import { environmentPattern, environmentRule, serviceIn } from '../../project/manifest/environments.ts';
 import type { CliCommand } from '../register.ts';
 
 export interface EnvOption {
@@ -50,7 +50,9 @@ export async function serviceOf(
   { env }: EnvOption,
 ): Promise<string> {
   if (given !== undefined) return isServiceName(given) ? serviceIn(given, env) : given;
-  const { findManifest, manifestName, parseServiceName, readManifestFile } = await import('../../project/manifest.ts');
+  const { findManifest, manifestName, parseServiceName, readManifestFile } = await import(
+    '../../project/manifest/manifest.ts'
+  );
   const file = findManifest(cwd);
   const missing = (seen: string, next: string, cause?: unknown): ClusterError =>
     new ClusterError('usage', "missing required argument 'NAME'", { seen, next }, cause);

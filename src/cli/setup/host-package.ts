@@ -11,7 +11,7 @@ import { parseOrNull } from '../../base/parse-as.ts';
 import type { Context } from '../../client/context.ts';
 import { ownVersion } from '../../client/own-version.ts';
 import { ClusterError } from '../../errors.ts';
-import { cacheDirectory } from '../../project/digest-cache.ts';
+import { cacheDirectory } from '../../project/pack/digest-cache.ts';
 import { runtimeArchive } from '../../release/runtime-archive.js';
 import { withoutPasst } from './apt.ts';
 import type { RemoteResult, RootShell } from './root-shell.ts';

@@ -10,8 +10,8 @@ import { listSavedClusters, type SavedCluster } from '../../client/saved-cluster
 import { loadClientConfig } from '../../config/client.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Labels, Placement } from '../../ports/services.ts';
-import { findManifest, parseVariants, readManifestFile, type Variant } from '../../project/manifest.ts';
-import { proposeBuild } from '../../project/propose-build.ts';
+import { findManifest, parseVariants, readManifestFile, type Variant } from '../../project/manifest/manifest.ts';
+import { proposeBuild } from '../../project/proposals/propose-build.ts';
 import { specPatterns } from '../../release/service-spec.ts';
 import { enginesOf, packagesOf } from '../../services/databases.ts';
 import { nodeIdOf } from '../host/host-check.ts';

@@ -7,7 +7,7 @@ import { quoted } from '../../base/shell.ts';
 import type { Context } from '../../client/context.ts';
 import { ClusterError } from '../../errors.ts';
 import type { RepositoryKeys } from '../../ports/snapshots.ts';
-import { passwordDigits, restoreMarker } from '../../project/restore-marker.ts';
+import { passwordDigits, restoreMarker } from '../../project/pack/restore-marker.ts';
 import { readSecretInput } from '../secret-input.ts';
 import { bucketKeysOf } from './bucket-keys.ts';
 import { isBucket, parseRepository } from './repository.ts';

@@ -10,8 +10,8 @@ import { nameSome } from '../../deploy/model/task-rules.ts';
 import type { RepositoryAccess, SnapshotCalls } from '../../deploy/snapshots/api.ts';
 import { asClusterError, ClusterError, isTransient } from '../../errors.ts';
 import type { RepositoryKeys } from '../../ports/snapshots.ts';
-import { findManifest } from '../../project/manifest.ts';
-import { pathBelow } from '../../project/project.ts';
+import { findManifest } from '../../project/manifest/manifest.ts';
+import { pathBelow } from '../../project/manifest/project.ts';
 import { cronProblem, longestGapMs } from '../../services/cron.ts';
 import { checkRegion, readBucketKeys } from './bucket-keys.ts';
 import {

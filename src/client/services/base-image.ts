@@ -1,7 +1,7 @@
 /** Asks a builder on this machine for the settings of an image that it already has. It pulls nothing. */
 import { z } from 'zod';
 import { parseOrNull } from '../../base/parse-as.ts';
-import type { BaseImage } from '../../project/dockerfile.ts';
+import type { BaseImage } from '../../project/image/dockerfile.ts';
 import { parseReference } from '../../services/image-reference.ts';
 import { ask, findBuilder } from './build-dockerfile.ts';
 

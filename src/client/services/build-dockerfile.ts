@@ -12,7 +12,7 @@ import { onTermination, removeOnTermination } from '../../base/termination.ts';
 import { userCache } from '../../base/user-cache.ts';
 import { ClusterError } from '../../errors.ts';
 import { imagePlatformOf } from '../../ports/images.ts';
-import type { DockerfileBuild } from '../../project/image-source.ts';
+import type { DockerfileBuild } from '../../project/image/image-source.ts';
 import type { Context } from '../context.ts';
 import { clean } from '../render/text.ts';
 import type { BuildView } from './build.ts';

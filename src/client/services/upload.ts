@@ -1,6 +1,6 @@
 /** Packs an application and brings its release to the leader, for the CLI and MCP. */
 import { ClusterError } from '../../errors.ts';
-import { isNoteOnHome, noteOnOldHome } from '../../project/home-notes.ts';
+import { isNoteOnHome, noteOnOldHome } from '../../project/image/home-notes.ts';
 import type { PackedService, PackOptions } from '../../project/pack.ts';
 import type { Context } from '../context.ts';
 import { type Meter, noMeter } from '../meter.ts';

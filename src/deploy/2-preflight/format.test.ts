@@ -3,8 +3,8 @@ import { record as anUpdate } from '../../../test/scenarios/sample-record.ts';
 import { fakeServices, intercept, runningShop, type World } from '../../../test/support/fake-services.ts';
 import { readTargets } from '../../cluster/control/targets.ts';
 import { createJournal } from '../../cluster/journal/journal.ts';
-import { parseManifest } from '../../project/manifest.ts';
-import { chooseFormat } from '../../project/target-nodes.ts';
+import { parseManifest } from '../../project/manifest/manifest.ts';
+import { chooseFormat } from '../../project/pack/target-nodes.ts';
 import { fieldTraits } from '../../release/field-traits.ts';
 import { currentTask } from '../../rollout/record.ts';
 

@@ -5,7 +5,7 @@ import { isWithin } from '../../base/paths.ts';
 import { type Refusal, refusal } from '../../base/refusal.ts';
 import { outdatedPart } from '../../cluster/control/targets.ts';
 import { withoutImageRoot } from '../../ports/images.ts';
-import { namesText, visible } from '../../project/field-types.ts';
+import { namesText, visible } from '../../project/manifest/field-types.ts';
 import { protocol8Needs } from '../../release/service-spec.ts';
 import { dataRoot } from '../../services/data.ts';
 import { asideDir, findSharedPaths, isCache, nameOfShared, type WrittenPaths } from '../../services/writable-paths.ts';

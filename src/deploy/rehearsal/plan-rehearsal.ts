@@ -5,7 +5,7 @@ import { deployCommand } from '../../base/service-names.ts';
 import { outdatedPart } from '../../cluster/control/targets.ts';
 import { withoutImageRoot } from '../../ports/images.ts';
 import type { RehearsalResult } from '../../ports/rehearsal.ts';
-import { namesText } from '../../project/field-types.ts';
+import { namesText } from '../../project/manifest/field-types.ts';
 import { protocol6Needs } from '../../release/service-spec.ts';
 import { adviseOnImagePort } from '../../services/image-advice.ts';
 import { isCache } from '../../services/writable-paths.ts';

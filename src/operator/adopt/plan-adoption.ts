@@ -8,9 +8,9 @@ import { checkServiceName, isServiceName, serviceNameRule } from '../../base/ser
 import { ClusterError } from '../../errors.ts';
 import { openTrial, readInstalled } from '../../guard/trial/trial-view.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
-import { parseManifest } from '../../project/manifest.ts';
-import { readPackageJson } from '../../project/project.ts';
-import { proposedWatch } from '../../project/propose-watch.ts';
+import { parseManifest } from '../../project/manifest/manifest.ts';
+import { readPackageJson } from '../../project/manifest/project.ts';
+import { proposedWatch } from '../../project/proposals/propose-watch.ts';
 import { specPatterns, specRanges } from '../../release/service-spec.ts';
 import { detectCode, findCode, isSharedDirectory, realPath } from '../../root/adopted/find-code.ts';
 import { adoptedNames } from '../../root/adopted/monitor.ts';

@@ -3,7 +3,7 @@
 import { lstatSync, readdirSync, readlinkSync, type Stats } from 'node:fs';
 import { basename, dirname, isAbsolute, join, relative } from 'node:path';
 import { ClusterError } from '../../errors.ts';
-import { findPrivateKey } from '../../project/key-owner.ts';
+import { findPrivateKey } from '../../project/pack/key-owner.ts';
 import { metadataDir, serviceDepthMax } from '../../release/service-tree.ts';
 import { hostDirectories } from '../../release/tree-hash.js';
 import { sourceFile } from '../../root/adopted/find-code.ts';

@@ -2,8 +2,8 @@
 import { ClusterError } from '../../errors.ts';
 import { type ImageSettings, imageCommand, imageDefaultPath } from '../../ports/images.ts';
 import { ignoresArguments } from '../../services/expand.ts';
-import { visible } from '../field-types.ts';
-import { type Command, commandsOf, type Manifest } from '../manifest.ts';
+import { visible } from '../manifest/field-types.ts';
+import { type Command, commandsOf, type Manifest } from '../manifest/manifest.ts';
 import { type ImageTree, leafOf } from './image-tree.ts';
 import { isChangeable, isTemporary, namesOfText, type Place, realPath } from './places.ts';
 

@@ -6,7 +6,7 @@ import { orElse } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
 import { imagePlatformOf } from '../../ports/images.ts';
 import { sizeText } from '../../release/size-limit.ts';
-import { namesText, visible } from '../field-types.ts';
+import { namesText, visible } from '../manifest/field-types.ts';
 import { type Extent, readPart } from './bytes.ts';
 import { damagedImage, documentBytesMax, imageLayersMax, tooLarge } from './limits.ts';
 import { type FindMember, notAnImage } from './open-archive.ts';

@@ -4,9 +4,9 @@ import { orElse } from '../../base/files.ts';
 import { decodeText } from '../../base/user-text.ts';
 import { ClusterError } from '../../errors.ts';
 import { type ListEntry, shownPath } from '../../release/list.ts';
-import { isOfCluster, rootKeyName } from '../key-owner.ts';
-import { isRestoreFile } from '../restore-marker.ts';
-import { pemBlocks } from '../secrets.ts';
+import { isOfCluster, rootKeyName } from '../pack/key-owner.ts';
+import { isRestoreFile } from '../pack/restore-marker.ts';
+import { pemBlocks } from '../pack/secrets.ts';
 
 /** It is cached in an index, so it has only public keys: those of a file's private keys, and of its cluster certificates. */
 export type FoundKeys = 'restore file' | { held: string[]; certified: string[] };

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import type { TestImage } from '../../../test/support/images.ts';
 import { imageWith, type PackTestOptions, pack } from '../../../test/support/pack-image.ts';
-import { parseManifest } from '../manifest.ts';
+import { parseManifest } from '../manifest/manifest.ts';
 
 const passwd = 'root:x:0:0:root:/root:/bin/sh\ndaemon:x:1:1::/usr/sbin:/bin/sh\nweb:x:4321:4321::/home/web:/bin/sh\n';
 

@@ -2,7 +2,7 @@
 import { ClusterError } from '../../errors.ts';
 import { type ImageSettings, imageState } from '../../ports/images.ts';
 import { sizeText } from '../../release/size-limit.ts';
-import { visible } from '../field-types.ts';
+import { visible } from '../manifest/field-types.ts';
 import type { Contents } from './contents.ts';
 import { type ImageTree, leafOf } from './image-tree.ts';
 import { documentBytesMax, tooLarge } from './limits.ts';

@@ -6,7 +6,7 @@ import { createHash } from 'node:crypto';
 import { appendFileSync, lstatSync, readdirSync, readFileSync, renameSync, rmSync, utimesSync } from 'node:fs';
 import { join } from 'node:path';
 import { orElse, quietly } from '../../base/files.ts';
-import { removeUnused, withNewFile } from '../digest-cache.ts';
+import { removeUnused, withNewFile } from '../pack/digest-cache.ts';
 import { readPart } from './bytes.ts';
 import type { ImageLayer } from './choose-image.ts';
 import type { IndexEntry } from './layer-index.ts';

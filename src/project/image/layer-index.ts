@@ -1,7 +1,7 @@
 /** Reads an image layer once, to verify it and to list its entries with the digests of their contents. */
 import { createHash } from 'node:crypto';
-import { hintsAtKey } from '../published-keys.ts';
-import { isSearched } from '../secrets.ts';
+import { hintsAtKey } from '../pack/published-keys.ts';
+import { isSearched } from '../pack/secrets.ts';
 import { type ByteReader, compressionOf, openStream } from './bytes.ts';
 import type { ImageLayer } from './choose-image.ts';
 import { type FoundKeys, findKeys } from './cluster-keys.ts';

@@ -11,7 +11,7 @@ import { hardLinksDir } from '../../release/hard-links.ts';
 import type { ListEntry } from '../../release/list.ts';
 import { createSizeLimit } from '../../release/size-limit.ts';
 import { initialDataDir, storedLinkTarget } from '../../services/initial-data.ts';
-import { listedAs, parentsOf } from '../draft.ts';
+import { listedAs, parentsOf } from '../pack/draft.ts';
 import { type ImageTree, isDirectory, leafOf, namesOf, shownNames, type TreeNode, walk } from './image-tree.ts';
 import type { IndexEntry } from './layer-index.ts';
 import { checkPathBytes, shrinkAdvice } from './limits.ts';

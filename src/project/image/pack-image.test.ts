@@ -22,7 +22,7 @@ import { digestPaths } from '../../agent/services/rehearsals.ts';
 import { ClusterError } from '../../errors.ts';
 import { incomingFiles } from '../../release/incoming.ts';
 import { createData, dataRoot } from '../../services/data.ts';
-import { restoreMarker } from '../restore-marker.ts';
+import { restoreMarker } from '../pack/restore-marker.ts';
 import { createEntryCounter, entriesMax } from './limits.ts';
 import type { PackedImage } from './pack-image.ts';
 

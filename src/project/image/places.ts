@@ -4,9 +4,9 @@ import { ClusterError } from '../../errors.ts';
 import { imageMounts, imageRoot, imageState, withoutImageRoot } from '../../ports/images.ts';
 import { listPath } from '../../release/list.ts';
 import { isDataPath } from '../../release/service-spec.ts';
-import { visible } from '../field-types.ts';
-import type { Manifest } from '../manifest.ts';
-import { containsKey, keyTextBytesMax } from '../published-keys.ts';
+import { visible } from '../manifest/field-types.ts';
+import type { Manifest } from '../manifest/manifest.ts';
+import { containsKey, keyTextBytesMax } from '../pack/published-keys.ts';
 import type { Contents } from './contents.ts';
 import { type ImageTree, isDirectory, leafOf, namesOf, shownNames, walk } from './image-tree.ts';
 

@@ -1,6 +1,6 @@
 /** Names the files of a project that do not belong in its image, and that `COPY . .` takes along. */
-import { namesText } from '../field-types.ts';
-import { isNamedLikeSecret } from '../secrets.ts';
+import { namesText } from '../manifest/field-types.ts';
+import { isNamedLikeSecret } from '../pack/secrets.ts';
 import { type ImageTree, isDirectory, shownNames, type TreeNode, walk } from './image-tree.ts';
 import { namesOfText } from './places.ts';
 

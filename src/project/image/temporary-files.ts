@@ -1,7 +1,7 @@
 /** Names the files that an image has in /tmp, /var/tmp and /run. Docker shows them, and hosts do not. */
 import { isWithin } from '../../base/paths.ts';
 import { type ImageSettings, imageMounts } from '../../ports/images.ts';
-import { namesText } from '../field-types.ts';
+import { namesText } from '../manifest/field-types.ts';
 import { type ImageTree, isDirectory, namesOf, shownNames, walk } from './image-tree.ts';
 import type { Place } from './places.ts';
 

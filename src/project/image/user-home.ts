@@ -3,10 +3,10 @@ import { isWithin } from '../../base/paths.ts';
 import { type ImageSettings, imageRoot, imageState, withoutImageRoot } from '../../ports/images.ts';
 import { isDataPath } from '../../release/service-spec.ts';
 import { homeIn } from '../../services/environment.ts';
-import { namesText, visible } from '../field-types.ts';
-import { noteOnHome } from '../home-notes.ts';
-import { belongsToHome, writableForHome } from '../home-paths.ts';
-import type { Manifest } from '../manifest.ts';
+import { namesText, visible } from '../manifest/field-types.ts';
+import type { Manifest } from '../manifest/manifest.ts';
+import { noteOnHome } from './home-notes.ts';
+import { belongsToHome, writableForHome } from './home-paths.ts';
 import { type ImageTree, isDirectory, namesOf, walk } from './image-tree.ts';
 import { isTemporary, type Place, realPath } from './places.ts';
 

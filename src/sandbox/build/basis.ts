@@ -1,11 +1,13 @@
-/** Finds out which changes of a source would need no sandbox (project/plain-files.ts), after a build without `build`. */
+/** Finds out which changes of a source would need no sandbox (project/pack/plain-files.ts), after a build without `build`. */
 
 import { realpathSync } from 'node:fs';
 import { posix, relative } from 'node:path';
 import { orElse } from '../../base/files.ts';
 import type { BuildOrder, SourceRules } from '../../ports/builds.ts';
-import { type Draft, everyPath, parentsOf } from '../../project/draft.ts';
-import { dataPathsOf } from '../../project/initial-data.ts';
+import { isNamed, readStart } from '../../project/manifest/project.ts';
+import { servedDirectories } from '../../project/manifest/site-fields.ts';
+import { type Draft, everyPath, parentsOf } from '../../project/pack/draft.ts';
+import { dataPathsOf } from '../../project/pack/initial-data.ts';
 import {
   asReleased,
   isInside,
@@ -14,9 +16,7 @@ import {
   matchPlain,
   shapeOf,
   specialName,
-} from '../../project/plain-files.ts';
-import { isNamed, readStart } from '../../project/project.ts';
-import { servedDirectories } from '../../project/site-fields.ts';
+} from '../../project/pack/plain-files.ts';
 import { bytesOfEntries } from '../../release/disk-space.ts';
 import { type ListEntry, listPath, pathIn } from '../../release/list.ts';
 import { chunkBytes } from '../../release/tree-hash.js';

@@ -13,7 +13,7 @@ import {
 import { statfs } from 'node:fs/promises';
 import { join, relative } from 'node:path';
 import { orElse } from '../../base/files.ts';
-import { parentsOf } from '../../project/draft.ts';
+import { parentsOf } from '../../project/pack/draft.ts';
 import { entryBytes } from '../../release/disk-space.ts';
 import { removeTree } from '../../release/tree.ts';
 

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { createBuildProgram } from '../../../test/support/build-program.ts';
-import { withoutGitHooks, withoutHookCommands } from '../../project/git-hooks.ts';
+import { withoutGitHooks, withoutHookCommands } from '../../project/proposals/git-hooks.ts';
 
 it.each([
   ['husky', 'true'],

@@ -1,7 +1,7 @@
 /** Everything that the result of `install` may depend on. The key has only hashes, because variables may be secret. */
 
 import { createHash } from 'node:crypto';
-import { namesText } from '../../project/field-types.ts';
+import { namesText } from '../../project/manifest/field-types.ts';
 import { type ListEntry, shownPath } from '../../release/list.ts';
 import type { BuildSystem } from '../../services/build-system.ts';
 import type { Variables } from '../../services/environment.ts';

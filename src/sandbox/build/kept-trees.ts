@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, renameSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { quietly } from '../../base/files.ts';
-import { pathBelow } from '../../project/project.ts';
+import { pathBelow } from '../../project/manifest/project.ts';
 import { type BuildCache, evictedName, isReachedDirectly, remove } from './cache.ts';
 import { type OnIntact, readInventory, undoChanges, writeInventory } from './inventory.ts';
 

@@ -15,10 +15,10 @@ import {
 import { dirname, join, relative } from 'node:path';
 import satisfies from 'semver/functions/satisfies.js';
 import type { ServiceSpec } from '../../ports/services.ts';
-import { findUse, type ManagerUse } from '../../project/choose-manager.ts';
-import { commandsOf } from '../../project/manifest.ts';
-import { isCalledIn, type PackageManager, packageManagers } from '../../project/package-managers.ts';
-import { pathBelow, readPackageJson, readProjectFile } from '../../project/project.ts';
+import { commandsOf } from '../../project/manifest/manifest.ts';
+import { pathBelow, readPackageJson, readProjectFile } from '../../project/manifest/project.ts';
+import { findUse, type ManagerUse } from '../../project/pack/choose-manager.ts';
+import { isCalledIn, type PackageManager, packageManagers } from '../../project/pack/package-managers.ts';
 import { type BuildCache, remove } from './cache.ts';
 
 /** Runs shell commands as the build's script does, and returns whether they succeeded. */

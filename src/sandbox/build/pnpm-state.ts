@@ -5,8 +5,8 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { namesIn, quietly } from '../../base/files.ts';
-import type { ManagerUse } from '../../project/choose-manager.ts';
-import { readProjectFile } from '../../project/project.ts';
+import { readProjectFile } from '../../project/manifest/project.ts';
+import type { ManagerUse } from '../../project/pack/choose-manager.ts';
 
 /** Returns a function that restores pnpm's state, unless pnpm has changed the packages. Neither throws. */
 export function rememberPnpmState(uses: ManagerUse[]): () => void {

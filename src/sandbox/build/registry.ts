@@ -2,7 +2,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { orElse, quietly } from '../../base/files.ts';
-import type { ManagerUse } from '../../project/choose-manager.ts';
+import type { ManagerUse } from '../../project/pack/choose-manager.ts';
 import type { Variables } from '../../services/environment.ts';
 
 function mirrorIn(env: Variables): URL | null {

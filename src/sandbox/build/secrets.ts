@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { StringDecoder } from 'node:string_decoder';
 import { orElse } from '../../base/files.ts';
-import { publicPrefix } from '../../project/variable-notes.ts';
+import { publicPrefix } from '../../project/pack/variable-notes.ts';
 import { type ReleaseSource, shownPath } from '../../release/list.ts';
 import { inSlices } from '../../release/tree-hash.js';
 import { nodeDirectory } from '../../services/build-protocol.ts';

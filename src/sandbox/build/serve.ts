@@ -15,7 +15,7 @@ import { orElse, quietly } from '../../base/files.ts';
 import { errorLine } from '../../base/process-output.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { BuildBasis, BuildOrder, BuildResult } from '../../ports/builds.ts';
-import { findOutput, packBuilt } from '../../project/pack-built.ts';
+import { findOutput, packBuilt } from '../../project/pack/pack-built.ts';
 import { diskError, withPeriodicCheck } from '../../release/disk-space.ts';
 import { sendRelease, type TransferIo } from '../../release/exchange.ts';
 import { changedAfterBuild } from '../../release/incoming.ts';

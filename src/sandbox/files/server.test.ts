@@ -8,7 +8,7 @@ import { buffer } from 'node:stream/consumers';
 import { gunzipSync } from 'node:zlib';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { tempDir } from '../../../test/support/temp.ts';
-import { linesOf, parseHeaders, parseRedirects } from '../../project/rule-syntax.ts';
+import { linesOf, parseHeaders, parseRedirects } from '../../project/pack/rule-syntax.ts';
 import { assetsHeader } from '../../services/assets.ts';
 import { rulesFile } from '../../services/site-rules.ts';
 import { createAssetsResolver } from './assets.ts';

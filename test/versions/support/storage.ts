@@ -1,10 +1,11 @@
 /** Loads the functions with which a version packs, stores and reads the releases of services. */
-import { join } from 'node:path';
+import { existsSync } from 'node:fs';
+import { basename, join } from 'node:path';
 
 export type Storage = typeof import('../../../src/guard/service/import.ts') &
   typeof import('../../../src/guard/trial/release-integrity.ts') &
   typeof import('../../../src/project/image/pack-image.ts') &
-  typeof import('../../../src/project/manifest.ts') &
+  typeof import('../../../src/project/manifest/manifest.ts') &
   typeof import('../../../src/release/exchange.ts') &
   typeof import('../../../src/release/flatten.ts') &
   typeof import('../../../src/release/hash.ts') &
@@ -23,7 +24,7 @@ const files = [
   'guard/service/import.ts',
   'guard/trial/release-integrity.ts',
   'project/image/pack-image.ts',
-  'project/manifest.ts',
+  'project/manifest/manifest.ts',
   'release/exchange.ts',
   'release/flatten.ts',
   'release/hash.ts',
@@ -39,7 +40,13 @@ const files = [
   'services/testing/service-tree.ts',
 ];
 
+/** Up to 0.8.0, some of the files lay one folder higher. */
+function locate(root: string, file: string): string {
+  const path = join(root, 'src', file);
+  return existsSync(path) ? path : join(path, '../..', basename(path));
+}
+
 /** `root` contains the version's src/. Throws if it lacks one of the files. */
 export async function loadStorage(root: string): Promise<Storage> {
-  return Object.assign({}, ...(await Promise.all(files.map((file) => import(join(root, 'src', file))))));
+  return Object.assign({}, ...(await Promise.all(files.map((file) => import(locate(root, file))))));
 }

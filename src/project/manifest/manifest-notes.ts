@@ -1,0 +1,104 @@
+/** Points out what a valid manifest probably does not do as its author expects. */
+
+import { enginesOf, packagesOf } from '../../services/databases.ts';
+import { expandArgv, findScript } from '../../services/expand.ts';
+import { hasPort } from '../../services/spec.ts';
+import { notesOnConnectionVariables } from './connection-variables.ts';
+import { namesText, visible } from './field-types.ts';
+import { type Command, commandsOf, type Manifest } from './manifest.ts';
+
+/** A password hash such as $2b$10$ABC has no references. */
+const reference = /^(?!\$(?:\d|argon|scrypt|pbkdf|apr1|y\$)).*?\$(?:\{[A-Za-z_]\w*\}|[A-Z_][A-Z0-9_]+\b)/s;
+
+function notesOnValues(field: string, env: Record<string, string>): string[] {
+  const names = Object.keys(env).filter((name) => reference.test(env[name] ?? ''));
+  const [first] = names;
+  if (first === undefined) return [];
+  const value = env[first] ?? '';
+  const written = visible(/^[\w$./-]+(:[\w$./-]+)*$/.test(value) ? value : JSON.stringify(value), 200);
+  const subject = names.length === 1 ? `The value of ${first} stays` : `The values of ${namesText(names)} stay`;
+  return [`${subject} as typed in \`${field}\`. To expand variables, write \`${first}: {expand: ${written}}\`.`];
+}
+
+function notesOnCommand({ field, argv, variables }: Command, { requires }: Manifest): string[] {
+  const script = argv[findScript(argv)];
+  if (script === undefined) {
+    const options = argv.find((word) => /^\$\{?\w*(OPTS|OPTIONS|ARGS|FLAGS)\}?$/.test(word));
+    const remedy = 'To split it into words, write [sh, -c, "exec …"]';
+    return options === undefined
+      ? []
+      : [`\`${field}\` passes ${options} as one argument, even if it is empty. ${remedy}.`];
+  }
+  // Format 1 expands a reference in single quotes, so a manifest may rely on that. Names such as awk's $NF do not count.
+  const known = [...variables, ...requires, 'PORT', 'HOME'];
+  const mentioned = [...new Set(script.match(/(?<=\$\{?)\w+/g))];
+  const quoted = mentioned
+    .filter((name) => known.includes(name) || /^[A-Z]+_[A-Z_]+$/.test(name))
+    .slice(0, 50)
+    .find((name) => String(expandArgv(argv, { [name]: '' }, 1)) !== String(expandArgv(argv, {}, 1)));
+  return quoted === undefined
+    ? []
+    : [`The script of \`${field}\` has $${quoted} in single quotes, where a shell expands nothing. Use double quotes.`];
+}
+
+function notesOnPort(manifest: Manifest): string[] {
+  const [, port] =
+    /(?:\bPORT=|--port[= ]|(?:localhost|\d\.\d+\.\d+\.\d+):)(\d{2,5})\b/.exec(manifest.run.join(' ')) ?? [];
+  if (port === undefined || /\$\{?PORT\b/.test(manifest.run.join(' '))) return [];
+  const { network } = manifest;
+  if (network !== undefined) {
+    const remedy = `If it listens there, write \`port: ${port}\` under \`image\``;
+    const isListed = [network.port, ...(network.hostPorts ?? [])].includes(Number(port));
+    return isListed ? [] : [`\`run\` names port ${port}, but \`image.port\` is ${network.port}. ${remedy}.`];
+  }
+  if (manifest.domain === undefined || manifest.port !== null) return [];
+  return [`\`run\` names port ${port}, but the host chooses the port. If it listens there, write $PORT instead.`];
+}
+
+function notesOnImage(manifest: Manifest): string[] {
+  if (manifest.image === undefined) return [];
+  const notes: string[] = [];
+  if (manifest.run.length === 0)
+    notes.push(
+      "The image's own command does not run, because the manifest has no `port`, `domain` or `health`. To run it, add `web: {}` to `processes`.",
+    );
+  else if (manifest.network !== undefined && !hasPort(manifest))
+    notes.push(
+      `Nothing can reach port ${manifest.network.port} of the image, and no check tries it. To serve it, add \`domain\`, \`internal: true\` or a top-level \`port\`.`,
+    );
+  const ofDatabases = packagesOf(enginesOf(manifest));
+  if (manifest.packages?.some((name) => !ofDatabases.includes(name)))
+    notes.push('The image does not see the `packages` of its hosts. Install what it needs in its Dockerfile.');
+  return notes;
+}
+
+export const notesOnManifest = (manifest: Manifest): string[] => [
+  ...notesOnPort(manifest),
+  ...notesOnImage(manifest),
+  ...notesOnConnectionVariables(manifest),
+  ...(manifest.watchMs !== undefined && manifest.afterCommand !== undefined
+    ? ['With an `afterCommand`, `watch` only notifies. The previous release may not work after that command.']
+    : []),
+  ...notesOnValues('env', manifest.env),
+  ...Object.entries({ web: manifest.web, ...manifest.processes }).flatMap(([name, own]) =>
+    notesOnValues(`processes.${name}.env`, own?.env ?? {}),
+  ),
+  ...commandsOf(manifest).flatMap((command) => notesOnCommand(command, manifest)),
+];
+
+/** `sh -e` goes on after `a && b` if a fails, unless that is the last line. */
+export function notesOnScript(script: string, field = 'build'): string[] {
+  const lines = script
+    .replace(/(\\|&&|\|)[ \t]*\n\s*/g, (_, end: string) => (end === '\\' ? ' ' : `${end} `))
+    .split('\n')
+    .map((line) => line.trim())
+    .filter((line) => /^[^#]/.test(line));
+  const isList = (line: string): boolean =>
+    line.replace(/"[^"]*"|'[^']*'/g, '').includes('&&') && !/^((if|elif|while|until|test) |[[(!])|\|\|/.test(line);
+  const unchecked = lines.slice(0, -1).find(isList);
+  return unchecked === undefined
+    ? []
+    : [
+        `\`${field}\` continues if the start of "${visible(unchecked)}" fails. Write each command on a line of its own.`,
+      ];
+}

@@ -1,0 +1,120 @@
+/** Tells the user of a project that gets no proposal how to write its manifest, in the project's own language. */
+import { existsSync, readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { orElse } from '../../base/files.ts';
+import { isDataPath } from '../../release/service-spec.ts';
+import { lastOf, readLastStage } from '../image/dockerfile.ts';
+import { namesText, visible } from '../manifest/field-types.ts';
+import { readProjectFile } from '../manifest/project.ts';
+import { readToml } from '../manifest/toml.ts';
+import { notesOnPins } from '../pack/toolchain-pins.ts';
+import { fromStartScript, isPhp, readProcfile } from './find-start.ts';
+import { detectBundle, detectFramework } from './frameworks.ts';
+import { listDockerfiles, readStatements, settingsOf } from './image/find-dockerfile.ts';
+import { findImagePort } from './image/propose-image-port.ts';
+import { findJars } from './jar.ts';
+import { findDevelopmentServer, forProduction } from './production-command.ts';
+import { findRefusal } from './propose.ts';
+import { resolveScripts } from './propose-command.ts';
+import { findUploadDirectories } from './propose-data.ts';
+import { findPreview } from './propose-site.ts';
+import { notesOnSqlite } from './sqlite-drivers.ts';
+
+const create = (run: string): string => `create it with two lines such as \`name: shop\` and \`run: ${run}\``;
+const orStatic = ' (for a site without a server, write `static: DIRECTORY` and a `domain` instead of `run`)';
+const php = 'copy the manifest and apache.conf from the recipe for PHP in docs/guides/frameworks.md#php';
+
+/** By the name of a file. Projects in any language have a package.json for their assets, so that comes last. */
+const languages: [RegExp, string][] = [
+  [/^META-INF$/, 'put the jar itself into a directory and deploy that directory'],
+  [
+    /^(pom\.xml|build\.(gradle(\.kts)?|sbt))$|\.([jw]ar|java)$/,
+    'build an executable jar, which has a Main-Class, and deploy again',
+  ],
+  [/^(go\.mod|Cargo\.toml)$|\.(go|[cf]sproj|sln)$/, `compile the program for the hosts, then ${create('./shop')}`],
+  [/^mix\.exs$/, `run \`mix release\`, then ${create('_build/prod/rel/shop/bin/shop start')}`],
+  [/^Gemfile$|\.rb$/, create('bundle exec ruby app.rb')],
+  [/^(pyproject\.toml|requirements\.txt|Pipfile)$|\.py$/, create('python3 app.py')],
+  [/\.php$/, php],
+  [/^deno\.jsonc?$/, create('deno run -A main.ts')],
+  [/^(package\.json|server\.js)$/, create('node server.js')],
+];
+
+/** Says why the project's own command or pages were not proposed. */
+function explainRefusal(dir: string): string | undefined {
+  const written = resolveScripts(dir, readProcfile(dir).lines.get('web') ?? fromStartScript(dir)?.line ?? '').line;
+  const [framework, bundle, preview] = [detectFramework(dir, written, true), detectBundle(dir), findPreview(dir)];
+  const { line } = forProduction(dir, written, framework);
+  const server = findDevelopmentServer(dir, line, framework);
+  const fields =
+    'create the manifest with `name`, a `build` for production, and `static: DIRECTORY` with a `domain` for a site or `run` for a server';
+  if (server)
+    return `\`${visible(server)}\` seems to be for development, and the command for production is unknown: ${fields}`;
+  if (preview)
+    return `${preview}/ holds a preview, which may have drafts: delete it, build the site for production and deploy again`;
+  if (bundle && !bundle.needsServer)
+    return `${bundle.row.name} builds into ${isDataPath(bundle.output) ? `${bundle.output}/` : 'a directory that its configuration computes'}: ${fields}`;
+  if (readProjectFile(dir, '_config.yml') || 'base_url' in readToml(dir, 'config.toml'))
+    return `build the site and deploy again, or ${fields}`;
+  return undefined;
+}
+
+function adviseOnProject(dir: string): string {
+  if (['.', 'public', 'wordpress', 'web/wp'].some((top) => existsSync(join(dir, top, 'wp-settings.php'))))
+    return 'follow the recipe in docs/guides/frameworks.md#wordpress, which keeps the installer private';
+  if (isPhp(dir)) return php;
+  if (readProjectFile(dir, 'package.json').includes('"@sveltejs/adapter-auto"'))
+    return 'run `npx sv add sveltekit-adapter=adapter:node`, so that SvelteKit builds a server, and deploy again';
+  const refusal = explainRefusal(dir);
+  if (refusal !== undefined) return refusal;
+  const jars = findJars(dir).map(({ path }) => visible(path));
+  const forJar = create(`java -jar ${jars[0]}`);
+  if (jars.length > 0) return jars.length === 1 ? forJar : `keep only one of ${namesText(jars)}, or ${forJar}`;
+  const names = orElse(() => readdirSync(dir), []);
+  const known = languages.find(([file]) => names.some((name) => file.test(name)));
+  if (known === undefined)
+    return `create it with \`name: shop\`, and \`run\` with the command that starts the application${orStatic}`;
+  return known[1] + orStatic;
+}
+
+function findImageSettings(project: string, dockerfile: string): Record<string, string | number> {
+  const { build, statements } = readStatements(project, dockerfile);
+  const dir = join(project, build.context);
+  const stage = readLastStage(readProjectFile(project, dockerfile), build.target);
+  const command = lastOf(stage, 'CMD');
+  const framework = detectFramework(dir, command, true);
+  const { port } = findImagePort({ dir, stage, command, framework, baseExposes: undefined, statements });
+  return { ...settingsOf(build), port };
+}
+
+/** For those who are not asked whether to deploy it. */
+export function notesOnDockerfile(dir: string): string[] {
+  const paths = listDockerfiles(dir);
+  const [name] = paths;
+  if (name === undefined) return [];
+  if (paths.length > 1)
+    return [
+      `The project has several Dockerfiles: ${namesText(
+        paths.map((path) => visible(path, 200)),
+        10,
+      )}. To deploy one, write a manifest with \`image: {dockerfile: FILE, port: 80}\`, where \`port\` is the one that it listens on.`,
+    ];
+  const settings = Object.entries(findImageSettings(dir, name)).map((entry) => entry.join(': '));
+  return [
+    `To deploy the project's ${visible(name, 200)} instead, write a manifest with \`image: {${visible(settings.join(', '), 500)}}\`, where \`port\` is the one that it listens on, or let \`claudecluster deploy\` ask on a terminal.`,
+  ];
+}
+
+/** What a manifest that the user writes must allow for. */
+export function notesOnNeeds(dir: string): string[] {
+  const paths = findUploadDirectories(dir).join(', ');
+  const uploads = paths && `The project seems to write to ${paths}. To keep those files, add \`data: [${paths}]\`.`;
+  return [...(uploads ? [uploads] : []), ...notesOnSqlite(dir), ...notesOnPins(dir)];
+}
+
+export function adviseOnManifest(dir: string): string {
+  if (existsSync(join(dir, 'oci-layout')) || readProjectFile(dir, 'manifest.json').includes('"RepoTags"'))
+    return 'this is an image: deploy a directory whose manifest has `name: shop` and `image: {archive: FILE}`';
+  const refusal = findRefusal(dir);
+  return refusal === null ? adviseOnProject(dir) : `${refusal.reason}: ${refusal.remedy ?? adviseOnProject(dir)}`;
+}

@@ -1,0 +1,165 @@
+/** Proposes a manifest that deploys the project's Dockerfile, with what the project states and the framework's row knows. */
+import { join } from 'node:path';
+import { type BaseImage, baseImageOf, copiedPathsOf, lastOf, readLastStage } from '../../image/dockerfile.ts';
+import { splitCommand } from '../../manifest/command-line.ts';
+import { manifestName } from '../../manifest/manifest.ts';
+import { readPackageJson, readProjectFile } from '../../manifest/project.ts';
+import { readProcfile } from '../find-start.ts';
+import { notesOnDjango } from '../framework-servers.ts';
+import { detectFramework } from '../frameworks.ts';
+import type { Framework } from '../proposal-parts.ts';
+import type { ProposalOptions } from '../proposal-plan.ts';
+import { offerExtras, type Proposal, present, proposeName, toYaml } from '../proposal-text.ts';
+import { type Extra, type ExtraName, findExtras } from '../propose-extras.ts';
+import { proposedWatch } from '../propose-watch.ts';
+import { notesOnSqlite } from '../sqlite-drivers.ts';
+import { readStatements, settingsOf } from './find-dockerfile.ts';
+import type { ImageBuild, Statement } from './image-statement.ts';
+import { findImageData, offerImageUploads } from './propose-image-data.ts';
+import { findImageHealth } from './propose-image-health.ts';
+import { findImageHome } from './propose-image-home.ts';
+import { findImagePort } from './propose-image-port.ts';
+import { findImageVariables, notesOnUrlParts } from './propose-image-variables.ts';
+
+interface ImageOptions extends ProposalOptions {
+  /** Returns the settings of an image that this machine has, or undefined. Default: it has none. */
+  inspectBase?: (image: string) => Promise<BaseImage | undefined>;
+  /** For git, which says what the project ignores. Default: no variables. */
+  env?: NodeJS.ProcessEnv;
+}
+
+/** The host's proxy needs ports 80 and 443 as soon as any service has a domain. */
+const publicPortFor = (port: number): number => (port < 1024 ? 8000 + port : port);
+
+/** An image has its programs on PATH, wherever the project's directory has them. */
+const withImagePython = (text: string): string => text.replaceAll('.venv/bin/python', 'python');
+
+function commandInImage(dir: string, line: string): string | string[] {
+  const { dependencies, devDependencies } = readPackageJson(dir) ?? {};
+  const [program = ''] = line.split(' ');
+  const command = program in { ...dependencies, ...devDependencies } ? `npx ${line}` : line;
+  return 'argv' in splitCommand(command) ? command : ['sh', '-c', command];
+}
+
+const listOf = (field: unknown): string[] => [field ?? []].flat().map(String);
+
+const overlapReason = [
+  "Two releases side by side could overwrite each other's changes in `data`, so a deployment restarts in place.",
+  'Uploads and SQLite do not need the next line.',
+];
+const withReason = (yaml: string): string =>
+  yaml.replace(/^(# )?overlap: false$/m, (line) => [...overlapReason.map((text) => `# ${text}`), line].join('\n'));
+
+/** The first deployments often need edits of the manifest, and each would build the image again. */
+function notesOnCopiedManifest(project: string, { dockerfile, context }: ImageBuild): string[] {
+  const copiesAll = copiedPathsOf(readProjectFile(project, dockerfile)).some((path) => /^\.\/?$/.test(path));
+  const isIgnored = /^(\*\*\/|\/)?(claudecluster[.*].*|\*+|\*\.yaml)\s*$/m.test(
+    readProjectFile(project, '.dockerignore'),
+  );
+  if (context !== '.' || !copiesAll || isIgnored) return [];
+  return [`List ${manifestName} in .dockerignore. Otherwise each edit of it repeats the build from \`COPY .\` on.`];
+}
+
+/** Returns the offers, and the names of those that need no question. */
+function findImageExtras(
+  dir: string,
+  framework: Framework | null,
+  statements: Statement[],
+  hasData: boolean,
+): { extras: Extra[]; certain: ExtraName[]; notes: string[] } {
+  const known = Object.entries(framework?.inImage?.extras ?? {}) as [ExtraName, string][];
+  const found = findExtras(dir, { migrate: framework?.migrate && withImagePython(framework.migrate) });
+  const stated = statements.flatMap((statement) => statement.extras);
+  const ofFramework = known.map(([name, value]) => ({
+    reason: '',
+    purpose: '',
+    ...found.find((one) => one.name === name),
+    name,
+    value,
+  }));
+  // An image with volumes keeps its SQLite file in one of them, so a guessed directory would only mislead.
+  const guessed = found.filter(({ name }) => !known.some(([other]) => other === name) && !(name === 'data' && hasData));
+  const extras = [...stated, ...guessed, ...ofFramework].filter(
+    ({ name }, index, all) => all.findIndex((other) => other.name === name) === index,
+  );
+  const certain = [...ofFramework, ...stated].map(({ name }) => name);
+  if (extras.some(({ name }) => name === 'data')) return { extras, certain, notes: [] };
+  const sqlite = found.find(({ name }) => name === 'data');
+  if (sqlite === undefined) return { extras, certain, notes: notesOnSqlite(dir) };
+  const note = `${sqlite.reason} If it keeps a database file, that must lie in a directory that \`data\` lists.`;
+  return { extras, certain, notes: [note] };
+}
+
+export async function proposeImage(project: string, dockerfile: string, options: ImageOptions): Promise<Proposal> {
+  const { domain = [], accepted = [], env = {} } = options;
+  const { build, statements, notes: notesOnFiles } = readStatements(project, dockerfile);
+  const dir = join(project, build.context);
+  const stage = readLastStage(readProjectFile(project, dockerfile), build.target);
+  const command = lastOf(stage, 'CMD');
+  const framework = detectFramework(dir, command, true, domain[0]);
+  const { run, note = [] } = framework?.inImage?.replacements?.find(({ of }) => of.test(command)) ?? {};
+  const base = await options.inspectBase?.(baseImageOf(stage));
+  const baseExposes = base?.exposed;
+  const listener = findImagePort({ dir, stage, command: run ?? command, framework, baseExposes, statements });
+  const check = findImageHealth(stage, listener.port, statements);
+  const notes = [note, listener.notes, check.notes].flat();
+  const { health, writable, ...settings } = framework?.fields ?? {};
+  const taken = { data: listOf(framework?.inImage?.extras?.data), writable: listOf(writable) };
+  const image = { dir: project, context: build.context, stage, base, statements };
+  const volumes = await findImageData({ ...image, taken, env });
+  const hasData = volumes.data.length > 0;
+  const { extras, certain, notes: notesOnExtras } = findImageExtras(dir, framework, statements, hasData);
+  const offeredData = extras.filter(({ name }) => name === 'data').map(({ value }) => value);
+  extras.push(...offerImageUploads({ ...image, taken: { ...taken, data: [...volumes.data, ...offeredData] } }));
+  const offer = offerExtras(
+    { dir, build: null, release: null, extras, options: { accepted: [...accepted, ...certain] } },
+    (line) => commandInImage(dir, line),
+    hasData ? ['data'] : [],
+  );
+  const data = [...new Set([...listOf(offer.fields.data), ...volumes.data])];
+  const provided = [
+    'PORT',
+    ...(offer.fields.database ? ['DATABASE_URL'] : []),
+    ...(offer.fields.redis ? ['REDIS_URL'] : []),
+  ];
+  const variables = findImageVariables(dir, statements, provided);
+  const requires = [...new Set([...listOf(settings.requires), ...variables.requires])];
+  // Without a database server, the application probably keeps its state in those files.
+  const keepsStateInFiles = offer.fields.database === undefined;
+  const restartsInPlace = keepsStateInFiles && data.length > 0;
+  const offersData = keepsStateInFiles && !restartsInPlace && offer.open.some(({ name }) => name === 'data');
+  const home = findImageHome(stage, { data, writable: taken.writable });
+  const fields = present({
+    name: proposeName(project),
+    image: { ...settingsOf(build), port: listener.port },
+    run,
+    health: check.health ?? health,
+    ready: check.ready,
+    domain: domain.length > 1 ? domain : domain[0],
+    port: domain.length > 0 ? undefined : publicPortFor(listener.port),
+    ...settings,
+    requires: requires.length > 0 ? requires : undefined,
+    ...offer.fields,
+    data: data.length > 0 ? data : undefined,
+    writable: home?.writable.length ? home.writable : writable,
+    ...(home && { env: { ...(settings.env as object), ...home.env } }),
+    overlap: restartsInPlace ? false : undefined,
+  });
+  if (domain.length === 0)
+    notes.push(`Other machines reach the image on port ${fields.port} of its hosts, without HTTPS.`);
+  if ([...readProcfile(dir).lines.keys()].some((name) => name !== 'web'))
+    notes.push(
+      'The proposal leaves out the Procfile. Copy the commands that you need to `processes` and `releaseCommand`.',
+    );
+  notes.push(...notesOnFiles, ...volumes.notes, ...variables.notes, ...statements.flatMap((one) => one.notes));
+  notes.push(...(framework?.notes ?? []), ...offer.notes, ...notesOnUrlParts(provided));
+  notes.push(...notesOnExtras, ...notesOnDjango(dir, true).map(withImagePython));
+  notes.push(...notesOnCopiedManifest(project, build));
+  return {
+    source: [dockerfile, ...statements.map(({ file }) => file)].join(', '),
+    hasWeb: true,
+    text: withReason(toYaml(fields) + proposedWatch + offer.comments + (offersData ? '# overlap: false\n' : '')),
+    extras: offer.open,
+    notes,
+  };
+}

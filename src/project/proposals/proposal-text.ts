@@ -1,0 +1,279 @@
+/** Writes a checked plan as a manifest with its notes. */
+import { basename, resolve } from 'node:path';
+import { Document, isPair, isSeq, visit } from 'yaml';
+import { isWithin } from '../../base/paths.ts';
+import { isServiceName } from '../../base/service-names.ts';
+import { isRecord } from '../../base/strict-fields.ts';
+import { readPackageJson } from '../manifest/project.ts';
+import { notesOnPins } from '../pack/toolchain-pins.ts';
+import { startsNode } from '../pack/variable-notes.ts';
+import { notesOnDjango } from './framework-servers.ts';
+import { proposeJava } from './jar.ts';
+import { readScripts } from './package-scripts.ts';
+import { type Plan, type ProposedProcess, proposeProcess, servesFiles, splitLine } from './proposal-plan.ts';
+import { proposeAssets } from './propose-assets.ts';
+import { commandOf, resolveScripts } from './propose-command.ts';
+import { type Extra, fieldOf } from './propose-extras.ts';
+import { onLoopback } from './propose-loopback.ts';
+import { findPort, isPortGuessed } from './propose-port.ts';
+import { rubyVariables } from './propose-ruby.ts';
+import { proposedWatch } from './propose-watch.ts';
+import { readPyproject } from './pyproject.ts';
+import { notesOnSqlite } from './sqlite-drivers.ts';
+
+export interface Proposal {
+  /** The content of claudecluster.yaml. */
+  text: string;
+  /** The file or the framework that the command comes from. */
+  source: string;
+  /** Whether it has a process `web`, which could have a domain. */
+  hasWeb: boolean;
+  /** What `text` has only as comments, until `accepted` names it. */
+  extras: Extra[];
+  /** Sentences for the user. */
+  notes: string[];
+}
+
+type Fields = Record<string, unknown>;
+
+/** Some fields of the manifest, with what the user should know about them. */
+interface Section {
+  fields: Fields;
+  notes: string[];
+}
+
+export function writeProposal(plan: Plan): Proposal {
+  const { dir, guess, web, site, build, procfile, release, framework } = plan;
+  const extras = offerExtras(plan);
+  const others = extras.worker ? [...plan.others, extras.worker] : plan.others;
+  const packages = packagesSection(plan);
+  const server = serverSection(plan, others.length > 0);
+  const fields = present({
+    name: proposeName(dir),
+    ...buildFields(plan),
+    ...packages.fields,
+    ...server.fields,
+    releaseCommand: release?.run,
+    ...extras.fields,
+    processes: { ...server.processes, ...processFields(others) },
+  });
+  const parts = [build, procfile, site ? null : web, ...others, release, framework, server, extras, plan, packages];
+  const notes = [...parts.flatMap((part) => part?.notes ?? []), ...notesOnProject(plan)];
+  return {
+    source: guess.source,
+    hasWeb: web !== null,
+    text: toYaml(fields) + (plan.options.canWatch === false ? '' : proposedWatch) + hintsFor(fields) + extras.comments,
+    extras: extras.open,
+    notes: [...new Set(notes)],
+  };
+}
+
+function hintsFor({ run, port, domain, health }: Fields): string {
+  if (run === undefined) return '';
+  return (port || domain ? '' : '# port: 3000\n') + (health ? '' : '# health: /healthz\n');
+}
+
+function notesOnProject({ dir, build, site, web, extras, isJar }: Plan): string[] {
+  const notes = site ? [] : notesOnDjango(dir, build !== null);
+  if (!site && !extras.some(({ name }) => name === 'data')) notes.push(...notesOnSqlite(dir));
+  // A jar names its own Java, and a site that is deployed as it is needs no tool.
+  if (!isJar && (!site || build !== null)) notes.push(...notesOnPins(dir));
+  if (build === null && readScripts(dir).get('heroku-postbuild'))
+    notes.push('The directory is deployed as it is, so run the script heroku-postbuild before you deploy.');
+  if (site && web?.line) notes.push(`The hosts serve the site's files, so the proposal leaves out \`${web.line}\`.`);
+  return notes;
+}
+
+function buildFields({ steps, framework }: Plan): Fields {
+  if (steps === null) return {};
+  return {
+    install: scriptOf(steps.install),
+    installFiles: steps.installFiles.length > 0 ? steps.installFiles : undefined,
+    build: scriptOf(steps.build),
+    buildOutput: framework?.buildOutput,
+  };
+}
+
+function packagesSection({ dir, options, guess, procfile, build, isJar }: Plan): Section {
+  const java = [guess.line, ...procfile.lines.values()].some((line) => /(^|\s)java\s/.test(line ?? ''))
+    ? proposeJava(dir)
+    : null;
+  // Scripts deploy such projects to hosts with another Java, for which `packages` would be refused.
+  const keepsJava = options.build === undefined || (options.build.isUnattended && !isJar);
+  const packages = [...(build?.packages ?? []), ...(keepsJava ? [] : (java?.packages ?? []))];
+  const notes = [...(java?.notes ?? [])];
+  if (keepsJava && java?.packages.length)
+    notes.push(`If the hosts have no Java, add \`packages: [${java.packages}]\`.`);
+  if (packages.length > 0) notes.push('`claudecluster setup` installs `packages` on hosts that lack them.');
+  return { fields: packages.length > 0 ? { packages } : {}, notes };
+}
+
+/** Where visitors reach the service. */
+function addressSection({ dir, options, guess, web, site, framework, steps }: Plan): Section {
+  if (web === null) return { fields: {}, notes: [] };
+  const { domain = [] } = options;
+  const found = findPort(dir, web.line, framework?.port ?? (guess.listens && 3000));
+  const isGuessed = !site && found.port !== undefined && isPortGuessed(dir, web.line, framework);
+  if (domain.length === 0) {
+    const guessed = `Port ${found.port} is a guess: nothing shows that the application reads PORT. If it listens on another port, correct \`port\`.`;
+    return { fields: { port: found.port }, notes: isGuessed ? [guessed] : [] };
+  }
+  // Behind the proxy the host chooses the port, so that two releases can run side by side.
+  const port = (found.isFixed && !site) || framework?.hasFixedPort ? found.port : undefined;
+  const built = {
+    build: steps ? { script: steps.build.join('\n'), output: framework?.buildOutput } : undefined,
+    site: site?.static.dir,
+  };
+  const assets = servesFiles(options) ? proposeAssets(dir, built, site?.bundle) : null;
+  const notes: string[] = [];
+  if (isGuessed)
+    notes.push(
+      'The proposal guesses that the application listens on PORT. If it has a fixed port, add that as `port`.',
+    );
+  if (assets && !site)
+    notes.push(`The hosts serve ${Object.keys(assets)} to everyone, without the application's login or headers.`);
+  return { fields: { domain: domain.length === 1 ? domain[0] : domain, assets: assets ?? undefined, port }, notes };
+}
+
+/** The variables that all processes of the project's language need. */
+function languageVariables({ dir, options, guess, site, web, procfile, build }: Plan): Section {
+  const isNode =
+    guess.source === 'package.json' ||
+    [site ? null : web, ...[...procfile.lines.values()].map((line) => splitLine(dir, line, build))].some((one) =>
+      startsNode([one?.run].flat().join(' ')),
+    );
+  const notes: string[] = [];
+  // A pipeline that never commits its manifest gets a new proposal for a service that ran without the variable.
+  if (isNode && options.build?.isUnattended && web?.variables.NODE_ENV === undefined)
+    notes.push('The proposal sets NODE_ENV=production. To run without it, commit the manifest without that line.');
+  return {
+    fields: { ...(isNode && { NODE_ENV: 'production' }), ...rubyVariables(dir), ...build?.toolchain?.env },
+    notes,
+  };
+}
+
+function serverSection(plan: Plan, hasOthers: boolean): Section & { processes: Fields } {
+  const { dir, options, web, site, build, framework } = plan;
+  const proxied = web && options.domain?.length ? onLoopback(dir, web.line, framework) : null;
+  const command = site ? null : proxied ? splitLine(dir, proxied.line, build) : web;
+  const { PORT, ...variables } = command?.variables ?? {};
+  const { health, env: defaults, stopSignal, ...settings } = framework?.fields ?? {};
+  const address = addressSection(plan);
+  const language = languageVariables(plan);
+  const env = { ...language.fields, ...(defaults ?? {}), ...proxied?.env };
+  return {
+    fields: {
+      run: command?.run,
+      static: site?.static.fallback ? site.static : site?.static.dir,
+      ...address.fields,
+      health,
+      // Files cannot crash after a while.
+      soak: site && !hasOthers ? '2s' : undefined,
+      // Other processes would inherit the server's own settings from the top level.
+      ...(hasOthers ? { env } : { env: { ...env, ...variables }, stopSignal }),
+      ...settings,
+    },
+    processes: hasOthers ? present({ web: present({ env: variables, stopSignal }) }) : {},
+    notes: [...(proxied?.notes ?? []), ...address.notes, ...language.notes],
+  };
+}
+
+function processFields(processes: ProposedProcess[]): Fields {
+  return Object.fromEntries(
+    processes.map(({ name, run, variables, isScheduler }) => {
+      const settings = present({ env: variables, singleton: isScheduler || undefined });
+      return [name, Object.keys(settings).length > 0 ? { run, ...settings } : run];
+    }),
+  );
+}
+
+export function toYaml(fields: Fields): string {
+  const document = new Document(fields);
+  visit(document, {
+    Collection(_, node, path) {
+      const key = path.filter(isPair).map((pair) => String(pair.key))[0];
+      node.flow = isSeq(node) || (key !== undefined && key !== 'env' && key !== 'processes');
+    },
+  });
+  return document.toString({ lineWidth: 0, flowCollectionPadding: false });
+}
+
+interface Offer {
+  /** What the user has accepted. */
+  fields: Fields;
+  worker: ProposedProcess | undefined;
+  /** The rest, and its lines for the manifest. */
+  open: Extra[];
+  comments: string;
+  notes: string[];
+}
+
+/**
+ * @param toCommand turns a line for a shell into a command. Default: one that runs in the project's release
+ * @param otherFields the fields that the proposal has for other reasons
+ */
+export function offerExtras(
+  { dir, options, build, release, extras }: Pick<Plan, 'dir' | 'options' | 'build' | 'release' | 'extras'>,
+  toCommand?: (line: string) => string | string[],
+  otherFields: string[] = [],
+): Offer {
+  const { accepted = [], canRehearse = true } = options;
+  const describe = (chosen: Extra[]): Pick<Offer, 'fields' | 'worker'> => {
+    const values = Object.fromEntries(chosen.map(({ name, value }) => [name, value]));
+    const { database, data, releaseCommand: line } = values;
+    const worker = values.worker ? proposeProcess(dir, 'worker', values.worker, build) : undefined;
+    if (worker && values.worker && toCommand) worker.run = toCommand(values.worker);
+    // A rehearsal cannot copy an external database.
+    const isLocal = extras.some(({ name }) => name === 'database') ? database : data;
+    const paths = [...(data ? [data] : []), ...(values.uploads?.split(' ') ?? [])];
+    const outermost = paths.filter((path) => !paths.some((other) => other !== path && isWithin(path, other)));
+    const fields = present({
+      database,
+      redis: values.redis ? true : undefined,
+      data: outermost.length > 0 ? outermost : undefined,
+      releaseCommand: line && (toCommand?.(line) ?? commandOf(dir, resolveScripts(dir, line, build).line, build)),
+      rehearse: canRehearse && isLocal && (line || release) ? true : undefined,
+      processes: worker && processFields([worker]),
+    });
+    return { fields, worker };
+  };
+  const open = extras.filter(({ name }) => !accepted.includes(name));
+  const { fields, worker } = describe(extras.filter((extra) => !open.includes(extra)));
+  const written = [...Object.keys(fields), ...otherFields];
+  const rest = Object.entries(describe(extras).fields).filter(([key]) => !written.includes(key));
+  const comments = rest.length > 0 ? toYaml(Object.fromEntries(rest)).replace(/^(?=.)/gm, '# ') : '';
+  const notes = extras.flatMap(({ name, value, reason, purpose, advice = '' }) => {
+    const field = fieldOf(name);
+    // Two offers share `data`, and a field that the manifest has gets no comment.
+    const edit = written.includes(field) ? `add ${value.replaceAll(' ', ', ')} to` : 'uncomment';
+    return (accepted.includes(name) ? advice : `${reason} To ${purpose}, ${edit} \`${field}\`. ${advice}`.trim()) || [];
+  });
+  return { fields, worker, open, comments, notes };
+}
+
+function scriptOf(lines: string[]): string | undefined {
+  if (lines.length === 0) return undefined;
+  return lines.length <= 2 && lines.join().length < 60 ? lines.join(' && ') : `${lines.join('\n')}\n`;
+}
+
+/** Leaves out the fields that are undefined or have no entries. */
+export const present = (fields: Fields): Fields =>
+  Object.fromEntries(
+    Object.entries(fields).filter(([, value]) =>
+      isRecord(value) ? Object.keys(value).length > 0 : value !== undefined,
+    ),
+  );
+
+export function proposeName(dir: string): string {
+  const pythonName = readPyproject(dir).name;
+  return [readPackageJson(dir)?.name, pythonName, resolve(dir)].map(asServiceName).find(isServiceName) ?? 'app';
+}
+
+function asServiceName(text = ''): string {
+  return basename(text)
+    .toLowerCase()
+    .replace(/[^a-z0-9]+/g, '-')
+    .replace(/^[^a-z]+/, '')
+    .slice(0, 27)
+    .replace(/-$/, '');
+}
