@@ -482,8 +482,8 @@ const oneWayMutants: Mutant[] = [
   ]),
   mutant('a host starts a release below its floor', 'never back', [
     'guard/service/start.ts',
-    'const barred = whyBarred(base, release);',
-    "const barred = '';",
+    'const forbidden = whyForbidden(deps, release);',
+    "const forbidden = '';",
   ]),
   mutant('the guard rolls back below the floor', 'never back', [
     'guard/service/floor.ts',

@@ -7,14 +7,16 @@ import { httpStatus, noResponse, passed, refused } from '../../../test/support/c
 import { steppedClock } from '../../../test/support/stepped-clock.ts';
 import { tempDir } from '../../../test/support/temp.ts';
 import { createDisk } from '../../base/files.ts';
+import { afterExit, type ServiceExit } from '../../guard/service/exit.ts';
 import { readProcess } from '../../guard/service/files.ts';
 import { parseHostRequest } from '../../guard/service/host-request.ts';
 import { noFacts } from '../../guard/service/instance.ts';
 import type { ServiceGuardDeps } from '../../guard/service/ports.ts';
 import { followWeb } from '../../guard/service/replica-requests.ts';
+import { beforeReplicaStart } from '../../guard/service/replica-start.ts';
 import { readReplicas } from '../../guard/service/replicas.ts';
 import { applyRequest } from '../../guard/service/requests.ts';
-import { afterExit, beforeReplicaStart, beforeStart, type ServiceExit } from '../../guard/service/start.ts';
+import { beforeStart } from '../../guard/service/start.ts';
 import { watchTrial } from '../../guard/service/watch.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Assignment, ProcessSpec, ServiceSpec } from '../../ports/services.ts';

@@ -4,10 +4,10 @@ import { expect, it, vi } from 'vitest';
 import { createHost } from '../../../test/support/service-guard.ts';
 import { deploymentJob } from '../../services/job.ts';
 import { addServiceRelease } from '../../services/testing/service-tree.ts';
+import type { ServiceExit } from './exit.ts';
 import { afterJob, jobStatus } from './jobs.ts';
 import type { JobPlan } from './ports.ts';
 import { applyRequest } from './requests.ts';
-import type { ServiceExit } from './start.ts';
 
 const kind = 'releaseCommand';
 const firstId = deploymentJob('d-2', kind).id;

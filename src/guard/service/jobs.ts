@@ -17,6 +17,7 @@ import type { NumberedFile } from '../../services/numbered-files.ts';
 import { orderMove } from '../../services/writable-move.ts';
 import { requireBuildHash } from '../commands/context.ts';
 import { readInstalled } from '../trial/trial-view.ts';
+import { describeExit, type ServiceExit } from './exit.ts';
 import { environmentCause } from './external-cause.ts';
 import { runFile, specOf, writeRunFile } from './files.ts';
 import { requireNotBarred } from './floor.ts';
@@ -25,7 +26,6 @@ import { requireData } from './missing-data.ts';
 import type { InstanceFiles, JobPlan, JobRunner, ServiceGuardDeps } from './ports.ts';
 import { openForApplication } from './registry-logins.ts';
 import { factsOf, maskedTail } from './run.ts';
-import { describeExit, type ServiceExit } from './start.ts';
 
 const keptLines = 50;
 const noOutput: ReturnType<JobRunner['output']> = { lines: [], lineCount: 0 };

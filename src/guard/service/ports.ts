@@ -6,8 +6,9 @@
  * - jobs.ts: commands that run at most once
  * - runs.ts: the runs of schedules, and one-off commands
  * - builds.ts: builds, with the secrets that they may see
- * - start.ts, start-plan.ts: before each start, and after each exit
- * - replicas.ts, replica-requests.ts: the processes other than `web`
+ * - start.ts, start-record.ts, start-plan.ts: before each start of the instance
+ * - exit.ts: after each exit
+ * - replicas.ts, replica-requests.ts, replica-start.ts: the processes other than `web`
  * - slots.ts, slot-requests.ts, slot-start.ts: two processes of `web` side by side
  * - traffic.ts: which of them gets the proxy's requests
  * - share.ts: a share of the clients for the process beside

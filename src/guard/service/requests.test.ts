@@ -5,9 +5,10 @@ import { expect, it } from 'vitest';
 import { createHost, type Host } from '../../../test/support/service-guard.ts';
 import { createSlotHost } from '../../../test/support/slot-host.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
+import { afterExit } from './exit.ts';
 import { readProcess } from './files.ts';
 import { applyRequest } from './requests.ts';
-import { afterExit, beforeStart } from './start.ts';
+import { beforeStart } from './start.ts';
 import { watchTrial } from './watch.ts';
 
 async function onTrial(): Promise<Host> {

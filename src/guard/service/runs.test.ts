@@ -5,11 +5,11 @@ import { createHost } from '../../../test/support/service-guard.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { readRevision } from '../../services/secrets/revisions.ts';
 import { addServiceRelease } from '../../services/testing/service-tree.ts';
+import type { ServiceExit } from './exit.ts';
 import { parseQueueRequest } from './host-request.ts';
 import type { RunPlan } from './ports.ts';
 import { applyRequest } from './requests.ts';
 import { afterRun, runStatus, timedOut } from './runs.ts';
-import type { ServiceExit } from './start.ts';
 import { recordUnstarted } from './unstarted.ts';
 
 const idOf = (number: number): string => number.toString(16).padStart(16, '0');

@@ -17,12 +17,12 @@ import type { NumberedFile } from '../../services/numbered-files.ts';
 import { isOutOfMemory } from '../../services/out-of-memory.ts';
 import type { RunRequest } from '../../services/service-host.ts';
 import { endedTrialFile } from '../trial/trial-file.ts';
+import type { ServiceExit } from './exit.ts';
 import { isStopped, runDirOf, specOf } from './files.ts';
 import { type JobInput, lastJobFields, lostResult, outcomeOf, prepareCommand } from './jobs.ts';
 import { createMarkStore, type Mark } from './marks.ts';
 import { rememberData } from './missing-data.ts';
 import type { InstanceFiles, RunPlan, RunRunner, ServiceGuardDeps } from './ports.ts';
-import type { ServiceExit } from './start.ts';
 import { committedRelease, releaseOfData } from './unstarted.ts';
 
 /** The time from SIGTERM to SIGKILL when a run is stopped or times out. */

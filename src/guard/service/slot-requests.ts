@@ -145,7 +145,7 @@ async function hasSwitched(deps: ServiceGuardDeps): Promise<boolean> {
   const { clock } = deps;
   for (const untilMs = clock.nowMs() + requestWaitMs; clock.nowMs() < untilMs; await clock.sleep(50)) {
     const choice = chooseSlot(deps, readTarget(deps));
-    if (typeof choice?.series !== 'string' || choice.slot === readRecord(deps)?.slot) return true;
+    if (choice === null || choice.kind === 'restart' || choice.slot === readRecord(deps)?.slot) return true;
   }
   // The program that began the switch may have died.
   await deps.unit.restart();

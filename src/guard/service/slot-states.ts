@@ -58,10 +58,13 @@ export interface SlotFiles {
   hasWeb: boolean;
 }
 
-/** `record` is the slot's latest start. Until the slot has restarted, it can be older than the order. */
+/**
+ * `record` is the slot's latest start. Until the slot has restarted, it can be older than the order. `checked` is the
+ * incarnation that is known to be healthy.
+ */
 export type SlotState = { slot: Slot; record: ProcessRecord | null } & (
   | { name: 'empty' | 'leaving' }
-  | { name: 'serving'; order: SlotOrder }
+  | { name: 'serving'; order: SlotOrder; checked: string | undefined }
   | { name: 'candidate' | 'recalled' | 'canary' | 'chosen'; order: BesideOrder }
   | { name: 'retiring' | 'draining'; record: ProcessRecord; sinceMs: number }
   | { name: 'stopping'; record: ProcessRecord; sinceMs: number; cause: 'replaced' | 'discarded' }
@@ -97,6 +100,11 @@ export function placeOf(start: ProcessRecord | null): 'in-place' | 'in-slot' | '
   return start?.slot === undefined ? 'in-place' : 'in-slot';
 }
 
+/** The slot that the latest start of the instance has given the traffic. It is serving or leaving. */
+export function mainSlotOf(states: SlotStates): SlotState | undefined {
+  return [states['web.1'], states['web.2']].find(({ name }) => name === 'serving' || name === 'leaving');
+}
+
 export function openOrderOf({ start, order }: Pick<SlotFiles, 'start' | 'order'>): BesideOrder | null {
   return order === null || order.id === start?.taken || order.slot === start?.slot ? null : order;
 }
@@ -119,7 +127,7 @@ function stateOf(files: SlotFiles, slot: Slot, former: SlotOrder | null): SlotSt
   if (start?.slot === slot) {
     if (start.isLeaving) return { name: 'leaving', slot, record };
     const { release, secrets = '', slotSeries: series = '' } = start;
-    return { name: 'serving', slot, record, order: { slot, release, secrets, series } };
+    return { name: 'serving', slot, record, order: { slot, release, secrets, series }, checked: start.checked };
   }
 
   const order = openOrderOf(files)?.slot === slot ? files.order : null;
@@ -166,6 +174,33 @@ function handoverOf({ order, records }: SlotFiles): Handover | null {
 }
 
 // The functions below return the file that stores a state.
+
+/** The slot that a start of the instance gives the traffic. */
+export interface ServingSlot {
+  slot: Slot;
+  series: string;
+  checked: string | undefined;
+}
+
+/** The fields of the next process.json that concern the slots. `serving` is null if `web` runs in no slot. */
+export function slotFieldsOf(
+  previous: ProcessRecord | null,
+  order: BesideOrder | null,
+  serving: ServingSlot | null,
+): Partial<ProcessRecord> {
+  const fields: Partial<ProcessRecord> = {};
+  if (serving !== null) {
+    fields.slot = serving.slot;
+    fields.slotSeries = serving.series;
+    const formerSeries = previous?.slot === serving.slot ? previous.formerSeries : previous?.slotSeries;
+    if (formerSeries !== undefined && placeOf(previous) === 'in-slot') fields.formerSeries = formerSeries;
+    if (serving.checked !== undefined) fields.checked = serving.checked;
+  }
+  // An order is closed for good once its slot has served.
+  const taken = order !== null && order.slot === serving?.slot ? order.id : previous?.taken;
+  if (taken !== undefined) fields.taken = taken;
+  return fields;
+}
 
 export const asLeaving = (start: ProcessRecord): ProcessRecord => ({ ...start, isLeaving: true });
 

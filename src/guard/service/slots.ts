@@ -35,6 +35,7 @@ import type { InstanceFiles } from './ports.ts';
 import {
   type BesideOrder,
   type Handover,
+  mainSlotOf,
   openOrderOf,
   otherSlot,
   placeOf,
@@ -189,10 +190,12 @@ export const mayHaveShare = ({ name }: SlotState): boolean => name === 'canary' 
 
 /** The handover with which this trial has moved the traffic. Null for a trial that starts its own process. */
 export function readSwitch(files: InstanceFiles, trial: Trial): Handover | null {
-  const { start, handover } = readSlotStates(files);
+  const states = readSlotStates(files);
+  const { start, handover } = states;
   if (handover?.updateId !== trial.updateId || handover.order.release !== trial.release) return null;
   // An assignment may take `web` away during the trial, and bring it back.
-  const serves = placeOf(start) === 'in-slot' && start?.slotSeries === handover.order.series;
+  const main = mainSlotOf(states);
+  const serves = main?.name === 'serving' && main.order.series === handover.order.series;
   if (start?.trialId === trial.id && !serves) return null;
   const spec = specOf(files.base, trial.release);
   return spec === null || isWebHere(files.base, spec) ? handover : null;
@@ -242,14 +245,12 @@ export function isOnTrial({ base }: InstanceFiles, { release, secrets }: Target)
   return trial?.release === release && (trial.secrets ?? secrets) === secrets;
 }
 
-/** The slot that serves a target. */
-export interface SlotChoice {
-  slot: Slot;
-  /** Null if the slot must restart in place. */
-  series: string | null;
-  /** The incarnation that is known to be healthy. */
-  checked?: string | undefined;
-}
+/** The slot that serves a target. `checked` is the incarnation that is known to be healthy. */
+export type SlotChoice =
+  /** The slot starts a new process, after its present one has stopped. */
+  | { kind: 'restart'; slot: Slot }
+  /** The chosen process gets the traffic, the serving one keeps it, or the former one gets it back. */
+  | { kind: 'switch' | 'keep' | 'rollback'; slot: Slot; series: string; checked: string | undefined };
 
 /** Whether a restart has been requested for this start of `web`. See `markOutgoing`. */
 export const isOutgoing = (files: InstanceFiles, web: ServiceProcess | null): boolean =>
@@ -259,23 +260,48 @@ export const isOutgoing = (files: InstanceFiles, web: ServiceProcess | null): bo
 export function chooseSlot(files: InstanceFiles, target: Target): SlotChoice | null {
   if (target.spec === null || !overlaps(target.spec)) return null;
   const states = readSlotStates(files);
-  const { start, openOrder: order, handover } = states;
+  const mustRestart = isOutgoing(files, readProcess(files));
+  const onTrial = isOnTrial(files, target);
+  return decideSlot({ states, target, mustRestart, onTrial });
+}
+
+export interface SlotFacts {
+  states: SlotStates;
+  target: Version;
+  /** A restart has been requested for the process that serves. */
+  mustRestart: boolean;
+  /** The target is the version of the open trial. */
+  onTrial: boolean;
+}
+
+/** The first rule that applies decides. Pure. */
+export function decideSlot({ states, target, mustRestart, onTrial }: SlotFacts): SlotChoice {
+  const { openOrder, handover, former } = states;
   const beside = besideOf(states)?.name;
+  const main = mainSlotOf(states);
+
   if (beside === 'chosen' && handover !== null && handover.name !== 'lost' && isSameVersion(handover.order, target)) {
     const checked = handover.name === 'checked' ? handover.process.incarnation : undefined;
-    return { slot: handover.order.slot, series: handover.order.series, checked };
+    return { kind: 'switch', slot: handover.order.slot, series: handover.order.series, checked };
   }
-  if (start?.slot === undefined) return { slot: order === null ? 'web.1' : otherSlot(order.slot), series: null };
-  const inPlace = { slot: start.slot, series: null };
-  if (placeOf(start) === 'leaving') return inPlace;
-  if (isSameVersion(start, target)) {
-    if (isOutgoing(files, readProcess(files))) return inPlace;
-    return { slot: start.slot, series: start.slotSeries ?? null, checked: start.checked };
+
+  if (main === undefined) {
+    const freeSlot = openOrder === null ? 'web.1' : otherSlot(openOrder.slot);
+    return { kind: 'restart', slot: freeSlot };
   }
+
+  const inPlace: SlotChoice = { kind: 'restart', slot: main.slot };
+  if (main.name !== 'serving') return inPlace;
+  if (isSameVersion(main.order, target)) {
+    // Only a damaged record lacks the series.
+    if (mustRestart || main.order.series === '') return inPlace;
+    return { kind: 'keep', slot: main.slot, series: main.order.series, checked: main.checked };
+  }
+
   // A trial gets a running process only if that process is chosen.
-  const former = isOnTrial(files, target) || beside === 'rejected' ? null : states.former;
+  if (onTrial || beside === 'rejected') return inPlace;
   if (former === null || !isSameVersion(former, target)) return inPlace;
   // One that was restarted in its slot may never have been healthy, so the proxy checks it first.
   const checked = handover?.replaced.health === 'checked' ? handover.replaced.incarnation : undefined;
-  return { slot: former.slot, series: former.series, checked };
+  return { kind: 'rollback', slot: former.slot, series: former.series, checked };
 }

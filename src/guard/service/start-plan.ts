@@ -4,11 +4,12 @@ import { asClusterError } from '../../errors.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { type ProcessRecord, processFile, runFile } from './files.ts';
+import { whyBarred } from './floor.ts';
 import type { ServiceGuardDeps } from './ports.ts';
 import { openForApplication } from './registry-logins.ts';
 
 /** Plain text. */
-type Secrets = Record<string, string>;
+export type Secrets = Record<string, string>;
 
 export interface StartPlan {
   incarnation: string;
@@ -20,6 +21,14 @@ export interface StartPlan {
   why: string;
   /** What the guard did, for the log. */
   notes: string[];
+}
+
+/**
+ * Returns why no process of the release may start, with the remedy, or ''. The starts of `web`, of a slot and of a replica
+ * all ask here, and a process that already runs keeps running. Jobs and runs do not ask here. Never throws.
+ */
+export function whyForbidden({ base }: ServiceGuardDeps, release: string): string {
+  return whyBarred(base, release);
 }
 
 /** The record of a start, with what carries over from the previous one. It runs nothing unless `why` is ''. */

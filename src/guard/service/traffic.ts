@@ -93,7 +93,7 @@ function findServing(deps: ServiceGuardDeps, target: Target): Serving | null {
   const choice = chooseSlot(deps, target);
   if (choice !== null) {
     const record = readProcess(deps, choice.slot);
-    if (record === null || record.series !== choice.series) return null;
+    if (choice.kind === 'restart' || record?.series !== choice.series) return null;
     const isChecked = record.state === 'running' && record.incarnation === choice.checked;
     return isChecked || !awaitsCheck(deps, target)
       ? { serves: choice.slot, isChecked, process: processOf(record) }
@@ -172,7 +172,8 @@ export async function restartInstance(deps: ServiceGuardDeps, waitMs: number, is
   if (deps.unit.proxy === undefined || !isBehindProxy(deps)) return deps.unit.restart(isDone);
   if (web?.state === 'running' && web.slot === undefined) markOutgoing(deps, web.incarnation);
   await tryRouting(deps);
-  const stays = web?.slot !== undefined && typeof chooseSlot(deps, readTarget(deps))?.series === 'string';
+  const choice = web?.slot === undefined ? null : chooseSlot(deps, readTarget(deps));
+  const stays = choice !== null && choice.kind !== 'restart';
   if (web?.state === 'running' && !stays)
     await drain(deps, web.slot ?? 'web', Math.min(waitMs, specOf(deps.base, web.release)?.stopMs ?? 0));
   if (isDone?.()) return tryRouting(deps);

@@ -7,23 +7,18 @@ import { hostAndPort } from '../../base/address.ts';
 import { quietly, readOrEmpty } from '../../base/files.ts';
 import { whenAborted } from '../../base/signals.ts';
 import { within } from '../../base/within.ts';
+import { afterExit, describeExit, type ServiceExit } from '../../guard/service/exit.ts';
 import { readProcess, specOf } from '../../guard/service/files.ts';
 import { rememberData } from '../../guard/service/missing-data.ts';
 import type { RunPlan, ServiceGuardDeps } from '../../guard/service/ports.ts';
 import { followWeb } from '../../guard/service/replica-requests.ts';
+import { beforeReplicaStart } from '../../guard/service/replica-start.ts';
 import { readReplicas } from '../../guard/service/replicas.ts';
 import { unfinishedRuns } from '../../guard/service/runs.ts';
 import { followSlot } from '../../guard/service/slot-requests.ts';
 import { readSlots } from '../../guard/service/slots.ts';
 import { logTailLines } from '../../guard/service/stack-traces.ts';
-import {
-  afterExit,
-  beforeReplicaStart,
-  beforeStart,
-  describeExit,
-  type ServiceExit,
-  type StartPlan,
-} from '../../guard/service/start.ts';
+import { beforeStart, type StartPlan } from '../../guard/service/start.ts';
 import { openTrial } from '../../guard/trial/trial-view.ts';
 import type { Logger } from '../../ports/logger.ts';
 import { webProcess } from '../../ports/services.ts';
