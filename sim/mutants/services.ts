@@ -10,7 +10,6 @@ const mutant = (name: string, promise: string, ...changes: Edit[]): Mutant => ({
   changes: changes.map(([file, old, fresh]) => ({ file: `src/${file}`, old, new: fresh })),
 });
 
-const planHost = 'deploy/4-plan/plan-host.ts';
 const planRotation = 'deploy/4-plan/plan-rotation.ts';
 const jobs = 'guard/service/jobs.ts';
 const verify = 'guard/service/verify.ts';
@@ -30,7 +29,7 @@ const deploymentMutants: Mutant[] = [
   mutant(
     'neither leader nor node waits for the soak',
     'P4',
-    [planHost, ' && report.healthyForMs >= timing.soakMs', ''],
+    ['deploy/4-plan/plan-soak.ts', ' && facts.healthyForMs >= facts.soakMs', ''],
     [commands, ' && healthyForMs >= soakMs', ''],
   ),
   mutant('a failed release is not blocked', 'P10', [
@@ -129,8 +128,8 @@ const deploymentMutants: Mutant[] = [
     'has(node)',
   ]),
   mutant('a failed release is blamed before it is hashed', 'blame', [
-    planHost,
-    'report.lastRollback?.verifying &&',
+    'deploy/4-plan/plan-rollback.ts',
+    'trial.isHashing &&',
     'false &&',
   ]),
   mutant('a release excuses itself by writing into its files', 'P10', [
@@ -462,7 +461,7 @@ const quorumMutants: Mutant[] = [
   mutant(
     'a member is committed before it has caught up',
     'caught up',
-    ['deploy/quorum/verdict.ts', 'if (!mustCatchUp(record, task)) return null;', 'return null;'],
+    ['deploy/quorum/verdict.ts', 'if (!mustCatchUp(record, task))', 'if (true)'],
     [commands, 'requireCaughtUp(nodeId, service, now);', ''],
   ),
 ];

@@ -35,6 +35,7 @@ import {
   timingOf,
   willRevert,
 } from '../model/task-rules.ts';
+import { type BesideTimer, type ConditionTimer, type HostTimer, hostTimerKey } from '../model/timers.ts';
 import { observeSnapshots } from '../snapshots/migration.ts';
 import { observePages } from './observe-pages.ts';
 import { createBystanderObserver, hasFailedVisitors } from './observe-requests.ts';
@@ -177,7 +178,8 @@ function hostsToPoll(record: DeploymentRecord, members: NodeInfo[], timers: Time
   const deployed = idsOf((task) => task.phase === 'committed' && shouldServe(record, task));
   const states = new Map(members.filter(isOnline).map((node) => [node.nodeId, summaryOf(node, record.service)?.state]));
   const suspects = deployed.filter(
-    (nodeId) => timers.has(`unwell:${nodeId}`) || ['unhealthy', 'starting'].includes(states.get(nodeId) ?? ''),
+    (nodeId) =>
+      timers.has(hostTimerKey('unwell', nodeId)) || ['unhealthy', 'starting'].includes(states.get(nodeId) ?? ''),
   );
   // A heartbeat may be seconds old, so the latest hosts are asked before the next one begins and before the end.
   const recent = inFlight.length === 0 ? deployed.slice(-maxRechecked) : [];
@@ -239,7 +241,7 @@ function runTimers(
     if (busy.has(nodeId)) continue;
     const node = findNode({ nodes }, nodeId);
     const report = node?.instance;
-    const conditions = {
+    const conditions: Record<ConditionTimer, boolean> = {
       silent: !hostResponds(node),
       health: task.phase === 'activating' && report !== undefined,
       ready: task.phase === 'activating' && report !== undefined && hasStarted(record, task, report),
@@ -247,7 +249,8 @@ function runTimers(
       rollback: task.phase === 'rolling-back',
       unwell: task.incarnationTrial !== '' && report !== undefined && !isSteady(record, task, report),
     };
-    for (const [timer, holds] of Object.entries(conditions)) runTimer(timers, `${timer}:${nodeId}`, holds, nowMs);
+    for (const timer of Object.keys(conditions) as ConditionTimer[])
+      runTimer(timers, hostTimerKey(timer, nodeId), conditions[timer], nowMs);
     if (startsBeside(record, task)) runBesideTimers(timers, { record, task, report, paused }, nowMs);
   }
 }
@@ -264,20 +267,24 @@ function runBesideTimers(
   nowMs: number,
 ): void {
   const { nodeId, phase } = task;
+  const run = (timer: BesideTimer, holds: boolean): void => runTimer(timers, hostTimerKey(timer, nodeId), holds, nowMs);
+  const reset = (...names: HostTimer[]): void => {
+    for (const timer of names) timers.delete(hostTimerKey(timer, nodeId));
+  };
   const waits = isOpen(task) ? !paused : phase === 'draining' || phase === 'activating';
   const exists = report !== undefined && !report.beside?.ending && isTargetBeside(record, task, report);
   const isStarting = waits && exists && report.beside?.state !== 'healthy';
   // The process of a replaced deployment may be slow to leave the slot, and that is not the new release's fault.
   const awaitsSlot = report?.beside?.incarnation === '';
-  runTimer(timers, `beside:${nodeId}`, isStarting && !awaitsSlot, nowMs);
-  runTimer(timers, `beside-slot:${nodeId}`, isStarting && awaitsSlot, nowMs);
+  run('beside', isStarting && !awaitsSlot);
+  run('beside-slot', isStarting && awaitsSlot);
   const lacksPorts = exists && !isStarting && lackedPortsOf(task, report).length > 0;
-  runTimer(timers, `beside-ports:${nodeId}`, waits && lacksPorts, nowMs);
-  runTimer(timers, `beside-hash:${nodeId}`, waits && report?.lastBeside?.verifying === true, nowMs);
-  if (exists || !waits) for (const timer of ['first', 'last']) timers.delete(`${timer}:startBeside:${nodeId}`);
-  if (!exists || report.beside?.share) timers.delete(`first:share:${nodeId}`);
+  run('beside-ports', waits && lacksPorts);
+  run('beside-hash', waits && report?.lastBeside?.verifying === true);
+  if (exists || !waits) reset('first:startBeside', 'last:startBeside');
+  if (!exists || report.beside?.share) reset('first:share');
   // A start that is repeated after the host was held has its own limit.
-  if (isStarting) for (const timer of ['first:drain', 'first:activate', 'health']) timers.delete(`${timer}:${nodeId}`);
+  if (isStarting) reset('first:drain', 'first:activate', 'health');
 }
 
 function runTimer(timers: Timers, key: string, holds: boolean, nowMs: number): void {

@@ -4,7 +4,7 @@ import { busyNodes, findNode, waited } from '../../rollout/observation.ts';
 import { failureOf, planCanary, waitForAnswer } from '../../rollout/plan.ts';
 import { currentTask, inFlightPhases, isOpen, releaseFailureKinds } from '../../rollout/record.ts';
 import { planStaging } from '../../rollout/staging.ts';
-import { waitFor } from '../../rollout/waits.ts';
+import { type WaitReason, waitFor } from '../../rollout/waits.ts';
 import { isSteady } from '../3-observe/observe.ts';
 import { hasWeb } from '../model/processes.ts';
 import {
@@ -29,6 +29,7 @@ import {
   timingOf,
   willRevert,
 } from '../model/task-rules.ts';
+import { hostTimerKey, readHostTimer } from '../model/timers.ts';
 import { nextMember, passGate } from '../quorum/gate.ts';
 import { joinGroup, startsNext } from '../quorum/together.ts';
 import { planEnd, planMember } from '../quorum/verdict.ts';
@@ -43,6 +44,19 @@ import { drainStep, isLastInRotation, waitForOthers } from './plan-rotation.ts';
 import { planShare } from './plan-share.ts';
 import { waitReason } from './waits.ts';
 import { deploymentStepWaitReason } from './words.ts';
+
+/** The timers of this file that belong to no host. model/timers.ts names those of a host. */
+type DeploymentTimer = 'assets' | 'pause' | 'last:clean:';
+
+const readDeploymentTimer = (observation: ServiceObservation, timer: DeploymentTimer): number =>
+  waited(observation, timer);
+
+const waitWithoutLimit = (
+  observation: ServiceObservation,
+  timer: DeploymentTimer,
+  reason: WaitReason,
+  seen: string,
+): DeploymentStep => waitFor(observation, timer, null, reason, seen, 0);
 
 export const deploymentRules: DeploymentStrategy['rules'] = {
   planBetweenHosts(observation, record) {
@@ -66,7 +80,7 @@ function assetsFirst<S extends DeploymentStep | null>(observation: ServiceObserv
   const bringsClients = step?.kind === 'drain' || (step?.kind === 'share' && step.percent > 0);
   if (!bringsClients || lackAssets.length === 0) return step;
   const reason = waitReason('unknown', 'the assets to arrive');
-  return waitFor(observation, 'assets', null, reason, `not yet on ${nameSome(lackAssets, 3)}`, 0);
+  return waitWithoutLimit(observation, 'assets', reason, `not yet on ${nameSome(lackAssets, 3)}`);
 }
 
 /** However a deployment ends, it first stops the processes that do not serve. Before a last job, it has done so. */
@@ -133,27 +147,89 @@ function exceedsWebAtOnce(observation: ServiceObservation, record: DeploymentRec
 const beginHost = (observation: ServiceObservation, record: DeploymentRecord, task: HostTask): DeploymentStep =>
   waitForOthers(observation, record, task) ?? passGate(observation, record, task, drainStep(observation, record, task));
 
-function planBetweenHosts(observation: ServiceObservation, record: DeploymentRecord): DeploymentStep {
+/** What decides whether a deployment continues, while no host is in flight. */
+export interface CourseFacts {
+  /** A committed host still runs a command. */
+  hasBusyHost: boolean;
+  isStopping: boolean;
+  /** A revert has begun, and has failed on a host in a way that ends it. */
+  hasRevertStopped: boolean;
+  /** An operator's request that the deployment has not followed yet. */
+  request: 'revert' | 'abort' | null;
+  canRevert: boolean;
+  /** The step that follows the latest job, or null if no job holds the deployment up. */
+  job: DeploymentStep | null;
+  lacksFirstJob: boolean;
+  /** The tasks that have not begun. */
+  open: HostTask[];
+}
+
+export type CourseDecision =
+  | { kind: 'await-answer' }
+  | { kind: 'follow-job'; step: DeploymentStep }
+  | { kind: 'stop' }
+  | { kind: 'stop-at'; task: HostTask }
+  | { kind: 'begin-revert' }
+  | { kind: 'finish-revert' }
+  | { kind: 'continue' };
+
+function courseFactsOf(observation: ServiceObservation, record: DeploymentRecord): CourseFacts {
+  const { requested, revertBegun, tasks } = record;
   const busy = busyNodes({ ...observation, underWay: observation.underWay?.filter((one) => !isBesideStep(one)) ?? [] });
+  const isPending = requested === 'abort' || (requested === 'revert' && !revertBegun);
+  return {
+    hasBusyHost: tasks.some(({ nodeId }) => busy.has(nodeId) && currentTask(record, nodeId).phase === 'committed'),
+    isStopping: record.state === 'stopping',
+    hasRevertStopped: revertBegun && tasks.some(stopsRevert),
+    request: isPending ? requested : null,
+    canRevert: canRevert(record),
+    job: planJob(observation, record),
+    lacksFirstJob: awaitsFirstJob(record),
+    open: tasks.filter(isOpen),
+  };
+}
+
+export function decideCourse(facts: CourseFacts): CourseDecision {
+  const { job, request } = facts;
   // A busy host counts as out of rotation, so the next one would neither drain for it nor wait for it to settle.
-  if (record.tasks.some(({ nodeId }) => busy.has(nodeId) && currentTask(record, nodeId).phase === 'committed'))
-    return waitForAnswer(observation, deploymentStepWaitReason);
-  // The staging of a host that was silent may fail after the migration has begun.
-  if (record.state === 'stopping')
-    return (awaitsFirstJob(record) ? planJob(observation, record) : null) ?? planStop(record);
-  if (record.revertBegun && record.tasks.some(stopsRevert)) return finishRevert(record);
-  const open = record.tasks.filter(isOpen);
-  const asksRevert = record.requested === 'revert' && !record.revertBegun;
-  const job = planJob(observation, record);
+  if (facts.hasBusyHost) return { kind: 'await-answer' };
+  if (facts.isStopping) {
+    // The staging of a host that was silent may fail after the migration has begun.
+    return facts.lacksFirstJob && job !== null ? { kind: 'follow-job', step: job } : { kind: 'stop' };
+  }
+  if (facts.hasRevertStopped) return { kind: 'finish-revert' };
   // A job is stopped before a revert begins.
-  if (asksRevert && canRevert(record) && (job === null || job.kind === 'finish')) return { kind: 'revert' };
-  if (job !== null) return job;
-  if ((asksRevert || record.requested === 'abort') && open[0] !== undefined) return stopAt(record, open[0]);
-  return (
-    checkDeployed(observation, record) ??
-    checkProgress(observation, record, open) ??
-    planOpen(observation, record, open)
-  );
+  const isJobOver = job === null || job.kind === 'finish';
+  if (request === 'revert' && facts.canRevert && isJobOver) return { kind: 'begin-revert' };
+  if (job !== null) return { kind: 'follow-job', step: job };
+  const [task] = facts.open;
+  if (request !== null && task !== undefined) return { kind: 'stop-at', task };
+  return { kind: 'continue' };
+}
+
+function planBetweenHosts(observation: ServiceObservation, record: DeploymentRecord): DeploymentStep {
+  const facts = courseFactsOf(observation, record);
+  const decision = decideCourse(facts);
+  switch (decision.kind) {
+    case 'await-answer':
+      return waitForAnswer(observation, deploymentStepWaitReason);
+    case 'follow-job':
+      return decision.step;
+    case 'stop':
+      return planStop(record);
+    case 'stop-at':
+      return stopAt(record, decision.task);
+    case 'begin-revert':
+      return { kind: 'revert' };
+    case 'finish-revert':
+      return finishRevert(record);
+    case 'continue':
+      return (
+        checkDeployed(observation, record) ??
+        checkProgress(observation, record, facts.open) ??
+        planOpen(observation, record, facts.open)
+      );
+  }
 }
 
 /** Returns null if all responding hosts have their release. */
@@ -177,52 +253,68 @@ function planStage(observation: ServiceObservation, record: DeploymentRecord, op
   return null;
 }
 
+/** The stages of a deployment that continues, in their order. The first one that has a step returns it. */
 function planOpen(observation: ServiceObservation, record: DeploymentRecord, open: HostTask[]): DeploymentStep {
-  const responds = ({ nodeId }: HostTask): boolean => hostResponds(findNode(observation, nodeId));
   // Hosts that only have to move their traffic back wait for no staging.
-  const early = record.revertBegun ? planTogether(observation, record, []) : null;
-  const first = early ?? planStage(observation, record, open) ?? waitForOldProcesses(observation, record);
-  if (first !== null) return first;
-  const rankOf = (task: HostTask): number => {
-    if (!responds(task)) return retires(task) ? 4 : 2;
-    if (retires(task)) return 3;
-    return isDown(observedWeb(findNode(observation, task.nodeId))) ? 0 : 1;
-  };
-  const next = nextMember(observation, record) ?? open.toSorted((one, two) => rankOf(one) - rankOf(two))[0];
-  if (next === undefined) {
-    if (record.revertBegun) return finishRevert(record);
-    const stopping = planStopBeside(observation, record, goalAfterCommit(record));
-    if (!('left' in stopping)) return stopping;
-    return (
-      planFloorAtEnd(observation, record) ??
-      planClean(observation, record) ??
-      planLastJob(observation, record, stopping.left) ?? {
-        kind: 'finish',
-        outcome: 'committed',
-        operatorMust: null,
-      }
-    );
-  }
+  const switchBack = record.revertBegun ? planTogether(observation, record, []) : null;
+  if (switchBack !== null) return switchBack;
+  const preparation = planStage(observation, record, open) ?? waitForOldProcesses(observation, record);
+  if (preparation !== null) return preparation;
+
+  const next = nextMember(observation, record) ?? nextHost(observation, open);
+  if (next === undefined) return record.revertBegun ? finishRevert(record) : planAfterHosts(observation, record);
+
   const share = planShare(observation, record);
   if (share !== null) return share;
   if (record.requested === 'pause')
-    return waitFor(observation, 'pause', null, waitReason('operator'), `paused, ${open.length} hosts to go`, 0);
+    return waitWithoutLimit(observation, 'pause', waitReason('operator'), `paused, ${open.length} hosts to go`);
+  const firstJob = planFirstJob(observation, record, open);
+  if (firstJob !== null) return firstJob;
+  const canary = planCanary(observation, record, open.length);
+  if (canary !== null) return canary;
+  const starting = startsNext(observation, record, next);
+  return planOneWay(observation, record, starting, () => planNextHost(observation, record, next));
+}
+
+/** A host whose `web` is down comes first, and hosts that retire come last. A silent host follows those that respond. */
+function nextHost(observation: ServiceObservation, open: HostTask[]): HostTask | undefined {
+  const rankOf = (task: HostTask): number => {
+    const node = findNode(observation, task.nodeId);
+    if (retires(task)) return hostResponds(node) ? 3 : 4;
+    if (!hostResponds(node)) return 2;
+    return isDown(observedWeb(node)) ? 0 : 1;
+  };
+  return open.toSorted((one, two) => rankOf(one) - rankOf(two))[0];
+}
+
+/** Starts the job before the hosts, after its snapshots and pages. Returns null if no such job waits to start. */
+function planFirstJob(
+  observation: ServiceObservation,
+  record: DeploymentRecord,
+  open: HostTask[],
+): DeploymentStep | null {
   const [jobHost] = jobCandidates(record, 'before-hosts');
-  if (jobHost !== undefined) {
+  if (jobHost === undefined) return null;
+  const start = (): DeploymentStep => {
+    const snapshots = planSnapshots(observation, record, 'snapshots');
+    if (snapshots !== null) return snapshots;
     const job = planJobStart(observation, record, 'before-hosts');
-    const start = (): DeploymentStep =>
-      planSnapshots(observation, record, 'snapshots') ??
-      (job?.kind === 'job' ? planPagesBefore(observation, record, job.nodeId) : null) ??
-      job ??
-      planUnreachable(observation, record, jobHost);
-    return record.deployment.oneWay?.at === 'release-command' ? planOneWay(observation, record, open, start) : start();
-  }
-  return (
-    planCanary(observation, record, open.length) ??
-    planOneWay(observation, record, startsNext(observation, record, next), () =>
-      planNextHost(observation, record, next),
-    )
-  );
+    if (job === null) return planUnreachable(observation, record, jobHost);
+    const pages = job.kind === 'job' ? planPagesBefore(observation, record, job.nodeId) : null;
+    return pages ?? job;
+  };
+  return record.deployment.oneWay?.at === 'release-command' ? planOneWay(observation, record, open, start) : start();
+}
+
+/** Plans what follows the last host, up to the end of a committed deployment. */
+function planAfterHosts(observation: ServiceObservation, record: DeploymentRecord): DeploymentStep {
+  const stopping = planStopBeside(observation, record, goalAfterCommit(record));
+  if (!('left' in stopping)) return stopping;
+  const remaining =
+    planFloorAtEnd(observation, record) ??
+    planClean(observation, record) ??
+    planLastJob(observation, record, stopping.left);
+  return remaining ?? { kind: 'finish', outcome: 'committed', operatorMust: null };
 }
 
 /**
@@ -231,7 +323,7 @@ function planOpen(observation: ServiceObservation, record: DeploymentRecord, ope
  */
 function planClean(observation: ServiceObservation, record: DeploymentRecord): DeploymentStep | null {
   if (record.kind !== 'update' || record.deployment.action !== 'remove') return null;
-  const isDue = waited(observation, 'last:clean:') === 0;
+  const isDue = readDeploymentTimer(observation, 'last:clean:') === 0;
   return planFinalSnapshots(observation, record) ?? (isDue ? { kind: 'clean' } : null);
 }
 
@@ -256,7 +348,7 @@ function checkDeployed(observation: ServiceObservation, record: DeploymentRecord
     const seen = report.reason || 'it was restarted';
     // A member may fail its check during an election.
     const hasFailed = report.state === 'unhealthy' && record.deployment.quorum === undefined;
-    if (hasFailed || waited(observation, `unwell:${nodeId}`) >= readyMs + soakMs) {
+    if (hasFailed || readHostTimer(observation, 'unwell', nodeId) >= readyMs + soakMs) {
       const wanted = `${record.service} to stay healthy on ${nodeId}`;
       return planStop(
         record,
@@ -271,7 +363,7 @@ function checkDeployed(observation: ServiceObservation, record: DeploymentRecord
     }
     waiting ??= waitFor(
       observation,
-      `unwell:${nodeId}`,
+      hostTimerKey('unwell', nodeId),
       nodeId,
       waitReason('updated-node-health', nodeId),
       seen,

@@ -2,58 +2,63 @@
  * Plans one host of a deployment: hold, activation, soak, and commit or rollback. Pure.
  * The phases are those of update/plan-node.ts. The rules differ because the daemon outlives the instance: a host that
  * does not respond says nothing about the release, and only the host's own report of a rollback can blame it (P10).
+ *
+ * The start is planned here, the soak in plan-soak.ts, and the rollback in plan-rollback.ts. Each has three functions:
+ * `…FactsOf` reads the observation, `decide…` holds the rules in their order, and `plan…` turns the decision into a step.
  */
 
 import { checkSilenceMs } from '../../ports/services.ts';
-import { findNode, noAnswer, waited } from '../../rollout/observation.ts';
+import type { SmokeFailure } from '../../ports/smoke.ts';
+import { findNode, noAnswer } from '../../rollout/observation.ts';
 import { failedStep, failureOf, rollbackStep } from '../../rollout/plan.ts';
-import type { FailureKind } from '../../rollout/record.ts';
-import { type WaitReason, waitFor, waitForHost } from '../../rollout/waits.ts';
+import { waitFor, waitForHost } from '../../rollout/waits.ts';
 import { hasStarted } from '../3-observe/observe.ts';
 import { yieldToLocalRollback } from '../model/local-rollbacks.ts';
 import { reportedWeb } from '../model/processes.ts';
-import {
-  type DeploymentRecord,
-  type DeploymentStep,
-  type Host,
-  type HostFailure,
-  type HostTask,
-  isDown,
-  type ServiceObservation,
-} from '../model/record.ts';
+import type { DeploymentRecord, DeploymentStep, Host, HostTask, ServiceObservation } from '../model/record.ts';
 import {
   commandOf,
   type HostStep,
   hostStepsOf,
   isDue,
-  limitsOf,
   matchesSecrets,
   operationOf,
   repeatMs,
   retires,
-  runsTarget,
   shouldServe,
   startsBeside,
-  staysStopped,
   timingOf,
 } from '../model/task-rules.ts';
-import { waitForCatchUp } from '../quorum/verdict.ts';
-import { causedByDamage, failureFor, failureOfRollback, lostPageOf, seconds } from './blame.ts';
-import { dependencyLimitMs } from './plan-errors.ts';
-import { drainMsOf, drainStep, needsLastResort, waitForDrain } from './plan-rotation.ts';
+import { hostTimerKey, readHostTimer } from '../model/timers.ts';
+import { seconds } from './blame.ts';
+import {
+  beginSoak,
+  giveUp,
+  hasCommitted,
+  isAsWanted,
+  isOnTrial,
+  reasonOf,
+  reportedFailure,
+  wait,
+} from './host-trial.ts';
+import { planRollingBack } from './plan-rollback.ts';
+import { drainStep, needsLastResort, waitForDrain } from './plan-rotation.ts';
 import { describeSmoke, smokeLimitMs, smokeOf } from './plan-smoke.ts';
+import { planSoak } from './plan-soak.ts';
 import { describeStop, waitReason } from './waits.ts';
 
 /** An unchanged host is postponed after it has not responded for this long. A daemon restarts faster, ms. */
 const postponeAfterMs = 20_000;
 /** The guard acts first at a deadline, because it knows more about the cause, ms. */
 const guardFirstMs = 1_000;
+/** After a failed page, the guard gets this long to roll back before the leader asks for it, ms. */
+const guardAfterPageMs = 3 * guardFirstMs;
 
 /** Returns null without a report. */
 export function hostOf(observation: ServiceObservation, record: DeploymentRecord, task: HostTask): Host | null {
   const report = findNode(observation, task.nodeId)?.instance;
   if (report === undefined) return null;
-  return { observation, record, task, report, timer: (name) => waited(observation, `${name}:${task.nodeId}`) };
+  return { observation, record, task, report, timer: (name) => readHostTimer(observation, name, task.nodeId) };
 }
 
 export function planHost(observation: ServiceObservation, record: DeploymentRecord, task: HostTask): DeploymentStep {
@@ -95,8 +100,8 @@ export function planUnreachable(
   const isUnchanged = phase === 'pending' || phase === 'staged' || phase === 'draining';
   const limitMs = isUnchanged ? postponeAfterMs : record.options.gateTimeoutMs;
   const seen = `its daemon does not respond: ${noAnswer(findNode(observation, nodeId))}`;
-  if (waited(observation, `silent:${nodeId}`) < limitMs && record.requested !== 'abort') {
-    return waitFor(observation, `silent:${nodeId}`, nodeId, waitReason('reachable', nodeId), seen, limitMs);
+  if (readHostTimer(observation, 'silent', nodeId) < limitMs && record.requested !== 'abort') {
+    return waitFor(observation, hostTimerKey('silent', nodeId), nodeId, waitReason('reachable', nodeId), seen, limitMs);
   }
   const then = isUnchanged
     ? 'it is brought up to date when it returns'
@@ -167,204 +172,137 @@ function planChange({ observation, record, task }: Host): DeploymentStep {
   };
 }
 
-function planStarting(host: Host): DeploymentStep {
-  const { record, task, report, timer } = host;
-  const operation = operationOf(record, task);
-  const isNew = report.incarnation !== task.incarnationBefore;
-  const hasChanged = operation === null ? hasStarted(record, task, report) : isNew || operation !== 'restart';
-  if (hasChanged && isAsWanted(host)) return beginSoak(host);
-  const hasSecrets = isOnTrial(host) || matchesSecrets(record, task, report.secrets?.installed);
-  const missedStop = operation === 'stop' && report.startsAtBoot === true;
-  const isLost = operation === null ? report.installed !== task.to || !hasSecrets : !isNew || missedStop;
-  if (isLost && isDue(timer('last:activate'))) return planActivation(host);
-
-  // Until its activation arrives, a host reports the pages that failed before a collision.
-  const failedPage = isLost && record.deployment.collision ? undefined : smokeOf(host)?.failure;
-  if (failedPage !== undefined) {
-    // Only an older guard needs the command. Both at once could restart the previous release twice.
-    const why = describeSmoke(host, failedPage);
-    if (timer('smoke') >= 3 * guardFirstMs) return giveUp(host, 'health', why);
-    return wait(host, 'smoke', waitReason('rollback', task.nodeId), why, 0);
-  }
-  const { stopMs, ...timing } = timingOf(record, task);
-  // A process that fails after its pages have passed needs no time for them, and has met the guard's deadline.
-  const hasTurned = smokeOf(host)?.state === 'passed' && reportedWeb(report) === 'unhealthy';
-  const readyMs = timing.readyMs + (hasTurned ? 0 : smokeLimitMs(host));
-  const seen = hasChanged ? report.reason || report.state : 'not started yet';
-  // A process that got the traffic has met `ready`, but a daemon that restarts must check it once more.
-  const graceMs = guardFirstMs + (startsBeside(record, task) ? checkSilenceMs : 0);
-  // A stop changes the incarnation too, so without a switch the start cannot be told from it.
-  const isLate = operation === null && !retires(task) && timer('ready') >= readyMs + graceMs;
-  // The time before the activation that has arrived, such as a reboot, is not the release's.
-  const forMs = Math.min(timer('health'), (!isLost && timer('last:activate')) || Infinity);
-  const isStopping = report.incarnation === task.incarnationBefore && report.state === 'starting' && isOnTrial(host);
-  if (isStopping && !startsBeside(record, task) && forMs >= repeatMs && forMs < stopMs) {
-    const why = describeStop(stopMs, record.deployment.settings);
-    return wait(host, 'health', waitReason('old-stop', task.nodeId), why, stopMs + readyMs);
-  }
-  if (!isLate && forMs < stopMs + readyMs + graceMs)
-    return wait(host, 'health', reasonOf(host, 'health'), seen, stopMs + readyMs);
-  if (!shouldServe(record, task)) return giveUp(host, 'activate', `did not stop within ${seconds(stopMs + readyMs)}`);
-  return giveUp(
-    host,
-    hasChanged ? 'health' : 'activate',
-    `did not become healthy within ${seconds(readyMs)} (last: ${seen})`,
-  );
+/** What the leader knows about a host after it has sent the activation. */
+export interface StartFacts {
+  /** False if the task stops or retires the instance. */
+  shouldServe: boolean;
+  /** The report describes the instance after the activation. */
+  hasChanged: boolean;
+  isAsWanted: boolean;
+  /** The report shows no effect of the activation. */
+  isLost: boolean;
+  /** The last activation is old enough to send another one. */
+  mayRepeat: boolean;
+  /** The page that failed the smoke test, and how long the leader has waited for the guard since. */
+  failedPage: SmokeFailure | undefined;
+  failedPageForMs: number;
+  /** The new process cannot start until the old one has ended. */
+  awaitsOldStop: boolean;
+  activatedForMs: number;
+  /** 0 until the release has started, and if its start cannot be seen. */
+  startedForMs: number;
+  stopMs: number;
+  /** Includes the time for the smoke test. */
+  readyMs: number;
+  /** The leader acts this long after a deadline. */
+  graceMs: number;
 }
 
-function planSoak(host: Host): DeploymentStep {
+export type StartDecision =
+  | { kind: 'begin-soak' }
+  | { kind: 'activate-again' }
+  | { kind: 'await-guard'; page: SmokeFailure }
+  | { kind: 'await-old-stop' }
+  | { kind: 'await-health' }
+  | { kind: 'page-failed'; page: SmokeFailure }
+  | { kind: 'not-stopped' }
+  | { kind: 'not-started' }
+  | { kind: 'not-healthy' };
+
+function startFactsOf(host: Host): StartFacts {
   const { record, task, report, timer } = host;
-  if (hasCommitted(host)) return commit(host);
+  const { hasChanged, isLost } = effectOfActivation(host);
   const timing = timingOf(record, task);
-  const limitMs = limitsOf(timing).stabilizeTimeoutMs;
-  const soak = (seen: string): DeploymentStep => wait(host, 'stable', reasonOf(host, 'stability'), seen, limitMs);
-  const isSame = report.incarnation === task.incarnationTrial;
-  const behind = isSame && isAsWanted(host) ? waitForCatchUp(host) : null;
-  if (behind !== null) return typeof behind === 'string' ? giveUp(host, 'join', behind) : behind;
-  const { unanswered } = report;
-  if (isSame && isAsWanted(host) && !unanswered && report.healthyForMs >= timing.soakMs) {
-    if (report.undecided && timer('stable') < limitMs)
-      return soak(`healthy, but ${report.undecided} requests have no response yet`);
-    // One process has stayed healthy for the whole soak (P4).
-    return timer('first:commit') < record.options.gateTimeoutMs
-      ? commit(host)
-      : giveUp(host, 'unknown', 'the host did not accept the commit');
-  }
-  // After a manual restart or a reboot, the soak begins again with the next process.
-  const isReplaced = report.trial?.replaced?.includes(task.incarnationTrial) === true || !shouldServe(record, task);
-  if (!isSame && isReplaced && isAsWanted(host)) return beginSoak(host);
-  if (timer('stable') >= limitMs) return giveUp(host, 'unknown', `did not stay healthy for ${seconds(timing.soakMs)}`);
-  if (isSame && isAsWanted(host) && unanswered) return soak(`${unanswered}; waiting for a check to pass`);
-  if (isSame && isAsWanted(host)) return soak(`healthy, checking for ${seconds(timing.soakMs)}`);
-  const mayRecover =
-    (report.state === 'starting' && (isSame || isReplaced)) ||
-    ((report.excuse !== null || report.state === 'stopped') && timer('unwell') < repeatMs);
-  if (mayRecover) return soak(report.reason);
-  const before = checksProcessOnly(host) ? 'started' : 'was healthy';
-  return giveUp(host, 'stability', `${before}, then ${isSame ? `failed: ${report.reason}` : 'ended'}`);
-}
-
-function planRollingBack(host: Host): DeploymentStep {
-  const { record, task, report, timer } = host;
-  const { nodeId } = task;
-  const recorded = task.failure ?? failureFor(host, 'unknown', 'no reason recorded');
-  const limitMs = record.options.rollbackTimeoutMs;
-  const isOverdue = timer('rollback') >= limitMs;
-  const waitOn = (seen: string): DeploymentStep =>
-    wait(host, 'rollback', waitReason('rollback', nodeId), seen, limitMs);
-  if (isOnTrial(host)) {
-    if (isOverdue)
-      return failedStep(failureFor(host, 'unknown', `${recorded.seen}; not rolled back within ${seconds(limitMs)}`));
-    const mayDrain = timer('rollback') < (record.deployment.rotation?.drainMs ?? 0) + 2 * repeatMs;
-    const draining = mayDrain ? waitForDrain(host.observation, record, task) : null;
-    if (!isDue(timer('last:rollback'))) return draining ?? waitOn('still on trial');
-    if (draining === null) return rollbackStep(task, recorded);
-    return report.rotation?.state === 'draining' ? draining : drainAndRollBack(host, recorded);
-  }
-  if (hasCommitted(host)) return commit(host); // The response to the commit was lost (P5).
-  const failure = reportedFailure(host);
-  if (failure === null) return failedStep(recorded);
-  if (report.lastRollback?.verifying && failure.kind !== 'operator') {
-    // Hashing the release takes no longer than staging it did.
-    const hashMs = record.options.stageTimeoutMs;
-    if (timer('rollback') >= hashMs || record.requested === 'abort')
-      return {
-        kind: failure.kept ? 'failed' : 'rolledBack',
-        nodeId,
-        failure: causedByDamage(record, failure, undefined),
-      };
-    return wait(
-      host,
-      'rollback',
-      waitReason('rollback', nodeId),
-      `${failure.kept ? 'the minimum version forbids it' : 'rolled back'}; hashing the release that failed`,
-      hashMs,
-    );
-  }
-  if (failure.kept) return failedStep(failure);
-  const isBack = report.state === 'stopped' || (!runsTarget(record, task, report) && !isDown(report.state));
-  // The next host must not stop its `web` before this one serves again, even if a worker was down before.
-  const servesAgain = task.webBefore !== 'healthy' || (!runsTarget(record, task, report) && report.web === 'healthy');
-  const pageMs = smokeOf(host)?.previous === 'awaited' && report.state !== 'stopped' ? smokeLimitMs(host) : 0;
-  const dependencyMs = failure.errors === 'release' ? dependencyLimitMs(report) : pageMs;
-  if (isBack && record.requested !== 'abort' && timer('back') < dependencyMs) {
-    const seen = 'rolled back; checking whether the previous release fails requests too';
-    return wait(host, 'back', waitReason('rollback', nodeId), seen, dependencyMs);
-  }
-  if (isBack || (isDown(task.stateBefore) && servesAgain)) return { kind: 'rolledBack', nodeId, failure };
-  if (!isOverdue && record.requested !== 'abort') return waitOn(report.reason || 'not started yet');
+  const smoke = smokeOf(host);
+  const isBeside = startsBeside(record, task);
+  // Until its activation arrives, a host reports the pages that failed before a collision.
+  const hasOldPages = isLost && Boolean(record.deployment.collision);
+  // A process that fails after its pages have passed needs no time for them, and has met the guard's deadline.
+  const hasTurned = smoke?.state === 'passed' && reportedWeb(report) === 'unhealthy';
+  // A stop changes the incarnation too, so without a switch the start cannot be told from it.
+  const showsStart = operationOf(record, task) === null && !retires(task);
+  // The time before the activation that has arrived, such as a reboot, is not the release's.
+  const hasArrived = !isLost && timer('last:activate') > 0;
+  const isStopping = report.incarnation === task.incarnationBefore && report.state === 'starting' && isOnTrial(host);
   return {
-    kind: 'rolledBack',
-    nodeId,
-    failure: { ...failure, seen: `${failure.seen}; the previous release is not healthy yet` },
+    shouldServe: shouldServe(record, task),
+    hasChanged,
+    isAsWanted: isAsWanted(host),
+    isLost,
+    mayRepeat: isDue(timer('last:activate')),
+    failedPage: hasOldPages ? undefined : smoke?.failure,
+    failedPageForMs: timer('smoke'),
+    awaitsOldStop: isStopping && !isBeside,
+    activatedForMs: hasArrived ? Math.min(timer('health'), timer('last:activate')) : timer('health'),
+    startedForMs: showsStart ? timer('ready') : 0,
+    stopMs: timing.stopMs,
+    readyMs: timing.readyMs + (hasTurned ? 0 : smokeLimitMs(host)),
+    // A process that got the traffic has met `ready`, but a daemon that restarts must check it once more.
+    graceMs: guardFirstMs + (isBeside ? checkSilenceMs : 0),
   };
 }
 
-/** Returns the failure if the host reports that it rolled this task back. */
-function reportedFailure(host: Host): HostFailure | null {
+/** Each operation leaves another sign in the report. */
+function effectOfActivation(host: Host): Pick<StartFacts, 'hasChanged' | 'isLost'> {
   const { record, task, report } = host;
-  const last = report.lastRollback;
-  if (isOnTrial(host) || last?.updateId !== record.id || last.release !== task.to) return null;
-  return { ...failureOfRollback(host, last), ...(last.kept && { kept: true }) };
+  const isNew = report.incarnation !== task.incarnationBefore;
+  switch (operationOf(record, task) ?? 'switch') {
+    case 'switch': {
+      const hasSecrets = isOnTrial(host) || matchesSecrets(record, task, report.secrets?.installed);
+      return { hasChanged: hasStarted(record, task, report), isLost: report.installed !== task.to || !hasSecrets };
+    }
+    case 'restart':
+      return { hasChanged: isNew, isLost: !isNew };
+    case 'start':
+      return { hasChanged: true, isLost: !isNew };
+    case 'stop':
+      return { hasChanged: true, isLost: !isNew || report.startsAtBoot === true };
+  }
 }
 
-const checksProcessOnly = ({ record, task }: Host): boolean =>
-  task.direction === 'forward' && record.deployment.settings?.checksProcessOnly === true;
+export function decideStart(facts: StartFacts): StartDecision {
+  const { failedPage: page, activatedForMs, stopMs, readyMs, graceMs } = facts;
+  if (facts.hasChanged && facts.isAsWanted) return { kind: 'begin-soak' };
+  if (facts.isLost && facts.mayRepeat) return { kind: 'activate-again' };
+  if (page !== undefined) {
+    // Only an older guard needs the command. Both at once could restart the previous release twice.
+    return facts.failedPageForMs < guardAfterPageMs ? { kind: 'await-guard', page } : { kind: 'page-failed', page };
+  }
+  if (facts.awaitsOldStop && activatedForMs >= repeatMs && activatedForMs < stopMs) return { kind: 'await-old-stop' };
 
-const isOnTrial = ({ report, record }: Host): boolean => report.trial?.updateId === record.id;
+  const isOverdue = facts.startedForMs >= readyMs + graceMs || activatedForMs >= stopMs + readyMs + graceMs;
+  if (!isOverdue) return { kind: 'await-health' };
+  if (!facts.shouldServe) return { kind: 'not-stopped' };
+  return facts.hasChanged ? { kind: 'not-healthy' } : { kind: 'not-started' };
+}
 
-export function hasCommitted(host: Host): boolean {
+function planStarting(host: Host): DeploymentStep {
   const { record, task, report } = host;
-  const wasChecked = task.incarnationTrial !== '';
-  return (
-    wasChecked &&
-    operationOf(record, task) === null &&
-    report.trial === null &&
-    report.installed === task.to &&
-    matchesSecrets(record, task, report.secrets?.committed) &&
-    reportedFailure(host) === null
-  );
+  const facts = startFactsOf(host);
+  const decision = decideStart(facts);
+  const { stopMs, readyMs } = facts;
+  const seen = facts.hasChanged ? report.reason || report.state : 'not started yet';
+  const tooLate = `did not become healthy within ${seconds(readyMs)} (last: ${seen})`;
+  switch (decision.kind) {
+    case 'begin-soak':
+      return beginSoak(host);
+    case 'activate-again':
+      return planActivation(host);
+    case 'await-guard':
+      return wait(host, 'smoke', waitReason('rollback', task.nodeId), describeSmoke(host, decision.page), 0);
+    case 'await-old-stop': {
+      const why = describeStop(stopMs, record.deployment.settings);
+      return wait(host, 'health', waitReason('old-stop', task.nodeId), why, stopMs + readyMs);
+    }
+    case 'await-health':
+      return wait(host, 'health', reasonOf(host, 'health'), seen, stopMs + readyMs);
+    case 'page-failed':
+      return giveUp(host, 'health', describeSmoke(host, decision.page));
+    case 'not-stopped':
+      return giveUp(host, 'activate', `did not stop within ${seconds(stopMs + readyMs)}`);
+    case 'not-started':
+      return giveUp(host, 'activate', tooLate);
+    case 'not-healthy':
+      return giveUp(host, 'health', tooLate);
+  }
 }
-
-function isAsWanted({ record, task, report }: Host): boolean {
-  if (retires(task)) return report.state === 'absent';
-  return shouldServe(record, task) ? report.state === 'healthy' : staysStopped(report);
-}
-
-/** Rolls an open trial back. Without one there is nothing to undo. */
-export function giveUp(host: Host, kind: FailureKind, seen: string): DeploymentStep {
-  const failure = failureFor(host, kind, seen);
-  return isOnTrial(host) ? drainAndRollBack(host, { ...failure, ...lostPageOf(host) }) : failedStep(failure);
-}
-
-/** An instance that serves leaves the rotation first. */
-function drainAndRollBack({ observation, record, task }: Host, failure: HostFailure): DeploymentStep {
-  const drainMs = drainMsOf(observation, record, task);
-  return { ...rollbackStep(task, failure), ...(drainMs > 0 ? { drainMs } : {}) };
-}
-
-function reasonOf({ record, task }: Host, code: 'health' | 'stability'): WaitReason {
-  if (!shouldServe(record, task)) return waitReason('unknown', `${record.service} to stop on ${task.nodeId}`);
-  return waitReason(code, task.nodeId, task.to.slice(0, 12));
-}
-
-function wait(
-  { observation, task: { nodeId } }: Host,
-  timer: string,
-  reason: WaitReason,
-  seen: string,
-  atMostMs: number,
-): DeploymentStep {
-  return waitFor(observation, `${timer}:${nodeId}`, nodeId, reason, seen, atMostMs);
-}
-
-function commit(host: Host): DeploymentStep {
-  const { nodeId, address } = host.task;
-  return { kind: 'commit', nodeId, address, ...(isOnTrial(host) ? {} : { done: true }) };
-}
-
-const beginSoak = ({ task, report }: Host): DeploymentStep => ({
-  kind: 'trial',
-  nodeId: task.nodeId,
-  incarnation: report.incarnation,
-});

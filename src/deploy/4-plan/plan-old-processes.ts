@@ -12,6 +12,7 @@ import {
   type ServiceObservation,
 } from '../model/record.ts';
 import { besideHosts, isDue, nameSome, repeatMs } from '../model/task-rules.ts';
+import { readHostTimer } from '../model/timers.ts';
 import { asksToStop, jobCandidates } from './plan-job.ts';
 import { describeStop, waitReason } from './waits.ts';
 
@@ -49,9 +50,10 @@ export function planStopBeside(
   for (const nodeId of hosts) {
     const node = findNode(observation, nodeId);
     const report = node?.instance;
-    const sinceMs = waited(observation, `first:stopBeside:${nodeId}`);
+    const sinceMs = readHostTimer(observation, 'first:stopBeside', nodeId);
     if (node === undefined || !hostResponds(node)) {
-      if (isPatient && node !== undefined && waited(observation, `silent:${nodeId}`) < silenceMs) awaited.push(nodeId);
+      if (isPatient && node !== undefined && readHostTimer(observation, 'silent', nodeId) < silenceMs)
+        awaited.push(nodeId);
       else left.push(nodeId);
     } else if (report === undefined || busy.has(nodeId)) awaited.push(nodeId);
     else if (report.beside === undefined) continue;
@@ -60,7 +62,7 @@ export function planStopBeside(
     else if (report.trial !== null || sinceMs >= limitMs) left.push(nodeId);
     else {
       const againMs = report.beside.stopping ? repeatMs : Math.min(repeatMs, Math.max(stopAgainMs, sinceMs / 4));
-      if (isDue(waited(observation, `last:stopBeside:${nodeId}`), againMs))
+      if (isDue(readHostTimer(observation, 'last:stopBeside', nodeId), againMs))
         return { kind: 'stopBeside', nodeId, address: node.address };
       awaited.push(nodeId);
     }

@@ -35,7 +35,8 @@ import {
   willRevert,
 } from '../model/task-rules.ts';
 import { failureOfRollback } from './blame.ts';
-import { giveUp, hasCommitted, hostOf, planHost, planUnreachable } from './plan-host.ts';
+import { giveUp, hasCommitted } from './host-trial.ts';
+import { hostOf, planHost, planUnreachable } from './plan-host.ts';
 import { innerServerMs, mayHaveCollided, planCollision } from './plan-port-collision.ts';
 import { smokeLimitMs, smokeOf } from './plan-smoke.ts';
 import { waitReason } from './waits.ts';

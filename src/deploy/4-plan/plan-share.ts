@@ -10,8 +10,9 @@ import { waitFor } from '../../rollout/waits.ts';
 import { failsTooOften } from '../../services/errors.ts';
 import type { DeploymentRecord, DeploymentStep, Host, ServiceObservation } from '../model/record.ts';
 import { isDue, isSharing } from '../model/task-rules.ts';
+import { giveUp } from './host-trial.ts';
 import { countFaults, describeShares, errorLimitsFor, sumOfShares } from './plan-errors.ts';
-import { giveUp, hostOf } from './plan-host.ts';
+import { hostOf } from './plan-host.ts';
 import { healthyBeside, isAction, planWaiting, waitingTasks } from './plan-overlap.ts';
 import { waitReason } from './waits.ts';
 

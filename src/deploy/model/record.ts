@@ -23,6 +23,7 @@ import type { Failure, Rollout, Step, Task } from '../../rollout/record.ts';
 import type { Strategy } from '../../rollout/strategy.ts';
 import type { InstanceReport, JobStatus } from '../../services/messages.ts';
 import type { Member } from '../quorum/members.ts';
+import type { HostTimer } from './timers.ts';
 
 export interface DeploymentRecord extends Rollout {
   tasks: HostTask[];
@@ -104,7 +105,7 @@ export interface Host {
   task: HostTask;
   report: InstanceReport;
   /** Returns one of this host's timers, in ms. */
-  timer(name: string): number;
+  timer(name: HostTimer): number;
 }
 
 /** Only `web` serves, so a host whose worker crashes still does, and a host without `web` never does. */

@@ -13,6 +13,7 @@ import { drainStep } from '../4-plan/plan-rotation.ts';
 import { waitReason } from '../4-plan/waits.ts';
 import type { DeploymentRecord, DeploymentStep, HostTask, ServiceObservation } from '../model/record.ts';
 import { commandOf, isDue, retires } from '../model/task-rules.ts';
+import { readHostTimer } from '../model/timers.ts';
 import { findMember, type Member, membersInOutage, preventQuorum } from './members.ts';
 
 /** An unused hold expires after 30 s, ms. */
@@ -88,7 +89,7 @@ export function waitForGroup(
     const wanted = 'the host holds of all members that are down';
     return failedStep(failureOf(task, 'quorum', `${missing.nodeId} is still busy with ${holder}`, wanted, next));
   }
-  const lastMs = waited(observation, `last:drain:${nodeId}`);
+  const lastMs = readHostTimer(observation, 'last:drain', nodeId);
   const renews = nodeId < missing.nodeId && step.kind === 'activate' && isDue(lastMs, renewMs);
   return renews ? drainStep(observation, record, task) : waitOn(missing.nodeId);
 }

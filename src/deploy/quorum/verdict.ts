@@ -14,23 +14,28 @@ import type {
   ServiceObservation,
 } from '../model/record.ts';
 import { checkLogAdvice, isGated, isRevertible, limitsOf, mustCatchUp, timingOf } from '../model/task-rules.ts';
+import { hostTimerKey } from '../model/timers.ts';
 import { passGate, waitForMembers } from './gate.ts';
 import { findMember, objectionTo, othersHaveQuorum } from './members.ts';
 
-/** Returns null once a healthy member has been caught up for `soak`, and why it has failed if its time is over. */
-export function waitForCatchUp({ observation, record, task, report, timer }: Host): DeploymentStep | string | null {
-  if (!mustCatchUp(record, task)) return null;
+export type CatchUp = { kind: 'done' } | { kind: 'behind'; wait: DeploymentStep } | { kind: 'failed'; why: string };
+
+/** A healthy member is done once it has been caught up for `soak`. Any other instance is done at once. */
+export function catchUpOf({ observation, record, task, report, timer }: Host): CatchUp {
+  if (!mustCatchUp(record, task)) return { kind: 'done' };
   const timing = timingOf(record, task);
   const { status = null, problem = '', caughtUpForMs = 0, behindForMs = timer('stable') } = report.member ?? {};
-  if (status?.caughtUp && caughtUpForMs >= timing.soakMs) return null;
+  if (status?.caughtUp && caughtUpForMs >= timing.soakMs) return { kind: 'done' };
   const limitMs = limitsOf(timing).stabilizeTimeoutMs;
   const behind = status === null ? `its status command has not answered${problem && ` (${problem})`}` : 'not caught up';
   if (!status?.caughtUp && Math.min(timer('stable'), behindForMs) >= timing.readyMs)
-    return `did not catch up within ${seconds(timing.readyMs)} (last: ${behind})`;
-  if (timer('stable') >= limitMs) return `did not stay caught up for ${seconds(timing.soakMs)}`;
+    return { kind: 'failed', why: `did not catch up within ${seconds(timing.readyMs)} (last: ${behind})` };
+  if (timer('stable') >= limitMs)
+    return { kind: 'failed', why: `did not stay caught up for ${seconds(timing.soakMs)}` };
   const seen = status?.caughtUp ? `caught up, checking for ${seconds(timing.soakMs)}` : behind;
   const { nodeId } = task;
-  return waitFor(observation, `stable:${nodeId}`, nodeId, waitReason('member-catch-up', nodeId), seen, limitMs);
+  const reason = waitReason('member-catch-up', nodeId);
+  return { kind: 'behind', wait: waitFor(observation, hostTimerKey('stable', nodeId), nodeId, reason, seen, limitMs) };
 }
 
 /** Applies the rules of a quorum to the plan for a host in flight. */
