@@ -1,10 +1,10 @@
 /** Computes the plan of a deployment before any host is touched. Pure. */
 
 import { createHash } from 'node:crypto';
-import { refusal } from '../../base/refusal.ts';
+import { type Refusal, refusal } from '../../base/refusal.ts';
 import type { RotationTiming } from '../../ports/deployment.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
-import { webProcess } from '../../ports/services.ts';
+import { type JobKind, webProcess } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import type { InstanceReport } from '../../services/messages.ts';
 import { matchesPlacement } from '../../services/spec.ts';
@@ -35,41 +35,201 @@ import { refuseDeployment } from './refusals.ts';
 /** The defaults if a load balancer asks for readiness. */
 export const balanced: RotationTiming = { drainMs: 5_000, settleMs: 10_000 };
 
+/** How many hosts change at a time. */
+interface Pace {
+  /** Whether `web` starts beside the old process. */
+  overlap: boolean;
+  /** Undefined if no host leaves the rotation of a load balancer. */
+  rotation: RotationTiming | undefined;
+  atOnce: number;
+  /** The same, counting only the hosts with `web`. */
+  webAtOnce: number;
+  /** Whether `atOnce` is lower than the manifest asks, so that one host stays in rotation. */
+  isLimited: boolean;
+}
+
+/** What the hosts' order and pace mean for the service's visitors. */
+export interface ServingFacts extends Pick<Pace, 'overlap' | 'webAtOnce'> {
+  /** The service stops, or is removed. */
+  ends: boolean;
+  isBalanced: boolean;
+  /** The hosts whose `web` is healthy now, and those of them on which it restarts. */
+  healthy: number;
+  healthyRestarted: number;
+  /** The hosts that have a `web` afterwards: it restarts there, or is healthy and left alone. */
+  staying: number;
+  /** A held port or the proxy keeps connections waiting during a restart. */
+  holdsConnections: boolean;
+}
+
+/** `keepServing` is the number of healthy instances that serve at any time. */
+export type Serving =
+  | { kind: 'no-warning'; keepServing: number }
+  | { kind: 'single-host' | 'all-at-once'; keepServing: 0 };
+
+/** What a deployment does besides changing its hosts. */
+interface Work {
+  jobs: JobKind[];
+  snapshots: Pick<DeployPlan, 'snapshotHosts' | 'snapshotsAfter'>;
+  deletes: NonNullable<DeployPlan['deletes']>;
+}
+
 export function preflight(input: DeployInput): DeployPlan {
-  const { request, target, definition, stragglers } = input;
-  const { service, action, options = {} } = request;
-  const onlyStores = action === 'secrets' && (definition?.current == null || definition.stopped || isRenewal(input));
-  const candidates = input.obstacles.length > 0 || onlyStores ? [] : manageable(scopeOfInput(input), input.members);
+  const { request, target, definition } = input;
+  const candidates = candidatesOf(input);
+  const order = orderOf(input, candidates);
+  const pace = paceOf(input, candidates, order);
+  const serving = decideServing(servingFactsOf(input, order, pace));
+  const work = workOf(input, order);
+  const { atOnce, overlap } = pace;
+  // A host drains and settles only if another one can take its requests.
+  const timedRotation = countHealthy(order) > 1 ? pace.rotation : undefined;
+  const draft: DeployPlan = {
+    service: request.service,
+    action: request.action,
+    isNew: definition?.current == null,
+    target: refOf(target.version),
+    planHash: planHashOf(input, order, pace, work),
+    order,
+    atOnce,
+    keepServing: serving.keepServing,
+    sizeBytes: target.settings.sizeBytes,
+    sendBytes: sum(bytesToSend(input, order.filter(changes))),
+    expectedMs: expectedMsOf(input, { order, atOnce, jobs: work.jobs, overlap }, timedRotation),
+    refusals: refuseDeployment(input, order),
+    notes: [],
+    ...optionalFieldsOf(input, order, pace, work),
+  };
+  const notes = [
+    ...notesOf(input, draft),
+    ...snapshotNotes(input, draft),
+    ...missingDataNotes(input, draft),
+    ...paceNotes(draft, pace, serving),
+  ];
+  const refusals = [...draft.refusals, ...refuseChangedPlan(input, draft)];
+  // A migration is rehearsed only if nothing else refuses the plan, so this comes last.
+  return withRehearsal(input, { ...draft, notes, refusals });
+}
+
+/** Returns the nodes that the deployment may touch. A change of secrets that is only stored touches none. */
+function candidatesOf(input: DeployInput): NodeInfo[] {
+  const { request, definition } = input;
+  if (input.obstacles.length > 0) return [];
+  const runsNowhere = definition?.current == null || definition.stopped;
+  if (request.action === 'secrets' && (runsNowhere || isRenewal(input))) return [];
+  return manageable(scopeOfInput(input), input.members);
+}
+
+function orderOf(input: DeployInput, candidates: NodeInfo[]): PlannedHost[] {
   const withWeb = webHostsOf(input);
   // Only a host that has requests can prove the release for the others.
   const isBusy = ({ nodeId }: PlannedHost): number => Number(input.busy?.includes(nodeId) ?? false);
   const ranked = candidates
-    .filter(({ nodeId }) => stragglers?.has(nodeId) ?? true)
+    .filter(({ nodeId }) => input.stragglers?.has(nodeId) ?? true)
     .flatMap((node) => plannedHost(input, node) ?? [])
     .sort((one, two) => rankOf(one, withWeb) - rankOf(two, withWeb) || isBusy(two) - isBusy(one));
-  const order = orderMembers(input, ranked);
-  const changed = order.filter(({ does }) => does === 'change');
-  const { domains } = input;
+  return orderMembers(input, ranked);
+}
+
+function paceOf(input: DeployInput, candidates: NodeInfo[], order: PlannedHost[]): Pace {
   const overlap = overlapsIn(input);
   // A host that only moves its traffic stays in rotation.
-  const rotation = overlap && order.every(({ does }) => does !== 'retire') ? undefined : rotationOf(input);
+  const allStay = overlap && order.every(({ does }) => does !== 'retire');
+  const rotation = allStay ? undefined : rotationOf(input);
   const placed = placedOnline(input, candidates).length;
   const atOnce = limitedAtOnce(input, placed, rotation);
-  const webAtOnce = webAtOnceOf(input, rotation) ?? atOnce;
-  const restarted = sparesWeb(input) ? [] : changed.filter(({ nodeId }) => withWeb.has(nodeId));
+  return {
+    overlap,
+    rotation,
+    atOnce,
+    webAtOnce: webAtOnceOf(input, rotation) ?? atOnce,
+    isLimited: atOnce < Math.min(atOnceOf(input, placed), placed),
+  };
+}
+
+function servingFactsOf(input: DeployInput, order: PlannedHost[], pace: Pace): ServingFacts {
+  const withWeb = webHostsOf(input);
+  const isSpared = sparesWeb(input);
+  const restarted = isSpared ? [] : order.filter((host) => changes(host) && withWeb.has(host.nodeId));
+  const leftAlone = isSpared ? order : order.filter(({ does }) => does === 'nothing');
+  return {
+    ends: endsService(input),
+    overlap: pace.overlap,
+    webAtOnce: pace.webAtOnce,
+    isBalanced: pace.rotation !== undefined,
+    healthy: countHealthy(order),
+    healthyRestarted: countHealthy(restarted),
+    staying: restarted.length + countHealthy(leftAlone),
+    holdsConnections: holdsPort(input, restarted) || isBehindProxy(input),
+  };
+}
+
+/** Decides how many instances keep serving, and whether the plan warns of an interruption. */
+export function decideServing(facts: ServingFacts): Serving {
+  const { healthy, healthyRestarted, staying, webAtOnce } = facts;
+  if (facts.ends) return { kind: 'no-warning', keepServing: 0 };
+  // Behind a load balancer, one healthy host stays in rotation.
+  const atOnce = facts.isBalanced ? Math.max(1, Math.min(webAtOnce, healthy - 1)) : webAtOnce;
+  const downAtOnce = facts.overlap ? 0 : Math.min(atOnce, healthyRestarted);
+  const keepServing = Math.min(staying, healthy - downAtOnce);
+
+  const restartsAll = healthyRestarted > 0 && staying <= webAtOnce;
+  if (keepServing !== 0 || !restartsAll || facts.holdsConnections) return { kind: 'no-warning', keepServing };
+  return { kind: staying === 1 ? 'single-host' : 'all-at-once', keepServing };
+}
+
+function workOf(input: DeployInput, order: PlannedHost[]): Work {
   const jobs = jobsOf(input, order);
   const snapshots = plannedSnapshots(input, order, jobs);
-  const firstAttempts = input.firstAttempts?.filter(({ job }) => jobs.includes(job)) ?? [];
+  // A host that cannot take its last snapshot keeps its data.
   const unsaved = new Set(snapshots.snapshotsAfter?.flatMap(({ nodeId, why }) => (why ? nodeId : [])));
   const deletes = deletesOf(input).filter(({ nodeId }) => !unsaved.has(nodeId));
-  const ends = action === 'stop' || action === 'remove';
-  const healthy = (hosts: PlannedHost[]): number => hosts.filter((host) => plannedWeb(host) === 'healthy').length;
-  const staying = restarted.length + healthy(order.filter(({ does }) => does === 'nothing' || sparesWeb(input)));
+  return { jobs, snapshots, deletes };
+}
+
+/** Returns the fields that only some plans have, in the order that `--json` prints them. */
+function optionalFieldsOf(input: DeployInput, order: PlannedHost[], pace: Pace, work: Work): Partial<DeployPlan> {
+  const { request, domains, moves } = input;
+  const { overlap, rotation } = pace;
+  const { jobs, snapshots, deletes } = work;
+  const { image } = input.target.settings;
+  const process = request.options?.process;
+  const firstAttempts = input.firstAttempts?.filter(({ job }) => jobs.includes(job)) ?? [];
   const processes = plannedProcesses(input);
-  const { process } = options;
   const oneWay = plannedOneWay(input, order);
-  // Health is not part of the hash: instances that crash in a loop must not invalidate the plan of their fix.
-  const hashed = [
+  const placed = input.members.filter((node) => matchesPlacement(input.hosts, node));
+  return {
+    ...(deletes.length > 0 && { deletes }),
+    ...(jobs.length > 0 && { jobs }),
+    ...(rotation && { rotation }),
+    ...snapshots,
+    ...plannedRepair(input),
+    ...(firstAttempts.length > 0 && { firstAttempts }),
+    ...plannedQuorum(input, order),
+    ...(processes && { processes }),
+    ...(process && { process }),
+    ...(image && { image }),
+    ...(oneWay && { oneWay }),
+    ...(moves && { moves }),
+    ...((overlap || domains) && { overlap }),
+    ...(isUrgent(input) && { urgent: true }),
+    ...(domains && !endsService(input) && addressesOf(request.service, input, placed)),
+  };
+}
+
+/** Each of these options enters the hash by its name, if it is set. */
+const hashedFlags = ['acceptDowntime', 'membersChanged', 'skipSnapshot', 'skipRehearsal', 'acceptBreaking'] as const;
+
+/**
+ * Hashes what a user confirms. A leader of another release may check `--plan HASH`, so the parts and their order must
+ * not change: add a new part at the end, and only to the plans that use it.
+ *
+ * Health is not part of the hash: instances that crash in a loop must not invalidate the plan of their fix.
+ */
+function planHashOf(input: DeployInput, order: PlannedHost[], { overlap }: Pace, work: Work): string {
+  const { target, domains, redirects, moves } = input;
+  const { service, action, options = {} } = input.request;
+  const parts: unknown[] = [
     service,
     action,
     target.version.buildHash,
@@ -77,87 +237,43 @@ export function preflight(input: DeployInput): DeployPlan {
     options.onFailure ?? 'revert',
     options.canary ?? false,
     options.canaryMs ?? 0,
-    jobs,
-    deletes,
+    work.jobs,
+    work.deletes,
     options.keepData ?? false,
-    ...(process === undefined ? [] : [process]),
-    ...(domains === undefined && !overlap ? [] : [domains, overlap]),
-    ...(input.redirects ?? []),
-    ...(input.moves ?? []),
-    ...(options.canaryShare || options.ignoreErrors ? [options.canaryShare ?? 0, options.ignoreErrors ?? false] : []),
-    ...(['acceptDowntime', 'membersChanged', 'skipSnapshot', 'skipRehearsal', 'acceptBreaking'] as const).filter(
-      (option) => options[option],
-    ),
-    ...(snapshots.snapshotsAfter ? ['snapshotsAfter'] : []),
-    ...(options.acceptEmptyData ? [missingDataOf(input, order)] : []),
   ];
-  const servingAtOnce = rotation === undefined ? webAtOnce : Math.max(1, Math.min(webAtOnce, healthy(order) - 1));
-  const plan: DeployPlan = {
-    service,
-    action,
-    isNew: definition?.current == null,
-    target: refOf(target.version),
-    planHash: createHash('sha256').update(JSON.stringify(hashed)).digest('hex'),
-    order,
-    atOnce,
-    keepServing: ends
-      ? 0
-      : Math.min(staying, healthy(order) - Math.min(overlap ? 0 : servingAtOnce, healthy(restarted))),
-    sizeBytes: target.settings.sizeBytes,
-    sendBytes: sum(bytesToSend(input, changed)),
-    expectedMs: expectedMsOf(input, { order, atOnce, jobs, overlap }, healthy(order) > 1 ? rotation : undefined),
-    refusals: refuseDeployment(input, order),
-    notes: [],
-    ...(deletes.length > 0 ? { deletes } : {}),
-    ...(jobs.length > 0 ? { jobs } : {}),
-    ...(rotation === undefined ? {} : { rotation }),
-    ...snapshots,
-    ...plannedRepair(input),
-    ...(firstAttempts.length > 0 && { firstAttempts }),
-    ...plannedQuorum(input, order),
-    ...(processes && { processes }),
-    ...(process && { process }),
-    ...(target.settings.image && { image: target.settings.image }),
-    ...(oneWay && { oneWay }),
-    ...(input.moves && { moves: input.moves }),
-    ...((overlap || domains) && { overlap }),
-    ...(isUrgent(input) && { urgent: true }),
-    ...(domains &&
-      !ends &&
-      addressesOf(
-        service,
-        input,
-        input.members.filter((node) => matchesPlacement(input.hosts, node)),
-      )),
-  };
-  plan.notes = [...notesOf(input, plan), ...snapshotNotes(input, plan), ...missingDataNotes(input, plan)];
-  if (atOnce < Math.min(atOnceOf(input, placed), placed))
-    plan.notes.push(`\`atOnce\` is limited to ${atOnce}, so that one host stays in rotation`);
-  if (
-    !ends &&
-    healthy(restarted) > 0 &&
-    staying <= webAtOnce &&
-    plan.keepServing === 0 &&
-    !holdsPort(input, restarted) &&
-    !isBehindProxy(input)
-  ) {
-    const what = processes === undefined ? service : `the web process of ${service}`;
-    const cause = staying === 1 ? `${what} runs on a single host` : `\`atOnce\` covers all hosts of ${what}`;
-    plan.notes.push(`${cause}, so it is interrupted while it restarts`);
-  }
-  if (request.planHash !== undefined && !plan.planHash.startsWith(request.planHash)) {
-    plan.refusals.push(
-      refusal(
-        'plan-changed',
-        null,
-        `plan ${plan.planHash.slice(0, 12)}`,
-        `plan ${request.planHash}`,
-        'review the new plan with --dry-run',
-      ),
-    );
-  }
-  return withRehearsal(input, plan);
+  if (options.process !== undefined) parts.push(options.process);
+  if (domains !== undefined || overlap) parts.push(domains, overlap);
+  if (redirects) parts.push(...redirects);
+  if (moves) parts.push(...moves);
+  if (options.canaryShare || options.ignoreErrors) parts.push(options.canaryShare ?? 0, options.ignoreErrors ?? false);
+  parts.push(...hashedFlags.filter((flag) => options[flag]));
+  if (work.snapshots.snapshotsAfter) parts.push('snapshotsAfter');
+  if (options.acceptEmptyData) parts.push(missingDataOf(input, order));
+  return createHash('sha256').update(JSON.stringify(parts)).digest('hex');
 }
+
+function paceNotes({ service, processes }: DeployPlan, pace: Pace, serving: Serving): string[] {
+  const notes: string[] = [];
+  if (pace.isLimited) notes.push(`\`atOnce\` is limited to ${pace.atOnce}, so that one host stays in rotation`);
+  if (serving.kind === 'no-warning') return notes;
+  const what = processes === undefined ? service : `the web process of ${service}`;
+  const cause =
+    serving.kind === 'single-host' ? `${what} runs on a single host` : `\`atOnce\` covers all hosts of ${what}`;
+  return [...notes, `${cause}, so it is interrupted while it restarts`];
+}
+
+/** Refuses a plan other than the one that the user has confirmed. */
+function refuseChangedPlan({ request }: DeployInput, { planHash }: DeployPlan): Refusal[] {
+  if (request.planHash === undefined || planHash.startsWith(request.planHash)) return [];
+  const seen = `plan ${planHash.slice(0, 12)}`;
+  return [refusal('plan-changed', null, seen, `plan ${request.planHash}`, 'review the new plan with --dry-run')];
+}
+
+const changes = ({ does }: PlannedHost): boolean => does === 'change';
+
+const countHealthy = (hosts: PlannedHost[]): number => hosts.filter((host) => plannedWeb(host) === 'healthy').length;
+
+const endsService = ({ request: { action } }: DeployInput): boolean => action === 'stop' || action === 'remove';
 
 function plannedRepair(input: DeployInput): Pick<DeployPlan, 'repaired' | 'damaged'> {
   if (!isUsersDeploy(input)) return {};
