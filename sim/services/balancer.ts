@@ -1,4 +1,5 @@
 /** A load balancer's questions to one host, answered by the real readiness code in a process of its own. */
+import { failedCheck, passedCheck } from '../../src/agent/services/probe.ts';
 import { createAnswer } from '../../src/sandbox/readiness/answers.ts';
 import type { RotationPaths } from '../../src/services/readiness-files.ts';
 import { clockOf } from '../world/ports.ts';
@@ -20,7 +21,10 @@ export function startAsking(host: Host): void {
     ...rotationPathsOf(host),
     host: serviceHostOf(host, proc),
     clock: clockOf(world, host, proc),
-    probe: async ({ port }) => ({ seen: instanceAt(host, port).illness() }),
+    probe: async ({ port }) => {
+      const illness = instanceAt(host, port).illness();
+      return illness === '' ? passedCheck : failedCheck(illness);
+    },
   });
   const ask = (): void => {
     for (const instance of host.instances)

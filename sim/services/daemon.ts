@@ -1,7 +1,7 @@
 /** One run of a daemon: the real service node and the real deployments, on simulated ports. */
 
 import { createServiceNode, type ServiceNode, type ServiceNodeDeps } from '../../src/agent/services/node.ts';
-import type { CheckOutcome, ProbeRequest } from '../../src/agent/services/probe.ts';
+import { type CheckOutcome, failedCheck, type ProbeRequest, passedCheck } from '../../src/agent/services/probe.ts';
 import { serviceOfId } from '../../src/base/service-names.ts';
 import { keys } from '../../src/base/store-keys.ts';
 import { clockSkews } from '../../src/cluster/members/clock-skew.ts';
@@ -213,10 +213,10 @@ export class SimDaemon implements Daemon {
     const { world, web } = instance;
     const unit = unitAt(port);
     const app = web.apps.get(unit);
-    const timeout: CheckOutcome = { seen: `no response within ${timeoutMs / 1_000}s`, cause: 'timeout' };
+    const timeout = failedCheck(`no response within ${timeoutMs / 1_000}s`, 'timeout');
     if (world.features.busy && app !== undefined) {
       if (await this.staysBusy(instance, app, timeoutMs)) return timeout;
-      if (web.apps.get(unit) !== app) return { seen: 'the connection closed without a response' };
+      if (web.apps.get(unit) !== app) return failedCheck('the connection closed without a response');
     }
     const illness = instance.illness(unit);
     if (unit === web.current) instance.checker.probed(illness === '');
@@ -226,7 +226,8 @@ export class SimDaemon implements Daemon {
       world.traffic.passed(instance, app);
       world.overlap.passed(instance, app);
     }
-    if (illness !== 'no response') return { seen: illness, cause: causeOfIllness[illness] };
+    if (illness === '') return passedCheck;
+    if (illness !== 'no response') return failedCheck(illness, causeOfIllness[illness]);
     // The connection closes when the process ends.
     for (let ms = 0; ms < timeoutMs && web.apps.get(unit) === app; ms += 250) await this.clock.sleep(250);
     return timeout;

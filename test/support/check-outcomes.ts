@@ -1,10 +1,10 @@
 /** What a probe returns. */
-import type { CheckOutcome } from '../../src/agent/services/probe.ts';
+import { type CheckOutcome, failedCheck, passedCheck } from '../../src/agent/services/probe.ts';
 
-export const passed: CheckOutcome = { seen: '' };
-export const refused: CheckOutcome = { seen: 'connection refused', cause: 'refused' };
-export const noResponse: CheckOutcome = { seen: 'no response within 5s', cause: 'timeout' };
+export const passed: CheckOutcome = passedCheck;
+export const refused: CheckOutcome = failedCheck('connection refused', 'refused');
+export const noResponse: CheckOutcome = failedCheck('no response within 5s', 'timeout');
 
 export function httpStatus(status: number, host?: string): CheckOutcome {
-  return { seen: `HTTP status ${status}${host === undefined ? '' : ` for Host ${host}`}`, cause: status };
+  return failedCheck(`HTTP status ${status}${host === undefined ? '' : ` for Host ${host}`}`, status);
 }

@@ -16,7 +16,7 @@ import {
   type InstanceStatus,
   intervalOf,
   intervals,
-  judge,
+  judgeInstance,
   never,
   noChecks,
   recordCheck,
@@ -91,14 +91,14 @@ export function createBesideMonitor(deps: BesideDeps, name: string, committedLim
       excuseRateLimit(mine, result, { nowMs: clock.nowMs(), isNew, committedLimitedMs: committedLimitedMs() });
     const result = await notes.timed(examine(deps, name, before, false, excuse));
     const { port } = before.process;
-    if (result.seen === '' && port !== null) mine.reach ??= orElse(() => deps.reachOf?.(port) ?? null, null);
-    if (facts !== null) await ports.update(facts, result.seen === '');
+    if (result.passed && port !== null) mine.reach ??= orElse(() => deps.reachOf?.(port) ?? null, null);
+    if (facts !== null) await ports.update(facts, result.passed);
     recordCheck(mine, result, clock.nowMs());
     if (checking?.of === mine) checking = null;
     // A share may last for hours, so a second check must confirm a failure.
     const turned = before.process.share !== undefined && mine.failuresInRow > 1 && ({ turnedUnhealthy: true } as const);
     if (now !== null && mine === checks && needsNotes(now))
-      notes.write(now.process, now, watchedSinceMs, { ...result, healthy: result.seen === '', ...turned });
+      notes.write(now.process, now, watchedSinceMs, { ...result, healthy: result.passed, ...turned });
   };
 
   return {
@@ -124,7 +124,7 @@ export function createBesideMonitor(deps: BesideDeps, name: string, committedLim
       const [state, reason] =
         incarnation === ''
           ? (['starting', 'not started'] as const)
-          : judge(itself, checks, { nowMs, watchingSinceMs, crash: '', stopped: false });
+          : judgeInstance(itself, checks, { nowMs, watchingSinceMs, crash: '', stopped: false });
       now = { ...itself, state, reason, healthyForMs: 0, isUnchecked: false, findings: {} };
       if (state !== 'healthy' && checking !== null && needsNotes(now)) notes.keepFresh(process, now, watchingSinceMs);
       const forMs = Math.max(0, nowMs - askedAtMs);
@@ -164,6 +164,6 @@ export function createBesideMonitor(deps: BesideDeps, name: string, committedLim
     },
     isAboutToEnd: () => endingSinceMs !== null && clock.nowMs() - endingSinceMs < quickEndMs,
     lackedPorts: ports.report,
-    lastCheck: () => ({ seen: checks.seen, cause: now?.process.state === 'running' ? checks.cause : undefined }),
+    lastCheck: () => (now?.process.state === 'running' ? checks.last : { ...checks.last, cause: undefined }),
   };
 }

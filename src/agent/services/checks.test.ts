@@ -5,7 +5,7 @@ import { jumpingClock } from '../../../test/support/jumping-clock.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { checkHealth, healthOf } from './checks.ts';
 import { noChecks, provedMs, recordCheck, recordGap } from './instance-status.ts';
-import { loopbackAddresses, probeLoopback } from './probe.ts';
+import { failedCheck, loopbackAddresses, passedCheck, probeLoopback } from './probe.ts';
 
 async function ask(response: string | null, path: string | null = '/healthz', timeoutMs = 5_000, headers = {}) {
   let request = '';
@@ -88,6 +88,7 @@ describe('a health check', () => {
   ] as const)('sends nothing if the port belongs to %s', async (owner, seen, portTaken, cause) => {
     const deps = { host: { listener: async () => ({ owner, ownPorts: [8080] }), execCheck: vi.fn() }, probe: vi.fn() };
     expect(await checkHealth(deps, { name: 'shop', health: { kind: 'tcp' }, port: 3000, ownsSocket: false })).toEqual({
+      passed: false,
       seen,
       portTaken,
       cause,
@@ -100,7 +101,7 @@ it('behind the proxy, a check on another port tries only the address that the pr
   const asked: object[] = [];
   const probe = async (request: object) => {
     asked.push(request);
-    return { seen: '' };
+    return passedCheck;
   };
   const health = { kind: 'http', host: '127.0.0.1', port: 9000, path: '/up' } as const;
   await checkHealth(
@@ -117,20 +118,20 @@ describe('a stall of the daemon', () => {
     const host = { listener: vi.fn(), execCheck: vi.fn().mockImplementationOnce(late).mockResolvedValue('') };
     const health = { kind: 'exec' } as ServiceSpec['health'];
     const request = { name: 'shop', health, port: null, ownsSocket: false };
-    expect(await checkHealth({ host, clock, probe: vi.fn() }, request)).toMatchObject({ seen: '' });
+    expect(await checkHealth({ host, clock, probe: vi.fn() }, request)).toMatchObject({ passed: true });
   });
 
   it.each([
-    ['pauses the soak', 35_000, '', 201_000],
-    ['restarts the soak if it lasts for over a minute', 61_000, '', 1_000],
-    ['keeps nothing of the soak if the next check fails', 35_000, 'HTTP status 500', 0],
-  ])('%s', (_, gapMs, seen, wantedMs) => {
+    ['pauses the soak', 35_000, passedCheck, 201_000],
+    ['restarts the soak if it lasts for over a minute', 61_000, passedCheck, 1_000],
+    ['keeps nothing of the soak if the next check fails', 35_000, failedCheck('HTTP status 500'), 0],
+  ])('%s', (_, gapMs, outcome, wantedMs) => {
     const checks = noChecks('a');
-    for (const atMs of [0, 200_000]) recordCheck(checks, { seen: '' }, atMs);
+    for (const atMs of [0, 200_000]) recordCheck(checks, passedCheck, atMs);
     recordGap(checks, gapMs);
     expect(provedMs(checks)).toBe(0);
-    recordCheck(checks, { seen }, 200_000 + gapMs);
-    recordCheck(checks, { seen: '' }, 201_000 + gapMs);
+    recordCheck(checks, outcome, 200_000 + gapMs);
+    recordCheck(checks, passedCheck, 201_000 + gapMs);
     expect(provedMs(checks)).toBe(wantedMs);
   });
 });
@@ -156,7 +157,7 @@ describe('the check of an image with its own network', () => {
     ],
   ] as const)("does not trust the host's port, which accepts (case %#)", async (sockets, isPublished, seen) => {
     const innerListeners = () => sockets.map(([address, port]) => ({ address, port, uid: 1, inode: '1' }));
-    const checker = { host: { ...host, innerListeners }, probe: async () => ({ seen: '' }) };
+    const checker = { host: { ...host, innerListeners }, probe: async () => passedCheck };
     const inner = { port: 80, isPublished, foreign: [3306] };
     expect((await checkHealth(checker, { ...request, inner })).seen).toBe(seen);
   });

@@ -11,22 +11,24 @@ import { keepersPorts } from '../../services/network.ts';
 import type { ServiceHost } from '../../services/service-host.ts';
 import { isOnLoopback } from '../../services/sockets.ts';
 import type { InstanceStatus } from './instance-status.ts';
-import { type CheckOutcome, checkTimeoutMs, type Probe } from './probe.ts';
+import { type CheckOutcome, checkTimeoutMs, failedCheck, type Probe, passedCheck } from './probe.ts';
 import type { SmokeTests } from './smoke.ts';
 
-export interface CheckResult extends CheckOutcome {
+export type CheckResult = CheckOutcome & {
   portTaken: boolean;
   /** Parts of the response, which may contain secrets. */
   excerpt?: string[];
   /** The process is healthy, but its smoke test has not ended. */
   webHealthy?: true;
-}
+};
+
+const passedResult: CheckResult = { ...passedCheck, portTaken: false };
+export const failedResult = (seen: string, portTaken = false): CheckResult => ({ ...failedCheck(seen), portTaken });
 
 /** The result while `awaitsCopy`. A check of the process alone, or of a held socket, would pass meanwhile. */
-export const stillCopying: CheckResult = {
-  seen: 'it has not copied the files of `writable` to `data` yet; raise `ready` for a large directory or a slow worker',
-  portTaken: false,
-};
+export const stillCopying: CheckResult = failedResult(
+  'it has not copied the files of `writable` to `data` yet; raise `ready` for a large directory or a slow worker',
+);
 
 export interface CheckRequest {
   name: string;
@@ -91,10 +93,10 @@ export async function examine(
 ): Promise<CheckResult> {
   const { process, switchingFrom, reason } = now;
   const spec = now.isPrevious ? switchingFrom : now.spec;
-  const failed = { seen: reason || 'not running', portTaken: false };
+  const failed = failedResult(reason || 'not running');
   if (!spec || process === null) return failed;
   const { port, state, idle, slot } = process;
-  if (idle === 'web') return { seen: '', portTaken: false };
+  if (idle === 'web') return passedResult;
   try {
     const request = {
       name,
@@ -106,14 +108,14 @@ export async function examine(
     };
     if (state === 'running') {
       const result = excuse(await checkHealth(deps, { ...request, health: healthOf(spec, now.site?.domains) }));
-      const objection = deps.smoke && (await deps.smoke.afterCheck(name, process, spec, result.seen === ''));
-      return objection ? { ...objection, portTaken: result.portTaken } : result;
+      const objection = deps.smoke && (await deps.smoke.afterCheck(name, process, spec, result.passed));
+      return objection ? { ...objection, passed: false, portTaken: result.portTaken } : result;
     }
     if (!now.onTrial || port === null) return failed;
     // Most applications exit at once if their port is taken.
     return { ...failed, portTaken: (await deps.host.listener(name, port, slot)).owner === 'other' };
   } catch (thrown) {
-    return { seen: `cannot run the health check: ${asClusterError(thrown).message}`, portTaken: false };
+    return failedResult(`cannot run the health check: ${asClusterError(thrown).message}`);
   }
 }
 
@@ -123,20 +125,21 @@ export async function checkHealth(deps: Checker, request: CheckRequest): Promise
   const usesOwnPort = health.kind === 'tcp' || (health.kind === 'http' && (health.port ?? port) === port);
   if (!isProxied || usesOwnPort) return runCheck(deps, request);
   const ofPort = await runCheck(deps, { ...request, health: { kind: 'tcp' } });
-  return ofPort.seen === '' ? runCheck(deps, { ...request, isProxied: false, isExact: true }) : ofPort;
+  return ofPort.passed ? runCheck(deps, { ...request, isProxied: false, isExact: true }) : ofPort;
 }
 
-/** Reads the answer of a released package or supervisor, which reports an `exec` check only as text. */
+/** Reads the answer of a released package or supervisor, which reports an `exec` check only as text: '' if it passed. */
 function parseExecAnswer(seen: string): CheckOutcome {
-  return seen.startsWith('the check failed: no result within ') ? { seen, cause: 'timeout' } : { seen };
+  if (seen === '') return passedCheck;
+  return failedCheck(seen, seen.startsWith('the check failed: no result within ') ? 'timeout' : undefined);
 }
 
-/** The host's port may accept although the image does not listen. Returns '' if it does. */
-function whyNotListening({ host }: Checker, { name, replica, inner }: CheckRequest): string {
+/** The host's port may accept although the image does not listen. Returns null if it does. */
+function whyNotListening({ host }: Checker, { name, replica, inner }: CheckRequest): string | null {
   const sockets = inner && host.innerListeners?.(name, replica);
-  if (inner === undefined || sockets === undefined) return '';
+  if (inner === undefined || sockets === undefined) return null;
   const onPort = sockets.filter(({ port }) => port === inner.port);
-  if (onPort.some((socket) => !inner.isPublished || !isOnLoopback(socket))) return '';
+  if (onPort.some((socket) => !inner.isPublished || !isOnLoopback(socket))) return null;
   if (onPort.length > 0) return `${name} listens on port ${inner.port} only on its own loopback; listen on 0.0.0.0`;
   const own = sockets.filter((socket) => !inner.foreign.includes(socket.port) || !isOnLoopback(socket));
   const others = [...new Set(own.map(({ port }) => port))].sort((a, b) => a - b);
@@ -149,25 +152,25 @@ const listensInstead = (name: string, ports: number[]): string =>
 async function runCheck(deps: Checker, request: CheckRequest & { isExact?: true }): Promise<CheckResult> {
   const { host, probe, clock } = deps;
   const { name, replica, health, port: ownPort, ownsSocket, isProxied, isExact, inner } = request;
-  const result = (seen: string, portTaken = false): CheckResult => ({ seen, portTaken });
-  if (health.kind === 'process') return result('');
+  if (health.kind === 'process') return passedResult;
   if (health.kind === 'exec') {
     const sinceMs = clock?.nowMs() ?? 0;
     const run = (): Promise<string> => host.execCheck(name, checkTimeoutMs, replica);
-    const seen = await run().catch((thrown: unknown) => {
+    const answer = await run().catch((thrown: unknown) => {
       // The host reports a slow command itself. After a stall, our timer fires before the host's response is read.
       if (clock !== undefined && clock.nowMs() - sinceMs > checkTimeoutMs) return run();
       throw thrown;
     });
+    const outcome = parseExecAnswer(answer);
     const portTaken =
-      seen !== '' && ownPort !== null && (await host.listener(name, ownPort, replica)).owner === 'other';
-    return { ...parseExecAnswer(seen), portTaken };
+      !outcome.passed && ownPort !== null && (await host.listener(name, ownPort, replica)).owner === 'other';
+    return { ...outcome, portTaken };
   }
   const target = health.kind === 'http' ? health : { host: 'localhost', port: null, path: null, headers: {} };
   const port = target.port ?? ownPort;
-  if (port === null) return result('the release has no port to check');
+  if (port === null) return failedResult('the release has no port to check');
   // An answer to an HTTP request can only be the image's own.
-  const silence = health.kind === 'tcp' || !ownsSocket ? whyNotListening(deps, request) : '';
+  const silence = health.kind === 'tcp' || !ownsSocket ? whyNotListening(deps, request) : null;
   if (!ownsSocket) {
     // The owner comes first, so that a release cannot make the daemon send requests to another program.
     const { owner, ownPorts } = await host.listener(name, port, replica);
@@ -177,15 +180,15 @@ async function runCheck(deps: Checker, request: CheckRequest & { isExact?: true 
           name,
           ownPorts.filter((one) => one !== port),
         );
-    if (owner === 'other') return result(`another process listens on port ${port}${instead}`, true);
+    if (owner === 'other') return failedResult(`another process listens on port ${port}${instead}`, true);
     const nobody = inner
       ? `the host cannot reach port ${inner.port} of ${name}; listen on 0.0.0.0`
       : `nothing listens on port ${port}${instead}`;
-    if (owner === 'nobody') return { ...result(silence || nobody), cause: 'refused' };
+    if (owner === 'nobody') return { ...failedCheck(silence ?? nobody, 'refused'), portTaken: false };
   }
-  if (silence !== '') return { ...result(silence), cause: 'refused' };
+  if (silence !== null) return { ...failedCheck(silence, 'refused'), portTaken: false };
   const excerpt: string[] = [];
-  const { seen, cause } = await probe({
+  const answer = await probe({
     ...target,
     // The proxy's own check tries only this address.
     ...(isExact && { isExact }),
@@ -196,5 +199,6 @@ async function runCheck(deps: Checker, request: CheckRequest & { isExact?: true 
     onExcerpt: (lines) => excerpt.push(...lines),
   });
   const where = isProxied ? `127.0.0.1:${port}; the proxy connects there` : `loopback port ${port}`;
-  return { ...result(cause === 'refused' ? `${seen} on ${where}` : seen), cause, ...(excerpt[0] && { excerpt }) };
+  const outcome = answer.cause === 'refused' ? failedCheck(`${answer.seen} on ${where}`, 'refused') : answer;
+  return { ...outcome, portTaken: false, ...(excerpt[0] && { excerpt }) };
 }

@@ -17,6 +17,7 @@ import { instanceStopMs } from '../../services/spec.ts';
 import { type HostHold, heldError, openTrialOf } from './hold.ts';
 import type { InstanceStatus } from './instance-status.ts';
 import { filesOf, type Monitor } from './monitor.ts';
+import { failedCheck } from './probe.ts';
 import type { InstanceRotation } from './rotation.ts';
 import type { SmokeTests } from './smoke.ts';
 
@@ -157,8 +158,9 @@ export function createChangeCommands(
 
   /** Traffic moves only to a process that passes a check now. A repeated command finds that it has moved. */
   const requireHealthyBeside = async (service: string, updateId: string, incarnation: string): Promise<void> => {
-    const { seen = 'not deployed on this node', cause } = (await monitorOf(service)?.checkBeside(incarnation)) ?? {};
-    if (seen === '' || openTrialOf(host.baseOf(service)) === updateId) return;
+    const outcome = await monitorOf(service)?.checkBeside(incarnation);
+    const { passed, seen, cause } = outcome ?? failedCheck('not deployed on this node');
+    if (passed || openTrialOf(host.baseOf(service)) === updateId) return;
     if (host.process(service)?.incarnation === incarnation || switchedBy.get(service) === updateId) return;
     // The leader tries again, because the process may only be busy.
     throw new ClusterError(

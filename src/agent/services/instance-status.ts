@@ -16,7 +16,7 @@ import { emptyRelease } from '../../services/base-directory.ts';
 import type { InstanceReport } from '../../services/messages.ts';
 import type { BesideProcess, CheckNote, ServiceProcess } from '../../services/service-host.ts';
 import type { reachOf } from '../../services/sockets.ts';
-import { type CheckOutcome, checkTimeoutMs, isRateLimit } from './probe.ts';
+import { type CheckOutcome, checkTimeoutMs, failedCheck, isRateLimit, passedCheck } from './probe.ts';
 
 export interface DiskFacts {
   process: ServiceProcess | null;
@@ -91,8 +91,8 @@ export interface Checks {
   /** It was on trial before this daemon started, so it may have passed the checks of the previous one. */
   isInherited: boolean;
   failuresInRow: number;
-  seen: string;
-  cause?: CheckOutcome['cause'];
+  /** Before the first check, it is a failure with the reason `unchecked`. */
+  last: CheckOutcome;
   ownerSeenMs: number;
   /** From where its port could be reached when the owner was last confirmed. */
   reach: ReturnType<typeof reachOf>;
@@ -124,7 +124,7 @@ const restarting = describeExit({ how: 'requested', exitCode: null, signal: null
 export function noChecks(incarnation: string, isInherited = false): Checks {
   const times = { lastMs: never, passingSinceMs: null, earlierMs: 0, passedMs: never, ownerSeenMs: never };
   const excuses = { silentSinceMs: null, recyclingSinceMs: null, limitedMs: never, badStatuses: 0 };
-  const results = { wasHealthy: false, failuresInRow: 0, seen: unchecked, reach: null };
+  const results = { wasHealthy: false, failuresInRow: 0, last: failedCheck(unchecked), reach: null };
   return { incarnation, isInherited, ...times, ...excuses, ...results };
 }
 
@@ -139,22 +139,20 @@ export function excuseRateLimit<Result extends CheckOutcome>(
   { nowMs, isNew, committedLimitedMs }: { nowMs: number; isNew: boolean; committedLimitedMs: number },
 ): Result {
   if (!isRateLimit(result)) {
-    if (result.cause !== 'timeout') checks.answeredWell = result.seen === '';
+    if (result.cause !== 'timeout') checks.answeredWell = result.passed;
     return result;
   }
   checks.limitedMs = nowMs;
   const isShared = checks.badStatuses === 0 && nowMs - committedLimitedMs < rateWindowMs;
-  return !isNew || isShared || checks.answeredWell ? { ...result, seen: '', cause: undefined } : result;
+  return !isNew || isShared || checks.answeredWell ? { ...result, ...passedCheck, cause: undefined } : result;
 }
 
 /** A timeout of a healthy process neither passes nor fails, until the silence has lasted too long (P4). */
 export function recordCheck(checks: Checks, outcome: CheckOutcome, atMs: number): void {
-  const { seen, cause } = outcome;
-  const passed = seen === '';
+  const { passed, seen, cause } = outcome;
   checks.lastMs = atMs;
   checks.isDue = false;
-  checks.seen = seen;
-  checks.cause = cause;
+  checks.last = passed ? passedCheck : failedCheck(seen, cause);
   const isSilent = cause === 'timeout' && (checks.wasHealthy || checks.isInherited) && checks.failuresInRow === 0;
   checks.silentSinceMs = isSilent ? (checks.silentSinceMs ?? atMs - checkTimeoutMs) : null;
   if (checks.silentSinceMs !== null && atMs - checks.silentSinceMs < checkSilenceMs) return;
@@ -191,7 +189,7 @@ interface Circumstances {
 
 export type Verdict = [state: InstanceState, reason: string];
 
-export function judge(facts: DiskFacts, checks: Checks, around: Circumstances): Verdict {
+export function judgeInstance(facts: DiskFacts, checks: Checks, around: Circumstances): Verdict {
   const { process, installed, spec, onTrial, isPrevious, switchingFrom } = facts;
   if (switchingFrom !== undefined && process?.state === 'running')
     return judgeRunning({ spec: switchingFrom, onTrial: false, upMs: around.nowMs - process.startedAtMs }, checks, '');
@@ -217,7 +215,7 @@ export function untilSwitched(now: InstanceStatus): InstanceStatus {
 
 function judgeRunning(
   { spec, onTrial, upMs }: { spec: ServiceSpec; onTrial: boolean; upMs: number },
-  { wasHealthy, failuresInRow, awaitsPages, seen, cause }: Checks,
+  { wasHealthy, failuresInRow, awaitsPages, last: { seen, cause } }: Checks,
   crash: string,
 ): Verdict {
   // A crash loop keeps one state and one reason, so that it does not rewrite the node's record at each start (P12).

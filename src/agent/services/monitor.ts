@@ -1,4 +1,7 @@
-/** Follows the health of one instance: closely while it starts or is on trial, and cheaply while it is idle. */
+/**
+ * Follows the health of one instance: closely while it starts or is on trial, and cheaply while it is idle. This file
+ * gathers the facts and carries out the decisions, which monitor-state.ts makes.
+ */
 
 import { orElse } from '../../base/files.ts';
 import { readOutage } from '../../guard/service/counts.ts';
@@ -10,7 +13,8 @@ import { awaitsCopy, readServiceRollback } from '../../guard/service/instance.ts
 import { findOldProcess } from '../../guard/service/old-process.ts';
 import type { InstanceFiles } from '../../guard/service/ports.ts';
 import { type InstanceSummary, webProcess } from '../../ports/services.ts';
-import type { CheckNote, ServiceHost, ServiceProcess } from '../../services/service-host.ts';
+import type { ServiceRollback } from '../../services/messages.ts';
+import type { CheckNote, ServiceHost } from '../../services/service-host.ts';
 import type { reachOf } from '../../services/sockets.ts';
 import { type BesideDeps, closelyMs, createBesideMonitor } from './beside-monitor.ts';
 import { type CheckResult, examine, stillCopying } from './checks.ts';
@@ -20,28 +24,40 @@ import { createFaultWatch } from './fault-watch.ts';
 import { createFindings, type Findings, type FindingsDeps } from './findings.ts';
 import {
   announcedOf,
-  type Checks,
+  type DiskFacts,
   excuseRateLimit,
   type InstanceStatus,
   intervalOf,
-  intervals,
-  isUndecided,
-  judge,
-  never,
   noChecks,
-  provedMs,
-  recordCheck,
   recordGap,
   summarise,
-  unchecked,
   untilSwitched,
 } from './instance-status.ts';
 import { LogWatch } from './log-watch.ts';
 import { createMemberMonitor, type MemberMonitor } from './member-monitor.ts';
+import {
+  findingsOfChecks,
+  hasLostReach,
+  idleMs,
+  initialState,
+  isPollingSlowly,
+  judge,
+  judgeFacts,
+  type MonitorState,
+  mayTrustOwner,
+  needsRecheck,
+  pauseOf,
+  planNote,
+  planPortReads,
+  planRound,
+  pollMs,
+  type StartedCheck,
+  watchedPollMs,
+} from './monitor-state.ts';
 import { createNotes } from './notes.ts';
 import { findImagePorts, findOpenPorts, findOtherPorts } from './open-ports.ts';
 import { createOutageDetector } from './outage.ts';
-import { type CheckOutcome, isRateLimit, type Probe } from './probe.ts';
+import { type CheckOutcome, failedCheck, isRateLimit, type Probe } from './probe.ts';
 import { type BaselineKeeper, createBaselineKeeper } from './query-baseline.ts';
 import { createReplicaMonitor } from './replica-monitor.ts';
 import { InstanceRotation, type RotationDeps } from './rotation.ts';
@@ -90,15 +106,31 @@ export interface Monitor {
   run(signal: AbortSignal): Promise<void>;
 }
 
-/** How often the process of an idle instance is read, without and with a watch on its files. */
-const pollMs = 2_000;
-const idleMs = intervals.socket.idle;
-/** The margin lets a check end a whole interval before the next round. */
-const watchedPollMs = idleMs + 250;
-/** How often the owner of the port is confirmed while one process passes every check. */
-const ownerMs = 300_000;
-/** An inner server may open its port after the trial, so the ports of a younger process are read at each check. */
-const youngMs = 60_000;
+/** One instance with its state, and the parts that each follow one aspect of it. */
+interface Monitored extends ReturnType<typeof createParts> {
+  deps: MonitorDeps;
+  name: string;
+  state: MonitorState;
+  /** Aborting it ends the pause before the next round. */
+  wake: AbortController;
+  /** The running check of `web`, which callers share. */
+  checking: Promise<void> | null;
+}
+
+/** The calls from the parts back to the monitor. */
+interface PartCallbacks {
+  committedLimitedMs(): number;
+  wake(): void;
+  observe(): void;
+}
+
+interface Observation {
+  web: InstanceStatus;
+  /** `web` together with the other processes. */
+  all: InstanceStatus;
+  summary: InstanceSummary;
+}
+
 const expectMs = 3_000;
 /** How often a port, a switch or an exit is polled while a deployment waits for it. */
 const awaitedPollMs = 25;
@@ -106,323 +138,342 @@ const awaitedPollMs = 25;
 const gapMs = 2 * pollMs;
 
 export function createMonitor(deps: MonitorDeps, name: string): Monitor {
-  const { clock, logger } = deps;
-  const files = createFactsReader(deps, name);
-  let committedLimitedMs = never;
-  const beside = createBesideMonitor(deps, name, () => committedLimitedMs);
-  const notes = createNotes(deps, name);
-  const rotation = new InstanceRotation(deps, name);
-  const watch = createWatch(deps, name, () => wake.abort());
-  const outages = createOutageDetector(() => {
-    const rollback = orElse(() => readServiceRollback(filesOf(deps, name)), null);
-    // After a member's trial, any release may fail its checks until it has caught up. The other members show an outage.
-    return rollback && specOf(deps.host.baseOf(name), rollback.release)?.quorum ? null : rollback;
+  const parts = createParts(deps, name, {
+    committedLimitedMs: (): number => state.committedLimitedMs,
+    wake: (): void => instance.wake.abort(),
+    observe: (): void => void observe(instance),
   });
-  const replicas = createReplicaMonitor(deps, name, filesOf(deps, name));
-  const member = createMemberMonitor(deps, name, () => observe());
-  const lasting = createFindings(deps, name);
-  const baseline = createBaselineKeeper(deps, name, filesOf(deps, name));
-  const watchData = createDataWatch(deps, name, filesOf(deps, name));
-  const watchFaults = createFaultWatch(deps, name, filesOf(deps, name));
-  const log = new LogWatch(deps, name);
-  const surroundings = new TrialSurroundings(deps, name);
-  let checks = noChecks('');
-  /** Of the committed release. */
-  let reach: Checks['reach'] = null;
-  let roundMs = pollMs;
-  let crash = '';
-  let watchingSinceMs = clock.nowMs();
-  let awakeMs = watchingSinceMs;
-  let expectUntilMs = never;
-  let wake = new AbortController();
-  let checking: Promise<void> | null = null;
-  let summary: InstanceSummary | null = null;
-  /** Their number travels with the regular heartbeats, so it is no part of `summary`. */
-  let crashes: ServiceProcess['recentCrashes'];
-
-  /** Behind the proxy, loopback is the right place. */
-  const hasLostReach = (of: Checks, { spec }: Pick<InstanceStatus, 'spec'>): boolean =>
-    reach === 'outside' && of.reach === 'loopback' && spec?.domain === undefined;
-
-  /** A process that comes from beside keeps its health, but its soak begins with a new check. */
-  const takeOver = (known: Checks): Checks => {
-    crash = '';
-    checking = null;
-    wake.abort();
-    return Object.assign(known, { passingSinceMs: null, earlierMs: 0, isDue: true });
-  };
-
-  const observe = (): { web: InstanceStatus; all: InstanceStatus; summary: InstanceSummary } => {
-    const { stopped, ...facts } = files.read();
-    const { process, onTrial } = facts;
-    const nowMs = clock.nowMs();
-    if (checks.incarnation !== (process?.incarnation ?? '')) {
-      const known = beside.exchange(checks, facts);
-      const isInherited = onTrial && process !== null && process.startedAtMs < watchingSinceMs;
-      checks = known === null ? noChecks(process?.incarnation ?? '', isInherited) : takeOver(known);
-    }
-    const other = beside.observe(facts, watchingSinceMs);
-    const [state, reason] = judge(facts, checks, { nowMs, watchingSinceMs, crash: onTrial ? '' : crash, stopped });
-    if (onTrial || state !== 'unhealthy') crash = '';
-    else if (process?.state === 'exited') crash = reason;
-    const healthyForMs = state === 'healthy' ? provedMs(checks) : 0;
-    const isUnchecked = state === 'starting' && reason === unchecked;
-    if (!onTrial && !facts.isPrevious)
-      reach = state === 'stopped' || state === 'absent' ? null : (checks.reach ?? reach);
-    surroundings.observe(facts);
-    const suspectedIn = outages.explained(process) ?? (facts.site && readOutage(filesOf(deps, name)));
-    const outageIn = suspectedIn && surroundings.hasOverloaded(suspectedIn) ? undefined : suspectedIn;
-    const ofMember = member.observe(facts);
-    const oldProcess = findOldProcess(filesOf(deps, name), facts.beside?.process ?? null, nowMs);
-    const lackedPorts = beside.lackedPorts();
-    const findings = {
-      ...(state === 'healthy' &&
-        !isUndecided(checks) &&
-        checks.passingSinceMs !== null && { passingSince: checks.passingSinceMs }),
-      ...(state === 'healthy' && checks.silentSinceMs !== null && { unanswered: checks.seen }),
-      ...(outageIn !== undefined && { outageIn }),
-      ...(hasLostReach(checks, facts) && ({ loopbackOnly: true } as const)),
-      ...findOpenPorts(deps, facts, checks),
-      ...(process?.state === 'running' && checks.imagePorts?.length && { furtherPorts: checks.imagePorts }),
-      ...(oldProcess && { oldProcess }),
-      ...(other && { beside: other }),
-      ...(lackedPorts && { lackedPorts }),
-      ...(ofMember && { member: ofMember.report }),
-    };
-    const web = { ...facts, state, reason, healthyForMs, isUnchecked, findings };
-    const all = replicas.observe(web);
-    crashes = facts.isPrevious ? undefined : process?.recentCrashes;
-    rotation.observe({ ...web, state: all.findings.web ?? state });
-    baseline.observe(all);
-    const before = summary;
-    const faults = watchFaults(all);
-    summary = {
-      ...summarise(all, rotation.lastResort),
-      ...summariseDamage(deps.host.baseOf(name)),
-      ...summariseDatabase(filesOf(deps, name)),
-      ...summariseOutdated(filesOf(deps, name), nowMs),
-      ...watchData(all, faults.dataFault),
-      ...faults,
-      ...log.observe(all),
-      ...replicas.assigned(),
-      ...lasting.observe(all, [{ process: webProcess, crashes }, ...replicas.crashes()]),
-      ...(ofMember?.summary && { member: ofMember.summary }),
-    };
-    if (announcedOf(before) !== announcedOf(summary)) deps.onChange();
-    if (before?.state !== all.state)
-      logger.info({ service: name, state: all.state, reason: all.reason }, 'service state changed');
-    return { web: untilSwitched(web), all: untilSwitched(all), summary };
-  };
-  const status = (): InstanceStatus => observe().all;
-
-  const noticeGap = (): void => {
-    if (clock.nowMs() - awakeMs > roundMs + gapMs) {
-      watchingSinceMs = clock.nowMs();
-      recordGap(checks, watchingSinceMs - awakeMs);
-      replicas.noteGap(watchingSinceMs - awakeMs);
-    }
-    awakeMs = clock.nowMs();
-  };
-
-  /** Returns null if the check says nothing, because `web` is a worker that recycles. */
-  const ask = (before: InstanceStatus, mine: Checks, ownsSocket: boolean): Promise<CheckResult | null> => {
-    const { process, spec, isPrevious } = before;
-    const isNew = before.onTrial && !isPrevious;
-    const excuse = (result: CheckResult): CheckResult => {
-      if (!isNew && isRateLimit(result)) committedLimitedMs = clock.nowMs();
-      return excuseRateLimit(mine, result, { nowMs: clock.nowMs(), isNew, committedLimitedMs });
-    };
-    if (isNew && process?.state === 'running' && process.idle === undefined && awaitsCopy(deps.host.baseOf(name)))
-      return Promise.resolve(stillCopying);
-    const check = (): Promise<CheckResult> => notes.timed(examine(deps, name, before, ownsSocket, excuse));
-    if (process?.port !== null || process.state !== 'running' || spec === null || spec.quorum || isPrevious)
-      return check();
-    return checkWorker(clock, {
-      process,
-      readyMs: spec.readyMs,
-      checks: mine,
-      check,
-      read: () => deps.host.process(name),
-    });
-  };
-
-  const checkOnce = async (before: InstanceStatus): Promise<void> => {
-    const { process, onTrial } = before;
-    const mine = checks;
-    const ownsSocket = !onTrial && mine.failuresInRow === 0 && clock.nowMs() - mine.ownerSeenMs < ownerMs;
-    const result = await ask(before, mine, ownsSocket);
-    // A second check must follow soon.
-    if (result?.seen !== '' && mine.failuresInRow === 0 && roundMs > pollMs) wake.abort();
-    if (result === null) return;
-    const port = process?.port ?? null;
-    // Each read of the socket table takes milliseconds, and behind the proxy the address does not decide a trial.
-    const knowsReach = onTrial && before.spec?.domain !== undefined && mine.reach !== null;
-    if (result.seen === '' && !ownsSocket && port !== null && !knowsReach)
-      mine.reach = orElse(() => deps.reachOf?.(port) ?? null, null);
-    // A port that was found may belong to the previous release, so each check confirms it.
-    const isPrivate = before.spec?.access !== undefined || before.spec?.internal;
-    const mayChange = !ownsSocket || clock.nowMs() - (process?.startedAtMs ?? never) < youngMs;
-    if ((isPrivate || before.spec?.image) && result.seen === '' && (mayChange || mine.otherPorts?.length))
-      mine.otherPorts = await findOtherPorts(deps, name, before);
-    if (before.spec?.image && result.seen === '' && mayChange)
-      mine.imagePorts = await findImagePorts(deps, name, before);
-    // The check passes over loopback, but a load balancer on another machine would reach no host.
-    const isCutOff = onTrial && hasLostReach(mine, before) && rotation.report().asked;
-    const seen =
-      result.seen ||
-      (isCutOff ? `it listens on loopback only, unlike the previous release; listen on 0.0.0.0:${port}` : '');
-    noticeGap();
-    const atMs = clock.nowMs();
-    recordCheck(mine, { seen, cause: result.cause }, atMs);
-    mine.awaitsPages = result.webHealthy === true;
-    // A restarted daemon has not seen the process pass, but it has the traffic, so it gets no more time to start.
-    const isDecided = mine.failuresInRow > (result.cause === 'timeout' ? 1 : 0);
-    const hasFailed = isDecided && !result.webHealthy && !isRateLimit(result);
-    if (hasFailed && onTrial && process?.checked === mine.incarnation) mine.wasHealthy = true;
-    if (process?.state === 'running' && !before.isPrevious) outages.checked(process, seen, atMs);
-    if (!ownsSocket) mine.ownerSeenMs = atMs;
-    if (seen === '' && before.state === 'healthy' && !onTrial && watch.isOn()) return;
-    const { web: after, all } = observe();
-    if (process === null || !after.onTrial || after.findings.beside?.incarnation === process.incarnation) return;
-    // The answer may have come from a process that has ended since.
-    const healthy = checks === mine && after.state === 'healthy';
-    const hasTurned = mine.failuresInRow > 0 && mine.wasHealthy && process.state === 'running' && !before.isPrevious;
-    const verdict = { healthy, seen: healthy ? '' : seen || after.reason };
-    const turned = hasTurned && ({ turnedUnhealthy: true } as const);
-    notes.write(process, all, watchingSinceMs, { ...result, ...verdict, ...turned });
-  };
-
-  const checkWeb = async (maxAgeMs: number, now?: InstanceStatus): Promise<void> => {
-    if (clock.nowMs() - checks.lastMs < maxAgeMs && !checks.isDue) return;
-    if (checking === null) {
-      const mine = checkOnce(now ?? observe().web).finally(() => {
-        if (checking === mine) checking = null;
-      });
-      checking = mine;
-    }
-    await checking;
-  };
-
-  const checkBeside = (maxAgeMs: number): Promise<void> | undefined =>
-    beside.check(maxAgeMs)?.then(() => {
-      observe();
-      if (beside.intervalMs() < roundMs && roundMs > pollMs) wake.abort();
-    });
-
-  const checkReplicas = (maxAgeMs: (intervalMs: number) => number): Promise<void> | undefined =>
-    replicas.check(maxAgeMs)?.then(() => {
-      const { web, all } = observe();
-      // The leader may ask for a rollback at once, and its evidence needs the replica's name.
-      if (all.onTrial && all.failing && web.process) notes.repeat(web.process, all, watchingSinceMs);
-      if (replicas.intervalMs() < roundMs && roundMs > pollMs) wake.abort();
-    });
-
-  /** The latest incarnation on trial that was seen with an open port. */
-  let listening = '';
-  const awaitsPort = ({ state, onTrial, isPrevious, process }: InstanceStatus): boolean => {
-    if (!deps.isPortOpen || !onTrial || isPrevious || state !== 'starting' || !process?.port) return false;
-    const isNew = process.incarnation !== listening && clock.nowMs() - process.startedAtMs < closelyMs;
-    return isNew && process.state === 'running';
-  };
-  /** After a restart in place, the soak need not wait for the next regular check. */
-  const checkIfListening = async ({ process }: InstanceStatus): Promise<void> => {
-    if (checking !== null || !process?.port || !(await deps.isPortOpen?.(process.port))) return;
-    listening = process.incarnation;
-    void checkWeb(0);
-  };
-
-  /** Sleeps until the next round. Meanwhile it follows the changes that a deployment waits for. */
-  const pause = async (ms: number, web: InstanceStatus): Promise<void> => {
-    const untilMs = clock.nowMs() + ms;
-    const { signal } = wake;
-    const awaitsFiles = (): boolean =>
-      beside.isAboutToEnd() || (web.switchingFrom !== undefined && clock.nowMs() < expectUntilMs);
-    while ((awaitsFiles() || beside.awaitsPort() || awaitsPort(web)) && untilMs - clock.nowMs() > awaitedPollMs) {
-      await clock.sleep(awaitedPollMs, signal);
-      if (signal.aborted) return;
-      noticeGap();
-      if (awaitsFiles()) observe();
-      else if (awaitsPort(web)) await checkIfListening(web);
-      else if (await beside.hasOpenedPort()) void checkBeside(0);
-    }
-    await clock.sleep(Math.max(0, untilMs - clock.nowMs()), signal);
-  };
-
+  const state = initialState(deps.clock.nowMs());
+  const instance: Monitored = { ...parts, deps, name, state, wake: new AbortController(), checking: null };
+  const { rotation, member, findings, log, baseline, surroundings, replicas, notes } = parts;
   return {
     rotation,
     member,
-    findings: lasting,
+    findings,
     log,
     baseline,
     surroundings,
-    status,
-    summary() {
-      const latest = summary ?? observe().summary;
-      return { ...latest, ...replicas.restarts(latest, crashes) };
-    },
-    async check(maxAgeMs) {
-      const besideMs = beside.intervalMs() < idleMs ? maxAgeMs : idleMs;
-      await Promise.all([
-        checkWeb(maxAgeMs),
-        checkReplicas(() => maxAgeMs),
-        checkBeside(besideMs),
-        surroundings.refresh(),
-      ]);
-    },
-    async checkBeside(incarnation) {
-      files.lookAgain();
-      observe();
-      await checkBeside(0);
-      const now = status().findings.beside;
-      if (now === undefined || now.ending) return { seen: 'no process runs beside the one that serves' };
-      if (now.incarnation !== incarnation) return { seen: 'it was restarted' };
-      const last = beside.lastCheck();
-      return now.state === 'healthy' ? last : { ...last, seen: now.reason || 'its health check failed' };
-    },
-    lookAgain() {
-      files.lookAgain();
-      const [before, wasEnding] = [beside.intervalMs(), beside.isAboutToEnd()];
-      observe();
-      if (beside.intervalMs() < before || (beside.isAboutToEnd() && !wasEnding)) wake.abort();
-    },
+    status: () => observe(instance).all,
     lastNote: notes.last,
-    expectChange() {
-      crash = '';
-      files.lookAgain();
-      replicas.expectAssignment();
-      expectUntilMs = clock.nowMs() + expectMs;
-      wake.abort();
+    summary() {
+      const latest = state.summary ?? observe(instance).summary;
+      return { ...latest, ...replicas.restarts(latest, state.crashes) };
     },
-    async run(signal) {
-      signal.addEventListener('abort', () => wake.abort(), { once: true });
-      member.start(signal);
-      surroundings.start(signal);
-      while (!signal.aborted) {
-        if (wake.signal.aborted) wake = new AbortController();
-        noticeGap();
-        const { web, all } = observe();
-        const everyMs = Math.min(intervalOf(web, checks), replicas.intervalMs(), beside.intervalMs());
-        const isSteady = all.state !== 'unhealthy' && all.outdated === undefined;
-        roundMs = watch.keep(everyMs >= idleMs && isSteady) ? watchedPollMs : pollMs;
-        // The loop goes on while a check hangs. The last check ended a little after the last round began.
-        const maxAgeMs = (intervalMs: number): number =>
-          intervalMs === idleMs ? idleMs : intervalMs - Math.min(everyMs, roundMs) / 2;
-        void checkWeb(maxAgeMs(intervalOf(web, checks)), web);
-        void checkReplicas(maxAgeMs);
-        void checkBeside(maxAgeMs(beside.intervalMs()));
-        if (web.onTrial && web.process !== null) notes.keepFresh(web.process, all, watchingSinceMs);
-        const nowMs = clock.nowMs();
-        // Idle instances wake up together, which costs less than one after the other.
-        const untilPollMs = nowMs < expectUntilMs ? intervals.socket.starting : roundMs - (nowMs % roundMs);
-        // An instance that is out of step joins the others over a few rounds, and skips no check for that.
-        const dueInMs = checks.lastMs + intervalOf(web, checks) - nowMs;
-        const pauseMs =
-          everyMs < pollMs ? everyMs : Math.min(untilPollMs, dueInMs > 0 ? dueInMs + pollMs : roundMs) + 1;
-        await pause(pauseMs, web);
-      }
-      watch.keep(false);
-    },
+    check: (maxAgeMs) => checkAll(instance, maxAgeMs),
+    checkBeside: (incarnation) => confirmBeside(instance, incarnation),
+    expectChange: () => expectChange(instance),
+    lookAgain: () => lookAgain(instance),
+    run: (signal) => run(instance, signal),
   };
+}
+
+function createParts(deps: MonitorDeps, name: string, monitor: PartCallbacks) {
+  const readRollback = (): ServiceRollback | null => {
+    const rollback = orElse(() => readServiceRollback(filesOf(deps, name)), null);
+    // After a member's trial, any release may fail its checks until it has caught up. The other members show an outage.
+    return rollback && specOf(deps.host.baseOf(name), rollback.release)?.quorum ? null : rollback;
+  };
+  return {
+    files: createFactsReader(deps, name),
+    beside: createBesideMonitor(deps, name, monitor.committedLimitedMs),
+    notes: createNotes(deps, name),
+    rotation: new InstanceRotation(deps, name),
+    watch: createWatch(deps, name, monitor.wake),
+    outages: createOutageDetector(readRollback),
+    replicas: createReplicaMonitor(deps, name, filesOf(deps, name)),
+    member: createMemberMonitor(deps, name, monitor.observe),
+    findings: createFindings(deps, name),
+    baseline: createBaselineKeeper(deps, name, filesOf(deps, name)),
+    watchData: createDataWatch(deps, name, filesOf(deps, name)),
+    watchFaults: createFaultWatch(deps, name, filesOf(deps, name)),
+    log: new LogWatch(deps, name),
+    surroundings: new TrialSurroundings(deps, name),
+  };
+}
+
+/** Each round reads the files, starts the checks that are due, and pauses. It goes on while a check hangs. */
+async function run(instance: Monitored, signal: AbortSignal): Promise<void> {
+  const { deps, state, beside, replicas, notes, watch } = instance;
+  signal.addEventListener('abort', () => instance.wake.abort(), { once: true });
+  instance.member.start(signal);
+  instance.surroundings.start(signal);
+  while (!signal.aborted) {
+    if (instance.wake.signal.aborted) instance.wake = new AbortController();
+    noticeGap(instance);
+    const { web, all } = observe(instance);
+    const { everyMs, wantsWatch } = planRound(state, {
+      web,
+      all,
+      othersMs: [replicas.intervalMs(), beside.intervalMs()],
+    });
+    state.roundMs = watch.keep(wantsWatch) ? watchedPollMs : pollMs;
+    // The last check ended a little after the last round began.
+    const maxAgeMs = (intervalMs: number): number =>
+      intervalMs === idleMs ? idleMs : intervalMs - Math.min(everyMs, state.roundMs) / 2;
+    void checkWeb(instance, maxAgeMs(intervalOf(web, state.checks)), web);
+    void checkReplicas(instance, maxAgeMs);
+    void checkBeside(instance, maxAgeMs(beside.intervalMs()));
+    if (web.onTrial && web.process !== null) notes.keepFresh(web.process, all, state.watchingSinceMs);
+    await pause(instance, pauseOf(state, web, everyMs, deps.clock.nowMs()), web);
+  }
+  watch.keep(false);
+}
+
+/** Sleeps until the next round. Meanwhile it follows the changes that a deployment waits for. */
+async function pause(instance: Monitored, ms: number, web: InstanceStatus): Promise<void> {
+  const { state, beside } = instance;
+  const { clock } = instance.deps;
+  const untilMs = clock.nowMs() + ms;
+  const { signal } = instance.wake;
+  const awaitsFiles = (): boolean =>
+    beside.isAboutToEnd() || (web.switchingFrom !== undefined && clock.nowMs() < state.expectUntilMs);
+  const awaitsAnything = (): boolean => awaitsFiles() || beside.awaitsPort() || awaitsPort(instance, web);
+  while (awaitsAnything() && untilMs - clock.nowMs() > awaitedPollMs) {
+    await clock.sleep(awaitedPollMs, signal);
+    if (signal.aborted) return;
+    noticeGap(instance);
+    if (awaitsFiles()) observe(instance);
+    else if (awaitsPort(instance, web)) await checkIfListening(instance, web);
+    else if (await beside.hasOpenedPort()) void checkBeside(instance, 0);
+  }
+  await clock.sleep(Math.max(0, untilMs - clock.nowMs()), signal);
+}
+
+function awaitsPort({ deps, state }: Monitored, web: InstanceStatus): boolean {
+  const { process } = web;
+  if (!deps.isPortOpen || !web.onTrial || web.isPrevious || web.state !== 'starting' || !process?.port) return false;
+  const isNew = process.incarnation !== state.listening && deps.clock.nowMs() - process.startedAtMs < closelyMs;
+  return isNew && process.state === 'running';
+}
+
+/** After a restart in place, the soak need not wait for the next regular check. */
+async function checkIfListening(instance: Monitored, { process }: InstanceStatus): Promise<void> {
+  if (instance.checking !== null || !process?.port || !(await instance.deps.isPortOpen?.(process.port))) return;
+  instance.state.listening = process.incarnation;
+  void checkWeb(instance, 0);
+}
+
+/** If the daemon was frozen, ends every series of passed checks. */
+function noticeGap({ deps, state, replicas }: Monitored): void {
+  const nowMs = deps.clock.nowMs();
+  const asleepMs = nowMs - state.awakeMs;
+  state.awakeMs = nowMs;
+  if (asleepMs <= state.roundMs + gapMs) return;
+  state.watchingSinceMs = nowMs;
+  recordGap(state.checks, asleepMs);
+  replicas.noteGap(asleepMs);
+}
+
+function expectChange({ deps, state, files, replicas, wake }: Monitored): void {
+  state.crash = '';
+  files.lookAgain();
+  replicas.expectAssignment();
+  state.expectUntilMs = deps.clock.nowMs() + expectMs;
+  wake.abort();
+}
+
+function lookAgain(instance: Monitored): void {
+  const { files, beside } = instance;
+  files.lookAgain();
+  const formerIntervalMs = beside.intervalMs();
+  const wasEnding = beside.isAboutToEnd();
+  observe(instance);
+  if (beside.intervalMs() < formerIntervalMs || (beside.isAboutToEnd() && !wasEnding)) instance.wake.abort();
+}
+
+/** Reads the files, combines them with the checks so far, and passes the result to every part. */
+function observe(instance: Monitored): Observation {
+  const { deps, name, state, beside, surroundings } = instance;
+  const { stopped, ...facts } = instance.files.read();
+  const nowMs = deps.clock.nowMs();
+  followProcess(instance, facts);
+  const ofBeside = beside.observe(facts, state.watchingSinceMs);
+
+  const { health, crash, committedReach } = judgeFacts(state, facts, { nowMs, stopped });
+  state.crash = crash;
+  state.committedReach = committedReach;
+
+  surroundings.observe(facts);
+  const outageIn = findOutage(instance, facts);
+  const ofMember = instance.member.observe(facts);
+  const oldProcess = findOldProcess(filesOf(deps, name), facts.beside?.process ?? null, nowMs);
+  const lackedPorts = beside.lackedPorts();
+  const { imagePorts } = state.checks;
+  const findings = {
+    ...findingsOfChecks(state, facts, health.state, outageIn),
+    ...findOpenPorts(deps, facts, state.checks),
+    ...(facts.process?.state === 'running' && imagePorts?.length && { furtherPorts: imagePorts }),
+    ...(oldProcess && { oldProcess }),
+    ...(ofBeside && { beside: ofBeside }),
+    ...(lackedPorts && { lackedPorts }),
+    ...(ofMember && { member: ofMember.report }),
+  };
+  const web = { ...facts, ...health, findings };
+  const all = instance.replicas.observe(web);
+
+  state.crashes = facts.isPrevious ? undefined : facts.process?.recentCrashes;
+  instance.rotation.observe({ ...web, state: all.findings.web ?? web.state });
+  instance.baseline.observe(all);
+  const summary = updateSummary(instance, all, ofMember?.summary, nowMs);
+  return { web: untilSwitched(web), all: untilSwitched(all), summary };
+}
+
+/** Gives a new process its own checks. One that comes from beside keeps its health, but its soak begins anew. */
+function followProcess(instance: Monitored, facts: DiskFacts): void {
+  const { state } = instance;
+  const { process, onTrial } = facts;
+  const incarnation = process?.incarnation ?? '';
+  if (state.checks.incarnation === incarnation) return;
+  const fromBeside = instance.beside.exchange(state.checks, facts);
+  if (fromBeside === null) {
+    const isInherited = onTrial && process !== null && process.startedAtMs < state.watchingSinceMs;
+    state.checks = noChecks(incarnation, isInherited);
+    return;
+  }
+  state.crash = '';
+  instance.checking = null;
+  instance.wake.abort();
+  state.checks = Object.assign(fromBeside, { passingSinceMs: null, earlierMs: 0, isDue: true });
+}
+
+/** Returns the deployment whose rollback the outage of a dependency explains. */
+function findOutage({ deps, name, outages, surroundings }: Monitored, facts: DiskFacts): string | undefined {
+  const suspectedIn = outages.explained(facts.process) ?? (facts.site && readOutage(filesOf(deps, name)));
+  return suspectedIn && surroundings.hasOverloaded(suspectedIn) ? undefined : suspectedIn;
+}
+
+/** Gathers the summary for the heartbeat, and announces a change. */
+function updateSummary(
+  instance: Monitored,
+  all: InstanceStatus,
+  member: InstanceSummary['member'],
+  nowMs: number,
+): InstanceSummary {
+  const { deps, name, state, replicas } = instance;
+  const before = state.summary;
+  const faults = instance.watchFaults(all);
+  const summary: InstanceSummary = {
+    ...summarise(all, instance.rotation.lastResort),
+    ...summariseDamage(deps.host.baseOf(name)),
+    ...summariseDatabase(filesOf(deps, name)),
+    ...summariseOutdated(filesOf(deps, name), nowMs),
+    ...instance.watchData(all, faults.dataFault),
+    ...faults,
+    ...instance.log.observe(all),
+    ...replicas.assigned(),
+    ...instance.findings.observe(all, [{ process: webProcess, crashes: state.crashes }, ...replicas.crashes()]),
+    ...(member && { member }),
+  };
+  state.summary = summary;
+  if (announcedOf(before) !== announcedOf(summary)) deps.onChange();
+  if (before?.state !== all.state)
+    deps.logger.info({ service: name, state: all.state, reason: all.reason }, 'service state changed');
+  return summary;
+}
+
+async function checkAll(instance: Monitored, maxAgeMs: number): Promise<void> {
+  const besideMs = instance.beside.intervalMs() < idleMs ? maxAgeMs : idleMs;
+  await Promise.all([
+    checkWeb(instance, maxAgeMs),
+    checkReplicas(instance, () => maxAgeMs),
+    checkBeside(instance, besideMs),
+    instance.surroundings.refresh(),
+  ]);
+}
+
+/** @param web the status, if the caller has just read it */
+async function checkWeb(instance: Monitored, maxAgeMs: number, web?: InstanceStatus): Promise<void> {
+  const { lastMs, isDue } = instance.state.checks;
+  if (instance.deps.clock.nowMs() - lastMs < maxAgeMs && !isDue) return;
+  if (instance.checking === null) {
+    const mine = checkOnce(instance, web ?? observe(instance).web).finally(() => {
+      if (instance.checking === mine) instance.checking = null;
+    });
+    instance.checking = mine;
+  }
+  await instance.checking;
+}
+
+async function checkOnce(instance: Monitored, before: InstanceStatus): Promise<void> {
+  const { deps, name, state } = instance;
+  const { process } = before;
+  // Another process may take over while the check runs. The result belongs to the checks of this one.
+  const { checks } = state;
+  const started = { before, checks, ownsSocket: mayTrustOwner(checks, before, deps.clock.nowMs()) };
+  const answer = await ask(instance, started);
+  if (needsRecheck(state, checks, answer)) instance.wake.abort();
+  if (answer === null) return;
+
+  const { reachOfPort, otherPorts, imagePorts } = planPortReads(started, answer, deps.clock.nowMs());
+  if (reachOfPort !== null) checks.reach = orElse(() => deps.reachOf?.(reachOfPort) ?? null, null);
+  if (otherPorts) checks.otherPorts = await findOtherPorts(deps, name, before);
+  if (imagePorts) checks.imagePorts = await findImagePorts(deps, name, before);
+  const hasLoadBalancer = before.onTrial && hasLostReach(state, checks, before) && instance.rotation.report().asked;
+  // The daemon may have been frozen during the check, and that time must not count for the soak.
+  noticeGap(instance);
+  const atMs = deps.clock.nowMs();
+
+  const judgement = judge(state, { ...started, answer, atMs, hasLoadBalancer, isWatched: instance.watch.isOn() });
+
+  // The monitor of the process beside may hold the same object, so it is changed in place.
+  Object.assign(checks, judgement.checks);
+  if (process?.state === 'running' && !before.isPrevious) instance.outages.checked(process, judgement.outcome, atMs);
+  if (judgement.kind === 'unchanged') return;
+
+  // The files are read again, because the answer may have come from a process that has ended since.
+  const { web: after, all } = observe(instance);
+  const isSameProcess = state.checks === checks;
+  const note = planNote({ before, after, checks, isSameProcess, answer, outcome: judgement.outcome });
+  if (note.kind === 'write') instance.notes.write(note.process, all, state.watchingSinceMs, note.check);
+}
+
+/** Runs the health check. Returns null if it says nothing, because `web` is a worker that recycles. */
+function ask({ deps, name, state, notes }: Monitored, started: StartedCheck): Promise<CheckResult | null> {
+  const { clock, host } = deps;
+  const { before, checks, ownsSocket } = started;
+  const { process, spec, isPrevious } = before;
+  const isNew = before.onTrial && !isPrevious;
+  if (isNew && process?.state === 'running' && process.idle === undefined && awaitsCopy(host.baseOf(name)))
+    return Promise.resolve(stillCopying);
+
+  const excuse = (result: CheckResult): CheckResult => {
+    if (!isNew && isRateLimit(result)) state.committedLimitedMs = clock.nowMs();
+    const { committedLimitedMs } = state;
+    return excuseRateLimit(checks, result, { nowMs: clock.nowMs(), isNew, committedLimitedMs });
+  };
+  const check = (): Promise<CheckResult> => notes.timed(examine(deps, name, before, ownsSocket, excuse));
+  const isWorker = process?.port === null && process.state === 'running';
+  if (!isWorker || spec === null || spec.quorum || isPrevious) return check();
+  return checkWorker(clock, { process, readyMs: spec.readyMs, checks, check, read: () => host.process(name) });
+}
+
+function checkReplicas(instance: Monitored, maxAgeMs: (intervalMs: number) => number): Promise<void> | undefined {
+  const { state, replicas, notes } = instance;
+  return replicas.check(maxAgeMs)?.then(() => {
+    const { web, all } = observe(instance);
+    // The leader may ask for a rollback at once, and its evidence needs the replica's name.
+    if (all.onTrial && all.failing && web.process) notes.repeat(web.process, all, state.watchingSinceMs);
+    if (replicas.intervalMs() < state.roundMs && isPollingSlowly(state)) instance.wake.abort();
+  });
+}
+
+function checkBeside(instance: Monitored, maxAgeMs: number): Promise<void> | undefined {
+  const { state, beside } = instance;
+  return beside.check(maxAgeMs)?.then(() => {
+    observe(instance);
+    if (beside.intervalMs() < state.roundMs && isPollingSlowly(state)) instance.wake.abort();
+  });
+}
+
+async function confirmBeside(instance: Monitored, incarnation: string): Promise<CheckOutcome> {
+  instance.files.lookAgain();
+  observe(instance);
+  await checkBeside(instance, 0);
+  const now = observe(instance).all.findings.beside;
+  if (now === undefined || now.ending) return failedCheck('no process runs beside the one that serves');
+  if (now.incarnation !== incarnation) return failedCheck('it was restarted');
+  const last = instance.beside.lastCheck();
+  return now.state === 'healthy' ? last : failedCheck(now.reason || 'its health check failed', last.cause);
 }
 
 /** A watch ends at the first change, because a directory may have been replaced. */

@@ -4,7 +4,8 @@
  * - unheld-commands.ts: its other commands, such as those for jobs, secrets and the proxy
  * - hold.ts: one disruption at a time
  * - reboot.ts: the leader's commands that drain and reboot the whole host
- * - monitor.ts, disk-facts.ts, instance-status.ts, checks.ts, probe.ts, watch-files.ts: the health of each instance
+ * - monitor.ts, disk-facts.ts, checks.ts, probe.ts, watch-files.ts: the health of each instance
+ * - monitor-state.ts, instance-status.ts: the decisions about it (pure)
  * - beside-monitor.ts: that of the process beside `web`
  * - smoke.ts, smoke-page.ts, page-request.ts: the pages that a new process must answer first
  * - serving-pages.ts: the same pages around a migration

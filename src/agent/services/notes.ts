@@ -4,6 +4,7 @@ import type { Clock } from '../../ports/clock.ts';
 import type { CheckNote, ServiceHost, ServiceProcess } from '../../services/service-host.ts';
 import type { CheckResult } from './checks.ts';
 import type { InstanceStatus } from './instance-status.ts';
+import type { CheckOutcome } from './probe.ts';
 import type { SmokeTests } from './smoke.ts';
 
 export interface NoteDeps {
@@ -13,24 +14,30 @@ export interface NoteDeps {
   smoke?: SmokeTests | undefined;
 }
 
+/** A check with the monitor's verdict. The note leaves out `passed` and `cause`. */
+export type NotedCheck = Pick<
+  CheckNote,
+  'healthy' | 'seen' | 'portTaken' | 'excerpt' | 'webHealthy' | 'turnedUnhealthy'
+> &
+  Partial<Pick<CheckOutcome, 'passed' | 'cause'>>;
+
 const noteMs = 250;
 /** A check hangs if it takes this much longer than the one before it. */
 const hangMs = 1_000;
 
 export function createNotes({ host, clock, bootId, smoke }: NoteDeps, name: string) {
-  type Result = CheckResult & { healthy: boolean };
   let last: CheckNote | null = null;
-  let ofWeb: { incarnation: string; result: Result } | null = null;
+  let ofWeb: { incarnation: string; result: NotedCheck } | null = null;
   let tookMs = 0;
   let runningSinceMs: number | null = null;
   /** `result` is that of the process `web`. */
-  const write = (web: ServiceProcess, all: InstanceStatus, watchingSinceMs: number, result: Result): void => {
+  const write = (web: ServiceProcess, all: InstanceStatus, watchingSinceMs: number, result: NotedCheck): void => {
     ofWeb = { incarnation: web.incarnation, result };
     const isCombined = all.processes !== undefined && result.healthy;
     const incarnation = (isCombined || result.webHealthy ? all.process : web)?.incarnation ?? '';
     const others = isCombined &&
       all.state !== 'healthy' && { healthy: false, webHealthy: true as const, seen: all.reason, ...all.failing };
-    const { cause: _cause, ...noted } = result;
+    const { passed: _passed, cause: _cause, ...noted } = result;
     last = { ...noted, ...others, incarnation, release: web.release, bootId, atMs: clock.nowMs(), watchingSinceMs };
     host.note(name, { ...last, ...smoke?.note(name) });
   };

@@ -4,10 +4,11 @@
  */
 import type { ServiceRollback } from '../../services/messages.ts';
 import type { ServiceProcess } from '../../services/service-host.ts';
+import type { CheckOutcome } from './probe.ts';
 
 export interface OutageDetector {
-  /** Takes each health check of a running process. `seen` is '' if it passed. */
-  checked(process: ServiceProcess, seen: string, atMs: number): void;
+  /** Takes each health check of a running process. */
+  checked(process: ServiceProcess, outcome: CheckOutcome, atMs: number): void;
   /** The deployment whose rollback an outage explains, while the process that showed it runs. */
   explained(process: ServiceProcess | null): string | undefined;
 }
@@ -57,7 +58,7 @@ export function createOutageDetector(readRollback: () => ServiceRollback | null)
   };
 
   return {
-    checked({ incarnation, release, startedAtMs }, seen, atMs) {
+    checked({ incarnation, release, startedAtMs }, { passed, seen }, atMs) {
       if (start?.incarnation !== incarnation) {
         // A daemon that finds a process long after its start knows nothing of its warm-up.
         const isSeenFromStart = atMs - startedAtMs < 2 * slowStartMs;
@@ -65,7 +66,7 @@ export function createOutageDetector(readRollback: () => ServiceRollback | null)
       }
       const { failures } = start;
       if (failures === null) return;
-      if (seen !== '') {
+      if (!passed) {
         failures.set(wayOf(seen), { firstMs: failures.get(wayOf(seen))?.firstMs ?? atMs, lastMs: atMs });
         return;
       }

@@ -18,8 +18,17 @@ export interface ProbeRequest {
   onExcerpt?(lines: string[]): void;
 }
 
-export interface CheckOutcome {
-  /** Why the check failed; '' if it passed. Of a response, it quotes only the status code. */
+export type CheckOutcome = PassedCheck | FailedCheck;
+
+interface PassedCheck {
+  passed: true;
+  seen: '';
+  cause?: undefined;
+}
+
+interface FailedCheck {
+  passed: false;
+  /** Why the check failed. Of a response, it quotes only the status code. */
   seen: string;
   /** The failures that have rules of their own: no answer in time, a closed port, or this HTTP status. */
   cause?: 'timeout' | 'refused' | number | undefined;
@@ -31,8 +40,14 @@ export type Probe = (request: ProbeRequest) => Promise<CheckOutcome>;
 export const checkTimeoutMs = 5_000;
 export const isRateLimit = ({ cause }: CheckOutcome): boolean => cause === 429;
 
-const passed: CheckOutcome = { seen: '' };
-const refused: CheckOutcome = { seen: 'connection refused', cause: 'refused' };
+export const passedCheck: PassedCheck = { passed: true, seen: '' };
+export const failedCheck = (seen: string, cause?: FailedCheck['cause']): FailedCheck => ({
+  passed: false,
+  seen,
+  ...(cause !== undefined && { cause }),
+});
+
+const refused = failedCheck('connection refused', 'refused');
 const notListening = ['ECONNREFUSED', 'EADDRNOTAVAIL', 'EAFNOSUPPORT', 'ENETUNREACH'];
 /** The final status line must end within this many bytes. */
 const maxHeadBytes = 16 * 1024;
@@ -54,7 +69,7 @@ export const probeLoopback: Probe = async (request) => {
 
 /** Connects and sends nothing. Never rejects. */
 export const isPortOpen = async (port: number): Promise<boolean> =>
-  (await probeLoopback({ host: '127.0.0.1', isExact: true, port, path: null, timeoutMs: 100 })) === passed;
+  (await probeLoopback({ host: '127.0.0.1', isExact: true, port, path: null, timeoutMs: 100 })).passed;
 
 /** No name is resolved. Any other host has no address. */
 export function loopbackAddresses(host: string): string[] {
@@ -77,36 +92,34 @@ function exchange(address: string, request: ProbeRequest): Promise<CheckOutcome>
       isOver = true;
       clearTimeout(timer);
       socket.destroy();
-      if (verdict?.seen) onExcerpt?.(excerptOf(received, isComplete && socket.bytesRead === received.length));
+      if (verdict?.passed === false)
+        onExcerpt?.(excerptOf(received, isComplete && socket.bytesRead === received.length));
       resolve(verdict ?? outcome);
     };
-    let timer = setTimeout(
-      () => end({ seen: `no response within ${timeoutMs / 1_000}s`, cause: 'timeout' }),
-      timeoutMs,
-    );
+    let timer = setTimeout(() => end(failedCheck(`no response within ${timeoutMs / 1_000}s`, 'timeout')), timeoutMs);
     socket.on('connect', () => {
       if (path !== null) return void socket.write(httpRequest(path, sent));
-      if (staysOpenMs === 0) return end(passed);
+      if (staysOpenMs === 0) return end(passedCheck);
       clearTimeout(timer);
-      timer = setTimeout(end, staysOpenMs, passed);
+      timer = setTimeout(end, staysOpenMs, passedCheck);
     });
     socket.on('data', (chunk: Buffer) => {
-      if (path === null) return end(passed);
-      if (verdict !== passed) received += chunk.toString('latin1', 0, maxHeadBytes - received.length);
+      if (path === null) return end(passedCheck);
+      if (!verdict?.passed) received += chunk.toString('latin1', 0, maxHeadBytes - received.length);
       if (verdict === null) {
         verdict = judgeResponse(received, sent.get('host')?.[1] ?? '');
-        if (verdict === passed) resolve(verdict);
+        if (verdict?.passed) resolve(verdict);
         else if (verdict !== null) {
           clearTimeout(timer);
           timer = setTimeout(end, excerptMs, verdict);
         }
       }
-      if (socket.bytesRead > maxResponseBytes) end(passed);
+      if (socket.bytesRead > maxResponseBytes) end(passedCheck);
     });
     socket.on('error', ({ code = 'error' }: NodeJS.ErrnoException) =>
-      end(notListening.includes(code) ? refused : { seen: `the connection failed (${code})` }),
+      end(notListening.includes(code) ? refused : failedCheck(`the connection failed (${code})`)),
     );
-    socket.on('close', () => end({ seen: 'the connection closed without a response' }, true));
+    socket.on('close', () => end(failedCheck('the connection closed without a response'), true));
   });
 }
 
@@ -126,14 +139,14 @@ function httpRequest(path: string, headers: Headers): string {
 
 /** Returns null while more bytes are needed. Informational responses (1xx) are skipped. */
 function judgeResponse(received: string, host: string): CheckOutcome | null {
-  const invalid = { seen: 'the response is not HTTP' };
+  const invalid = failedCheck('the response is not HTTP');
   for (const part of received.split(/(?<=\n)\r?\n/)) {
     if (!part.includes('\n')) break;
     const status = /^HTTP\/1\.[01] (\d{3})\s/.exec(part)?.[1];
     if (status === undefined) return invalid;
-    if (status.startsWith('2')) return passed;
+    if (status.startsWith('2')) return passedCheck;
     if (!status.startsWith('1'))
-      return { seen: `HTTP status ${status} for Host ${host || '(none)'}${remedyFor(status)}`, cause: Number(status) };
+      return failedCheck(`HTTP status ${status} for Host ${host || '(none)'}${remedyFor(status)}`, Number(status));
   }
   return received.length < maxHeadBytes ? null : invalid;
 }

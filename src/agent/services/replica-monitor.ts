@@ -18,7 +18,7 @@ import { type InstanceSummary, type ServiceSpec, webProcess } from '../../ports/
 import { assignmentFile, readAssignment } from '../../services/assignment.ts';
 import type { ServiceHost, ServiceProcess } from '../../services/service-host.ts';
 import { hasProcesses, specOfProcess } from '../../services/spec.ts';
-import { type CheckResult, checkHealth, healthOf, stillCopying } from './checks.ts';
+import { type CheckResult, checkHealth, failedResult, healthOf, stillCopying } from './checks.ts';
 import type { Crashes } from './findings.ts';
 import {
   countRestarts,
@@ -78,12 +78,11 @@ export function createReplicaMonitor(deps: ReplicaDeps, name: string, files: Ins
     const ask = () => checkHealth(deps, { name, replica, health: healthOf(spec), port: null, ownsSocket: false });
     const check = async (): Promise<CheckResult> => {
       if (onTrial && awaitsCopy(files.base)) return stillCopying;
-      const outcome = await (spec.health.kind === 'exec' ? commands.run(ask) : ask()).then(
-        ({ seen, cause }) => ({ seen, cause }),
-        (thrown) => ({ seen: `cannot run the health check: ${asClusterError(thrown).message}` }),
+      const outcome = await (spec.health.kind === 'exec' ? commands.run(ask) : ask()).catch((thrown) =>
+        failedResult(`cannot run the health check: ${asClusterError(thrown).message}`),
       );
       const around = { nowMs: clock.nowMs(), isNew: onTrial, committedLimitedMs: never };
-      return { ...excuseRateLimit(checks, outcome, around), portTaken: false };
+      return excuseRateLimit(checks, outcome, around);
     };
     const read = () => host.replicas?.(name).get(replica);
     const result = await (record &&

@@ -9,7 +9,14 @@ import {
   webProcess,
 } from '../../ports/services.ts';
 import type { ServiceProcess } from '../../services/service-host.ts';
-import { type Checks, type InstanceStatus, isUndecided, judge, provedMs, type Verdict } from './instance-status.ts';
+import {
+  type Checks,
+  type InstanceStatus,
+  isUndecided,
+  judgeInstance,
+  provedMs,
+  type Verdict,
+} from './instance-status.ts';
 
 export interface ReplicaFacts extends SelectedReplica {
   /** That of `specOfProcess`. */
@@ -34,7 +41,7 @@ export function judgeReplica(web: InstanceStatus, replica: ReplicaFacts, nowMs: 
   const { atMs = [], why = '' } = record?.recentCrashes ?? {};
   const followsCrash = atMs.some((ms) => (record?.startedAtMs ?? 0) - ms < restartMs);
   const around = { nowMs, watchingSinceMs: sinceMs, crash: followsCrash ? why : '', stopped: false };
-  return judge({ ...web, spec, process: record, isPrevious: false }, checks, around);
+  return judgeInstance({ ...web, spec, process: record, isPrevious: false }, checks, around);
 }
 
 type Part = [name: string, verdict: Verdict];
@@ -93,7 +100,7 @@ export function combine({ web, hasWeb, isWebReplaced, replicas, outdated, incarn
         passingSince !== undefined && {
           passingSince: Math.max(passingSince, ...series.map((one) => one.passingSinceMs ?? 0)),
         }),
-      ...(isHealthy && silent && { unanswered: `${silent.name}: ${silent.checks.seen}` }),
+      ...(isHealthy && silent && { unanswered: `${silent.name}: ${silent.checks.last.seen}` }),
       web: hasWeb ? web.state : 'absent',
     },
     processes: summariseProcesses(webPart, replicas),

@@ -3,7 +3,7 @@ import { orElse } from '../../base/files.ts';
 import { minWorkMs } from '../../guard/service/recycling.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { ServiceProcess } from '../../services/service-host.ts';
-import type { CheckResult } from './checks.ts';
+import { type CheckResult, failedResult } from './checks.ts';
 import type { Checks } from './instance-status.ts';
 
 interface Worker {
@@ -26,14 +26,12 @@ const restartMs = 5_000;
 export async function checkWorker(clock: Clock, worker: Worker): Promise<CheckResult | null> {
   const { process, checks, readyMs } = worker;
   const start = process.latest ?? process;
-  const result: CheckResult = process.recycled
-    ? { seen: 'not started again after exit code 0', portTaken: false }
-    : await worker.check();
-  if (result.seen === '') {
+  const result = process.recycled ? failedResult('not started again after exit code 0') : await worker.check();
+  if (result.passed) {
     checks.passedIn = start.incarnation;
     checks.recyclingSinceMs = null;
   }
-  if (result.seen === '' || checks.failuresInRow > 0) return result;
+  if (result.passed || checks.failuresInRow > 0) return result;
   const hasPassed = checks.passedIn === start.incarnation;
   if (process.recycled || (hasPassed && result.cause !== 'timeout' && (await recyclesNow(clock, worker))))
     checks.recyclingSinceMs ??= clock.nowMs();

@@ -135,5 +135,5 @@ async function checkOnce(
   const checker = { listener: host.listener, execCheck: async () => 'not available' };
   const request = { name, replica: slot, health, port, ownsSocket, inner: innerPortOf(spec) };
   const result = await checkHealth({ host: checker, probe }, request);
-  return result.seen === '' || isRateLimit(result);
+  return result.passed || isRateLimit(result);
 }

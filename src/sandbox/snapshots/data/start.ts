@@ -9,7 +9,7 @@ import { createServer } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { checkHealth, healthOf, innerPortOf } from '../../../agent/services/checks.ts';
-import { probeLoopback } from '../../../agent/services/probe.ts';
+import { type CheckOutcome, probeLoopback } from '../../../agent/services/probe.ts';
 import { orElse } from '../../../base/files.ts';
 import { withSignals } from '../../../base/signals.ts';
 import { realTimers, within } from '../../../base/within.ts';
@@ -87,8 +87,7 @@ async function runWeb(web: Application, signal: AbortSignal, onSpawn: (pid: numb
   return ended;
 }
 
-/** Returns '', or why the check failed. */
-async function check(web: Application, pid: number, domains: string[]): Promise<string> {
+async function check(web: Application, pid: number, domains: string[]): Promise<CheckOutcome> {
   const { spec, env } = web;
   const health = healthOf(spec, domains);
   const argv = health.kind === 'exec' ? health.argv : [];
@@ -108,7 +107,7 @@ async function check(web: Application, pid: number, domains: string[]): Promise<
     isProxied: spec.domain !== undefined,
     inner: innerPortOf(spec),
   };
-  return (await checkHealth({ host, probe: probeLoopback }, request)).seen;
+  return checkHealth({ host, probe: probeLoopback }, request);
 }
 
 export interface WebTrial {
@@ -129,8 +128,8 @@ async function awaitHealth(
   for (let waitMs = web.spec.health.kind === 'process' ? stayUpMs : pollMs; ; ) {
     const ending = await within(realTimers, waitMs, ended);
     if (ending !== null) return [`ended (${ending.failure || 'exit code 0'})`, false];
-    const seen = await check(web, pid, trial.domains);
-    if (seen === '') return ['', true];
+    const { passed, seen } = await check(web, pid, trial.domains);
+    if (passed) return ['', true];
     const waitedMs = Math.min(limitMs, performance.now() - sinceMs);
     if (trial.givesUp?.(seen, waitedMs) || waitedMs === limitMs)
       return [`did not become healthy within ${Math.round(waitedMs / 1000)}s (last: ${seen})`, true];
