@@ -20,12 +20,12 @@
  * - log-watch.ts, visitor-text.ts: failed start steps and denied writes in its log
  * - rehearsals.ts, query-baseline.ts: the daemon's part of a rehearsal; which queries belong to the running release
  * - announce.ts: extra heartbeats
- * - transfers.ts, compare-releases.ts: fetching, receiving and serving releases
+ * - transfers.ts and the files that it lists, compare-releases.ts: fetching, receiving and serving releases
  * - one-off.ts; builds.ts, build-relay.ts, build-messages.ts: a client's one-off command; its build
  *
  * On an installed host, a deployment continues through these files of src/. Usually the service has a domain, so the
  * new process starts in the free one of two slots, and the proxy moves the requests:
- *    1. agent/services/transfers.ts       fetches the release into the inbox
+ *    1. agent/services/transfers.ts       fetches the release into the inbox, with transfer-staging.ts
  *    2. agent/systemd/host.ts             writes each request into root's queue; systemd starts the helper
  *    3. root/programs/service-helper.ts   serves the queue as root, with guard/service/requests.ts
  *    4. release/assemble.ts               builds the release

@@ -1,6 +1,6 @@
 /**
  * `deploy --take-domain`: which names move, what each service has meanwhile and afterwards, and what the plan says. Pure.
- * claims.ts writes the move, and sites.ts delivers it in order.
+ * claims.ts writes the move, and site-sender.ts delivers it in order.
  */
 import { type Refusal, refusal } from '../../base/refusal.ts';
 import { deployCommand } from '../../base/service-names.ts';
