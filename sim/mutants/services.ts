@@ -11,8 +11,8 @@ const mutant = (name: string, promise: string, ...changes: Edit[]): Mutant => ({
 });
 
 const planRotation = 'deploy/4-plan/plan-rotation.ts';
-const jobs = 'guard/service/jobs.ts';
-const verify = 'guard/service/verify.ts';
+const jobs = 'guard/service/requests/jobs.ts';
+const verify = 'guard/service/releases/verify.ts';
 const commands = 'agent/services/commands.ts';
 
 const deploymentMutants: Mutant[] = [
@@ -22,7 +22,7 @@ const deploymentMutants: Mutant[] = [
     'disk.unlink(dist);',
   ]),
   mutant('a trial has no watcher', 'P3', [
-    'guard/service/requests.ts',
+    'guard/service/requests/requests.ts',
     'armTrial: () => unit.watch(),',
     'armTrial: async () => {},',
   ]),
@@ -44,7 +44,7 @@ const deploymentMutants: Mutant[] = [
     ['deploy/1-gather/gather.ts', 'await findBlock(journal, { ...input, ...found })', 'null'],
   ),
   mutant("the guard ignores the proxy's checks", 'no failed request', [
-    'guard/service/watch.ts',
+    'guard/service/verdict/watch.ts',
     'proxyVerdict.poll();',
     '',
   ]),
@@ -133,7 +133,7 @@ const deploymentMutants: Mutant[] = [
     'false &&',
   ]),
   mutant('a release excuses itself by writing into its files', 'P10', [
-    'guard/service/run.ts',
+    'guard/service/verdict/run.ts',
     '!readOnlyReleases ||',
     '',
   ]),
@@ -171,7 +171,7 @@ const processMutants: Mutant[] = [
     'const isInDoubt = false; const unused =',
   ]),
   mutant('a crashing worker does not fail the trial', 'one trial', [
-    'guard/service/run.ts',
+    'guard/service/verdict/run.ts',
     'if (crashes >= trial.bootsMax)',
     'if (false)',
   ]),
@@ -181,7 +181,7 @@ const processMutants: Mutant[] = [
     'Infinity',
   ]),
   mutant('a rollback leaves the workers on the failed release', 'one trial', [
-    'guard/service/replica-requests.ts',
+    'guard/service/requests/replica-requests.ts',
     'if (web?.series === undefined) return;',
     "if (web?.series === undefined || (web.trialId === '' && recordedReplicas(deps).length > 0)) return;",
   ]),
@@ -189,7 +189,7 @@ const processMutants: Mutant[] = [
 
 const planSchedule = 'deploy/schedules/plan-schedule.ts';
 const scheduler = 'deploy/schedules/scheduler.ts';
-const runs = 'guard/service/runs.ts';
+const runs = 'guard/service/requests/runs.ts';
 
 const scheduleMutants: Mutant[] = [
   mutant('a repeated command starts a run again', 'at most once', [
@@ -223,12 +223,12 @@ const scheduleMutants: Mutant[] = [
     'const isOverdue = answer === null ||',
   ]),
   mutant('a run starts in the release on trial', 'run release', [
-    'guard/service/unstarted.ts',
+    'guard/service/data/unstarted.ts',
     'openTrial(base)?.knownGood ??',
     '',
   ]),
   mutant('a deployment may delete the release of a run', 'run release', [
-    'guard/service/requests.ts',
+    'guard/service/requests/requests.ts',
     '...unfinishedRuns(deps)',
     '...[]',
   ]),
@@ -236,8 +236,8 @@ const scheduleMutants: Mutant[] = [
 
 const planOverlap = 'deploy/4-plan/plan-overlap.ts';
 const planOldProcesses = 'deploy/4-plan/plan-old-processes.ts';
-const slotRequests = 'guard/service/slot-requests.ts';
-const traffic = 'guard/service/traffic.ts';
+const slotRequests = 'guard/service/slots/slot-requests.ts';
+const traffic = 'guard/service/slots/traffic.ts';
 
 const rollbackMutants: Mutant[] = [
   mutant('an urgent rollback takes one host first', 'urgent rollback', [
@@ -279,12 +279,12 @@ const domainMutants: Mutant[] = [
     'if (true || ',
   ]),
   mutant('a retiring process is stored as one that no revert can recall', 'slot states', [
-    'guard/service/slot-states.ts',
+    'guard/service/slots/slot-states.ts',
     'stored.mayReturn = true',
     '{}',
   ]),
   mutant('a rollback restarts the old release instead of moving the traffic', 'old process', [
-    'guard/service/slots.ts',
+    'guard/service/slots/slots.ts',
     'if (former === null || !isSameVersion(former, target)) return inPlace;',
     'return inPlace;',
   ]),
@@ -324,12 +324,12 @@ const domainMutants: Mutant[] = [
     'return null;',
   ]),
   mutant('old exit: an old process is killed without a report', 'old exit', [
-    'guard/service/old-process.ts',
+    'guard/service/slots/old-process.ts',
     "if (end === 'killed')",
     'if (false)',
   ]),
   mutant('a trial that has switched continues after a reboot', 'reboot', [
-    'guard/service/run.ts',
+    'guard/service/verdict/run.ts',
     'if (spec !== null && overlaps(spec)) return',
     'if (false) return',
   ]),
@@ -352,22 +352,22 @@ const errorMutants: Mutant[] = [
     'withFloorAdvice(record, step)',
   ]),
   mutant('visitors do not wait for a smoke test in place', 'smoke', [
-    'guard/service/traffic.ts',
+    'guard/service/slots/traffic.ts',
     'if (awaitsSmoke(deps) && isOnTrial(deps, target)) return true;',
     '',
   ]),
   mutant('failed requests do not fail a trial', 'errors', [
-    'guard/service/run.ts',
+    'guard/service/verdict/run.ts',
     'trial === null ? undefined : findErrors(deps, trial)',
     'undefined',
   ]),
   mutant('a release inherits the counts of its slot', 'blame', [
-    'guard/service/counting.ts',
+    'guard/service/verdict/counting.ts',
     'before.incarnation === incarnation ? addTallies',
     'true ? addTallies',
   ]),
   mutant('verdict: cancelled requests fail a trial', 'blame', [
-    'guard/service/counting.ts',
+    'guard/service/verdict/counting.ts',
     'unconfirmed: change.abandoned ?? 0',
     'unconfirmed: 0',
   ]),
@@ -480,19 +480,19 @@ const oneWayMutants: Mutant[] = [
     '[]',
   ]),
   mutant('a host starts a release below its floor', 'never back', [
-    'guard/service/start.ts',
+    'guard/service/start/start.ts',
     'const forbidden = whyForbidden(deps, release);',
     "const forbidden = '';",
   ]),
   mutant('the guard rolls back below the floor', 'never back', [
-    'guard/service/floor.ts',
+    'guard/service/start/floor.ts',
     'return isBelow(version, floor) ?',
     'return false ?',
   ]),
 ];
 
 const status = 'agent/services/instance-status.ts';
-const recycling = 'guard/service/recycling.ts';
+const recycling = 'guard/service/start/recycling.ts';
 
 const busyMutants: Mutant[] = [
   mutant('busy: one timeout fails a trial', 'blame', [status, '< checkSilenceMs)', '< 0)']),

@@ -1,6 +1,6 @@
 /** Knows when the data of a service has changed for good, and checks the approval before and every start after. */
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
-import { readFloor } from '../../src/guard/service/floor.ts';
+import { readFloor } from '../../src/guard/service/start/floor.ts';
 import { emptyRelease } from '../../src/services/base-directory.ts';
 import type { Release } from './applications.ts';
 import type { Host, Instance, OneWayChecker, World } from './types.ts';

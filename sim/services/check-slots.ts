@@ -1,5 +1,5 @@
 /** Checks each change of the slots' files against the product's table of transitions. */
-import { readSlotStates } from '../../src/guard/service/slots.ts';
+import { readSlotStates } from '../../src/guard/service/slots/slots.ts';
 import { type Slot, slots } from '../../src/ports/services.ts';
 import { isTransition, type SlotStateName } from '../../src/services/slot-transitions.ts';
 import type { Instance } from './types.ts';

@@ -4,8 +4,8 @@
  */
 import { createDisk, quietly } from '../../src/base/files.ts';
 import { ClusterError } from '../../src/errors.ts';
-import { hasMarks } from '../../src/guard/service/damage.ts';
 import type { ServiceReleases } from '../../src/guard/service/ports.ts';
+import { hasMarks } from '../../src/guard/service/releases/damage.ts';
 import { unmarkDamaged } from '../../src/guard/trial/release-integrity.ts';
 import { errnoError } from '../world/disk.ts';
 import { removeDir, renameSync } from '../world/fs-shim.ts';

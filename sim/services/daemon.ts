@@ -8,7 +8,7 @@ import { clockSkews } from '../../src/cluster/members/clock-skew.ts';
 import type { NodeRecord } from '../../src/cluster/members/records.ts';
 import { createDeployments, type Deployments } from '../../src/deploy/deployments.ts';
 import { ClusterError } from '../../src/errors.ts';
-import { hasMarks } from '../../src/guard/service/damage.ts';
+import { hasMarks } from '../../src/guard/service/releases/damage.ts';
 import { readDamage } from '../../src/guard/trial/release-integrity.ts';
 import type { Clock } from '../../src/ports/clock.ts';
 import type { Logger } from '../../src/ports/logger.ts';

@@ -1,6 +1,6 @@
 /** Damage to the files of releases, power cuts while they travel, the hourly hash, and what must follow (P7). */
-import { neededReleases } from '../../src/guard/service/damage.ts';
-import { hashNeededReleases } from '../../src/guard/service/verify.ts';
+import { neededReleases } from '../../src/guard/service/releases/damage.ts';
+import { hashNeededReleases } from '../../src/guard/service/releases/verify.ts';
 import type { Instance, Moment, World } from './types.ts';
 
 /** The hour of the story. */

@@ -3,11 +3,11 @@
 import { createDisk, switchLink } from '../../src/base/files.ts';
 import { digestOfDomains } from '../../src/deploy/domains/plan-sites.ts';
 import { newDefinition } from '../../src/deploy/model/definition.ts';
-import { afterJob } from '../../src/guard/service/jobs.ts';
 import type { ServiceGuardDeps, UnitFacts } from '../../src/guard/service/ports.ts';
-import { applyRequest } from '../../src/guard/service/requests.ts';
-import { afterRun } from '../../src/guard/service/runs.ts';
-import { watchTrial } from '../../src/guard/service/watch.ts';
+import { afterJob } from '../../src/guard/service/requests/jobs.ts';
+import { applyRequest } from '../../src/guard/service/requests/requests.ts';
+import { afterRun } from '../../src/guard/service/requests/runs.ts';
+import { watchTrial } from '../../src/guard/service/verdict/watch.ts';
 import { noteCommitted } from '../../src/release/committed.ts';
 import { createServiceBase } from '../../src/services/base-directory.ts';
 import type { CheckNote, HostRequest, Upstream } from '../../src/services/service-host.ts';

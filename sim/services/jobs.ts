@@ -1,7 +1,7 @@
 /** A model of the service manager's jobs, for one instance in one boot. A job prints its secrets. */
 
-import type { ServiceExit } from '../../src/guard/service/exit.ts';
 import type { JobPlan, JobRunner } from '../../src/guard/service/ports.ts';
+import type { ServiceExit } from '../../src/guard/service/start/exit.ts';
 import type { JobStatus } from '../../src/services/messages.ts';
 import type { Proc } from '../world/scheduler.ts';
 import type { Instance, JobRun } from './types.ts';

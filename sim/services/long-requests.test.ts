@@ -1,7 +1,7 @@
 /** Seeded runs of the guard's verdict on requests that take time. Each one arrives, waits and ends by chance. */
 import { describe, expect, it } from 'vitest';
-import { followUnanswered, needsStreams } from '../../src/guard/service/counting.ts';
-import { type CountingOrder, type Counts, hasFailed } from '../../src/guard/service/counts.ts';
+import { followUnanswered, needsStreams } from '../../src/guard/service/verdict/counting.ts';
+import { type CountingOrder, type Counts, hasFailed } from '../../src/guard/service/verdict/counts.ts';
 import { defaultErrorLimits, type Outcomes } from '../../src/ports/traffic.ts';
 import { noRequests } from '../../src/services/errors.ts';
 import { silenceMs } from '../../src/services/hangs.ts';

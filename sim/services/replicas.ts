@@ -1,8 +1,8 @@
 /** A model of the service manager's replicas, for one instance in one boot. The real guard decides about each start. */
 
-import { afterExit, type ServiceExit } from '../../src/guard/service/exit.ts';
 import type { ServiceGuardDeps } from '../../src/guard/service/ports.ts';
-import { beforeReplicaStart } from '../../src/guard/service/replica-start.ts';
+import { afterExit, type ServiceExit } from '../../src/guard/service/start/exit.ts';
+import { beforeReplicaStart } from '../../src/guard/service/start/replica-start.ts';
 import type { Event, Proc } from '../world/scheduler.ts';
 import type { Release } from './applications.ts';
 import type { Instance, ReplicaApp, Replicas } from './types.ts';

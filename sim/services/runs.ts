@@ -1,8 +1,8 @@
 /** A model of the service manager's runs of schedules, for one instance in one boot. */
 
-import type { ServiceExit } from '../../src/guard/service/exit.ts';
 import type { RunPlan, RunRunner } from '../../src/guard/service/ports.ts';
-import { runStopMs, timedOut } from '../../src/guard/service/runs.ts';
+import { runStopMs, timedOut } from '../../src/guard/service/requests/runs.ts';
+import type { ServiceExit } from '../../src/guard/service/start/exit.ts';
 import type { Proc } from '../world/scheduler.ts';
 import type { Instance, Run } from './types.ts';
 

@@ -1,13 +1,13 @@
 /** The services of a host, as its daemon and its readiness server reach them. */
 
 import { readProcess } from '../../src/guard/service/files.ts';
-import { jobStatus } from '../../src/guard/service/jobs.ts';
 import { readReplicas } from '../../src/guard/service/replicas.ts';
-import { asRequestError } from '../../src/guard/service/requests.ts';
-import { runStatus } from '../../src/guard/service/runs.ts';
-import { applySecretCommand } from '../../src/guard/service/secret-commands.ts';
-import { readBeside } from '../../src/guard/service/slots.ts';
-import { routeTraffic } from '../../src/guard/service/traffic.ts';
+import { jobStatus } from '../../src/guard/service/requests/jobs.ts';
+import { asRequestError } from '../../src/guard/service/requests/requests.ts';
+import { runStatus } from '../../src/guard/service/requests/runs.ts';
+import { applySecretCommand } from '../../src/guard/service/requests/secret-commands.ts';
+import { readBeside } from '../../src/guard/service/slots/slots.ts';
+import { routeTraffic } from '../../src/guard/service/slots/traffic.ts';
 import { defaultProxySettings } from '../../src/ports/proxy.ts';
 import { postgres } from '../../src/services/databases.ts';
 import { deploymentJob } from '../../src/services/job.ts';

@@ -8,7 +8,6 @@ import type { UpdateRecord } from '../../src/cluster/update/record.ts';
 import type { Deployments } from '../../src/deploy/deployments.ts';
 import type { Definition } from '../../src/deploy/model/definition.ts';
 import type { DeployRequest } from '../../src/deploy/service-api.ts';
-import type { ServiceExit } from '../../src/guard/service/exit.ts';
 import type {
   JobPlan,
   Route,
@@ -18,6 +17,7 @@ import type {
   ServiceReleases,
   UnitFacts,
 } from '../../src/guard/service/ports.ts';
+import type { ServiceExit } from '../../src/guard/service/start/exit.ts';
 import type { Trial } from '../../src/guard/trial/trial-file.ts';
 import type { NodeRole } from '../../src/ports/membership.ts';
 import type { Site } from '../../src/ports/proxy.ts';

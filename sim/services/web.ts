@@ -1,13 +1,13 @@
 /** A model of the service manager's units of `web`, for one instance in one boot: the one in place, and the two slots. */
 
-import { afterExit, type ServiceExit } from '../../src/guard/service/exit.ts';
 import { readProcess } from '../../src/guard/service/files.ts';
 import type { ServiceGuardDeps } from '../../src/guard/service/ports.ts';
-import { followWeb } from '../../src/guard/service/replica-requests.ts';
-import { beforeReplicaStart } from '../../src/guard/service/replica-start.ts';
-import { followSlot } from '../../src/guard/service/slot-requests.ts';
-import { placeOf } from '../../src/guard/service/slot-states.ts';
-import { beforeStart } from '../../src/guard/service/start.ts';
+import { followWeb } from '../../src/guard/service/requests/replica-requests.ts';
+import { followSlot } from '../../src/guard/service/slots/slot-requests.ts';
+import { placeOf } from '../../src/guard/service/slots/slot-states.ts';
+import { afterExit, type ServiceExit } from '../../src/guard/service/start/exit.ts';
+import { beforeReplicaStart } from '../../src/guard/service/start/replica-start.ts';
+import { beforeStart } from '../../src/guard/service/start/start.ts';
 import { killedForMemory } from '../../src/services/out-of-memory.ts';
 import type { Upstream } from '../../src/services/service-host.ts';
 import type { Event, Proc } from '../world/scheduler.ts';

@@ -27,7 +27,7 @@ import { systemClock } from '../adapters/system-clock.ts';
 import { type BuildDeps, createBuilds } from '../agent/services/builds.ts';
 import { createServiceTransfers } from '../agent/services/transfers.ts';
 import { ClusterError } from '../errors.ts';
-import { importList } from '../guard/service/import.ts';
+import { importList } from '../guard/service/releases/import.ts';
 import { markDamaged } from '../guard/trial/release-integrity.ts';
 import type { BuildOrder, BuildRecipe } from '../ports/builds.ts';
 import type { InstanceSummary } from '../ports/services.ts';

@@ -5,7 +5,7 @@ import { join, resolve } from 'node:path';
 import { nodePaths } from '../base/paths.ts';
 import { asClusterError } from '../errors.ts';
 import { readRevisions } from '../guard/service/files.ts';
-import { findLostLayer } from '../guard/service/lost-layers.ts';
+import { findLostLayer } from '../guard/service/releases/lost-layers.ts';
 import { readInstalled } from '../guard/trial/trial-view.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import { readImageSettings } from '../release/image-settings.ts';

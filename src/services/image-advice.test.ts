@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { shortenStackTraces } from '../guard/service/stack-traces.ts';
+import { shortenStackTraces } from '../guard/service/verdict/stack-traces.ts';
 import { createErrorCollector } from './error-signs.ts';
 import { adviseOnImage, adviseOnImagePort } from './image-advice.ts';
 

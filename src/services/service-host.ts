@@ -161,7 +161,7 @@ export interface ServiceProcess {
   idle?: 'instance' | 'web';
   /** The deployment that last restarted this replica before this start, or ''. */
   restartId?: string;
-  /** It has exited in order to be started again (guard/service/recycling.ts). */
+  /** It has exited in order to be started again (guard/service/start/recycling.ts). */
   recycled?: true;
   /** The first start of a worker that has only recycled since. `asOneProcess` adds its latest start. */
   first?: Pick<ServiceProcess, 'incarnation' | 'startedAtMs'>;

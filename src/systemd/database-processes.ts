@@ -3,7 +3,7 @@ import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import { startWallMs } from '../base/boot.ts';
 import { namesIn, orElse, readOrEmpty } from '../base/files.ts';
-import { overdueMs } from '../guard/service/database-restart.ts';
+import { overdueMs } from '../guard/service/data/database-restart.ts';
 import { specOf } from '../guard/service/files.ts';
 import { readInstalled } from '../guard/trial/trial-view.ts';
 import { type Engine, postgres, unitOf } from '../services/databases.ts';

@@ -7,7 +7,7 @@ import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { WebHost } from '../../scripts/lib/web-client.ts';
 import { readBootId } from '../../src/base/boot.ts';
-import { readLiveShare } from '../../src/guard/service/slots.ts';
+import { readLiveShare } from '../../src/guard/service/slots/slots.ts';
 import { assetsRoot, keepsAssets, readKeptAssets } from '../../src/services/assets.ts';
 import { scanProcesses } from '../../src/services/process-tracking.ts';
 import { supervisorPaths } from '../../src/supervisor/services/layout.ts';

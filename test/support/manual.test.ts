@@ -7,7 +7,7 @@ import { basename, relative } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { run } from '../../src/cli/testing/fakes.ts';
 import { rootCommands } from '../../src/guard/commands/helper-request.ts';
-import { fieldsOfVerb } from '../../src/guard/service/host-request.ts';
+import { fieldsOfVerb } from '../../src/guard/service/requests/host-request.ts';
 import { allPages, brokenLinks, missingLines, missingPaths, readDocument, repositoryPaths } from './manual.ts';
 
 /** The words of a command line that its help does not know. */

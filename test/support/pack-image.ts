@@ -3,7 +3,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { onTestFinished } from 'vitest';
-import { importList } from '../../src/guard/service/import.ts';
+import { importList } from '../../src/guard/service/releases/import.ts';
 import { imageCommand } from '../../src/ports/images.ts';
 import type { ServiceSpec } from '../../src/ports/services.ts';
 import { type PackedImage, type PackImageOptions, packImage } from '../../src/project/image/pack-image.ts';

@@ -1,15 +1,15 @@
 /** Plays the service manager and the proxy for the guard of a service that runs `web` in slots. */
 
-import { afterExit } from '../../src/guard/service/exit.ts';
 import { readProcess } from '../../src/guard/service/files.ts';
 import type { Route } from '../../src/guard/service/ports.ts';
-import { followWeb } from '../../src/guard/service/replica-requests.ts';
-import { beforeReplicaStart } from '../../src/guard/service/replica-start.ts';
-import { applyRequest } from '../../src/guard/service/requests.ts';
-import { followSlot } from '../../src/guard/service/slot-requests.ts';
-import { readBeside } from '../../src/guard/service/slots.ts';
-import { beforeStart } from '../../src/guard/service/start.ts';
-import { watchTrial } from '../../src/guard/service/watch.ts';
+import { followWeb } from '../../src/guard/service/requests/replica-requests.ts';
+import { applyRequest } from '../../src/guard/service/requests/requests.ts';
+import { followSlot } from '../../src/guard/service/slots/slot-requests.ts';
+import { readBeside } from '../../src/guard/service/slots/slots.ts';
+import { afterExit } from '../../src/guard/service/start/exit.ts';
+import { beforeReplicaStart } from '../../src/guard/service/start/replica-start.ts';
+import { beforeStart } from '../../src/guard/service/start/start.ts';
+import { watchTrial } from '../../src/guard/service/verdict/watch.ts';
 import { imageSettingsFile } from '../../src/ports/images.ts';
 import type { ServiceSpec, Slot } from '../../src/ports/services.ts';
 import type { Outcomes, Tally } from '../../src/ports/traffic.ts';

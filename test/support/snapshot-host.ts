@@ -5,7 +5,7 @@ import { dirname, join } from 'node:path';
 import { vi } from 'vitest';
 import { systemClock } from '../../src/adapters/system-clock.ts';
 import { ownPaths } from '../../src/guard/proxy/files.ts';
-import { applyRequest } from '../../src/guard/service/requests.ts';
+import { applyRequest } from '../../src/guard/service/requests/requests.ts';
 import { conductTask } from '../../src/guard/snapshots/conduct.ts';
 import type { ConductorDeps } from '../../src/guard/snapshots/ports.ts';
 import { snapshotTaskStatus } from '../../src/guard/snapshots/requests.ts';

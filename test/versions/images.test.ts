@@ -6,7 +6,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { lockHolder } from '../../src/base/lock.ts';
-import { hasBaseline } from '../../src/guard/service/query-baseline.ts';
+import { hasBaseline } from '../../src/guard/service/data/query-baseline.ts';
 import { readInstalled } from '../../src/guard/trial/trial-view.ts';
 import { imageState } from '../../src/ports/images.ts';
 import { olderSupervisorContract } from '../../src/supervisor/services/control.ts';

@@ -4,7 +4,7 @@ import { expect, it, vi } from 'vitest';
 import { createHost } from '../../../test/support/service-guard.ts';
 import { writeFiles } from '../../../test/support/snapshot-host.ts';
 import { readProcess } from '../../guard/service/files.ts';
-import { applyRequest } from '../../guard/service/requests.ts';
+import { applyRequest } from '../../guard/service/requests/requests.ts';
 import type { DataFault } from '../../ports/conditions.ts';
 import type { Logger } from '../../ports/logger.ts';
 import { postgres, rootOf } from '../../services/databases.ts';

@@ -4,7 +4,7 @@
  */
 import { orElse } from '../../base/files.ts';
 import { asClusterError } from '../../errors.ts';
-import { hasUnknownData, isHeld, summariseMissingData } from '../../guard/service/missing-data.ts';
+import { hasUnknownData, isHeld, summariseMissingData } from '../../guard/service/data/missing-data.ts';
 import type { InstanceFiles } from '../../guard/service/ports.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { DataFault, InstanceFindings } from '../../ports/conditions.ts';

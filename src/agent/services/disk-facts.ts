@@ -1,9 +1,9 @@
 /** Reads the files of one instance for its monitor. It reads again only what may have changed. */
 import { asClusterError } from '../../errors.ts';
 import { isStopped, readRevisions, specOf } from '../../guard/service/files.ts';
-import { readFloor } from '../../guard/service/floor.ts';
-import { readLocalRollback } from '../../guard/service/local-rollback-mark.ts';
-import { asOneProcess } from '../../guard/service/recycling.ts';
+import { readLocalRollback } from '../../guard/service/releases/local-rollback-mark.ts';
+import { readFloor } from '../../guard/service/start/floor.ts';
+import { asOneProcess } from '../../guard/service/start/recycling.ts';
 import { readInstalled } from '../../guard/trial/trial-view.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { ServiceSpec } from '../../ports/services.ts';

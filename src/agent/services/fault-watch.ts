@@ -1,6 +1,7 @@
 /** Watches a running instance for data that is read-only or was replaced. */
+
+import { readStartMounts } from '../../guard/service/data/start-mounts.ts';
 import type { InstanceFiles } from '../../guard/service/ports.ts';
-import { readStartMounts } from '../../guard/service/start-mounts.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { DataFault, InstanceFindings } from '../../ports/conditions.ts';
 import { findDataFault } from '../../services/data-faults.ts';

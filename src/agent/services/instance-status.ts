@@ -1,7 +1,7 @@
 /** Judges an instance from its files and its health checks. It reads nothing itself: monitor.ts gathers both. */
 
 import { longestStallMs } from '../../base/stall.ts';
-import { describeExit } from '../../guard/service/exit.ts';
+import { describeExit } from '../../guard/service/start/exit.ts';
 import type { SiteSummary } from '../../ports/services.ts';
 import {
   type Adoption,

@@ -4,14 +4,14 @@
  */
 
 import { orElse } from '../../base/files.ts';
-import { readOutage } from '../../guard/service/counts.ts';
-import { summariseDamage } from '../../guard/service/damage.ts';
-import { summariseDatabase } from '../../guard/service/database-record.ts';
-import { summariseOutdated } from '../../guard/service/database-restart.ts';
+import { summariseDatabase } from '../../guard/service/data/database-record.ts';
+import { summariseOutdated } from '../../guard/service/data/database-restart.ts';
 import { specOf } from '../../guard/service/files.ts';
 import { awaitsCopy, readServiceRollback } from '../../guard/service/instance.ts';
-import { findOldProcess } from '../../guard/service/old-process.ts';
 import type { InstanceFiles } from '../../guard/service/ports.ts';
+import { summariseDamage } from '../../guard/service/releases/damage.ts';
+import { findOldProcess } from '../../guard/service/slots/old-process.ts';
+import { readOutage } from '../../guard/service/verdict/counts.ts';
 import { type InstanceSummary, webProcess } from '../../ports/services.ts';
 import type { ServiceRollback } from '../../services/messages.ts';
 import type { CheckNote, ServiceHost } from '../../services/service-host.ts';

@@ -27,17 +27,17 @@
  * new process starts in the free one of two slots, and the proxy moves the requests:
  *    1. agent/services/transfers.ts       fetches the release into the inbox, with transfer-staging.ts
  *    2. agent/systemd/host.ts             writes each request into root's queue; systemd starts the helper
- *    3. root/programs/service-helper.ts   serves the queue as root, with guard/service/requests.ts
+ *    3. root/programs/service-helper.ts   serves the queue as root, with guard/service/requests/requests.ts
  *    4. release/assemble.ts               builds the release
- *    5. guard/service/slot-requests.ts    orders the process beside; root/service/queue-guard.ts starts its slot
+ *    5. guard/service/slots/slot-requests.ts    orders the process beside; root/service/queue-guard.ts starts its slot
  *    6. agent/services/beside-monitor.ts  checks it before it gets traffic, with smoke.ts
  *    7. agent/services/commands.ts        takes the host hold, and requests the switch
  *    8. guard/commands/activate.ts        begins the trial, and switches the installed release
- *    9. guard/service/start.ts            counts the start; slots.ts selects the slot that runs the release already
- *   10. guard/service/traffic.ts          derives the route, which guard/proxy/route.ts gives to HAProxy
- *   11. agent/services/monitor.ts         checks the process; guard/service/watch.ts watches deadlines and requests
+ *    9. guard/service/start/start.ts            counts the start; slots.ts selects the slot that runs the release already
+ *   10. guard/service/slots/traffic.ts          derives the route, which guard/proxy/route.ts gives to HAProxy
+ *   11. agent/services/monitor.ts         checks the process; guard/service/verdict/watch.ts watches deadlines and requests
  *   12. guard/commands/commit.ts          ends the trial
- *   13. guard/service/slot-requests.ts    drains and stops the old process
+ *   13. guard/service/slots/slot-requests.ts    drains and stops the old process
  * A service that restarts in place skips 5, 6 and 13, and root/service/unit.ts restarts its process after 8.
  */
 
@@ -45,10 +45,10 @@ import { checkServiceName } from '../../base/service-names.ts';
 import { whenAborted } from '../../base/signals.ts';
 import { within } from '../../base/within.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { isDisturbedByRestart } from '../../guard/service/database-restart.ts';
+import { isDisturbedByRestart } from '../../guard/service/data/database-restart.ts';
 import { readRevisions } from '../../guard/service/files.ts';
 import { readInstance, waitsInSlot } from '../../guard/service/instance.ts';
-import { readLocalRollback } from '../../guard/service/local-rollback-mark.ts';
+import { readLocalRollback } from '../../guard/service/releases/local-rollback-mark.ts';
 import { openTrial } from '../../guard/trial/trial-view.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';

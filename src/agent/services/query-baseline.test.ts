@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { createDisk } from '../../base/files.ts';
-import { hasBaseline, outdateBaseline } from '../../guard/service/query-baseline.ts';
+import { hasBaseline, outdateBaseline } from '../../guard/service/data/query-baseline.ts';
 import { writeNumbered } from '../../services/numbered-files.ts';
 import { createBaselineKeeper } from './query-baseline.ts';
 

@@ -2,10 +2,10 @@
 import { orElse } from '../../base/files.ts';
 import { within } from '../../base/within.ts';
 import { asClusterError } from '../../errors.ts';
-import { unfinishedJob } from '../../guard/service/jobs.ts';
+import { hasBaseline } from '../../guard/service/data/query-baseline.ts';
 import type { InstanceFiles } from '../../guard/service/ports.ts';
-import { hasBaseline } from '../../guard/service/query-baseline.ts';
-import { unfinishedRuns } from '../../guard/service/runs.ts';
+import { unfinishedJob } from '../../guard/service/requests/jobs.ts';
+import { unfinishedRuns } from '../../guard/service/requests/runs.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { JobKind } from '../../ports/services.ts';

@@ -3,7 +3,7 @@
 import { existsSync } from 'node:fs';
 import { createKeyedQueue } from '../../base/queue.ts';
 import { asClusterError } from '../../errors.ts';
-import { importList } from '../../guard/service/import.ts';
+import { importList } from '../../guard/service/releases/import.ts';
 import { readDamage } from '../../guard/trial/release-integrity.ts';
 import type { OpenPipe, Progress, Transfer } from '../../ports/transfer.ts';
 import { defaultPushBytesMax } from '../../release/disk-space.ts';

@@ -2,7 +2,7 @@
 
 import { existsSync } from 'node:fs';
 import { asClusterError } from '../../errors.ts';
-import { hasMarks } from '../../guard/service/damage.ts';
+import { hasMarks } from '../../guard/service/releases/damage.ts';
 import { readInstalled } from '../../guard/trial/trial-view.ts';
 import { releasePath } from '../../release/store.ts';
 import { compareRelease } from '../../release/stored-list.ts';

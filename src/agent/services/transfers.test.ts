@@ -23,7 +23,7 @@ import { rsync } from '../../adapters/rsync/index.ts';
 import { systemClock } from '../../adapters/system-clock.ts';
 import { switchLink } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
-import { importList } from '../../guard/service/import.ts';
+import { importList } from '../../guard/service/releases/import.ts';
 import { markDamaged, readDamage } from '../../guard/trial/release-integrity.ts';
 import type { InstanceSummary } from '../../ports/services.ts';
 import type { OpenPipe, Progress } from '../../ports/transfer.ts';

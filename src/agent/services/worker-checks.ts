@@ -1,6 +1,6 @@
 /** Checks a worker, which fails its checks while it recycles: just before its exit, and until its successor has started. */
 import { orElse } from '../../base/files.ts';
-import { minWorkMs } from '../../guard/service/recycling.ts';
+import { minWorkMs } from '../../guard/service/start/recycling.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { ServiceProcess } from '../../services/service-host.ts';
 import { type CheckResult, failedResult } from './checks.ts';

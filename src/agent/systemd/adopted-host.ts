@@ -2,7 +2,7 @@
 import { monotonicMs } from '../../base/boot.ts';
 import { readOrEmpty } from '../../base/files.ts';
 import { asClusterError } from '../../errors.ts';
-import type { QueueRequest } from '../../guard/service/host-request.ts';
+import type { QueueRequest } from '../../guard/service/requests/host-request.ts';
 import type { Adoption } from '../../ports/services.ts';
 import { readMembers } from '../../services/assignment.ts';
 import { emptyRelease } from '../../services/base-directory.ts';

@@ -1,7 +1,7 @@
 /** What the daemon sees of the databases on an installed host. It reads files only, with any package. */
 import { existsSync } from 'node:fs';
 import { orElse } from '../../base/files.ts';
-import { summariseDatabase } from '../../guard/service/database-record.ts';
+import { summariseDatabase } from '../../guard/service/data/database-record.ts';
 import type { Engine } from '../../services/databases.ts';
 import { countMemoryKills } from '../../services/process-tracking.ts';
 import type { HostDatabases } from '../../services/service-host.ts';

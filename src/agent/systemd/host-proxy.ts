@@ -4,7 +4,7 @@ import { orElse } from '../../base/files.ts';
 import { createLogFollower } from '../../guard/proxy/access-log.ts';
 import { createCountersReader } from '../../guard/proxy/counters-socket.ts';
 import { readSite } from '../../guard/proxy/files.ts';
-import type { QueueRequest } from '../../guard/service/host-request.ts';
+import type { QueueRequest } from '../../guard/service/requests/host-request.ts';
 import type { ProxySettings } from '../../ports/proxy.ts';
 import type { WaitingStreams } from '../../ports/traffic.ts';
 import type { HostFacts, SiteCommands } from '../../services/messages.ts';

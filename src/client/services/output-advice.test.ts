@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { shortenStackTraces } from '../../guard/service/stack-traces.ts';
+import { shortenStackTraces } from '../../guard/service/verdict/stack-traces.ts';
 import { adviseOnOutput } from './output-advice.ts';
 
 const release = `/var/lib/claudecluster/services/shop/releases/${'a'.repeat(64)}`;

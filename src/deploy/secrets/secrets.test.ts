@@ -7,7 +7,7 @@ import { createDisk } from '../../base/files.ts';
 import { keys } from '../../base/store-keys.ts';
 import { memoryStore } from '../../cluster/testing/memory-store.ts';
 import { ClusterError } from '../../errors.ts';
-import { applySecretCommand } from '../../guard/service/secret-commands.ts';
+import { applySecretCommand } from '../../guard/service/requests/secret-commands.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { InstanceSummary } from '../../ports/services.ts';
 import type { SecretCommands, ServiceAgent } from '../../services/messages.ts';

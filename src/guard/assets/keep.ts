@@ -17,9 +17,9 @@ import { assetsBeside, assetsIndex, assetsOf, type KeptAssets, readKeptAssets } 
 import type { HostRequest } from '../../services/service-host.ts';
 import { specOf } from '../service/files.ts';
 import type { ServiceGuardDeps } from '../service/ports.ts';
-import { applyRequest, asRequestError } from '../service/requests.ts';
-import { readBeside } from '../service/slots.ts';
-import { tryRouting } from '../service/traffic.ts';
+import { applyRequest, asRequestError } from '../service/requests/requests.ts';
+import { readBeside } from '../service/slots/slots.ts';
+import { tryRouting } from '../service/slots/traffic.ts';
 import { readInstalled } from '../trial/trial-view.ts';
 import { selectKept, updateAges } from './retention.ts';
 import { isUpToDate, measureTree, publishTree, readPublished } from './trees.ts';

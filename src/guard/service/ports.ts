@@ -1,25 +1,14 @@
 /**
  * The guard of a service: the daemon's guard and node commands, applied to the service's base directory. systemd's
  * root programs, the service supervisor and the simulation share it. This file lists what they provide.
- * - host-request.ts, requests.ts: the daemon's requests
- * - secret-commands.ts: those that need the host's private key
- * - jobs.ts: commands that run at most once
- * - runs.ts: the runs of schedules, and one-off commands
- * - builds.ts: builds, with the secrets that they may see
- * - start.ts, start-record.ts, start-plan.ts: before each start of the instance
- * - exit.ts: after each exit
- * - replicas.ts, replica-requests.ts, replica-start.ts: the processes other than `web`
- * - slots.ts, slot-requests.ts, slot-start.ts: two processes of `web` side by side
- * - traffic.ts: which of them gets the proxy's requests
- * - share.ts: a share of the clients for the process beside
- * - counting.ts, counts.ts: the requests that a new release has failed
- * - watch.ts: the deadline watcher
- * - run.ts: one run of the guard, with the evidence of a rollback
- * - floor.ts: the version below which nothing starts
- * - missing-data.ts, data-survey.ts, start-mounts.ts: the data without which nothing starts
- * - external-cause.ts: failures that do not count against a release
- * - verify.ts, damage.ts: damaged releases
- * - files.ts, instance.ts: the state on disk, and the daemon's view of it
+ * - files.ts, instance.ts, replicas.ts: the state on disk, and the daemon's view of it
+ * - requests/: the daemon's requests (host-request.ts, requests.ts), and the jobs, runs and builds that they start
+ * - start/: before each start (start.ts) and after each exit (exit.ts)
+ * - slots/: two processes of `web` side by side (slots.ts), and which of them gets the proxy's requests (traffic.ts)
+ * - verdict/: a trial's guard (run.ts), its deadlines (watch.ts), its failed requests (counting.ts), and the failures
+ *   that do not count against a release (external-cause.ts)
+ * - data/: the data without which nothing starts (missing-data.ts), and what root records about the databases
+ * - releases/: their import (import.ts) and their damage (verify.ts)
  */
 
 import type { Disk } from '../../base/files.ts';
@@ -29,7 +18,7 @@ import type { SnapshotTask } from '../../ports/snapshots.ts';
 import type { WaitingStreams } from '../../ports/traffic.ts';
 import type { ExternalCause, HostFacts, JobStatus } from '../../services/messages.ts';
 import type { Counters, Upstream } from '../../services/service-host.ts';
-import type { DataPlace } from './data-survey.ts';
+import type { DataPlace } from './data/data-survey.ts';
 
 export interface UnitFacts extends Pick<HostFacts, 'missing' | 'envFile' | 'envProblem'> {
   diskFull: boolean;

@@ -19,8 +19,8 @@ import type { ServiceProcess } from '../../services/service-host.ts';
 import { isSlot, type Replica, selectProcesses } from '../../services/spec.ts';
 import { type ProcessRecord, readProcess, runFile, specOf } from './files.ts';
 import type { InstanceFiles } from './ports.ts';
-import { asOneProcess } from './recycling.ts';
-import { placeOf } from './slot-states.ts';
+import { placeOf } from './slots/slot-states.ts';
+import { asOneProcess } from './start/recycling.ts';
 
 export interface SelectedReplica extends Replica {
   /** The record of a start that is up to date has the same values. */

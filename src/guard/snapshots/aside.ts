@@ -22,7 +22,7 @@ import {
   requireNoMount,
   volumeAdvice,
 } from '../../services/volumes.ts';
-import { releaseOfData } from '../service/unstarted.ts';
+import { releaseOfData } from '../service/data/unstarted.ts';
 import type { ConductorDeps } from './ports.ts';
 
 /** Node.js lacks renameat2, and every Debian and Ubuntu has perl-base. -100 is AT_FDCWD, and 2 is RENAME_EXCHANGE. */

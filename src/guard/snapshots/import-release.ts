@@ -9,7 +9,7 @@ import { findIntactRelease } from '../../release/install.ts';
 import { encodeList, type ListEntry, pathIn, type ReleaseList, readListed, shownPath } from '../../release/list.ts';
 import { inSlices, sharedInodeOf, toRead } from '../../release/tree-hash.js';
 import { ensureCopy } from '../../services/writable.ts';
-import { importList } from '../service/import.ts';
+import { importList } from '../service/releases/import.ts';
 import { unmarkDamaged } from '../trial/release-integrity.ts';
 import { damaged, type MetaFiles } from './meta.ts';
 import type { ConductorDeps } from './ports.ts';

@@ -7,7 +7,7 @@ import { existsSync, lstatSync } from 'node:fs';
 import { join } from 'node:path';
 import { removeDurable } from '../../base/files.ts';
 import { knownDataFile, readKnownData, writeKnownData } from '../../services/known-data.ts';
-import { rememberData } from '../service/missing-data.ts';
+import { rememberData } from '../service/data/missing-data.ts';
 import type { ConductorDeps } from './ports.ts';
 
 const copyOf = ({ store }: ConductorDeps, id: string, dir: string): string =>

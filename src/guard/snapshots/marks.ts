@@ -12,8 +12,8 @@ import { asClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { TaskProgress, TaskStatus } from '../../ports/snapshots.ts';
 import { runDirOf } from '../service/files.ts';
-import { createMarkStore } from '../service/marks.ts';
 import type { InstanceFiles } from '../service/ports.ts';
+import { createMarkStore } from '../service/requests/marks.ts';
 
 type Writer = InstanceFiles & { disk: Disk; clock: Clock };
 

@@ -15,7 +15,7 @@ import type { Variables } from '../../services/environment.ts';
 import type { MountTables } from '../../services/service-host.ts';
 import type { RunStep } from '../../services/snapshots/steps.ts';
 import type { ProxyPaths } from '../proxy/files.ts';
-import type { DataPlace } from '../service/data-survey.ts';
+import type { DataPlace } from '../service/data/data-survey.ts';
 import type { InstanceFiles } from '../service/ports.ts';
 
 export interface ConductorDeps extends InstanceFiles {

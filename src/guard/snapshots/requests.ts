@@ -6,12 +6,12 @@ import { releasePath } from '../../release/store.ts';
 import { createServiceBase, emptyRelease } from '../../services/base-directory.ts';
 import type { HostRequest, SnapshotTaskRequest } from '../../services/service-host.ts';
 import { isStopped, readProcess } from '../service/files.ts';
-import { lostResult, unfinishedJob } from '../service/jobs.ts';
 import type { ServiceGuardDeps, SnapshotRunner } from '../service/ports.ts';
 import { readReplicas } from '../service/replicas.ts';
-import { endAllRuns } from '../service/runs.ts';
-import { endBeforeRemoval } from '../service/slot-requests.ts';
-import { readSlots } from '../service/slots.ts';
+import { lostResult, unfinishedJob } from '../service/requests/jobs.ts';
+import { endAllRuns } from '../service/requests/runs.ts';
+import { endBeforeRemoval } from '../service/slots/slot-requests.ts';
+import { readSlots } from '../service/slots/slots.ts';
 import { openTrial, readInstalled } from '../trial/trial-view.ts';
 import { afterTask, failureOf, readMark, readTaskStatus, unfinishedTasks, writeMark, writeProgress } from './marks.ts';
 

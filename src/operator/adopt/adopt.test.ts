@@ -17,7 +17,7 @@ import { afterAll, expect, it, vi } from 'vitest';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { createSystemdHost } from '../../agent/systemd/host.ts';
 import { createDisk, readTextOrNull, switchLink } from '../../base/files.ts';
-import { applyRequest } from '../../guard/service/requests.ts';
+import { applyRequest } from '../../guard/service/requests/requests.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { committedFile } from '../../release/committed.ts';
 import { checkProcess, createHostCopyCheck } from '../../root/adopted/bypass.ts';

@@ -9,7 +9,7 @@ import { errno, quietly, readTextOrNull, removeDurable, removeStrayTmp } from '.
 import { ClusterError } from '../../errors.ts';
 import { siteStamp } from '../../guard/proxy/files.ts';
 import { specOf } from '../../guard/service/files.ts';
-import { isBarred, readFloor } from '../../guard/service/floor.ts';
+import { isBarred, readFloor } from '../../guard/service/start/floor.ts';
 import { openTrial, readInstalled } from '../../guard/trial/trial-view.ts';
 import { removeDirectory } from '../../release/prune.ts';
 import { releasePath } from '../../release/store.ts';

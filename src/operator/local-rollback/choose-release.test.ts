@@ -2,7 +2,7 @@ import { chmodSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { createHost, type Host } from '../../../test/support/service-guard.ts';
-import { markLocalRollback, readLocalRollback } from '../../guard/service/local-rollback-mark.ts';
+import { markLocalRollback, readLocalRollback } from '../../guard/service/releases/local-rollback-mark.ts';
 import { readServiceVersion } from '../../release/service-tree.ts';
 import { serviceStampFile } from '../../release/tree-hash.js';
 import { addServiceRelease } from '../../services/testing/service-tree.ts';

@@ -4,7 +4,7 @@ import { constants } from 'node:os';
 import { basename } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { orElse, readTextOrNull, writeTextAtomic } from '../../base/files.ts';
-import { afterExit, type ServiceExit } from '../../guard/service/exit.ts';
+import { afterExit, type ServiceExit } from '../../guard/service/start/exit.ts';
 import { readInstalled } from '../../guard/trial/trial-view.ts';
 import { adoptedFiles } from '../../systemd/adoption-record.ts';
 import { eventFile, readUnitStart } from '../../systemd/events.ts';

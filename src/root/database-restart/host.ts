@@ -3,7 +3,7 @@ import { type Disk, namesIn } from '../../base/files.ts';
 import { isServiceName } from '../../base/service-names.ts';
 import { specOf } from '../../guard/service/files.ts';
 import type { InstanceFiles } from '../../guard/service/ports.ts';
-import { readBeside } from '../../guard/service/slots.ts';
+import { readBeside } from '../../guard/service/slots/slots.ts';
 import { readInstalled } from '../../guard/trial/trial-view.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';

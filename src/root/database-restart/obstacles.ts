@@ -1,7 +1,7 @@
 /** Finds out why an outdated database must not restart now, and what an operator can do about it. */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { readBeside } from '../../guard/service/slots.ts';
+import { readBeside } from '../../guard/service/slots/slots.ts';
 import { openTrial } from '../../guard/trial/trial-view.ts';
 import type { OutdatedDatabase } from '../../ports/conditions.ts';
 import { isEnding } from '../../services/slot-transitions.ts';

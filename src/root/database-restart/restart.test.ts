@@ -4,7 +4,11 @@ import { expect, it, vi } from 'vitest';
 import { steppedClock } from '../../../test/support/stepped-clock.ts';
 import { tempDir } from '../../../test/support/temp.ts';
 import { createDisk } from '../../base/files.ts';
-import { awaitDatabaseRestart, isDisturbedByRestart, summariseOutdated } from '../../guard/service/database-restart.ts';
+import {
+  awaitDatabaseRestart,
+  isDisturbedByRestart,
+  summariseOutdated,
+} from '../../guard/service/data/database-restart.ts';
 import { addServiceRelease } from '../../services/testing/service-tree.ts';
 import { filesOf, type RestartHost } from './host.ts';
 import { restartOutdated } from './restart.ts';

@@ -4,7 +4,7 @@
  * - outdated.ts: finds those databases
  * - obstacles.ts: what a restart waits for
  * - host.ts: the services that it disturbs
- * - ../../guard/service/database-restart.ts: the records, and what the guard and the daemon conclude from them
+ * - ../../guard/service/data/database-restart.ts: the records, and what the guard and the daemon conclude from them
  */
 import { rmSync, writeFileSync } from 'node:fs';
 import { quietly } from '../../base/files.ts';
@@ -14,7 +14,7 @@ import {
   type RestartRecord,
   readOutdated,
   readRestart,
-} from '../../guard/service/database-restart.ts';
+} from '../../guard/service/data/database-restart.ts';
 import { runFile, writeRunFile } from '../../guard/service/files.ts';
 import { databaseRestartMarkOf, hostPaths } from '../../systemd/host-paths.ts';
 import { showUnit } from '../../systemd/systemctl.ts';

@@ -13,20 +13,20 @@ import { keepHeapSmall } from '../../base/small-heap.ts';
 import { ClusterError } from '../../errors.ts';
 import { applyWithAssets } from '../../guard/assets/keep.ts';
 import { readStreams } from '../../guard/proxy/streams.ts';
-import { awaitDatabaseRestart } from '../../guard/service/database-restart.ts';
+import { awaitDatabaseRestart } from '../../guard/service/data/database-restart.ts';
+import { rememberData } from '../../guard/service/data/missing-data.ts';
+import type { ServiceReleases } from '../../guard/service/ports.ts';
+import { importList } from '../../guard/service/releases/import.ts';
 import {
   parseQueueRequest,
   type QueueRequest,
   queueRequestBytesMax,
   type VariablesAnswer,
-} from '../../guard/service/host-request.ts';
-import { importList } from '../../guard/service/import.ts';
-import { jobStatus } from '../../guard/service/jobs.ts';
-import { rememberData } from '../../guard/service/missing-data.ts';
-import type { ServiceReleases } from '../../guard/service/ports.ts';
-import { runStatus } from '../../guard/service/runs.ts';
-import { applySecretCommand } from '../../guard/service/secret-commands.ts';
-import { readBeside } from '../../guard/service/slots.ts';
+} from '../../guard/service/requests/host-request.ts';
+import { jobStatus } from '../../guard/service/requests/jobs.ts';
+import { runStatus } from '../../guard/service/requests/runs.ts';
+import { applySecretCommand } from '../../guard/service/requests/secret-commands.ts';
+import { readBeside } from '../../guard/service/slots/slots.ts';
 import { snapshotTaskStatus } from '../../guard/snapshots/requests.ts';
 import { openTrial } from '../../guard/trial/trial-view.ts';
 import { removeStale } from '../../release/cleanup.ts';

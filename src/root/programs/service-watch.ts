@@ -1,6 +1,6 @@
 /** `service-watch.js NAME` runs as root, and watches the deadlines of a service's open trial. Exit code 1: it failed. */
 import { keepHeapSmall } from '../../base/small-heap.ts';
-import { watchTrial } from '../../guard/service/watch.ts';
+import { watchTrial } from '../../guard/service/verdict/watch.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
 import { createRootLog, exitWith, rootClock } from '../../systemd/program-ports.ts';
 import { servicePaths } from '../../systemd/service-paths.ts';

@@ -6,10 +6,10 @@
 import { rmSync } from 'node:fs';
 import { isDeepStrictEqual } from 'node:util';
 import { readOrEmpty, writeTextAtomic } from '../../base/files.ts';
-import { recordDatabase } from '../../guard/service/database-record.ts';
-import { isDatabaseMissing } from '../../guard/service/missing-data.ts';
+import { recordDatabase } from '../../guard/service/data/database-record.ts';
+import { isDatabaseMissing } from '../../guard/service/data/missing-data.ts';
 import { recordedReplicas } from '../../guard/service/replicas.ts';
-import { recordedSlots } from '../../guard/service/slots.ts';
+import { recordedSlots } from '../../guard/service/slots/slots.ts';
 import { databaseAddress, openAccess } from '../../services/database-access.ts';
 import type { Engine } from '../../services/databases.ts';
 import { missingDatabaseMark } from '../../services/known-data.ts';

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { steppedClock } from '../../../test/support/stepped-clock.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
-import type { QueueRequest } from '../../guard/service/host-request.ts';
+import type { QueueRequest } from '../../guard/service/requests/host-request.ts';
 import { emptyRelease } from '../../release/service-tree.ts';
 import { createExpectation, serveAndLinger } from './linger.ts';
 

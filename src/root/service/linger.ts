@@ -5,7 +5,7 @@
  */
 import { type FSWatcher, watch } from 'node:fs';
 import { orElse } from '../../base/files.ts';
-import type { QueueRequest } from '../../guard/service/host-request.ts';
+import type { QueueRequest } from '../../guard/service/requests/host-request.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { emptyRelease } from '../../release/service-tree.ts';
 import { asOwner, type Owner } from '../as-owner.ts';

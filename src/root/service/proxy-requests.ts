@@ -2,7 +2,7 @@
 
 import { isProxyNeeded } from '../../guard/proxy/files.ts';
 import { applySiteCommand, removeSite } from '../../guard/proxy/store.ts';
-import { tryRouting } from '../../guard/service/traffic.ts';
+import { tryRouting } from '../../guard/service/slots/traffic.ts';
 import { deleteTrees } from '../../release/trash.ts';
 import { assetsOf, assetsRoot, keepsAssets } from '../../services/assets.ts';
 import type { SiteCommands } from '../../services/messages.ts';

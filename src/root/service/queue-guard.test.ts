@@ -6,7 +6,7 @@ import { repoRoot } from '../../../test/support/cli.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { switchLink } from '../../base/files.ts';
 import { readProcess } from '../../guard/service/files.ts';
-import { endBeside, startBeside } from '../../guard/service/slot-requests.ts';
+import { endBeside, startBeside } from '../../guard/service/slots/slot-requests.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { createServiceBase } from '../../services/base-directory.ts';
 import { addServiceRelease } from '../../services/testing/service-tree.ts';

@@ -9,7 +9,7 @@
 import { existsSync, rmSync } from 'node:fs';
 import { readTextOrNull, writeTextAtomic } from '../../base/files.ts';
 import { readProcess } from '../../guard/service/files.ts';
-import { orderFor, usesSlots } from '../../guard/service/slots.ts';
+import { orderFor, usesSlots } from '../../guard/service/slots/slots.ts';
 import { type Slot, slots } from '../../ports/services.ts';
 import { isSlot } from '../../services/spec.ts';
 import { eventFile, hasInvocation } from '../../systemd/events.ts';

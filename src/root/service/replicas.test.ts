@@ -7,7 +7,7 @@ import { tempDir } from '../../../test/support/temp.ts';
 import { createSystemdHost } from '../../agent/systemd/host.ts';
 import { switchLink } from '../../base/files.ts';
 import { readProcess } from '../../guard/service/files.ts';
-import { startBeside } from '../../guard/service/slot-requests.ts';
+import { startBeside } from '../../guard/service/slots/slot-requests.ts';
 import type { ProcessSpec } from '../../ports/services.ts';
 import { createServiceBase } from '../../services/base-directory.ts';
 import { addServiceRelease } from '../../services/testing/service-tree.ts';

@@ -6,11 +6,11 @@
 import { existsSync, rmSync } from 'node:fs';
 import { writeTextAtomic } from '../../base/files.ts';
 import { programLimitMs } from '../../base/program-limit.ts';
-import { afterExit, type ServiceExit } from '../../guard/service/exit.ts';
 import { type ProcessRecord, readProcess, specOf } from '../../guard/service/files.ts';
 import { readReplicas, readSelection } from '../../guard/service/replicas.ts';
-import { followSlot } from '../../guard/service/slot-requests.ts';
-import { orderFor, readSlots } from '../../guard/service/slots.ts';
+import { followSlot } from '../../guard/service/slots/slot-requests.ts';
+import { orderFor, readSlots } from '../../guard/service/slots/slots.ts';
+import { afterExit, type ServiceExit } from '../../guard/service/start/exit.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { isSlot, specOfProcess } from '../../services/spec.ts';
 import { credentialFile, writeCredential } from '../../systemd/credentials.ts';

@@ -6,10 +6,10 @@
 
 import { existsSync, readdirSync, rmSync } from 'node:fs';
 import { orElse, readTextOrNull, writeTextAtomic } from '../../base/files.ts';
-import type { ServiceExit } from '../../guard/service/exit.ts';
-import { neverRan } from '../../guard/service/jobs.ts';
 import type { RunPlan, RunRunner } from '../../guard/service/ports.ts';
-import { afterRun, runStopMs, timedOut } from '../../guard/service/runs.ts';
+import { neverRan } from '../../guard/service/requests/jobs.ts';
+import { afterRun, runStopMs, timedOut } from '../../guard/service/requests/runs.ts';
+import type { ServiceExit } from '../../guard/service/start/exit.ts';
 import { linkData } from '../../services/data.ts';
 import { killedForMemory } from '../../services/out-of-memory.ts';
 import { ensureCopy } from '../../services/writable.ts';

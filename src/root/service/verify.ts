@@ -1,6 +1,6 @@
 /** The hourly hash of one service on an installed host. It runs as root, in `claudecluster-verify@NAME.service`. */
 import { lstatSync } from 'node:fs';
-import { hashNeededReleases } from '../../guard/service/verify.ts';
+import { hashNeededReleases } from '../../guard/service/releases/verify.ts';
 import { readList } from '../../release/hash.ts';
 import type { ReleaseList } from '../../release/list.ts';
 import { createLocator, isIntact, matchesList } from '../../release/stored-list.ts';

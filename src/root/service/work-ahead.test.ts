@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { switchLink } from '../../base/files.ts';
-import type { QueueRequest } from '../../guard/service/host-request.ts';
+import type { QueueRequest } from '../../guard/service/requests/host-request.ts';
 import { writeList } from '../../release/hash.ts';
 import { releasePath } from '../../release/store.ts';
 import { loadList } from '../../release/stored-list.ts';

@@ -4,7 +4,7 @@
  * Otherwise the next request does that work. Root's programs use this file, so it uses only Node.js builtins.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import type { QueueRequest } from '../../guard/service/host-request.ts';
+import type { QueueRequest } from '../../guard/service/requests/host-request.ts';
 import { openTrial, readHealthyMarker, readInstalled } from '../../guard/trial/trial-view.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { prepareTree } from '../../release/prepared-tree.ts';

@@ -4,7 +4,7 @@ import type { Server, Socket } from 'node:net';
 import { constants } from 'node:os';
 import type { Readable } from 'node:stream';
 import { realTimers, within } from '../../base/within.ts';
-import { runStopMs } from '../../guard/service/runs.ts';
+import { runStopMs } from '../../guard/service/requests/runs.ts';
 import { importCommand, reindexCommand } from '../../services/database-import.ts';
 import { type FrameKind, readFrames, receivedCommand, writeFrame, written } from '../../services/one-off-protocol.ts';
 import { type Destination, describeEntrypoint, type Entry, invocationOf } from '../image/enter.ts';

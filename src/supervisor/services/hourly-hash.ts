@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { createDisk } from '../../base/files.ts';
 import { setNice } from '../../base/priority.ts';
-import { hashNeededReleases } from '../../guard/service/verify.ts';
+import { hashNeededReleases } from '../../guard/service/releases/verify.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import { verifyRelease } from '../../release/verify.ts';

@@ -1,8 +1,8 @@
 /** Runs the jobs of one service, as its job unit does on an installed host. The guard records them. */
 
-import type { ServiceExit } from '../../guard/service/exit.ts';
-import { neverRan } from '../../guard/service/jobs.ts';
 import type { JobPlan, JobRunner } from '../../guard/service/ports.ts';
+import { neverRan } from '../../guard/service/requests/jobs.ts';
+import type { ServiceExit } from '../../guard/service/start/exit.ts';
 import type { Loan } from '../../sandbox/keep-written.ts';
 import { type JobMonitor, monitorJob } from '../../sandbox/postgres/job-monitor.ts';
 import { createErrorCollector } from '../../services/error-signs.ts';

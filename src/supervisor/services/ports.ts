@@ -3,7 +3,7 @@ import { existsSync, readlinkSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { isSameProcess, statFields } from '../../base/boot.ts';
 import { namesIn, orElse, readOrEmpty } from '../../base/files.ts';
-import type { Holder } from '../../guard/service/holdings.ts';
+import type { Holder } from '../../guard/service/slots/holdings.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { ProxySettings } from '../../ports/proxy.ts';
 import { claimedPort, claimPort } from '../../services/port-claims.ts';

@@ -3,7 +3,7 @@
 import { z } from 'zod';
 import { errorReply } from '../../base/error-reply.ts';
 import { isServiceName } from '../../base/service-names.ts';
-import { parseHostRequest } from '../../guard/service/host-request.ts';
+import { parseHostRequest } from '../../guard/service/requests/host-request.ts';
 import { jobKinds } from '../../ports/services.ts';
 import { isQuorumRequest } from '../../sandbox/quorum-command.ts';
 import { runIdSchema } from '../../services/messages.ts';

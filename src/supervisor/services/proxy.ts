@@ -8,7 +8,7 @@ import { asClusterError, ClusterError } from '../../errors.ts';
 import { openLogPipe } from '../../guard/proxy/access-log.ts';
 import { haproxyArguments, isProxyNeeded, ownBinds, type ProxyHost, writeRecord } from '../../guard/proxy/files.ts';
 import { prepareProxy } from '../../guard/proxy/store.ts';
-import { describeExit } from '../../guard/service/exit.ts';
+import { describeExit } from '../../guard/service/start/exit.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { HostFacts } from '../../services/messages.ts';

@@ -8,10 +8,10 @@ import { readBootId, readStat } from '../../base/boot.ts';
 import { shortPath } from '../../base/line-socket.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { within } from '../../base/within.ts';
-import type { ServiceExit } from '../../guard/service/exit.ts';
-import { neverRan } from '../../guard/service/jobs.ts';
 import type { RunPlan, RunRunner } from '../../guard/service/ports.ts';
-import { runStopMs, timedOut } from '../../guard/service/runs.ts';
+import { neverRan } from '../../guard/service/requests/jobs.ts';
+import { runStopMs, timedOut } from '../../guard/service/requests/runs.ts';
+import type { ServiceExit } from '../../guard/service/start/exit.ts';
 import { acceptDaemon, detachedEnd, serveOneOff, shellCodeOf } from '../../sandbox/one-off/serve.ts';
 import {
   endFamily,

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { basename, join } from 'node:path';
 
-export type Storage = typeof import('../../../src/guard/service/import.ts') &
+export type Storage = typeof import('../../../src/guard/service/releases/import.ts') &
   typeof import('../../../src/guard/trial/release-integrity.ts') &
   typeof import('../../../src/project/image/pack-image.ts') &
   typeof import('../../../src/project/manifest/manifest.ts') &
@@ -21,7 +21,7 @@ export type Storage = typeof import('../../../src/guard/service/import.ts') &
   typeof import('../../../src/services/testing/service-tree.ts');
 
 const files = [
-  'guard/service/import.ts',
+  'guard/service/releases/import.ts',
   'guard/trial/release-integrity.ts',
   'project/image/pack-image.ts',
   'project/manifest/manifest.ts',

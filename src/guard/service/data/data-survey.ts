@@ -1,0 +1,209 @@
+/**
+ * Compares the known directories of a service with its disk. It changes nothing. A false alarm takes a healthy site down,
+ * so it relies on no inode, device or owner: all of them change when data is copied or the application replaces a directory.
+ */
+import {
+  type Dirent,
+  existsSync,
+  lstatSync,
+  opendirSync,
+  readdirSync,
+  readlinkSync,
+  realpathSync,
+  type Stats,
+  statSync,
+} from 'node:fs';
+import { basename, dirname, join, resolve } from 'node:path';
+import { errno, orElse, readOrEmpty } from '../../../base/files.ts';
+import type { MissingData } from '../../../ports/conditions.ts';
+import { engines, rootOf } from '../../../services/databases.ts';
+import { isWithin, type Mount, mountOf, readMounts } from '../../../services/disks/file-systems.ts';
+import { type KnownDirectory, type KnownMount, ownFilesPath } from '../../../services/known-data.ts';
+import type { ServiceProcess } from '../../../services/service-host.ts';
+import { isCache } from '../../../services/writable-paths.ts';
+
+export interface DataPlace {
+  state: string;
+  /** The host's own table, because a sandbox adds mounts. Default: /proc/self/mountinfo. */
+  mountTable?: string | undefined;
+  /** Default: /etc/fstab. */
+  fstab?: string | undefined;
+  /** Whether this start of `web` still runs. Its record lags behind a `systemctl stop`. Default: no. */
+  isRunning?: ((start: ServiceProcess) => boolean) | undefined;
+  /** Blocks while an application replaces a directory. Default: it sleeps. */
+  pause?: ((ms: number) => void) | undefined;
+}
+
+export type Surveyed =
+  | { is: 'present'; directory: KnownDirectory }
+  /** The state directory is on the root file system, or has none of the application's own files. */
+  | { is: 'unwatched'; directory: KnownDirectory }
+  /** `awaited` is a mount point of /etc/fstab that would hold it, and is not mounted. */
+  | ({ is: 'missing'; directory: KnownDirectory; awaited: string | undefined } & Pick<MissingData, 'cover' | 'cause'>);
+
+/** A search for a file ends after this many entries, because `data` may have millions. */
+const searchedMax = 200_000;
+const linksMax = 40;
+/** An application may take this long between deleting a directory and creating the next one. */
+const replacing = { withinMs: 500, pollMs: 10 };
+
+const sleep = (ms: number): void => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+
+const isDatabase = (path: string): boolean => engines.some((engine) => rootOf(engine, '') === path);
+
+/**
+ * A directory that is present comes with its current mount. Throws errno errors if no table of mounts can be read.
+ * @param usesFormer whether a running process has started with another directory than the one that is at this path now
+ */
+export function surveyData(
+  place: DataPlace,
+  known: KnownDirectory[],
+  wallMs: number,
+  usesFormer: (path: string) => boolean,
+): Surveyed[] {
+  if (known.length === 0) return [];
+  // This also triggers an automount, so it precedes the table.
+  const found = known.map((directory) => {
+    const real = resolveLinks(join(place.state, directory.path));
+    const isOwnFiles = directory.path === ownFilesPath;
+    const isThere = isOwnFiles || isDatabase(directory.path) ? exists(real, !isOwnFiles) : existsSoon(real, place);
+    const hasFiles = (afterMs?: number): boolean => hasFile(real, isOwnFiles ? isLasting : () => true, afterMs);
+    return { directory, real, isOwnFiles, exists: isThere, hasFiles };
+  });
+  const mounts = readMounts(place.mountTable ?? '/proc/self/mountinfo');
+  const isMounted = (path: string): boolean => mounts.some((mount) => mount.path === path);
+  const hasLostMount = ({ directory: { mount }, real }: (typeof found)[number]): boolean =>
+    mount !== undefined && isWithin(real, mount.path) && !isMounted(mount.path);
+  const isSuspect = found.some((one) => (!one.exists && !one.isOwnFiles) || hasLostMount(one));
+  const unmounted = isSuspect ? readFstab(place.fstab ?? '/etc/fstab').filter((path) => !isMounted(path)) : [];
+  const wasCopiedBack = ({ path, sinceMs }: KnownMount): boolean =>
+    found.some(({ directory, hasFiles }) => directory.mount?.path === path && hasFiles(sinceMs));
+
+  return found.map((one): Surveyed => {
+    const { directory, real, isOwnFiles, hasFiles } = one;
+    const { mount } = directory;
+    const missing = { is: 'missing', directory, awaited: unmounted.findLast((path) => isWithin(real, path)) } as const;
+    if (mount !== undefined && hasLostMount(one) && (mount.leftInUse || usesFormer(real)))
+      return { ...missing, directory: { ...directory, mount: { ...mount, leftInUse: true } }, cause: 'unmounted' };
+    // systemd creates a state directory again, so only the loss of its mount shows that it is missing.
+    if (!one.exists && !isOwnFiles) return missing;
+    if (mount !== undefined && hasLostMount(one)) {
+      // An empty mount point looks like a directory that the application has emptied.
+      if ((mount.path === real || isOwnFiles) && !hasFiles()) return missing;
+      // The volume has covered the files from which it was filled, and they are out of date.
+      if (unmounted.includes(mount.path) && !wasCopiedBack(mount)) return missing;
+    }
+    const present = withMount(directory, mountOf(mounts, real), wallMs);
+    const isEmptyVolume = (): boolean =>
+      isOwnFiles ? !hasFiles() : directory.hadFiles === true && mount?.path === real && !exists(real, true);
+    if (mount !== undefined && present.mount?.path === mount.path && isAnotherDisk(mount) && isEmptyVolume())
+      return { ...missing, cause: 'blank' };
+    if (isOwnFiles && (present.mount === undefined || !hasFiles())) return { is: 'unwatched', directory };
+    if (isOwnFiles || isDatabase(directory.path)) return { is: 'present', directory: present };
+    if (hasFiles()) return { is: 'present', directory: { ...present, hadFiles: true } };
+    const isNewMount = present.mount?.path === real && mount?.path !== real;
+    return isNewMount && directory.hadFiles ? { ...missing, cover: real } : { is: 'present', directory: present };
+  });
+}
+
+function withMount({ path, mount: before }: KnownDirectory, now: Mount, wallMs: number): KnownDirectory {
+  if (now.path === '/') return { path };
+  const sinceMs = before?.path === now.path ? before.sinceMs : wallMs;
+  const { birthtimeMs = 0, ctimeMs = 0 } = statsOf(now.path) ?? {};
+  // Without a time of creation, Node.js reports 0, or the time of the latest change.
+  const created = birthtimeMs > 0 && birthtimeMs !== ctimeMs && { createdMs: Math.floor(birthtimeMs) };
+  return { path, mount: { path: now.path, sinceMs, ...created } };
+}
+
+const statsOf = (path: string): Stats | null => orElse(() => statSync(path), null);
+
+/** An application cannot replace the top directory of a mount, and a boot does not change its time of creation. */
+function isAnotherDisk({ path, createdMs }: KnownMount): boolean {
+  const stats = createdMs === undefined ? null : statsOf(path);
+  return stats !== null && Math.floor(stats.birthtimeMs) !== createdMs;
+}
+
+/** It waits only if the parent directory has just changed. */
+function existsSoon(real: string, { pause = sleep }: DataPlace): boolean {
+  const isRecent = (): boolean => Date.now() - orElse(() => statSync(dirname(real)).mtimeMs, 0) < replacing.withinMs;
+  for (let waitedMs = 0; !exists(real, false); waitedMs += replacing.pollMs) {
+    if (waitedMs >= replacing.withinMs || !isRecent()) return false;
+    pause(replacing.pollMs);
+  }
+  return true;
+}
+
+/** A path that cannot be examined counts as present. Unlike an application, a database never empties its directory. */
+function exists(real: string, needsEntries: boolean): boolean {
+  try {
+    if (!statSync(real).isDirectory()) return true;
+    if (needsEntries) return readdirSync(real).some((name) => name !== 'lost+found');
+    // `stat` alone does not trigger an automount on the directory itself.
+    opendirSync(real).closeSync();
+    return true;
+  } catch (thrown) {
+    return !['ENOENT', 'ENOTDIR'].includes(errno(thrown)) || isHiddenFromRoot(real);
+  }
+}
+
+/** The sandboxes of root's programs show an empty /home, in which no user's directory exists. */
+function isHiddenFromRoot(real: string): boolean {
+  const [top] = /^\/(home|root)(?=\/)/.exec(real) ?? [];
+  return top !== undefined && existsSync(top) && orElse(() => readdirSync(top).length === 0, false);
+}
+
+/** Like `realpath`, but also for a path that does not exist, and through a link that leads nowhere. Never throws. */
+function resolveLinks(path: string, linksLeft = linksMax): string {
+  const real = orElse(() => realpathSync.native(path), null);
+  if (real !== null || path === dirname(path)) return real ?? path;
+  const own = join(resolveLinks(dirname(path), linksLeft), basename(path));
+  const target = linksLeft === 0 ? null : orElse(() => readlinkSync(own), null);
+  return target === null ? own : resolveLinks(resolve(dirname(own), target), linksLeft - 1);
+}
+
+/** The state directory is also HOME, and a service that has only traces of its programs there needs no volume. */
+function isLasting(entry: Dirent): boolean {
+  if (/^\.claudecluster-|\.(pid|lock)$|^\..*_history$/.test(entry.name)) return false;
+  return entry.isDirectory() ? !isCache(entry.name) : entry.isFile();
+}
+
+/** It reads no further than its caller, because a directory may have millions of entries. Never throws. */
+function* entriesOf(dir: string): Generator<Dirent> {
+  const stream = orElse(() => opendirSync(dir), null);
+  const next = (): Dirent | null => orElse(() => stream?.readSync() ?? null, null);
+  try {
+    for (let entry = next(); entry !== null; entry = next()) yield entry;
+  } finally {
+    stream?.closeSync();
+  }
+}
+
+/**
+ * Whether a tree has anything but directories, which was written after `afterMs` if that is given. It follows no link,
+ * and goes deep first, because a store of uploads may have files only below several levels of directories.
+ */
+function hasFile(top: string, counts: (entry: Dirent) => boolean, afterMs?: number): boolean {
+  const pending = [top];
+  let searched = 0;
+  for (let dir = pending.pop(); dir !== undefined; dir = pending.pop()) {
+    for (const entry of entriesOf(dir)) {
+      searched += 1;
+      if (searched >= searchedMax) return false;
+      if (!counts(entry)) continue;
+      const path = join(dir, entry.name);
+      if (entry.isDirectory()) pending.push(path);
+      else if (afterMs === undefined || orElse(() => lstatSync(path).ctimeMs, 0) > afterMs) return true;
+    }
+  }
+  return false;
+}
+
+/** Returns the mount points, the shortest first. */
+function readFstab(file: string): string[] {
+  const rows = orElse(() => readOrEmpty(file) ?? '', '').split('\n');
+  return rows
+    .flatMap((row) => /^\s*[^#\s]\S*\s+(\/\S*)/.exec(row)?.[1] ?? [])
+    .map((path) => path.replace(/\\([0-7]{3})/g, (_, octal) => String.fromCharCode(Number.parseInt(octal, 8))))
+    .map((path) => resolveLinks(resolve(path)))
+    .sort((one, two) => one.length - two.length);
+}

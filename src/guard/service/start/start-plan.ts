@@ -1,0 +1,82 @@
+/** The plan and the record of one start, which `web`, the slots and the replicas share. */
+import { quietly, removeDurable } from '../../../base/files.ts';
+import { asClusterError } from '../../../errors.ts';
+import type { ServiceSpec } from '../../../ports/services.ts';
+import { emptyRelease } from '../../../services/base-directory.ts';
+import { type ProcessRecord, processFile, runFile } from '../files.ts';
+import type { ServiceGuardDeps } from '../ports.ts';
+import { whyBarred } from './floor.ts';
+import { openForApplication } from './registry-logins.ts';
+
+/** Plain text. */
+export type Secrets = Record<string, string>;
+
+export interface StartPlan {
+  incarnation: string;
+  release: string;
+  /** null: run nothing until the next restart. `why` has the reason. `spec` is that of `specOfProcess`. */
+  run: { dir: string; spec: ServiceSpec; port: number | null; secrets: Secrets } | null;
+  /** If the instance runs, but its `web` is in a slot or on other hosts: what the checks need. */
+  withoutWeb?: { spec: ServiceSpec; secrets: Secrets };
+  why: string;
+  /** What the guard did, for the log. */
+  notes: string[];
+}
+
+/**
+ * Returns why no process of the release may start, with the remedy, or ''. The starts of `web`, of a slot and of a replica
+ * all ask here, and a process that already runs keeps running. Jobs and runs do not ask here. Never throws.
+ */
+export function whyForbidden({ base }: ServiceGuardDeps, release: string): string {
+  return whyBarred(base, release);
+}
+
+/** The record of a start, with what carries over from the previous one. It runs nothing unless `why` is ''. */
+export function nextRecord(
+  { clock, bootId }: ServiceGuardDeps,
+  previous: ProcessRecord | null,
+  { release, revision, trialId, why }: { release: string; revision: string; trialId: string; why: string },
+): ProcessRecord {
+  const { crashes, byHand, portWasTaken } =
+    trialId !== '' && previous?.trialId === trialId ? previous : { crashes: 0, byHand: false, portWasTaken: false };
+  const continues = trialId === '' && previous?.release === release && (previous.secrets ?? '') === revision;
+  return {
+    incarnation: clock.randomId(16),
+    release,
+    state: why === '' ? 'running' : 'stopped',
+    why,
+    startedAtMs: clock.nowMs(),
+    port: null,
+    ...(revision === '' ? {} : { secrets: revision }),
+    ...(continues && previous.recentCrashes && { recentCrashes: previous.recentCrashes }),
+    bootId,
+    trialId,
+    counted: false,
+    crashes,
+    byHand,
+    portWasTaken,
+    ...(crashes > 0 && { outOfMemory: previous?.outOfMemory }),
+  };
+}
+
+export const runsNothing = (release: string, why: string): StartPlan => ({
+  incarnation: '-',
+  release,
+  run: null,
+  why,
+  notes: [],
+});
+
+export function retire(deps: ServiceGuardDeps, replica: string): StartPlan {
+  quietly(() => removeDurable(runFile(deps, processFile(replica)), deps.disk));
+  return runsNothing(emptyRelease, `${replica} has ended on this node`);
+}
+
+export function decrypt(deps: ServiceGuardDeps, revision: string): { secrets: Secrets; problem: string } {
+  try {
+    return { secrets: openForApplication(deps, revision), problem: '' };
+  } catch (thrown) {
+    const { message, detail } = asClusterError(thrown);
+    return { secrets: {}, problem: [message, detail.next].filter(Boolean).join('; next: ').slice(0, 500) };
+  }
+}
