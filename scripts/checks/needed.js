@@ -215,7 +215,7 @@ export const features = {
     parts: ['proxy', 'domain', 'acme', 'sites', 'parts', 'firewall', 'further-ports'],
   },
   'load balancers': {
-    files: ['load-balancers', 'readiness', 'plan-rotation', 'services/rotation'],
+    files: ['load-balancers', 'readiness', 'plan-rotation', 'health/rotation'],
     parts: ['load-balancers'],
   },
   'failed requests': {

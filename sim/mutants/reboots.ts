@@ -11,7 +11,7 @@ const mutant = (name: string, promise: string, ...changes: Edit[]): Mutant => ({
 });
 
 const plan = 'cluster/reboot/plan-reboot.ts';
-const host = 'agent/services/reboot.ts';
+const host = 'agent/services/commands/reboot.ts';
 
 export const rebootMutants: Mutant[] = [
   mutant('a host obeys the commands for an earlier boot', 'reboot once', [host, ' && command.bootId === bootId', '']),

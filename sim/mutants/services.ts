@@ -13,7 +13,7 @@ const mutant = (name: string, promise: string, ...changes: Edit[]): Mutant => ({
 const planRotation = 'deploy/4-plan/plan-rotation.ts';
 const jobs = 'guard/service/requests/jobs.ts';
 const verify = 'guard/service/releases/verify.ts';
-const commands = 'agent/services/commands.ts';
+const commands = 'agent/services/commands/commands.ts';
 
 const deploymentMutants: Mutant[] = [
   mutant('dist is removed before the switch', 'P2', [
@@ -176,7 +176,7 @@ const processMutants: Mutant[] = [
     'if (false)',
   ]),
   mutant('a commit does not wait for the soak of a worker', 'one trial', [
-    'agent/services/replica-status.ts',
+    'agent/services/health/replica-status.ts',
     '...series.map(provedMs)',
     'Infinity',
   ]),
@@ -337,12 +337,12 @@ const domainMutants: Mutant[] = [
 
 const errorMutants: Mutant[] = [
   mutant('a process is healthy before its smoke test has passed', 'smoke', [
-    'agent/services/smoke.ts',
+    'agent/services/pages/smoke.ts',
     'if (next === undefined || (!passed && test.running === undefined)) return null;',
     'if (next === undefined || test.running !== undefined) return null;',
   ]),
   mutant('an old process that the migration broke excuses the new one', 'smoke', [
-    'agent/services/smoke.ts',
+    'agent/services/pages/smoke.ts',
     'worked ?? askOld()',
     'askOld()',
   ]),
@@ -372,7 +372,7 @@ const errorMutants: Mutant[] = [
     'unconfirmed: 0',
   ]),
   mutant('verdict: cancelled requests fail a watched release', 'blame', [
-    'agent/services/traffic-hangs.ts',
+    'agent/services/traffic/traffic-hangs.ts',
     'if (!this.canList) return counted;',
     'return counted;',
   ]),
@@ -417,7 +417,7 @@ const migrationMutants: Mutant[] = [
   mutant(
     'a power cut erases the page that a migration broke',
     'blame',
-    ['agent/services/smoke.ts', 'if (testOf(name) === test)', 'if (false)'],
+    ['agent/services/pages/smoke.ts', 'if (testOf(name) === test)', 'if (false)'],
     ['deploy/4-plan/blame.ts', ' ?? task.failure?.lostPage', ''],
   ),
   mutant('recovered: a fault of the host hides a broken migration', 'smoke', [
@@ -491,7 +491,7 @@ const oneWayMutants: Mutant[] = [
   ]),
 ];
 
-const status = 'agent/services/instance-status.ts';
+const status = 'agent/services/health/instance-status.ts';
 const recycling = 'guard/service/start/recycling.ts';
 
 const busyMutants: Mutant[] = [
@@ -513,26 +513,30 @@ const assetMutants: Mutant[] = [
 
 const surroundingMutants = [
   mutant('an outage of its own database blocks a release', 'blame', [
-    'agent/services/trial-surroundings.ts',
+    'agent/services/findings/trial-surroundings.ts',
     'return excuse === undefined ? {} : { excuse };',
     'return {};',
   ]),
   mutant('an outage of its own database blocks a watched release', 'blame', [
-    'agent/services/trial-surroundings.ts',
+    'agent/services/findings/trial-surroundings.ts',
     'crashExcuse ?? this.findWatchExcuse()',
     'crashExcuse',
   ]),
   mutant('a release that uses up the connections is excused', 'P10', [
-    'agent/services/database-history.ts',
+    'agent/services/findings/database-history.ts',
     'isFull && !this.isStillFull;',
     'false;',
   ]),
   mutant('a host that is too small for two releases blocks one', 'blame', [
-    'agent/services/trial-surroundings.ts',
+    'agent/services/findings/trial-surroundings.ts',
     'shortage !== null &&',
     'false &&',
   ]),
-  mutant('a leak is excused', 'P10', ['agent/services/overlap-memory.ts', '!isAbout(ownBytes, oldBytes) ||', '']),
+  mutant('a leak is excused', 'P10', [
+    'agent/services/findings/overlap-memory.ts',
+    '!isAbout(ownBytes, oldBytes) ||',
+    '',
+  ]),
 ];
 
 export const serviceMutants: Mutant[] = [

@@ -1,5 +1,5 @@
 /** Reboots in the world of updates, which has the Raft group, the real leadership and the checkers of P1. */
-import { createHostReboot, type HostReboot, type RebootDeps } from '../../src/agent/services/reboot.ts';
+import { createHostReboot, type HostReboot, type RebootDeps } from '../../src/agent/services/commands/reboot.ts';
 import { keys } from '../../src/base/store-keys.ts';
 import { readClusterEpoch } from '../../src/cluster/quorum-check.ts';
 import { faults } from '../fault-kinds.ts';

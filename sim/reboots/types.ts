@@ -1,6 +1,6 @@
 /** What the story of a reboot needs from a world. nodes.ts and services.ts each provide it. */
 
-import type { RebootHost } from '../../src/agent/services/reboot.ts';
+import type { RebootHost } from '../../src/agent/services/commands/reboot.ts';
 import type { Journal } from '../../src/cluster/journal/journal.ts';
 import type { RollingUpdater } from '../../src/cluster/updater.ts';
 import type { RebootCommand } from '../../src/ports/reboots.ts';

@@ -1,5 +1,5 @@
 /** A load balancer's questions to one host, answered by the real readiness code in a process of its own. */
-import { failedCheck, passedCheck } from '../../src/agent/services/probe.ts';
+import { failedCheck, passedCheck } from '../../src/agent/services/health/probe.ts';
 import { createAnswer } from '../../src/sandbox/readiness/answers.ts';
 import type { RotationPaths } from '../../src/services/readiness-files.ts';
 import { clockOf } from '../world/ports.ts';

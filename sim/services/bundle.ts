@@ -59,7 +59,7 @@ export const shortcuts: Replacement[] = [
   ofText('src/release/committed.ts', 'parseCommitted', 'text: string | null', 'Committed[]'),
   ofText('src/base/build-hash.ts', 'isBuildHash', 'value: unknown', 'value is string'),
   {
-    file: 'src/agent/services/monitor.ts',
+    file: 'src/agent/services/health/monitor.ts',
     old: 'announcedOf(before) !== announcedOf(summary)',
     new: ['release', 'version', 'state', 'port', 'onTrial', 'secrets', 'lastResort', 'floor', 'damaged?.join()']
       .map((field) => `before?.${field} !== summary.${field}`)

@@ -3,7 +3,7 @@
  * reports a migration that breaks both releases.
  */
 
-import type { PageResponse } from '../../src/agent/services/page-request.ts';
+import type { PageResponse } from '../../src/agent/services/pages/page-request.ts';
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
 import { describeFailingPages } from '../../src/deploy/model/pages.ts';
 import type { Upstream } from '../../src/services/service-host.ts';

@@ -1,7 +1,12 @@
 /** One run of a daemon: the real service node and the real deployments, on simulated ports. */
 
+import {
+  type CheckOutcome,
+  failedCheck,
+  type ProbeRequest,
+  passedCheck,
+} from '../../src/agent/services/health/probe.ts';
 import { createServiceNode, type ServiceNode, type ServiceNodeDeps } from '../../src/agent/services/node.ts';
-import { type CheckOutcome, failedCheck, type ProbeRequest, passedCheck } from '../../src/agent/services/probe.ts';
 import { serviceOfId } from '../../src/base/service-names.ts';
 import { keys } from '../../src/base/store-keys.ts';
 import { clockSkews } from '../../src/cluster/members/clock-skew.ts';

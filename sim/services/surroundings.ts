@@ -1,5 +1,5 @@
 /** A service's own database on one host, and that host's memory. */
-import type { DatabaseCheck } from '../../src/agent/services/database-probe.ts';
+import type { DatabaseCheck } from '../../src/agent/services/findings/database-probe.ts';
 import { tooManyConnections } from '../../src/services/databases.ts';
 import type { MemoryUse } from '../../src/services/service-host.ts';
 import type { App, Instance, Surroundings } from './types.ts';

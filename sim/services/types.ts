@@ -1,9 +1,9 @@
 /** The parts of the simulation of services, as they see each other. */
 
-import type { DatabaseCheck } from '../../src/agent/services/database-probe.ts';
+import type { RebootHost } from '../../src/agent/services/commands/reboot.ts';
+import type { DatabaseCheck } from '../../src/agent/services/findings/database-probe.ts';
 import type { ServiceNode } from '../../src/agent/services/node.ts';
-import type { PageResponse } from '../../src/agent/services/page-request.ts';
-import type { RebootHost } from '../../src/agent/services/reboot.ts';
+import type { PageResponse } from '../../src/agent/services/pages/page-request.ts';
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
 import type { Deployments } from '../../src/deploy/deployments.ts';
 import type { Definition } from '../../src/deploy/model/definition.ts';

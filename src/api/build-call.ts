@@ -1,7 +1,7 @@
 /** Both ends of AgentService.RunBuild, which carries the source to a build host, and the build's output back. */
 import { PassThrough, Writable } from 'node:stream';
 import type { ClientDuplexStream, ServerDuplexStream } from '@grpc/grpc-js';
-import { parseBuildResult } from '../agent/services/build-messages.ts';
+import { parseBuildResult } from '../agent/services/builds/build-messages.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import type { BuildResult } from '../ports/builds.ts';
 import type { Logger } from '../ports/logger.ts';

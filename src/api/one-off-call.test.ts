@@ -11,7 +11,7 @@ import { jumpingClock } from '../../test/support/jumping-clock.ts';
 import { alive } from '../../test/support/processes.ts';
 import { waitFor } from '../../test/support/wait.ts';
 import type { AuditEvent } from '../agent/audit/line.ts';
-import { createOneOffs } from '../agent/services/one-off.ts';
+import { createOneOffs } from '../agent/services/commands/one-off.ts';
 import { acceptDaemon, serveOneOff } from '../sandbox/one-off/serve.ts';
 import { importCommand, reindexCommand } from '../services/database-import.ts';
 import {

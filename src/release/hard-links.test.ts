@@ -4,7 +4,7 @@ import * as fs from 'node:fs';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { TestLayer } from '../../test/support/images.ts';
 import { createImageHost, imageWith, pack } from '../../test/support/pack-image.ts';
-import { changeBetween, createComparer } from '../agent/services/compare-releases.ts';
+import { changeBetween, createComparer } from '../agent/services/releases/compare-releases.ts';
 import { layerEntriesMin } from './choose-layers.ts';
 import { hardLinksDir } from './hard-links.ts';
 import { readList } from './hash.ts';

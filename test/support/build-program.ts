@@ -5,7 +5,7 @@ import { connect, createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { systemClock } from '../../src/adapters/system-clock.ts';
-import { relayBuild } from '../../src/agent/services/build-relay.ts';
+import { relayBuild } from '../../src/agent/services/builds/build-relay.ts';
 import { errorLine } from '../../src/base/process-output.ts';
 import { asClusterError, type ClusterError } from '../../src/errors.ts';
 import type { BuildOrder, BuildRecipe } from '../../src/ports/builds.ts';

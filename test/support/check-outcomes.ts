@@ -1,5 +1,5 @@
 /** What a probe returns. */
-import { type CheckOutcome, failedCheck, passedCheck } from '../../src/agent/services/probe.ts';
+import { type CheckOutcome, failedCheck, passedCheck } from '../../src/agent/services/health/probe.ts';
 
 export const passed: CheckOutcome = passedCheck;
 export const refused: CheckOutcome = failedCheck('connection refused', 'refused');

@@ -27,11 +27,11 @@ import { createRotationFiles } from '../../services/readiness-files.ts';
 import { sealSecret } from '../../services/secrets/seal.ts';
 import type { QuorumResult, ServiceHost } from '../../services/service-host.ts';
 import { addServiceRelease, writeServiceTree } from '../../services/testing/service-tree.ts';
+import type { RebootHost } from './commands/reboot.ts';
+import type { CheckOutcome, Probe } from './health/probe.ts';
+import type { WatchFiles } from './health/watch-files.ts';
 import { createServiceNode } from './node.ts';
-import type { CheckOutcome, Probe } from './probe.ts';
-import type { RebootHost } from './reboot.ts';
-import { createServiceTransfers } from './transfers.ts';
-import type { WatchFiles } from './watch-files.ts';
+import { createServiceTransfers } from './releases/transfers.ts';
 
 const root = tempDir('service-node');
 const logger: Logger = { debug() {}, info() {}, warn() {}, error() {}, child: () => logger };

@@ -1,43 +1,31 @@
 /**
  * The services of one node, as its daemon sees them. A failing service never affects the node's own health.
- * - commands.ts: the leader's commands that change an instance
- * - unheld-commands.ts: its other commands, such as those for jobs, secrets and the proxy
- * - hold.ts: one disruption at a time
- * - reboot.ts: the leader's commands that drain and reboot the whole host
- * - monitor.ts, disk-facts.ts, checks.ts, probe.ts, watch-files.ts: the health of each instance
- * - monitor-state.ts, instance-status.ts: the decisions about it (pure)
- * - beside-monitor.ts: that of the process beside `web`
- * - smoke.ts, smoke-page.ts, page-request.ts: the pages that a new process must answer first
- * - serving-pages.ts: the same pages around a migration
- * - member-monitor.ts: its role in the service's quorum
- * - notes.ts: what the guard hears about it
- * - replica-monitor.ts, replica-status.ts, worker-checks.ts: that of its processes other than `web`
- * - outage.ts: trials that failed because of a dependency
- * - rotation.ts: what load balancers hear about it
- * - traffic.ts: its requests of the last hour, and its memory
- * - trial-surroundings.ts, database-history.ts, overlap-memory.ts: the databases and the memory that explain a failed trial
- * - findings.ts, failing-requests.ts, database-probe.ts: lasting errors, a database that is down, kills for memory
- * - log-watch.ts, visitor-text.ts: failed start steps and denied writes in its log
- * - rehearsals.ts, query-baseline.ts: the daemon's part of a rehearsal; which queries belong to the running release
- * - announce.ts: extra heartbeats
- * - transfers.ts and the files that it lists, compare-releases.ts: fetching, receiving and serving releases
- * - one-off.ts; builds.ts, build-relay.ts, build-messages.ts: a client's one-off command; its build
+ * - commands/: the leader's commands that change an instance (commands.ts), one at a time (hold.ts), and its other
+ *   commands, such as those for jobs, secrets and the proxy (unheld-commands.ts)
+ * - health/: the checks of each instance (monitor.ts), of the process beside, the replicas and a quorum's member, and
+ *   what the guard (notes.ts), load balancers (rotation.ts) and the leader (announce.ts) hear about them
+ * - pages/: the pages that a new process must answer first (smoke.ts), also around a migration (serving-pages.ts)
+ * - traffic/: its requests of the last hour (traffic.ts), and whether they keep failing (failing-requests.ts)
+ * - findings/: what checks miss, in its log, data, ports and databases (findings.ts), and the surroundings that explain
+ *   a failed trial (trial-surroundings.ts)
+ * - releases/: fetching, receiving and serving releases (transfers.ts)
+ * - builds/: a client's build (builds.ts)
  *
  * On an installed host, a deployment continues through these files of src/. Usually the service has a domain, so the
  * new process starts in the free one of two slots, and the proxy moves the requests:
- *    1. agent/services/transfers.ts       fetches the release into the inbox, with transfer-staging.ts
- *    2. agent/systemd/host.ts             writes each request into root's queue; systemd starts the helper
- *    3. root/programs/service-helper.ts   serves the queue as root, with guard/service/requests/requests.ts
- *    4. release/assemble.ts               builds the release
- *    5. guard/service/slots/slot-requests.ts    orders the process beside; root/service/queue-guard.ts starts its slot
- *    6. agent/services/beside-monitor.ts  checks it before it gets traffic, with smoke.ts
- *    7. agent/services/commands.ts        takes the host hold, and requests the switch
- *    8. guard/commands/activate.ts        begins the trial, and switches the installed release
- *    9. guard/service/start/start.ts            counts the start; slots.ts selects the slot that runs the release already
- *   10. guard/service/slots/traffic.ts          derives the route, which guard/proxy/route.ts gives to HAProxy
- *   11. agent/services/monitor.ts         checks the process; guard/service/verdict/watch.ts watches deadlines and requests
- *   12. guard/commands/commit.ts          ends the trial
- *   13. guard/service/slots/slot-requests.ts    drains and stops the old process
+ *    1. agent/services/releases/transfers.ts     fetches the release into the inbox, with transfer-staging.ts
+ *    2. agent/systemd/host.ts                    writes each request into root's queue; systemd starts the helper
+ *    3. root/programs/service-helper.ts          serves the queue as root, with requests/requests.ts of the guard
+ *    4. release/assemble.ts                      builds the release
+ *    5. guard/service/slots/slot-requests.ts     orders the process beside, whose slot queue-guard.ts starts
+ *    6. agent/services/health/beside-monitor.ts  checks it before it gets traffic, with smoke.ts
+ *    7. agent/services/commands/commands.ts      takes the host hold, and requests the switch
+ *    8. guard/commands/activate.ts               begins the trial, and switches the installed release
+ *    9. guard/service/start/start.ts             counts the start; slots.ts selects the slot that has the release
+ *   10. guard/service/slots/traffic.ts           derives the route, which guard/proxy/route.ts gives to HAProxy
+ *   11. agent/services/health/monitor.ts         checks the process; the guard's watch.ts watches deadlines and requests
+ *   12. guard/commands/commit.ts                 ends the trial
+ *   13. guard/service/slots/slot-requests.ts     drains and stops the old process
  * A service that restarts in place skips 5, 6 and 13, and root/service/unit.ts restarts its process after 8.
  */
 
@@ -61,22 +49,22 @@ import { minuteMs } from '../../services/messages/traffic.ts';
 import type { InstanceCommand, InstanceReport, LogLine, ServiceAgent } from '../../services/messages.ts';
 import { digestsOf } from '../../services/secrets/revisions.ts';
 import type { HostRequest } from '../../services/service-host.ts';
-import { createAnnouncer } from './announce.ts';
-import { createChangeCommands, type Handlers } from './commands.ts';
-import { findMissingPackages } from './debian-packages.ts';
-import { createHostHold, type Holder, openTrialOf, ownUpdateOf } from './hold.ts';
-import { createImageProbe } from './image-probe.ts';
-import { type InstanceStatus, intervals } from './instance-status.ts';
-import { createMonitor, filesOf, type Monitor, type MonitorDeps } from './monitor.ts';
-import type { RequestPage } from './page-request.ts';
-import { createHostReboot, type HostReboot, type RebootDeps } from './reboot.ts';
-import { describeRotation } from './rotation.ts';
-import { createPagesCommand, noPages } from './serving-pages.ts';
-import { createSmokeTests } from './smoke.ts';
-import { createTrafficRecorder, type RecorderDeps, type TrafficRecorder } from './traffic.ts';
-import type { ServiceTransfers } from './transfers.ts';
-import { createUnheldCommands, type SnapshotSupport } from './unheld-commands.ts';
-import { describeWritable } from './writable-facts.ts';
+import { createChangeCommands, type Handlers } from './commands/commands.ts';
+import { findMissingPackages } from './commands/debian-packages.ts';
+import { createHostHold, type Holder, openTrialOf, ownUpdateOf } from './commands/hold.ts';
+import { createImageProbe } from './commands/image-probe.ts';
+import { createHostReboot, type HostReboot, type RebootDeps } from './commands/reboot.ts';
+import { createUnheldCommands, type SnapshotSupport } from './commands/unheld-commands.ts';
+import { describeWritable } from './commands/writable-facts.ts';
+import { createAnnouncer } from './health/announce.ts';
+import { type InstanceStatus, intervals } from './health/instance-status.ts';
+import { createMonitor, filesOf, type Monitor, type MonitorDeps } from './health/monitor.ts';
+import { describeRotation } from './health/rotation.ts';
+import type { RequestPage } from './pages/page-request.ts';
+import { createPagesCommand, noPages } from './pages/serving-pages.ts';
+import { createSmokeTests } from './pages/smoke.ts';
+import type { ServiceTransfers } from './releases/transfers.ts';
+import { createTrafficRecorder, type RecorderDeps, type TrafficRecorder } from './traffic/traffic.ts';
 
 export interface ServiceNodeDeps
   extends RebootDeps,

@@ -7,7 +7,7 @@ import type { Clock } from '../../ports/clock.ts';
 import type { RebootFacts } from '../../ports/reboots.ts';
 import { databaseRestartMarkOf, type HostPaths, rebootMarkOf, rebootNeedOf } from '../../systemd/host-paths.ts';
 import { callOnDemand } from '../../systemd/on-demand.ts';
-import type { RebootHost } from '../services/reboot.ts';
+import type { RebootHost } from '../services/commands/reboot.ts';
 import { readAnswer } from './helper-client.ts';
 
 export interface InstalledRebootHost extends Omit<RebootHost, 'quorumCheck'> {

@@ -14,7 +14,7 @@ import { brokenTransfer } from '../../release/incoming.ts';
 import type { ListJob, RunListJob } from '../../release/list-transfer.ts';
 import { type HostPaths, sandboxOf } from '../../systemd/host-paths.ts';
 import { runSandboxed } from '../../systemd/sandbox-client.ts';
-import { runListOrDeriveJob } from '../services/build-derive.ts';
+import { runListOrDeriveJob } from '../services/builds/build-derive.ts';
 
 /** Not a program: the sandbox's server runs the job itself, which saves a start of Node.js and a pipe. */
 const command = 'claudecluster:list-job';

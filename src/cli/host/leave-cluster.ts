@@ -2,7 +2,7 @@
 import { rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { parse, stringify } from 'yaml';
-import { openTrialOf } from '../../agent/services/hold.ts';
+import { openTrialOf } from '../../agent/services/commands/hold.ts';
 import { readUserText } from '../../base/user-text.ts';
 import { type Context, withSession } from '../../client/context.ts';
 import type { Session } from '../../client/session.ts';

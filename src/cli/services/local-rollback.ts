@@ -1,7 +1,7 @@
 /** `claudecluster rollback --local`: plans, asks, and rolls a service back on this host alone (design/instances.md). */
 
 import { existsSync } from 'node:fs';
-import { probeLoopback } from '../../agent/services/probe.ts';
+import { probeLoopback } from '../../agent/services/health/probe.ts';
 import { createSystemdHost } from '../../agent/systemd/host.ts';
 import { readBootId } from '../../base/boot.ts';
 import { createDisk } from '../../base/files.ts';

@@ -4,9 +4,9 @@
  * one if the target fails, or if this process or the host dies before the commit (P2, P3).
  */
 
-import { openTrialOf } from '../../agent/services/hold.ts';
-import type { InstanceStatus } from '../../agent/services/instance-status.ts';
-import { createMonitor, filesOf, type Monitor, type MonitorDeps } from '../../agent/services/monitor.ts';
+import { openTrialOf } from '../../agent/services/commands/hold.ts';
+import type { InstanceStatus } from '../../agent/services/health/instance-status.ts';
+import { createMonitor, filesOf, type Monitor, type MonitorDeps } from '../../agent/services/health/monitor.ts';
 import { asClusterError } from '../../errors.ts';
 import { readEpoch } from '../../guard/epoch.ts';
 import { specOf } from '../../guard/service/files.ts';

@@ -18,7 +18,7 @@ import {
 } from '../../../test/support/images.ts';
 import { createImageHost, imageWith, type PackTestOptions, pack, unpack } from '../../../test/support/pack-image.ts';
 import { tempDir } from '../../../test/support/temp.ts';
-import { digestPaths } from '../../agent/services/rehearsals.ts';
+import { digestPaths } from '../../agent/services/commands/rehearsals.ts';
 import { ClusterError } from '../../errors.ts';
 import { incomingFiles } from '../../release/incoming.ts';
 import { createData, dataRoot } from '../../services/data.ts';

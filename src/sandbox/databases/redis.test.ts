@@ -5,7 +5,7 @@ import { promisify } from 'node:util';
 import { expect, it, onTestFinished } from 'vitest';
 import { freePorts } from '../../../test/support/ports.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
-import { createDatabaseProbe } from '../../agent/services/database-probe.ts';
+import { createDatabaseProbe } from '../../agent/services/findings/database-probe.ts';
 import { newPassword } from '../../services/database-access.ts';
 import { pidFileOf, redis, rootOf } from '../../services/databases.ts';
 import { dumpRedis, loadRedis, redisDump } from '../snapshots/data/redis.ts';

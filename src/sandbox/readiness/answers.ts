@@ -4,8 +4,8 @@
  */
 
 import { existsSync } from 'node:fs';
-import { checkHealth, healthOf, innerPortOf } from '../../agent/services/checks.ts';
-import { isRateLimit, type Probe } from '../../agent/services/probe.ts';
+import { checkHealth, healthOf, innerPortOf } from '../../agent/services/health/checks.ts';
+import { isRateLimit, type Probe } from '../../agent/services/health/probe.ts';
 import { quietly } from '../../base/files.ts';
 import { within } from '../../base/within.ts';
 import { specOf } from '../../guard/service/files.ts';

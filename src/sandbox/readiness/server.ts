@@ -5,7 +5,7 @@
  * - services/readiness-files.ts: what it shares with the daemon
  */
 import { createServer, type Socket } from 'node:net';
-import { probeLoopback } from '../../agent/services/probe.ts';
+import { probeLoopback } from '../../agent/services/health/probe.ts';
 import { listenAt } from '../../base/address.ts';
 import { isServiceName } from '../../base/service-names.ts';
 import { asClusterError } from '../../errors.ts';

@@ -4,7 +4,7 @@ import { connect, createServer, type Socket } from 'node:net';
 import { buffer, text } from 'node:stream/consumers';
 import { expect, it, onTestFinished } from 'vitest';
 import { freePorts } from '../../../../test/support/ports.ts';
-import { isPortOpen } from '../../../agent/services/probe.ts';
+import { isPortOpen } from '../../../agent/services/health/probe.ts';
 import { Door } from './door.ts';
 import type { InnerSockets } from './inner-sockets.ts';
 import { createStreams } from './streams.ts';

@@ -2,8 +2,8 @@
 import { statSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { type PageResponse, requestLoopbackPage } from '../../../agent/services/page-request.ts';
-import { pageTargetOf, pageTimeoutMs, requestAtAny, testPage } from '../../../agent/services/smoke-page.ts';
+import { type PageResponse, requestLoopbackPage } from '../../../agent/services/pages/page-request.ts';
+import { pageTargetOf, pageTimeoutMs, requestAtAny, testPage } from '../../../agent/services/pages/smoke-page.ts';
 import { realTimers } from '../../../base/within.ts';
 import { asClusterError, ClusterError } from '../../../errors.ts';
 import { type Findings, healthCheck, type RehearsedCheck } from '../../../ports/rehearsal.ts';

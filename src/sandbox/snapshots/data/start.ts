@@ -8,8 +8,8 @@ import { chmodSync, mkdirSync, readlinkSync, renameSync, rmSync, symlinkSync } f
 import { createServer } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { basename, dirname, join } from 'node:path';
-import { checkHealth, healthOf, innerPortOf } from '../../../agent/services/checks.ts';
-import { type CheckOutcome, probeLoopback } from '../../../agent/services/probe.ts';
+import { checkHealth, healthOf, innerPortOf } from '../../../agent/services/health/checks.ts';
+import { type CheckOutcome, probeLoopback } from '../../../agent/services/health/probe.ts';
 import { orElse } from '../../../base/files.ts';
 import { withSignals } from '../../../base/signals.ts';
 import { realTimers, within } from '../../../base/within.ts';
