@@ -93,7 +93,7 @@ it('processes and jobs go through the entrypoint, and the check does not', async
     schedule: { report: { at: '* * * * *', run: shell(record('schedule')) } },
   });
   expectCommitted(await deploy(at(0), image));
-  await expectRunning(image, 'mnt user');
+  await expectRunning(image, 'cgroup mnt user');
   for (const who of ['web', 'job', 'worker']) expect(recorded(who), who).toBe('rails via=entry');
   await expect.poll(() => recorded('check')).toBe('rails via=');
 });
@@ -204,7 +204,7 @@ it('the sandbox and the data follow a boot and a rollback to the directory, with
   for (const file of ['worker', 'signal'])
     writeFileSync(dataOf(at(0), 'shop', `.claudecluster-data/storage/${file}`), '');
   await at(0).boot();
-  await expectRunning(image, 'mnt user');
+  await expectRunning(image, 'cgroup mnt user');
   await expect.poll(() => recorded('worker'), patiently).toBe('rails via=entry');
   const before = recorded('starts');
   expectCommitted(await change(at(0), 'rollback', 'shop', '--local'));
@@ -214,6 +214,6 @@ it('the sandbox and the data follow a boot and a rollback to the directory, with
 
 it('they follow a rollback to the image too', async () => {
   expectCommitted(await change(at(0), 'rollback', 'shop', image.version, '--local'));
-  await expectRunning(image, 'mnt user');
+  await expectRunning(image, 'cgroup mnt user');
   expect(await at(0).ok(['curl', '-sS', 'http://127.0.0.1:3000/storage/signal'])).toBe('USR1\n');
 });
