@@ -2,11 +2,13 @@
  * `npm run bench:hosts` compares claudecluster with other methods on the same hosts: its own updates, or with `--deploy`
  * deployments of applications. `--setup` measures the way from bare hosts to HTTPS, `--quorum` the gap between writes
  * to clustered services, `--snapshots` saving and restoring, `--rehearsal` the rehearsal of a migration,
- * `--network` an image's own network, and `--logs` the search of logs for denied writes.
+ * `--network` an image's own network, `--logs` the search of logs for denied writes, and `--boot` a server with many
+ * services.
  * Like the host tests, it requires root and Debian.
  */
 import { untilInterrupted } from '../../scripts/lib/interrupts.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
+import { boot } from './boot.ts';
 import type { Comparison } from './comparison.ts';
 import { deployments } from './deploy/main.ts';
 import { logs } from './logs.ts';
@@ -25,6 +27,7 @@ const comparisons: Record<string, Comparison> = {
   '--rehearsal': rehearsal,
   '--network': network,
   '--logs': logs,
+  '--boot': boot,
 };
 
 async function main(args: string[]): Promise<number> {

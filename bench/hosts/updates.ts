@@ -25,6 +25,7 @@ const help = `Usage: npm run bench:hosts -- [--table NAME] [--only METHOD]… [-
   --rehearsal     measure the rehearsal of a migration; see --rehearsal --help
   --network       measure an image's own network; see --network --help
   --logs          measure the search of logs for denied writes; see --logs --help
+  --boot          measure the boot of a server with many services; see --boot --help
   --table NAME    only "times" (good updates) or "faults" (gaps between writes, and failures)
   --only METHOD   one of: ${methods.map(({ id }) => id).join(', ')}
   --runs N        time N good updates with each method (default 3)

@@ -1,0 +1,218 @@
+/** `npm run bench:hosts -- --boot` measures a server with few and with many services, beside an earlier release. */
+import { execFile, execFileSync } from 'node:child_process';
+import { copyFileSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { parseArgs, promisify } from 'node:util';
+import { type Fleet, startFleet } from '../../test/hosts/support/fleet.ts';
+import type { Host } from '../../test/hosts/support/host.ts';
+import { memoryOf } from '../../test/hosts/support/memory.ts';
+import { repoRoot } from '../../test/support/cli.ts';
+import { waitFor } from '../../test/support/wait.ts';
+import { packageOf } from '../../test/versions/support/build.ts';
+import { releaseNamed } from '../../test/versions/support/select-releases.ts';
+import { median } from '../harness.ts';
+import { type Comparison, measuredOn, packageInto } from './comparison.ts';
+import { writeInto } from './table.ts';
+
+const defaultBaseline = '0.8.0-5ce70289';
+
+const help = `Usage: npm run bench:hosts -- --boot [--services N]… [--runs N] [--against RELEASE] [--verbose] [--write]
+
+  --services N        measure with N services (default: 3 and 30)
+  --runs N            the number of boots and deployments of each server (default 3)
+  --against RELEASE   a name in test/versions/releases.json (default ${defaultBaseline})
+  --verbose           print the processor time of each unit after each boot
+  --write             put the table into docs/internals/figures.md
+
+The hosts run Debian 13, unless HOSTS_DEBIAN=12. It takes about twenty minutes.
+Exit codes: 0 measured · 1 measurement failed · 2 usage
+`;
+
+/** It needs almost no processor time, and no package. It answers with the file `greeting`. */
+const application = `use IO::Socket::INET;
+$SIG{PIPE} = 'IGNORE';
+open(my $file, '<', 'greeting') or die $!;
+my $greeting = <$file>;
+my $server = IO::Socket::INET->new(LocalAddr => "127.0.0.1:$ENV{PORT}", Listen => 64, ReuseAddr => 1) or die $!;
+while (my $client = $server->accept) {
+  while (<$client>) { last if /^\\r?$/ }
+  printf $client "HTTP/1.0 200 OK\\r\\nContent-Length: %d\\r\\n\\r\\n%s", length $greeting, $greeting;
+}`;
+
+/** Work that a boot only postpones falls into this time. */
+const aftermathMs = 15_000;
+const idleMs = 15_000;
+const parallelDeployments = 3;
+
+const figures = {
+  bootS: { name: 'boot until all answer', unit: 's' },
+  bootCpuS: { name: 'processor time until then', unit: 's' },
+  settledCpuS: { name: `the same with the next ${aftermathMs / 1_000} s`, unit: 's' },
+  idlePercent: { name: 'processor use afterwards, of one core', unit: '%' },
+  memoryMb: { name: 'memory of claudecluster, etcd and the proxy', unit: 'MB' },
+  deployS: { name: 'one deployment', unit: 's' },
+  deployCpuS: { name: "the server's processor time for it", unit: 's' },
+};
+type Run = Record<keyof typeof figures, number>;
+
+interface Server {
+  label: string;
+  host: Host;
+  /** The current greeting of each service. */
+  greetings: Map<string, string>;
+}
+
+export const boot: Comparison = {
+  help,
+  parse(args) {
+    const [text, flag] = [{ type: 'string' }, { type: 'boolean' }] as const;
+    const options = {
+      services: { ...text, multiple: true },
+      runs: text,
+      against: text,
+      verbose: flag,
+      write: flag,
+    } as const;
+    const { values } = parseArgs({ args, options });
+    const counts = (values.services?.map(Number) ?? [3, 30]).toSorted((one, other) => one - other);
+    const runs = Number(values.runs ?? 3);
+    if (![...counts, runs].every((one) => Number.isInteger(one) && one > 0))
+      throw new Error('--services and --runs take a positive whole number');
+    const baseline = releaseNamed(values.against ?? defaultBaseline);
+    return async (packages, defer) => {
+      const arch = execFileSync('dpkg', ['--print-architecture'], { encoding: 'utf8' }).trim();
+      copyFileSync(await packageOf(baseline, arch), join(packages, 'baseline.deb'));
+      await packageInto(packages, { debOnly: true });
+      const fleet = await startFleet(2, { packages, privateNetworks: true, also: ['haproxy'] });
+      defer(() => fleet.stop());
+      const [older, newer] = await Promise.all([
+        install(fleet.hosts[0] as Host, baseline.name, 'baseline.deb'),
+        install(fleet.hosts[1] as Host, 'this tree', 'this.deb'),
+      ]);
+      const rows = [['services', 'figure', older.label, newer.label, 'ratio'], Array<string>(5).fill('---')];
+      for (const count of counts) {
+        await Promise.all([older, newer].map((server) => addServices(fleet, server, count)));
+        const pairs: [Run, Run][] = [];
+        const measureOne = (server: Server): Promise<Run> => measure(fleet, server, values.verbose === true);
+        while (pairs.length < runs) pairs.push([await measureOne(older), await measureOne(newer)]);
+        rows.push(...rowsOf(count, pairs));
+      }
+      const note = `Medians of ${runs} runs, in which the two servers take turns. ${measuredOn()}`;
+      const table = `${rows.map((row) => `| ${row.join(' | ')} |`).join('\n')}\n\n${note}`;
+      console.log(table);
+      if (values.write) writeInto(join(repoRoot, 'docs/internals/figures.md'), '--boot --write', table);
+    };
+  },
+};
+
+/** Like the following steps, it leaves the server off, so that only one runs during a measurement. */
+async function install(host: Host, label: string, deb: string): Promise<Server> {
+  await host.ok(['apt-get', 'install', '-qq', '-y', `/packages/${deb}`]);
+  await host.ok(['claudecluster', 'init', '--advertise', host.address]);
+  await shutDown(host);
+  return { label, host, greetings: new Map() };
+}
+
+async function shutDown(host: Host): Promise<void> {
+  const down = host.whenDown();
+  await host.run(['systemctl', 'poweroff']);
+  await down;
+}
+
+async function addServices(fleet: Fleet, server: Server, count: number): Promise<void> {
+  const { host, greetings } = server;
+  await host.boot();
+  await waitFor('the node', () => host.ok(['claudecluster', 'services']), { timeoutMs: 120_000, everyMs: 1_000 });
+  const deployRest = async (): Promise<void> => {
+    while (greetings.size < count) await deploy(server, `app${greetings.size + 1}`);
+  };
+  await Promise.all(Array.from({ length: parallelDeployments }, deployRest));
+  await waitForAnswers(fleet, server);
+  await shutDown(host);
+}
+
+/** Deploys a new release of the service. */
+async function deploy({ host, greetings }: Server, name: string): Promise<void> {
+  const greeting = `${name} ${Date.now()}`;
+  greetings.set(name, greeting);
+  const dir = join(host.root, 'root', name);
+  const manifest = [`name: ${name}`, 'run: perl server.pl', `domain: ${name}.test`, 'health: /', 'soak: 0s'];
+  mkdirSync(dir, { recursive: true });
+  writeFileSync(join(dir, 'claudecluster.yaml'), `${manifest.join('\n')}\n`);
+  writeFileSync(join(dir, 'server.pl'), application);
+  writeFileSync(join(dir, 'greeting'), greeting);
+  await host.ok(['claudecluster', 'deploy', `/root/${name}`, '--yes']);
+}
+
+/** The visitor is outside the host, so its work does not count. The certificates are from the cluster's local CA. */
+async function waitForAnswers({ inLan: [program = '', ...inLan] }: Fleet, { host, greetings }: Server): Promise<void> {
+  for (const [name, greeting] of greetings) {
+    const target = ['--insecure', '--resolve', `${name}.test:443:${host.address}`, `https://${name}.test/`];
+    const answers = async (): Promise<boolean> =>
+      (await promisify(execFile)(program, [...inLan, 'curl', '-fsS', '--max-time', '20', ...target])).stdout ===
+      greeting;
+    await waitFor(`${name} on ${host.name} to answer`, answers, { timeoutMs: 300_000, everyMs: 100 });
+  }
+}
+
+async function measure(fleet: Fleet, server: Server, verbose: boolean): Promise<Run> {
+  const { host, label, greetings } = server;
+  const read = () => ({ atS: performance.now() / 1_000, cpuS: cpuSecondsOf(host.cgroup) });
+  const off = read();
+  const [answering] = await Promise.all([waitForAnswers(fleet, server).then(read), host.boot()]);
+  await sleep(aftermathMs);
+  const settled = read();
+  if (verbose) console.error(`${label}, ${greetings.size} services:\n${describeUnits(host, settled.cpuS - off.cpuS)}`);
+  await sleep(idleMs);
+  const idle = read();
+  const memory = await waitFor('the memory of the host', () => memoryOf(host), { timeoutMs: 5_000 });
+  const before = read();
+  await deploy(server, 'app1');
+  const deployed = read();
+  await waitForAnswers(fleet, server);
+  await shutDown(host);
+  return {
+    bootS: answering.atS - off.atS,
+    bootCpuS: answering.cpuS - off.cpuS,
+    settledCpuS: settled.cpuS - off.cpuS,
+    idlePercent: (100 * (idle.cpuS - settled.cpuS)) / (idle.atS - settled.atS),
+    memoryMb: memory.pssMb,
+    deployS: deployed.atS - before.atS,
+    deployCpuS: deployed.cpuS - before.cpuS,
+  };
+}
+
+/** Of a control group and those below it, including the processes that have ended. */
+const cpuSecondsOf = (group: string): number =>
+  Number(/^usage_usec (\d+)/.exec(readFileSync(join(group, 'cpu.stat'), 'utf8'))?.[1]) / 1e6;
+
+/** A slice keeps the time of its units that have ended. The group of systemd itself outlasts a boot, so it is the rest. */
+function describeUnits(host: Host, totalS: number): string {
+  const slice = join(host.cgroup, 'payload/system.slice');
+  const units = readdirSync(slice)
+    .filter((name) => /\.(service|slice)$/.test(name))
+    .map((name) => ({ name, seconds: cpuSecondsOf(join(slice, name)) }));
+  const endedS = units.reduce((rest, { seconds }) => rest - seconds, cpuSecondsOf(slice));
+  const others = [
+    { name: 'systemd', seconds: totalS - cpuSecondsOf(slice) },
+    { name: 'units that have ended', seconds: endedS },
+  ];
+  return [...units, ...others]
+    .filter(({ seconds }) => seconds >= 0.05)
+    .toSorted((one, other) => other.seconds - one.seconds)
+    .map(({ name, seconds }) => `${seconds.toFixed(2).padStart(7)} s  ${name}`)
+    .join('\n');
+}
+
+/** A ratio compares the runs of one pair, so a machine whose speed drifts does not change it. */
+function rowsOf(count: number, pairs: [older: Run, newer: Run][]): string[][] {
+  return Object.entries(figures).map(([key, { name, unit }]) => {
+    const of = (run: Run): number => run[key as keyof Run];
+    const cell = (runs: Run[]): string => `${median(runs.map(of)).toFixed(unit === 'MB' ? 0 : 2)} ${unit}`;
+    const ratios = pairs.map(([older, newer]) => of(newer) / of(older));
+    const range = `${Math.min(...ratios).toFixed(2)} to ${Math.max(...ratios).toFixed(2)}`;
+    const cells = [cell(pairs.map(([older]) => older)), cell(pairs.map(([, newer]) => newer))];
+    return [String(count), name, ...cells, `${median(ratios).toFixed(2)} (${range})`];
+  });
+}
