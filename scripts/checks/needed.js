@@ -150,6 +150,8 @@ export const features = {
       'launch',
       'local-rollback',
       'claudecluster-service@',
+      'service-boot',
+      'claudecluster-boot',
     ],
     parts: ['/service-', 'hosts/services', 'processes', 'hosts/trials', 'local-rollback', 'failed-units', 'root-queue'],
   },

@@ -1,5 +1,5 @@
 /** A service with a domain on one host: the proxy's units, the slots, and certificates from the local CA. */
-import { appendFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { repoRoot } from '../support/cli.ts';
@@ -29,6 +29,8 @@ import {
   recoverAfterFailures,
   setSecret,
   unitOf,
+  waitForAnswer,
+  waitForState,
   writeApp,
 } from './support/services.ts';
 import { testSituations } from './support/situations.ts';
@@ -273,6 +275,45 @@ it('an unprivileged server runs only for `assets`, survives restarts and a reboo
   expectCommitted(await change(host, 'services', 'remove', 'docs'));
   await waitFor('the server to end', async () => (await property(host, unit, 'ActiveState')) === 'inactive', patiently);
   expect(existsSync(kept)).toBe(false);
+}, 420_000);
+
+it('a boot runs one guard for all services and never reloads the proxy, and each has its own guard if that one fails', async () => {
+  const host = at(0);
+  const app = await shop({ manifest: { processes: { worker: { run: 'sleep 9999' } } } });
+  const blog = await deployGood(host, behindProxy('blog.test'));
+  const inPlace = await deployGood(host, { manifest: { name: 'plain' } });
+  await deployGood(host, { manifest: { name: 'other', port: 3001 } });
+  const count = async (line: RegExp): Promise<number> =>
+    (await host.ok(['journalctl', '--boot', '--output=cat'])).match(line)?.length ?? 0;
+  const reboot = async (): Promise<void> => {
+    await host.reboot();
+    await waitForSite(host, site, app);
+    await waitForSite(host, { ...site, domain: 'blog.test' }, blog);
+    await waitForAnswer(host, inPlace);
+    for (const name of ['shop', 'blog', 'plain', 'other']) await waitForState(host, name, 'healthy');
+    expect(await property(host, 'claudecluster-process-worker.1@shop.service', 'ActiveState')).toBe('active');
+  };
+  await reboot();
+  expect(await count(/^Starting claudecluster-start@(?!shop:worker)/gm)).toBe(0);
+  expect(await count(/Reloading HAProxy/g)).toBe(0);
+  // One reload is for the proxy's ports, and one for the settings of all services.
+  expect(await count(/^Reloading\.*$/gm)).toBe(2);
+  await host.ok(['test', '!', '-e', '/run/claudecluster/services/.planned']);
+  await host.ok(['systemctl', 'kill', '--signal=KILL', unitOf('plain')]);
+  await expect.poll(() => count(/^Starting claudecluster-start@plain/gm), { timeout: 60_000, interval: 1_000 }).toBe(1);
+
+  // The boot's guard records every start, and then cannot request them.
+  const dropIns = join(host.root, 'etc/systemd/system/claudecluster-boot.service.d');
+  const failing = `#!/bin/sh\ncase "$*" in start*claudecluster-service@*) exit 1 ;; esac\nexec /opt/systemctl "$@"\n`;
+  await host.ok(['cp', '/usr/bin/systemctl', '/opt/systemctl']);
+  writeFileSync(join(host.root, 'opt/failing'), failing, { mode: 0o755 });
+  mkdirSync(dropIns);
+  writeFileSync(join(dropIns, 'fail.conf'), '[Service]\nBindReadOnlyPaths=/opt/failing:/usr/bin/systemctl\n');
+  await reboot();
+  expect(await count(/the boot's guard failed/g)).toBe(1);
+  rmSync(dropIns, { recursive: true });
+  await host.ok(['systemctl', 'reset-failed', 'claudecluster-boot.service']);
+  for (const name of ['blog', 'plain', 'other']) expectCommitted(await change(host, 'services', 'remove', name));
 }, 420_000);
 
 it('the proxy returns after a crash, and at boot without the daemon, once port 80 is free', async () => {

@@ -2,6 +2,7 @@
  * Connects the guard of a service (../../guard/service/) to systemd.
  * - replicas.ts, derived-unit.ts, slot-checks.ts, mounts.ts: the units of its slots and its other processes
  * - queue-guard.ts, unit-state.ts: the starts that root's queue decides itself
+ * - boot-guard.ts: the first starts of a boot, which one process decides for all services
  * - jobs.ts, runs.ts, builds.ts: the units of its jobs, runs and builds
  * - proxy-requests.ts, proxy-setup.ts: its site, and the proxy's units
  */
