@@ -20,7 +20,7 @@ const defaultBaseline = '0.8.0-5ce70289';
 const help = `Usage: npm run bench:hosts -- --boot [--services N]… [--runs N] [--against RELEASE] [--verbose] [--write]
 
   --services N        measure with N services (default: 3 and 30)
-  --runs N            the number of boots and deployments of each server (default 3)
+  --runs N            the number of boots of each server, each with five deployments (default 3)
   --against RELEASE   a name in test/versions/releases.json (default ${defaultBaseline})
   --verbose           print the processor time of each unit after each boot
   --write             put the table into docs/internals/figures.md
@@ -43,6 +43,7 @@ while (my $client = $server->accept) {
 /** Work that a boot only postpones falls into this time. */
 const aftermathMs = 15_000;
 const idleMs = 15_000;
+const timedDeployments = 4;
 const parallelDeployments = 3;
 
 const figures = {
@@ -167,8 +168,10 @@ async function measure(fleet: Fleet, server: Server, verbose: boolean): Promise<
   await sleep(idleMs);
   const idle = read();
   const memory = await waitFor('the memory of the host', () => memoryOf(host), { timeoutMs: 5_000 });
-  const before = read();
+  // The first deployment after a boot fills the compile cache of root's programs.
   await deploy(server, 'app1');
+  const before = read();
+  for (let done = 0; done < timedDeployments; done += 1) await deploy(server, 'app1');
   const deployed = read();
   await waitForAnswers(fleet, server);
   await shutDown(host);
@@ -178,8 +181,8 @@ async function measure(fleet: Fleet, server: Server, verbose: boolean): Promise<
     settledCpuS: settled.cpuS - off.cpuS,
     idlePercent: (100 * (idle.cpuS - settled.cpuS)) / (idle.atS - settled.atS),
     memoryMb: memory.pssMb,
-    deployS: deployed.atS - before.atS,
-    deployCpuS: deployed.cpuS - before.cpuS,
+    deployS: (deployed.atS - before.atS) / timedDeployments,
+    deployCpuS: (deployed.cpuS - before.cpuS) / timedDeployments,
   };
 }
 
