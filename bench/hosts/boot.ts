@@ -25,7 +25,7 @@ const help = `Usage: npm run bench:hosts -- --boot [--services N]… [--runs N] 
   --verbose           print the processor time of each unit after each boot
   --write             put the table into docs/internals/figures.md
 
-The hosts run Debian 13, unless HOSTS_DEBIAN=12. It takes about twenty minutes.
+The hosts run Debian 13, unless HOSTS_DEBIAN=12. It takes about a quarter of an hour.
 Exit codes: 0 measured · 1 measurement failed · 2 usage
 `;
 
@@ -42,7 +42,9 @@ while (my $client = $server->accept) {
 
 /** Work that a boot only postpones falls into this time. */
 const aftermathMs = 15_000;
-const idleMs = 15_000;
+/** A daemon's first minute has checks that it does not repeat, such as the search of the logs. */
+const idleAfterMs = 100_000;
+const idleMs = 30_000;
 const timedDeployments = 4;
 const parallelDeployments = 3;
 
@@ -50,12 +52,16 @@ const figures = {
   bootS: { name: 'boot until all answer', unit: 's' },
   bootCpuS: { name: 'processor time until then', unit: 's' },
   settledCpuS: { name: `the same with the next ${aftermathMs / 1_000} s`, unit: 's' },
-  idlePercent: { name: 'processor use afterwards, of one core', unit: '%' },
-  memoryMb: { name: 'memory of claudecluster, etcd and the proxy', unit: 'MB' },
   deployS: { name: 'one deployment', unit: 's' },
   deployCpuS: { name: "the server's processor time for it", unit: 's' },
 };
 type Run = Record<keyof typeof figures, number>;
+
+const idleFigures = {
+  percent: { name: 'idle processor use, of one core', unit: '%' },
+  memoryMb: { name: 'idle memory of claudecluster, etcd and the proxy', unit: 'MB' },
+};
+type Idle = Record<keyof typeof idleFigures, number>;
 
 interface Server {
   label: string;
@@ -97,9 +103,10 @@ export const boot: Comparison = {
         const pairs: [Run, Run][] = [];
         const measureOne = (server: Server): Promise<Run> => measure(fleet, server, values.verbose === true);
         while (pairs.length < runs) pairs.push([await measureOne(older), await measureOne(newer)]);
-        rows.push(...rowsOf(count, pairs));
+        const idle = await Promise.all([measureIdle(fleet, older), measureIdle(fleet, newer)]);
+        rows.push(...rowsOf(count, figures, pairs), ...rowsOf(count, idleFigures, [idle]));
       }
-      const note = `Medians of ${runs} runs, in which the two servers take turns. ${measuredOn()}`;
+      const note = `Medians of ${runs} runs, in which the two servers take turns. They are idle together, once. ${measuredOn()}`;
       const table = `${rows.map((row) => `| ${row.join(' | ')} |`).join('\n')}\n\n${note}`;
       console.log(table);
       if (values.write) writeInto(join(repoRoot, 'docs/internals/figures.md'), '--boot --write', table);
@@ -165,9 +172,6 @@ async function measure(fleet: Fleet, server: Server, verbose: boolean): Promise<
   await sleep(aftermathMs);
   const settled = read();
   if (verbose) console.error(`${label}, ${greetings.size} services:\n${describeUnits(host, settled.cpuS - off.cpuS)}`);
-  await sleep(idleMs);
-  const idle = read();
-  const memory = await waitFor('the memory of the host', () => memoryOf(host), { timeoutMs: 5_000 });
   // The first deployment after a boot fills the compile cache of root's programs.
   await deploy(server, 'app1');
   const before = read();
@@ -179,11 +183,21 @@ async function measure(fleet: Fleet, server: Server, verbose: boolean): Promise<
     bootS: answering.atS - off.atS,
     bootCpuS: answering.cpuS - off.cpuS,
     settledCpuS: settled.cpuS - off.cpuS,
-    idlePercent: (100 * (idle.cpuS - settled.cpuS)) / (idle.atS - settled.atS),
-    memoryMb: memory.pssMb,
     deployS: (deployed.atS - before.atS) / timedDeployments,
     deployCpuS: (deployed.cpuS - before.cpuS) / timedDeployments,
   };
+}
+
+async function measureIdle(fleet: Fleet, server: Server): Promise<Idle> {
+  const { host } = server;
+  await Promise.all([waitForAnswers(fleet, server), host.boot()]);
+  await sleep(idleAfterMs);
+  const beforeS = cpuSecondsOf(host.cgroup);
+  await sleep(idleMs);
+  const percent = (100 * (cpuSecondsOf(host.cgroup) - beforeS)) / (idleMs / 1_000);
+  const memory = await waitFor('the memory of the host', () => memoryOf(host), { timeoutMs: 5_000 });
+  await shutDown(host);
+  return { percent, memoryMb: memory.pssMb };
 }
 
 /** Of a control group and those below it, including the processes that have ended. */
@@ -209,13 +223,18 @@ function describeUnits(host: Host, totalS: number): string {
 }
 
 /** A ratio compares the runs of one pair, so a machine whose speed drifts does not change it. */
-function rowsOf(count: number, pairs: [older: Run, newer: Run][]): string[][] {
-  return Object.entries(figures).map(([key, { name, unit }]) => {
-    const of = (run: Run): number => run[key as keyof Run];
-    const cell = (runs: Run[]): string => `${median(runs.map(of)).toFixed(unit === 'MB' ? 0 : 2)} ${unit}`;
-    const ratios = pairs.map(([older, newer]) => of(newer) / of(older));
-    const range = `${Math.min(...ratios).toFixed(2)} to ${Math.max(...ratios).toFixed(2)}`;
-    const cells = [cell(pairs.map(([older]) => older)), cell(pairs.map(([, newer]) => newer))];
-    return [String(count), name, ...cells, `${median(ratios).toFixed(2)} (${range})`];
+function rowsOf<Key extends string>(
+  count: number,
+  names: Record<Key, { name: string; unit: string }>,
+  pairs: [older: Record<Key, number>, newer: Record<Key, number>][],
+): string[][] {
+  return (Object.keys(names) as Key[]).map((key) => {
+    const { name, unit } = names[key];
+    const cell = (values: number[]): string => `${median(values).toFixed(unit === 'MB' ? 0 : 2)} ${unit}`;
+    const ratios = pairs.map(([older, newer]) => newer[key] / older[key]);
+    const range =
+      ratios.length === 1 ? '' : ` (${Math.min(...ratios).toFixed(2)} to ${Math.max(...ratios).toFixed(2)})`;
+    const cells = [cell(pairs.map(([older]) => older[key])), cell(pairs.map(([, newer]) => newer[key]))];
+    return [String(count), name, ...cells, `${median(ratios).toFixed(2)}${range}`];
   });
 }
