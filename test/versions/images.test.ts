@@ -8,7 +8,6 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { lockHolder } from '../../src/base/lock.ts';
 import { hasBaseline } from '../../src/guard/service/data/query-baseline.ts';
 import { readInstalled } from '../../src/guard/trial/trial-view.ts';
-import { imageState } from '../../src/ports/images.ts';
 import { olderSupervisorContract } from '../../src/supervisor/services/control.ts';
 import { supervisorPaths } from '../../src/supervisor/services/layout.ts';
 import { clientOf, eventually } from '../support/applications.ts';
@@ -50,12 +49,11 @@ describe.each(releasesFrom('0.8.0-5ce70289'))('an image that $name has stored', 
       return (await send({ ...to, ca: await exportCa(cluster), path: '/' })).body === 'hello\n';
     });
 
-  /** Deploys an image with hard links, which fails unless the service's state has the file `mended`. */
+  /** Deploys an image with hard links, which fails at each start. */
   async function deployBroken(whose: Whose, flags: string[], code: number): Promise<string> {
     const dir = tempDir('kiosk');
     const linked = { 'tools/all': 'tool'.repeat(10_000), 'tools/one': { hardLink: 'tools/all' } };
-    const script = `test -e ${join(imageState, 'mended')} && exec httpd -f -p 127.0.0.1:$PORT`;
-    writeImage(join(dir, 'kiosk.tar'), busyboxImage(linked, { Cmd: ['sh', '-c', script] }));
+    writeImage(join(dir, 'kiosk.tar'), busyboxImage(linked, { Cmd: ['false'] }));
     const manifest = { name: 'kiosk', image: { archive: 'kiosk.tar' }, domain: 'kiosk.localhost', soak: '1s' };
     writeFileSync(join(dir, 'claudecluster.yaml'), JSON.stringify(manifest));
     const { stdout, stderr } = await client(whose).run(['deploy', dir, '--yes', ...flags], code);
@@ -117,10 +115,9 @@ describe.each(releasesFrom('0.8.0-5ce70289'))('an image that $name has stored', 
     };
     const [{ buildHash }] = await blocked();
     expect(await deployBroken('new', [], 3)).toMatch(/kiosk \S+ is blocked/);
-    writeFileSync(join(base(), 'services/kiosk/state/mended'), '');
-    await deployBroken('new', ['--again'], 0);
-    expect(readInstalled(join(base(), 'services/kiosk'))).not.toBe(buildHash);
-    expect(await blocked()).toEqual([]);
+    await deployBroken('new', ['--again'], 4);
+    // `--again` has lifted the former block, and the image has failed under its new hash.
+    expect(await blocked()).toEqual([expect.objectContaining({ buildHash: expect.not.stringContaining(buildHash) })]);
   });
 
   it('is rehearsed against the queries that it has sent since the baseline of that release', async () => {
