@@ -57,6 +57,7 @@ const everything = {
   ip: '',
   etcdctl: '',
   promtool: '',
+  shellcheck: '',
   chromium: '',
   debootstrap: '',
   'systemd-nspawn': '',

@@ -113,7 +113,8 @@ describe.each(isShortRun ? [lastRelease()] : releasesFrom('0.8.0-5ce70289'))('la
     it.each(kinds)('$kind shares its layer with the next release, and is flattened', async ({ pack, file }) => {
       const { base, hash, store } = await storeFirst(pack);
       const layers = namesIn(layersDir(base));
-      const next = await store(reader, await pack(reader, '2.0.0'));
+      // The same client packs both, because 0.8.0 gives an image's files no write bit.
+      const next = await store(reader, await pack(writer, '2.0.0'), writer);
       expect(reader.readLayers(base, next)).toEqual(writer.readLayers(base, hash));
 
       await reader.flattenRelease(base, hash);

@@ -64,7 +64,7 @@ it('an image stays blocked under the hash that 0.8.0 gave it, until --again lift
   const commands = leader.commands.bind(leader);
   leader.commands = (service) => ({
     ...commands(service),
-    inspect: (request: never) => ({
+    inspect: (request) => ({
       ...(commands(service).inspect(request) as object),
       readOnlyTwin: target.buildHash,
     }),
