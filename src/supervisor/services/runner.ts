@@ -98,9 +98,13 @@ export const leftoverGraceMs = 2_000;
 /** A new process is measured often for this long. */
 const youngMs = 15_000;
 
-/** The keeper of an image's network and its children outlast the main process for a moment. */
-const isOfApplication = ({ pid, parent }: ProcessRow): boolean =>
-  ![pid, parent].some((one) => readOrEmpty(`/proc/${one}/cmdline`)?.startsWith(keeperName));
+/** The keeper of an image's network and its children outlast the main process for a moment, and may be exiting. */
+function isOfApplication({ pid, parent }: ProcessRow): boolean {
+  const [own, ofParent] = [pid, parent].map((one) => readOrEmpty(`/proc/${one}/cmdline`) ?? '');
+  // A process that exits has no command line.
+  if (!own || (!ofParent && parent !== 1)) return false;
+  return !own.startsWith(keeperName) && !ofParent?.startsWith(keeperName);
+}
 
 export class Runner {
   private readonly deps: RunnerDeps;
