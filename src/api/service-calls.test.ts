@@ -259,6 +259,8 @@ it("the leader's commands and their results lose no field, and the audit log get
         web: 'healthy',
         member: { status: { leader: true, caughtUp: true }, problem: '', caughtUpForMs: 5, behindForMs: 0 },
         floor: '3.5',
+        sealed: { move: 'a'.repeat(16), to: 'n2' },
+        heldRequests: { total: 9, failed: 1 },
         requests: { seen: { requests: 212, failures: 41 }, before: { requests: 1000, failures: 1 } },
         requestsAfter: { requests: 20, failures: 0 },
         undecided: 12,
@@ -314,8 +316,10 @@ it("the leader's commands and their results lose no field, and the audit log get
         withImage: { retryAfterMs: 0 },
         packages: ['libvips42'],
         replacedBy: hash,
+        reach: { host: '10.0.0.2', port: 7443 },
       },
       {
+        unreachable: 'no answer',
         missing: [],
         envFile: '',
         envProblem: '',
@@ -455,6 +459,8 @@ it("the leader's commands and their results lose no field, and the audit log get
     ],
     stepDown: [{ ...fence, to: 'n2', release: hash }, { problem: 'exit code 1' }],
     floor: [{ epoch: 3, below: '3.5' }, null],
+    seal: [{ epoch: 3, move: 'a'.repeat(16), to: 'n2' }, null],
+    unseal: [{ epoch: 3, move: 'a'.repeat(16) }, null],
     remove: [{ epoch: 3, keepData: true }, null],
   };
   const events: AuditEvent[] = [];

@@ -69,6 +69,7 @@ export type RefusalCode =
   | 'old-secrets'
   | 'job-running'
   | 'snapshots'
+  | 'move'
   | 'rehearsal'
   | 'adopted'
   | 'not-adopted';

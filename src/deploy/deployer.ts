@@ -39,7 +39,7 @@ import { besideHosts } from './model/task-rules.ts';
 import { createMemberObserver } from './quorum/ask.ts';
 import { secretsOp } from './secrets/sets.ts';
 import type { DeployRequest, StagingView } from './service-api.ts';
-import { isRestoring } from './snapshots/restore/state.ts';
+import { isReplacingData } from './snapshots/restore/state.ts';
 import { createStagingTracker } from './views/staging.ts';
 import { type Automatic, createWatcher } from './watch/watcher.ts';
 
@@ -252,7 +252,7 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
       if (floors.isDue(definition, snapshot))
         void spawn('floor', () => floors.apply(definition, snapshot).then(() => false));
       if (definition?.running != null) void spawn('drive', () => run(snapshot.epoch, signal));
-      else if (!isRestoring(definition) && mayReconcile() && reconciler.isDue(definition, snapshot))
+      else if (!isReplacingData(definition) && mayReconcile() && reconciler.isDue(definition, snapshot))
         void spawn('reconcile', () => reconcile(snapshot));
       if (dataHosts.isDue(definition, snapshot))
         void spawn('data', () => dataHosts.apply(definition, snapshot).then(() => false));
@@ -267,7 +267,7 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
       const beside = beginnings.size() === 0 ? leftovers.due(definition, snapshot.members) : [];
       if (beside.length > 0)
         void spawn('leftovers', () => leftovers.apply(definition, beside, snapshot.epoch).then(() => false));
-      if (!isRestoring(definition) && watcher.isDue(definition))
+      if (!isReplacingData(definition) && watcher.isDue(definition))
         void spawn('watch', () => watcher.check(definition, snapshot).then(() => false));
       const damaged = repairer.due(definition, snapshot.members);
       if (damaged.length > 0) void spawn('repair', () => repairer.apply(damaged, snapshot.members).then(() => false));

@@ -76,6 +76,8 @@ import type { DeployPlan, DeployRequest, ServiceControl, ServiceView } from './s
 import type { CallSnapshots, SnapshotAction } from './snapshots/api.ts';
 import { createSnapshotCalls } from './snapshots/control.ts';
 import { createDueTimes } from './snapshots/due.ts';
+import { createMoves, type LeaderMoves } from './snapshots/move/moves.ts';
+import { upcomingHostOf } from './snapshots/move/state.ts';
 import { createRestores, type LeaderRestores } from './snapshots/restore/restores.ts';
 import { hostRecordSchema } from './snapshots/stored.ts';
 import { askMembers } from './views/quorum-view.ts';
@@ -155,6 +157,7 @@ export function createDeployments(ports: DeploymentsDeps & { certificatePorts: C
 
   const startDeployment = (request: DeployRequest) => deployerOf(request.service).start(request);
   const restores = createRestores({ ...deps, certificates, wake, startDeployment });
+  const moves = createMoves({ ...deps, certificates, wake, startDeployment });
 
   /** One round makes three reads, and one each for labels and schedules, whatever the number of services (P12). */
   const tendAll = async (signal: AbortSignal, kind: 'poll' | undefined): Promise<void> => {
@@ -179,12 +182,13 @@ export function createDeployments(ports: DeploymentsDeps & { certificatePorts: C
       deployerOf(name).tend(definition, { members, epoch, isSurplus }, signal);
     }
     restores.tend(definitions, epoch, signal);
+    moves.tend(definitions, members, epoch, signal);
     sites.tend(definitions, members, epoch, signal);
     await scheduler.tend(definitions, members, epoch);
   };
 
   return {
-    control: createServiceControl(deps, { deployerOf, scheduler, certificates, restores, wake }),
+    control: createServiceControl(deps, { deployerOf, scheduler, certificates, restores, moves, wake }),
     reboots: createRebootServices(deps),
     async lead(signal) {
       const stalls = createStallLogger(deps.logger, 'deployment');
@@ -237,6 +241,7 @@ async function mayFetch(deps: GatherDeps, nodeId: string, name: string): Promise
   const { definition } = await readDefinition(deps.store, name);
   if (definition?.adopted?.every((host) => host.nodeId !== nodeId)) return false;
   if (definition?.current != null && matchesPlacement(definition.hosts, node)) return true;
+  if (upcomingHostOf(definition) === nodeId) return true;
   return definition?.running != null && matchesPlacement(definition.running.hosts, node);
 }
 
@@ -263,13 +268,14 @@ interface ControlParts {
   deployerOf(name: string): Deployer;
   scheduler: Scheduler;
   restores: LeaderRestores;
+  moves: LeaderMoves;
   certificates: LeaderCertificates;
   wake(): void;
 }
 
 function createServiceControl(
   deps: GatherDeps,
-  { deployerOf, scheduler, certificates, restores, wake }: ControlParts,
+  { deployerOf, scheduler, certificates, restores, moves, wake }: ControlParts,
 ): ServiceControl {
   const { store } = deps;
   const asLeader = <T>(work: () => Promise<T>): Promise<T> => atLeader({ ...deps, controlAt: null }, work, work);
@@ -289,7 +295,11 @@ function createServiceControl(
   };
   const domains: ServiceControl['domains'] = async () =>
     viewDomains(...(await Promise.all([deps.definitions(), readMembers(deps), certificates.view()])));
-  const snapshotCalls: Record<SnapshotAction, unknown> = { ...createSnapshotCalls(deps, existing), ...restores.calls };
+  const snapshotCalls: Record<SnapshotAction, unknown> = {
+    ...createSnapshotCalls(deps, existing),
+    ...restores.calls,
+    ...moves.calls,
+  };
   const traffic = createTrafficViews(deps);
   const hasUrls = ({ urls = [] }: ServiceView): boolean => urls.length > 0;
   return {

@@ -15,7 +15,8 @@ import { type Definition, findRelease } from './model/definition.ts';
 import { hasWeb, reportedWeb, selects, summarisedWeb } from './model/processes.ts';
 import { askMembers } from './quorum/ask.ts';
 import { findMember, judgeMembers, type Member, membersOf, objectionTo } from './quorum/members.ts';
-import { isRestoring } from './snapshots/restore/state.ts';
+import { isMoving } from './snapshots/move/state.ts';
+import { isReplacingData, isRestoring } from './snapshots/restore/state.ts';
 
 /** The hosts that are asked on behalf of all others (P12). */
 const sampleMax = 4;
@@ -37,8 +38,9 @@ export function createRebootServices(deps: GatherDeps): Omit<RebootPorts, 'ask'>
   };
   return {
     async work() {
-      const found = (await deps.definitions()).find((one) => one.running !== null || isRestoring(one));
-      return found === undefined ? null : `a ${isRestoring(found) ? 'restore' : 'deployment'} of ${found.name}`;
+      const found = (await deps.definitions()).find((one) => one.running !== null || isReplacingData(one));
+      if (found === undefined) return null;
+      return `a ${isRestoring(found) ? 'restore' : isMoving(found) ? 'move' : 'deployment'} of ${found.name}`;
     },
     async downtime(nodeIds) {
       const [[definitions, members], chosen] = [await read(), new Set(nodeIds)];

@@ -41,6 +41,7 @@ import {
 } from './rehearsal/api.ts';
 import type { ScheduleRequest } from './schedules/api.ts';
 import type { CallSnapshots, RestoreView, SnapshotsView } from './snapshots/api.ts';
+import type { MoveView } from './snapshots/move/api.ts';
 
 const count = z.int().nonnegative();
 
@@ -151,7 +152,7 @@ export interface DeployRequest extends z.infer<typeof deployRequestSchema> {
    * certificate. Default false.
    */
   isOperator?: boolean;
-  /** The id of the restore that makes this request. The schema drops it too. Its 'start' may name a buildHash. */
+  /** The id of the restore or move that makes this request. The schema drops it too. Its 'start' may name a buildHash. */
   restore?: string;
 }
 
@@ -370,6 +371,10 @@ export interface ServiceView extends Gate {
     /** After `--no-start`: the host with the restored data. */
     awaitsStartOn?: string;
   };
+  /** Its latest move to another host. */
+  move?: Pick<MoveView, 'id' | 'from' | 'to' | 'phase'> & { isRunning: boolean };
+  /** The nodes that it has moved away from, whose proxies forward its domains. Absent without any. */
+  forwardedBy?: string[];
   /** A one-way upgrade has set it, and no version below it starts. */
   minimumVersion?: string;
   /** Of the current release. Before the first commit, of the release that was tried last. */

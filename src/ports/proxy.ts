@@ -65,6 +65,8 @@ export interface Site extends Gate {
   challenges: Challenge[];
   /** The proxy answers clients with 503 and this plain text. '' selects its own text. */
   maintenance?: { message: string };
+  /** Protocol 8. A move has paused the service, so requests wait although no instance is going to start here. */
+  hold?: true;
 }
 
 /** A node's certificate for the connections between proxies, and the CA that signs only these. Both are PEM. */

@@ -5,6 +5,7 @@
  */
 
 import type { InstanceFindings } from './conditions.ts';
+import type { Seal } from './moves.ts';
 import type { MemberAddress, MemberSummary, OneWay, QuorumSpec } from './quorum.ts';
 import type { ErrorLimits } from './traffic.ts';
 
@@ -338,6 +339,8 @@ export interface InstanceSummary extends InstanceFindings {
   member?: MemberSummary;
   /** The host starts no release below this version. */
   floor?: string;
+  /** The host starts nothing of the service, because its data is moving or has moved. */
+  sealed?: Seal;
   /** The port that an installed host holds for the service's database. */
   databasePort?: number;
   /** What must restart before all processes have the URL with that port. */

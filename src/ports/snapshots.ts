@@ -3,6 +3,7 @@
  * that comes from a repository is untrusted.
  */
 import type { Platform } from './membership.ts';
+import type { MoveOrder, MoveResults } from './moves.ts';
 import type { Gate, SealedCertificate } from './proxy.ts';
 import type { RehearsalOrder, RehearsalResult } from './rehearsal.ts';
 import type { VersionInfo } from './release-info.ts';
@@ -159,7 +160,7 @@ export type AsideOrder =
   | { does: 'swap'; aside: string; to: 'restored' | 'replaced'; asItIs?: boolean; unstarted?: UnstartedRelease }
   | { does: 'discard'; aside: string };
 
-export type SnapshotTask = SnapshotOrder | AsideOrder | RehearsalOrder;
+export type SnapshotTask = SnapshotOrder | AsideOrder | RehearsalOrder | MoveOrder;
 
 /** For people: the parts of a snapshot, and the signs of a database outside it. */
 export interface Coverage {
@@ -176,7 +177,7 @@ export interface TestResult {
   why: string;
 }
 
-export interface TaskResults {
+export interface TaskResults extends MoveResults {
   open: { created: boolean };
   /** `repositoryId` is that of `RepositoryIdentity`, from contract 7 on. */
   save: { snapshot: SnapshotInfo; notes: string[]; repositoryId?: string };
@@ -202,7 +203,7 @@ export interface TaskProgress {
 
 /**
  * A task is a run: it starts at most once for each id, and outlives the daemon. The tasks of one service wait for each
- * other, except 'list' and 'describe'. 'unknown' follows a power cut.
+ * other, except 'list', 'describe' and 'survey'. 'unknown' follows a power cut.
  */
 export type TaskStatus<Does extends SnapshotTask['does'] = SnapshotTask['does']> =
   | { state: 'none' }

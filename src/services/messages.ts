@@ -52,7 +52,7 @@ import {
 import { sealedSecretSchema, taskStatusSchema } from './messages/snapshots.ts';
 import type { ServiceTraffic, TrafficQuery } from './messages/traffic.ts';
 import { isPublicKey, isSealedSecrets, isWrappedKey, maxSecrets } from './secrets/format.ts';
-import { isPeerCertificate, isSite } from './site.ts';
+import { isHost, isPeerCertificate, isSite } from './site.ts';
 import { isSnapshotTask } from './snapshots/format.ts';
 
 export { buildIdSchema, buildOrderSchema, buildRequestSchema } from './messages/builds.ts';
@@ -151,6 +151,8 @@ export const instanceCommands = {
       packages: packageNames.exactOptional(),
       /** The release that the host is to run next. */
       replacedBy: hash.exactOptional(),
+      /** From protocol 8 on: the proxy of another node, to which the host tries to connect. */
+      reach: z.object({ host: z.string().refine(isHost), port: z.int().min(1).max(65_535) }).exactOptional(),
     }),
     result: hostFacts,
     timeoutMs: 30_000,
@@ -448,6 +450,17 @@ export const instanceCommands = {
     result: z.null(),
     timeoutMs: 30_000,
   },
+  /**
+   * From protocol 8 on. From its return on, the host starts nothing of the stopped service, also after a reboot, and only
+   * its databases may still run. Throws 'refused' unless it is stopped, and 'unavailable' while a process has not ended.
+   */
+  seal: {
+    request: z.object({ epoch: count, move: runIdSchema, to: z.string().regex(nodeIdPattern) }),
+    result: z.null(),
+    timeoutMs: 120_000,
+  },
+  /** Removes the seal of this move, if the host has it. That move never seals the host again. It starts nothing. */
+  unseal: { request: z.object({ epoch: count, move: runIdSchema }), result: z.null(), timeoutMs: 120_000 },
   /** Deletes the releases, secrets and `data` directories of an absent instance. Its other files stay. */
   remove: {
     request: z.object({ epoch: count, keepData: z.boolean().exactOptional() }),

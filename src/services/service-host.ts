@@ -4,6 +4,7 @@
  */
 
 import type { FirewallState } from '../ports/conditions.ts';
+import type { Seal } from '../ports/moves.ts';
 import type { ProxySettings } from '../ports/proxy.ts';
 import type { MemberStatus } from '../ports/quorum.ts';
 import type { Adoption, JobKind, SiteSummary, Slot } from '../ports/services.ts';
@@ -44,6 +45,9 @@ export type RunRequest =
 export type SnapshotTaskRequest =
   | { verb: 'start-snapshot-task'; id: string; task: SnapshotTask }
   | { verb: 'stop-snapshot-task'; id: string };
+
+/** From contract 7 on. */
+export type SealRequest = ({ verb: 'seal' } & Seal) | { verb: 'unseal'; move: string };
 
 export type BuildCommand =
   | {
@@ -96,6 +100,7 @@ export type HostRequest =
   | RunRequest
   | BuildCommand
   | SnapshotTaskRequest
+  | SealRequest
   | { verb: 'remove'; keepData?: boolean };
 
 /** The daemon's latest health check of a release on trial. The guard reads it as untrusted data. */

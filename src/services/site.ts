@@ -74,6 +74,7 @@ const siteFields: Record<keyof Site, Check> = {
   ),
   acceptFrom: listOf(acceptFromMax, isNodeId),
   certificates: perDomain(isSealedCertificate),
+  hold: optional((value) => value === true),
   challenges: perDomain(shaped({ domain: isDomain, thumbprint: isThumbprint })),
   maintenance: (value) => value === undefined || shaped({ message: isMaintenanceMessage })(value),
 };

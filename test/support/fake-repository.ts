@@ -66,7 +66,11 @@ export class FakeRepository {
           ...(task.identify && this.id && { identity: { id: this.id } }),
         };
       case 'rehearse':
-        throw new Error('a rehearsal needs no repository');
+      case 'survey':
+      case 'send':
+      case 'receive':
+      case 'set-aside':
+        throw new Error(`the task '${task.does}' needs no repository`);
       case 'test':
         return { snapshot: this.snapshots[0], started: true, why: '' };
       case 'describe':

@@ -79,6 +79,7 @@ interface Instance {
   drainsSinceMs: number | null;
   lastResort: boolean;
   floor?: string;
+  sealed?: { move: string; to: string } | undefined;
   localRollback?: { id: string; release: string };
   assignment?: Assignment;
   /** When each singleton that was told to stop has ended. */
@@ -206,6 +207,7 @@ class FakeHost {
       ...this.countsOf(one),
       ...this.findings,
       ...(one.floor && { floor: one.floor }),
+      ...(one.sealed && { sealed: one.sealed }),
       reason: state === 'healthy' ? '' : state,
       incarnation: `#${one.starts}`,
       release: this.releases.get(installed)?.version ?? emptyReleaseRef,
@@ -290,6 +292,8 @@ class FakeHost {
       member: () => ({ status: null, problem: 'it has no status command', caughtUpForMs: 0, behindForMs: 0 }),
       stepDown: () => ({ problem: 'it has no stepDown command' }),
       floor: ({ below }) => Object.assign(one, { floor: higherFloor(one.floor, below) }),
+      seal: ({ move, to }) => Object.assign(one, { sealed: { move, to } }),
+      unseal: ({ move }) => one.sealed?.move === move && Object.assign(one, { sealed: undefined }),
       lastResort: ({ on }) => Object.assign(one, { lastResort: on }),
       acceptEmptyData: () => {},
       startJob: ({ updateId, kind, secrets }) =>
@@ -417,6 +421,7 @@ class FakeHost {
         furtherPorts,
         site: this.instance(name).site,
         floor: this.instance(name).floor,
+        sealed: this.instance(name).sealed,
         beside: beside && { release: beside.release, state: beside.state },
         secrets: secrets?.installed,
         adopted,

@@ -64,6 +64,7 @@ import type { RequestPage } from './pages/page-request.ts';
 import { createPagesCommand, noPages } from './pages/serving-pages.ts';
 import { createSmokeTests } from './pages/smoke.ts';
 import type { ServiceTransfers } from './releases/transfers.ts';
+import { createHeldRequests } from './traffic/held-requests.ts';
 import { createTrafficRecorder, type RecorderDeps, type TrafficRecorder } from './traffic/traffic.ts';
 
 export interface ServiceNodeDeps
@@ -78,6 +79,8 @@ export interface ServiceNodeDeps
     Partial<Pick<ServiceTransfers, 'progress' | 'wake'>>;
   /** Without it, this host runs no smoke test. */
   requestPage?: RequestPage;
+  /** Returns why no TCP connection to another node can be opened, or ''. Default: this host does not try. */
+  tryConnecting?(to: { host: string; port: number }): Promise<string>;
   draining(): boolean;
   /** Resolves when a heartbeat that began after the call is recorded. */
   touch(): Promise<void>;
@@ -117,11 +120,13 @@ const startingCommands: InstanceCommand[] = ['startJob', 'startRun', 'startSnaps
 
 export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
   const probeImage = createImageProbe(given);
+  const heldRequests = createHeldRequests();
   const traffic: TrafficRecorder = createTrafficRecorder({
     ...given,
     summaries: () => monitors.summaries(),
     onRequest(entry, release) {
       given.onRequest?.(entry, release);
+      heldRequests.hear(entry);
       monitorOf(entry.service)?.findings.hear(entry, release?.buildHash);
       monitorOf(entry.service)?.log.hear(entry);
     },
@@ -192,7 +197,7 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
 
   const handlers: Handlers = {
     ...createChangeCommands(deps, { hold, monitorOf, request, announced }),
-    ...createUnheldCommands(deps, { announced, monitorOf }),
+    ...createUnheldCommands(deps, { announced, monitorOf, heldRequests }),
     async report(service) {
       hold.keepPlace(service);
       if (monitorOf(service) === undefined) rescan();
@@ -207,25 +212,38 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
       if (monitor && searching && !soakLeftMs(monitor.status(), clock)) await within(clock, searchWaitMs, searching);
       const staging = releases.progress?.(service);
       const heldBy = hold.deployment() ?? reboot.holder() ?? ownUpdateOf(deps);
-      const report = { ...readReport(deps, service, monitor), heldBy, ...(staging && { staging }) };
+      const report = {
+        ...readReport(deps, service, monitor),
+        ...heldRequests.report(service),
+        heldBy,
+        ...(staging && { staging }),
+      };
       // The end of a deployment follows such a report, and `claudecluster services` may follow that at once.
       const counting = monitor?.baseline.pending();
       if (report.trial === null) await announcer.flush();
       if (counting) await counting;
       return reboot.holder() === null ? report : { ...report, rebooting: true };
     },
-    async facts(service, { requires, withData = true, withProxy, withImage, packages = [], replacedBy }) {
+    async facts(service, { requires, withData = true, withProxy, withImage, packages = [], replacedBy, reach }) {
       const secrets = digestsOf(host.baseOf(service), readRevisions(host.baseOf(service)).committed);
       const noProxy = { proxyProblem: { seen: `${nodeId} has no proxy`, next: 'run `claudecluster setup`' } };
-      const [facts, ofProxy, ofImage, missingPackages, writable] = await Promise.all([
+      const [facts, ofProxy, ofImage, missingPackages, writable, unreachable] = await Promise.all([
         host.facts(service, requires, withData),
         withProxy && (host.proxy?.facts(service) ?? noProxy),
         withImage && probeImage(service, withImage.retryAfterMs, withImage.network),
         findMissingPackages(packages),
         replacedBy && describeWritable(host, service, replacedBy),
+        reach && deps.tryConnecting?.(reach),
       ]);
       const lists = { ...(secrets.length > 0 && { secrets }), ...(missingPackages.length > 0 && { missingPackages }) };
-      return { ...facts, ...ofProxy, ...ofImage, ...lists, ...(writable && { writable }) };
+      return {
+        ...facts,
+        ...ofProxy,
+        ...ofImage,
+        ...lists,
+        ...(writable && { writable }),
+        ...(unreachable && { unreachable }),
+      };
     },
     requests: async (service, { release, forMs, watch }) => ({
       seen: traffic.recent(service, release, forMs, watch),

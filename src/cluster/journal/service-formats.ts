@@ -11,7 +11,7 @@ import type { ServiceSpec } from '../../ports/services.ts';
 import type { Store } from '../../ports/store.ts';
 import { fieldsAbove } from '../../release/field-traits.ts';
 import { isInternalName } from '../../release/parts.ts';
-import { format2Needs, protocol5Needs } from '../../release/service-spec.ts';
+import { format2Needs, laterNeeds, protocol5Needs } from '../../release/service-spec.ts';
 
 /** A part of deploy/model/definition.ts. */
 const definitionSchema = z.object({
@@ -24,6 +24,13 @@ const definitionSchema = z.object({
   routes: z.object({}).optional(),
   access: z.object({}).optional(),
   snapshots: z.object({}).optional(),
+  move: z
+    .object({
+      latest: z.object({ phase: z.string() }),
+      formerHosts: z.array(z.object({ nodeId: z.string(), state: z.string() })),
+    })
+    .optional()
+    .catch(undefined),
   releases: z.array(
     z.object({
       version: z.object({ buildHash: z.string(), version: z.string() }),
@@ -46,6 +53,23 @@ export const keptFields = ({
   ...(routes && { routes }),
   ...(access && { access }),
 });
+
+/** An older leader would abandon a move in its middle, and take the site from a host that forwards visitors. */
+function refuseMove(
+  { name, move, domains }: z.infer<typeof definitionSchema>,
+  { version }: VersionInfo,
+): Refusal | null {
+  if (move === undefined) return null;
+  if (!['moved', 'unhealthy', 'failed', 'too-slow'].includes(move.latest.phase)) {
+    const seen = `the service ${name} is moving to another host, which claudecluster ${version} cannot continue`;
+    return refusal('format', null, seen, 'no running move', 'update again when the move has ended');
+  }
+  const forwarder = domains && move.formerHosts.find(({ state }) => state === 'forwards')?.nodeId;
+  if (!forwarder) return null;
+  const seen = `${forwarder} forwards the visitors of ${name}, which claudecluster ${version} cannot do`;
+  const next = `change DNS, and remove ${forwarder} from the cluster; then update again`;
+  return refusal('format', null, seen, 'no host that forwards a moved service', next);
+}
 
 /**
  * Returns one refusal for each such service. Throws 'unavailable'.
@@ -72,6 +96,8 @@ export async function refuseServiceFormats(store: Store, target: VersionInfo, no
       const next = `run \`claudecluster snapshots off ${name}\`; then update again`;
       return refusal('format', null, seen, 'no service with snapshots', next);
     }
+    const ofMove = max < laterNeeds[8].protocol ? refuseMove(definition, target) : null;
+    if (ofMove !== null) return ofMove;
     // The first release is the target of the latest deployment.
     const deploying = running === null ? null : releases[0]?.version.buildHash;
     const inUse = new Set([current, deploying, ...nodes.map(({ services }) => services?.[name]?.release)]);

@@ -101,6 +101,10 @@ const summarySchema = z.object({
   site: siteSchema.optional().catch(undefined),
   member: memberSchema.optional().catch(undefined),
   floor: z.string().refine(isFloor).optional().catch(undefined),
+  sealed: z
+    .object({ move: text(64), to: text(200) })
+    .optional()
+    .catch(undefined),
   databasePort: z.int().min(1).max(65_535).optional().catch(undefined),
   urlAwaits: z.enum(['database', 'processes']).optional().catch(undefined),
   redisPort: z.int().min(1).max(65_535).optional().catch(undefined),

@@ -74,6 +74,8 @@ export const notificationTypes = [
   'service.quorum-back',
   'service.maintenance-on',
   'service.maintenance-off',
+  'service.moved',
+  'service.move-failed',
   'job.failed',
   'job.skipped',
   'job.missed',

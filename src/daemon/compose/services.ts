@@ -1,5 +1,6 @@
 /** Assembles the services of a voter or worker: the host that runs them, their agent, and their transfers. */
 
+import { connect } from 'node:net';
 import { join } from 'node:path';
 import { createInstalledDisks, createOwnDisks, shareMeasurements } from '../../agent/disks/host.ts';
 import { createDiskWatch } from '../../agent/disks/watch.ts';
@@ -119,6 +120,7 @@ export function composeServices(
     probe: probeLoopback,
     isPortOpen,
     requestPage: requestLoopbackPage,
+    tryConnecting,
     reachOf,
     bootId: readBootId(),
     trafficFile: join(nodePaths(own).data, 'traffic.json'),
@@ -246,4 +248,14 @@ function requireContract(config: NodeConfig, contract: number, what: string): vo
     wanted: `contract ${contract}`,
     next: `run \`claudecluster setup\` to install the current package on ${nodeId}`,
   });
+}
+
+/** A firewall may drop the packets, so it does not wait for the kernel to give up. */
+function tryConnecting({ host, port }: { host: string; port: number }): Promise<string> {
+  const socket = connect({ host, port, timeout: 5_000 });
+  return new Promise<string>((resolve) => {
+    socket.once('connect', () => resolve(''));
+    socket.once('timeout', () => resolve(`no answer from ${host}:${port} within 5s`));
+    socket.on('error', ({ message }) => resolve(message));
+  }).finally(() => socket.destroy());
 }

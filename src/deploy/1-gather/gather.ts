@@ -49,6 +49,7 @@ import { changeSecrets, readSecrets, type SecretSet } from '../secrets/sets.ts';
 import type { DeployRequest } from '../service-api.ts';
 import type { createDueTimes } from '../snapshots/due.ts';
 import { openAttempts } from '../snapshots/first-attempt.ts';
+import { placementAfterMove } from '../snapshots/move/former-hosts.ts';
 import { omittedStart, refuseDuringRestore } from '../snapshots/restore/state.ts';
 import type { HostRecord } from '../snapshots/stored.ts';
 import { placementAfter } from './data-hosts.ts';
@@ -79,7 +80,7 @@ const probeTimeoutMs = 30_000;
 const stragglerProbeMs = 60_000;
 const maxSources = 3;
 
-/** @param unbuilt stands in for the upload of a release that a host has yet to build */
+/** @param unbuilt stands in for the upload of a release that a host has yet to build, or for the hosts after a move */
 export async function gather(
   deps: GatherDeps,
   request: DeployRequest,
@@ -140,7 +141,8 @@ export async function gather(
   const blocked = await findBlock(journal, { ...input, ...found });
   Object.assign(input, namesAfter({ ...input, ...found }));
   Object.assign(input, planMoves(input));
-  const hosts = placementWithTargets({ ...input, ...found }, (one) => placementWithDatabase(one, placementAfter(one)));
+  const usual = placementWithTargets({ ...input, ...found }, (one) => placementWithDatabase(one, placementAfter(one)));
+  const hosts = placementAfterMove({ ...input, ...found }, usual);
   const asked = await withFreshMembers(deps, await askHosts(deps, { ...input, ...found, hosts, blocked }));
   if (isUsersDeploy(asked) && asked.target.settings.rehearse && !unbuilt)
     asked.rehearsal = await gatherRehearsal(deps, asked);

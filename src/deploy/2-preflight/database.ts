@@ -9,6 +9,7 @@ import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
 import { currentEngines, recordedEngines } from '../model/definition.ts';
 import { nameSome } from '../model/task-rules.ts';
 import type { DeployPlan } from '../service-api.ts';
+import { moveCommand } from '../snapshots/move/state.ts';
 import { hostsLine } from './data-notes.ts';
 
 export function refuseDatabase(input: DeployInput): Refusal[] {
@@ -56,7 +57,7 @@ function refuseHosts(input: DeployInput, engine: Engine): Refusal[] {
   if (recorded !== undefined && !names.includes(recorded))
     return refuse(
       `\`hosts\` would move ${service} away from its ${noun} on ${recorded}`,
-      `${stay}. To move it, save a snapshot, remove the service, and run ${restore}`,
+      `${stay}. To move it with its data, run ${moveCommand(service, `--to ${names[0] ?? 'NODE'}`)}`,
     );
   if (names.length < 2) return [];
   return refuse(

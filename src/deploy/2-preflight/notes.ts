@@ -12,6 +12,7 @@ import { nameSome } from '../model/task-rules.ts';
 import { quorumNotes } from '../quorum/preflight.ts';
 import { isRenewal } from '../secrets/renewal.ts';
 import type { DeployPlan } from '../service-api.ts';
+import { leftCopyNotes } from '../snapshots/move/state.ts';
 import { replacedDataNotes } from '../snapshots/restore/state.ts';
 import { watchedUntil } from '../watch/state.ts';
 import { dataPlanNotes } from './data-notes.ts';
@@ -71,7 +72,9 @@ export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
     ...accessNotes(input),
     ...targetNotes(input),
     ...dataPlanNotes(input, plan),
-    ...(plan.action === 'remove' ? replacedDataNotes(input.definition, true) : []),
+    ...(plan.action === 'remove'
+      ? [...replacedDataNotes(input.definition, true), ...leftCopyNotes(input.definition, true)]
+      : []),
     ...databaseNotes(input, plan),
     ...oneWayNotes(input, plan),
     ...watchNotes(input, plan),

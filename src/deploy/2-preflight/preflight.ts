@@ -363,6 +363,8 @@ function plannedHost(input: DeployInput, node: NodeInfo): PlannedHost | null {
     const isHost = isPlaced || hasInstance(node, service);
     return isHost && isAffected ? { nodeId, from: null, state: 'offline', does: 'later' } : null;
   }
+  // The source of a move runs nothing, and must not hold up or fail the start on its target. It retires later.
+  if (report.sealed && !isPlaced && action !== 'remove' && input.stragglers === null) return null;
   const { state, web = state } = report;
   const committed = report.trial?.knownGood ?? report.installed;
   // Only a deployment can change `hosts`, so a new host of another architecture must not block anything else.

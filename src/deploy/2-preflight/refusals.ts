@@ -21,6 +21,7 @@ import { nameSome } from '../model/task-rules.ts';
 import { refuseQuorum } from '../quorum/preflight.ts';
 import { refuseOldSecrets } from '../secrets/recovered.ts';
 import type { PlannedHost } from '../service-api.ts';
+import { refuseFormerHost } from '../snapshots/move/former-hosts.ts';
 import { refuseWithSnapshots } from '../snapshots/plan-migration.ts';
 import { awaitedStart, hasOtherData, restoredHostOf, undoCommand } from '../snapshots/restore/state.ts';
 import { mayRollBack } from '../watch/state.ts';
@@ -81,7 +82,7 @@ export function refuseDeployment(input: DeployInput, order: PlannedHost[]): Refu
     return [refusal('update-running', null, seen, `no other deployment of ${request.service}`, next)];
   }
   if (input.obstacles.length > 0) return input.obstacles;
-  const ofMoves = refuseMoves(input);
+  const ofMoves = [...refuseFormerHost(input), ...refuseMoves(input)];
   if (ofMoves.length > 0) return ofMoves;
   const first = [
     ...refuseAdopted(input, order),

@@ -18,20 +18,35 @@ const maxAttempts = 10;
  * Applies `amend` again if another write came first. It returns null to change nothing, and is not called for a service
  * that does not exist. Throws ClusterError 'stale-epoch' or 'unavailable'.
  */
-export async function amendDefinition(
-  { store, clock, logger, journalOf }: GatherDeps,
+export function amendDefinition(
+  deps: GatherDeps,
   service: string,
   epoch: number,
   amend: (definition: Definition) => Amendment | null,
 ): Promise<void> {
+  return amendDefinitions(deps, [service], epoch, ([stored]) => {
+    const amendment = stored && amend(stored);
+    return amendment ? { ...amendment, definitions: [amendment.definition] } : null;
+  });
+}
+
+/** The same for several services in one transaction. `amend` is called only if all of them exist. */
+export async function amendDefinitions(
+  { store, clock, logger, journalOf }: GatherDeps,
+  services: string[],
+  epoch: number,
+  amend: (definitions: Definition[]) => (Omit<Amendment, 'definition'> & { definitions: Definition[] }) | null,
+): Promise<void> {
+  const [service = ''] = services;
   for (let attempt = 0; attempt < maxAttempts; attempt++) {
-    const { definition, unchanged } = await readDefinition(store, service);
-    const existing = unlessRemoved(definition);
-    const amendment = existing && amend(existing);
+    const stored = [];
+    for (const name of services) stored.push(await readDefinition(store, name));
+    const existing = stored.flatMap(({ definition }) => unlessRemoved(definition) ?? []);
+    const amendment = existing.length === services.length ? amend(existing) : null;
     if (amendment === null) return;
     const { notification, ops = [] } = amendment;
-    const compares = [await journalOf(service).fence(epoch), unchanged];
-    const write = { compares, ops: [definitionOp(amendment.definition), ...ops] };
+    const compares = [await journalOf(service).fence(epoch), ...stored.map(({ unchanged }) => unchanged)];
+    const write = { compares, ops: [...amendment.definitions.map(definitionOp), ...ops] };
     // A cluster has no outbox in its first seconds.
     const outbox = notification && (await readState(store));
     const written = outbox

@@ -23,6 +23,7 @@ import { paceAfter } from '../model/pace.ts';
 import type { DeploymentRecord } from '../model/record.ts';
 import { isDone, keepsTarget, mayKeepTarget } from '../model/task-rules.ts';
 import { withAttemptsOf } from '../snapshots/first-attempt.ts';
+import { movesAtRemoval } from '../snapshots/move/state.ts';
 import { knownSettings } from '../snapshots/pruning.ts';
 import { keepsDataOn, keptDataOf } from '../snapshots/removal.ts';
 import { keptAtRemoval } from '../snapshots/restore/state.ts';
@@ -78,7 +79,8 @@ export function definitionAtEnd(before: Definition, ended: DeploymentRecord): De
   }
   if (next.removedAt !== null) {
     delete next.restore;
-    Object.assign(next, keptAtRemoval(before.restore));
+    delete next.move;
+    Object.assign(next, keptAtRemoval(before.restore), movesAtRemoval(before.move));
   }
   if (next.restore && next.current !== null && !next.stopped) next.restore = { ...next.restore, unstarted: undefined };
   const watch = watchAfter(before, record);

@@ -92,12 +92,13 @@ export function createReconciler(deps: GatherDeps, name: string): Reconciler {
   };
 
   const isExpired = (
-    { removedAt, missed, dataOn = [], databaseOn, restore }: Definition,
+    { removedAt, missed, dataOn = [], databaseOn, restore, move }: Definition,
     { members, isSurplus }: Snapshot,
   ): boolean => {
     if (removedAt === null || members.some((node) => hasInstance(node, name))) return false;
     // A later deployment must find the data that the removal has kept.
-    const keptOn = [...dataOn, databaseOn, ...(restore?.asides.map(({ nodeId }) => nodeId) ?? [])];
+    const aside = [...(restore?.asides ?? []), ...(move?.copies ?? [])];
+    const keptOn = [...dataOn, databaseOn, ...aside.map(({ nodeId }) => nodeId)];
     const isNeeded = members.some(
       (node) => keptOn.includes(node.nodeId) || (!isOnline(node) && missed.includes(node.nodeId)),
     );

@@ -10,6 +10,7 @@ import { matchesPlacement } from '../../services/spec.ts';
 import { hasInstance, summaryOf } from '../hosts.ts';
 import { type Definition, findRelease } from '../model/definition.ts';
 import { selects } from '../model/processes.ts';
+import { forwardersOf, isPaused, upcomingHostOf } from '../snapshots/move/state.ts';
 import { proxyOf, servesHttps } from './addresses.ts';
 import type { CertificateLookup } from './ports.ts';
 import { domainsOf, gateOf, redirectsOf, releasesOf, usedBy } from './rules.ts';
@@ -48,6 +49,12 @@ export function hostsOf(definition: Definition, members: NodeInfo[]): NodeInfo[]
   );
 }
 
+/** The other nodes with a site: the hosts that the service has moved away from, and the one that it is moving to. */
+export function guestsOf(definition: Definition): string[] {
+  if (definition.domains === undefined) return [];
+  return [...forwardersOf(definition), upcomingHostOf(definition) ?? []].flat();
+}
+
 function sidesOf(definition: Definition): { hosts: Placement; release: string | null; hasDomain: boolean }[] {
   const { running, current, last } = definition;
   return [definition, running].flatMap((side, at) => {
@@ -62,7 +69,10 @@ function sidesOf(definition: Definition): { hosts: Placement; release: string | 
  * the proxies of its neighbours. The ring is in the order of hashes, because deployments go by the order of names.
  */
 export function layoutOf(definition: Definition, members: NodeInfo[]): Layout {
-  const ring = hostsOf(definition, members)
+  const guests = guestsOf(definition);
+  const ring = [
+    ...new Set([...hostsOf(definition, members), ...members.filter(({ nodeId }) => guests.includes(nodeId))]),
+  ]
     .map((node) => ({ node, position: sha256(node.nodeId) }))
     .sort((one, two) => (one.position < two.position ? -1 : 1))
     .map(({ node }) => node);
@@ -78,7 +88,8 @@ export function layoutOf(definition: Definition, members: NodeInfo[]): Layout {
     const { nodeId, address } = node;
     const peer = { nodeId, host: hostAndPort(address).host, port: hostAndPort(proxyOf(node).peer).port };
     // A node reports its own address. An invalid one must not make other hosts refuse their sites.
-    return mayServe(node) && isSite({ ...noSite, forwardTo: [peer] }) ? [{ peer, at }] : [];
+    const isTarget = mayServe(node) || nodeId === upcomingHostOf(definition);
+    return isTarget && isSite({ ...noSite, forwardTo: [peer] }) ? [{ peer, at }] : [];
   });
   const hosts: Layout = new Map(
     ring.map((node) => [node.nodeId, { forwardTo: [], acceptFrom: [], hasHttps: servesHttps(node), hash: 0 }]),
@@ -106,7 +117,7 @@ export function layoutKeyOf(definition: Definition): string {
     hasDomain,
     findRelease(definition, release)?.settings.processes,
   ]);
-  return JSON.stringify([sides, definition.adopted]);
+  return JSON.stringify([sides, definition.adopted, guestsOf(definition), upcomingHostOf(definition)]);
 }
 
 /** The part of a service's sites that is the same on all hosts. */
@@ -153,7 +164,7 @@ function gateWithSecrets(definition: Definition): Pick<Site, keyof Gate | 'secre
   return { ...gate, ...(gate.access?.password && { secrets: definition.secrets?.revision ?? '' }) };
 }
 
-function partsOf(definition: Definition): Pick<Site, keyof Gate | 'secrets' | 'uses' | 'host'> {
+function partsOf(definition: Definition): Pick<Site, keyof Gate | 'secrets' | 'uses' | 'host' | 'hold'> {
   const uses = usedBy(definition);
   const [host] = isInternalName(domainsOf(definition)[0])
     ? releasesOf(definition).flatMap(({ domain }) => publicNames(domain))
@@ -162,6 +173,7 @@ function partsOf(definition: Definition): Pick<Site, keyof Gate | 'secrets' | 'u
     ...gateWithSecrets(definition),
     ...(uses.length > 0 && { uses }),
     ...(host && { host }),
+    ...(isPaused(definition) && { hold: true }),
   };
 }
 

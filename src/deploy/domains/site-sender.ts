@@ -4,8 +4,10 @@ import { asClusterError } from '../../errors.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { Site } from '../../ports/proxy.ts';
 import { summaryOf } from '../hosts.ts';
+import { deliverSecrets } from '../secrets/hosts.ts';
 import { hostsBehind } from './former-targets.ts';
 import { takersOf } from './move.ts';
+import { guestsOf } from './plan-sites.ts';
 import { shareKeys } from './share-keys.ts';
 import {
   type Attempt,
@@ -155,6 +157,7 @@ export class SiteSender {
 
     // It is recorded first, because the host may store a site whose response is lost.
     this.attempts.set(keyOf(service, node.nodeId), attempt);
+    await this.deliverPassword(service, node, plan.site);
     const request = { epoch, site: { ...plan.site, v: 2 as const } };
     const { missing, peerKey, closed } = await this.deps.agents(node).call(service, 'site', request, limits);
     Object.assign(attempt, { isStored: true, missing, closed });
@@ -164,6 +167,22 @@ export class SiteSender {
         this.warn(service, node, 'peer certificate', thrown),
       );
     return { ...choice, attempt };
+  }
+
+  /** No deployment brings new secrets to a host that only forwards, but its proxy checks the password too. */
+  private async deliverPassword(service: string, node: NodeInfo, { secrets: revision }: Site): Promise<void> {
+    const { epoch, definitions, members } = this.wanted.latest;
+    const definition = definitions.get(service);
+    if (!revision || definition === undefined || !guestsOf(definition).includes(node.nodeId)) return;
+    // Without them, the host closes the site, and the leader sends it again.
+    await deliverSecrets(this.deps, {
+      service,
+      revision,
+      epoch,
+      node,
+      entitled: true,
+      members: async () => members,
+    }).catch((thrown) => this.warn(service, node, 'password', thrown));
   }
 
   private factsOf(service: string, node: NodeInfo, wanted: Site): SiteFacts {

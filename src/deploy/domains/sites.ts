@@ -22,6 +22,7 @@ import { matchesPlacement } from '../../services/spec.ts';
 import { concurrency, hasInstance, isOnline, summaryOf } from '../hosts.ts';
 import type { Definition } from '../model/definition.ts';
 import type { DeploymentRecord, HostTask } from '../model/record.ts';
+import { guestsOf } from './plan-sites.ts';
 import type { Sites } from './ports.ts';
 import { needsSite } from './rules.ts';
 import { chooseSite, type ServiceSites } from './site-rules.ts';
@@ -162,7 +163,9 @@ async function deliver({ wanted, sender, reads }: SitesState, service: string, e
     const choice = chooseSite(sites, node);
     return choice.kind === 'serve' && choice.site.domains.length > 0;
   };
-  const hosts = wanted.latest.members.filter((node) => summaryOf(node, service) && servesDomain(node));
+  const mayStore = (node: NodeInfo): boolean =>
+    summaryOf(node, service) !== undefined || (isOnline(node) && guestsOf(sites.definition).includes(node.nodeId));
+  const hosts = wanted.latest.members.filter((node) => mayStore(node) && servesDomain(node));
   const deliverTo = (node: NodeInfo): Promise<boolean> =>
     sender.update(service, node, false).then(
       ({ kind }) => kind !== 'leave-alone',

@@ -23,6 +23,8 @@ const callerOf = (definition: Definition): Caller => ({
   routes: definition.routes,
   uses: findRelease(definition, definition.current)?.settings.uses,
 });
+/** The services that the committed release reaches through `uses` and `routes`. */
+export const targetsOfService = (definition: Definition): string[] => targetsOf(callerOf(definition));
 const plannedCaller = ({ routes, target }: DeployInput): Caller => ({ routes, uses: target.settings.uses });
 const deployed = (all: Definition[]): Definition[] => all.filter(({ current }) => current !== null);
 const placed = (hosts: Placement, members: NodeInfo[]): NodeInfo[] =>

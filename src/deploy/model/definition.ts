@@ -26,6 +26,7 @@ import type { ServiceRelease } from '../../services/messages.ts';
 import { overlaps } from '../../services/spec.ts';
 import type { DeploymentSummary, ServiceView } from '../service-api.ts';
 import type { SnapshotSettings } from '../snapshots/api.ts';
+import { type Moves, storedMovesSchema } from '../snapshots/move/state.ts';
 import { awaitedStart, type Restores, storedRestoresSchema } from '../snapshots/restore/state.ts';
 import { storedWatchSchema, type Watch } from '../watch/state.ts';
 import type { LocalRollback } from './local-rollbacks.ts';
@@ -124,6 +125,7 @@ export interface Definition extends Gate {
   pace?: Pace;
   watch?: Watch;
   restore?: Restores;
+  move?: Moves;
   /** No version below this starts. Only the removal of the service lifts it. */
   floor?: string;
   /** Only with a domain. */
@@ -199,6 +201,7 @@ const schema = z.looseObject({
   pace: paceSchema.optional().catch(undefined),
   watch: storedWatchSchema,
   restore: storedRestoresSchema,
+  move: storedMovesSchema,
   floor: z.string().optional(),
   maintenance: z.looseObject({ message: z.string() }).optional(),
   snapshots: z.looseObject({ repository: z.string(), at: z.string(), since: z.string() }).optional(),
@@ -223,6 +226,7 @@ export function newDefinition(name: string, createdBy: string, tombstone: Defini
     last: null,
     installedOn: tombstone?.installedOn ?? [],
     ...(tombstone?.restore && { restore: tombstone.restore }),
+    ...(tombstone?.move && { move: tombstone.move }),
     ...(tombstone?.dataOn && { dataOn: tombstone.dataOn }),
     ...(tombstone?.formerSnapshots && { formerSnapshots: tombstone.formerSnapshots }),
     ...(tombstone?.databaseOn && { databaseOn: tombstone.databaseOn }),

@@ -22,6 +22,7 @@ import type { GatherDeps } from '../1-gather/gather.ts';
 import { type DeploymentsDeps, isOnline, readMembers } from '../hosts.ts';
 import { type Definition, readDefinition, unlessRemoved } from '../model/definition.ts';
 import type { ScheduleView } from '../service-api.ts';
+import { isPaused } from '../snapshots/move/state.ts';
 import { whySchedulesWait } from '../snapshots/restore/state.ts';
 import { createSnapshotRound } from '../snapshots/round.ts';
 import type { ScheduleRequest } from './api.ts';
@@ -160,7 +161,8 @@ export function createScheduler(deps: GatherDeps): Scheduler {
     const deployedMs = Math.max(resumedMs, Date.parse(last?.endedAt || last?.startedAt || ''));
     return {
       spec: schedulesOf(definition).get(schedule),
-      service: definition === null ? 'removed' : definition.stopped ? 'stopped' : 'running',
+      // A time that is due during the pause of a move waits for the new host.
+      service: definition === null ? 'removed' : definition.stopped && !isPaused(definition) ? 'stopped' : 'running',
       waits: whySchedulesWait(definition),
       generation,
       nowMs,

@@ -2,6 +2,7 @@
 import type { Refusal } from '../../base/refusal.ts';
 import type { SealedSecret } from '../../ports/services.ts';
 import type { Coverage, Retention, SnapshotInfo, TaskProgress, TaskStatus, TestResult } from '../../ports/snapshots.ts';
+import type { MoveCalls } from './move/api.ts';
 
 /** `repository` is for display. `keys` is sealed for the service's recipients. */
 export interface RepositoryAccess {
@@ -90,6 +91,8 @@ export interface ReplacedData extends TaskRef {
   version: string | null;
   /** No snapshot has its files in these paths. */
   excluded: string[] | null;
+  /** A move has left it: the 'old' copy on its source, or the 'partial' one on a target. No undo swaps it back. */
+  ofMove?: 'old' | 'partial';
 }
 
 export interface UndoPlan {
@@ -102,7 +105,7 @@ export interface UndoPlan {
 }
 
 /** Every request also has `action`, `service` and `by`. */
-export interface SnapshotCalls {
+export interface SnapshotCalls extends MoveCalls {
   /** Stores the settings after a host has opened the repository. Without `access`, it keeps the repository. */
   setup: {
     request: { access?: RepositoryAccess; at?: string; keep?: Partial<Retention>; dryRun?: true };
@@ -124,7 +127,9 @@ export interface SnapshotCalls {
   /** Swaps that data back, with the release that ran on it. */
   undo: { request: { id: string; data?: string; noStart?: true }; result: RestoreView };
   restoreStatus: { request: object; result: RestoreView | null };
-  /** Deletes the data that restores have replaced: all, or `only` that with these ids. */
+  /** From 0.9.0 on: what restores and moves have left, newest first. */
+  replacedData: { request: object; result: { all: ReplacedData[] } };
+  /** Deletes the data that restores and moves have left: all, or `only` that with these ids. */
   discard: { request: { only?: string[] }; result: { paths: string[] } };
   /** After a restore on a new cluster: starts workers, the application's schedules and pruning. */
   resume: { request: object; result: { resumed: string[] } };

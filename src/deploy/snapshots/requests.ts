@@ -23,6 +23,7 @@ const count = z.int().min(0).max(10_000).exactOptional();
 const keep = z.strictObject({ daily: count, weekly: count, monthly: count, days: count });
 const flag = z.literal(true).exactOptional();
 const choice = { access, copyOf: serviceNameSchema.exactOptional(), skipFailed: flag, noStart: flag };
+const moveChoice = { to: nodeId, acceptDowntime: flag, acceptLoss: flag };
 
 /** An unknown field is refused, because the caller relies on its effect. */
 const request = <Action extends SnapshotAction, Shape extends z.ZodRawShape>(action: Action, shape: Shape) =>
@@ -47,9 +48,27 @@ export const snapshotRequestSchema: z.ZodType<SnapshotRequest> = z.discriminated
   request('restoreStatus', {}),
   request('discard', { only: z.array(id).max(1_000).exactOptional() }),
   request('resume', {}),
+  request('replacedData', {}),
+  request('planMove', moveChoice),
+  request('move', { ...moveChoice, id }),
+  request('moveStatus', {}),
+  request('abortMove', {}),
 ]);
 
-const readOnly: readonly SnapshotAction[] = ['list', 'task', 'planRestore', 'planUndo', 'restoreStatus'];
+const readOnly: readonly SnapshotAction[] = [
+  'list',
+  'task',
+  'planRestore',
+  'planUndo',
+  'restoreStatus',
+  'replacedData',
+  'planMove',
+  'moveStatus',
+];
+/** A restore or a move may have filled the disk of the audit log, and these are the way out. */
+const waysOut: readonly SnapshotAction[] = ['discard', 'undo', 'abortMove'];
+
+const wordsOfMoves: Partial<Record<SnapshotAction, string>> = { move: 'move', abortMove: 'abort the move' };
 
 /** Returns null for a request that changes nothing. */
 export function describeSnapshotRequest({ json }: { json: string }): { what: string; stopsOrRollsBack?: true } | null {
@@ -58,7 +77,10 @@ export function describeSnapshotRequest({ json }: { json: string }): { what: str
   const { value } = parsed;
   if (readOnly.includes(value.action) || 'dryRun' in value) return null;
   const words = [
-    `service ${value.service}: snapshots ${value.action}`,
+    `service ${value.service}: ${wordsOfMoves[value.action] ?? `snapshots ${value.action}`}`,
+    'to' in value && `to ${value.to}`,
+    'acceptDowntime' in value && 'accepting downtime',
+    'acceptLoss' in value && 'accepting the loss of data',
     'snapshot' in value && value.snapshot?.slice(0, 8),
     'copyOf' in value && `as a copy of ${value.copyOf}`,
     'skipFailed' in value && 'without failed objects',
@@ -69,6 +91,5 @@ export function describeSnapshotRequest({ json }: { json: string }): { what: str
     'keep' in value && `keeping ${JSON.stringify(value.keep)}`,
   ];
   const what = `${words.filter(Boolean).join(' ')}, by ${value.by || 'unknown'}`;
-  // A restore may have filled the disk of the audit log, and these two are the way out.
-  return { what, ...((value.action === 'discard' || value.action === 'undo') && { stopsOrRollsBack: true }) };
+  return { what, ...(waysOut.includes(value.action) && { stopsOrRollsBack: true }) };
 }

@@ -6,7 +6,7 @@ import { concurrency, isOnline } from '../hosts.ts';
 import type { Definition } from '../model/definition.ts';
 import { dueTask, hourMs } from './due.ts';
 import { obtainKey, storedKey, type TaskHost } from './keys.ts';
-import { awaitedStart, isRestoring } from './restore/state.ts';
+import { awaitedStart, isReplacingData } from './restore/state.ts';
 import { snapshotHostsOf } from './rules.ts';
 import { changeRecord, type HostRecord, recordFor } from './stored.ts';
 import { beginTask, recordStatus, snapshotsOf } from './take.ts';
@@ -91,7 +91,7 @@ function planRound(
       const isNew = record?.setup !== settings.since;
       if (isNew || (isOnline(node) && !chores.has(key) && !storedKey(record, settings.keys)))
         chores.set(key, () => enrol(deps, definition, host, nowMs));
-      if (isNew || !isOnline(node) || isRestoring(definition) || !isFree(key)) return [];
+      if (isNew || !isOnline(node) || isReplacingData(definition) || !isFree(key)) return [];
       // `snapshots.dump` would overwrite a restored dump that the user has yet to load.
       if (awaitedStart(definition)?.nodeId === node.nodeId) return [];
       const task = dueTask(deps.snapshotTimes(settings.at, record), record, nowMs);

@@ -87,8 +87,8 @@ export async function runTask<Task extends SnapshotTask>(
     const waitedMs = clock.nowMs() - startMs;
     if (waitedMs >= timeoutMs) {
       await stopTask(deps, host, id);
-      if (task.does === 'swap')
-        throw new ClusterError('refused', `the swap took over ${timeoutMs / 1000}s`, { nodeId });
+      if (task.does === 'swap' || task.does === 'survey')
+        throw new ClusterError('refused', `the ${task.does} took over ${timeoutMs / 1000}s`, { nodeId });
       throw new ClusterError('refused', `${nodeId} did not read the repository within ${timeoutMs / 1000}s`, {
         nodeId,
         next: 'check that the host can reach it, or try again when its running snapshot has ended',

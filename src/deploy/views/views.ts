@@ -32,6 +32,7 @@ import type { DeploymentRecord } from '../model/record.ts';
 import { nameSome } from '../model/task-rules.ts';
 import { viewSchedules } from '../schedules/views.ts';
 import type { InstanceView, ServiceDetail, ServiceReleaseRow, ServiceView } from '../service-api.ts';
+import { forwardersOf, isMoving, moveNotes } from '../snapshots/move/state.ts';
 import { awaitedStart, awaitsResume, isRestoring, pruningWaits, restoreNotes } from '../snapshots/restore/state.ts';
 import { viewSnapshots } from '../snapshots/views.ts';
 import { awaitsRetry, watchedUntil } from '../watch/state.ts';
@@ -124,6 +125,10 @@ export function viewOf(
   const singletons = singletonViews(definition, members, assignments?.get(name));
   const notes = [
     ...restoreNotes(definition),
+    ...moveNotes(
+      definition,
+      members.some((node) => summaryOf(node, name)?.state === 'healthy'),
+    ),
     ...dataNotes(definition, members),
     ...processNotes(definition, members, singletons),
     ...adoptionNotes(scopeOf(definition), members),
@@ -160,7 +165,7 @@ export function viewOf(
     ...(until && whyNoRollback(definition) && { watchOnlyNotifies: true }),
     ...(quorum && { quorum }),
     nodes: members
-      .filter((node) => hasInstance(node, name) || isPlaced(node))
+      .filter((node) => (hasInstance(node, name) && !summaryOf(node, name)?.sealed) || isPlaced(node))
       .map((node) => {
         const member = roles.get(node.nodeId);
         const unplaced = unplacedOf(definition, node);
@@ -184,7 +189,18 @@ export function viewOf(
         ...(awaited && { awaitsStartOn: awaited.nodeId }),
       },
     }),
+    ...viewMove(definition),
     ...(notes.length > 0 ? { notes } : {}),
+  };
+}
+
+function viewMove(definition: Definition): Pick<ServiceView, 'move' | 'forwardedBy'> {
+  if (definition.move === undefined) return {};
+  const { id, from, to, phase } = definition.move.latest;
+  const forwardedBy = definition.domains === undefined ? [] : forwardersOf(definition);
+  return {
+    move: { id, from, to, phase, isRunning: isMoving(definition) },
+    ...(forwardedBy.length > 0 && { forwardedBy }),
   };
 }
 

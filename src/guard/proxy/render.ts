@@ -8,7 +8,7 @@ import { gzipBackend } from './compression.ts';
 import type { RouteRecord } from './files.ts';
 import { countersFrontend, peersFrontend, publicFrontend, routerFrontend } from './frontends.ts';
 import { locationScript } from './location.ts';
-import { checked, type ProxyMap, routeEntries, siteMaps } from './maps.ts';
+import { checked, type ProxyMap, routeEntries, type ServedService, siteMaps } from './maps.ts';
 import { bind, type ProxyInput, page, section, serverTimeout } from './sections.ts';
 import { waitScript } from './wait-script.ts';
 
@@ -54,9 +54,13 @@ export function render(input: ProxyInput): Rendered {
   ].join('\n\n');
   const configId = digestOf([globalSection(input, ''), sections, luaScript, peer?.summary.ca].join());
   const config = `# Written by claudecluster, which overwrites any change.\n${globalSection(input, configId)}\n\n${sections}\n`;
-  const routes = new Map(services.flatMap(({ name, route }) => routeEntries(name, route)));
+  const routes = new Map(services.flatMap((service) => routeEntries(service.name, routeOf(service))));
   return { config, configId, routes, ...siteMaps(input.services) };
 }
+
+/** During a hold, an instance is expected on one of the hosts, so requests wait for it. */
+const routeOf = ({ site, route }: ServedService): RouteRecord | null =>
+  site.hold && route ? { ...route, isIdle: false } : route;
 
 /** Throws ClusterError 'usage' for a route that `render` would refuse. */
 export function checkRoute(name: string, route: RouteRecord): void {

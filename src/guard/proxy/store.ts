@@ -135,7 +135,15 @@ function prepareSite(paths: ProxyPaths, name: string): void {
   const known = (stored?.isDoubtful ? null : stored?.site) ?? readRecord(paths, `${name}.site`);
   const parts = partsOf(known ?? {});
   const closed = preparePassword(paths, name, parts);
-  const { digest = '', domains = [], forwardTo = [], acceptFrom = [], challenges = [], maintenance } = known ?? {};
+  const {
+    digest = '',
+    domains = [],
+    forwardTo = [],
+    acceptFrom = [],
+    challenges = [],
+    maintenance,
+    hold,
+  } = known ?? {};
   const opened = openStored(paths, name);
   const [expiresAt] = opened.map(({ sealed }) => leafExpiry(sealed.chain)).sort();
   const certificates = opened.map(({ sealed: { domain, chain }, pem }) => {
@@ -155,6 +163,7 @@ function prepareSite(paths: ProxyPaths, name: string): void {
     ...(known && isRestricted(known) && { domains: [], restricted: domains }),
     ...(known?.redirects && { redirects: known.redirects }),
     ...(maintenance && { maintenance }),
+    ...(hold && { hold }),
     ...(expiresAt && { expiresAt }),
     missing: domains.filter(isMissing),
     storedAtMs: statSync(siteFile(paths, name)).mtimeMs,
@@ -184,7 +193,8 @@ function storeSite(paths: ProxyPaths, name: string, site: Site, disk: Disk): str
   const closed = site.maintenance && { maintenance: { message: site.maintenance.message } };
   const parts = partsOf(site.v ? site : (readStored(paths, name)?.site ?? readRecord(paths, `${name}.site`) ?? {}));
   const names = { domains, ...(redirects && { redirects }), ...parts };
-  const text = storedText({ digest, ...names, forwardTo, acceptFrom, certificates, challenges, missing, ...closed });
+  const states = { ...closed, ...(site.hold && { hold: site.hold }) };
+  const text = storedText({ digest, ...names, forwardTo, acceptFrom, certificates, challenges, missing, ...states });
   if (text !== readOrEmpty(siteFile(paths, name))) {
     createServiceBase(baseOf(paths, name), disk);
     writeTextAtomic(siteFile(paths, name), text, disk);

@@ -20,6 +20,7 @@ import { replicasOnTrial } from './replicas.ts';
 import { placeOf } from './slots/slot-states.ts';
 import { readTrialProcess } from './slots/slots.ts';
 import { isBarred, readFloor } from './start/floor.ts';
+import { readSeal } from './start/seal.ts';
 import { reportCounts } from './verdict/counts.ts';
 import { readCrashExcuse } from './verdict/crash-excuse.ts';
 import { diskFullCause, findExternalCause, type TrialFacts } from './verdict/external-cause.ts';
@@ -29,7 +30,8 @@ export type ServiceRollbackRecord = RollbackRecord & ServiceRollback;
 
 export interface InstanceOnDisk
   extends Pick<InstanceReport, 'trial' | 'excuse' | 'lastRollback' | 'installed' | 'staged' | 'changed' | 'secrets'>,
-    Pick<InstanceReport, 'lastBeside' | 'requests' | 'requestsAfter' | 'undecided' | 'floor' | 'crashExcuse'> {
+    Pick<InstanceReport, 'lastBeside' | 'requests' | 'requestsAfter' | 'undecided' | 'floor' | 'crashExcuse'>,
+    Pick<InstanceReport, 'sealed'> {
   /** By `claudecluster stop`. */
   stopped: boolean;
 }
@@ -47,6 +49,7 @@ export function readInstance(
   const complete = completeReleases(base);
   const changed = readDamage(base).flatMap(({ release, why }) => (complete.includes(release) ? { release, why } : []));
   const floor = readFloor(base);
+  const sealed = readSeal(base);
   const secrets = { ...readRevisions(base), running: readProcess(reader)?.secrets ?? '' };
   return {
     trial: readTrialView(base, trialClock(reader), reader.bootId) ?? unfinishedRollback(trial, installed),
@@ -59,6 +62,7 @@ export function readInstance(
     staged: [...new Set([...complete.filter((hash) => !changed.some((one) => one.release === hash)), emptyRelease])],
     ...(changed.length > 0 && { changed }),
     ...(floor && { floor }),
+    ...(sealed && { sealed }),
     stopped: isStopped(base, installed),
     ...(Object.values(secrets).some((revision) => revision !== '') ? { secrets } : {}),
   };

@@ -30,6 +30,10 @@ const rules: Record<SnapshotTask['does'], { minutes: number; isShared?: true; wr
   test: { minutes: 720, writes: true },
   fetch: { minutes: 720, writes: true },
   rehearse: { minutes: 240, writes: true },
+  survey: { minutes: 10, isShared: true },
+  send: { minutes: 2_880 },
+  receive: { minutes: 2_880, writes: true },
+  'set-aside': { minutes: 10 },
 };
 
 /** `stop` ends the task as failed. A task that has a result does not run again. Never rejects. */

@@ -1,10 +1,10 @@
-/** Starts and stops the tasks of snapshots. All functions run in the service's request queue. */
+/** Starts and stops the tasks of snapshots and moves, and seals the data for a move. All functions run in the service's request queue. */
 import { existsSync } from 'node:fs';
 import { ClusterError } from '../../errors.ts';
 import type { TaskStatus } from '../../ports/snapshots.ts';
 import { releasePath } from '../../release/store.ts';
 import { createServiceBase, emptyRelease } from '../../services/base-directory.ts';
-import type { HostRequest, SnapshotTaskRequest } from '../../services/service-host.ts';
+import type { HostRequest, SealRequest, SnapshotTaskRequest } from '../../services/service-host.ts';
 import { isStopped, readProcess } from '../service/files.ts';
 import type { ServiceGuardDeps, SnapshotRunner } from '../service/ports.ts';
 import { readReplicas } from '../service/replicas.ts';
@@ -12,6 +12,7 @@ import { lostResult, unfinishedJob } from '../service/requests/jobs.ts';
 import { endAllRuns } from '../service/requests/runs.ts';
 import { endBeforeRemoval } from '../service/slots/slot-requests.ts';
 import { readSlots } from '../service/slots/slots.ts';
+import { liftSeal, readSeal, writeSeal } from '../service/start/seal.ts';
 import { openTrial, readInstalled } from '../trial/trial-view.ts';
 import { afterTask, failureOf, readMark, readTaskStatus, unfinishedTasks, writeMark, writeProgress } from './marks.ts';
 
@@ -48,7 +49,10 @@ export async function applySnapshotRequest(deps: ServiceGuardDeps, request: Snap
     return writeMark(deps, id, { status: failureOf('not started: it was cancelled') });
   const { task } = request;
   // Otherwise a swap can only confirm that the service has the data already.
-  const isDown = (isStopped(deps.base) || readInstalled(deps.base) === emptyRelease) && openTrial(deps.base) === null;
+  const isDown = runsNothing(deps);
+  // They would start the databases, or save a copy that another host has overtaken.
+  if (routine.includes(task.does) && readSeal(deps.base) !== undefined)
+    return writeMark(deps, id, { status: failureOf(`${deps.service} has moved to another host, or is moving`) });
   const final = task.does === 'save' ? task.final : undefined;
   if (final && !isDown) return writeMark(deps, id, { status: failureOf(`${deps.service} is not stopped`) });
   // A request that arrives after the deletion would make empty data the newest snapshot.
@@ -63,6 +67,23 @@ export async function applySnapshotRequest(deps: ServiceGuardDeps, request: Snap
     // A service manager may have accepted a start that timed out.
     if (!(await runner.isRunning(id))) afterTask(deps, id, failureOf(thrown));
   });
+}
+
+const runsNothing = ({ base }: ServiceGuardDeps): boolean =>
+  (isStopped(base) || readInstalled(base) === emptyRelease) && openTrial(base) === null;
+
+/** After a seal, only the databases may still run. Throws like `applySnapshotRequest`, and 'refused' unless it is stopped. */
+export async function applySealRequest(deps: ServiceGuardDeps, request: SealRequest): Promise<void> {
+  createServiceBase(deps.base, deps.disk);
+  if (request.verb === 'unseal') {
+    // A last pass that is still under way would stop the databases again.
+    await endTasks(deps, ['send']);
+    return liftSeal(deps, request.move);
+  }
+  if (!runsNothing(deps)) throw new ClusterError('refused', `${deps.service} is not stopped on this host`);
+  // The seal comes first, so that nothing starts in the place of what ends.
+  writeSeal(deps, request);
+  await endUsersOfData(deps);
 }
 
 async function runningTasks(deps: ServiceGuardDeps, kinds: unknown[]): Promise<string[]> {
@@ -86,9 +107,9 @@ export async function endRehearsals(deps: ServiceGuardDeps): Promise<void> {
   for (const id of await runningTasks(deps, ['rehearse'])) await runnerOf(deps).stop(id);
 }
 
-async function endRoutineTasks(deps: ServiceGuardDeps): Promise<void> {
-  for (const id of await runningTasks(deps, routine)) await runnerOf(deps).stop(id);
-  await awaitEnd(deps, 'a snapshot', async () => (await runningTasks(deps, routine)).length > 0);
+async function endTasks(deps: ServiceGuardDeps, kinds: string[]): Promise<void> {
+  for (const id of await runningTasks(deps, kinds)) await runnerOf(deps).stop(id);
+  await awaitEnd(deps, 'a snapshot', async () => (await runningTasks(deps, kinds)).length > 0);
 }
 
 async function endUsersOfData(deps: ServiceGuardDeps): Promise<void> {
@@ -97,7 +118,7 @@ async function endUsersOfData(deps: ServiceGuardDeps): Promise<void> {
   const hasJob = async (): Promise<boolean> => job !== '' && (await unit.jobs?.isRunning(job)) === true;
   if (await hasJob()) await unit.jobs?.stop(job);
   await endAllRuns(deps);
-  await endRoutineTasks(deps);
+  await endTasks(deps, routine);
   await awaitEnd(deps, 'a process', async () => {
     await unit.refresh?.().catch(() => {});
     const records = [readProcess(deps), ...readReplicas(deps).values(), ...readSlots(deps).values()];
@@ -129,5 +150,5 @@ export async function requireNoRestore(deps: ServiceGuardDeps, kinds = ['swap'])
 /** A service that is being restored on a new host looks like a leftover. Throws ClusterError 'unavailable'. */
 export async function endTasksBeforeRemoval(deps: ServiceGuardDeps): Promise<void> {
   await requireNoRestore(deps, ['open', 'list', 'describe', 'fetch', 'swap', 'discard']);
-  await endRoutineTasks(deps);
+  await endTasks(deps, routine);
 }

@@ -43,6 +43,7 @@ import { keepKnownData, takeKnownData } from './known-aside.ts';
 import { noteUnrestoredFiles, requireNoLinkedFiles } from './linked-files.ts';
 import { readMark, writeMark } from './marks.ts';
 import { contentsOf, type MetaFiles, restoreSecrets, secretsOf, variablesOf, writeMeta } from './meta.ts';
+import { moveTasks } from './move-tasks.ts';
 import type { ConductorDeps } from './ports.ts';
 import { type Conductor, checked, isTexts, partOf, spareBytesOf, step, withOutput, workDir } from './step.ts';
 
@@ -291,6 +292,7 @@ const tasks: { [One in Does]: (run: Conductor, task: Task<One>) => Promise<TaskR
   test,
   fetch,
   rehearse,
+  ...moveTasks,
   async open(run, task) {
     const repository = repositoryOf(run, task);
     const { created } = await step(run, 'open', { ...repository, create: task.create }, {});

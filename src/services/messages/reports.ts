@@ -271,6 +271,9 @@ export const report = z.object({
   smoke: smokeReport.exactOptional(),
   /** As in `InstanceSummary`. */
   floor: word.exactOptional(),
+  sealed: z.object({ move: word, to: word }).exactOptional(),
+  /** The requests that have ended since the host's site began to hold them. A restart of the daemon loses the count. */
+  heldRequests: z.object({ total: count, failed: count }).exactOptional(),
   /** Absent once that process has ended for good. */
   beside: beside.exactOptional(),
   /** The evidence of the latest `stopBeside` with a `cause`. */
@@ -326,6 +329,8 @@ export const hostFacts = z.object({
   memory: z.object({ availableBytes: amount, webBytes: amount }).exactOptional(),
   /** With `withImage`: why the service cannot enter an image, and the remedy. */
   imageProblem: z.object({ seen: sentence, next: sentence }).exactOptional(),
+  /** With `reach`: why the host cannot connect. */
+  unreachable: sentence.exactOptional(),
   /** Those of the requested Debian packages that the host lacks. */
   missingPackages: packageNames.exactOptional(),
   /** With `replacedBy`: the `writable` of the committed release, unless that is the one named. From 0.9.0 on. */

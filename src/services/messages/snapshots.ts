@@ -93,6 +93,22 @@ const rehearsedQueries = z.object({
   maskedUnprepared: count.exactOptional(),
 });
 
+const postgresVersion = z.object({ major: count, extensions: z.array(word).max(2_000) });
+
+const survey = z.object({
+  directory: sentence,
+  bytes: count,
+  files: count,
+  spareBytes: count,
+  partialBytes: count,
+  hasVirtualenv: z.literal(true).exactOptional(),
+  notes,
+  environment: z.object({ file: sentence, digest: word }),
+  obstacles: z.array(z.object({ seen: sentence, next: sentence })).max(20),
+  data: z.object({ postgres: postgresVersion.exactOptional(), redis: z.literal(true).exactOptional() }),
+  installed: z.object({ postgres: z.array(postgresVersion).max(20), redis: version }),
+});
+
 const results: { [Does in keyof TaskResults]: z.ZodType<TaskResults[Does]> } = {
   open: z.object({ created: z.boolean() }),
   test: z.object({ snapshot, started: z.boolean(), why: sentence, coverage: coverage.exactOptional() }),
@@ -107,6 +123,10 @@ const results: { [Does in keyof TaskResults]: z.ZodType<TaskResults[Does]> } = {
   }),
   swap: z.object({ path: sentence.nullable() }),
   discard: z.strictObject({}),
+  survey,
+  send: z.strictObject({}),
+  receive: z.object({ copiedBytes: count, totalBytes: count }),
+  'set-aside': z.object({ path: sentence.nullable() }),
   rehearse: z.object({
     release: hash,
     from: hash,

@@ -1,4 +1,5 @@
 /** Validates the tasks of snapshots for root, which trusts neither the daemon nor a step. Builtins only. */
+import { addressPattern } from '../../base/address.ts';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { isServiceName } from '../../base/service-names.ts';
 import { isCount, isRecord, isRevision, isText } from '../../base/strict-fields.ts';
@@ -46,6 +47,7 @@ const settings = shaped({
 const reason = oneOf(...snapshotReasons);
 const final = absentOr(shaped({ release: isBuildHash }));
 const unstarted = absentOr(shaped({ release: isBuildHash, secrets: absentOr(isRevision) }));
+const ofPass = { move: isRunId, pass: oneOf('hot', 'last') };
 
 const fieldsOfTask: Record<SnapshotTask['does'], Record<string, Check>> = {
   open: { ...ofRepository, create: isFlag },
@@ -69,6 +71,10 @@ const fieldsOfTask: Record<SnapshotTask['does'], Record<string, Check>> = {
   swap: { aside: isRunId, to: oneOf('restored', 'replaced'), asItIs: absentOr(isFlag), unstarted },
   discard: { aside: isRunId },
   rehearse: { release: isBuildHash, secrets: isRevision, domains: listOf(2 * domainsMax, isDomain) },
+  survey: { salt: isRunId },
+  send: { ...ofPass, to: isNodeId },
+  receive: { ...ofPass, from: shaped({ nodeId: isNodeId, address: matches(addressPattern) }), sender: isRunId },
+  'set-aside': { move: isRunId },
 };
 
 export const isSnapshotTask = (value: unknown): value is SnapshotTask =>

@@ -3,6 +3,7 @@
 import { ClusterError } from '../../../errors.ts';
 import { refuseStaleEpoch } from '../../../guard/epoch.ts';
 import type { SecretCommands, SiteCommands } from '../../../services/messages.ts';
+import type { HeldRequests } from '../traffic/held-requests.ts';
 import { type BuildOrders, type CommandDeps, type CommandParts, createFences, type Handlers } from './commands.ts';
 import { createRehearsalWatch, digestPaths } from './rehearsals.ts';
 
@@ -14,7 +15,11 @@ export interface SnapshotSupport {
 
 export function createUnheldCommands(
   deps: CommandDeps & SnapshotSupport,
-  { announced, monitorOf }: Pick<CommandParts, 'announced' | 'monitorOf'>,
+  {
+    announced,
+    monitorOf,
+    heldRequests,
+  }: Pick<CommandParts, 'announced' | 'monitorOf'> & { heldRequests: HeldRequests },
 ): Handlers<
   | 'startJob'
   | 'stopJob'
@@ -31,6 +36,8 @@ export function createUnheldCommands(
   | 'member'
   | 'stepDown'
   | 'floor'
+  | 'seal'
+  | 'unseal'
   | keyof SecretCommands
   | keyof SiteCommands
 > {
@@ -52,7 +59,11 @@ export function createUnheldCommands(
     return deps.builds;
   };
   return {
-    site: (service, { epoch, site }) => askProxy(service, 'site', epoch, { site }),
+    async site(service, { epoch, site }) {
+      const stored = await askProxy(service, 'site', epoch, { site });
+      heldRequests.noteSite(service, site.hold === true);
+      return stored;
+    },
     shareCertificates: (service, { epoch, publicKey }) => askProxy(service, 'shareCertificates', epoch, { publicKey }),
     peerCertificate: (service, { epoch, peer }) => askProxy(service, 'peerCertificate', epoch, { peer }),
     async startJob(service, { updateId, epoch, kind, release, secrets }) {
@@ -122,6 +133,16 @@ export function createUnheldCommands(
     async floor(service, { epoch, below }) {
       await admit(epoch);
       await announced(service, host.request(service, { verb: 'floor', below }));
+      return null;
+    },
+    async seal(service, { epoch, move, to }) {
+      await admit(epoch);
+      await announced(service, host.request(service, { verb: 'seal', move, to }));
+      return null;
+    },
+    async unseal(service, { epoch, move }) {
+      await admit(epoch);
+      await announced(service, host.request(service, { verb: 'unseal', move }));
       return null;
     },
     async member(service, { release, withOutput }) {

@@ -4,6 +4,7 @@ import { isStopped, readRevisions, specOf } from '../../../guard/service/files.t
 import { readLocalRollback } from '../../../guard/service/releases/local-rollback-mark.ts';
 import { readFloor } from '../../../guard/service/start/floor.ts';
 import { asOneProcess } from '../../../guard/service/start/recycling.ts';
+import { readSeal } from '../../../guard/service/start/seal.ts';
 import { readInstalled } from '../../../guard/trial/trial-view.ts';
 import type { Logger } from '../../../ports/logger.ts';
 import type { ServiceSpec } from '../../../ports/services.ts';
@@ -31,6 +32,7 @@ export function createFactsReader({ host, logger }: { host: ServiceHost; logger:
   /** The revision changes only with a trial, and a committed trial has replaced the process. */
   let secretsReadFor: string | null = null;
   let floor: string | undefined;
+  let sealed: DiskFacts['sealed'];
   let isUnsure = true;
   let site: DiskFacts['site'];
   let beside: BesideProcess | null = null;
@@ -52,6 +54,7 @@ export function createFactsReader({ host, logger }: { host: ServiceHost; logger:
     if (mayDiffer || site !== undefined) site = host.proxy?.site(name) ?? undefined;
     if (mayDiffer || beside !== null) beside = host.beside?.(name) ?? null;
     if (mayDiffer) floor = readFloor(base);
+    if (mayDiffer) sealed = readSeal(base);
     isUnsure = false;
     // The two have changed places between the reads.
     if (beside !== null && beside.incarnation === process?.incarnation) process = readWeb();
@@ -83,6 +86,7 @@ export function createFactsReader({ host, logger }: { host: ServiceHost; logger:
           stopped,
           site,
           floor,
+          sealed,
         };
         if (beside === null) return facts;
         const takesOver = isPrevious && spec !== null && beside.state === 'running' && !isOutdated(beside);

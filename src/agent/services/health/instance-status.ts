@@ -31,6 +31,7 @@ export interface DiskFacts {
   adopted: Adoption | null;
   localRollback?: string | undefined;
   floor?: string | undefined;
+  sealed?: InstanceSummary['sealed'] | undefined;
   site?: { domains: string[]; summary: SiteSummary } | undefined;
   beside?: { process: BesideProcess; spec: ServiceSpec | null };
   /** The manifest of the previous process, while it serves on and the installed release waits beside it. */
@@ -273,6 +274,7 @@ export function summarise(now: InstanceStatus, lastResort: boolean): InstanceSum
     ...(lastResort && { lastResort }),
     ...(now.localRollback && { localRollback: now.localRollback }),
     ...(now.floor && { floor: now.floor }),
+    ...(now.sealed && { sealed: now.sealed }),
     ...(adopted !== null && { adopted }),
     ...(now.findings.outageIn !== undefined && { outageIn: now.findings.outageIn }),
     ...(beside && { beside: { release: beside.release, state: beside.state } }),

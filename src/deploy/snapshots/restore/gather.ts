@@ -37,7 +37,7 @@ export interface Gathered {
 const awaited = { timeoutMs: 120_000 };
 
 /** Throws ClusterError 'not-found'. */
-export async function existing({ store }: RestoreDeps, service: string): Promise<Definition> {
+export async function existing({ store }: Pick<RestoreDeps, 'store'>, service: string): Promise<Definition> {
   const definition = unlessRemoved((await readDefinition(store, service)).definition);
   if (definition !== null) return definition;
   const next = '`claudecluster services` lists the services';

@@ -26,7 +26,7 @@ import { addSecrets, takeOver } from './take-over.ts';
 
 export interface RestoreDeps extends GatherDeps {
   certificates: LeaderCertificates;
-  startDeployment(request: DeployRequest): Promise<unknown>;
+  startDeployment(request: DeployRequest): Promise<{ id: string }>;
   /** Makes the leader's loop run a round. */
   wake(): void;
 }
@@ -201,7 +201,8 @@ function requestOf({ name: service, restore: { latest } }: Restoring, action: 's
   return { service, action, by: `${by}, for a restore`, isOperator: true, restore: id, ...target };
 }
 
-async function firstRefusal(deps: GatherDeps, request: DeployRequest): Promise<Refusal | undefined> {
+/** Throws ClusterError 'unavailable' for a refusal that may pass. */
+export async function firstRefusal(deps: GatherDeps, request: DeployRequest): Promise<Refusal | undefined> {
   const [first] = preflight(await gather(deps, request, null)).refusals;
   if (first?.code !== 'no-hosts' && first?.code !== 'update-running') return first;
   throw new ClusterError('unavailable', first.seen, { next: first.next });

@@ -29,6 +29,7 @@ import {
 } from '../../model/definition.ts';
 import { processesOf } from '../../model/processes.ts';
 import type { RestoreView, SnapshotCalls, SnapshotRequest } from '../api.ts';
+import { discardCopies, listCopies } from '../move/copies.ts';
 import { throwFirst } from '../rules.ts';
 import { type Described, existing, type Gathered, gatherPlan } from './gather.ts';
 import { additionsOf, restoredEngines } from './input.ts';
@@ -47,7 +48,15 @@ import {
   type Source,
 } from './state.ts';
 
-type RestoreAction = 'planRestore' | 'restore' | 'restoreStatus' | 'planUndo' | 'undo' | 'discard' | 'resume';
+type RestoreAction =
+  | 'planRestore'
+  | 'restore'
+  | 'restoreStatus'
+  | 'planUndo'
+  | 'undo'
+  | 'replacedData'
+  | 'discard'
+  | 'resume';
 
 export interface LeaderRestores {
   /** They throw ClusterError. */
@@ -103,7 +112,17 @@ export function createRestores(deps: RestoreDeps): LeaderRestores {
       planUndo: async (request) => (await planUndo(deps, await existing(deps, request.service), request)).plan,
       undo: (request) => once(request, (epoch) => beginUndo(deps, request, epoch)),
       restoreStatus: ({ service }) => statusOf(service),
-      discard: async (request) => discard(deps, request, await ownEpoch(deps)),
+      async replacedData({ service }) {
+        const definition = await existing(deps, service);
+        const all = [...listReplaced(definition), ...listCopies(definition)];
+        return { all: all.sort((one, two) => (two.at ?? '').localeCompare(one.at ?? '')) };
+      },
+      async discard(request) {
+        const epoch = await ownEpoch(deps);
+        const { paths } = await discard(deps, request, epoch);
+        const ofMoves = await discardCopies(deps, await existing(deps, request.service), request.only, epoch);
+        return { paths: [...paths, ...ofMoves] };
+      },
       resume: async ({ service }) => resume(deps, service, await ownEpoch(deps)).finally(deps.wake),
     },
     tend(definitions, epoch, signal) {

@@ -8,6 +8,7 @@ import { ClusterError } from '../../../errors.ts';
 import type { Gate } from '../../../ports/proxy.ts';
 import type { ServiceSettings, SnapshotInfo } from '../../../ports/snapshots.ts';
 import type { RepositoryAccess, RestoreView } from '../api.ts';
+import { isMoving, type Moves, refuseDuringMove } from '../move/state.ts';
 
 /** One restore, or the undoing of one. */
 export interface Restore extends Omit<RestoreView, 'progress' | 'isUndo' | 'replacedData'> {
@@ -98,10 +99,13 @@ export const storedRestoresSchema = z
   .catch(undefined);
 
 /** The part of a definition that matters here. */
-type Restored = { name: string; restore?: Restores } | null;
+type Restored = { name: string; restore?: Restores; move?: Moves } | null;
 
 export const isRestoring = (definition: Restored): boolean =>
   ['fetching', 'stopping', 'swapping', 'starting'].includes(definition?.restore?.latest.phase ?? '');
+
+/** Whether a restore or a move runs. Only its own deployments may begin meanwhile. */
+export const isReplacingData = (definition: Restored): boolean => isRestoring(definition) || isMoving(definition);
 
 export const awaitedStart = (definition: Restored): AwaitedStart | undefined =>
   definition?.restore?.unstarted?.awaitsStart;
@@ -128,8 +132,9 @@ export const pruningScope = (definition: Restored): 'none' | 'own' | 'all' =>
 export const restoredHostOf = (
   definition: (NonNullable<Restored> & { current: string | null }) | null,
 ): string | undefined =>
-  definition?.restore?.takesOver || (definition?.restore?.unstarted && definition.current === null)
-    ? definition.restore.latest.nodeId
+  (definition?.restore?.takesOver && !definition.move?.formerHosts.length) ||
+  (definition?.restore?.unstarted && definition.current === null)
+    ? definition.restore?.latest.nodeId
     : undefined;
 
 /** The replaced data outlives a removal, so a later service of that name can return to it or discard it. */
@@ -144,9 +149,12 @@ export const startAdvice = (service: string): string =>
   `prepare the data with \`claudecluster run ${service} -- COMMAND\`, then run \`claudecluster start ${service}\``;
 export const resumeCommand = (service: string): string => `\`claudecluster snapshots resume ${service}\``;
 
-/** @param own the id of the restore that asks */
+/**
+ * A move counts as a restore too.
+ * @param own the id of the restore or move that asks
+ */
 export function refuseDuringRestore(definition: Restored, own?: string): Refusal[] {
-  if (definition?.restore === undefined || !isRestoring(definition)) return [];
+  if (definition?.restore === undefined || !isRestoring(definition)) return refuseDuringMove(definition, own);
   const { id, by, nodeId, phase } = definition.restore.latest;
   if (id === own) return [];
   const cancel = phase === 'fetching' ? `, or cancel it with ${undoCommand(definition.name)}` : '';
@@ -163,7 +171,7 @@ export const hasOtherData = (definition: Restored, release: string): boolean =>
 export function admitDeployment(definition: Restored, id: string, own: string | undefined): { restore?: Restores } {
   const [refused] = refuseDuringRestore(definition, own);
   if (refused !== undefined) throw new ClusterError('update-running', refused.seen, { next: refused.next });
-  const restore = own === undefined ? undefined : definition?.restore;
+  const restore = own === undefined || own === definition?.move?.latest.id ? undefined : definition?.restore;
   return restore ? { restore: { ...restore, latest: { ...restore.latest, deployment: id } } } : {};
 }
 

@@ -17,7 +17,7 @@ import {
   maxSealedBytes,
 } from '../../../services/secrets/format.ts';
 import type { HostRequest, Upstream } from '../../../services/service-host.ts';
-import { isPeerCertificate, isSite } from '../../../services/site.ts';
+import { isNodeId, isPeerCertificate, isSite } from '../../../services/site.ts';
 import { isSnapshotTask } from '../../../services/snapshots/format.ts';
 import { parseFields, requestBytesMax, requestFields } from '../../commands/helper-request.ts';
 import { upstreamNames } from '../../proxy/maps.ts';
@@ -68,6 +68,8 @@ const fieldsOfChange: { [V in HostRequest['verb']]: readonly FieldOf<V>[] } = {
   start: fenced,
   assign: ['epoch', 'sequence', 'node', 'singletons'],
   floor: ['below'],
+  seal: ['move', 'to'],
+  unseal: ['move'],
   'query-baseline': ['release'],
   'check-data': [],
   remove: [],
@@ -127,6 +129,8 @@ const fields = {
   kind: isJobKind,
   process: isPartName,
   id: isRunId,
+  move: isRunId,
+  to: isNodeId,
   schedule: isPartName,
   timeoutMs: isCount,
   memoryBytes: isCount,

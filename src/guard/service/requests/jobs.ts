@@ -21,8 +21,8 @@ import { requireData } from '../data/missing-data.ts';
 import { runFile, specOf, writeRunFile } from '../files.ts';
 import type { InstanceFiles, JobPlan, JobRunner, ServiceGuardDeps } from '../ports.ts';
 import { describeExit, type ServiceExit } from '../start/exit.ts';
-import { requireNotBarred } from '../start/floor.ts';
 import { openForApplication } from '../start/registry-logins.ts';
+import { requireNotForbidden } from '../start/start-plan.ts';
 import { environmentCause } from '../verdict/external-cause.ts';
 import { factsOf, maskedTail } from '../verdict/run.ts';
 import { createMarkStore } from './marks.ts';
@@ -71,9 +71,9 @@ async function planJob(deps: ServiceGuardDeps, { id, name, argvIn }: Job, reques
   return { id, name, spec, argv, ...prepareCommand(deps, release, request.secrets) };
 }
 
-/** Opens the secrets of a job or a run. Throws ClusterError if the release is barred, or lacks data or a variable. */
+/** Opens the secrets of a job or a run. Throws ClusterError if the release must not start, or lacks data or a variable. */
 export function prepareCommand(deps: ServiceGuardDeps, release: string, revision: string): PreparedCommand {
-  requireNotBarred(deps, release);
+  requireNotForbidden(deps, release);
   requireData(deps, release);
   const secrets = openForApplication(deps, revision);
   const cause = environmentCause(factsOf(deps, release, revision));

@@ -28,6 +28,7 @@ import { rollback } from '../../commands/rollback.ts';
 import { refuseStaleEpoch } from '../../epoch.ts';
 import { releasesOfTasks } from '../../snapshots/marks.ts';
 import {
+  applySealRequest,
   applySnapshotRequest,
   endRehearsals,
   endTasksBeforeRemoval,
@@ -64,7 +65,8 @@ import {
 } from '../slots/slot-requests.ts';
 import { isOutgoing, readBeside, readSlots, readTarget, versionsInSlots } from '../slots/slots.ts';
 import { drainMs, hasExecTrial, markOutgoing, restartInstance, routeTraffic, tryRouting } from '../slots/traffic.ts';
-import { raiseFloor, requireNotBarred } from '../start/floor.ts';
+import { raiseFloor } from '../start/floor.ts';
+import { requireNotForbidden } from '../start/start-plan.ts';
 import { beginCounting, countRequests } from '../verdict/counting.ts';
 import { awaitsResponses } from '../verdict/counts.ts';
 import {
@@ -108,6 +110,8 @@ const actions: Record<Exclude<HostRequest['verb'], 'assets'>, string> = {
   assign: 'assign',
   remove: 'remove',
   floor: 'record the minimum version of',
+  seal: 'seal',
+  unseal: 'unseal',
   'query-baseline': 'count the queries of',
   'check-data': 'check the data of',
   share: 'share the clients of',
@@ -138,6 +142,7 @@ export async function applyRequest(deps: ServiceGuardDeps, request: HostRequest)
     if (request.verb === 'import') return await importRelease(deps, request.release);
     if (request.verb === 'remove') return await remove(deps, request.keepData === true);
     if (request.verb === 'floor') return raiseFloor(deps, request.below);
+    if (request.verb === 'seal' || request.verb === 'unseal') return await applySealRequest(deps, request);
     if (request.verb === 'assign') return await assign(deps, request);
     if (request.verb === 'start-build' || request.verb === 'stop-build' || request.verb === 'reuse-install')
       return await applyBuildCommand(deps, request);
@@ -275,7 +280,7 @@ async function activateRelease(
   // This runs once the release is verified, and only if a new trial follows.
   const admit = async (): Promise<'unasked'> => {
     requireOwnRelease(deps, release);
-    requireNotBarred(deps, release);
+    requireNotForbidden(deps, release);
     requireUsableData(deps, release);
     const version = { release, secrets: secrets ?? committed };
     if (release !== emptyRelease) openRevision(deps, version.secrets);
@@ -448,7 +453,7 @@ async function operate(
     if (latest?.state === 'running' || latest?.idle === 'web') return recordOperation(deps, key, null);
   }
   // A restart would stop a process that cannot start again.
-  if (action !== 'stop') requireNotBarred(deps, readInstalled(base) ?? emptyRelease);
+  if (action !== 'stop') requireNotForbidden(deps, readInstalled(base) ?? emptyRelease);
   if (beside !== undefined) chooseBeside(deps, updateId, readTarget(deps), beside);
   if (!repeated) recordOperation(deps, key, incarnation);
   if (process !== undefined && process !== webProcess) return restartProcess(deps, updateId, process);

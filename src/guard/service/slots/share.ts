@@ -9,7 +9,7 @@ import { saveEpoch } from '../../epoch.ts';
 import { openTrial } from '../../trial/trial-view.ts';
 import { readProcess, runFile, specOf, writeRunFile } from '../files.ts';
 import type { ServiceGuardDeps } from '../ports.ts';
-import { requireNotBarred } from '../start/floor.ts';
+import { requireNotForbidden } from '../start/start-plan.ts';
 import { beginCounting } from '../verdict/counting.ts';
 import { findErrors, isAbout, readCounted } from '../verdict/counts.ts';
 import { findUnhealthy, recordBesideFailure } from '../verdict/run.ts';
@@ -38,7 +38,7 @@ export async function setShare(deps: ServiceGuardDeps, request: HostRequest & { 
   const runs = beside?.state === 'running' && beside.incarnation === incarnation && allows(beside.slotState, 'share');
   if (trial !== null || order?.updateId !== updateId || !runs)
     throw notBesideError(service, beside, `incarnation ${incarnation}`);
-  requireNotBarred(deps, order.release);
+  requireNotForbidden(deps, order.release);
   if (beside.slotState !== 'canary') writeOrder(deps, asCanary(order));
   const counted = readCounted(deps);
   if (counted?.counts?.incarnation !== incarnation || !isAbout(counted, order))

@@ -24,7 +24,7 @@ import { requireData } from '../data/missing-data.ts';
 import { readProcess, readRecord, readRevisions, runFile, specOf, writeRunFile } from '../files.ts';
 import type { ServiceGuardDeps } from '../ports.ts';
 import { verifiesQuickly, verifyForUse } from '../releases/verify.ts';
-import { requireNotBarred } from '../start/floor.ts';
+import { requireNotForbidden } from '../start/start-plan.ts';
 import { endCounting } from '../verdict/counting.ts';
 import { readCounted } from '../verdict/counts.ts';
 import { recordBesideFailure } from '../verdict/run.ts';
@@ -83,7 +83,7 @@ export async function startBeside(deps: ServiceGuardDeps, request: Request<'star
   // The switch and the commit compare it in any case.
   if (!deps.releases.isFresh?.(release) || !verifiesQuickly(deps)) await verifyForUse(deps, release);
   const spec = requireOwnRelease(deps, release);
-  requireNotBarred(deps, release);
+  requireNotForbidden(deps, release);
   requireData(deps, release);
   if (spec === null || !overlaps(spec)) {
     const wanted = 'a release with `domain`, and without `port` or `overlap: false`';

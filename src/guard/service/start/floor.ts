@@ -6,7 +6,6 @@
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { errno, orElse, quietly, writeJsonAtomic } from '../../../base/files.ts';
-import { ClusterError } from '../../../errors.ts';
 import { noteCommitted } from '../../../release/committed.ts';
 import { higherFloor, isBelow, isFloor } from '../../../release/floor.ts';
 import { readServiceVersion } from '../../../release/service-tree.ts';
@@ -56,12 +55,6 @@ export const isBarred = (base: string, release: string): boolean => whyBarred(ba
 /** Never throws. */
 export const barredOf = (base: string, releases: string[]): string[] =>
   orElse(() => readFloor(base), null) === undefined ? [] : releases.filter((release) => isBarred(base, release));
-
-/** Throws ClusterError 'refused' if the release must not start. */
-export function requireNotBarred({ base, service }: ServiceGuardDeps, release: string): void {
-  const why = whyBarred(base, release);
-  if (why !== '') throw new ClusterError('refused', `cannot start ${service}: ${why}`);
-}
 
 /**
  * Gives the release of a failed trial the place of a committed one, with the secrets of that trial. Call it before the

@@ -1,12 +1,13 @@
 /** The plan and the record of one start, which `web`, the slots and the replicas share. */
 import { quietly, removeDurable } from '../../../base/files.ts';
-import { asClusterError } from '../../../errors.ts';
+import { asClusterError, ClusterError } from '../../../errors.ts';
 import type { ServiceSpec } from '../../../ports/services.ts';
 import { emptyRelease } from '../../../services/base-directory.ts';
 import { type ProcessRecord, processFile, runFile } from '../files.ts';
 import type { ServiceGuardDeps } from '../ports.ts';
 import { whyBarred } from './floor.ts';
 import { openForApplication } from './registry-logins.ts';
+import { whySealed } from './seal.ts';
 
 /** Plain text. */
 export type Secrets = Record<string, string>;
@@ -25,10 +26,16 @@ export interface StartPlan {
 
 /**
  * Returns why no process of the release may start, with the remedy, or ''. The starts of `web`, of a slot and of a replica
- * all ask here, and a process that already runs keeps running. Jobs and runs do not ask here. Never throws.
+ * all ask here, and a process that already runs keeps running. Never throws.
  */
-export function whyForbidden({ base }: ServiceGuardDeps, release: string): string {
-  return whyBarred(base, release);
+export function whyForbidden(deps: ServiceGuardDeps, release: string): string {
+  return whySealed(deps, release) || whyBarred(deps.base, release);
+}
+
+/** For the requests that would start a process, a job or a run. Throws ClusterError 'refused'. */
+export function requireNotForbidden(deps: ServiceGuardDeps, release: string): void {
+  const why = whyForbidden(deps, release);
+  if (why !== '') throw new ClusterError('refused', `cannot start ${deps.service}: ${why}`);
 }
 
 /** The record of a start, with what carries over from the previous one. It runs nothing unless `why` is ''. */
