@@ -26,10 +26,11 @@ import { type EnvOption, onService, withNamedService, withService } from '../ser
 import { registerAdoption } from './adopt.ts';
 import { registerApproval } from './approve.ts';
 import { registerCheck } from './services-check.ts';
+import { registerMove } from './services-move.ts';
 
 export const register: Register = (program) => {
   const services = withGlobals(program.command('services'))
-    .description('list, inspect, check, create, adopt and remove services')
+    .description('list, inspect, check, create, adopt, move and remove services')
     .examples('claudecluster services', 'claudecluster services show shop');
   withVia(withGlobals(services.command('list', { isDefault: true })))
     .description('show what runs where, its health, requests and memory (the default)')
@@ -58,6 +59,7 @@ export const register: Register = (program) => {
     .option('--accept-breaking', acceptBreakingHelp)
     .runs(onService(answer));
   registerApproval(services);
+  registerMove(services);
   withChangeFlags(
     withNamedService(services.command('remove')),
     'claudecluster services remove shop --dry-run   list the data that would be deleted',

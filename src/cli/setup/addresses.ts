@@ -22,7 +22,7 @@ function inRanges(...ranges: string[]): (address: string) => boolean {
 export const isPrivate = inRanges('10.0.0.0/8', '172.16.0.0/12', '192.168.0.0/16', '100.64.0.0/10', 'fc00::/7');
 /** Some VPN clients answer every name with an address of 198.18.0.0/15. */
 const isSpecial = inRanges('0.0.0.0/8', '127.0.0.0/8', '169.254.0.0/16', '198.18.0.0/15', '::/127', 'fe80::/10');
-const isPublic = (address: string): boolean => !isPrivate(address) && !isSpecial(address);
+export const isPublic = (address: string): boolean => !isPrivate(address) && !isSpecial(address);
 
 const ownAddresses = ({ interfaces }: HostFacts): string[] =>
   interfaces.flatMap(({ name, address }) => (localInterfacePattern.test(name) || isSpecial(address) ? [] : address));

@@ -1,4 +1,4 @@
-/** What all verbs of `snapshots` share: requests to the leader about one service, and waiting for their work. */
+/** What the verbs of `snapshots` and `services move` share: requests to the leader about one service, and waiting for their work. */
 import { checkServiceName } from '../../base/service-names.ts';
 import { shellWord } from '../../base/shell.ts';
 import { type Context, type GlobalOptions, printRemark, withSession } from '../../client/context.ts';
@@ -45,6 +45,10 @@ export function commandOf({ options: { cluster, config } }: Pick<Scope, 'options
   return `claudecluster ${words.replace(/ -- |$/, (rest) => flag + rest)}`;
 }
 
+/** Returns the leader's advice with commands that reach the same cluster. */
+export const commandsIn = (scope: Pick<Scope, 'options'>, advice: string): string =>
+  advice.replace(/`claudecluster ([^`]+)`/g, (_, words: string) => `\`${commandOf(scope, words)}\``);
+
 export function call<Action extends SnapshotAction>(
   { ctx, session, service }: Scope,
   action: Action,
@@ -53,6 +57,12 @@ export function call<Action extends SnapshotAction>(
   return session.services.snapshots<Action>({ ...request, action, service, by: ctx.user } as SnapshotRequest<Action> & {
     action: Action;
   });
+}
+
+/** A released leader tells this only in the text of a usage error. */
+export function isUnknownAction(thrown: unknown): boolean {
+  const { code, detail } = asClusterError(thrown);
+  return code === 'usage' && detail.seen?.startsWith('action: ') === true;
 }
 
 export const tooOld = (feature: string, version = '0.7.0'): ClusterError =>
@@ -79,8 +89,15 @@ export async function sealKeys(
   };
 }
 
-/** Sends a request again whose answer was lost. Its id keeps the leader from starting twice. */
-export async function start<T>(scope: Scope, send: () => Promise<T>): Promise<T> {
+/**
+ * Sends a request again whose answer was lost. Its id keeps the leader from starting twice.
+ * @param check the command that shows whether it has started
+ */
+export async function start<T>(
+  scope: Scope,
+  send: () => Promise<T>,
+  check = `snapshots status ${scope.service}`,
+): Promise<T> {
   const { clock } = scope.ctx;
   for (const untilMs = clock.nowMs() + outageMs; ; await clock.sleep(4 * pollMs)) {
     try {
@@ -88,7 +105,7 @@ export async function start<T>(scope: Scope, send: () => Promise<T>): Promise<T>
     } catch (thrown) {
       const { code, message, detail } = asClusterError(thrown);
       if (!isTransient(code)) throw thrown;
-      const next = `it may have started; check with: ${commandOf(scope, `snapshots status ${scope.service}`)}`;
+      const next = `it may have started; check with: ${commandOf(scope, check)}`;
       if (clock.nowMs() >= untilMs) throw new ClusterError(code, message, { ...detail, next }, thrown);
     }
   }

@@ -1,4 +1,4 @@
-/** Installs the Debian packages that a snapshot needs, with the login that `claudecluster setup` has saved. */
+/** Installs the Debian packages that a restore or a move needs, with the login that `claudecluster setup` has saved. */
 import { type Context, clientConfigFile, printRemark } from '../../client/context.ts';
 import { loadClientConfig } from '../../config/client.ts';
 import { ClusterError } from '../../errors.ts';
@@ -13,14 +13,16 @@ export async function findLogin({ ctx, options }: Scope, nodeId: string): Promis
 
 /** Throws ClusterError. */
 export async function installPackages(ctx: Context, login: string, packages: string[], sudoPasswordFile?: string) {
-  // The names come from a repository, and root passes them to apt-get.
+  // The names come from a repository or a host, and root passes them to apt-get.
   if (!packages.every((name) => specPatterns.debianPackage.test(name)))
-    throw new ClusterError('refused', 'the snapshot names an invalid package', { next: 'restore another snapshot' });
+    throw new ClusterError('refused', 'the plan names an invalid package', {
+      next: 'restore another snapshot, or deploy the service with valid `packages`',
+    });
   const { installWithApt } = await import('../setup/apt.ts');
   const { createLogins, readSudoPassword } = await import('../setup/logins.ts');
   const sudoPassword = await readSudoPassword(ctx, sudoPasswordFile);
   await printRemark(ctx, `${login}: installing ${packages.join(', ')}`);
-  // Ctrl-C must end the whole command, so that no restore follows it. The connection ends with this process.
+  // Ctrl-C must end the whole command, so that no restore or move follows it. The connection ends with this process.
   const logins = createLogins(ctx, { signal: new AbortController().signal, sudoPassword });
   try {
     const remarks = await installWithApt((await logins.open(login)).shell, {

@@ -8,7 +8,7 @@ import { ageText, coverageLines, idText } from '../../client/services/snapshot-t
 import { listText } from '../../client/services/words.ts';
 import type { ServiceView } from '../../deploy/service-api.ts';
 import type { RestorePlan, RestoreView } from '../../deploy/snapshots/api.ts';
-import { commandOf, type Scope } from './calls.ts';
+import { commandOf, commandsIn, type Scope } from './calls.ts';
 
 export const isRunning = ({ phase }: RestoreView): boolean =>
   ['fetching', 'stopping', 'swapping', 'starting'].includes(phase);
@@ -66,7 +66,7 @@ export function nextSteps(scope: Scope, view: RestoreView, now: ServiceView | nu
   // The replaced data is the way out of an unhealthy restore, so only a success suggests deleting it.
   const hasReplaced = view.phase === 'restored' && view.replaced !== null;
   return [
-    view.next.replace(/`claudecluster ([^`]+)`/g, (_, words: string) => `\`${commandOf(scope, words)}\``),
+    commandsIn(scope, view.next),
     takesOver &&
       domains &&
       `point the DNS records of ${domains} to ${listText(addresses) || `the public address of ${view.nodeId}`}`,

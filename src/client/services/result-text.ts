@@ -188,7 +188,7 @@ function resultOf(record: UpdateRecord, task: NodeTask, hosts: number): Line[] {
 const timeOf = ({ durations }: NodeTask, ...parts: string[]): number =>
   parts.reduce((sum, part) => sum + (durations[part] ?? 0), 0);
 
-function doneText({ deployment, target }: UpdateRecord, task: NodeTask, hosts: number): string {
+export function doneText({ deployment, target }: UpdateRecord, task: NodeTask, hosts: number): string {
   if (task.to === emptyRelease) return 'stopped and removed';
   if (deployment?.action === 'stop') return 'stopped';
   // A node commits only after the soak time. A new leader has measured just a part of it.

@@ -73,6 +73,8 @@ export interface MoveView extends MoveFigures, Pick<MovePlan, 'from' | 'to' | 'u
   id: string;
   /** In the order in which they start. */
   services: string[];
+  /** Those of them that a user had stopped. They stay so. */
+  stopped: string[];
   by: string;
   /** ISO 8601. */
   startedAt: string;
@@ -81,6 +83,8 @@ export interface MoveView extends MoveFigures, Pick<MovePlan, 'from' | 'to' | 'u
   progress?: TaskProgress;
   /** The deployments that have started the services on the target, by service. */
   deployments: Record<string, string>;
+  /** After 'failed': the move could not give the source back its services, or does not know whether they run. */
+  sourceMayBeDown?: true;
   /** Why it has not ended as 'moved', and what to do; otherwise ''. */
   why: string;
   next: string;

@@ -45,14 +45,7 @@ export function createMoves(deps: RestoreDeps): LeaderMoves {
   const statusOf = async (service: string): Promise<MoveView | null> => {
     const latest = (await existing(deps, service)).move?.latest;
     if (latest === undefined) return null;
-    const {
-      generation: _generation,
-      stopped: _stopped,
-      targetSeals: _seals,
-      acceptDowntime: _accepts,
-      pausedAt: _at,
-      ...view
-    } = latest;
+    const { generation: _generation, targetSeals: _seals, acceptDowntime: _accepts, pausedAt: _at, ...view } = latest;
     const progress = watches.get(latest.id)?.progress;
     return { ...view, ...(progress && { progress }) };
   };

@@ -61,7 +61,13 @@ function afterFailure(move: Move, { kind: _, ...failure }: Extract<Outcome, { ki
       // This record excludes the switch. Only then may the source lose its seal.
       return { ...move, ...failure, phase: 'reverting' };
     case 'reverting':
-      return { ...move, phase: 'failed', why: `${move.why}. Afterwards, ${failure.why}`, next: failure.next };
+      return {
+        ...move,
+        phase: 'failed',
+        sourceMayBeDown: true,
+        why: `${move.why}. Afterwards, ${failure.why}`,
+        next: failure.next,
+      };
     default:
       return { ...move, ...failure, phase: 'unhealthy' };
   }
@@ -73,7 +79,8 @@ function afterRecovery(move: Move): Move {
   const service = services.at(-1) ?? '';
   const why = 'the cluster was recovered during this move';
   if (phase === 'starting') return { ...move, phase: 'unhealthy', why, next: `\`claudecluster start ${service}\`` };
-  return { ...move, phase: 'failed', why, next: `unless ${service} runs, run ${moveCommand(service, `--to ${to}`)}` };
+  const next = `unless ${service} runs, run ${moveCommand(service, `--to ${to}`)}`;
+  return { ...move, phase: 'failed', sourceMayBeDown: true, why, next };
 }
 
 /** Returns the definition of one of its services with the new record. */

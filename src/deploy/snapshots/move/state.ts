@@ -9,8 +9,6 @@ import { type MovePhase, type MoveView, runningPhases } from './api.ts';
 export interface Move extends Omit<MoveView, 'progress'> {
   /** In a later generation of the cluster, this record comes from a backup. */
   generation: number;
-  /** Those of `services` that a user had stopped. They stay so. */
-  stopped: string[];
   /** By service: the earlier move that has sealed the target. */
   targetSeals: Record<string, string>;
   acceptDowntime?: true;
