@@ -35,6 +35,16 @@ describe("the proxy's configuration", () => {
     expect(render(inputOf(site, healthz, null)).config).toBe(render(inputOf()).config);
   });
 
+  it('lets requests for a stopped service wait while its site holds them, without a reload', () => {
+    const [idle, held] = [{}, { hold: true as const }].map((site) => {
+      const input = inputOf(site, healthz, null);
+      const services = input.services.map((one) => ({ ...one, route: one.route && { ...one.route, isIdle: true } }));
+      return render({ ...input, services });
+    });
+    expect([idle?.routes.get('shop'), held?.routes.get('shop')]).toEqual(['idle', 'none']);
+    expect(held?.config).toBe(idle?.config);
+  });
+
   it('redirects a name only for the site that has it, and never uses it for health checks', () => {
     const redirects = ['www.shop.test', 'old.test'];
     const input = inputOf({ domains: ['shop.test', ...redirects], redirects });

@@ -1,0 +1,383 @@
+import { randomBytes } from 'node:crypto';
+import { describe, expect, it } from 'vitest';
+import { fakeServices, intercept, processSpec } from '../../../../test/support/fake-services.ts';
+import { refuseServiceFormats } from '../../../cluster/journal/service-formats.ts';
+import { ClusterError } from '../../../errors.ts';
+import { type DataSurvey, partialCopyId } from '../../../ports/moves.ts';
+import type { ServiceSpec } from '../../../ports/services.ts';
+import { emptyRelease } from '../../../services/base-directory.ts';
+import { noRelease, readDefinition } from '../../model/definition.ts';
+import { finalPhases, type MoveChoice, type MovePhase, type MovePlan, type MoveView } from './api.ts';
+
+const on = (...names: string[]): Pick<ServiceSpec, 'hosts'> => ({ hosts: { names, roles: [] } });
+const newId = (): string => randomBytes(8).toString('hex');
+
+/** "shop" runs on h2 with the writes 1 and 2. A pass copies the list of writes. */
+async function setUp(spec: Partial<ServiceSpec> = {}) {
+  const world = fakeServices();
+  /** By "node service", and by "node service id" for a directory aside. */
+  const data = new Map<string, number[]>([['h2 shop', [1, 2]]]);
+  const surveys: Record<string, Partial<DataSurvey>> = {};
+  /** What happened to the services, in order. */
+  const events: string[] = [];
+  const behaviour = { passMs: 0, failsIn: '', hangsIn: '' };
+  const swapped = new Set<string>();
+
+  const perform = (nodeId: string, service: string, task): object => {
+    const here = `${nodeId} ${service}`;
+    const live = data.get(here) ?? [];
+    if (task.does === 'survey')
+      return {
+        ...{ directory: '/state', bytes: live.length * 1e6, files: live.length, spareBytes: 1e9, partialBytes: 0 },
+        ...{ notes: [], environment: { file: 'shop.env', digest: '' }, obstacles: [], data: {} },
+        installed: { postgres: [] },
+        ...surveys[nodeId],
+      };
+    if (task.does === 'receive') {
+      const copy = [...(data.get(`${task.from.nodeId} ${service}`) ?? [])];
+      data.delete(`${here} ${partialCopyId}`);
+      data.set(`${here} ${task.pass === 'hot' ? partialCopyId : task.move}`, copy);
+      return { copiedBytes: 1, totalBytes: copy.length };
+    }
+    if (task.does === 'set-aside' && !data.has(`${here} ${task.move}`))
+      data.set(`${here} ${task.move}`, live).set(here, []);
+    if (task.does === 'swap' && !swapped.has(`${here} ${task.aside}`)) {
+      swapped.add(`${here} ${task.aside}`);
+      data.set(here, data.get(`${here} ${task.aside}`) ?? []).set(`${here} ${task.aside}`, live);
+    }
+    if (task.does === 'discard') data.delete(`${here} ${task.aside}`);
+    return ['send', 'discard'].includes(task.does) ? {} : { path: `/aside/${task.move ?? task.aside}` };
+  };
+
+  for (const [nodeId, host] of world.hosts) {
+    const commands = host.commands.bind(host);
+    const tasks = new Map<string, () => object>();
+    host.commands = (service) => ({
+      ...commands(service),
+      startSnapshotTask({ id, task }) {
+        if (tasks.has(id)) return;
+        const name = 'pass' in task ? `${task.does} ${task.pass}` : task.does;
+        const endsMs = world.clock.nowMs() + ('pass' in task ? behaviour.passMs : 0);
+        if (name === behaviour.failsIn)
+          return tasks.set(id, () => ({ state: 'failed', why: 'disk full', next: 'free' }));
+        if (name === behaviour.hangsIn) return tasks.set(id, () => ({ state: 'running' }));
+        const result = perform(nodeId, service, task);
+        if (name === 'receive last' || name === 'swap') events.push(`${name} ${service} ${nodeId}`);
+        return tasks.set(id, () =>
+          world.clock.nowMs() < endsMs ? { state: 'running' } : { state: 'succeeded', result },
+        );
+      },
+      snapshotTask: ({ id }) => tasks.get(id)?.() ?? { state: 'none' },
+      seal(request) {
+        events.push(`seal ${service} ${nodeId}`);
+        return commands(service).seal(request);
+      },
+    });
+    const run = host.run.bind(host);
+    host.run = (one, installed, stopped) => {
+      const [service] = [...host.instances].find(([, instance]) => instance === one) ?? [];
+      const verb = stopped ? 'stop' : one.sealed ? 'START DESPITE THE SEAL' : 'start';
+      if (installed !== emptyRelease) events.push(`${verb} ${service} ${nodeId}`);
+      run(one, installed, stopped);
+    };
+  }
+  await world.deploy('1', { ...on('h2'), ...spec });
+  events.length = 0;
+
+  /** Lets time pass until the leader has answered. */
+  const ask = async <T>(request: object, service = 'shop'): Promise<T> => {
+    let isSettled = false;
+    const answer = world.control.snapshots({ service, by: 'ann', ...request } as never);
+    answer.catch(() => {}).finally(() => (isSettled = true));
+    while (!isSettled) await world.clock.pass(100);
+    return answer as T;
+  };
+  const until = async (...phases: MovePhase[]): Promise<MoveView> => {
+    for (let step = 0; ; step += 1) {
+      const view = (await world.control.snapshots({ service: 'shop', by: 'ann', action: 'moveStatus' })) as MoveView;
+      if (phases.includes(view.phase)) return view;
+      if (step > 3_000) throw new Error(`timed out: ${JSON.stringify(view)}`);
+      await world.clock.pass(250);
+    }
+  };
+  const begin = (choice: Partial<MoveChoice> = {}) =>
+    ask<MoveView>({ action: 'move', id: newId(), to: 'h3', ...choice });
+  return {
+    ...{ world, data, surveys, events, behaviour, ask, until, begin },
+    plan: (choice: Partial<MoveChoice> = {}) => ask<MovePlan>({ action: 'planMove', to: 'h3', ...choice }),
+    move: (choice: Partial<MoveChoice> = {}) => begin(choice).then(() => until(...finalPhases)),
+    definition: async () => (await readDefinition(world.memory.store, 'shop'))?.definition,
+  };
+}
+
+describe('a move', () => {
+  it('stops, seals, copies, swaps and starts, in that order, and keeps the old data', async () => {
+    const { world, data, events, move, definition } = await setUp();
+    intercept(world, 'h2', 'operate', () => data.get('h2 shop')?.push(3));
+
+    const { id, phase, pausedMs } = await move();
+    await world.clock.pass(5_000);
+
+    expect(phase).toBe('moved');
+    expect(pausedMs).toBeGreaterThan(0);
+    expect(events).toEqual(['stop shop h2', 'seal shop h2', 'receive last shop h3', 'swap shop h3', 'start shop h3']);
+    expect(data.get('h3 shop')).toEqual([1, 2, 3]);
+    expect(data.get(`h2 shop ${id}`)).toEqual([1, 2, 3]);
+    expect(world.host('h2').instance('shop').sealed).toEqual({ move: id, to: 'h3' });
+    expect((await definition())?.hosts).toEqual(on('h3').hosts);
+  });
+
+  it('begins once if its request is repeated', async () => {
+    const { events, ask, until } = await setUp();
+    const request = { action: 'move', id: newId(), to: 'h3' };
+
+    await ask(request);
+    await until('moved');
+
+    expect(await ask(request)).toMatchObject({ id: request.id, phase: 'moved' });
+    expect(events.filter((one) => one.startsWith('stop'))).toHaveLength(1);
+  });
+
+  it('returns with the writes of the target', async () => {
+    const { world, data, events, move } = await setUp();
+    await move();
+    data.get('h3 shop')?.push(3);
+
+    expect(await move({ to: 'h2' })).toMatchObject({ phase: 'moved' });
+
+    expect(data.get('h2 shop')).toEqual([1, 2, 3]);
+    expect(world.host('h2').report('shop').state).toBe('healthy');
+    expect(events.join()).not.toContain('DESPITE');
+  });
+
+  it('leaves a stopped service stopped', async () => {
+    const { world, data, events, move } = await setUp();
+    await world.run({ action: 'stop' });
+
+    expect(await move()).toMatchObject({ phase: 'moved' });
+    await world.clock.pass(60_000);
+
+    expect(data.get('h3 shop')).toEqual([1, 2]);
+    expect(events.filter((one) => one.startsWith('start'))).toEqual([]);
+  });
+
+  it('takes the services that `uses` ties to it: callers stop first, and start last', async () => {
+    const { world, events, move } = await setUp();
+    await world.deploy('1', { name: 'api', port: 4000, ...on('h2') });
+    await world.deploy('1', { name: 'other', ...on('h2') });
+    await world.deploy('2', { uses: ['api'], ...on('h2') });
+    events.length = 0;
+
+    expect(await move()).toMatchObject({ phase: 'moved', services: ['api', 'shop'] });
+
+    const ends = events.filter((one) => /^(stop|start)/.test(one));
+    expect(ends).toEqual(['stop shop h2', 'stop api h2', 'start api h3', 'start shop h3']);
+  });
+
+  it('keeps the cluster from returning to a release that cannot continue it', async () => {
+    const { world, behaviour, ask, begin, until } = await setUp();
+    const refusals = () =>
+      refuseServiceFormats(world.memory.store, { ...noRelease.version, protocol: { min: 1, max: 7 } }, []);
+    behaviour.hangsIn = 'receive hot';
+    await begin();
+    expect(await refusals()).toMatchObject([{ wanted: 'no running move' }]);
+
+    await ask({ action: 'abortMove' });
+    await until('failed');
+    expect(await refusals()).toEqual([]);
+  });
+
+  it('excludes deployments and a second move while it runs', async () => {
+    const { world, behaviour, begin, plan } = await setUp();
+    behaviour.hangsIn = 'receive hot';
+    await begin();
+
+    const deployment = await world.plan(world.upload('2', on('h2')));
+
+    for (const { refusals } of [deployment, await plan({ to: 'h1' })])
+      expect(refusals[0]).toMatchObject({ code: 'update-running', next: expect.stringContaining('--abort') });
+  });
+});
+
+describe('a move that does not reach its switch', () => {
+  it.each(['send hot', 'receive hot'])('stops nothing if "%s" fails', async (task) => {
+    const { events, behaviour, move } = await setUp();
+    behaviour.failsIn = task;
+
+    expect(await move()).toMatchObject({ phase: 'failed', why: expect.stringContaining('disk full') });
+    expect(events).toEqual([]);
+  });
+
+  it.each(['send last', 'receive last'])('starts the source again if "%s" fails', async (task) => {
+    const { world, events, behaviour, move } = await setUp();
+    behaviour.failsIn = task;
+
+    expect(await move()).toMatchObject({ phase: 'failed', why: expect.stringContaining('disk full') });
+    expect(events.at(-1)).toBe('start shop h2');
+    expect(world.runs()).toBe('absent 1 absent');
+  });
+
+  it('gives up a last pass that outlasts the patience of visitors', async () => {
+    const { world, behaviour, move } = await setUp();
+    behaviour.hangsIn = 'receive last';
+
+    expect(await move()).toMatchObject({ phase: 'failed', next: expect.stringContaining('--accept-downtime') });
+    expect(world.runs()).toBe('absent 1 absent');
+  });
+
+  it('reverts when the target dies during the pause', async () => {
+    const { world, move } = await setUp();
+    intercept(world, 'h2', 'seal', () => Object.assign(world.host('h3'), { online: false }));
+
+    expect(await move()).toMatchObject({ phase: 'failed' });
+    expect(world.runs()).toBe('absent 1 absent');
+  });
+
+  it('asks before a long pause, and goes on with consent', async () => {
+    const { events, behaviour, move } = await setUp();
+    behaviour.passMs = 70_000;
+
+    expect(await move()).toMatchObject({ phase: 'too-slow', next: expect.stringContaining('--accept-downtime') });
+    expect(events).toEqual([]);
+    expect(await move({ acceptDowntime: true })).toMatchObject({ phase: 'moved' });
+  });
+
+  it.each([
+    ['copying', 'receive hot'],
+    ['sealing', 'receive last'],
+  ] as const)('can be aborted while it is %s', async (phase, task) => {
+    const { world, behaviour, ask, begin, until } = await setUp();
+    behaviour.hangsIn = task;
+    await begin();
+    await until(phase);
+
+    await ask({ action: 'abortMove' });
+
+    expect(await until(...finalPhases)).toMatchObject({ phase: 'failed', why: 'ann aborted it' });
+    expect(world.runs()).toBe('absent 1 absent');
+  });
+});
+
+describe('after the switch', () => {
+  it('refuses an abort, and waits for a target that is away', async () => {
+    const { world, events, behaviour, ask, begin, until } = await setUp();
+    behaviour.failsIn = 'swap';
+    await begin();
+    await until('swapping');
+    world.host('h3').online = false;
+
+    await expect(ask({ action: 'abortMove' })).rejects.toThrow('already switched');
+    await world.clock.pass(3_600_000);
+    [world.host('h3').online, behaviour.failsIn] = [true, ''];
+
+    expect(await until(...finalPhases)).toMatchObject({ phase: 'moved' });
+    expect(events).not.toContain('start shop h2');
+  });
+
+  it('never starts the source if the release fails on the target, and can move back', async () => {
+    const { world, data, events, move } = await setUp();
+    world.host('h3').broken.add('1');
+
+    expect(await move()).toMatchObject({ phase: 'unhealthy', next: expect.stringContaining('--to h2') });
+    await world.clock.pass(600_000);
+    expect(events.filter((one) => /^start shop h2/i.test(one))).toEqual([]);
+
+    expect(await move({ to: 'h2' })).toMatchObject({ phase: 'moved' });
+    expect(data.get('h2 shop')).toEqual([1, 2]);
+  });
+
+  it('refuses a manifest that names the old host, and places one without `hosts` on the new host', async () => {
+    const { world, move } = await setUp();
+    await move();
+
+    const [refusal] = (await world.plan(world.upload('2', on('h2')))).refusals;
+    await world.deploy('2');
+
+    expect(refusal?.next).toContain('set `hosts: [h3]` in claudecluster.yaml');
+    expect(['h1', 'h3'].map((nodeId) => world.host(nodeId).report('shop').state)).toEqual(['absent', 'healthy']);
+  });
+
+  it('starts on the old copy only after the loss of the new host, and with consent', async () => {
+    const { world, data, move, plan } = await setUp();
+    await move();
+    data.get('h3 shop')?.push(3);
+    expect((await plan({ to: 'h2', acceptLoss: true })).refusals[0]?.next).toContain('nodes remove h3 --dead');
+    world.hosts.delete('h3');
+
+    expect((await plan({ to: 'h2' })).refusals[0]?.next).toContain('--accept-loss');
+    expect(await move({ to: 'h2', acceptLoss: true })).toMatchObject({ phase: 'moved', usesOldCopy: true });
+    expect(data.get('h2 shop')).toEqual([1, 2]);
+  });
+});
+
+it.each(['operate', 'seal', 'startSnapshotTask'] as const)('a new leader continues a move at "%s"', async (command) => {
+  const { world, data, move, plan } = await setUp();
+  await plan();
+  let calls = 0;
+  intercept(world, 'h2', command, (request) => {
+    if ((request as { task?: { does: string } }).task?.does === 'survey' || ++calls > 1) return;
+    world.elect('h3', 2);
+    throw new ClusterError('unavailable', 'the leader has died');
+  });
+
+  expect(await move()).toMatchObject({ phase: 'moved' });
+  expect(data.get('h3 shop')).toEqual([1, 2]);
+});
+
+describe('the plan of a move', () => {
+  type Rig = Awaited<ReturnType<typeof setUp>>;
+  const survey = (nodeId: string, changes: Partial<DataSurvey>) => (rig: Rig) => (rig.surveys[nodeId] = changes);
+  const postgres = (major: number, ...extensions: string[]) => ({ major, extensions });
+  const databases = (data: DataSurvey['data'], installed: DataSurvey['installed']) => (rig: Rig) =>
+    Object.assign(rig.surveys, { h2: { data, installed: { postgres: [], redis: '8.0.2' } }, h3: { installed } });
+  const platforms = (h2: object, h3: object) => (rig: Rig) => {
+    rig.world.host('h2').info = { platform: { arch: 'x64', ...h2 } };
+    rig.world.host('h3').info = { platform: { arch: 'x64', ...h3 } };
+  };
+  const deployed = (spec: Partial<ServiceSpec>) => (rig: Rig) => rig.world.deploy('2', { ...on('h2'), ...spec });
+
+  it.each<[string, (rig: Rig) => unknown, string]>([
+    ['an offline target', (rig) => (rig.world.host('h3').online = false), 'start the daemon of h3'],
+    ['an old voter', (rig) => (rig.world.host('h1').info = { protocol: { min: 1, max: 7 } }), 'claudecluster setup'],
+    ['several hosts', deployed(on('h1', 'h2')), 'only that host in `hosts`'],
+    ['another architecture', platforms({}, { arch: 'arm64' }), 'with a snapshot'],
+    ['an older libc', platforms({ libc: '2.41' }, { libc: '2.9' }), 'with a snapshot'],
+    [
+      'another PostgreSQL',
+      databases({ postgres: postgres(15) }, { postgres: [postgres(17)] }),
+      'install postgresql-15',
+    ],
+    ['a missing extension', databases({ postgres: postgres(17, 'vector') }, { postgres: [postgres(17)] }), 'packages'],
+    ['an older Redis', databases({ redis: true }, { postgres: [], redis: '7.0.15' }), 'newer redis-server'],
+    ['too little space', survey('h3', { spareBytes: 1e6 }), 'free up disk space on h3'],
+    ['data on the target', (rig) => rig.data.set('h3 shop', [9]), 'sudo mv /state /state.old'],
+    ['a mount in the data', survey('h2', { obstacles: [{ seen: 'a mount', next: 'unmount it' }] }), 'unmount it'],
+    ['other variables', survey('h2', { environment: { file: 'shop.env', digest: 'a' } }), 'copy shop.env from h2'],
+    ['a process that names its host', deployed({ processes: { mail: processSpec(on('h2')) } }), 'processes.mail.hosts'],
+  ])('refuses %s, and changes nothing', async (_, arrange, next) => {
+    const rig = await setUp();
+    await arrange(rig);
+    rig.events.length = 0;
+
+    expect((await rig.plan()).refusals.map((one) => one.next)).toEqual([expect.stringContaining(next)]);
+    await expect(rig.begin()).rejects.toThrow(ClusterError);
+    expect(rig.events).toEqual([]);
+    expect((await rig.definition())?.move).toBeUndefined();
+  });
+
+  it.each([
+    ['h2', 'already-at-target'],
+    ['h9', 'unknown-node'],
+  ])('refuses the target %s', async (to, code) => {
+    const { plan } = await setUp();
+
+    expect((await plan({ to })).refusals).toMatchObject([{ code }]);
+  });
+
+  it('lists the packages that the target lacks', async () => {
+    const { world, plan } = await setUp({ packages: ['imagemagick'] });
+    world.host('h3').uninstalled.add('imagemagick');
+
+    expect(await plan()).toMatchObject({ missingPackages: ['imagemagick'], bytes: 2e6 });
+  });
+});
