@@ -371,10 +371,12 @@ export interface ServiceView extends Gate {
     /** After `--no-start`: the host with the restored data. */
     awaitsStartOn?: string;
   };
-  /** Its latest move to another host. */
-  move?: Pick<MoveView, 'id' | 'from' | 'to' | 'phase'> & { isRunning: boolean };
+  /** Its latest move to another host. It has `pause` while it keeps the service down; an 'overdue' one is an outage. */
+  move?: Pick<MoveView, 'id' | 'from' | 'to' | 'phase'> & { isRunning: boolean; pause?: 'expected' | 'overdue' };
   /** The nodes that it has moved away from, whose proxies forward its domains. Absent without any. */
   forwardedBy?: string[];
+  /** The nodes that keep its data from before a move. Absent without any. */
+  oldDataOn?: string[];
   /** A one-way upgrade has set it, and no version below it starts. */
   minimumVersion?: string;
   /** Of the current release. Before the first commit, of the release that was tried last. */

@@ -326,6 +326,18 @@ export const servicesOutput = z.looseObject({
         .describe('unknown: its host is silent and may still run it. moving: its host has not confirmed the stop'),
       schedules: z.array(schedule).optional(),
       snapshots: snapshots.optional().describe('only the user can save or restore, with `claudecluster snapshots`'),
+      move: z
+        .looseObject({
+          from: z.string(),
+          to: z.string(),
+          phase: z.string(),
+          isRunning: z.boolean().describe('true: deployments are refused until it ends'),
+          pause: z.string().optional().describe('the move keeps it down, and starts it by itself: expected or overdue'),
+        })
+        .optional()
+        .describe('its latest move to another host; only the user can move it, with `claudecluster services move`'),
+      forwardedBy: z.array(z.string()).optional().describe('former hosts, which forward its domains'),
+      oldDataOn: z.array(z.string()).optional().describe('former hosts that keep its data from before a move'),
       lacksSnapshots: z.boolean().optional().describe('true: it has data, which is lost with its host'),
       deployment: z.looseObject({ id: z.string(), state: z.string() }).nullable().describe('running, or the last one'),
     }),

@@ -1,9 +1,16 @@
 import { describe, expect, it } from 'vitest';
 import type { Context } from '../../client/context.ts';
 import { fakeRecord, fakeStatus } from '../../client/testing/documents.ts';
-import { fakeWorld } from '../../client/testing/world.ts';
+import { fakeServices, fakeServiceView } from '../../client/testing/services.ts';
+import { fakeSession, fakeWorld } from '../../client/testing/world.ts';
 import { leaveCluster } from '../host/leave-cluster.ts';
-import { canStopBeforeRemoval, confirmLeave, faultToleranceWarning, refuseDuringUpdate } from './leave.ts';
+import {
+  canStopBeforeRemoval,
+  confirmLeave,
+  describeRisks,
+  faultToleranceWarning,
+  refuseDuringUpdate,
+} from './leave.ts';
 
 it('leave is refused during an update or a trial', () => {
   const running = fakeStatus({ update: fakeRecord({ outcome: null }) });
@@ -48,6 +55,16 @@ describe('leave with fewer than three remaining voters', () => {
     expect(await asked({ canAsk: true, ask: async () => true })).toEqual([true, warning]);
     expect(await asked({ canAsk: true }, { yes: true })).toEqual([true, warning]);
   });
+});
+
+it('leave warns on a host that still forwards a moved service, or has its old data', async () => {
+  const view = fakeServiceView({ urls: ['https://shop.example.com'], forwardedBy: ['w1'], oldDataOn: ['w1'] });
+  const { ctx } = fakeWorld(fakeSession({}, { services: fakeServices({ list: async () => [view] }) }));
+  const risksOf = (nodeId: string) => describeRisks(ctx, 'config', fakeStatus(), nodeId);
+  expect(await risksOf('w1')).toMatch(
+    /^w1 still forwards shop.example.com.*\nwarning: w1 still has the old data of shop/,
+  );
+  expect(await risksOf('w2')).toBeNull();
 });
 
 it('leave suggests a purge only to the last voter, not while other voters are offline', async () => {

@@ -4,12 +4,13 @@ import { existsSync, renameSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { hostAndPort } from '../../base/address.ts';
 import { nodePaths } from '../../base/paths.ts';
-import { type Context, type GlobalOptions, printResult } from '../../client/context.ts';
+import { type Context, type GlobalOptions, printResult, withSession } from '../../client/context.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import type { ClusterStatus } from '../../cluster/control/status.ts';
 import { ClusterError } from '../../errors.ts';
 import { requireNode } from '../host/preconditions.ts';
 import { type Register, withGlobals } from '../register.ts';
+import { formerHostWarnings } from '../services/removal-warning.ts';
 
 interface LeaveOptions extends GlobalOptions {
   yes?: boolean;
@@ -20,7 +21,7 @@ export const register: Register = (program) => {
     .description('drain this node and remove it from the cluster (requires root)')
     .option(
       '--yes',
-      'skip the confirmation (default: ask on a terminal if the cluster could no longer tolerate a voter failure)',
+      'skip the confirmation (default: ask on a terminal if the cluster could no longer tolerate a voter failure, or a service has moved away from here)',
     )
     .examples('claudecluster leave')
     .runs(leave);
@@ -46,7 +47,8 @@ async function leave(ctx: Context, options: LeaveOptions): Promise<ExitCode> {
   const { createSystemdHost } = await import('../../agent/systemd/host.ts');
   refuseRunningServices(createSystemdHost({ paths, clock: ctx.clock }), nodeId, status);
   const report = (text: string): Promise<void> => ctx.stderr.write(`${text}\n`);
-  if (!(await confirmLeave(ctx, status === null ? null : faultToleranceWarning(status, nodeId), options))) {
+  const risk = status === null ? null : await describeRisks(ctx, paths.operatorConfig, status, nodeId);
+  if (!(await confirmLeave(ctx, risk, options))) {
     await report('Nothing was changed.');
     return exit.done;
   }
@@ -76,6 +78,19 @@ async function leave(ctx: Context, options: LeaveOptions): Promise<ExitCode> {
     { nodeId, left: true, data: archiveDir, ...(rootKey && { rootKey }) },
     text + keyText,
   );
+}
+
+/** Returns null without any. */
+export async function describeRisks(
+  ctx: Context,
+  config: string,
+  status: ClusterStatus,
+  nodeId: string,
+): Promise<string | null> {
+  // A cluster that is too old for services has moved none, and the removal reports a lasting error itself.
+  const views = await withSession(ctx, { config }, ({ services }) => services.list()).catch(() => []);
+  const risks = [...formerHostWarnings(views, nodeId), faultToleranceWarning(status, nodeId) ?? []].flat();
+  return risks.length === 0 ? null : risks.join('\nwarning: ');
 }
 
 /** Scripts continue after the warning, as they do in released versions. */

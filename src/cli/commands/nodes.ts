@@ -10,7 +10,8 @@ import { labelNode, listNodes } from './node-labels.ts';
 import { registerReboot } from './reboot.ts';
 import { deliverToken } from './token.ts';
 
-const yesHelp = 'move its singletons without confirmation (default: warn, and ask on a terminal)';
+const yesHelp =
+  'move its singletons and end its forwarding without confirmation (default: warn, and ask on a terminal)';
 
 export const register: Register = (program) => {
   const nodes = program.command('nodes').description('list, label, reboot, approve, remove and replace nodes');

@@ -139,10 +139,14 @@ export async function chooseHost(
   { node: wanted, stop }: Pick<RunOptions, 'node' | 'stop'>,
 ): Promise<NodeEndpoint> {
   const located = stop === undefined ? locateAfterOldProcesses(ctx, session, service) : locateService(session, service);
-  const [{ nodes: instances, release, releases, restore }, nodes] = await located;
+  const [{ nodes: instances, release, releases, restore, move }, nodes] = await located;
   const next = `claudecluster services show ${service}`;
   if (restore?.isRunning && stop === undefined)
     throw new ClusterError('refused', `${service} is being restored`, { next: `wait until \`${next}\` shows the end` });
+  if (move?.isRunning && move.phase !== 'copying' && stop === undefined)
+    throw new ClusterError('refused', `${service} is moving to ${move.to}`, {
+      next: `wait until \`${next}\` shows the end`,
+    });
   const rank = (one: InstanceView): number =>
     2 * Number(!one.onTrial && one.release?.buildHash !== release?.buildHash) + Number(!one.healthy);
   const [best] = instances

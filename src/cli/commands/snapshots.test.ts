@@ -6,7 +6,7 @@ import { refusal } from '../../base/refusal.ts';
 import type { Context } from '../../client/context.ts';
 import { operatorFileOf } from '../../client/testing/operator-file.ts';
 import { fakeServiceDetail, fakeServices } from '../../client/testing/services.ts';
-import { fakeSnapshot, fakeSnapshotsView } from '../../client/testing/snapshots.ts';
+import { fakeSnapshot, fakeSnapshotsView, unknownAction } from '../../client/testing/snapshots.ts';
 import type { ServiceDetail } from '../../deploy/service-api.ts';
 import type {
   CallSnapshots,
@@ -34,7 +34,7 @@ function cluster(answers: Partial<Record<SnapshotAction, unknown[]>>, service: P
     recipients: async () => ['n1', 'n2'].map((nodeId) => ({ nodeId, publicKey: hostKey.publicKey })),
     snapshots: (async (request) => {
       requests.push(snapshotRequestSchema.parse(request));
-      const queue: unknown[] = answers[request.action] ?? [];
+      const queue: unknown[] = answers[request.action] ?? (request.action === 'replacedData' ? [unknownAction] : []);
       const answer = queue.length > 1 ? queue.shift() : queue[0];
       if (answer instanceof Error) throw answer;
       return typeof answer === 'function' ? answer() : answer;
@@ -183,6 +183,28 @@ describe('snapshots restore', () => {
         expect((await cli(`snapshots ${verb} shop`, { canAsk })).code).toBe(canAsk ? 0 : 2);
     expect((await cli('snapshots restore shop --dry-run --yes --json')).json()).toEqual([plan]);
     expect([sent('restore'), sent('undo'), sent('discard'), sent('off')].flat()).toEqual([]);
+  });
+
+  it('lists and discards what moves have left, for a service that never had a restore', async () => {
+    const copy = { at: '2026-02-17T14:00:00.000Z', version: '1.8.0', excluded: [] };
+    const old = { ...copy, id: 'ab'.repeat(8), nodeId: 'n1', path: '/old', ofMove: 'old' };
+    const partial = ['n2', 'n3'].map((nodeId) => ({
+      ...copy,
+      id: '0'.repeat(16),
+      nodeId,
+      path: null,
+      ofMove: 'partial',
+    }));
+    const all = [old, ...partial];
+    const discard = [{ paths: [] }, { paths: ['/old'] }];
+    const { cli, sent } = cluster({ restoreStatus: [null], replacedData: [{ all }], discard });
+    const status = (await cli('snapshots status shop')).out();
+    expect(status).toContain('n1:/old (old copy of a move)');
+    expect(status).not.toContain('--undo');
+    expect((await cli('snapshots status shop --json')).json()).toMatchObject([{ restore: null, replacedData: all }]);
+    expect((await cli('snapshots discard shop 0000 --yes')).out()).toContain('Deleted the copy on n3');
+    expect((await cli('snapshots discard shop abab --yes')).out()).toMatch(/only a snapshot helps.*Deleted \/old/s);
+    expect(sent('discard').map(({ only }) => [...new Set(only)])).toEqual([['0'.repeat(16)], [old.id]]);
   });
 
   it('discards only the data that its plan has shown, and never all of it for a wrong ID or an older leader', async () => {

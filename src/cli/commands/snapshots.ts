@@ -90,7 +90,7 @@ export const register: Register = (program) => {
   add('resume', 'after a restore on a new cluster: start workers, schedules and pruning', neverAsks)
     .examples(example('resume'))
     .runs(scoped(resume), '');
-  add('discard', 'delete the data that restores have replaced', asks, withNamedService)
+  add('discard', 'delete the data that restores have replaced, or moves have left', asks, withNamedService)
     .argument('[ID]', 'the replaced data, from `snapshots status` (default: all)')
     .option('--dry-run', 'only print the plan (default: apply it)')
     .examples(example('discard'))

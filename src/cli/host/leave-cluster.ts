@@ -105,7 +105,7 @@ export async function leaveCluster(
   if (voters.length === 0) {
     const next =
       others.length === 0
-        ? 'this is the last voter; to delete the cluster: apt purge claudecluster'
+        ? `this is the last voter; to hand the cluster to another server: claudecluster nodes retire ${nodeId} --to NEW; to delete it: apt purge claudecluster`
         : 'bring the other voters back first';
     throw new ClusterError('refused', `${nodeId} cannot leave: no other active voter can record its removal`, {
       nodeId,

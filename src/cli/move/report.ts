@@ -3,7 +3,7 @@ import { isIP } from 'node:net';
 import { hostAndPort } from '../../base/address.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { type Line, line } from '../../client/render/text.ts';
-import { listText, secondsText } from '../../client/services/words.ts';
+import { domainsOf, listText, secondsText } from '../../client/services/words.ts';
 import type { MoveView } from '../../deploy/snapshots/move/api.ts';
 import { isPublic } from '../setup/addresses.ts';
 import { commandOf, commandsIn, type Scope } from '../snapshots/calls.ts';
@@ -31,9 +31,7 @@ export async function readDnsChange(
     session.services.list().catch(() => []),
     session.control.status().catch(() => null),
   ]);
-  const names = views
-    .filter(({ name, internal }) => services.includes(name) && !internal)
-    .flatMap(({ urls = [], redirects = [] }) => [...urls.map((url) => new URL(url).hostname), ...redirects]);
+  const names = views.filter(({ name }) => services.includes(name)).flatMap(domainsOf);
   if (names.length === 0) return undefined;
   const node = status?.nodes.find((one) => one.nodeId === nodeId);
   const own = node ? [hostAndPort(node.address).host].filter((host) => isIP(host) !== 0 && isPublic(host)) : [];

@@ -1,21 +1,34 @@
-/** The sets of data that restores have replaced: their list, the plan of `--undo`, and `snapshots discard`. */
+/** The sets of data that restores have replaced, or moves have left: their list, the plan of `--undo`, and `snapshots discard`. */
 import { deployCommand } from '../../base/service-names.ts';
 import { printLines, printResult } from '../../client/context.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { minuteOf } from '../../client/render/report.ts';
-import { type Line, line, releaseText, table } from '../../client/render/text.ts';
+import { type Line, line, releaseText, span, table } from '../../client/render/text.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
 import { ageText } from '../../client/services/snapshot-text.ts';
-import type { ReplacedData, RestoreView, UndoPlan } from '../../deploy/snapshots/api.ts';
+import type { ReplacedData, UndoPlan } from '../../deploy/snapshots/api.ts';
 import { ClusterError } from '../../errors.ts';
-import { call, commandOf, confirm, type Scope, showing, tooOld } from './calls.ts';
+import { call, commandOf, confirm, isUnknownAction, type Scope, showing, tooOld } from './calls.ts';
+
+const originTexts = { old: 'old copy of a move', partial: 'partial copy of a move' };
+
+/** Returns undefined from a leader of 0.6.0, which has no list. Throws ClusterError. */
+export async function readReplaced(scope: Scope): Promise<ReplacedData[] | undefined> {
+  try {
+    return (await call(scope, 'replacedData', {})).all;
+  } catch (thrown) {
+    if (!isUnknownAction(thrown)) throw thrown;
+    const last = await call(scope, 'restoreStatus', {});
+    return last === null ? [] : last.replacedData;
+  }
+}
 
 function tableOf(all: ReplacedData[], now: string): Line[] {
-  const rows = all.map(({ id, at, version, nodeId, path }) => [
+  const rows = all.map(({ id, at, version, nodeId, path, ofMove }) => [
     line(id.slice(0, 8), 'bold'),
-    line(at === null ? '-' : `${minuteOf(at)} (${ageText(at, now)})`),
+    line(at === null || ofMove === 'partial' ? '-' : `${minuteOf(at)} (${ageText(at, now)})`),
     line(version ?? '-'),
-    line(path === null ? nodeId : `${nodeId}:${path}`),
+    line(path === null ? nodeId : `${nodeId}:${path}`).concat(ofMove ? span(` (${originTexts[ofMove]})`) : []),
   ]);
   return table(['ID', 'IN USE UNTIL', 'VERSION', 'WHERE'], rows, '  ');
 }
@@ -27,7 +40,12 @@ export function replacedLines(scope: Scope, all: ReplacedData[]): Line[] {
     [],
     line('Replaced data:', 'bold'),
     ...tableOf(all, scope.ctx.clock.wallIso()),
-    line(`Return to one with: ${commandOf(scope, `snapshots restore ${scope.service} --undo ID`)}`),
+    ...(all.some(({ ofMove }) => !ofMove)
+      ? [line(`Return to one with: ${commandOf(scope, `snapshots restore ${scope.service} --undo ID`)}`)]
+      : []),
+    ...(all.some(({ ofMove }) => ofMove)
+      ? [line(`Delete one with: ${commandOf(scope, `snapshots discard ${scope.service} ID`)}`)]
+      : []),
   ];
 }
 
@@ -38,10 +56,13 @@ export const undoPlanLines = ({ service, data, release, why, noStart }: UndoPlan
   ...(release ? [] : [noteLine(`${why}, so nothing starts until you run ${deployCommand(service, '--rebuild')}`)]),
 ];
 
-/** Throws ClusterError 'usage' or 'refused'. */
-export function findReplaced(scope: Scope, last: RestoreView | null, prefix: string): ReplacedData {
-  if (last !== null && last.replacedData === undefined) throw tooOld('an ID of replaced data');
-  const [only, second] = last?.replacedData?.filter(({ id }) => id.startsWith(prefix.toLowerCase())) ?? [];
+/**
+ * Returns the whole ID. Several hosts may have a partial copy under one ID. Throws ClusterError 'usage' or 'refused'.
+ * @param all as `readReplaced` returns it
+ */
+export function findReplaced(scope: Scope, all: ReplacedData[] | undefined, prefix: string): string {
+  if (all === undefined) throw tooOld('an ID of replaced data');
+  const [only, second] = new Set(all.map(({ id }) => id).filter((id) => id.startsWith(prefix.toLowerCase())));
   if (only !== undefined && second === undefined && prefix.length >= 4) return only;
   throw new ClusterError('usage', `that is not the ID of replaced data of ${scope.service}`, {
     next: `see the list in: ${commandOf(scope, `snapshots status ${scope.service}`)}`,
@@ -50,21 +71,27 @@ export function findReplaced(scope: Scope, last: RestoreView | null, prefix: str
 
 export async function discard(scope: Scope, id: string | undefined, isDryRun = false): Promise<ExitCode> {
   const { ctx, service, options } = scope;
-  const last = await call(scope, 'restoreStatus', {});
-  // A leader of 0.6.0 has no list.
-  const chosen = id === undefined ? last?.replacedData : [findReplaced(scope, last, id)];
-  if (isDryRun && last !== null && chosen === undefined) throw tooOld('--dry-run');
+  const all = await readReplaced(scope);
+  const named = id === undefined ? undefined : findReplaced(scope, all, id);
+  const chosen = all?.filter((one) => named === undefined || one.id === named);
+  if (isDryRun && chosen === undefined) throw tooOld('--dry-run');
   const none = [line(`${service} has no replaced data.`)];
   const plan = { service, replacedData: chosen ?? [] };
   const rows = chosen?.length ? discardPlanLines(service, chosen, ctx.clock.wallIso()) : null;
   if (isDryRun) return printResult(ctx, options, plan, rows ?? none);
   if (rows && !options.json) await printLines(ctx, rows);
-  const question = `Delete ${rows ? 'it' : `the data that restores of ${service} have replaced`}? You cannot swap back afterwards.`;
+  const what = rows ? 'it' : `the data that restores of ${service} have replaced`;
+  const isOfMoves = rows !== null && plan.replacedData.every(({ ofMove }) => ofMove);
+  const question = `Delete ${what}?${isOfMoves ? '' : ' You cannot swap back afterwards.'}`;
   if (!(await confirm(scope, question))) return exit.done;
   const request = chosen ? { only: chosen.map((one) => one.id) } : {};
   const { paths } = await showing(scope, 'deleting', call(scope, 'discard', request));
-  const deleted = paths.map((path) => line(`Deleted ${path}`));
-  return printResult(ctx, options, { ...plan, paths }, paths.length === 0 ? none : deleted);
+  // The leader does not know the path of a partial copy.
+  const pathless = plan.replacedData.filter(({ ofMove, path }) => ofMove && path === null);
+  const deleted = [...paths, ...pathless.map(({ nodeId }) => `the copy on ${nodeId}`)].map((one) =>
+    line(`Deleted ${one}`),
+  );
+  return printResult(ctx, options, { ...plan, paths }, deleted.length === 0 ? none : deleted);
 }
 
 function discardPlanLines(service: string, all: ReplacedData[], now: string): Line[] {
@@ -72,7 +99,10 @@ function discardPlanLines(service: string, all: ReplacedData[], now: string): Li
   return [
     line(`Delete this replaced data of ${service}`, 'bold'),
     ...tableOf(all, now),
-    line('It is the only copy of the writes since its last snapshot.'),
+    ...(all.some(({ ofMove }) => !ofMove) ? [line('It is the only copy of the writes since its last snapshot.')] : []),
+    ...(all.some(({ ofMove }) => ofMove === 'old')
+      ? [line(`Without the old copy of a move, only a snapshot helps if the present host of ${service} is lost.`)]
+      : []),
     ...(paths.length === 0
       ? []
       : [noteLine(`only the replaced data has its files in ${paths.join(', ')}, because snapshots exclude them`)]),

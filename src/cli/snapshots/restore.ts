@@ -23,7 +23,7 @@ import {
   tooOld,
 } from './calls.ts';
 import { findLogin, installPackages } from './packages.ts';
-import { findReplaced, replacedLines, undoPlanLines } from './replaced.ts';
+import { findReplaced, readReplaced, replacedLines, undoPlanLines } from './replaced.ts';
 import { readRestoreFile } from './restore-file.ts';
 import { isRunning, nextSteps, outcomeLines, restorePlanLines } from './restore-text.ts';
 import { awaitTasks, reportTasks } from './tasks.ts';
@@ -191,7 +191,7 @@ async function swapBack(
   const last = await call(scope, 'restoreStatus', {});
   if (last === null) throw new ClusterError('refused', `${service} has no restore to undo`);
   const cancels = last.phase === 'fetching' && given === undefined && !isDryRun;
-  const named = given === undefined ? {} : { data: findReplaced(scope, last, given).id };
+  const named = given === undefined ? {} : { data: findReplaced(scope, last.replacedData, given) };
   const plan =
     cancels || last.replacedData === undefined
       ? null
@@ -257,10 +257,11 @@ export async function showStatus(scope: Scope): Promise<ExitCode> {
   const report = latest && (await reportOf(scope, await watch(scope, latest)));
   const view = await session.services.show(service);
   const { snapshots = null } = view;
-  return printResult(ctx, options, { service, snapshots, restore: report?.document ?? null }, [
+  const replacedData = (await readReplaced(scope)) ?? [];
+  return printResult(ctx, options, { service, snapshots, restore: report?.document ?? null, replacedData }, [
     line(`Snapshots of ${service} are ${snapshots === null ? 'off' : 'on'}.`),
     ...snapshotsDetail(view, ctx.clock.wallIso()),
     ...(report === null ? [] : [[], line('Last restore:', 'bold'), ...report.rows]),
-    ...replacedLines(scope, report?.document.replacedData ?? []),
+    ...replacedLines(scope, replacedData),
   ]);
 }

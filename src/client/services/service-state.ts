@@ -6,7 +6,7 @@ import { resumeCommand, startAdvice } from '../../deploy/snapshots/restore/state
 import { hasCode, isDeploying, serviceConditions } from '../../deploy/views/conditions.ts';
 import { needsAction } from '../../ports/conditions.ts';
 import { fit, type Line, line, type Span, type Style, span, table } from '../render/text.ts';
-import { changeText, hasFailed, listText, runningVersion } from './words.ts';
+import { changeText, hasFailed, listText, moveText, runningVersion } from './words.ts';
 
 /** Longer cells would push the URLs off the screen. The conditions above the table have the whole text. */
 const maxCellWidth = 48;
@@ -90,6 +90,7 @@ export function stateSpan(service: ServiceView): Span {
 function healthSpan(service: ServiceView): Span {
   const { stopped, nodes } = service;
   const healthy = nodes.filter((node) => node.healthy).length;
+  if (healthy === 0 && service.move?.pause) return span('paused', 'warn');
   if (healthy === 0 && !isDeploying(service)) {
     if (!hasCode(service)) return span(hasNeverStarted(service) ? 'not running' : 'not deployed', 'dim');
     if (stopped) return span('stopped', 'warn');
@@ -101,7 +102,8 @@ function healthSpan(service: ServiceView): Span {
 }
 
 /** Empty if the latest change has ended as its user wanted. */
-function changeRemark({ deployment, awaits }: ServiceView): string {
+function changeRemark({ deployment, awaits, move }: ServiceView): string {
+  if (move?.isRunning) return moveText(move);
   if (deployment === null) return '';
   if (deployment.outcome === null) return `${deployment.action} ${awaits ? 'paused' : 'in progress'}`;
   if (hasFailed(deployment)) return failureText(deployment);

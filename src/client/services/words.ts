@@ -89,13 +89,22 @@ export function changeText({ action, target, outcome, kind }: DeploymentSummary)
 export const hasFailed = (deployment: Pick<DeploymentSummary, 'outcome'> | null): boolean =>
   (deployment?.outcome ?? 'committed') !== 'committed';
 
-/** One phrase for each of `internal`, `access`, `routes` and `uses` that the service has. */
-export function describeParts({ internal, access, routes = {}, uses = {} }: ServiceView): string[] {
+/** The public names of a service, also those that redirect. */
+export const domainsOf = ({ internal, urls = [], redirects = [] }: ServiceView): string[] =>
+  internal ? [] : [...urls.map((url) => new URL(url).hostname), ...redirects];
+
+/** For a move that is running. */
+export const moveText = ({ from, to, phase }: NonNullable<ServiceView['move']>): string =>
+  phase === 'reverting' ? `staying on ${from}` : `moving to ${to}`;
+
+/** One phrase for each of `internal`, `access`, `routes`, `uses` and `forwardedBy` that the service has. */
+export function describeParts({ internal, access, routes = {}, uses = {}, forwardedBy }: ServiceView): string[] {
   return [
     internal ? 'internal: this address works only on its hosts' : '',
     access ? `open only for ${describeAccess(access)}` : '',
     listText(Object.entries(routes).map(([prefix, target]) => `${prefix} goes to ${target}`)),
     listText(Object.entries(uses).map(([variable, target]) => `${variable} leads to ${target}`)),
+    forwardedBy && !internal ? `forwarded by ${listText(forwardedBy)}, where it ran before` : '',
   ].filter(Boolean);
 }
 

@@ -74,4 +74,13 @@ describe('the instances in a heartbeat', () => {
     expect(() => refuseWithServices('n1', running, ['n2'])).toThrow(/^n1 still runs shop$/);
     expect(() => refuseWithServices('n1', runningServices(undefined), ['n2'])).not.toThrow();
   });
+
+  it.each([
+    [[], /claudecluster setup.*nodes retire n1 --to NEW/],
+    [['n2'], /services move shop --to n2.*nodes retire n1 --to n2/s],
+    [['n2', 'n3'], /services move shop --to NODE.*nodes retire n1 --to NEW/s],
+  ])('are taken off their node by a move, if the other nodes are %j', (others, pattern) => {
+    const detail = expect.objectContaining({ next: expect.stringMatching(pattern) });
+    expect(() => refuseWithServices('n1', ['shop'], others)).toThrow(expect.objectContaining({ detail }));
+  });
 });

@@ -218,13 +218,24 @@ export function refuseWithServices(nodeId: string, services: string[], others: s
   }
   const [first] = services;
   if (first === undefined) return;
-  const hosts = others.length > 10 ? 'list the other nodes under `hosts`' : `set \`hosts: [${others.join(', ')}]\``;
-  const move =
-    others.length === 0 ? '' : `${hosts} in the claudecluster.yaml of ${first} and run ${deployCommand(first)}, or `;
-  const rest = services.length === 1 ? '' : `; do the same for ${services.slice(1).join(', ')}`;
   throw new ClusterError('refused', `${nodeId} still runs ${services.join(', ')}`, {
     nodeId,
     wanted: 'a node without running services',
-    next: `${move}remove ${first} from all nodes: \`claudecluster services remove ${first}\`${rest}`,
+    next: waysOffNode(nodeId, first, others).join('\n'),
   });
+}
+
+/** A node's record does not say which services have data, so the first way is the one that keeps any. */
+function waysOffNode(nodeId: string, service: string, others: string[]): string[] {
+  const [only] = others.length === 1 ? others : [];
+  const retire = `\`claudecluster nodes retire ${nodeId} --to ${only ?? 'NEW'}\``;
+  const remove = `or delete ${service} on all nodes, with its \`data\`: \`claudecluster services remove ${service}\``;
+  if (others.length === 0)
+    return [`add a server with \`claudecluster setup\`, and move everything there: ${retire}`, remove];
+  return [
+    `move each service with its data: \`claudecluster services move ${service} --to ${only ?? 'NODE'}\``,
+    `or move all of them, and replace this server: ${retire}`,
+    `or, if ${service} also runs elsewhere and has no data here, take ${nodeId} out of its \`hosts\` and run ${deployCommand(service)}`,
+    remove,
+  ];
 }

@@ -14,6 +14,7 @@ import { currentEngines, type Definition, findRelease } from '../model/definitio
 import { selects } from '../model/processes.ts';
 import { nameSome } from '../model/task-rules.ts';
 import type { DeployPlan, PlannedHost, ServiceView } from '../service-api.ts';
+import { forwardersOf, isMoving, moveCommand, oldCopyAdvice } from '../snapshots/move/state.ts';
 
 const maxInLine = 10;
 
@@ -22,13 +23,18 @@ export const hostsLine = (names: string[]): string =>
 
 const idsOf = (nodes: { nodeId: string }[]): string[] => nodes.map(({ nodeId }) => nodeId);
 
-function leftOutNotes(service: string, names: string[], members: NodeInfo[]): string[] {
-  const pinned = new Set(names);
-  const others = idsOf(members).filter((nodeId) => !pinned.has(nodeId));
+/** Only a service on one host can move. */
+const moveAdvice = (service: string, from: string[], to = 'NODE'): string =>
+  from.length === 1 ? `. To move ${service} with its data, run ${moveCommand(service, `--to ${to}`)}` : '';
+
+/** @param moved the hosts that it has moved away from, which `deploy` may refuse */
+function leftOutNotes(service: string, names: string[], members: NodeInfo[], moved: string[]): string[] {
+  const explained = new Set([...names, ...moved]);
+  const others = idsOf(members).filter((nodeId) => !explained.has(nodeId));
   const [first] = others;
   if (first === undefined) return [];
   return [
-    `${nameSome(others)} ${others.length === 1 ? 'is' : 'are'} left out, because the data of ${service} is on ${nameSome(names)} and is not copied. To include ${first} with separate, empty data, set ${hostsLine([...names, first])} in claudecluster.yaml and deploy`,
+    `${nameSome(others)} ${others.length === 1 ? 'is' : 'are'} left out, because the data of ${service} is on ${nameSome(names)} and is not copied. To include ${first} with separate, empty data, set ${hostsLine([...names, first])} in claudecluster.yaml and deploy${moveAdvice(service, names, first)}`,
   ];
 }
 
@@ -53,10 +59,15 @@ export function dataNotes(definition: Definition, members: NodeInfo[]): string[]
   if (current === null || !hosts.byData) return [];
   const names = stillMembers(hosts.names, members);
   if (currentEngines(definition).length > 0)
-    return names.length === 0 ? [`${lostText(name, hosts.names)}; restore a snapshot on another node`] : [];
+    return names.length === 0
+      ? [`${lostText(name, hosts.names)}; restore a snapshot on another node${oldCopyAdvice(definition)}`]
+      : [];
   if (names.length === 0)
-    return [`${lostText(name, hosts.names)}; ${deployCommand(name)} starts it with empty data on the other nodes`];
-  return [...separateNotes(name, names), ...leftOutNotes(name, names, members)];
+    return [
+      `${lostText(name, hosts.names)}; ${deployCommand(name)} starts it with empty data on the other nodes${oldCopyAdvice(definition)}`,
+    ];
+  if (isMoving(definition)) return [];
+  return [...separateNotes(name, names), ...leftOutNotes(name, names, members, forwardersOf(definition))];
 }
 
 function separateNotes(service: string, names: string[]): string[] {
@@ -92,7 +103,7 @@ export function dataPlanNotes(input: DeployInput, { service, action, order }: De
   return [
     ...notes,
     ...(isFirst ? separateNotes(service, hosts.names) : []),
-    ...leftOutNotes(service, hosts.names, members),
+    ...leftOutNotes(service, hosts.names, members, forwardersOf(definition)),
   ];
 }
 
@@ -107,10 +118,10 @@ function leavingNotes(input: DeployInput, order: PlannedHost[], withData: Readon
     retired.has(node.nodeId) || (!input.reports.has(node.nodeId) && !matchesPlacement(hosts, node));
   const losesWeb = (node: NodeInfo): boolean =>
     !leaves(node) && selects(current.settings, webProcess, node) && !selects(target.settings, webProcess, node);
-  const note = (what: string, nodes: NodeInfo[]): string[] =>
-    nodes.length === 0 ? [] : [leavingText(what, idsOf(nodes))];
+  const note = (what: string, nodes: NodeInfo[], advice = ''): string[] =>
+    nodes.length === 0 ? [] : [leavingText(what, idsOf(nodes)) + advice];
   return [
-    ...note(request.service, holders.filter(leaves)),
+    ...note(request.service, holders.filter(leaves), moveAdvice(request.service, idsOf(holders))),
     ...note(`the web process of ${request.service}`, holders.filter(losesWeb)),
   ];
 }

@@ -9,7 +9,7 @@ import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
 import { currentEngines, recordedEngines } from '../model/definition.ts';
 import { nameSome } from '../model/task-rules.ts';
 import type { DeployPlan } from '../service-api.ts';
-import { moveCommand } from '../snapshots/move/state.ts';
+import { moveCommand, oldCopyAdvice } from '../snapshots/move/state.ts';
 import { hostsLine } from './data-notes.ts';
 
 export function refuseDatabase(input: DeployInput): Refusal[] {
@@ -52,7 +52,7 @@ function refuseHosts(input: DeployInput, engine: Engine): Refusal[] {
   if (recorded !== undefined && home === undefined)
     return refuse(
       `the ${noun} of ${service} was on ${withoutMark(recorded)}, which left the cluster`,
-      `remove the service and run ${restore}. To start with an empty ${noun}, ${stay}`,
+      `remove the service and run ${restore}. To start with an empty ${noun}, ${stay}${oldCopyAdvice(input.definition)}`,
     );
   if (recorded !== undefined && !names.includes(recorded))
     return refuse(

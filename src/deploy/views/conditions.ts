@@ -30,12 +30,27 @@ export function conditionsOf(status: ClusterStatus | null, services: readonly Se
   for (const view of services)
     for (const part of [ofQuorum, ofHealth, ofDomains, ofTargets, ofOpenPorts, ofInstances, ofProcesses, ofSnapshots])
       for (const own of part(view)) {
+        if (isDueToMove(own, view)) continue;
         const one = { ...own, service: view.name };
         const isPlanned = status ? isDueToReboot(one, status.update, view.nodes) : isDueToAbsence(one, view.reboot);
         found.push(isPlanned ? { ...one, severity: 'info' } : one);
       }
   return found.sort((one, two) => severities.indexOf(one.severity) - severities.indexOf(two.severity));
 }
+
+/** A service has these while a move keeps it down. */
+const codesOfPause: readonly ConditionCode[] = [
+  'service.unhealthy',
+  'service.missing',
+  'service.database-down',
+  'service.redis-down',
+  'service.singleton-down',
+  'service.target-missing',
+];
+
+/** A move does not explain a host that is offline. */
+const isDueToMove = ({ code }: Condition, { move, nodes }: ServiceView): boolean =>
+  move?.pause === 'expected' && codesOfPause.includes(code) && nodes.every(({ state }) => state !== 'offline');
 
 export const serviceConditions = (view: ServiceView): Condition[] => conditionsOf(null, [view]);
 
@@ -58,6 +73,10 @@ const idsOf = (hosts: { nodeId: string }[]): string[] => hosts.map(({ nodeId }) 
 const namesOf = (hosts: { nodeId: string }[]): string => nameSome(idsOf(hosts), 5);
 const show = ({ name }: ServiceView): string => `claudecluster services show ${name}`;
 const logs = ({ name }: ServiceView, { nodeId }: InstanceView): string => `claudecluster logs ${name} --node ${nodeId}`;
+
+/** Only its move may start a service that is moving, and the same command follows that. */
+const startCommand = ({ name, move }: ServiceView): string =>
+  move?.isRunning ? `claudecluster services move ${name} --to ${move.to}` : `claudecluster start ${name}`;
 
 /** `claudecluster logs` and `restart` leave the database out. The supervisor of `dev up` restarts it by itself. */
 function repairDatabase(
@@ -90,7 +109,7 @@ function* ofHealth(view: ServiceView): Generator<Condition> {
   if (first !== undefined) {
     const parts = { nodeIds: idsOf(failing), detail: first.reason === first.state ? '' : first.reason, values };
     const summary = `${worst?.state ?? 'starting'} on ${namesOf(failing)}`;
-    const next = worst?.state === 'stopped' ? `claudecluster start ${view.name}` : logs(view, first);
+    const next = worst?.state === 'stopped' ? startCommand(view) : logs(view, first);
     yield condition('service.unhealthy', severityUnless(!worst), summary, next, parts);
   }
   if (isMeantToRun(view) && (missing.length > 0 || nodes.length === 0)) {

@@ -32,7 +32,8 @@ import type { DeploymentRecord } from '../model/record.ts';
 import { nameSome } from '../model/task-rules.ts';
 import { viewSchedules } from '../schedules/views.ts';
 import type { InstanceView, ServiceDetail, ServiceReleaseRow, ServiceView } from '../service-api.ts';
-import { forwardersOf, isMoving, moveNotes } from '../snapshots/move/state.ts';
+import { isMoving, moveNotes } from '../snapshots/move/state.ts';
+import { viewMove } from '../snapshots/move/views.ts';
 import { awaitedStart, awaitsResume, isRestoring, pruningWaits, restoreNotes } from '../snapshots/restore/state.ts';
 import { viewSnapshots } from '../snapshots/views.ts';
 import { awaitsRetry, watchedUntil } from '../watch/state.ts';
@@ -60,6 +61,7 @@ export async function listServices(deps: GatherDeps): Promise<ServiceView[]> {
       ),
       ...schedules[at],
       ...snapshots[at],
+      ...viewMove(one, deps.clock.wallIso()),
     })),
   );
 }
@@ -94,6 +96,7 @@ export async function showService(deps: GatherDeps, definition: Definition): Pro
     ...viewOf(definition, members, running, assignments, all, domainNotes),
     ...(await viewSchedules(deps, [definition]))[0],
     ...(await viewSnapshots(deps, [definition], members))[0],
+    ...viewMove(definition, deps.clock.wallIso()),
   };
   const buildHosts = [...new Set((await readBuilds(deps.store, name)).builds.tickets.map(({ nodeId }) => nodeId))];
   return {
@@ -140,7 +143,9 @@ export function viewOf(
     ...proxyNotes(definition, members),
     ...redirectNotes(definition, members),
     ...domainNotes,
-    ...(running === null ? [...floorNotes(definition, members), ...notesOf(definition, members)] : []),
+    ...(running === null && !isMoving(definition)
+      ? [...floorNotes(definition, members), ...notesOf(definition, members)]
+      : []),
   ];
   const { members: roles, quorum } = viewMembers(definition, members, running);
   const inFlight = running?.tasks.filter(({ phase }) => phase === 'draining' || phase === 'activating');
@@ -189,18 +194,7 @@ export function viewOf(
         ...(awaited && { awaitsStartOn: awaited.nodeId }),
       },
     }),
-    ...viewMove(definition),
     ...(notes.length > 0 ? { notes } : {}),
-  };
-}
-
-function viewMove(definition: Definition): Pick<ServiceView, 'move' | 'forwardedBy'> {
-  if (definition.move === undefined) return {};
-  const { id, from, to, phase } = definition.move.latest;
-  const forwardedBy = definition.domains === undefined ? [] : forwardersOf(definition);
-  return {
-    move: { id, from, to, phase, isRunning: isMoving(definition) },
-    ...(forwardedBy.length > 0 && { forwardedBy }),
   };
 }
 
@@ -219,7 +213,8 @@ function notesOf(definition: Definition, members: NodeInfo[]): string[] {
   if (outage !== undefined && definition.last?.outcome !== 'committed')
     notes.push(`a dependency was probably down when the last deployment failed on ${outage.nodeId}; deploy again`);
   const other = members
-    .filter((node) => hasInstance(node, name) && (summaryOf(node, name)?.secrets ?? '') !== secrets?.revision)
+    .filter((node) => hasInstance(node, name) && !summaryOf(node, name)?.sealed)
+    .filter((node) => (summaryOf(node, name)?.secrets ?? '') !== secrets?.revision)
     .map(({ nodeId }) => nodeId);
   if (secrets !== undefined && !stopped && other.length > 0)
     notes.push(

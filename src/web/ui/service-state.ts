@@ -5,7 +5,7 @@ import { userOf } from '../../client/render/report.ts';
 import type { Tree } from '../../client/render/tree.ts';
 import { quorumText } from '../../client/services/quorum-text.ts';
 import { liveShareOf } from '../../client/services/requests-text.ts';
-import { changeText, hasFailed, hostsText } from '../../client/services/words.ts';
+import { changeText, hasFailed, hostsText, moveText } from '../../client/services/words.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import type { DeploymentSummary, ServiceView } from '../../deploy/service-api.ts';
 import { expectedQuorum, hasCode, isMeantToRun, serviceConditions } from '../../deploy/views/conditions.ts';
@@ -36,7 +36,7 @@ const labels: [ConditionCode, string][] = [
 
 /** @param running the record of its running deployment */
 export function stateOf(service: ServiceView, running?: UpdateRecord): ServiceState {
-  const { nodes, stopped, maintenance, deployment } = service;
+  const { nodes, stopped, maintenance, deployment, move } = service;
   const healthy = nodes.filter((node) => node.healthy).length;
   const health = `healthy on ${healthy} of ${hostsText(nodes.length)}`;
   const problems = serviceConditions(service).filter(needsAction);
@@ -46,6 +46,8 @@ export function stateOf(service: ServiceView, running?: UpdateRecord): ServiceSt
     const [, worst] = labels.find(([code]) => has(code)) ?? [];
     if (worst !== undefined) return ['bad', worst === 'Degraded' && healthy === 0 ? 'Down' : worst];
     const isCritical = problems[0]?.severity === 'critical';
+    if (move?.isRunning)
+      return [isCritical ? 'bad' : 'busy', moveText(move).replace(/^./, (letter) => letter.toUpperCase())];
     if (running !== undefined && awaitsOperator(running)) return [isCritical ? 'bad' : 'warn', activityOf(running)];
     if (running !== undefined) return [isCritical || running.failure ? 'bad' : 'busy', activityOf(running)];
     if (problems.length > 0) return [isCritical ? 'bad' : 'warn', has('service.errors') ? 'Errors' : 'Needs attention'];

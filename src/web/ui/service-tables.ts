@@ -39,9 +39,9 @@ function longTable<Row>(rows: readonly Row[], rowsShown: number, columns: Column
 const tookText = ({ startedAt, endedAt }: { startedAt?: string; endedAt?: string }): string =>
   startedAt && endedAt ? secondsText(Date.parse(endedAt) - Date.parse(startedAt)) : '';
 
-function instanceState(node: InstanceView, stopped: boolean): Tree {
+function instanceState(node: InstanceView, mayBeStopped: boolean): Tree {
   const { healthy, state, reason, crashLoop, onTrial, lastCrash, proxyProblem } = node;
-  const isExpected = stopped && state === 'stopped';
+  const isExpected = mayBeStopped && state === 'stopped';
   const tone = crashLoop ? 'bad' : healthy ? 'good' : state === 'starting' ? 'busy' : isExpected ? 'idle' : 'bad';
   const remarks = [reason === state || reason === lastCrash ? '' : reason, restartsText(node), proxyProblem];
   return [badge(tone, `${crashLoop ? 'crash loop' : state}${onTrial ? ', on trial' : ''}`), remarks.map(aside)];
@@ -61,7 +61,7 @@ export function hostsCard(service: ServiceView, traffic: TrafficView | undefined
   const sorted = nodes.length > hostsShown ? hostsByNeed(view) : nodes;
   const hosts = longTable(sorted, hostsShown, {
     Host: ({ nodeId }) => nodeId,
-    State: (node) => instanceState(node, stopped),
+    State: (node) => instanceState(node, stopped || view.move?.pause === 'expected'),
     Role: ({ member }) => member && [marked(member.role, memberStyle(member)), aside(memberRemark(member))],
     Lag: ({ member }) => (member?.lag === undefined ? null : countText(member.lag)),
     Version: ({ release }) => release && realRelease(release) && versionText(release, service.release),

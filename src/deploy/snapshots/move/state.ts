@@ -104,6 +104,20 @@ export function movesAtRemoval(move: Moves | undefined): { move?: Moves } {
 /** An empty directory is not worth a word. */
 export const hasContent = ({ state, path }: LeftCopy): boolean => state !== 'old' || path !== null;
 
+/** The nodes that keep the data from before a move. */
+export const oldCopyHostsOf = (definition: Moved): string[] => [
+  ...new Set(
+    definition?.move?.copies.flatMap((copy) => (copy.state !== 'partial' && hasContent(copy) ? copy.nodeId : [])),
+  ),
+];
+
+/** For a service whose host has left the cluster: a clause that offers its old copy, or ''. */
+export function oldCopyAdvice(definition: Moved): string {
+  const nodeId = oldCopyHostsOf(definition).at(-1);
+  if (definition === null || nodeId === undefined) return '';
+  return `. To start on the old copy on ${nodeId}, run ${moveCommand(definition.name, `--to ${nodeId} --accept-loss`)}`;
+}
+
 /** For `services`. */
 export function moveNotes(definition: NonNullable<Moved>, isServing: boolean): string[] {
   const { name, move } = definition;

@@ -5,6 +5,7 @@ import { amendDefinition } from '../../5-record/amend-definition.ts';
 import { isOnline, readMembers, readNodes } from '../../hosts.ts';
 import { type Definition, findRelease } from '../../model/definition.ts';
 import type { ReplacedData, SnapshotRequest, UndoPlan } from '../api.ts';
+import { moveCommand } from '../move/state.ts';
 import { refuseOutdated, throwFirst, whyUnsupported } from '../rules.ts';
 import { runTask } from '../tasks.ts';
 import { candidatesOf, idsOf } from './choose.ts';
@@ -52,7 +53,7 @@ export async function planUndo(
   const { nodeId } = aside;
   const [node, members] = [await onlineNode(deps, nodeId), await readMembers(deps)];
   if (!idsOf(candidatesOf({ service, definition, members })).includes(nodeId)) {
-    const next = `move ${service} back to ${nodeId}, or copy the files from ${aside.path ?? 'that host'}`;
+    const next = `return there with ${moveCommand(service, `--to ${nodeId}`)}, or copy the files from ${aside.path ?? 'that host'}`;
     throw new ClusterError('refused', `that data is on ${nodeId}, which no longer runs ${service}`, { next });
   }
   if (aside !== last) throwFirst(refuseOutdated(participants(members, nodeId), protocol6Needs, '--undo with an ID'));
