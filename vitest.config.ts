@@ -26,6 +26,7 @@ const inCi = [
   'migration-locks',
   'migration-pages',
   'migration-rehearsal',
+  'move',
   'parts',
   'proxy',
   'proxy-assets',

@@ -268,6 +268,10 @@ export const features = {
     files: ['snapshot', 'restic'],
     parts: ['snapshot', 'restic', 'restore', 'copy', 'lost-server'],
   },
+  moves: {
+    files: ['/move/', 'services-move', 'ports/moves', 'move-tasks', 'start/seal', 'held-requests'],
+    parts: ['cluster/move'],
+  },
   volumes: { files: ['volumes', 'unmap', 'linked-files', 'snapshots/aside'], parts: ['volumes', 'larger-disk'] },
   'schedules and runs': {
     files: ['schedule', 'cron', 'one-off', '/runs.ts', 'commands/run.ts'],

@@ -65,11 +65,14 @@ describe('on one host', () => {
 describe('in a cluster', () => {
   const { at, sh, write, add, contents } = useShop(2);
 
-  it('moves to another host, but not from an outdated copy of the repository', async () => {
-    await sh('claudecluster snapshots save shop');
+  it('moves with a snapshot, but not without the repository or from an outdated copy of it', async () => {
+    const saved = idIn(await sh('claudecluster snapshots save shop'));
+    const check = guideBlock('move.md', 'Move with a snapshot');
+    await sh(check, 3);
     copyRepository(at(0), at(1));
+    expect(await sh(check)).toContain(saved);
     await add('b');
-    const [leave = '', arrive = ''] = guideBlock('database.md', 'Hosts').split(/^(?=.* restore )/m);
+    const [leave = '', arrive = ''] = guideBlock('move.md', 'Move with a snapshot', 2).split(/^(?=.* restore )/m);
     const last = idIn(await sh(leave));
     expect(await sh(arrive, 3)).toContain(`lacks snapshot ${last}`);
     copyRepository(at(0), at(1));
