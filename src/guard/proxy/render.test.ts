@@ -45,6 +45,13 @@ describe("the proxy's configuration", () => {
     expect(held?.config).toBe(idle?.config);
   });
 
+  it('lets held requests wait while the route still leads to the stopped process', () => {
+    const input = inputOf({ hold: true }, healthz, 'web');
+    const process = { incarnation: 'a', readyMs: 0, isOnTrial: false, isCrashing: false };
+    const services = input.services.map((one) => ({ ...one, route: one.route && { ...one.route, process } }));
+    expect(render({ ...input, services }).routes.get('shop')).toBe('none');
+  });
+
   it('redirects a name only for the site that has it, and never uses it for health checks', () => {
     const redirects = ['www.shop.test', 'old.test'];
     const input = inputOf({ domains: ['shop.test', ...redirects], redirects });

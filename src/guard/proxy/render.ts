@@ -59,8 +59,13 @@ export function render(input: ProxyInput): Rendered {
 }
 
 /** During a hold, an instance is expected on one of the hosts, so requests wait for it. */
-const routeOf = ({ site, route }: ServedService): RouteRecord | null =>
-  site.hold && route ? { ...route, isIdle: false } : route;
+export function heldRoute(route: RouteRecord): RouteRecord {
+  // A start in place first routes to the stopped process, and the proxy would refuse every request that waits.
+  const isStopped = route.process?.readyMs === 0;
+  return { ...route, isIdle: false, ...(isStopped && { serves: null }) };
+}
+
+const routeOf = ({ site, route }: ServedService): RouteRecord | null => (site.hold && route ? heldRoute(route) : route);
 
 /** Throws ClusterError 'usage' for a route that `render` would refuse. */
 export function checkRoute(name: string, route: RouteRecord): void {
