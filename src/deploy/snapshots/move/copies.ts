@@ -1,6 +1,7 @@
 /** What follows a move on its hosts: the copies that it has left, and the former hosts. */
 import { generationOfEpoch } from '../../../cluster/complete-recovery.ts';
 import type { NodeInfo } from '../../../ports/membership.ts';
+import { emptyRelease } from '../../../services/base-directory.ts';
 import { matchesPlacement } from '../../../services/spec.ts';
 import type { GatherDeps } from '../../1-gather/gather.ts';
 import { amendDefinition } from '../../5-record/amend-definition.ts';
@@ -38,7 +39,9 @@ export async function setAside(deps: GatherDeps, definition: Definition, node: N
   });
   await amendMoves(deps, service, epoch, (moves) => ({
     ...moves,
-    copies: moves.copies.map((one) => (isSame(one, copy) ? { ...one, state: 'old', path } : one)),
+    copies: moves.copies.map((one) =>
+      isSame(one, copy) && one.state === 'sealed' ? { ...one, state: 'old', path } : one,
+    ),
   }));
 }
 
@@ -56,6 +59,7 @@ function forMembers(moves: Moves, { hosts }: Definition, members: NodeInfo[]): M
 /** The next thing to do for a service between its moves. */
 export type Chore =
   | { kind: 'set-aside'; node: NodeInfo }
+  | { kind: 'unseal'; node: NodeInfo; copy: LeftCopy }
   | { kind: 'follow-members' }
   /** The store was recovered from before a move, which the seal of its source and the instance on its target prove. */
   | { kind: 'follow-seal'; source: NodeInfo; target: NodeInfo };
@@ -77,6 +81,11 @@ export function findChore(definition: Definition, members: NodeInfo[], epoch: nu
     (one) => isOnline(one) && move.copies.some(({ nodeId, state }) => nodeId === one.nodeId && state === 'sealed'),
   );
   if (node !== undefined) return { kind: 'set-aside', node };
+  for (const copy of move.copies.filter(({ state }) => state === 'discarded')) {
+    const former = members.find((one) => one.nodeId === copy.nodeId && isOnline(one));
+    if (former && !hasInstance(former, name) && !summaryOf(former, name)?.onTrial)
+      return { kind: 'unseal', node: former, copy };
+  }
   return JSON.stringify(forMembers(move, definition, members)) === JSON.stringify(move)
     ? null
     : { kind: 'follow-members' };
@@ -91,6 +100,7 @@ export async function doChore(
   epoch: number,
 ): Promise<void> {
   if (chore.kind === 'set-aside') return setAside(deps, definition, chore.node, epoch);
+  if (chore.kind === 'unseal') return deleteCopy(deps, definition.name, chore.copy, chore.node, epoch);
   if (chore.kind === 'follow-seal') return followSeal(deps, definition, chore, epoch);
   await amendMoves(deps, definition.name, epoch, (moves, stored) =>
     moves.latest.id === definition.move?.latest.id && !isMoving(stored) ? forMembers(moves, stored, members) : moves,
@@ -156,24 +166,41 @@ export async function discardCopies(
   const chosen = move?.copies.filter((copy) => !hasContent(copy) || (only?.includes(copy.id) ?? true)) ?? [];
   const paths: string[] = [];
   for (const copy of chosen) {
-    const { id, nodeId, state, path } = copy;
-    // A move may use the copy, so none may have begun.
+    const { nodeId, state, path } = copy;
+    throwFirst(refuseDuringRestore(definition));
+    if (!(await readNodes(deps)).some((node) => node.nodeId === nodeId)) {
+      await forgetCopy(deps, service, copy, epoch);
+      continue;
+    }
+    const node = await onlineNode(deps, nodeId);
+    if (state === 'sealed') await setAside(deps, definition, node, epoch);
+    // A move may use the copy, so none may have begun. After this record, none starts on an old copy.
     await amendMoves(deps, service, epoch, (moves, stored) => {
       throwFirst(refuseDuringRestore(stored));
-      return moves;
+      const isOld = (one: LeftCopy): boolean => isSame(one, copy) && state !== 'partial';
+      return { ...moves, copies: moves.copies.map((one) => (isOld(one) ? { ...one, state: 'discarded' } : one)) };
     });
-    if ((await readNodes(deps)).some((node) => node.nodeId === nodeId)) {
-      const node = await onlineNode(deps, nodeId);
-      if (state === 'sealed') await setAside(deps, definition, node, epoch);
-      // Without its seal, the host no longer offers the copy to `--accept-loss`. Its state directory is empty.
-      if (state !== 'partial') await deps.agents(node).call(service, 'unseal', { epoch, move: id });
-      await runTask(deps, { service, node, epoch }, deps.clock.randomId(8), { does: 'discard', aside: id });
-      if (path !== null) paths.push(path);
-    }
-    await amendMoves(deps, service, epoch, (moves) => ({
-      ...moves,
-      copies: moves.copies.filter((one) => !isSame(one, copy)),
-    }));
+    await deleteCopy(deps, service, copy, node, epoch);
+    if (path !== null && hasContent(copy)) paths.push(path);
   }
   return paths;
 }
+
+/** A former host keeps its seal while it has a release, which could otherwise start on the empty state directory. */
+async function deleteCopy(
+  deps: GatherDeps,
+  service: string,
+  copy: LeftCopy,
+  node: NodeInfo,
+  epoch: number,
+): Promise<void> {
+  const { id } = copy;
+  await runTask(deps, { service, node, epoch }, deps.clock.randomId(8), { does: 'discard', aside: id });
+  const { sealed, installed, trial } = await deps.agents(node).call(service, 'report', {});
+  if (sealed?.move === id && (installed !== emptyRelease || trial !== null)) return;
+  if (copy.state !== 'partial') await deps.agents(node).call(service, 'unseal', { epoch, move: id });
+  await forgetCopy(deps, service, copy, epoch);
+}
+
+const forgetCopy = (deps: GatherDeps, service: string, copy: LeftCopy, epoch: number): Promise<void> =>
+  amendMoves(deps, service, epoch, (moves) => ({ ...moves, copies: moves.copies.filter((one) => !isSame(one, copy)) }));

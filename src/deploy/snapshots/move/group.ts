@@ -67,11 +67,18 @@ export function findGroup(definition: Definition, { to, acceptLoss }: MoveChoice
   }
 
   const lost = `the data of ${name} was on ${from}, which has left the cluster`;
-  if (sealOf(name) === undefined) {
+  const hasOldCopy = (one: Definition): boolean => {
+    const seal = sealOf(one.name);
+    return (
+      seal !== undefined &&
+      !one.move?.copies.some(({ id, nodeId, state }) => id === seal.move && nodeId === to && state === 'discarded')
+    );
+  };
+  if (!hasOldCopy(definition)) {
     const next = `run \`claudecluster services remove ${name} --keep-data\`, and \`claudecluster snapshots restore ${name} --from FILE --host ${to}\``;
     return refused(refuse(`${lost}, and ${to} has no old copy`, 'a host with the data', next));
   }
-  const kept = tied.filter((one) => sealOf(one.name) !== undefined);
+  const kept = tied.filter(hasOldCopy);
   const consent = `restore a snapshot if it is newer, or start on that copy: ${moveCommand(name, `--to ${to} --accept-loss`)}`;
   const refusals = acceptLoss ? [] : [refuse(`${lost}. ${to} has only an old copy`, 'consent to the loss', consent)];
   return { from, definitions: kept, usesOldCopy: true, refusals: [...refusals, ...kept.flatMap(refuseService)] };

@@ -233,6 +233,15 @@ describe('a move that does not reach its switch', () => {
     expect(world.runs()).toBe('absent 1 absent');
   });
 
+  it('starts the source later if it cannot start during the revert', async () => {
+    const { world, behaviour, move } = await setUp();
+    behaviour.failsIn = 'receive last';
+    intercept(world, 'h2', 'unseal', () => world.host('h2').broken.add('1'));
+    expect(await move()).toMatchObject({ phase: 'failed', sourceMayBeDown: true });
+
+    expect(await readDefinition(world.memory.store, 'shop')).toMatchObject({ definition: { stopped: false } });
+  });
+
   it('asks before a long pause, and goes on with consent', async () => {
     const { events, behaviour, move } = await setUp();
     behaviour.passMs = 70_000;
@@ -295,6 +304,32 @@ describe('after the switch', () => {
 
     expect(refusal?.next).toContain('set `hosts: [h3]` in claudecluster.yaml');
     expect(['h1', 'h3'].map((nodeId) => world.host(nodeId).report('shop').state)).toEqual(['absent', 'healthy']);
+  });
+
+  it('keeps the seal of a discarded copy until its host has retired the instance', async () => {
+    const { world, data, ask, move, definition } = await setUp();
+    await world.run({ action: 'stop' });
+    const { id } = await move();
+
+    await ask({ action: 'discard' });
+    await world.clock.pass(60_000);
+    expect(data.has(`h2 shop ${id}`)).toBe(false);
+    expect(world.host('h2').instance('shop').sealed).toBeDefined();
+
+    await world.run({ action: 'start' });
+    await world.clock.pass(60_000);
+    expect(world.host('h2').instance('shop').sealed).toBeUndefined();
+    expect((await definition())?.move?.copies).toEqual([]);
+  });
+
+  it('does not start on a discarded copy', async () => {
+    const { world, ask, move, plan } = await setUp();
+    await world.run({ action: 'stop' });
+    await move();
+    await ask({ action: 'discard' });
+    world.hosts.delete('h3');
+
+    expect((await plan({ to: 'h2', acceptLoss: true })).refusals[0]?.seen).toContain('h2 has no old copy');
   });
 
   it('starts on the old copy only after the loss of the new host, and with consent', async () => {

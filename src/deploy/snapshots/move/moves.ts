@@ -7,6 +7,7 @@
  * - prepare.ts, passes.ts: release, secrets and sites for the target; the copy of the data
  * - copies.ts, former-hosts.ts: the old data and the old host afterwards
  */
+import { isDeepStrictEqual } from 'node:util';
 import { refusedBy } from '../../../base/refusal.ts';
 import { generationOfEpoch } from '../../../cluster/complete-recovery.ts';
 import { asClusterError, ClusterError } from '../../../errors.ts';
@@ -124,18 +125,18 @@ async function begin(deps: RestoreDeps, request: SnapshotRequest<'move'>, epoch:
     ...(acceptDowntime && { acceptDowntime }),
     ...(usesOldCopy && { usesOldCopy }),
   };
-  const versionOf = (one: Definition | undefined): string =>
-    JSON.stringify([
-      one?.current,
-      one?.hosts,
-      one?.stopped,
-      one?.restore,
-      one?.move?.latest,
-      one?.last?.kind === 'update' && one.running,
-    ]);
+  const versionOf = (one: Definition | undefined): unknown[] => [
+    one?.current,
+    one?.hosts,
+    one?.stopped,
+    one?.restore,
+    one?.move?.latest,
+    one?.move?.copies.filter(({ state }) => state === 'discarded' && usesOldCopy),
+    one?.last?.kind === 'update' && one.running,
+  ];
   await amendDefinitions(deps, services, epoch, (stored) => {
     if (stored.every(({ move }) => move?.latest.id === id)) return null;
-    const changed = stored.find((one, at) => versionOf(one) !== versionOf(parts[at]?.definition));
+    const changed = stored.find((one, at) => !isDeepStrictEqual(versionOf(one), versionOf(parts[at]?.definition)));
     if (changed)
       throw new ClusterError('conflict', `${changed.name} has just changed`, { next: 'run the command again' });
     const definitions = stored.map((one) => ({ ...one, move: { formerHosts: [], copies: [], ...one.move, latest } }));

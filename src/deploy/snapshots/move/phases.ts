@@ -91,9 +91,21 @@ export function withMove(before: Moving, next: Move, at: string): Moving {
   if (next.phase === 'swapping') return afterSwitch(definition, next, at);
   // The swap has left the directory that the target had before, which is empty.
   if (next.phase === 'starting' && !next.usesOldCopy) return withCopy(definition, emptyCopy(next.id, next.to, at));
+  if (latest.phase === 'reverting' && next.sourceMayBeDown)
+    return { ...definition, ...awaitingStart(next, before.name, next.from) };
   // The last pass may have completed the copy, which then has the move's id.
   if (latest.phase === 'sealing') return withCopy(definition, { ...emptyCopy(next.id, next.to, at), state: 'partial' });
   return definition;
+}
+
+/** If the move cannot start the service, the leader does so later, as for any host that has missed a start. */
+function awaitingStart(
+  move: Move,
+  service: string,
+  nodeId: string,
+): Pick<Definition, 'stopped' | 'missed' | 'attempts'> {
+  const stopped = move.stopped.includes(service);
+  return { stopped, missed: stopped ? [] : [nodeId], attempts: [] };
 }
 
 const emptyCopy = (id: string, nodeId: string, at: string): LeftCopy => ({
@@ -118,9 +130,11 @@ function withCopy(definition: Moving, copy: LeftCopy): Moving {
 export function afterSwitch(before: Moving, move: Move, at: string): Moving {
   const { id, from, to, usesOldCopy } = move;
   const { name, hosts, dataOn, databaseOn, installedOn = [], current } = before;
-  const stopped = move.stopped.includes(name);
   const usedUp = usesOldCopy ? move.targetSeals[name] : partialCopyId;
-  const copies = before.move.copies.filter((copy) => copy.nodeId !== to || copy.id !== usedUp);
+  // The swap also lifts the seal of a discarded copy.
+  const isUsedUp = (copy: LeftCopy): boolean =>
+    copy.id === usedUp || (copy.state === 'discarded' && copy.id === move.targetSeals[name]);
+  const copies = before.move.copies.filter((copy) => copy.nodeId !== to || !isUsedUp(copy));
   if (!usesOldCopy) copies.push({ id, nodeId: from, state: 'sealed', path: null, at, release: current });
   const earlier = before.move.formerHosts.filter(({ nodeId }) => nodeId !== from && nodeId !== to);
   const forgotten = earlier.filter(({ state }) => state === 'left').slice(0, -leftHostsMax);
@@ -134,10 +148,7 @@ export function afterSwitch(before: Moving, move: Move, at: string): Moving {
     ...(dataOn && { dataOn: [to] }),
     ...(databaseOn !== undefined && { databaseOn: to }),
     installedOn: [...new Set([...installedOn, to])],
-    // If the move cannot start it, the leader does so later, as for any host that has missed a start.
-    stopped,
-    missed: stopped ? [] : [to],
-    attempts: [],
+    ...awaitingStart(move, name, to),
     move: { latest: move, formerHosts, copies },
   };
 }

@@ -20,8 +20,11 @@ export interface Move extends Omit<MoveView, 'progress'> {
 export interface LeftCopy {
   id: string;
   nodeId: string;
-  /** 'sealed': the source has yet to set it aside, which makes it 'old'. 'partial': a target's unused copy. */
-  state: 'sealed' | 'old' | 'partial';
+  /**
+   * 'sealed': the source has yet to set it aside, which makes it 'old'. 'partial': a target's unused copy. 'discarded': only
+   * the seal is left, which stays until the host has retired its instance.
+   */
+  state: 'sealed' | 'old' | 'partial' | 'discarded';
   /** null while it is unknown, and for an empty directory. */
   path: string | null;
   /** When it last changed, ISO 8601, and the buildHash of the release that ran on it. */
@@ -102,7 +105,8 @@ export function movesAtRemoval(move: Moves | undefined): { move?: Moves } {
 }
 
 /** An empty directory is not worth a word. */
-export const hasContent = ({ state, path }: LeftCopy): boolean => state !== 'old' || path !== null;
+export const hasContent = ({ state, path }: LeftCopy): boolean =>
+  state === 'old' ? path !== null : state !== 'discarded';
 
 /** The nodes that keep the data from before a move. */
 export const oldCopyHostsOf = (definition: Moved): string[] => [
