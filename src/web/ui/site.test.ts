@@ -102,6 +102,13 @@ describe('the first screen', () => {
     ['Down unhealthy on n1, n2, n3', withNodes({ state: 'unhealthy', healthy: false })],
     ['Crash loop crash loop on n1', withNodes({}, { crashLoop: true })],
     ['Stopped', { ...withNodes({ state: 'stopped', healthy: false }), stopped: true }],
+    [
+      'Moving to n2',
+      {
+        ...withNodes({ state: 'stopped', healthy: false }),
+        move: { id: 'ab', from: 'n1', to: 'n2', phase: 'sealing', isRunning: true, pause: 'expected' } as const,
+      },
+    ],
     ['Maintenance', fakeServiceDetail({ maintenance: { message: '', by: 'ann', since: '' } })],
     ['Needs attention n3 not caught up', fakeQuorumDetail()],
     [
