@@ -31,7 +31,7 @@ export type MoveOrder =
   /**
    * Makes the partial copy equal to what the task `sender` serves, which may start later. It ends an earlier 'receive'.
    * After the last pass the copy is on the disk, and lies aside as `move`, ready for a 'swap'. If it lies there already,
-   * the task changes nothing.
+   * the task changes nothing, and does not connect. It succeeds only if a sender has read everything.
    */
   | { does: 'receive'; move: string; pass: Pass; from: { nodeId: string; address: string }; sender: string }
   /**

@@ -127,6 +127,13 @@ describe('a move', () => {
     expect((await definition())?.hosts).toEqual(on('h3').hosts);
   });
 
+  it('does not wait for a sender whose receiver has the last copy already', async () => {
+    const { behaviour, move } = await setUp();
+    behaviour.hangsIn = 'send last';
+
+    expect(await move()).toMatchObject({ phase: 'moved' });
+  });
+
   it('begins once if its request is repeated', async () => {
     const { events, ask, until } = await setUp();
     const request = { action: 'move', id: newId(), to: 'h3' };

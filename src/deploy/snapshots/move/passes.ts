@@ -1,5 +1,6 @@
 /** Copies the data of a move's services from the source to the target: in hot passes, and in a last one. */
 import { linkSignals } from '../../../base/signals.ts';
+import { within } from '../../../base/within.ts';
 import { asClusterError, ClusterError } from '../../../errors.ts';
 import type { NodeInfo } from '../../../ports/membership.ts';
 import type { MoveResults, Pass } from '../../../ports/moves.ts';
@@ -17,6 +18,8 @@ export interface Route {
 /** A pass this short is timed well enough, and another one would save the pause little, ms. */
 const shortPassMs = 4_000;
 const hotPassesMax = 4;
+/** A sender that has served its receiver reports that within this time, ms. */
+const senderEndsMs = 2_000;
 
 /** Throws ClusterError: 'unavailable' if another attempt may succeed. */
 export async function runPass(
@@ -42,8 +45,13 @@ export async function runPass(
     { signal, onProgress },
   );
   try {
-    // Only the sender knows whether it could read everything, so both must succeed.
-    return (await Promise.all([received, sent]))[0];
+    const result = await Promise.race([received, sent.then(() => received)]);
+    // A receiver that has the last copy from an earlier attempt never connects, so its sender would wait in vain.
+    if ((await within(deps.clock, senderEndsMs, sent)) === null) {
+      over.abort();
+      void stopTask(deps, sending, sender);
+    }
+    return result;
   } catch (thrown) {
     over.abort();
     const error = asClusterError(thrown);
