@@ -15,6 +15,7 @@ import { serveBuilds } from './build-call.ts';
 import { callerGone, callerOf, fail, handlersOf, send, serverStream, unary } from './calls.ts';
 import type { Identity } from './identity.ts';
 import { type AgentContext, agentMethods } from './methods.ts';
+import { serveMovingData } from './move-call.ts';
 import { needTransferRight } from './node-services.ts';
 import { serveOneOffs } from './one-off-call.ts';
 import type {
@@ -250,6 +251,7 @@ export function createAgentService(deps: AgentDeps): Record<keyof typeof agentMe
     Drain: drain(deps),
     RunCommand: serveOneOffs(deps.services.run, deps.logger),
     RunBuild: serveBuilds(deps.services.build, deps.logger),
+    ReadMovingData: serveMovingData(deps.services.admitMove, deps.logger),
     Transfer: transfer(deps, ownReleases),
     TransferService: transfer(deps, serviceReleases),
   };

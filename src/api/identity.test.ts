@@ -210,6 +210,7 @@ describe('authorise', () => {
       `${agent}/ReportTraffic`,
       `${agent}/CommandInstance`,
       `${agent}/CommandReboot`,
+      `${agent}/ReadMovingData`,
       `${cluster}/ListEndpoints`,
       `${worker}/Attach`,
       `${worker}/Ask`,

@@ -154,6 +154,8 @@ export const agentMethods = {
   RunCommand: { roles: operators, audit: describe.oneOff, timeoutMs: 20 * 24 * hourMs },
   // The leader has admitted the build, and the host enforces its timeout.
   RunBuild: { roles: serviceDeployers, audit: describe.buildRun, timeoutMs: 24 * hourMs },
+  // Only the target of a running pass is admitted. The leader's command that names it is in the audit log.
+  ReadMovingData: { roles: nodes, nodes: { mustBeKnown: true }, audit: 'read-only', timeoutMs: 48 * hourMs },
 } satisfies Table<Proto['agent'], AgentPorts, AgentContext>;
 
 type ControlPorts = Omit<Control, 'watch'> & { survey(): Promise<Survey> };

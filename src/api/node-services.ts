@@ -1,4 +1,5 @@
 /** What AgentService needs from the services on this node, and who may transfer their releases. */
+import type { Duplex } from 'node:stream';
 import { ClusterError } from '../errors.ts';
 import type { DiskUsage } from '../ports/disks.ts';
 import type { RebootCommand, RebootFacts } from '../ports/reboots.ts';
@@ -20,6 +21,8 @@ export interface NodeServices {
   reboot(command: RebootCommand): Promise<RebootFacts>;
   run: RunOneOff;
   build: RunBuild;
+  /** Connects the node `caller` to the step of the task `sender`. Throws ClusterError unless that is its first stream. */
+  admitMove(service: string, sender: string, caller: string, signal: AbortSignal): Promise<Duplex>;
   /** Whether an operator has created the service. */
   exists(service: string): Promise<boolean>;
   /** A voter may fetch every service, and a worker only those that are placed on it. */

@@ -24,6 +24,7 @@ export type { DrainRequestMessage } from './generated/claudecluster/v1/DrainRequ
 export type { HealthCheckReplyMessage } from './generated/claudecluster/v1/HealthCheckReply.ts';
 export type { HealthCheckRequestMessage } from './generated/claudecluster/v1/HealthCheckRequest.ts';
 export type { InstanceRequestMessage } from './generated/claudecluster/v1/InstanceRequest.ts';
+export type { MoveChunkMessage } from './generated/claudecluster/v1/MoveChunk.ts';
 export type { QuarantineRequestMessage } from './generated/claudecluster/v1/QuarantineRequest.ts';
 export type { RunEventInput, RunEventMessage } from './generated/claudecluster/v1/RunEvent.ts';
 export type { RunInputMessage } from './generated/claudecluster/v1/RunInput.ts';

@@ -37,6 +37,7 @@ const nodeServices: NodeServices = {
   reboot: async () => ({ bootId: '' }),
   run: async () => 0,
   build: () => expect.unreachable(),
+  admitMove: () => expect.unreachable(),
   exists: async (service) => service === 'shop',
   mayFetch: async (_, service) => service === 'shop',
   serveTransfer: async () => ({ exitCode: 0, stderr: '' }),

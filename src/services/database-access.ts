@@ -28,7 +28,7 @@ export type DatabaseRunners = Record<DatabaseKind, DatabaseRunner>;
 export const accessesOf = (runners: DatabaseRunners): Accesses => byKind(({ kind }) => runners[kind].access());
 
 export async function stopDatabases(runners: DatabaseRunners): Promise<void> {
-  for (const runner of Object.values(runners)) await runner.stop();
+  await Promise.all(Object.values(runners).map((runner) => runner.stop()));
 }
 
 /** With `localhost`, clients would try ::1 first, where any program can listen. */

@@ -74,13 +74,16 @@ const frameBytesMax = 4 << 20;
 export const written = (to: Writable, bytes: Uint8Array): Promise<void> =>
   new Promise((resolve) => void to.write(bytes, () => resolve()));
 
-/** Never rejects. */
-export function writeFrame(to: Writable, kind: FrameKind, content: Uint8Array | string = ''): Promise<void> {
+export function encodeFrame(kind: FrameKind, content: Uint8Array | string = ''): Buffer {
   const data = typeof content === 'string' ? Buffer.from(content) : content;
   const header = Buffer.alloc(headerBytes, kinds.indexOf(kind));
   header.writeUInt32BE(data.length, 1);
-  return written(to, Buffer.concat([header, data]));
+  return Buffer.concat([header, data]);
 }
+
+/** Never rejects. */
+export const writeFrame = (to: Writable, kind: FrameKind, content: Uint8Array | string = ''): Promise<void> =>
+  written(to, encodeFrame(kind, content));
 
 /** Ends when the stream ends or fails, and at a frame that is too large. Never throws. */
 export async function* readFrames(

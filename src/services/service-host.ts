@@ -383,7 +383,10 @@ export interface ServiceHost {
   run(name: string, id: string): Promise<RunStatus>;
   /** Default: this host has no tasks. */
   snapshotTask?(name: string, id: string): Promise<TaskStatus>;
-  /** Where a one-off command that has started waits for its arguments and streams. Default: this host runs none. */
+  /**
+   * Where a one-off command that has started waits for its arguments and streams, and a move's step for its peer.
+   * Default: this host runs none.
+   */
   runSocket?(name: string, id: string): string;
   /** Where a build that has started waits for one connection (build-protocol.ts). Default: this host builds nothing. */
   buildSocket?(name: string, id: string): string;

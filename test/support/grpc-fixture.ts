@@ -183,6 +183,7 @@ export async function createFixture(): Promise<Fixture> {
           reboot: no,
           run: no,
           build: no,
+          admitMove: no,
           exists: no,
           mayFetch: no,
           serveTransfer: no,

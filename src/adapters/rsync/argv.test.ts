@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { copyArgv, parseRshArgv, pullArgv, pushArgv, rshOption, serverArgv } from './argv.ts';
+import { rshOption } from '../../base/rsync-shell.ts';
+import { copyArgv, parseRshArgv, pullArgv, pushArgv, serverArgv } from './argv.ts';
 
 const hash = 'a'.repeat(64);
 

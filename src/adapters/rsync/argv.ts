@@ -1,6 +1,7 @@
 /** Builds the arguments of rsync for both ends. Nothing here runs a process or uses a shell. */
 
 import { isBuildHash } from '../../base/build-hash.ts';
+import { rshOption } from '../../base/rsync-shell.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Direction } from '../../ports/transfer.ts';
 
@@ -37,15 +38,6 @@ const content = (dir: string): string => (dir.endsWith('/') ? dir : `${dir}/`);
 
 /** A placeholder host for rsync, with the hash as the path. */
 const remote = (hash: string): string => `release:${hash}/`;
-
-/**
- * Quotes a command for `--rsh`. rsync splits it at spaces, and reads a doubled quote inside quotes as a literal one.
- * Throws ClusterError 'usage' for an empty command.
- */
-export function rshOption(command: string[]): string {
-  if (command.length === 0) throw new ClusterError('usage', 'the remote shell of rsync is empty');
-  return `--rsh=${command.map((word) => `'${word.replaceAll("'", "''")}'`).join(' ')}`;
-}
 
 const client = (rshCommand: string[]): string[] => [
   ...common,

@@ -1,27 +1,11 @@
 /** Runs the remote shell of rsync inside this process, which saves a start of Node.js for each transfer. */
 import { EventEmitter } from 'node:events';
 import { PassThrough, type Readable, type Writable } from 'node:stream';
+import { firstLine, relayingShell } from '../../base/rsync-shell.ts';
 import type { OpenPipe } from '../../ports/transfer.ts';
 import type { Ended } from './outcome.ts';
 import { runRsync } from './process.ts';
 import { rsyncFailedSignal, runRsh } from './rsh.ts';
-
-/** Limit for the arguments that rsync appends to its `-e` command. */
-const lineBytesMax = 4096;
-
-/** Reads the first line of a stream and leaves the rest unread. Returns null if there is none. */
-export async function firstLine(stream: Readable): Promise<string | null> {
-  let text = Buffer.alloc(0);
-  for await (const chunk of stream.iterator({ destroyOnReturn: false })) {
-    text = Buffer.concat([text, chunk as Buffer]);
-    const end = text.indexOf('\n');
-    if (end < 0 && text.length <= lineBytesMax) continue;
-    if (end < 0) return null;
-    stream.unshift(text.subarray(end + 1));
-    return text.subarray(0, end).toString('utf8');
-  }
-  return null;
-}
 
 export interface Relay {
   /** Call this when rsync has exited. Gives the peer a moment to report a failure. Never rejects. */
@@ -66,9 +50,6 @@ export function startRelay(openPipe: OpenPipe, argv: string[], fromRsync: Readab
   };
 }
 
-/** rsync needs a program as its remote shell. This one passes its arguments and input to descriptor 3, and prints 4. */
-const front = ['sh', '-c', 'exec 2>/dev/null 5<&0; echo "$@" >&3; cat <&5 >&3 & exec cat <&4 5<&-', 'rsh'];
-
 /** Runs a client over a channel of this process. `argvOf` gets the remote shell's command. */
 export async function runRelayed(
   openPipe: OpenPipe,
@@ -78,7 +59,7 @@ export async function runRelayed(
 ): Promise<Ended> {
   let closed: ReturnType<Relay['close']> | undefined;
   // `cat` fails on a descriptor that does not block.
-  const argv = argvOf(front).toSpliced(1, 0, '--blocking-io');
+  const argv = argvOf(relayingShell).toSpliced(1, 0, '--blocking-io');
   const ended = await runRsync(argv, cwd, signal, (child) => {
     const [fromRsync, toRsync] = child.stdio.slice(3) as [Readable, Writable];
     for (const stream of [fromRsync, toRsync]) stream.on('error', () => {});

@@ -10,13 +10,14 @@ import { dirname, join } from 'node:path';
 import { Readable, type Writable } from 'node:stream';
 import { quietly, tmpName } from '../../base/files.ts';
 import { createTail } from '../../base/process-output.ts';
+import { firstLine } from '../../base/rsync-shell.ts';
 import { withSignals } from '../../base/signals.ts';
 import type { RunSandboxed } from '../../ports/sandbox.ts';
 import type { PullRequest, ServeRequest, Transfer } from '../../ports/transfer.ts';
 import { parseRshArgv, pullArgv, serverArgv } from './argv.ts';
 import { type Ended, isDiskFailure } from './outcome.ts';
 import { keptBytes } from './process.ts';
-import { firstLine, type Relay, startRelay } from './relay.ts';
+import { type Relay, startRelay } from './relay.ts';
 
 /** Rebuilds the remote shell's arguments, so that even a compromised rsync can fetch only this release. */
 function rshArgsFor(hash: string, line: string | null): string[] {

@@ -8,6 +8,7 @@ import type { ClusterQueries } from '../../agent/node/cluster-queries.ts';
 import { runListOrDeriveJob } from '../../agent/services/builds/build-derive.ts';
 import { createBuilds } from '../../agent/services/builds/builds.ts';
 import { heldError } from '../../agent/services/commands/hold.ts';
+import { createMoveRelay } from '../../agent/services/commands/move-relay.ts';
 import { createOneOffs } from '../../agent/services/commands/one-off.ts';
 import { isPortOpen, probeLoopback } from '../../agent/services/health/probe.ts';
 import { watchDirectories } from '../../agent/services/health/watch-files.ts';
@@ -18,6 +19,7 @@ import { createRequestLog } from '../../agent/services/traffic/request-log.ts';
 import { createSystemdHost } from '../../agent/systemd/host.ts';
 import { createInstalledRebootHost } from '../../agent/systemd/reboot-host.ts';
 import { createListSandboxes, type ListSandboxes } from '../../agent/systemd/sandboxed-lists.ts';
+import { openMovingData } from '../../api/move-call.ts';
 import type { NodeServices } from '../../api/node-services.ts';
 import { transfersWith } from '../../api/transfer-client.ts';
 import { readBootId } from '../../base/boot.ts';
@@ -107,6 +109,10 @@ export function composeServices(
   const cluster = { storeEpoch, updateEnded, draining, touch };
   const requestLog = createRequestLog(clock);
   const rebootHost = isInstalled(config) ? createInstalledRebootHost(hostPaths(), clock) : undefined;
+  const moves = createMoveRelay({
+    ...{ nodeId, host, clock, logger },
+    openStream: (from, request, signal) => openMovingData(from, request, { tls, proto, signal }),
+  });
   const node = createServiceNode({
     ...shared,
     ...cluster,
@@ -115,6 +121,7 @@ export function composeServices(
     own,
     releases,
     builds,
+    moves,
     requireSnapshots: () => requireContract(config, snapshotsContract, 'snapshots'),
     rebootHost: rebootHost && { ...rebootHost, quorumCheck: queries.quorumCheck },
     probe: probeLoopback,
@@ -192,6 +199,7 @@ export function composeServices(
         return runOneOff(request, io);
       },
       build: builds.run,
+      admitMove: moves.admit,
       reboot: node.reboot.ask,
       diskUsage: shareMeasurements(disks, clock),
       exists: exists ?? (async () => false),

@@ -10,6 +10,7 @@ import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { makeDir, namesIn, orElse, readTextOrNull, renameDurable, writeTextAtomic } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
+import { partialCopyId } from '../../ports/moves.ts';
 import type { AsideOrder } from '../../ports/snapshots.ts';
 import { readSpec } from '../../release/service-tree.ts';
 import { releasePath } from '../../release/store.ts';
@@ -82,18 +83,18 @@ export async function rehearseSwap(deps: ConductorDeps, work: string): Promise<v
 }
 
 /** The directory gets its name only when all its files are on the disk. Throws errno errors. */
-export async function putAside(
-  { store, disk }: ConductorDeps,
-  id: string,
-  unpacked: string,
-  work: string,
-): Promise<void> {
+export async function putAside(deps: ConductorDeps, id: string, unpacked: string, work: string): Promise<void> {
   const partial = join(work, 'aside');
   makeDir(partial);
-  disk.rename(unpacked, join(partial, 'state'));
-  writeTextAtomic(join(partial, 'restored'), inodeOf(join(partial, 'state')), disk);
+  deps.disk.rename(unpacked, join(partial, 'state'));
   await run('sync', '--file-system', partial);
-  renameDurable(partial, join(store, id), disk);
+  nameAside(deps, partial, id);
+}
+
+/** Offers `dir`, whose `state/` is on the disk, to a swap. Throws errno errors. */
+export function nameAside({ store, disk }: ConductorDeps, dir: string, id: string): void {
+  writeTextAtomic(join(dir, 'restored'), inodeOf(join(dir, 'state')), disk);
+  renameDurable(dir, join(store, id), disk);
 }
 
 /**
@@ -109,7 +110,7 @@ export async function swap(
   const aside = join(store, id, 'state');
   let restored = readTextOrNull(join(store, id, 'restored'));
   const next = `restore a snapshot: claudecluster snapshots list ${service}`;
-  if (restored === null || !existsSync(aside))
+  if (restored === null || id === partialCopyId || !existsSync(aside))
     throw new ClusterError('not-found', `the ${to} data of ${service} is no longer in ${aside}`, { next });
   createState(deps);
   if (asItIs || ![state, aside].map(inodeOf).includes(restored)) {

@@ -3,6 +3,7 @@
  * - requests.ts, marks.ts: the request queue starts a task at most once, and the daemon reads its state
  * - conduct.ts: the conductor runs one task outside the queue, with its lock, limits and result
  * - tasks.ts, copy.ts, step.ts: the steps of each task, those of a rehearsal, and how one step runs
+ * - move-tasks.ts, survey.ts: the tasks of a move
  * - meta.ts, import-release.ts: the parts of a snapshot that the conductor itself writes and reads
  * - excluded.ts, linked-files.ts: the files that a snapshot lacks
  * - aside.ts, known-aside.ts: restored and replaced state directories, and what the host knows of each
@@ -57,6 +58,10 @@ export interface ConductorDeps extends InstanceFiles {
   /** Gives an unpacked state directory to the service's user, without following links. Default: it has that owner. */
   handOver?(dir: string): Promise<void>;
   databases: DatabaseRunners;
+  /** Names what runs as the service's user, apart from steps. Default: the host cannot tell. */
+  findRunning?(): Promise<string[]>;
+  /** The files with which an operator has changed the service's units. Default: there are none. */
+  findOperatorFiles?(): string[];
   /** Whether the service can keep files only in its state directory. Default: it can elsewhere too. */
   isConfined?(): boolean;
   /** Keeps the output of a step that failed, which viewers must not see. Returns where to read it. */

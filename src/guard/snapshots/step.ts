@@ -35,6 +35,10 @@ const activities: Record<StepName, string> = {
   unpack: 'checking databases',
   start: 'starting the copy',
   rehearse: 'loading the copy',
+  measure: 'measuring the data',
+  programs: 'checking the host',
+  send: 'sending',
+  receive: 'waiting for the source',
 };
 
 export async function step<Name extends StepName>(
@@ -42,15 +46,18 @@ export async function step<Name extends StepName>(
   name: Name,
   order: Steps[Name]['order'],
   dirs: StepInput<Name>['dirs'],
+  ready?: Promise<void>,
 ): Promise<Fields> {
   const { signal, onProgress } = run;
   signal.throwIfAborted();
   onProgress({ step: activities[name] });
-  const result = await run.runStep({ step: name, order, dirs }, { signal, onProgress }).catch((thrown: unknown) => {
-    if (thrown instanceof ClusterError && roleOfStep[name] !== 'restic')
-      thrown.detail.next = withOutput(run, thrown.detail.next ?? 'try again', thrown.detail.evidence);
-    throw thrown;
-  });
+  const result = await run
+    .runStep({ step: name, order, dirs }, { signal, onProgress }, ready)
+    .catch((thrown: unknown) => {
+      if (thrown instanceof ClusterError && roleOfStep[name] !== 'restic')
+        thrown.detail.next = withOutput(run, thrown.detail.next ?? 'try again', thrown.detail.evidence);
+      throw thrown;
+    });
   return checked(name, result, isRecord);
 }
 

@@ -28,6 +28,7 @@ import { createSystemdDatabase } from '../service/database.ts';
 import { isUntouched } from '../service/derived-unit.ts';
 import { unitOf } from '../service/unit-state.ts';
 import { createStepRunner } from '../snapshots/run-step.ts';
+import { findLastingDropIns, findRunningUnits } from '../snapshots/service-units.ts';
 import { taskDirectory, taskUnit } from '../snapshots/task-unit.ts';
 
 const host = hostPaths();
@@ -77,6 +78,8 @@ async function main([service = '', id = '']: string[]): Promise<number> {
       spawnSync('logger', ['--tag', logIdentifier(service, rehearsalJob)], options);
     },
     isConfined: () => isUntouched(paths, serviceUnit(service)),
+    findRunning: () => findRunningUnits(units),
+    findOperatorFiles: () => findLastingDropIns(paths),
     runStep: createStepRunner(units, id),
     databases: byKind((engine) => {
       const database = createSystemdDatabase(units, engine);

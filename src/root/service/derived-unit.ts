@@ -50,19 +50,25 @@ const otherUnitDirectories = [
 const packageUnits = 'usr/lib/systemd/system';
 const ownDropIn = ({ dropIns }: ServicePaths): string => join(dropIns, '10-release.conf');
 
-/** Returns null if an operator has any file for the unit. Only systemd knows which of those apply. */
-function readUntouchedTemplate(paths: ServicePaths, unit: string): string | null {
-  const root = join(paths.dropIns, '../../../..');
-  const template = unit.replace(/@.*\./, '@.');
-  const packaged = join(root, packageUnits, template);
+const rootOf = ({ dropIns }: ServicePaths): string => join(dropIns, '../../../..');
+const templateOf = (unit: string): string => unit.replace(/@.*\./, '@.');
+const packagedFile = (paths: ServicePaths, unit: string): string => join(rootOf(paths), packageUnits, templateOf(unit));
+
+/** The files that an operator has for the unit. Only systemd knows which of those apply. */
+export function findOperatorFiles(paths: ServicePaths, unit: string): string[] {
+  const root = rootOf(paths);
   const files = [packageUnits, ...otherUnitDirectories]
-    .flatMap((dir) => [join(root, dir, template), join(root, dir, unit)])
+    .flatMap((dir) => [join(root, dir, templateOf(unit)), join(root, dir, unit)])
     .flatMap((path) => [
       ...(existsSync(path) ? [path] : []),
       ...namesIn(`${path}.d`).map((name) => join(`${path}.d`, name)),
     ]);
-  return files.every((path) => path === packaged || path === ownDropIn(paths)) ? readTextOrNull(packaged) : null;
+  return files.filter((path) => path !== packagedFile(paths, unit) && path !== ownDropIn(paths));
 }
+
+/** Returns null if an operator has any file for the unit. */
+const readUntouchedTemplate = (paths: ServicePaths, unit: string): string | null =>
+  findOperatorFiles(paths, unit).length === 0 ? readTextOrNull(packagedFile(paths, unit)) : null;
 
 export const isUntouched = (paths: ServicePaths, unit: string): boolean => readUntouchedTemplate(paths, unit) !== null;
 

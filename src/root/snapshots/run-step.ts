@@ -4,16 +4,17 @@
  */
 import { execFile } from 'node:child_process';
 import { EventEmitter, once } from 'node:events';
-import { mkdirSync, rmSync } from 'node:fs';
+import { lstatSync, mkdirSync, rmSync } from 'node:fs';
 import { createServer, type Server, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { ClusterError } from '../../errors.ts';
 import { followStep } from '../../services/snapshots/follow-step.ts';
-import type { RunStep, StepInput, StepWatch } from '../../services/snapshots/steps.ts';
+import { hasSocket, type RunStep, type StepInput, type StepWatch } from '../../services/snapshots/steps.ts';
+import { streamSocket } from '../../systemd/service-paths.ts';
 import { showUnit } from '../../systemd/systemctl.ts';
-import { type UnitHost, unitFile, writeUnit } from '../service/derived-unit.ts';
-import { prepareSandbox } from './sandboxes.ts';
+import { formatSocket, type UnitHost, unitFile, writeUnit } from '../service/derived-unit.ts';
+import { prepareSandbox, type Sandbox } from './sandboxes.ts';
 import { taskDirectory, taskUnit } from './task-unit.ts';
 
 const streams = ['Input', 'Output', 'Error'];
@@ -21,26 +22,34 @@ const streams = ['Input', 'Output', 'Error'];
 export function createStepRunner(host: UnitHost, id: string): RunStep {
   const { paths, systemctl } = host;
   let count = 0;
-  return async (given, watch) => {
+  return async (given, watch, ready) => {
     watch.signal.throwIfAborted();
     const input = given as StepInput;
     count += 1;
-    const unit = `claudecluster-step-${id}-${count}@${paths.name}.service`;
+    const stem = `claudecluster-step-${id}-${count}@${paths.name}`;
+    const [unit, socket] = [`${stem}.service`, `${stem}.socket`];
+    const units = hasSocket(input.step) ? [socket, unit] : [unit];
     const dir = join(taskDirectory(paths, id), String(count));
     mkdirSync(join(dir, 'root'), { recursive: true });
     const sandbox = await prepareSandbox(host, input, join(dir, 'root'));
-    writeUnit(host, unit, [...sandbox.unit, formatProgram(input.step, taskUnit(paths, id), dir)].join('\n'));
+    const text = [...sandbox.unit, formatProgram(input.step, taskUnit(paths, id), dir)];
+    if (hasSocket(input.step)) {
+      writeUnit(host, socket, formatSocket('stream of a move', streamSocket(paths, id), { untilUnneeded: true }));
+      text.push(formatSocketUser(socket));
+    }
+    writeUnit(host, unit, text.join('\n'));
     const servers = streams.map((_, fd) => createServer({ allowHalfOpen: fd === 0 }).listen(join(dir, String(fd))));
     const connections = servers.map(firstConnection);
     try {
       await Promise.all(servers.map((server) => once(server, 'listening')));
       // The unit's user exists only now. Its program waits for its input.
-      await handOver(sandbox.owned, await start(host, unit), watch.signal);
+      await handOver(sandbox, await start(host, unit), watch.signal);
+      await ready;
       return await follow(host, unit, await Promise.all(connections), { ...input, dirs: sandbox.dirs as never }, watch);
     } finally {
       for (const server of servers) server.close();
-      await systemctl(['stop', unit]);
-      rmSync(unitFile(paths, unit), { force: true });
+      await systemctl(['stop', ...units]);
+      for (const one of units) rmSync(unitFile(paths, one), { force: true });
       for (const connection of connections) void connection.then((socket) => socket.destroy());
     }
   };
@@ -59,23 +68,38 @@ Environment=TMPDIR=/var/tmp
 SuccessExitStatus=
 SuccessExitStatus=1 SIGTERM
 KillMode=mixed
-TimeoutStopSec=${step === 'start' || step === 'rehearse' ? 2 : 8}s
+TimeoutStopSec=${['start', 'rehearse', 'send', 'receive'].includes(step) ? 2 : 8}s
+`;
+
+/** A further connection must not start the step again. */
+const formatSocketUser = (socket: string): string => `[Unit]
+Requires=${socket}
+After=${socket}
+StartLimitIntervalSec=infinity
+StartLimitBurst=1
 `;
 
 const firstConnection = (server: Server): Promise<Socket> =>
   new Promise((resolve) => server.once('connection', (socket) => resolve(socket.on('error', () => {}))));
 
-/** Returns the unit's user and group, for chown. */
-async function start({ systemctl }: UnitHost, unit: string): Promise<string> {
+interface Owner {
+  uid: number;
+  gid: number;
+}
+
+async function start({ systemctl }: UnitHost, unit: string): Promise<Owner> {
   await systemctl(['start', unit]).catch(() => '');
   const { UID, GID, ActiveState } = await showUnit(systemctl, unit, ['UID', 'GID', 'ActiveState']);
-  if (ActiveState === 'active' && Number(UID) > 0) return `+${UID}:+${GID}`;
+  if (ActiveState === 'active' && Number(UID) > 0) return { uid: Number(UID), gid: Number(GID) };
   const next = `on that host, see journalctl -u ${unit}`;
   throw new ClusterError('service-manager', 'the sandbox of the snapshot did not start', { next });
 }
 
 /** The script follows no link, even in a tree that changes meanwhile. */
-async function handOver(dirs: string[], owner: string, signal: AbortSignal): Promise<void> {
+async function handOver({ owned, kept = [] }: Sandbox, { uid, gid }: Owner, signal: AbortSignal): Promise<void> {
+  const dirs = [...owned, ...kept.filter((dir) => lstatSync(dir).uid !== uid)];
+  if (dirs.length === 0) return;
+  const owner = `+${uid}:+${gid}`;
   const options = { env: { PATH: '/usr/bin:/bin' }, signal };
   await promisify(execFile)('/usr/lib/claudecluster/hand-over', [owner, ...dirs], options).catch(
     ({ stderr, message }) => {

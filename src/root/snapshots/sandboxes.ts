@@ -16,6 +16,7 @@ import {
   type StepName,
   writableMounts,
 } from '../../services/snapshots/steps.ts';
+import { servicesSlice } from '../../systemd/service-paths.ts';
 import { linkLocalResolvers, memoryBytesMin, memoryShare } from '../service/builds.ts';
 import { readUnitFiles, readUnitTemplate, settings, type UnitHost } from '../service/derived-unit.ts';
 import { imageSandbox, prepareMounts } from '../service/mounts.ts';
@@ -29,6 +30,8 @@ export interface Sandbox {
   dirs: Dirs;
   /** The host's directories that the step's user must own. */
   owned: string[];
+  /** Like `owned`, but only that user writes there, so they need no new owner while its id stays the same. */
+  kept?: string[];
 }
 
 type Role = (typeof roleOfStep)[StepName];
@@ -41,7 +44,7 @@ export function prepareSandbox(host: UnitHost, input: StepInput, root: string): 
   // systemd would follow a link. Only root can write to the parents.
   for (const dir of Object.values(input.dirs))
     if (!lstatSync(dir).isDirectory()) throw new ClusterError('refused', `${dir} is not a directory`);
-  const prepare = { restic: forRestic, service: forService, copy: forCopy }[roleOfStep[input.step]];
+  const prepare = { restic: forRestic, service: forService, reader: forReader, copy: forCopy }[roleOfStep[input.step]];
   return prepare(host, input as never, root);
 }
 
@@ -100,6 +103,34 @@ const forService: Prepare<'service'> = async (host, { order: { spec }, dirs }) =
   return { unit: [(await readUnitTemplate(host))(own)], dirs: { ...dirs, dumps }, owned: [dirs.dumps] };
 };
 
+/** These would make it wait for the guard or the databases, refuse a sealed host, or pass on secrets. */
+const notForReader = 'Wants|After|ConditionPathExists|(?:Load|Set|Import)Credential\\w*|Environment(?:File)?';
+
+/** Another host talks to its rsync, so it sees only the host's programs and the data. */
+const forReader: Prepare<'reader'> = async (host, { dirs }, root) => {
+  await admitMounts(host);
+  const ofService = (await readUnitTemplate(host))('');
+  return {
+    unit: [
+      ofService.replace(settings(notForReader), '').replace(/^BindReadOnlyPaths=\/var\/lib\/claudecluster\/.*\n/m, ''),
+      '[Service]',
+      `RootDirectory=${root}`,
+      'MountAPIVFS=yes',
+      'BindReadOnlyPaths=/usr /bin /lib -/lib64',
+      `ReadOnlyPaths=+${dirs.state}`,
+      'WorkingDirectory=/',
+      'PrivateNetwork=yes',
+      'RestrictAddressFamilies=',
+      'RestrictAddressFamilies=AF_UNIX',
+      'AmbientCapabilities=',
+      'CapabilityBoundingSet=',
+      'OOMScoreAdjust=900',
+    ],
+    dirs,
+    owned: [],
+  };
+};
+
 /** A rehearsal uses the host's releases, and like the service it may listen on a low port. */
 const withReleases = (base: string, { order, dirs }: StepInput<'rehearse'>): string[] => [
   `BindReadOnlyPaths=${order.running.dir} ${order.next.dir}`,
@@ -109,40 +140,51 @@ const withReleases = (base: string, { order, dirs }: StepInput<'rehearse'>): str
   'AmbientCapabilities=CAP_NET_BIND_SERVICE',
 ];
 
-function imagesOf(input: InputOf<'copy'>): ServiceSpec[] {
+type OnSnapshot = StepInput<'unpack'> | StepInput<'start'> | StepInput<'rehearse'>;
+
+function imagesOf(input: OnSnapshot): ServiceSpec[] {
   if (input.step === 'unpack') return [];
   const specs = input.step === 'rehearse' ? [input.order.running.spec, input.order.next.spec] : [input.order.spec];
   return specs.filter(({ image }) => image !== undefined);
 }
 
+/** Requests may wait for it, so it does not yield to the host's services as a build does. */
+const forReceiver = [`Slice=${servicesSlice}`, 'Nice=0', 'IOSchedulingClass=best-effort'];
+
 /** A build's sandbox without its variables, its name servers, and an operator's additions. */
 const forCopy: Prepare<'copy'> = async (host, input, root) => {
-  const { name, base, state, jobOutput } = host.paths;
-  const { copy } = input.dirs;
+  const { template } = await readUnitFiles(host, `claudecluster-build@${host.paths.name}.service`);
+  const { dirs } = input;
+  const paths = Object.values<string>(dirs);
+  const unit = [
+    template.replace(settings('LoadCredential|SetCredential'), '').replace(/^Bind.*resolv.*\n/m, ''),
+    'User=cct-%i',
+    `RootDirectory=${root}`,
+    ...paths.map((path) => `BindPaths=${path}`),
+    'PrivateNetwork=yes',
+    // Unlike a build, a restore is never refused for lack of memory, and it may use swap.
+    `MemoryMax=${Math.max(memoryBytesMin, Math.floor(freemem() * memoryShare.default))}`,
+  ];
+  if (input.step === 'programs') return { unit, dirs, owned: [] };
+  if (input.step === 'receive') return { unit: [...unit, ...forReceiver], dirs, owned: [], kept: paths };
+  return { unit: [...unit, ...prepareSnapshotCopy(host, input, root)], dirs, owned: paths };
+};
+
+/** Links the paths of the service to the copy, and returns the settings with which its programs run there. */
+function prepareSnapshotCopy({ paths }: UnitHost, input: OnSnapshot, root: string): string[] {
+  const { base, state, jobOutput } = paths;
   const images = imagesOf(input);
-  const { template } = await readUnitFiles(host, `claudecluster-build@${name}.service`);
   const link = (path: string, part: string): void => {
     mkdirSync(dirname(join(root, path)), { recursive: true });
-    symlinkSync(join(copy, part), join(root, path));
+    symlinkSync(join(input.dirs.copy, part), join(root, path));
   };
   // Builds and applications store absolute paths.
   for (const path of [state, dirname(jobOutput)]) link(path, 'state');
   link(dirname(buildPath), 'built');
   if (input.step === 'rehearse') link(join(base, sharedLink), dataRoot('state'));
-  return {
-    unit: [
-      template.replace(settings('LoadCredential|SetCredential'), '').replace(/^Bind.*resolv.*\n/m, ''),
-      'User=cct-%i',
-      `RootDirectory=${root}`,
-      `BindPaths=${copy}`,
-      'PrivateNetwork=yes',
-      // Unlike a build, a restore is never refused for lack of memory, and it may use swap.
-      `MemoryMax=${Math.max(memoryBytesMin, Math.floor(freemem() * memoryShare.default))}`,
-      ...(input.step === 'unpack' ? [] : ['MemorySwapMax=0']),
-      ...(input.step === 'rehearse' ? withReleases(base, input) : []),
-      ...(images.length > 0 ? imageSandbox({ hasOwnNetwork: images.some(({ network }) => network) }) : []),
-    ],
-    dirs: { copy },
-    owned: [copy],
-  };
-};
+  return [
+    ...(input.step === 'unpack' ? [] : ['MemorySwapMax=0']),
+    ...(input.step === 'rehearse' ? withReleases(base, input) : []),
+    ...(images.length > 0 ? imageSandbox({ hasOwnNetwork: images.some(({ network }) => network) }) : []),
+  ];
+}

@@ -2,6 +2,7 @@
  * Runs each task of a snapshot in claudecluster-snapshot@NAME:ID.service, so the service's queue never waits for one.
  * - ../programs/service-snapshot.ts: the unit's program, which runs the conductor (../../guard/snapshots/)
  * - run-step.ts, sandboxes.ts: the units of its steps
+ * - service-units.ts: the service's own units, for a move
  * - repository-directory.ts: the directories that may be a repository
  */
 import { mkdirSync, writeFileSync } from 'node:fs';

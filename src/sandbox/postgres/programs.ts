@@ -15,7 +15,7 @@ export interface Programs {
 const debianRoot = '/usr/lib/postgresql';
 
 /** Newest first. Other systems than Debian have them in PATH. */
-function installedPrograms(): Programs[] {
+export function installedPrograms(): Programs[] {
   const hasServer = (bin: string): boolean => isAbsolute(bin) && existsSync(join(bin, 'postgres'));
   const ofDebian = namesIn(debianRoot).map((name) => ({ major: Number(name), bin: join(debianRoot, name, 'bin') }));
   const inPath = (process.env.PATH ?? '').split(':').filter(hasServer).map(askVersion);

@@ -9,9 +9,22 @@ import { dump } from './data/dump.ts';
 import { rehearse } from './data/rehearse.ts';
 import { start } from './data/start.ts';
 import { unpack } from './data/unpack.ts';
+import { receive } from './move/receive.ts';
+import { send } from './move/send.ts';
+import { measure, programs } from './move/survey.ts';
 import { createResticSteps } from './restic/steps.ts';
 
-const steps: { [Name in StepName]: Step<Name> } = { ...createResticSteps(process.env), dump, unpack, start, rehearse };
+const steps: { [Name in StepName]: Step<Name> } = {
+  ...createResticSteps(process.env),
+  dump,
+  unpack,
+  start,
+  rehearse,
+  measure,
+  programs,
+  send,
+  receive,
+};
 
 /** Returns the exit code once all output is written. SIGTERM aborts the step, and so does the loss of its reader. */
 export async function serveStep(): Promise<number> {

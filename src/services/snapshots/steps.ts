@@ -7,6 +7,7 @@
 
 import { basename, join } from 'node:path';
 import { ClusterError } from '../../errors.ts';
+import type { DataSurvey, MoveResults, Pass } from '../../ports/moves.ts';
 import type { Findings, RehearsedCheck } from '../../ports/rehearsal.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import type {
@@ -117,7 +118,27 @@ export interface Steps {
     dirs: 'copy';
     result: { findings: Findings; logs: { release: RehearsedCheck['release']; failed: boolean; lines: string[] }[] };
   };
+  /** `extensions` is null unless the server answers. */
+  measure: {
+    order: object;
+    dirs: 'state';
+    result: Pick<DataSurvey, 'bytes' | 'files' | 'obstacles'> & {
+      postgres?: { major: number; extensions: string[] | null };
+    };
+  };
+  programs: { order: object; dirs: never; result: Pick<DataSurvey, 'installed'> & { hasRsync: boolean } };
+  /** `to` and `from` are nodes. */
+  send: { order: { pass: Pass; to: string; bootId: string }; dirs: 'state'; result: object };
+  /** Here `copy` is a state directory, and `records` has its listings. Both are on the disk afterwards. */
+  receive: { order: { pass: Pass; from: string }; dirs: 'copy' | 'records'; result: MoveResults['receive'] };
 }
+
+/**
+ * These steps accept one connection of the daemon, at `ServiceHost.runSocket` for the id of their task. They get the
+ * listening socket as descriptor 3, or else its path in `stepSocketVariable`.
+ */
+export const hasSocket = (step: StepName): boolean => step === 'send' || step === 'receive';
+export const stepSocketVariable = 'CLAUDECLUSTER_STEP_SOCKET';
 
 /** The sandbox of a rehearsal lays these fresh copies over the `writable` directories of both releases. */
 export const writableMounts = (
@@ -138,7 +159,8 @@ export type StepName = keyof Steps;
 
 /**
  * 'restic' has the keys and the network. 'service' is the service's own user and sandbox. 'copy' has a third user, a
- * build's limits and no network, and sees only its directory.
+ * build's limits and no network, and sees only its directory. 'reader' is the service's user without secrets and
+ * network, and can only read the state directory.
  */
 export const roleOfStep = {
   open: 'restic',
@@ -151,6 +173,10 @@ export const roleOfStep = {
   unpack: 'copy',
   start: 'copy',
   rehearse: 'copy',
+  measure: 'reader',
+  programs: 'copy',
+  send: 'reader',
+  receive: 'copy',
 } as const satisfies Record<StepName, string>;
 
 export interface StepInput<Name extends StepName = StepName> {
@@ -173,5 +199,10 @@ export type Step<Name extends StepName> = (input: StepInput<Name>, watch: StepWa
 /**
  * Runs a step in its sandbox: a unit on installed hosts, a child process in `dev up`. It gives the role the directories
  * that it writes to, and leaves no process behind. Throws ClusterError.
+ * @param ready the step gets its input only after this, and fails with it. Its sandbox may start meanwhile.
  */
-export type RunStep = <Name extends StepName>(input: StepInput<Name>, watch: StepWatch) => Promise<unknown>;
+export type RunStep = <Name extends StepName>(
+  input: StepInput<Name>,
+  watch: StepWatch,
+  ready?: Promise<void>,
+) => Promise<unknown>;

@@ -22,9 +22,10 @@ import {
   scanProcesses,
 } from '../../services/process-tracking.ts';
 import { followStep } from '../../services/snapshots/follow-step.ts';
-import type { StepInput, StepWatch } from '../../services/snapshots/steps.ts';
+import { hasSocket, type StepInput, type StepWatch, stepSocketVariable } from '../../services/snapshots/steps.ts';
 import { isolate } from './isolation.ts';
 import { proxyPaths, servicePaths, supervisorPaths } from './layout.ts';
+import { runSocket } from './runs.ts';
 
 export interface SnapshotDeps extends Pick<ConductorDeps, 'service' | 'clock' | 'disk' | 'logRehearsal' | 'keeper'> {
   nodeBase: string;
@@ -62,11 +63,13 @@ export function createSupervisedSnapshots(deps: SnapshotDeps): SnapshotRunner & 
     reserveBytes: deps.reserveBytes(),
     imports: { bytesMax: defaultPushBytesMax, share: false, copies: 'release' },
     hostNetwork: readlinkSync('/proc/self/ns/net'),
-    runStep(input, watch) {
+    async runStep(input, watch, ready) {
+      await ready;
       mkdirSync(temporary, { recursive: true, mode: 0o700 });
       const dirs = { TMPDIR: mkdtempSync(`${temporary}/`), RESTIC_CACHE_DIR: join(paths.base, 'restic-cache') };
-      return runStep(deps, markOf(id), { ...envOf(id), ...dirs }, input, watch).finally(() =>
-        deleteTrees([dirs.TMPDIR]),
+      const socket = hasSocket(input.step) ? { [stepSocketVariable]: runSocket(paths.base, id) } : {};
+      return runStep(deps, markOf(id), { ...envOf(id), ...dirs, ...socket }, input, watch).finally(() =>
+        deleteTrees([dirs.TMPDIR, ...Object.values<string>(socket)]),
       );
     },
   });

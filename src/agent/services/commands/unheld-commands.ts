@@ -5,11 +5,14 @@ import { refuseStaleEpoch } from '../../../guard/epoch.ts';
 import type { SecretCommands, SiteCommands } from '../../../services/messages.ts';
 import type { HeldRequests } from '../traffic/held-requests.ts';
 import { type BuildOrders, type CommandDeps, type CommandParts, createFences, type Handlers } from './commands.ts';
+import type { MoveRelay } from './move-relay.ts';
 import { createRehearsalWatch, digestPaths } from './rehearsals.ts';
 
 export interface SnapshotSupport {
   /** Throws ClusterError 'refused' if the host's package is too old for snapshots. Default: it is not. */
   requireSnapshots?(): void;
+  /** Default: this host relays no data of a move. */
+  moves?: Pick<MoveRelay, 'begin'>;
   releases: { awaitRestore?(service: string): void };
 }
 
@@ -103,9 +106,11 @@ export function createUnheldCommands(
     async startSnapshotTask(service, { epoch, id, task }) {
       deps.requireSnapshots?.();
       await admit(epoch);
-      if (['open', 'list', 'describe', 'fetch', 'swap'].includes(task.does)) deps.releases.awaitRestore?.(service);
+      if (['open', 'list', 'describe', 'fetch', 'swap', 'survey', 'receive'].includes(task.does))
+        deps.releases.awaitRestore?.(service);
       await host.request(service, { verb: 'start-snapshot-task', id, task });
       if (task.does === 'rehearse') rehearsals.begin(service, id);
+      deps.moves?.begin(service, id, task);
       return null;
     },
     async stopSnapshotTask(service, { epoch, id }) {

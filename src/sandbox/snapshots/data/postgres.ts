@@ -31,6 +31,10 @@ export const temporarySettings = { fsync: 'off', full_page_writes: 'off', autova
 export const databaseSizes = async (server: Client): Promise<Record<string, number>> =>
   JSON.parse(await server.sql(listDatabases));
 
+/** Those that accept connections. Throws ClusterError. */
+export const databaseNames = async (server: Client): Promise<string[]> =>
+  JSON.parse(await server.sql('SELECT json_agg(datname) FROM pg_database WHERE datallowconn AND datconnlimit <> -2'));
+
 /** Dumps the running server into the new directory `dir`. Throws ClusterError. */
 export async function dumpPostgres(state: string, dir: string, signal: AbortSignal): Promise<Dumped> {
   const server = createClient(state, signal);

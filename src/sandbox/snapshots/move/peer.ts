@@ -1,0 +1,51 @@
+/**
+ * The connection between the steps 'send' and 'receive', which both daemons relay. It carries the frames of
+ * services/one-off-protocol.ts. The receiver makes one request at a time, as a `command` with a `Request`. The sender
+ * answers with `stdout` and ends with `exit`; `stdin` feeds its rsync. `endOfInput` says that the receiver has all. The
+ * receiver's daemon sends `failed` if it cannot reach the sender.
+ */
+import { once } from 'node:events';
+import { createServer, type Socket } from 'node:net';
+import { shortPath } from '../../../base/line-socket.ts';
+import { realTimers, within } from '../../../base/within.ts';
+import { ClusterError } from '../../../errors.ts';
+import { lostConnection } from '../../../ports/moves.ts';
+import { stepSocketVariable } from '../../../services/snapshots/steps.ts';
+import type { Part } from './rsync.ts';
+
+export type Request = { part: 'listing' } | { part: Part; capabilities: string };
+
+/** Follows the listing. `origin` changes when the inodes and ctimes of earlier listings mean nothing any more. */
+export interface ListingEnd {
+  origin: string;
+  totalBytes: number;
+  hasPostgres: boolean;
+}
+
+const connectMs = 60_000;
+
+/** Waits for the one connection of the daemon. An abort closes it. Throws ClusterError and errno errors. */
+export async function acceptPeer(peer: string, signal: AbortSignal): Promise<Socket> {
+  const path = process.env[stepSocketVariable];
+  const short = path === undefined ? undefined : shortPath(path);
+  const server = createServer().listen(short?.path ?? { fd: 3 });
+  const accepted = await within(realTimers, connectMs, once(server, 'connection', { signal })).finally(() => {
+    server.close();
+    short?.done();
+  });
+  if (accepted === null)
+    throw new ClusterError('unavailable', `${peer} did not connect within ${connectMs / 1000}s`, {
+      next: 'check that the target reaches the gRPC port of the source, and move again',
+    });
+  const socket = (accepted[0] as Socket).on('error', () => {});
+  signal.addEventListener('abort', () => socket.destroy());
+  return socket;
+}
+
+export const lostPeer = (peer: string): ClusterError =>
+  new ClusterError('unavailable', `${lostConnection} ${peer}`, { next: 'move again' });
+
+export const invalidMessage = (peer: string): ClusterError =>
+  new ClusterError('refused', `${peer} sent an invalid message`, {
+    next: 'upgrade both hosts with `claudecluster setup`',
+  });
