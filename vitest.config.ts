@@ -27,6 +27,7 @@ const inCi = [
   'migration-pages',
   'migration-rehearsal',
   'move',
+  'move-data',
   'parts',
   'proxy',
   'proxy-assets',

@@ -23,7 +23,7 @@ import type { InstanceReport } from '../../src/services/messages.ts';
 import { auditInMemory } from './audit.ts';
 import { removeDir } from './temp.ts';
 
-const silentLogger: Logger = {
+export const silentLogger: Logger = {
   debug: () => {},
   info: () => {},
   warn: () => {},
