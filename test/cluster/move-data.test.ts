@@ -284,7 +284,7 @@ it('a link in the copy never leads a later pass out of it', async () => {
 });
 
 it('a last pass needs the seal and an idle service, and its repetition changes nothing', async () => {
-  const { source, target, attempt, copy } = await createRoute();
+  const { source, target, from, attempt, copy } = await createRoute();
   writeFiles(source.state, { file: 'data' });
   const failed = (why: string) => ({ sent: { why: expect.stringContaining(why) }, received: { state: 'failed' } });
   expect(await attempt('last')).toMatchObject(failed('has not sealed'));
@@ -296,7 +296,8 @@ it('a last pass needs the seal and an idle service, and its repetition changes n
   source.conductor.findRunning = async () => [];
   expect(await copy('last')).toEqual({ copiedBytes: 4, totalBytes: 4 });
   writeFiles(source.state, { file: 'other' });
-  expect(await copy('last')).toEqual({ copiedBytes: 4, totalBytes: 4 });
+  const again = await target.perform({ does: 'receive', move, pass: 'last', from, sender: newId() });
+  expect(again).toEqual({ copiedBytes: 4, totalBytes: 4 });
   expect(fs.readFileSync(join(target.store, move, 'state/file'), 'utf8')).toBe('data');
 });
 

@@ -34,7 +34,7 @@ const renameat2: Record<string, number> = { x64: 316, arm64: 276 };
 const run = (program: string, ...args: string[]): Promise<unknown> =>
   promisify(execFile)(program, args, { env: { PATH: process.env.PATH } });
 
-const inodeOf = (dir: string): string => String(lstatSync(dir, { bigint: true }).ino);
+export const inodeOf = (dir: string): string => String(lstatSync(dir, { bigint: true }).ino);
 
 async function exchange(one: string, two: string): Promise<void> {
   try {

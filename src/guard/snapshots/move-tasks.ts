@@ -10,7 +10,7 @@ import { stopDatabases } from '../../services/database-access.ts';
 import { requireData } from '../service/data/missing-data.ts';
 import { releaseOfData } from '../service/data/unstarted.ts';
 import { requireSealedBy } from '../service/start/seal.ts';
-import { createState, nameAside, putAside, swap } from './aside.ts';
+import { createState, inodeOf, nameAside, putAside, swap } from './aside.ts';
 import { keepKnownData, takeKnownData } from './known-aside.ts';
 import { type Conductor, checked, step, workDir } from './step.ts';
 import { findMounts, survey } from './survey.ts';
@@ -37,7 +37,7 @@ async function send(run: Conductor, { move, pass, to }: Order<'send'>): Promise<
   // Requests wait during the last pass, so the sandbox starts while the databases stop.
   const ready = pass === 'last' ? endLastWriters(run) : Promise.resolve();
   const ended = Promise.allSettled([ready]);
-  await step(run, 'send', { pass, to, bootId }, { state }, ready).finally(() => ended);
+  await step(run, 'send', { pass, to, bootId, inode: inodeOf(state) }, { state }, ready).finally(() => ended);
   return {};
 }
 

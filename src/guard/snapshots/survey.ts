@@ -17,7 +17,7 @@ import { readEnvFile } from '../../services/env-file.ts';
 import { describeLink, findLinkedData, mountsIn, volumeAdvice } from '../../services/volumes.ts';
 import { releaseOfData } from '../service/data/unstarted.ts';
 import { readSeal } from '../service/start/seal.ts';
-import { rehearseSwap } from './aside.ts';
+import { inodeOf, rehearseSwap } from './aside.ts';
 import { type Conductor, checked, isTexts, spareBytesOf, step } from './step.ts';
 
 type Obstacle = DataSurvey['obstacles'][number];
@@ -61,7 +61,7 @@ const isObstacles = (value: unknown): value is Obstacle[] =>
 
 /** Only a running PostgreSQL names its extensions. */
 async function measureWithDatabase(run: Conductor, spec: ServiceSpec | null): Promise<Fields> {
-  const measure = (): Promise<Fields> => step(run, 'measure', {}, { state: run.state });
+  const measure = (): Promise<Fields> => step(run, 'measure', { inode: inodeOf(run.state) }, { state: run.state });
   const first = await measure();
   const isDown = isRecord(first.postgres) && first.postgres.extensions === null;
   if (!isDown || spec === null || readSeal(run.base) !== undefined) return first;

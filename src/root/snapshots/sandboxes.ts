@@ -54,6 +54,11 @@ const mountLayers = (base: string, dir: string, seenAt = dir): string[] =>
     (layer) => `BindReadOnlyPaths=-${layerSource(base, layer)}:${join(seenAt, layer.path)}`,
   );
 
+function linkInRoot(root: string, path: string, target: string): void {
+  mkdirSync(dirname(join(root, path)), { recursive: true });
+  symlinkSync(target, join(root, path));
+}
+
 const forRestic: Prepare<'restic'> = async (host, input, root) => {
   const { name, base } = host.paths;
   if (!existsSync('/usr/bin/restic')) {
@@ -109,6 +114,9 @@ const notForReader = 'Wants|After|ConditionPathExists|(?:Load|Set|Import)Credent
 /** Another host talks to its rsync, so it sees only the host's programs and the data. */
 const forReader: Prepare<'reader'> = async (host, { dirs }, root) => {
   await admitMounts(host);
+  // Below another root, systemd mounts the state directory at its public path.
+  const state = dirname(host.paths.jobOutput);
+  linkInRoot(root, dirs.state, state);
   const ofService = (await readUnitTemplate(host))('');
   return {
     unit: [
@@ -117,7 +125,7 @@ const forReader: Prepare<'reader'> = async (host, { dirs }, root) => {
       `RootDirectory=${root}`,
       'MountAPIVFS=yes',
       'BindReadOnlyPaths=/usr /bin /lib -/lib64',
-      `ReadOnlyPaths=+${dirs.state}`,
+      `ReadOnlyPaths=+${state}`,
       'WorkingDirectory=/',
       'PrivateNetwork=yes',
       'RestrictAddressFamilies=',
@@ -126,7 +134,7 @@ const forReader: Prepare<'reader'> = async (host, { dirs }, root) => {
       'CapabilityBoundingSet=',
       'OOMScoreAdjust=900',
     ],
-    dirs,
+    dirs: { state },
     owned: [],
   };
 };
@@ -174,10 +182,7 @@ const forCopy: Prepare<'copy'> = async (host, input, root) => {
 function prepareSnapshotCopy({ paths }: UnitHost, input: OnSnapshot, root: string): string[] {
   const { base, state, jobOutput } = paths;
   const images = imagesOf(input);
-  const link = (path: string, part: string): void => {
-    mkdirSync(dirname(join(root, path)), { recursive: true });
-    symlinkSync(join(input.dirs.copy, part), join(root, path));
-  };
+  const link = (path: string, part: string): void => linkInRoot(root, path, join(input.dirs.copy, part));
   // Builds and applications store absolute paths.
   for (const path of [state, dirname(jobOutput)]) link(path, 'state');
   link(dirname(buildPath), 'built');

@@ -38,6 +38,11 @@ interface Repository {
   service: string;
 }
 
+/** The step fails if its sandbox shows another directory than the one with this inode. */
+interface OfState {
+  inode: string;
+}
+
 /** `dir` is its own place on the host, where a rehearsal can only read. */
 export interface RehearsedRelease {
   dir: string;
@@ -120,7 +125,7 @@ export interface Steps {
   };
   /** `extensions` is null unless the server answers. */
   measure: {
-    order: object;
+    order: OfState;
     dirs: 'state';
     result: Pick<DataSurvey, 'bytes' | 'files' | 'obstacles'> & {
       postgres?: { major: number; extensions: string[] | null };
@@ -128,7 +133,7 @@ export interface Steps {
   };
   programs: { order: object; dirs: never; result: Pick<DataSurvey, 'installed'> & { hasRsync: boolean } };
   /** `to` and `from` are nodes. */
-  send: { order: { pass: Pass; to: string; bootId: string }; dirs: 'state'; result: object };
+  send: { order: OfState & { pass: Pass; to: string; bootId: string }; dirs: 'state'; result: object };
   /** Here `copy` is a state directory, and `records` has its listings. Both are on the disk afterwards. */
   receive: { order: { pass: Pass; from: string }; dirs: 'copy' | 'records'; result: MoveResults['receive'] };
 }

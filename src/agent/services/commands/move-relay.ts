@@ -3,13 +3,13 @@
  * admits it to the step 'send'. Neither daemon reads the bytes.
  */
 import type { Socket } from 'node:net';
-import { Duplex } from 'node:stream';
+import type { Duplex } from 'node:stream';
 import { errorLine } from '../../../base/process-output.ts';
 import { asClusterError, ClusterError } from '../../../errors.ts';
 import type { Clock } from '../../../ports/clock.ts';
 import type { Logger } from '../../../ports/logger.ts';
 import { lostConnection, type MoveOrder } from '../../../ports/moves.ts';
-import type { SnapshotTask, TaskStatus } from '../../../ports/snapshots.ts';
+import type { SnapshotTask } from '../../../ports/snapshots.ts';
 import { encodeFrame } from '../../../services/one-off-protocol.ts';
 import type { ServiceHost } from '../../../services/service-host.ts';
 import { connectTo } from './one-off.ts';
@@ -46,17 +46,17 @@ const rememberedTasks = 200;
 /** Requests wait during the last pass, so the first polls are quick. */
 const pollMsAfter = (waitedMs: number): number => Math.min(1_000, 10 + waitedMs / 100);
 
-/** Returns the task's state instead if it has ended. Throws ClusterError. */
+/** Returns null if the task has ended. Throws ClusterError. */
 async function connectToStep(
   { host, clock }: MoveRelayDeps,
   service: string,
   id: string,
   signal?: AbortSignal,
-): Promise<Socket | TaskStatus['state']> {
+): Promise<Socket | null> {
   const startMs = clock.nowMs();
   while (!signal?.aborted) {
-    const { state } = (await host.snapshotTask?.(service, id)) ?? { state: 'none' };
-    if (state !== 'running' || host.runSocket === undefined) return state;
+    const status = await host.snapshotTask?.(service, id);
+    if (status?.state !== 'running' || host.runSocket === undefined) return null;
     const socket = await connectTo(host.runSocket(service, id));
     if (socket !== null) return socket;
     await clock.sleep(pollMsAfter(clock.nowMs() - startMs), signal);
@@ -79,18 +79,10 @@ async function reachSender(deps: MoveRelayDeps, service: string, { from, sender 
   }
 }
 
-/** Stands in for the step of a receiver that had the whole copy already, so that the sender succeeds too. */
-function needingNothing(): Duplex {
-  const stream = new Duplex({ read() {}, write: (_chunk, _encoding, done) => done() });
-  stream.push(encodeFrame('endOfInput'));
-  return stream;
-}
-
 async function pull(deps: MoveRelayDeps, service: string, id: string, task: Receive): Promise<void> {
   const { nodeId: source } = task.from;
-  const step = await connectToStep(deps, service, id);
-  if (typeof step === 'string' && step !== 'succeeded') return;
-  const local = typeof step === 'string' ? needingNothing() : step;
+  const local = await connectToStep(deps, service, id);
+  if (local === null) return;
   const closed = new AbortController();
   local.once('close', () => closed.abort());
   const relay = await reachSender(deps, service, task, closed.signal).catch((thrown: ClusterError) => {
@@ -131,7 +123,7 @@ export function createMoveRelay(deps: MoveRelayDeps): MoveRelay {
       }
       offer.to = null;
       const step = await connectToStep(deps, service, sender, signal);
-      if (typeof step !== 'string') return step;
+      if (step !== null) return step;
       throw new ClusterError('conflict', `${lostConnection} ${nodeId}`, {
         seen: 'its task has ended',
         next: 'move again',

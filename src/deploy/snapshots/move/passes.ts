@@ -3,7 +3,7 @@ import { linkSignals } from '../../../base/signals.ts';
 import { within } from '../../../base/within.ts';
 import { asClusterError, ClusterError } from '../../../errors.ts';
 import type { NodeInfo } from '../../../ports/membership.ts';
-import type { MoveResults, Pass } from '../../../ports/moves.ts';
+import { lostConnection, type MoveResults, type Pass } from '../../../ports/moves.ts';
 import type { TaskProgress } from '../../../ports/snapshots.ts';
 import type { TaskHost } from '../keys.ts';
 import { pollTask, runTask, stopTask } from '../tasks.ts';
@@ -75,14 +75,27 @@ export async function runPass(
   }
 }
 
-/** The other side fails too when a host dies or its daemon restarts, and that is no reason to give up. */
+/**
+ * The other side fails too when a host dies or its daemon restarts, and that is no reason to give up. A side that has
+ * only lost its connection may end first, so the other gets a moment to name the cause.
+ */
 async function explain({ deps }: Attempt, tasks: [TaskHost, string][], error: ClusterError): Promise<ClusterError> {
-  for (const [host, id] of tasks) {
-    const status = await pollTask(deps, host, id).catch(() => null);
-    if (status === null || status.state === 'unknown')
-      return new ClusterError('unavailable', `the copy was interrupted on ${host.node.nodeId}`, { next: 'move again' });
+  const untilMs = deps.clock.nowMs() + senderEndsMs;
+  for (;;) {
+    let isRunning = false;
+    let cause = error.message.startsWith(lostConnection) ? undefined : error;
+    for (const [host, id] of tasks) {
+      const { nodeId } = host.node;
+      const status = await pollTask(deps, host, id).catch(() => null);
+      if (status === null || status.state === 'unknown')
+        return new ClusterError('unavailable', `the copy was interrupted on ${nodeId}`, { next: 'move again' });
+      isRunning ||= status.state === 'running';
+      if (status.state === 'failed' && !status.why.startsWith(lostConnection))
+        cause ??= new ClusterError('refused', status.why, { nodeId, next: status.next });
+    }
+    if (cause !== undefined || !isRunning || deps.clock.nowMs() >= untilMs) return cause ?? error;
+    await deps.clock.sleep(100);
   }
-  return error;
 }
 
 export interface HotCopy {

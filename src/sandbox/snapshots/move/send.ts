@@ -12,7 +12,7 @@ import { runTool } from '../data/programs.ts';
 import { encodeListing, type ListedFile, listFiles } from './listing.ts';
 import { acceptPeer, invalidMessage, type ListingEnd, lostPeer, type Request } from './peer.ts';
 import { parts, type Rsync, senderArgs, startRsync } from './rsync.ts';
-import { explainUnreadable } from './walk.ts';
+import { explainUnreadable, requireState } from './walk.ts';
 
 /** It never writes pages back, so a write through mmap may leave the ctime as it is. */
 const tmpfsType = 0x01021994;
@@ -61,7 +61,8 @@ function parseRequest(data: Buffer): Request | null {
   return isValid ? { part, capabilities } : null;
 }
 
-export const send: Step<'send'> = async ({ order: { pass, to, bootId }, dirs: { state } }, { signal }) => {
+export const send: Step<'send'> = async ({ order: { pass, to, bootId, inode }, dirs: { state } }, { signal }) => {
+  requireState(state, inode);
   const syncedAtMs = await syncState(state, pass, signal);
   const socket = await acceptPeer(to, signal);
   let rsync: Rsync | undefined;

@@ -14,7 +14,7 @@ import { createClient } from '../../postgres/load/client.ts';
 import { installedPrograms } from '../../postgres/programs.ts';
 import { databaseNames } from '../data/postgres.ts';
 import { runTool } from '../data/programs.ts';
-import { explainUnreadable, unlessGone, walk } from './walk.ts';
+import { explainUnreadable, requireState, unlessGone, walk } from './walk.ts';
 
 type Obstacles = DataSurvey['obstacles'];
 
@@ -71,7 +71,8 @@ async function extensionsInUse(state: string, signal: AbortSignal): Promise<stri
   return [...found].filter(Boolean).sort();
 }
 
-export const measure: Step<'measure'> = async ({ dirs: { state } }, { signal }) => {
+export const measure: Step<'measure'> = async ({ order: { inode }, dirs: { state } }, { signal }) => {
+  requireState(state, inode);
   const { bytes, files, obstacles } = measureFiles(state);
   obstacles.push(...findMounts(state));
   if (!hasDatabase(state)) return { bytes, files, obstacles };

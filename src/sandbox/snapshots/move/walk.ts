@@ -1,5 +1,5 @@
 /** Walks a state directory or its copy. A path has one character for each byte, as in the list of a release. */
-import { type Dirent, readdirSync } from 'node:fs';
+import { type Dirent, lstatSync, readdirSync } from 'node:fs';
 import { errno } from '../../../base/files.ts';
 import { ClusterError } from '../../../errors.ts';
 import { pathIn } from '../../../release/list.ts';
@@ -38,6 +38,14 @@ export function explainUnreadable(thrown: unknown, state: string): unknown {
   if (errno(thrown) !== 'EACCES') return thrown;
   const { path = state } = thrown as NodeJS.ErrnoException;
   return new ClusterError('refused', `the service's own user cannot read ${JSON.stringify(path)}`, {
-    next: `delete it, or run on that host: \`sudo chown -R --reference=${state} ${state} && sudo chmod -R u+rX ${state}\``,
+    next: `delete it, or run on that host: \`sudo chown -R --reference=${state} ${state}/ && sudo chmod -R u+rX ${state}/\``,
+  });
+}
+
+/** An operator's drop-in may hide the data or cover it. The copy would then lack it. Throws ClusterError 'refused'. */
+export function requireState(state: string, inode: string): void {
+  if (String(lstatSync(state, { bigint: true, throwIfNoEntry: false })?.ino) === inode) return;
+  throw new ClusterError('refused', `the service's sandbox has another directory than the host at ${state}`, {
+    next: 'move the files into the state directory, and remove the drop-in that replaces it',
   });
 }
