@@ -9,6 +9,7 @@ import { isNodeCommand } from '../base/tasks/request.ts';
 import { memberRequestSchema, sessionRequestSchema } from '../cluster/members/client-requests.ts';
 import {
   cancelPromotionRequestSchema,
+  demoteRequestSchema,
   leaveRequestSchema,
   promoteRequestSchema,
   readvertiseRequestSchema,
@@ -138,6 +139,7 @@ export function nodeRequest({ json }: DocumentMessage): AuditText | null {
   const promotes = parseAs(json, promoteRequestSchema);
   if ('value' in promotes) return { what: `become a voter, token ${promotes.value.id}` };
   if ('value' in parseAs(json, cancelPromotionRequestSchema)) return { what: 'cancel the promotion to voter' };
+  if ('value' in parseAs(json, demoteRequestSchema)) return { what: 'become a worker' };
   if ('value' in parseAs(json, leaveRequestSchema)) return { what: 'leave the cluster' };
   return 'value' in parseAs(json, renewRequestSchema) ? { what: 'renew node certificate' } : null;
 }

@@ -6,6 +6,8 @@ import type { Attached, Attachment } from '../cluster/members/attached.ts';
 import {
   type CancelPromotionAnswer,
   cancelPromotionRequestSchema,
+  type DemoteAnswer,
+  demoteRequestSchema,
   type JoinAnswer,
   type JoinPending,
   type LeaveAnswer,
@@ -38,6 +40,8 @@ export interface WorkerServiceDeps {
   promote(nodeId: string, request: PromoteRequest): Promise<JoinAnswer | JoinPending>;
   /** Removes that learner again. Throws ClusterError. */
   cancelPromotion(nodeId: string): Promise<CancelPromotionAnswer>;
+  /** Makes a voter a worker at its own request. Throws ClusterError. */
+  demote(nodeId: string): Promise<DemoteAnswer>;
   /** Changes a node's address. Throws ClusterError. */
   readvertise(nodeId: string, request: ReadvertiseRequest): Promise<ReadvertiseAnswer>;
   /** Removes a node at its own request. Throws ClusterError. */
@@ -116,6 +120,7 @@ export function createWorkerService(deps: WorkerServiceDeps): UntypedServiceImpl
       if ('value' in promotes) return { json: JSON.stringify(await deps.promote(name, promotes.value)) };
       if ('value' in parseAs(json, cancelPromotionRequestSchema))
         return { json: JSON.stringify(await deps.cancelPromotion(name)) };
+      if ('value' in parseAs(json, demoteRequestSchema)) return { json: JSON.stringify(await deps.demote(name)) };
       const renews = parseAs(json, renewRequestSchema);
       if ('value' in renews) return { json: JSON.stringify(await deps.renew(name, renews.value)) };
       return { json: await answerQuery(json, answers(name)) };

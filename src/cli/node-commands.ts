@@ -148,6 +148,10 @@ export async function promote(ctx: Context, { tokenFile = '-', timeout = '2m' }:
   return (await import('./host/promote.ts')).promote(ctx, { paths: hostPaths(), tokenFile, timeoutMs });
 }
 
+export async function demote(ctx: Context): Promise<object> {
+  return (await import('./host/demote.ts')).demote(ctx, hostPaths());
+}
+
 export async function publicAddress(addresses: string[], { clear = false }: NodeCommandOptions): Promise<object> {
   return (await import('./host/public-address.ts')).setPublicAddresses(hostPaths(), addresses, clear);
 }

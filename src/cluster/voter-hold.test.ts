@@ -107,7 +107,7 @@ describe('the voter hold and an update exclude each other (P1)', () => {
 });
 
 describe('the kind of a voter hold', () => {
-  const reserved = ['voter-join', 'voter-promote', 'voter-remove', 'readvertise', 'new-cas'] as const;
+  const reserved = ['voter-join', 'voter-promote', 'voter-demote', 'voter-remove', 'readvertise', 'new-cas'] as const;
   const stored = (fields: object): string => JSON.stringify({ v: 1, nodeId: 'n1', at: 'then', ...fields });
 
   it.each(reserved)('%s is stored beside the updateId that 0.4.0 expects', async (kind) => {

@@ -17,7 +17,7 @@ import { describeQuorum, quorumWithout } from './update/observation.ts';
 import type { UpdateRecord } from './update/record.ts';
 import { requireEtcdRestarts } from './voters/etcd-versions.ts';
 
-const voterChanges = ['voter-join', 'voter-promote', 'voter-remove'] as const;
+const voterChanges = ['voter-join', 'voter-promote', 'voter-demote', 'voter-remove'] as const;
 /** A change of the set of voters (voters/change.ts). The node that makes the change releases the hold, or the leader does. */
 export type VoterChange = (typeof voterChanges)[number];
 
@@ -184,6 +184,7 @@ export async function forceReleaseVoterHold(store: Pick<Store, 'get' | 'txn'>, n
 const changeDescriptions: Record<VoterChange, string> = {
   'voter-join': 'is joining as a voter',
   'voter-promote': 'is being promoted to voter',
+  'voter-demote': 'is becoming a worker',
   'voter-remove': 'is being removed from the cluster',
 };
 

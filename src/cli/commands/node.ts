@@ -10,6 +10,7 @@ import {
   activate,
   clearHold,
   commit,
+  demote,
   type NodeCommandHandler,
   type NodeCommandOptions,
   promote,
@@ -165,6 +166,12 @@ function registerHostChanges(node: CliCommand, add: (spec: NodeCommandSpec) => C
   })
     .requiredOption('--token-file <file>', 'file with a token for voters, or - for standard input (required)')
     .option('--timeout <duration>', 'stay a worker unless the node is a healthy voter within this time (default: 2m)');
+  add({
+    name: 'demote',
+    description: "make this host's voter a worker; its services keep running (requires root)",
+    example: 'claudecluster node demote',
+    work: demote,
+  });
   withGlobals(node.command('public-address'))
     .description('set the addresses at which clients reach this host, for the DNS records of domains (requires root)')
     .argument('[ADDRESS...]', 'IP addresses; they replace the present ones')

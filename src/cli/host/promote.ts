@@ -7,7 +7,6 @@
  * command continues, and a failed one restores the worker.
  */
 import { rmSync } from 'node:fs';
-import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { createRequest } from '../../api/ca.ts';
 import { loadTls } from '../../api/tls.ts';
@@ -28,12 +27,9 @@ import {
 import { parseToken } from '../../cluster/members/tokens.ts';
 import { loadClientConfig } from '../../config/client.ts';
 import { readKeys } from '../../daemon/certificates/own-files.ts';
-import type { ServiceView } from '../../deploy/service-api.ts';
 import { asClusterError, ClusterError, errorCodes } from '../../errors.ts';
 import type { Logger } from '../../ports/logger.ts';
-import type { Labels } from '../../ports/services.ts';
-import { asOwner, removeAsOwner } from '../../root/as-owner.ts';
-import { matchesPlacement } from '../../services/spec.ts';
+import { asOwner } from '../../root/as-owner.ts';
 import type { HostPaths } from '../../systemd/host-paths.ts';
 import { systemctl } from '../../systemd/systemctl.ts';
 import { readSecretInput } from '../secret-input.ts';
@@ -43,6 +39,14 @@ import { changeNode, editNodeConfig, type HostNode, writeRootAddresses } from '.
 import { addressesOf, checkEtcd, checkHost } from './host-check.ts';
 import { voterSettings, writeVoterFiles } from './node-files.ts';
 import { voterPart, waitForApproval } from './request-join.ts';
+import {
+  progressFile,
+  refuseInterrupted,
+  refuseLostServices,
+  removeVoterFiles,
+  workerStartMs,
+  writeRootCertificate,
+} from './role-change.ts';
 import { startNode, waitUntilReady } from './wait-until-ready.ts';
 
 export interface PromoteOptions {
@@ -61,29 +65,13 @@ const progressSchema = z.object({
 });
 type Progress = z.infer<typeof progressSchema>;
 
-const progressFile = ({ operatorConfig }: HostPaths): string => join(dirname(operatorConfig), 'promotion.json');
-
-/** What only a voter has in its data directory. */
-const voterFiles = [
-  'issuing.json',
-  'tls/etcd',
-  'tls/peer',
-  'etcd',
-  'etcd-others.json',
-  'etcd-revoked.crl',
-  'cluster.json',
-  'bootstrap.json',
-];
-
-/** Allows time for a worker to start and reach a voter. */
-const workerStartMs = 360_000;
-
 /** Requires root. Throws ClusterError; its `next` says whether the node is a worker again. */
 export function promote(ctx: Context, { paths, tokenFile, timeoutMs }: PromoteOptions): Promise<object> {
   return changeNode(paths, 'promote', async (node) => {
     const { nodeId, role } = node.config;
     const result = (changed: boolean): object => ({ verb: 'promote', nodeId, role: 'voter', changed });
-    const interrupted = parseOrNull(readTextOrNull(progressFile(paths)), progressSchema);
+    refuseInterrupted(node, 'demotion');
+    const interrupted = parseOrNull(readTextOrNull(progressFile(paths, 'promotion')), progressSchema);
     if (role === 'voter' && interrupted === null) return result(false);
     const token = parseToken(await readSecretInput(ctx, { what: 'token', flag: '--token-file', file: tokenFile }));
     if (interrupted !== null) {
@@ -91,36 +79,13 @@ export function promote(ctx: Context, { paths, tokenFile, timeoutMs }: PromoteOp
       if (role === 'worker') await startAsWorker(ctx, node);
       else if ((await startAsVoter(ctx, node, interrupted, timeoutMs)) === null) return result(true);
     }
-    await refuseWorkerServices(ctx, node);
+    await withSession(ctx, { config: paths.operatorConfig }, (session) => refuseLostServices(session, nodeId, 'voter'));
     const failure = await startAsVoter(ctx, node, await prepareVoter(ctx, node, token), timeoutMs);
     if (failure === null) return result(true);
     throw new ClusterError('refused', `${nodeId} did not become a voter, and is a worker again`, {
       ...failure.detail,
       next: 'check `journalctl -u claudecluster`, and that ports 2379 and 2380 are open in both directions between this host and the voters; then repeat the command with a new token',
     });
-  });
-}
-
-/** Returns the services that would leave the node, because their `hosts` select it only as a worker. */
-export function servicesOnlyForWorkers(
-  services: Pick<ServiceView, 'name' | 'hosts'>[],
-  node: { nodeId: string; labels: Labels | undefined },
-): string[] {
-  return services
-    .filter(({ hosts }) => matchesPlacement(hosts, { ...node, role: 'worker' }))
-    .filter(({ hosts }) => !matchesPlacement(hosts, { ...node, role: 'voter' }))
-    .map(({ name }) => name);
-}
-
-async function refuseWorkerServices(ctx: Context, { paths, config: { nodeId } }: HostNode): Promise<void> {
-  const names = await withSession(ctx, { config: paths.operatorConfig }, async ({ services }) =>
-    servicesOnlyForWorkers(await services.list(), { nodeId, labels: (await services.labels())[nodeId] }),
-  );
-  if (names.length === 0) return;
-  throw new ClusterError('refused', `as a voter, ${nodeId} would stop running ${names.join(', ')}`, {
-    nodeId,
-    seen: '`hosts` selects it by `role: worker`',
-    next: `add ${nodeId} or one of its labels to \`hosts\` and deploy, or promote another worker`,
   });
 }
 
@@ -191,7 +156,7 @@ async function prepareVoter(ctx: Context, node: HostNode, token: ReturnType<type
     workerConfig: readUserText(paths.nodeConfig),
     rootCertificates: { worker: readPemText(root.cert), voter: certificates.operator },
   };
-  writeJsonAtomic(progressFile(paths), progress);
+  writeJsonAtomic(progressFile(paths, 'promotion'), progress);
   removeVoterFiles(node);
   asOwner(owner, () => {
     writeTrust(nodePaths(config.own).data, trust);
@@ -223,7 +188,7 @@ async function startAsVoter(
     // A node that runs as a voter may have its vote, and then it must not restart without the voter hold (P1).
     const verb = (await registeredRole(ctx, node)) === 'worker' ? 'restart' : 'start';
     await startNode(ctx, verb, { config: paths.operatorConfig, nodeId, withinMs, role: 'voter' });
-    rmSync(progressFile(paths));
+    rmSync(progressFile(paths, 'promotion'));
     return null;
   } catch (thrown) {
     const failure = asClusterError(thrown);
@@ -257,15 +222,7 @@ async function startAsWorker(ctx: Context, node: HostNode): Promise<void> {
   await stopDaemon(ctx.clock);
   removeVoterFiles(node);
   await startDaemon();
-  rmSync(progressFile(paths));
+  rmSync(progressFile(paths, 'promotion'));
   if (ctx.interrupts().aborted) return;
   await waitUntilReady(ctx, { config: paths.operatorConfig, nodeId: config.nodeId, withinMs: workerStartMs });
-}
-
-function removeVoterFiles({ config, owner }: HostNode): void {
-  for (const name of voterFiles) removeAsOwner(nodePaths(config.own).data, name, owner);
-}
-
-function writeRootCertificate({ operatorConfig }: HostPaths, pem: string): void {
-  writeTextAtomic(loadClientConfig(operatorConfig).tls.cert, pem, undefined, 0o644);
 }

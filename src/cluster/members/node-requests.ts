@@ -1,7 +1,7 @@
 /**
- * The requests that a host sends to a voter about its own node, and their responses: join, become a voter, change
- * address, renew the certificate, and leave. A token authenticates the first, and the node's certificate the others. A
- * promotion needs both.
+ * The requests that a host sends to a voter about its own node, and their responses: join, become a voter or a
+ * worker, change address, renew the certificate, and leave. A token authenticates the first, and the node's certificate
+ * the others. A promotion needs both.
  */
 import { z } from 'zod';
 import { addressPattern, nodeIdPattern } from '../../base/address.ts';
@@ -61,6 +61,11 @@ export const cancelPromotionRequestSchema = z.looseObject({ ask: z.literal('canc
 /** `role` is 'voter' if the node has its vote already. */
 export const cancelPromotionAnswerSchema = z.looseObject({ role: z.enum(['voter', 'worker']) });
 export type CancelPromotionAnswer = z.infer<typeof cancelPromotionAnswerSchema>;
+
+export const demoteRequestSchema = z.looseObject({ ask: z.literal('demote') });
+
+export const demoteAnswerSchema = z.looseObject({ role: z.literal('worker') });
+export type DemoteAnswer = z.infer<typeof demoteAnswerSchema>;
 
 export const readvertiseRequestSchema = z.looseObject({
   ask: z.literal('readvertise'),

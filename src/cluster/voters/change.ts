@@ -142,13 +142,17 @@ export async function removeVoter(deps: RemovalDeps, nodeId: string): Promise<vo
 
 /** The caller must have the voter hold. Safe to repeat after an interruption. Throws as `removeVoter`. */
 export async function removeUnderHold(deps: RemovalDeps, nodeId: string): Promise<void> {
+  await removeRaftMember(deps, nodeId);
+  await forgetNode(deps.store, nodeId);
+}
+
+/** Takes the node out of the Raft group, if it is in it. The caller must have the voter hold. Throws as `removeVoter`. */
+export async function removeRaftMember(deps: RemovalDeps, nodeId: string): Promise<void> {
   const { store, admin, clock } = deps;
   const member = await memberOf(store, await admin.members(), nodeId);
-  if (member !== undefined) {
-    if (member.kind === 'voter') await refuseWithoutQuorum(deps, nodeId);
-    await retryMemberChange(clock, () => admin.removeMember(member.memberId));
-  }
-  await forgetNode(store, nodeId);
+  if (member === undefined) return;
+  if (member.kind === 'voter') await refuseWithoutQuorum(deps, nodeId);
+  await retryMemberChange(clock, () => admin.removeMember(member.memberId));
 }
 
 /** Deletes a removed node's keys from the store. Throws ClusterError 'unavailable'. */

@@ -13,6 +13,7 @@ import { hasNeverStarted, peerAddressOf, peerOfRecord } from '../members/peer-ad
 import { memberRecordSchema } from '../members/records.ts';
 import { readVoterHold, releaseVoterHold, type VoterHold, voterChangeOf } from '../voter-hold.ts';
 import { changeVoters, type RemovalDeps, removeUnderHold, retryMemberChange } from './change.ts';
+import { recordDemotion } from './demotion.ts';
 import { stallTimeoutMs } from './learners.ts';
 import { returnToWorker } from './promotion.ts';
 
@@ -112,6 +113,7 @@ async function finishChange(deps: FinishDeps, { nodeId, kind }: VoterHold): Prom
       return `cancelled: ${error.message}`;
     }
   }
+  if (kind === 'voter-demote') return (await recordDemotion(deps, nodeId)) ? 'demoted' : 'still a voter';
   return kind === 'voter-join' ? removeOrphan(deps) : 'promotion will be checked again';
 }
 

@@ -7,6 +7,7 @@ import type { RaftMember, RaftPeer } from '../../ports/raft.ts';
 import { memoryStore } from '../testing/memory-store.ts';
 import { acquireVoterHold, type HoldPurpose } from '../voter-hold.ts';
 import { changeVoters, joinAsLearner, removeVoter } from './change.ts';
+import { demoteVoter } from './demotion.ts';
 import { finishVoterChanges } from './finish.ts';
 import { cancelPromotion } from './promotion.ts';
 
@@ -254,6 +255,72 @@ describe("a worker's promotion", () => {
     expect(done).toEqual([]);
     await finishFor(330_000);
     expectWorker();
+  });
+});
+
+describe("a voter's demotion", () => {
+  const protocol = { min: 1, max: 8 };
+  const worker = { nodeId: 'n3', address: 'n3:7420', role: 'worker', approved: true, protocol };
+  function demoting(ill: string[] = []) {
+    const one = group({ ill });
+    const record = JSON.stringify({ ...worker, role: 'voter', peer: 'n3:2' });
+    Object.assign(one.held, { [keys.member('n3')]: record, [keys.hostKey('n3')]: '{}', [keys.labelsOf('n3')]: '{}' });
+    return { ...one, record: () => JSON.parse(one.held[keys.member('n3')] ?? '') };
+  }
+
+  it('takes only its vote, and can be repeated', async () => {
+    const { deps, held, done, record } = demoting();
+    await demoteVoter(deps, 'n3');
+    await demoteVoter(deps, 'n3');
+    expect(done).toEqual(['Raft leader to n1', 'removed id-n3']);
+    expect(record()).toEqual(worker);
+    expect([held[keys.hostKey('n3')], held[keys.labelsOf('n3')], held[keys.voterHold]]).toEqual([
+      '{}',
+      '{}',
+      undefined,
+    ]);
+  });
+
+  it('is refused without a quorum of the others, and during an update (P1)', async () => {
+    const few = demoting(['n1']);
+    await expect(demoteVoter(few.deps, 'n3')).rejects.toMatchObject({ code: 'quorum-unsafe' });
+    const busy = demoting();
+    busy.held[keys.update] = '{}';
+    await expect(demoteVoter(busy.deps, 'n3')).rejects.toMatchObject({ code: 'update-running' });
+    for (const { done, record, held } of [few, busy])
+      expect([done, record().role, held[keys.voterHold]]).toEqual([[], 'voter', undefined]);
+  });
+
+  it('is never refused once the vote is gone, because the host would then stay a voter without one', async () => {
+    const { deps, held, record } = demoting();
+    await deps.admin.removeMember('id-n3');
+    held[keys.update] = '{}';
+    await demoteVoter(deps, 'n3');
+    expect(record()).toEqual(worker);
+  });
+
+  it('releases the hold of its interrupted attempt, and no other', async () => {
+    for (const [purpose, isReleased] of [
+      ['voter-demote', true],
+      ['voter-remove', false],
+    ] as const) {
+      const { deps, held, hold } = demoting();
+      await deps.admin.removeMember('id-n3');
+      await hold('n3', purpose);
+      await demoteVoter(deps, 'n3');
+      expect(held[keys.voterHold] === undefined).toBe(isReleased);
+    }
+  });
+
+  it.each([
+    ['before', 'voter', []],
+    ['after', 'worker', ['removed id-n3']],
+  ])('that is interrupted %s the change of the Raft group leaves a %s', async (when, role, removed) => {
+    const { deps, held, done, hold, finishFor, record } = demoting();
+    await hold('n3', 'voter-demote');
+    if (when === 'after') await deps.admin.removeMember('id-n3');
+    await finishFor(60_000);
+    expect([done, record().role, held[keys.voterHold]]).toEqual([removed, role, undefined]);
   });
 });
 

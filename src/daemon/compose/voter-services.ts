@@ -7,6 +7,7 @@ import type { Attached } from '../../cluster/members/attached.ts';
 import { callersFromStore } from '../../cluster/members/callers.ts';
 import { recoveredGeneration } from '../../cluster/members/generation.ts';
 import { readClusterEpoch } from '../../cluster/quorum-check.ts';
+import { demoteVoter } from '../../cluster/voters/demotion.ts';
 import { cancelPromotion } from '../../cluster/voters/promotion.ts';
 import { certificateLifeMs, isInstalled } from '../../config/node.ts';
 import { changeMembers } from '../admission/change-members.ts';
@@ -87,6 +88,11 @@ export function composeVoterServices(
     rights,
     promote: (name, request) => promote({ ...members, needsApproval: config.approval === 'required' }, name, request),
     cancelPromotion: async (name) => ({ role: await cancelPromotion(members, name) }),
+    demote: async (name) => {
+      await demoteVoter(members, name);
+      logger.warn({ demoted: name }, 'voter is a worker now');
+      return { role: 'worker' };
+    },
     readvertise: (name, request) => readvertise(members, name, request),
     leave: async (name) => {
       await changeMembers(members, { do: 'remove', node: name, dead: true }, `node/${name}`);

@@ -1,13 +1,16 @@
 import { expect, it } from 'vitest';
-import { servicesOnlyForWorkers } from './promote.ts';
+import { servicesLostAs } from './role-change.ts';
 
-it('a promotion names the services that select the node only as a worker', () => {
+it('a change of role names the services that select the node only by its present role', () => {
   const services = Object.entries({
     everywhere: {},
     workers: { roles: ['worker' as const] },
+    voters: { roles: ['voter' as const] },
     named: { roles: ['worker' as const], names: ['w1'] },
     labelled: { roles: ['worker' as const], labels: [{ zone: 'b' }] },
     elsewhere: { names: ['w2'] },
   }).map(([name, hosts]) => ({ name, hosts: { names: [], roles: [], ...hosts } }));
-  expect(servicesOnlyForWorkers(services, { nodeId: 'w1', labels: { zone: 'b' } })).toEqual(['workers']);
+  const node = { nodeId: 'w1', labels: { zone: 'b' } };
+  expect(servicesLostAs('voter', services, node)).toEqual(['workers']);
+  expect(servicesLostAs('worker', services, node)).toEqual(['voters']);
 });
