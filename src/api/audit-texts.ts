@@ -106,6 +106,7 @@ export function memberChange({ json }: DocumentMessage): AuditText | null {
     case 'change-cas':
       return { what: `CA rotation: ${asked.step}` };
     case 'list-tokens':
+    case 'list-people':
       return null;
     case 'revoke-token':
       return { what: `revoke token ${asked.id}` };

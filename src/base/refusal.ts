@@ -72,7 +72,9 @@ export type RefusalCode =
   | 'move'
   | 'rehearsal'
   | 'adopted'
-  | 'not-adopted';
+  | 'not-adopted'
+  // Only for the removal of a node.
+  | 'leftover';
 
 export function refusal(code: RefusalCode, nodeId: string | null, seen: string, wanted: string, next: string): Refusal {
   return { code, nodeId, seen, wanted, next };

@@ -27,7 +27,7 @@ const commands: string[][] = [
   ...['list', 'use', 'add', 'remove'].map((subcommand) => ['clusters', subcommand]),
   ['exec'],
   ['bootstrap'],
-  ...['list', 'label', 'reboot', 'approve', 'remove', 'replace'].map((subcommand) => ['nodes', subcommand]),
+  ...['list', 'label', 'reboot', 'approve', 'retire', 'remove', 'replace'].map((subcommand) => ['nodes', subcommand]),
   ['token', 'create'],
   ...['create', 'renew'].map((subcommand) => ['operator', subcommand]),
   ...['status', 'rotate'].map((subcommand) => ['ca', subcommand]),

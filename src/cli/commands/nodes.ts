@@ -5,6 +5,7 @@ import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { line } from '../../client/render/text.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { type Register, refuseUnknownSubcommand, withGlobals, withVia } from '../register.ts';
+import type { RetireOptions } from '../retire/run-retire.ts';
 import { confirmRemoval } from '../services/removal-warning.ts';
 import { labelNode, listNodes } from './node-labels.ts';
 import { registerReboot } from './reboot.ts';
@@ -14,7 +15,7 @@ const yesHelp =
   'move its singletons and end its forwarding without confirmation (default: warn, and ask on a terminal)';
 
 export const register: Register = (program) => {
-  const nodes = program.command('nodes').description('list, label, reboot, approve, remove and replace nodes');
+  const nodes = program.command('nodes').description('list, label, reboot, approve, retire, remove and replace nodes');
   refuseUnknownSubcommand(nodes);
   withVia(withGlobals(nodes.command('list', { isDefault: true })))
     .description('list the nodes with their roles and labels (the default)')
@@ -32,6 +33,22 @@ export const register: Register = (program) => {
     .argument('<NODE>', 'node name, as shown by `status`')
     .examples('claudecluster nodes approve w4')
     .runs(approve);
+  withGlobals(nodes.command('retire'))
+    .description("move a running server's services and vote to another, over ssh; the next run removes its node")
+    .argument('<NODE>', 'name of the old node, as shown by `status`')
+    .option('--to <node>', 'node that takes its place; `setup` adds it (default: the only other node)')
+    .option('--dry-run', 'check all services, and print the plan (default: apply the plan)')
+    .option('--yes', 'apply the plan without confirmation (default: ask on a terminal, refuse without one)')
+    .option('--accept-downtime', 'move a service even if requests would wait over 60s, and fail (default: ask)')
+    .option('--skip-dns-check', 'remove the node wherever the domains lead, such as behind a CDN (default: refuse)')
+    .option('--accept-loss', 'remove the node although data or a key exists only on its host (default: refuse)')
+    .option('--sudo-password-file <file>', 'file with the password for sudo, or - for standard input (default: ask)')
+    .examples(
+      'claudecluster setup root@203.0.113.8     add the new server',
+      'claudecluster nodes retire web1          move everything; web1 forwards its visitors',
+      'claudecluster nodes retire web1          after DNS has changed: remove web1',
+    )
+    .runs(retire);
   withGlobals(nodes.command('remove'))
     .description('permanently remove a failed node from the cluster')
     .argument('<NODE>', 'node name, as shown by `status`')
@@ -48,6 +65,10 @@ export const register: Register = (program) => {
     .examples('claudecluster nodes replace n2 --with n4 | ssh n4 claudecluster join 10.0.0.1 --token-file -')
     .runs(replace);
 };
+
+async function retire(ctx: Context, nodeId: string, options: RetireOptions): Promise<ExitCode> {
+  return (await import('../retire/run-retire.ts')).retireOverSsh(ctx, nodeId, options);
+}
 
 /** Lifetime of the replacement's join token, in ms. */
 const replacementTtlMs = 3_600_000;

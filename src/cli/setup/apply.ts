@@ -8,12 +8,12 @@ import { type Context, jsonLine, printLines, printRemark } from '../../client/co
 import { line } from '../../client/render/text.ts';
 import { listSavedClusters, saveCluster, selectCluster } from '../../client/saved-clusters.ts';
 import { secondsText } from '../../client/services/words.ts';
-import { parseToken } from '../../cluster/members/tokens.ts';
-import { asClusterError, ClusterError, isTransient } from '../../errors.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
 import { firewallUnit } from '../../systemd/service-paths.ts';
 import { hostOf } from '../host/host-check.ts';
 import { installWithApt } from './apt.ts';
-import { keyFile, lockFile } from './host-facts.ts';
+import { revokeToken, runWithToken, underLock } from './host-commands.ts';
+import { keyFile } from './host-facts.ts';
 import type { HostPackage } from './host-package.ts';
 import { interrupted } from './logins.ts';
 import { type PlannedHost, routesOf, type SetupPlan, type Step } from './plan-setup.ts';
@@ -42,10 +42,6 @@ interface Run extends ApplyDeps {
 
 const anything = z.unknown();
 const startMs = 360_000;
-const joinAttempts = 3;
-
-/** Only root can open the file, so no other user can hold the lock. */
-const lockScript = '(umask 077; : >> "$0"); exec flock --shared --close "$0" "$@"';
 
 /** $1 is the file, and the rest is `init`. The key survives a lost connection, and never reaches a log. */
 const initScript = `file=$1; shift; (umask 077; : > "$file"); "$@" >> "$file" && exit; code=$?; cat "$file"; rm -f "$file"; exit $code`;
@@ -87,13 +83,8 @@ function batchesOf(plan: SetupPlan): Step[][] {
   return batches;
 }
 
-/** Commands hold a lock, so that the survey of a later run waits for one that has outlived its connection. */
-function shellOn({ shellOf, signal }: Run, { destination }: PlannedHost): RootShell {
-  return async (argv, options) => {
-    if (signal.aborted) throw interrupted();
-    return shellOf(destination)(['sh', '-c', lockScript, lockFile, ...argv], options);
-  };
-}
+const shellOn = ({ shellOf, signal }: Run, { destination }: PlannedHost): RootShell =>
+  underLock(shellOf(destination), signal);
 
 const report = ({ ctx, startedMs }: Run, text: string): Promise<void> =>
   printRemark(ctx, `${secondsText(ctx.clock.nowMs() - startedMs).padStart(7)}  ${text}`);
@@ -227,32 +218,13 @@ async function update(run: Run, shell: RootShell, acceptsDowntime: boolean): Pro
   await follow(['update', '--installed', '--yes', ...(acceptsDowntime ? ['--accept-downtime'] : [])]);
 }
 
-/** It also runs after an interruption. A token that is left expires soon, and only admits one name. */
-async function revoke({ shellOf, voter }: Run, token: string): Promise<void> {
-  await shellOf(voter.destination)(['claudecluster', 'token', 'revoke', parseToken(token).id]).catch(() => undefined);
-}
-
-/** Runs a command on `host` with a token for that node alone, on standard input. */
-async function withToken(run: Run, host: PlannedHost, words: string[]): Promise<void> {
-  const create = ['token', 'create', '--role', host.role, '--node', host.nodeId, '--ttl', '15m'];
-  const { token } = await askHost(shellOn(run, run.voter), create, z.object({ token: z.string() }));
-  // The host may have a released package, whose `join` reports this wait only as a line of text.
-  const onLine = (text: string): void => void (text.startsWith('waiting for an operator') && report(run, text));
-  for (let attempt = 1; ; attempt++) {
-    try {
-      await askHost(shellOn(run, host), [...words, '--token-file', '-'], anything, { input: `${token}\n`, onLine });
-      return;
-    } catch (thrown) {
-      const { code, detail } = asClusterError(thrown);
-      // The voter opens its port a moment after it has the token. With `nodeId`, the host was admitted already.
-      if (isTransient(code) && detail.nodeId === undefined && detail.next !== undefined && attempt < joinAttempts) {
-        await run.ctx.clock.sleep(2_000, run.signal);
-        continue;
-      }
-      await revoke(run, token);
-      throw thrown;
-    }
-  }
+function withToken(run: Run, { destination, nodeId, role }: PlannedHost, words: string[]): Promise<void> {
+  const { ctx, shellOf, signal } = run;
+  const shells = { voter: shellOf(run.voter.destination), host: shellOf(destination) };
+  return runWithToken(
+    { ...shells, nodeId, role, clock: ctx.clock, signal, onWait: (text) => report(run, text) },
+    words,
+  );
 }
 
 async function showKey(run: Run, host: PlannedHost, shell: RootShell): Promise<void> {
@@ -262,7 +234,7 @@ async function showKey(run: Run, host: PlannedHost, shell: RootShell): Promise<v
   if (created === null) return removeKey(run, host);
   const { token, recoveryKey, rootKey } = created;
   // `init` makes a token for any two voters.
-  await revoke(run, token);
+  await revokeToken(run.shellOf(run.voter.destination), token);
   const text = [
     line(''),
     line(`The recovery key of ${plan.name}:`),

@@ -13,6 +13,7 @@ import { hostPaths } from '../../systemd/host-paths.ts';
 import { firewallUnit } from '../../systemd/service-paths.ts';
 import { installedPackage } from './host-package.ts';
 import type { Login } from './logins.ts';
+import { type RetirementMark, retirementFile, retirementSchema } from './retirement-mark.ts';
 import { outputOf } from './root-shell.ts';
 
 /** Every command that changes a host holds this lock, and may outlive its connection. */
@@ -33,6 +34,8 @@ export interface NodeFacts {
   isRunning: boolean;
   /** `node promote` was interrupted. */
   isPromoting: boolean;
+  /** `node demote` was interrupted. */
+  isDemoting: boolean;
   /** Root's client certificate, PEM. */
   certificate: string;
   release: Build | null;
@@ -75,6 +78,8 @@ export interface HostFacts {
   hasKey: boolean;
   /** An `init` was killed. The next `init` or `join` removes what it left. */
   hasInterruptedInit: boolean;
+  /** `nodes retire` has begun or ended here. */
+  retirement: RetirementMark | null;
   node: NodeFacts | null;
 }
 
@@ -104,6 +109,8 @@ has tarball /usr/lib/claudecluster/tarball/files
 ! systemctl is-enabled --quiet ${firewallUnit} || has firewall ${closedPortsFile(hostPaths())}
 has founding /etc/claudecluster/operator/founding
 [ ! -e /etc/claudecluster/operator/promotion.json ] || show promoting echo yes
+[ ! -e /etc/claudecluster/operator/demotion.json ] || show demoting echo yes
+show retirement cat ${retirementFile}
 [ ! -e /etc/claudecluster/config.yaml ] || show config cat /etc/claudecluster/config.yaml
 show certificate cat /etc/claudecluster/operator/operator.pem
 show daemon echo "$(systemctl is-active claudecluster.service) $(systemctl is-enabled claudecluster.service)"
@@ -164,6 +171,7 @@ function parseFacts(destination: string, output: string, nowMs: number): HostFac
     isBusy: sections.has('busy'),
     hasKey: isNode && sections.has('key'),
     hasInterruptedInit: sections.has('founding'),
+    retirement: parseOrNull(text('retirement'), retirementSchema),
     node: isNode ? nodeOf(destination, text) : null,
   };
 }
@@ -196,6 +204,7 @@ function nodeOf(destination: string, text: (name: string) => string): NodeFacts 
       isRunning: /^activ(e|ating) enabled$/.test(text('daemon')),
       certificate: text('certificate'),
       isPromoting: text('promoting') !== '',
+      isDemoting: text('demoting') !== '',
       release: parseOrNull(text('release'), buildSchema),
     };
   } catch (cause) {

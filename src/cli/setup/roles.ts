@@ -6,6 +6,7 @@ import { matchesPlacement } from '../../services/spec.ts';
 import { nodeIdOf } from '../host/host-check.ts';
 import { candidatesOf, type Peer } from './addresses.ts';
 import type { HostFacts } from './host-facts.ts';
+import { retirementFile } from './retirement-mark.ts';
 import type { Need, NodeView, Problem, Survey } from './survey.ts';
 
 export interface Member {
@@ -39,7 +40,7 @@ export function assignRoles({ hosts, cluster, needs }: Survey): Roles {
   for (const host of [...hosts.filter(({ node }) => node !== null), ...hosts.filter(({ node }) => node === null)]) {
     const nodeId = host.node?.nodeId ?? nodeIdOf(host.hostname);
     const record = records.find((one) => one.nodeId === nodeId);
-    const problem = nameProblem(host, nodeId, record, members);
+    const problem = nameProblem(host, nodeId, record, members) ?? demotionProblem(host, nodeId);
     if (problem !== null) problems.push({ host: host.destination, ...problem });
     else if (host.node === null || record === undefined)
       members.push({ host, nodeId, record, role: record?.role ?? 'worker', change: 'join' });
@@ -49,8 +50,11 @@ export function assignRoles({ hosts, cluster, needs }: Survey): Roles {
   }
   const others = records.filter((record) => !members.some((one) => one.record === record));
   const voters = members.filter(({ role }) => role === 'voter');
+  const retiring = members.filter(({ host, record }) => record !== undefined && host.retirement !== null);
   const missing =
-    votersFor(members.length + others.length) - voters.length - others.filter(({ role }) => role === 'voter').length;
+    votersFor(members.length + others.length - retiring.length) -
+    voters.length -
+    others.filter(({ role }) => role === 'voter').length;
   const running = voters.map(({ nodeId, host }) => ({ nodeId, version: etcdOf(host) }));
   const losesService = ({ nodeId, change }: Member): boolean => {
     const runs = (need: Need, role: NodeRole): boolean =>
@@ -58,7 +62,7 @@ export function assignRoles({ hosts, cluster, needs }: Survey): Roles {
     return change === 'none' && needs.some((need) => runs(need, 'worker') && !runs(need, 'voter'));
   };
   const able = members
-    .filter((one) => !losesService(one))
+    .filter((one) => !losesService(one) && !retiring.includes(one))
     .filter(
       ({ role, nodeId, host }) => role === 'worker' && refuseEtcd({ nodeId, version: etcdOf(host) }, running) === null,
     );
@@ -83,8 +87,18 @@ export function assignRoles({ hosts, cluster, needs }: Survey): Roles {
   return {
     members: [...members.filter((one) => one === first), ...members.filter((one) => one !== first)],
     problems,
-    notes: cluster !== null && missing > chosen.length ? [note] : [],
+    notes: [...(cluster !== null && missing > chosen.length ? [note] : []), ...retiring.map(retiringNote)],
   };
+}
+
+const retiringNote = ({ nodeId }: Member): string =>
+  `${nodeId} is being retired, and gets no new vote. \`claudecluster nodes retire ${nodeId}\` continues; to keep the node, delete ${retirementFile} there.`;
+
+/** Its role differs from its record as after an interrupted promotion, and setup must not complete that one. */
+function demotionProblem({ node, retirement }: HostFacts, nodeId: string): Omit<Problem, 'host'> | null {
+  if (!node?.isDemoting) return null;
+  const next = retirement === null ? 'run there: claudecluster node demote' : `claudecluster nodes retire ${nodeId}`;
+  return { seen: `the demotion of ${nodeId} to a worker was interrupted`, next };
 }
 
 function nameProblem(

@@ -17,9 +17,9 @@ import { asClusterError, ClusterError } from '../../errors.ts';
 import { type ConsentOptions, isConfirmed } from '../consent.ts';
 import { probesOf } from './addresses.ts';
 import { applyPlan } from './apply.ts';
-import { readHostFacts } from './host-facts.ts';
 import { type HostPackage, openHostPackage } from './host-package.ts';
-import { createLogins, interrupted, readSudoPassword } from './logins.ts';
+import { interrupted, readSudoPassword } from './logins.ts';
+import { openHosts } from './open-hosts.ts';
 import { planSetup, type SetupPlan } from './plan-setup.ts';
 import { planLines } from './plan-text.ts';
 import { runProbes } from './probe.ts';
@@ -45,21 +45,11 @@ export async function setupOverSsh(ctx: Context, named: string[], options: Setup
   const sudoPassword = await readSudoPassword(ctx, options.sudoPasswordFile);
   const hostPackage = await openHostPackage(ctx);
   const signal = ctx.interrupts();
-  const logins = createLogins(ctx, { signal, sudoPassword });
-  const shells = new Map<string, RootShell>();
-  const hosts: Hosts = {
-    async facts(destination) {
-      if (signal.aborted) throw interrupted();
-      const login = await logins.open(destination);
-      shells.set(destination, login.shell);
-      return readHostFacts(destination, login, ctx.clock);
-    },
-    shell: (destination) => shells.get(destination) as RootShell,
-  };
+  const { hosts, close } = openHosts(ctx, { signal, sudoPassword });
   try {
     return await runSetup(ctx, { hosts, hostPackage, signal }, named, options);
   } finally {
-    logins.close();
+    close();
   }
 }
 

@@ -17,6 +17,7 @@ import { enginesOf, packagesOf } from '../../services/databases.ts';
 import { nodeIdOf } from '../host/host-check.ts';
 import type { HostFacts } from './host-facts.ts';
 import { concurrency } from './probe.ts';
+import { retirementFile } from './retirement-mark.ts';
 import { askHost, type RootShell } from './root-shell.ts';
 
 const role = z.enum(['voter', 'worker']);
@@ -143,7 +144,9 @@ export async function survey(
   // Its servers were installed again. Any doubt keeps the file, which may be the only access to a cluster.
   const wereWiped = (one: SavedCluster): boolean =>
     Object.values(one.hosts).length > 0 &&
-    Object.values(one.hosts).every((place) => hosts.some(({ destination, node }) => destination === place && !node));
+    Object.values(one.hosts).every((place) =>
+      hosts.some(({ destination, node, retirement }) => destination === place && !node && !retirement),
+    );
   const replacesSaved = saved !== undefined && nodes.length === 0 && (wereWiped(saved) || saved.clusterId === lostId);
   const current = replacesSaved ? undefined : saved;
   const name = saved?.name ?? givenName ?? freeName(ctx, wantedName, hosts[0]);
@@ -159,6 +162,8 @@ export async function survey(
   // A saved host that the cluster has removed joins again only if it is named.
   const isMember = ({ node }: HostFacts): boolean =>
     cluster?.cluster.nodes.some((one) => one.nodeId === node?.nodeId) === true;
+  const isRetired = (host: HostFacts): boolean =>
+    host.retirement !== null && host.retirement.clusterId === clusterId && !isMember(host);
   const ofServices = (cluster?.services ?? []).map((one) => ({ ...one, ofDatabases: packagesOf(enginesOf(one.data)) }));
   const needs = variants
     .filter((one) => (one.cluster ?? name) === name)
@@ -174,13 +179,19 @@ export async function survey(
     replacesSaved,
     saved: current === undefined ? null : { ...current, isRejected: await isRejected },
     cluster: cluster?.cluster ?? null,
-    hosts: found !== null && cluster === null ? [] : own.filter((host) => !more.includes(host) || isMember(host)),
+    hosts:
+      found !== null && cluster === null
+        ? []
+        : own.filter((host) => isMember(host) || !(more.includes(host) || isRetired(host))),
     needs: [...needs, ...(variants.length === 0 ? proposedNeeds(ctx.cwd) : []), ...ofServices],
     services: cluster?.services ?? [],
     problems,
-    notes: [...notes, ...(cluster?.notes ?? [])],
+    notes: [...notes, ...(cluster === null ? [] : [...cluster.notes, ...hosts.filter(isRetired).map(retiredNote)])],
   };
 }
+
+const retiredNote = ({ destination }: HostFacts): string =>
+  `${destination} was retired from this cluster, and is left out. To add it again, first delete ${retirementFile} there.`;
 
 /** A refusal of `deploy` names `setup` as its remedy, and that must not go to another cluster. */
 function refuseAmbiguity({ env }: Context, variants: Variant[]): void {

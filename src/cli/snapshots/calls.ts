@@ -147,7 +147,7 @@ export function follow<T>({ ctx }: Scope, { verb, first, read, progressOf, signa
 export const mayAsk = ({ ctx, options }: Pick<Scope, 'ctx' | 'options'>): boolean => ctx.canAsk && !options.json;
 
 /** Throws ClusterError 'usage' if it can neither ask nor go by `--yes`. */
-export async function confirm(scope: Scope, question: string): Promise<boolean> {
+export async function confirm(scope: Pick<Scope, 'ctx' | 'options'>, question: string): Promise<boolean> {
   if (scope.options.yes) return true;
   if (!mayAsk(scope))
     throw new ClusterError('usage', 'cannot ask for confirmation', { seen: question, next: 'pass --yes to confirm' });

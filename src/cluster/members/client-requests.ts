@@ -21,6 +21,7 @@ export const memberRequestSchema = z.discriminatedUnion('do', [
       .max(7 * 86_400_000),
   }),
   z.looseObject({ do: z.literal('list-tokens') }),
+  z.looseObject({ do: z.literal('list-people') }),
   z.looseObject({ do: z.literal('revoke-token'), id: z.string().regex(/^[0-9a-f]{12}$/, 'a token ID') }),
   z.looseObject({
     do: z.literal('certify'),
@@ -72,7 +73,10 @@ export interface MemberAnswer {
   revoked?: Revocation;
   /** How many recorded user certificates the revocation covers. */
   noted?: number;
-  /** If it covers none: the users and programs with a valid certificate. Releases up to 0.6.0 omit it. */
+  /**
+   * For `list-people`, and if a revocation covers none: the users and programs with a valid certificate. Releases up to
+   * 0.6.0 omit it.
+   */
   known?: string[];
   /** The voter checked whether a node and a user share the name. 0.4.0 does not check. */
   unambiguous?: true;

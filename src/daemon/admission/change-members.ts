@@ -56,6 +56,7 @@ export async function changeMembers(
     return { certificate: certPem, ca: await trustedByClients(deps.store, nodes) };
   }
   if (request.do === 'list-tokens') return { tokens: await listTokens(deps) };
+  if (request.do === 'list-people') return { known: await listPeople(deps.store) };
   if (request.do === 'revoke-token') {
     await revokeToken(deps.store, request.id, by);
     deps.logger.info({ token: request.id, by }, 'a token was revoked');

@@ -28,6 +28,7 @@ export const bareHost = (number: number, change: Partial<HostFacts> = {}): HostF
   isBusy: false,
   hasKey: false,
   hasInterruptedInit: false,
+  retirement: null,
   node: null,
   ...change,
 });
@@ -39,6 +40,7 @@ export const nodeFacts = (number: number, role: NodeRole): NonNullable<HostFacts
   hasPublicAddress: false,
   isRunning: true,
   isPromoting: false,
+  isDemoting: false,
   certificate: '',
   release: own,
 });
