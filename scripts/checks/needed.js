@@ -60,6 +60,7 @@ export const features = {
       'growth',
       'learner',
       'leave',
+      'retire',
       'names',
       'readvertise',
       'hosts/clone',
@@ -101,8 +102,8 @@ export const features = {
     ],
   },
   setup: {
-    files: ['/setup/', 'commands/setup', 'ssh', 'debian-packages'],
-    parts: ['setup', 'ssh', 'hosts/packages', 'tutorial'],
+    files: ['/setup/', '/retire/', 'commands/setup', 'ssh', 'debian-packages'],
+    parts: ['setup', 'retire', 'ssh', 'hosts/packages', 'tutorial'],
   },
   privileges: {
     files: ['helper', 'request-queue', 'as-owner', 'src/sandbox/task/', 'src/systemd/', 'packaging/files/systemd/'],

@@ -1,4 +1,5 @@
 // Visitors of contrib/examples/parts, who never retry. Each loads the page and its script, and orders an item.
+// Another application takes the same orders, and has `onlyApi`.
 // After standard input closes, it prints the accepted items and the failures.
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
@@ -6,13 +7,13 @@ import { request } from 'node:https';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-/** @type {{ address: string, ca: string, sites: { domain: string, auth?: string }[] }} */
+/** @type {{ address: string, ca: string, sites: { domain: string, auth?: string, onlyApi?: boolean }[] }} */
 const { address, ca, sites } = JSON.parse(process.argv[2] ?? '');
 /** @type {{ accepted: string[], failures: string[] }} */
 const result = { accepted: [], failures: [] };
 
 /** @param {(typeof sites)[number]} site */
-async function shop({ domain, auth }) {
+async function shop({ domain, auth, onlyApi }) {
   /** @type {(path: string, body?: object) => Promise<string>} */
   const send = async (path, body) => {
     const headers = { host: domain, 'content-type': 'application/json' };
@@ -24,7 +25,7 @@ async function shop({ domain, auth }) {
     return answer;
   };
   try {
-    await send(/\/assets\/[^"]+/.exec(await send('/'))?.[0] ?? '/assets/none.js');
+    if (!onlyApi) await send(/\/assets\/[^"]+/.exec(await send('/'))?.[0] ?? '/assets/none.js');
     const item = `${domain}/${randomUUID()}`;
     await send('/api/orders', { item });
     result.accepted.push(item);
