@@ -7,7 +7,7 @@ import { outputOf, type RootShell } from '../setup/root-shell.ts';
 export const nodeConfigFile = '/etc/claudecluster/config.yaml';
 export const rootKeyFile = '/etc/claudecluster/operator/root.key';
 export const statesDir = '/var/lib/private/claudecluster-services';
-export const backupsDir = '/var/lib/claudecluster/node/data/backups';
+const backupsDir = '/var/lib/claudecluster/node/data/backups';
 export const envFilesDir = join(dirname(nodeConfigFile), 'services');
 
 export interface HostFiles {

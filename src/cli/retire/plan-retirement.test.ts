@@ -350,6 +350,7 @@ host2 has taken over. host1 is a worker, and keeps answering its visitors.
 Next:
   - In the DNS records of shop.example, change A 203.0.113.1 to 203.0.113.2.
   - Copy /etc/claudecluster/operator/root.key from host1 to a safe place, such as a password manager, and delete it on host1.
+  - If the claudecluster.yaml of shop has \`hosts\`, set \`hosts: [host2]\`.
   - Correct the operator's files of ci, because host1 no longer takes commands. In each, set:
       addresses: ["10.0.0.2:7420"]
       nodes: ["host2"]

@@ -11,7 +11,7 @@ import { continueRotationCommand } from '../../cluster/members/ca-steps.ts';
 import { hostsLine } from '../../deploy/2-preflight/data-notes.ts';
 import type { MovePlan } from '../../deploy/snapshots/move/api.ts';
 import { type DomainState, dnsAdvice, judgeDomains } from './domains.ts';
-import { backupsDir, statesDir } from './host-files.ts';
+import { statesDir } from './host-files.ts';
 import { findLeftovers } from './leftovers.ts';
 import { fateOf } from './services.ts';
 import { hasVote, isHandingOver, isVoter, recordOf, type Situation } from './situation.ts';
@@ -157,20 +157,18 @@ function refuseSpace({ moves, target: { nodeId, facts } }: Situation): Refusal[]
 }
 
 function planRemoval(situation: Situation, domains: DomainState[], leftovers: Refusal[], overrides: Overrides): Stage {
-  const { old, nowMs } = situation;
+  const { old } = situation;
   const { nodeId } = old;
   const steps: Step[] = [
     ...(old.facts.retirement === null ? [{ do: 'mark' } as const] : []),
     ...(old.facts.node === null ? [] : [{ do: 'remove' } as const]),
     { do: 'save' },
   ];
-  const copies = `the old copies of the data stay on the machine, below ${statesDir}, and so do its snapshot repositories and the store's backups of ${backupsDir}. Erase its disk before you give it up`;
+  const copies = `the old copies of the data stay on the machine, below ${statesDir}, and so do its snapshot repositories and its backups of the store. Erase its disk before you give it up`;
   // An earlier run has passed the checks, and the cluster has removed the node.
   if (recordOf(situation, nodeId) === undefined) return { stage: 'removal', steps, refusals: [], notes: [copies] };
 
   const ofDns = [...domains.flatMap((domain) => refuseDomain(domain, nodeId)), ...refuseCaches(situation, domains)];
-  const cachedMs = Date.parse(old.facts.retirement?.cachedUntil ?? '');
-  const hasTtl = domains.length > 0 && !(cachedMs > nowMs);
   return {
     stage: 'removal',
     steps,
@@ -182,7 +180,7 @@ function planRemoval(situation: Situation, domains: DomainState[], leftovers: Re
     notes: [
       ...(overrides.skipDnsCheck ? ofDns.map(({ seen }) => `--skip-dns-check ignores that ${seen}`) : []),
       ...(overrides.acceptLoss ? leftovers.map(({ seen }) => `--accept-loss ignores that ${seen}`) : []),
-      ...(hasTtl
+      ...(domains.length > 0
         ? [`visitors reach ${nodeId} until the TTL of the former DNS records has passed since you changed them`]
         : []),
       copies,
@@ -220,14 +218,16 @@ function refuseCaches({ old, nowMs }: Situation, domains: DomainState[]): Refusa
   return [refusal('domain', old.nodeId, seen, 'that their TTL has passed', 'wait, or pass --skip-dns-check')];
 }
 
-/** A deployment that names a removed node is refused. The plan of a move has the same advice for its services. */
+/** `deploy` refuses a manifest that names a former host or a removed node. */
 function manifestTasks({ old, services }: Situation): string[] {
-  return services
-    .filter(({ hosts }) => hosts.names.includes(old.nodeId) && hosts.names.length > 1 && !hosts.byData)
-    .map(({ name, hosts }) => {
-      const names = hosts.names.filter((one) => one !== old.nodeId);
-      return `after the removal, set ${hostsLine(names)} in the claudecluster.yaml of ${name}`;
-    });
+  return services.flatMap(({ name, hosts, move, data }) => {
+    const line = hostsLine(hosts.names.filter((one) => one !== old.nodeId));
+    if (data?.pinned) return [];
+    if (move?.from === old.nodeId && move.phase === 'moved')
+      return `if the claudecluster.yaml of ${name} has \`hosts\`, set ${line}`;
+    const isShared = hosts.names.includes(old.nodeId) && hosts.names.length > 1;
+    return isShared ? `after the removal, set ${line} in the claudecluster.yaml of ${name}` : [];
+  });
 }
 
 function clientFilesOf({ old, target, status, saved, people }: Situation): NonNullable<RetirePlan['clientFiles']> {

@@ -1,13 +1,14 @@
 import { spawnSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import type { Context } from '../../client/context.ts';
 import { listSavedClusters } from '../../client/saved-clusters.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { fakeWorld, run, unavailable } from '../testing/fakes.ts';
 import { aptScript } from './apt.ts';
+import type { HostFacts, NodeFacts } from './host-facts.ts';
 import type { RootShell } from './root-shell.ts';
 import { runSetup, type SetupOptions } from './run-setup.ts';
 import { older, own } from './testing/facts.ts';
@@ -298,4 +299,43 @@ it.each([
   const options = { cwd: home, env: { PATH: `${home}:/usr/bin:/bin` } };
   expect(spawnSync('sh', ['-c', aptScript, 'log', 'make'], options).status).toBe(status);
   expect(readFileSync(join(home, 'tries')).length).toBe(Math.min(times + 1, 60));
+});
+
+describe('after nodes retire', () => {
+  const mark = (number: number, change: Partial<NodeFacts> | null = {}): void => {
+    const host = hosts.facts.get(`root@host${number}`) as HostFacts;
+    host.retirement = { clusterId: 'of-host1', to: 'host1', wasVoter: true };
+    host.node = change && { ...(host.node as NodeFacts), ...change };
+  };
+
+  it('setup does not promote the node that is being retired', async () => {
+    await setup([1, 2]);
+    mark(2);
+    const { out } = await setup([1, 2, 3, 4]);
+    expect(hosts.nodes()).toEqual([threeVoters[0], 'host2 worker 10.0.0.2', threeVoters[2], 'host4 voter 10.0.0.4']);
+    expect(out()).toContain('host2 is being retired');
+  });
+
+  it('setup does not take an interrupted demotion for a promotion', async () => {
+    await setup([1, 2]);
+    mark(2, { role: 'voter', isDemoting: true });
+    const { result, out } = await setup([1, 2]);
+    expect([result, out()]).toEqual([3, expect.stringContaining('next: claudecluster nodes retire host2')]);
+  });
+
+  it('setup leaves the removed host out, although it is named', async () => {
+    await setup([1, 2]);
+    hosts.remove('host2');
+    mark(2, null);
+    const { result, out } = await setup([1, 2]);
+    expect([result, hosts.nodes()]).toEqual([0, [threeVoters[0]]]);
+    expect(out()).toContain('root@host2 was retired from this cluster');
+  });
+
+  it('a computer that knows only the removed host creates no new cluster there', async () => {
+    await setup([1]);
+    hosts.remove('host1');
+    mark(1, null);
+    expect([(await setup([1], { yes: true, name: 'host1' })).result, hosts.nodes()]).toEqual([3, []]);
+  });
 });
