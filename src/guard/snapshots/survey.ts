@@ -70,8 +70,8 @@ async function measureWithDatabase(run: Conductor, spec: ServiceSpec | null): Pr
 
 async function measureData(run: Conductor, spec: ServiceSpec | null): Promise<Measured> {
   const { state, mask } = run;
-  // The sandbox would create the directory.
-  if (!lstatSync(state, { throwIfNoEntry: false })?.isDirectory())
+  // The sandbox would create a missing directory, and may fail to start with a mount.
+  if (!lstatSync(state, { throwIfNoEntry: false })?.isDirectory() || findMounts(run).length > 0)
     return { bytes: 0, files: 0, obstacles: [], notes: [], data: {} };
   const { bytes, files, obstacles, postgres } = await measureWithDatabase(run, spec);
   const found: Measured = {
@@ -127,8 +127,7 @@ export async function survey(run: Conductor, { salt }: { salt: string }): Promis
     spec && loadList(base, release).catch(() => null),
   ]);
   const ofRsync = hasRsync === true ? [] : [{ seen: 'rsync is not installed', next: 'install the package rsync' }];
-  // The step sees the same mounts.
-  const obstacles = [...ofRsync, ...(ofSwap.length > 0 ? ofSwap : measured.obstacles), ...links];
+  const obstacles = [...ofRsync, ...ofSwap, ...measured.obstacles, ...links];
   return {
     ...measured,
     directory: state,

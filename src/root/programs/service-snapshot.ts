@@ -84,7 +84,9 @@ async function main([service = '', id = '']: string[]): Promise<number> {
     databases: byKind((engine) => {
       const database = createSystemdDatabase(units, engine);
       // An idle server of health checks would keep the replaced directory mounted. Its socket starts the next one.
-      const stop = () => systemctl(['stop', `claudecluster-check*@${service}.service`]).then(database.stop);
+      const stop = async (): Promise<void> => {
+        await Promise.all([systemctl(['stop', `claudecluster-check*@${service}.service`]), database.stop()]);
+      };
       return { ...database, stop };
     }),
   };

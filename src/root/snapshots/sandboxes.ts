@@ -113,7 +113,6 @@ const notForReader = 'Wants|After|ConditionPathExists|(?:Load|Set|Import)Credent
 
 /** Another host talks to its rsync, so it sees only the host's programs and the data. */
 const forReader: Prepare<'reader'> = async (host, { dirs }, root) => {
-  await admitMounts(host);
   // Below another root, systemd mounts the state directory at its public path.
   const state = dirname(host.paths.jobOutput);
   linkInRoot(root, dirs.state, state);
