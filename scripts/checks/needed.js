@@ -270,7 +270,17 @@ export const features = {
     parts: ['snapshot', 'restic', 'restore', 'copy', 'lost-server'],
   },
   moves: {
-    files: ['/move/', 'services-move', 'ports/moves', 'move-tasks', 'start/seal', 'held-requests'],
+    files: [
+      '/move/',
+      'services-move',
+      'ports/moves',
+      'move-tasks',
+      'move-relay',
+      'move-call',
+      'snapshots/survey',
+      'start/seal',
+      'held-requests',
+    ],
     parts: ['cluster/move'],
   },
   volumes: { files: ['volumes', 'unmap', 'linked-files', 'snapshots/aside'], parts: ['volumes', 'larger-disk'] },

@@ -31,3 +31,16 @@ it.each([
   const { unit } = await prepareSandbox(host, input, tempDir('sandbox'));
   expect(unit.join('\n').includes('RestrictNamespaces=user mnt')).toBe(enters);
 });
+
+it("a move's sender starts on a sealed host without the guard, and has no secret, no network and no right to write", async () => {
+  const root = tempDir('host');
+  cpSync(join(repoRoot, 'packaging/files/systemd'), join(root, 'usr/lib/systemd/system'), { recursive: true });
+  const host = { paths: servicePaths(hostPaths(root), 'shop'), disk: createDisk(), systemctl: async () => '' };
+  const order = { pass: 'last', to: 'n2', bootId: '', inode: '' } as const;
+  const { unit, dirs } = await prepareSandbox(host, { step: 'send', order, dirs: { state: root } }, tempDir('sandbox'));
+  const lines = unit.join('\n').split('\n');
+  expect(lines.filter((line) => /^(Condition|Wants|After|\w+Credential|Bind)/.test(line))).toEqual([
+    'BindReadOnlyPaths=/usr /bin /lib -/lib64',
+  ]);
+  expect(lines).toEqual(expect.arrayContaining(['User=ccs-%i', 'PrivateNetwork=yes', `ReadOnlyPaths=+${dirs.state}`]));
+});
