@@ -118,9 +118,10 @@ export async function survey(run: Conductor, { salt }: { salt: string }): Promis
   const { base, state, mask } = run;
   const { release } = releaseOfData(base);
   const spec = readSpec(releasePath(base, release));
-  const [measured, { installed, hasRsync }, ofSwap, links, partialBytes, list] = await Promise.all([
+  // Without systemd, a step that ends takes all processes of its task with it, so no two may overlap.
+  const { installed, hasRsync } = await step(run, 'programs', {}, {});
+  const [measured, ofSwap, links, partialBytes, list] = await Promise.all([
     measureData(run, spec),
-    step(run, 'programs', {}, {}),
     findSwapObstacles(run),
     findLinks(run, spec),
     measurePartialCopy(run),
