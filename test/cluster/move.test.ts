@@ -50,7 +50,7 @@ beforeAll(async () => {
   client = clientOf(cluster);
   await client.deploy(shop('n1'));
   // DNS keeps leading to the first host.
-  const [first] = await hostsOfDomain(cluster, domain);
+  const [first] = await hostsOfDomain(cluster, domain, { nodes: cluster.nodes.slice(0, 1) });
   visit = (path) => ask(new URL(path, first?.url).href, first?.agent);
 });
 afterAll(() => cluster?.stop());

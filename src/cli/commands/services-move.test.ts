@@ -171,7 +171,8 @@ describe('services move', () => {
 
   it.each([
     [unknownAction, 3, 'too old for a move'],
-    [new ClusterError('denied', 'the role deployer may not do that'), 1, 'the role deployer'],
+    [new ClusterError('denied', 'dep may not call it', { wanted: 'role operator' }), 1, 'only operators may move'],
+    [new ClusterError('denied', 'the certificate is revoked'), 1, 'revoked'],
   ])('explains a leader that does not take the request: %s', async (error, exitCode, text) => {
     const { cli } = cluster({ moveStatus: [error] });
     for (const words of [`${move} --yes`, 'services move shop --abort']) {

@@ -6,7 +6,7 @@ import { printLines, printRemark } from '../../client/context.ts';
 import type { Line } from '../../client/render/text.ts';
 import type { MoveChoice, MovePlan, MoveView } from '../../deploy/snapshots/move/api.ts';
 import { isRunningPhase } from '../../deploy/snapshots/move/state.ts';
-import { ClusterError } from '../../errors.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
 import { call, follow, isUnknownAction, mayAsk, type Scope, showing, start, tooOld } from '../snapshots/calls.ts';
 import { findLogin, installPackages } from '../snapshots/packages.ts';
 import { copiedLines, type Part, partOf, revertedLines, startedLines, stoppedLines, verbOf } from './text.ts';
@@ -18,16 +18,19 @@ export interface PlannedMove {
   login?: string;
 }
 
-function explainOldLeader(thrown: unknown): never {
+/** These requests travel with those about snapshots, which is all that the leader's refusal names. */
+function explainRefusal(thrown: unknown): never {
+  const { code, detail } = asClusterError(thrown);
+  if (code === 'denied' && detail.wanted === 'role operator')
+    throw new ClusterError(code, 'only operators may move a service', detail, thrown);
   throw isUnknownAction(thrown) ? tooOld('a move', '0.9.0') : thrown;
 }
 
 /** Returns the service's latest move, which may be running. Throws ClusterError. */
-export const readMove = (scope: Scope): Promise<MoveView | null> =>
-  call(scope, 'moveStatus', {}).catch(explainOldLeader);
+export const readMove = (scope: Scope): Promise<MoveView | null> => call(scope, 'moveStatus', {}).catch(explainRefusal);
 
 const askForPlan = (scope: Scope, choice: MoveChoice): Promise<MovePlan> =>
-  showing(scope, 'checking both hosts', call(scope, 'planMove', choice).catch(explainOldLeader));
+  showing(scope, 'checking both hosts', call(scope, 'planMove', choice).catch(explainRefusal));
 
 /** Changes nothing. Throws ClusterError. A refusal is part of the plan. */
 export async function planMove(scope: Scope, choice: MoveChoice): Promise<PlannedMove> {

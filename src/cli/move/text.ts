@@ -3,7 +3,7 @@ import { formatBytes } from '../../client/duration.ts';
 import { type Line, line, span } from '../../client/render/text.ts';
 import { refusalLines } from '../../client/render/update-plan.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
-import { doneText, labelled } from '../../client/services/result-text.ts';
+import { healthyText, labelled } from '../../client/services/result-text.ts';
 import { listText, secondsText } from '../../client/services/words.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import { heldMsMax, type MovePhase, type MovePlan, type MoveView } from '../../deploy/snapshots/move/api.ts';
@@ -119,7 +119,7 @@ export function stoppedLines(view: MoveView): Line[] {
 /** @param record of the deployment that has started the service on the target, or null if it is unknown */
 export function startedLines(view: MoveView, service: string, record: UpdateRecord | null): Line[] {
   const task = record?.tasks.find(({ nodeId, phase }) => nodeId === view.to && phase === 'committed');
-  const text = record && task ? doneText(record, task, 1) : 'healthy';
+  const text = record && task ? healthyText(record, task) : 'healthy';
   return [doneLine(view, view.to, view.services.length === 1 ? text : `${service}: ${text}`)];
 }
 

@@ -188,17 +188,28 @@ function resultOf(record: UpdateRecord, task: NodeTask, hosts: number): Line[] {
 const timeOf = ({ durations }: NodeTask, ...parts: string[]): number =>
   parts.reduce((sum, part) => sum + (durations[part] ?? 0), 0);
 
-export function doneText({ deployment, target }: UpdateRecord, task: NodeTask, hosts: number): string {
+function doneText(record: UpdateRecord, task: NodeTask, hosts: number): string {
+  const { deployment, target } = record;
   if (task.to === emptyRelease) return 'stopped and removed';
   if (deployment?.action === 'stop') return 'stopped';
-  // A node commits only after the soak time. A new leader has measured just a part of it.
+  if (!deployment?.overlap) return healthyText(record, task);
+  const release = task.to === target.buildHash ? target : (task.from ?? target);
+  return withSoak(
+    record,
+    `${task.beside ? 'serve' : 'run'}${hosts === 1 ? 's' : ''} ${versionText(release, task.from)}`,
+  );
+}
+
+/** "healthy after 2s, stable for 10s" */
+export function healthyText(record: UpdateRecord, task: NodeTask): string {
+  const besideMs = task.beside ? record.deployment?.beside?.healthyAfterMs : undefined;
+  return withSoak(record, `healthy after ${secondsText(besideMs ?? timeOf(task, 'activate', 'health'))}`);
+}
+
+/** A node commits only after the soak time. A new leader has measured just a part of it. */
+function withSoak({ deployment }: UpdateRecord, text: string): string {
   const stableMs = deployment?.soakMs ?? 0;
-  let healthy = `healthy after ${secondsText(timeOf(task, 'activate', 'health'))}`;
-  if (deployment?.overlap) {
-    const release = task.to === target.buildHash ? target : (task.from ?? target);
-    healthy = `${task.beside ? 'serve' : 'run'}${hosts === 1 ? 's' : ''} ${versionText(release, task.from)}`;
-  }
-  return stableMs === 0 ? healthy : `${healthy}, stable for ${secondsText(stableMs)}`;
+  return stableMs === 0 ? text : `${text}, stable for ${secondsText(stableMs)}`;
 }
 
 function revertedLine(record: UpdateRecord, { nodeId }: NodeTask): Line {

@@ -75,6 +75,11 @@ describe('the instances in a heartbeat', () => {
     expect(() => refuseWithServices('n1', runningServices(undefined), ['n2'])).not.toThrow();
   });
 
+  it('do not count as running while a former host removes them after their move', () => {
+    const sealed = { move: 'ab', to: 'n2' };
+    expect(runningServices({ shop: { ...shop, state: 'stopped', onTrial: true, sealed } })).toEqual([]);
+  });
+
   it.each([
     [[], /claudecluster setup.*nodes retire n1 --to NEW/],
     [['n2'], /services move shop --to n2.*nodes retire n1 --to n2/s],

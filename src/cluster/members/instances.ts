@@ -196,9 +196,10 @@ export function servicesField(instances: Instances, recordBytes: number): { serv
   return { services };
 }
 
-/** The services that run on a node, or are about to. */
+/** The services that run on a node, or are about to. A sealed one cannot, and its trial only removes it. */
 export function runningServices(instances: Instances = {}): string[] {
-  const runs = ({ state, onTrial }: InstanceSummary): boolean => onTrial || (state !== 'absent' && state !== 'stopped');
+  const runs = ({ state, onTrial, sealed }: InstanceSummary): boolean =>
+    sealed === undefined && (onTrial || (state !== 'absent' && state !== 'stopped'));
   return Object.entries(instances).flatMap(([name, one]) => (runs(one) ? [name] : []));
 }
 

@@ -120,8 +120,10 @@ function leavingNotes(input: DeployInput, order: PlannedHost[], withData: Readon
     !leaves(node) && selects(current.settings, webProcess, node) && !selects(target.settings, webProcess, node);
   const note = (what: string, nodes: NodeInfo[], advice = ''): string[] =>
     nodes.length === 0 ? [] : [leavingText(what, idsOf(nodes)) + advice];
+  const [to, second] = idsOf(members.filter((node) => matchesPlacement(hosts, node)));
+  const advice = moveAdvice(request.service, idsOf(holders), second === undefined ? to : undefined);
   return [
-    ...note(request.service, holders.filter(leaves), moveAdvice(request.service, idsOf(holders))),
+    ...note(request.service, holders.filter(leaves), advice),
     ...note(`the web process of ${request.service}`, holders.filter(losesWeb)),
   ];
 }

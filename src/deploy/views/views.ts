@@ -32,7 +32,7 @@ import type { DeploymentRecord } from '../model/record.ts';
 import { nameSome } from '../model/task-rules.ts';
 import { viewSchedules } from '../schedules/views.ts';
 import type { InstanceView, ServiceDetail, ServiceReleaseRow, ServiceView } from '../service-api.ts';
-import { isMoving, moveNotes } from '../snapshots/move/state.ts';
+import { isMoving, isPaused, moveNotes } from '../snapshots/move/state.ts';
 import { viewMove } from '../snapshots/move/views.ts';
 import { awaitedStart, awaitsResume, isRestoring, pruningWaits, restoreNotes } from '../snapshots/restore/state.ts';
 import { viewSnapshots } from '../snapshots/views.ts';
@@ -175,8 +175,11 @@ export function viewOf(
         const member = roles.get(node.nodeId);
         const unplaced = unplacedOf(definition, node);
         const isChanging = changing.has(node.nodeId) && { changing: true as const };
+        const instance = instanceOf(definition, node);
+        const isBetween = isPaused(definition) && ['stopped', 'absent'].includes(instance.state);
         return {
-          ...instanceOf(definition, node),
+          ...instance,
+          ...(isBetween && { reason: 'paused by its move' }),
           ...isChanging,
           ...(unplaced && { unplaced }),
           ...(member && { member }),
