@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest';
+import { parseRequest } from '../../api/request-checks.ts';
 import { refusal } from '../../base/refusal.ts';
 import type { Context } from '../../client/context.ts';
 import { fakeDeployment, fakeServiceDetail, fakeServices } from '../../client/testing/services.ts';
@@ -9,6 +10,7 @@ import type { CallSnapshots, SnapshotAction, SnapshotRequest } from '../../deplo
 import type { MovePhase, MovePlan, MoveView } from '../../deploy/snapshots/move/api.ts';
 import { snapshotRequestSchema } from '../../deploy/snapshots/requests.ts';
 import { ClusterError } from '../../errors.ts';
+import { isUnknownAction } from '../snapshots/calls.ts';
 import { type FakeWorld, fakeSession, fakeStatus, fakeWorld, run, unavailable } from '../testing/fakes.ts';
 
 const move = 'services move shop --to n2';
@@ -179,6 +181,13 @@ describe('services move', () => {
       const { code, err } = await cli(words);
       expect([code, err()]).toEqual([exitCode, expect.stringContaining(text)]);
     }
+  });
+
+  it("recognises an unknown action by the leader's own check of requests", () => {
+    const json = JSON.stringify({ action: 'later', service: 'shop', by: 'ann' });
+    expect(() => parseRequest(json, snapshotRequestSchema, 'snapshot')).toThrow(
+      expect.toSatisfy((thrown: unknown) => isUnknownAction(thrown)),
+    );
   });
 
   it.each(['services move shop', 'services move shop --abort --dry-run'])('refuses the usage `%s`', async (words) => {

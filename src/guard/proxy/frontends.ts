@@ -213,7 +213,7 @@ export function routerFrontend(input: ProxyInput): string {
     `bind ${bind(input.binds.hop)} accept-proxy`,
     ...logRequests(input),
     findClient,
-    // A request from another host is never forwarded again.
+    // A request from another host is forwarded again only during the hold of a move.
     `http-request set-var(txn.forwarded) bool(1) if { dst_port ${checked(hostAndPort(input.settings.peer).port, isPort)} }`,
     ...findService,
     ...findPassedService(input),

@@ -165,6 +165,7 @@ export function siteMaps(services: ServedService[]): Record<'sites' | 'certifica
       const text = checked(site.maintenance.message, isMaintenanceMessage).trim() || defaultNotice;
       sites.set(`${name}/maintenance`, Buffer.from(`${text}\n`).toString('base64'));
     }
+    if (site.hold) sites.set(`${name}/hold`, 'yes');
     for (const nodeId of site.acceptFrom) sites.set(`${name}/from/${checked(nodeId, isNodeId)}`, 'yes');
     for (const { domain, thumbprint } of site.challenges.filter(owns))
       sites.set(`${domain}/challenge`, checked(thumbprint, isThumbprint));

@@ -42,6 +42,7 @@ describe("the proxy's configuration", () => {
       return render({ ...input, services });
     });
     expect([idle?.routes.get('shop'), held?.routes.get('shop')]).toEqual(['idle', 'none']);
+    expect([idle?.sites.has('shop/hold'), held?.sites.has('shop/hold')]).toEqual([false, true]);
     expect(held?.config).toBe(idle?.config);
   });
 

@@ -23,7 +23,7 @@ export interface Rendered {
    * `BACKEND/listener`, also without traffic: its `Listener`, as `PORT/KIND`.
    */
   routes: ProxyMap;
-  /** Domains, redirects, challenges, maintenance pages, the nodes that may forward, and assets as `/SERVICE/PREFIX/`. */
+  /** Domains, redirects, challenges, maintenance pages, holds, the nodes that may forward, and assets as `/SERVICE/PREFIX/`. */
   sites: ProxyMap;
   /** The domain of each PEM file. */
   certificates: ProxyMap;

@@ -78,6 +78,8 @@ core.register_action("wait", { "http-req" }, function(txn)
     local route = routes:lookup(service) or "none"
     local here = standingHere(txn, route)
     if here == ${standings.healthy} then return txn:set_var("txn.backend", route) end
+    -- A former host may forward a request just after a move's stop, and no instance will start here again.
+    mayForward = mayForward or sites:lookup(service .. "/hold") ~= nil
     local elsewhere = mayForward and standingsElsewhere(peers) or {}
     if mayForward and serversUp(txn, peers .. ".up") > 0 then return txn:set_var("txn.backend", peers) end
     if here == ${standings.lastResort} then return txn:set_var("txn.backend", route) end
