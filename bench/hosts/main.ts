@@ -1,9 +1,9 @@
 /**
  * `npm run bench:hosts` compares claudecluster with other methods on the same hosts: its own updates, or with `--deploy`
  * deployments of applications. `--setup` measures the way from bare hosts to HTTPS, `--quorum` the gap between writes
- * to clustered services, `--snapshots` saving and restoring, `--rehearsal` the rehearsal of a migration,
- * `--network` an image's own network, `--logs` the search of logs for denied writes, and `--boot` a server with many
- * services.
+ * to clustered services, `--snapshots` saving and restoring, `--move` a move to another host, `--rehearsal` the
+ * rehearsal of a migration, `--network` an image's own network, `--logs` the search of logs for denied writes, and
+ * `--boot` a server with many services.
  * Like the host tests, it requires root and Debian.
  */
 import { untilInterrupted } from '../../scripts/lib/interrupts.ts';
@@ -12,6 +12,7 @@ import { boot } from './boot.ts';
 import type { Comparison } from './comparison.ts';
 import { deployments } from './deploy/main.ts';
 import { logs } from './logs.ts';
+import { move } from './move.ts';
 import { network } from './network/main.ts';
 import { quorum } from './quorum.ts';
 import { rehearsal } from './rehearsal.ts';
@@ -24,6 +25,7 @@ const comparisons: Record<string, Comparison> = {
   '--setup': setup,
   '--quorum': quorum,
   '--snapshots': snapshots,
+  '--move': move,
   '--rehearsal': rehearsal,
   '--network': network,
   '--logs': logs,

@@ -1,8 +1,7 @@
 /** `npm run bench:hosts -- --snapshots` measures saving and restoring a service's files, beside restic alone. */
-import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { orElse } from '../../src/base/files.ts';
 import type { Host } from '../../test/hosts/support/host.ts';
 import { type Laptop, startWithLaptop } from '../../test/hosts/support/laptop.ts';
 import { repoRoot } from '../../test/support/cli.ts';
@@ -11,6 +10,7 @@ import { removeDir } from '../../test/support/temp.ts';
 import { median } from '../harness.ts';
 import { type Comparison, measuredOn } from './comparison.ts';
 import { writeInto } from './table.ts';
+import { sampleMemory } from './unit-memory.ts';
 
 const help = `Usage: npm run bench:hosts -- --snapshots [--sizes GB,GB] [--runs N] [--verbose] [--write]
 
@@ -139,30 +139,12 @@ async function measure({ host, bucket, type }: Bench, name: string): Promise<Run
   return { save, saveAgain, restore, serving, backup, backupAgain, download, start };
 }
 
-/** The anonymous memory of each process in claudecluster's units. Unlike PSS, it is cheap enough to sample. */
-function sampleMemory({ cgroup }: Host): { isRestic: boolean; mb: number }[] {
-  const read = (path: string): string => orElse(() => readFileSync(path, 'utf8'), '');
-  const pidsIn = (dir: string): string[] => [
-    ...(/\/claudecluster(?!-service@)[^/]*\.service$/.test(dir) ? read(join(dir, 'cgroup.procs')).split('\n') : []),
-    ...orElse(() => readdirSync(dir, { withFileTypes: true }), []).flatMap((entry) =>
-      entry.isDirectory() ? pidsIn(join(dir, entry.name)) : [],
-    ),
-  ];
-  return pidsIn(cgroup).map((pid) => {
-    const status = read(`/proc/${pid}/status`);
-    return {
-      isRestic: status.startsWith('Name:\trestic'),
-      mb: (Number(/RssAnon:\s+(\d+)/.exec(status)?.[1] ?? 0) * 1024) / 1e6,
-    };
-  });
-}
-
 async function costOf(host: Host, work: () => Promise<unknown>): Promise<Cost> {
   await host.ok(['sync', '-f', '/var'], { timeoutMs });
   const peak = { ownMb: 0, resticMb: 0 };
   const timer = setInterval(() => {
     const now = { ownMb: 0, resticMb: 0 };
-    for (const { isRestic, mb } of sampleMemory(host)) now[isRestic ? 'resticMb' : 'ownMb'] += mb;
+    for (const { program, mb } of sampleMemory(host)) now[program === 'restic' ? 'resticMb' : 'ownMb'] += mb;
     for (const whose of ['ownMb', 'resticMb'] as const) peak[whose] = Math.max(peak[whose], now[whose]);
   }, 250);
   const [beganMs, beganAtMs] = [performance.now(), Date.now()];
