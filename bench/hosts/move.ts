@@ -101,9 +101,9 @@ async function deploy(packages: string, defer: (stop: () => Promise<void>) => vo
     if (code !== 0) throw new Error(`${words[0]} ended with exit code ${code}`);
     return stdout;
   };
-  await type('setup', 'root@host1', '--yes');
+  await type('setup', 'root@host1', '--name', 'prod', '--yes');
   await type('deploy', '--yes');
-  await type('setup', 'root@host2', '--yes');
+  await type('setup', 'root@host2', '--name', 'prod', '--yes');
   await type('run', 'ledger', '--', 'sh', '-c', `pgbench --quiet --initialize --scale ${pgbenchScale} "$DATABASE_URL"`);
   const repository = ['--repository', `${bucket.url}/ledger`, '--restore-file', '../ledger.restore'];
   await type('snapshots', 'setup', 'ledger', ...repository, '--yes');

@@ -32,7 +32,7 @@ it('Django keeps every acknowledged write, and no request fails', { timeout: 1_2
     expect(code, stdout).toBe(0);
     return stdout;
   };
-  await type(`cd shop; claudecluster setup root@host1 --yes; claudecluster secrets set shop --from .env --yes; rm .env
+  await type(`cd shop; claudecluster setup root@host1 --name prod --yes; claudecluster secrets set shop --from .env --yes; rm .env
     claudecluster deploy --yes --version 1.0.0`);
   const repository = `--repository ${bucket.url}/shop --restore-file shop.restore`;
   await type(`claudecluster snapshots setup shop ${repository} --yes`, bucket.env);
@@ -41,7 +41,7 @@ it('Django keeps every acknowledged write, and no request fails', { timeout: 1_2
     underWrites(fleet, { addresses: [host.address], site, path: '/add/', form: 'title=ID' }, work);
 
   const before = await writeTo(old, async () => {
-    await type('claudecluster setup root@host2 --yes');
+    await type('claudecluster setup root@host2 --name prod --yes');
     expect(await type('claudecluster nodes retire host1 --yes')).toContain(fresh.address);
   });
   // DNS has changed.

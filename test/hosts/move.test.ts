@@ -72,7 +72,9 @@ beforeAll(async () => {
   [one, two] = fleet.hosts as [Host, Host];
   for (const host of fleet.hosts) await offerPackages(host, [...ledgerPackages, 'pebble']);
   await writeProject({ hosts: ['host1'] });
-  await type('claudecluster setup root@host1 --yes; cd ..; claudecluster setup root@host2 --yes');
+  await type(
+    'claudecluster setup root@host1 --name prod --yes && cd .. && claudecluster setup root@host2 --name prod --yes',
+  );
   await two.ok(['sh', '-ec', 'apt-get -qq update; apt-get -qq install pebble']);
   ca = await startTestCa(two, one);
   await ca.point(domain, [one]);
