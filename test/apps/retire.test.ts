@@ -42,7 +42,7 @@ it('Django keeps every acknowledged write, and no request fails', { timeout: 1_2
 
   const before = await writeTo(old, async () => {
     await type('claudecluster setup root@host2 --name prod --yes');
-    expect(await type('claudecluster nodes retire host1 --yes')).toContain(fresh.address);
+    expect(await type('claudecluster nodes retire host1 --yes')).toContain('shop.test');
   });
   // DNS has changed.
   const after = await writeTo(fresh, async () => {

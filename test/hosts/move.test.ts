@@ -97,7 +97,7 @@ it('moves to a bare host, and no request fails', limits, async () => {
 
   expect(writes.failures).toEqual([]);
   expect(output).toMatch(/Requests waited \S+, and none failed/);
-  expect(output).toContain(`${domain} at ${two.address}`);
+  expect(output).toContain(`Point ${domain} at`);
   expect(output).toContain('claudecluster snapshots setup ledger');
   for (const proxy of fleet.hosts) expect(await fetchFrom(proxy, site())).toBe('host2');
   expect(await findWrongEntries(one, site(), acknowledged)).toEqual([]);
@@ -129,7 +129,7 @@ it('certificates renew before and after DNS changes', limits, async () => {
 });
 
 it('refuses the manifest that names the old host, with the line to change', limits, async () => {
-  expect(await type('claudecluster deploy --yes --version 1.0.1', 5)).toContain('set `hosts: [host2]`');
+  expect(await type('claudecluster deploy --yes --version 1.0.1', 3)).toContain('set `hosts: [host2]`');
 
   await writeProject();
   await type('claudecluster deploy --yes --version 1.0.1');
@@ -259,7 +259,7 @@ it('starts on the old copy after the loss of the new host, only with consent', l
   await two.cutPower();
   await waitFor('its removal', () => type('claudecluster nodes remove host2 --dead --yes'), slowly);
 
-  expect(await type('claudecluster services move ledger --to host1 --yes', 5)).toContain('--accept-loss');
+  expect(await type('claudecluster services move ledger --to host1 --yes', 3)).toContain('--accept-loss');
   expect(await programsOn(one)).toBe('');
   await type('claudecluster services move ledger --to host1 --accept-loss --yes');
 

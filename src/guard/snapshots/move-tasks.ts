@@ -1,4 +1,4 @@
-/** The tasks of a move that copy the data and put it aside (design/moves-data.md). */
+/** The tasks of a move that copy the data and put it aside (design/moves.md). */
 import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { namesIn, removeDurable, writeJsonAtomic, writeTextAtomic } from '../../base/files.ts';

@@ -1,6 +1,6 @@
 /**
  * The listing decides which files of the copy are still right, because rsync's check of size and mtime misses writes
- * (design/moves-data.md). It has one record for each settled file of the source, in the order of `walk`.
+ * (design/moves.md). It has one record for each settled file of the source, in the order of `walk`.
  */
 import { closeSync, fsyncSync, lstatSync, openSync, readSync, writeFileSync } from 'node:fs';
 import { pathIn } from '../../../release/list.ts';
