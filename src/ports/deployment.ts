@@ -297,7 +297,7 @@ export interface FailureNotes {
   postponed?: true;
   /** The release failed beside the old process. On this host it had no request, or only a canary share. */
   beside?: true;
-  /** The host stays on the release, because the one before it is below the service's minimum version. */
+  /** The host stays on the release, because the one before it is below the service's minimum version, or a move has brought it. */
   kept?: true;
   /** Too many requests failed, because of the release or probably because of something that it depends on. */
   errors?: 'release' | 'dependency';

@@ -147,6 +147,8 @@ export type SnapshotOrder = {
 export interface UnstartedRelease {
   release: string;
   secrets?: string;
+  /** From contract 7 on. It has just served this data elsewhere, so a failed trial does not return to the empty release. */
+  stays?: boolean;
 }
 
 /** These need no repository. `aside` is the id of a 'fetch'. */

@@ -50,7 +50,10 @@ async function whileWriting(hosts: Host[], work: () => Promise<unknown>): Promis
   const addresses = hosts.map(({ address }) => address);
   const writes = await underWrites(fleet, { addresses, site: site(), path: ledgerPath }, work);
   acknowledged.push(...writes.acknowledged);
-  console.log(`${writes.acknowledged.length} writes, ${writes.failures.length} failed, longest ${writes.longestMs} ms`);
+  console.log(
+    `${writes.acknowledged.length} writes, ${writes.failures.length} failed, longest ${writes.longestMs} ms`,
+    writes.failures.slice(0, 3),
+  );
   return writes;
 }
 

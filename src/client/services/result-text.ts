@@ -172,11 +172,10 @@ function resultOf(record: UpdateRecord, task: NodeTask, hosts: number): Line[] {
     case 'rolled-back':
       return [...why, line(rolledBackText(record, task))];
     case 'failed':
-      if (task.failure?.kept)
-        return [
-          ...why,
-          line(`stays on ${targetText(record)}: its previous release is below the minimum version`, 'bad'),
-        ];
+      if (task.failure?.kept) {
+        const reason = task.from ? 'its previous release is below the minimum version' : 'it has no other release';
+        return [...why, line(`stays on ${targetText(record)}: ${reason}`, 'bad')];
+      }
       if (task.failure?.beside)
         return [...why, line(hadShare(record) ? returnedText(record, task) : 'stopped before it got a request')];
       return task.failure?.phase === 'rolling-back' ? [...why, line('its rollback is not confirmed', 'bad')] : why;

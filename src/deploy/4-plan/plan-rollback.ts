@@ -142,6 +142,9 @@ function decideRolledBackTrial({ forMs, limitMs, isAborted }: RollbackFacts, tri
   return { kind: 'await-previous' };
 }
 
+const whyKept = ({ from }: Host['task']): string =>
+  from === null ? 'the host has no other release' : 'the minimum version forbids it';
+
 export function planRollingBack(host: Host): DeploymentStep {
   const { record, task, report } = host;
   const { nodeId } = task;
@@ -167,7 +170,7 @@ export function planRollingBack(host: Host): DeploymentStep {
     case 'fail-as-recorded':
       return failedStep(recorded);
     case 'await-hash': {
-      const outcome = decision.failure.kept ? 'the minimum version forbids it' : 'rolled back';
+      const outcome = decision.failure.kept ? whyKept(task) : 'rolled back';
       return wait(host, 'rollback', reason, `${outcome}; hashing the release that failed`, decision.limitMs);
     }
     case 'await-comparison': {

@@ -24,6 +24,7 @@ export function createServiceProxy(host: ProxyHost, name: string): ServiceProxy 
     hasTakenOut: (incarnation) => hasTakenOut(host, name, incarnation),
     counters: () => readCounters(host, name),
     streams: (upstream) => readStreams(host, name, upstream),
+    isHeld: () => readRecord(host, `${name}.site`)?.hold === true,
     hasSite: () => siteStamp(host, name) !== '',
   };
 }

@@ -178,6 +178,8 @@ export interface ServiceProxy {
   streams?(upstream: Upstream): Promise<WaitingStreams>;
   /** With a site, a release without `domain` gets a route too. Never throws. Default false. */
   hasSite?(): boolean;
+  /** Whether its site holds new requests for a move. Never throws. Default false. */
+  isHeld?(): boolean;
 }
 
 /** One service in its service manager. */

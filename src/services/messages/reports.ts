@@ -105,7 +105,7 @@ const rollback = z.object({
   damage: sentence.exactOptional(),
   /** For a process beside: the further ports and the locked files of the one that serves. */
   held: z.object({ ports: z.array(count).max(10), files: z.array(word).max(10) }).exactOptional(),
-  /** The trial failed, but `knownGood` is below the floor. The host stays on `release`. */
+  /** The trial failed, but `knownGood` is below the floor, or is the empty release after a move. The host stays on `release`. */
   kept: z.literal(true).exactOptional(),
   /** With the cause 'errors': what the guard compared, and the time from the release's first request to its last, ms. */
   requests: comparison.exactOptional(),

@@ -46,7 +46,7 @@ const settings = shaped({
 });
 const reason = oneOf(...snapshotReasons);
 const final = absentOr(shaped({ release: isBuildHash }));
-const unstarted = absentOr(shaped({ release: isBuildHash, secrets: absentOr(isRevision) }));
+const unstarted = absentOr(shaped({ release: isBuildHash, secrets: absentOr(isRevision), stays: absentOr(isFlag) }));
 const ofPass = { move: isRunId, pass: oneOf('hot', 'last') };
 
 const fieldsOfTask: Record<SnapshotTask['does'], Record<string, Check>> = {

@@ -302,6 +302,22 @@ describe('after the switch', () => {
     expect(data.get('h2 shop')).toEqual([1, 2]);
   });
 
+  it('succeeds if the target keeps a release that fails its trial, and that release recovers', async () => {
+    const { world, begin, until } = await setUp({ soakMs: 10_000 });
+    const target = world.host('h3');
+    await begin();
+    await until('starting');
+    while (target.report('shop').state !== 'healthy') await world.clock.pass(100);
+    const one = target.instance('shop');
+    const { installed } = one;
+    target.failRequests('shop');
+    Object.assign(one, { installed, lastRollback: { ...one.lastRollback, kept: true } });
+
+    expect(await until(...finalPhases)).toMatchObject({ phase: 'moved' });
+    await world.clock.pass(120_000);
+    expect(target.report('shop').state).toBe('healthy');
+  });
+
   it('refuses a manifest that names the old host, and places one without `hosts` on the new host', async () => {
     const { world, move } = await setUp();
     await move();

@@ -30,6 +30,9 @@ export interface Step extends Attempt {
 /** Requests wait meanwhile, so the leader notices the end of a deployment this quickly, ms. */
 const pollMs = 100;
 const deploymentsMax = 3;
+/** A release that has failed its trial gets this long to become healthy, and must then stay so for a while, ms. */
+const recoveryMs = 90_000;
+const recoveredForMs = 10_000;
 const quick = { timeoutMs: 5_000 };
 
 const reportOf = ({ deps }: Step, service: string, node: NodeInfo): Promise<InstanceReport> =>
@@ -140,9 +143,9 @@ async function swap(step: Step): Promise<Outcome> {
   const swapIn = async ({ name: service, current, secrets }: Definition): Promise<void> => {
     const host = { service, node, epoch };
     const earlier = move.targetSeals[service];
-    // `run` needs a release, and a stopped service gets none before its start.
-    const release = move.stopped.includes(service) && current;
-    const unstarted = release && { unstarted: { release, ...(secrets && { secrets: secrets.revision }) } };
+    const unstarted = current && {
+      unstarted: { release: current, ...(secrets && { secrets: secrets.revision }), stays: true },
+    };
     const isOldCopy = move.usesOldCopy && earlier !== undefined;
     if (isOldCopy) await runTask(deps, host, deps.clock.randomId(8), { does: 'set-aside', move: earlier }, { signal });
     const side = isOldCopy
@@ -159,20 +162,38 @@ async function swap(step: Step): Promise<Outcome> {
 /** `healthyAtMs` is by the wall clock. */
 type Start = { deployment?: string } & ({ kind: 'healthy'; healthyAtMs: number } | { kind: 'failed'; why: string });
 
+const healthySince = ({ deps }: Step, { healthyForMs }: InstanceReport): number =>
+  Date.parse(deps.clock.wallIso()) - healthyForMs;
+
+/** The requests that have waited may keep the release from passing its trial. Returns null if it stays unhealthy. */
+async function awaitRecovery(step: Step, service: string, nodeId: string): Promise<Start | null> {
+  const { deps, signal } = step;
+  for (const untilMs = deps.clock.nowMs() + recoveryMs; deps.clock.nowMs() < untilMs && !signal.aborted; ) {
+    const report = await reportOf(step, service, await onlineNode(deps, nodeId));
+    if (report.state === 'healthy' && report.healthyForMs >= recoveredForMs)
+      return { kind: 'healthy', healthyAtMs: healthySince(step, report) };
+    await deps.clock.sleep(10 * pollMs, signal);
+  }
+  return null;
+}
+
 async function startOn(step: Step, service: string, nodeId: string): Promise<Start> {
   const { deps } = step;
   let record: DeploymentRecord | null = null;
   for (let count = 0; ; count += 1) {
     const { stopped, last } = await awaitIdle(step, service);
-    const { state, reason, trial, healthyForMs } = await reportOf(step, service, await onlineNode(deps, nodeId));
+    const report = await reportOf(step, service, await onlineNode(deps, nodeId));
+    const { state, reason, trial } = report;
     const deployment = last?.action === 'start' && { deployment: last.id };
-    if (state === 'healthy' && trial === null && !stopped)
-      return { kind: 'healthy', healthyAtMs: Date.parse(deps.clock.wallIso()) - healthyForMs, ...deployment };
-
     const failure = record?.tasks.find((task) => task.nodeId === nodeId)?.failure ?? record?.failure;
+    if (state === 'healthy' && trial === null && !stopped && !failure?.kept)
+      return { kind: 'healthy', healthyAtMs: healthySince(step, report), ...deployment };
+
     const why = `${service} did not start on ${nodeId}: ${failure?.seen ?? (reason || `it is ${state}`)}`;
     const isFinal = failure && (failure.kind === 'operator' || releaseFailureKinds.includes(failure.kind));
-    if (isFinal || count === deploymentsMax) return { kind: 'failed', why, ...deployment };
+    const recovered = failure?.kept ? await awaitRecovery(step, service, nodeId) : null;
+    if (recovered !== null) return recovered;
+    if (isFinal || failure?.kept || count === deploymentsMax) return { kind: 'failed', why, ...deployment };
     record = await deploy(step, service, 'start');
     // It runs already, as after a reboot, and its checks decide.
     if (record === null && state === 'starting')

@@ -5,7 +5,7 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { isBuildHash } from '../../../base/build-hash.ts';
-import { type Disk, removeDurable, writeJsonAtomic } from '../../../base/files.ts';
+import { type Disk, orElse, removeDurable, writeJsonAtomic } from '../../../base/files.ts';
 import { nodePaths } from '../../../base/paths.ts';
 import { isRevision, readFields } from '../../../base/strict-fields.ts';
 import type { UnstartedRelease } from '../../../ports/snapshots.ts';
@@ -14,12 +14,13 @@ import { openTrial, readInstalled } from '../../trial/trial-view.ts';
 import { isStopped, readRevisions } from '../files.ts';
 
 type Writer = { base: string; disk: Disk };
+type Version = { release: string; secrets: string };
 
 const fileOf = (base: string): string => join(nodePaths(base).data, 'unstarted.json');
 
 /** Throws errno errors. */
-export function recordUnstarted({ base, disk }: Writer, { release, secrets }: UnstartedRelease): void {
-  writeJsonAtomic(fileOf(base), { v: 1, release, secrets }, disk);
+export function recordUnstarted({ base, disk }: Writer, unstarted: UnstartedRelease): void {
+  writeJsonAtomic(fileOf(base), { v: 1, ...unstarted }, disk);
 }
 
 /** Throws errno errors. */
@@ -28,7 +29,7 @@ export function forgetUnstarted({ base, disk }: Writer): void {
 }
 
 /** Returns it with the revision of its secrets. */
-export function committedRelease(base: string): Required<UnstartedRelease> {
+export function committedRelease(base: string): Version {
   // A rollback switches `dist` before it ends its trial, so the trial is read first.
   return {
     release: openTrial(base)?.knownGood ?? readInstalled(base) ?? emptyRelease,
@@ -37,7 +38,7 @@ export function committedRelease(base: string): Required<UnstartedRelease> {
 }
 
 /** Returns null unless restored data waits for its start. */
-export function readUnstarted(base: string): Required<UnstartedRelease> | null {
+export function readUnstarted(base: string): Version | null {
   if (!existsSync(fileOf(base))) return null;
   const committed = committedRelease(base);
   // A power cut right after a commit leaves the file behind.
@@ -47,5 +48,10 @@ export function readUnstarted(base: string): Required<UnstartedRelease> | null {
 }
 
 /** Returns the release that belongs to the data. */
-export const releaseOfData = (base: string): Required<UnstartedRelease> =>
-  readUnstarted(base) ?? committedRelease(base);
+export const releaseOfData = (base: string): Version => readUnstarted(base) ?? committedRelease(base);
+
+/** Whether the release that a move has brought is on trial, or has been kept after it. Never throws. */
+export function hasArrived(base: string): boolean {
+  const { release, stays } = readFields(fileOf(base));
+  return stays === true && release === orElse(() => openTrial(base)?.release ?? readInstalled(base), null);
+}

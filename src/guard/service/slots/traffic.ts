@@ -31,7 +31,8 @@ const proxyWaitMs = 3_000;
 const launchMs = 5_000;
 const drainPollMs = 25;
 /** How long a restart in place waits for open requests, ms. New ones may be waiting too, and a WebSocket never ends. */
-export const drainMs = { request: 5_000, rollback: 250 };
+export const drainMs = { request: 5_000, rollback: 250, move: 30_000 };
+const streamsPollMs = 250;
 
 /** Returns null for a service that is not behind the proxy. Throws if a port cannot be assigned. */
 export function deriveRoute(deps: ServiceGuardDeps): Route | null {
@@ -156,6 +157,15 @@ export async function drain({ unit, clock }: ServiceGuardDeps, upstream: Upstrea
   }
 }
 
+/** A move promises that no request fails, so it waits longer, but only for those without a response. Never rejects. */
+async function awaitResponses({ unit, clock }: ServiceGuardDeps, upstream: Upstream, waitMs: number): Promise<void> {
+  for (const untilMs = clock.nowMs() + waitMs; clock.nowMs() < untilMs; ) {
+    const streams = unit.proxy?.streams?.(upstream) ?? Promise.resolve(null);
+    if (!(await within(clock, proxyWaitMs, streams).catch(() => null))?.waiting) return;
+    await clock.sleep(streamsPollMs);
+  }
+}
+
 /** Takes the traffic from this start of `web`, and makes the next start of the instance replace it even in a slot. */
 export const markOutgoing = (deps: ServiceGuardDeps, incarnation: string): void =>
   addMarks(deps, { outgoing: incarnation });
@@ -174,8 +184,12 @@ export async function restartInstance(deps: ServiceGuardDeps, waitMs: number, is
   await tryRouting(deps);
   const choice = web?.slot === undefined ? null : chooseSlot(deps, readTarget(deps));
   const stays = choice !== null && choice.kind !== 'restart';
-  if (web?.state === 'running' && !stays)
-    await drain(deps, web.slot ?? 'web', Math.min(waitMs, specOf(deps.base, web.release)?.stopMs ?? 0));
+  if (web?.state === 'running' && !stays) {
+    const [upstream, stopMs] = [web.slot ?? 'web', specOf(deps.base, web.release)?.stopMs ?? 0] as const;
+    const isDrained = await drain(deps, upstream, Math.min(waitMs, stopMs));
+    if (!isDrained && waitMs === drainMs.request && deps.unit.proxy.isHeld?.())
+      await awaitResponses(deps, upstream, Math.min(drainMs.move, stopMs) - waitMs);
+  }
   if (isDone?.()) return tryRouting(deps);
   try {
     await deps.unit.restart(isDone);

@@ -12,6 +12,7 @@ import { readServiceVersion } from '../../../release/service-tree.ts';
 import { releasePath } from '../../../release/store.ts';
 import { createServiceBase, emptyRelease } from '../../../services/base-directory.ts';
 import { committedTrialFile, type Trial } from '../../trial/trial-file.ts';
+import { hasArrived } from '../data/unstarted.ts';
 import { specOf } from '../files.ts';
 import type { ServiceGuardDeps } from '../ports.ts';
 
@@ -50,11 +51,18 @@ export function whyBarred(base: string, release: string): string {
 const stampedVersion = (base: string, release: string): string =>
   orElse(() => readServiceVersion(releasePath(base, release)).version, 'an unreadable release');
 
-export const isBarred = (base: string, release: string): boolean => whyBarred(base, release) !== '';
+/**
+ * Whether no failed trial returns to the release. After a move, that holds for the empty release too: the requests that
+ * have waited arrive all at once, and a release that is slow for a moment is better than none (P2).
+ */
+export const isBarred = (base: string, release: string): boolean =>
+  release === emptyRelease ? hasArrived(base) : whyBarred(base, release) !== '';
 
 /** Never throws. */
 export const barredOf = (base: string, releases: string[]): string[] =>
-  orElse(() => readFloor(base), null) === undefined ? [] : releases.filter((release) => isBarred(base, release));
+  orElse(() => readFloor(base), null) === undefined && !hasArrived(base)
+    ? []
+    : releases.filter((release) => isBarred(base, release));
 
 /**
  * Gives the release of a failed trial the place of a committed one, with the secrets of that trial. Call it before the

@@ -92,7 +92,7 @@ export function runServiceGuard(
       return { ...evidence, knownGood: record.knownGood, ...kept };
     },
   });
-  if (isKept) result.notes.push('the release stays, because the previous one is below the minimum version');
+  if (isKept) result.notes.push('the release stays, because this host may not return to the previous one');
   return result;
 }
 
