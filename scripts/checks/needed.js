@@ -281,7 +281,7 @@ export const features = {
       'start/seal',
       'held-requests',
     ],
-    parts: ['cluster/move'],
+    parts: ['cluster/move', 'hosts/move', 'retire'],
   },
   volumes: { files: ['volumes', 'unmap', 'linked-files', 'snapshots/aside'], parts: ['volumes', 'larger-disk'] },
   'schedules and runs': {

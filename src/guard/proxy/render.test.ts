@@ -47,7 +47,7 @@ describe("the proxy's configuration", () => {
   });
 
   it('lets held requests wait while the route still leads to the stopped process', () => {
-    const input = inputOf({ hold: true }, healthz, 'web');
+    const input = inputOf({ hold: true });
     const process = { incarnation: 'a', readyMs: 0, isOnTrial: false, isCrashing: false };
     const services = input.services.map((one) => ({ ...one, route: one.route && { ...one.route, process } }));
     expect(render({ ...input, services }).routes.get('shop')).toBe('none');

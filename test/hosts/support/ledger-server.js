@@ -2,10 +2,12 @@
 import { execFile } from 'node:child_process';
 import { appendFileSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
+import { createRequire } from 'node:module';
 import { hostname } from 'node:os';
-import { DatabaseSync } from 'node:sqlite';
 import { promisify } from 'node:util';
 
+// The types of Node.js 20 lack it.
+const { DatabaseSync } = createRequire(import.meta.url)('node:sqlite');
 const { DATABASE_URL = '', REDIS_URL = '', STATE_DIRECTORY, PORT } = process.env;
 const [role] = process.argv.slice(2);
 
@@ -34,10 +36,7 @@ async function serve() {
   const list = async () => ({
     postgres: await postgres('SELECT id FROM entries'),
     redis: await redis('LRANGE', 'entries', '0', '-1'),
-    sqlite: sqlite
-      .prepare('SELECT id FROM entries')
-      .all()
-      .map(({ id }) => id),
+    sqlite: sqlite.prepare('SELECT id FROM entries').all().flatMap(Object.values),
     uploads: readdirSync('uploads/entries'),
   });
 

@@ -5,6 +5,7 @@ import { refuseServiceFormats } from '../../../cluster/journal/service-formats.t
 import { ClusterError } from '../../../errors.ts';
 import { type DataSurvey, partialCopyId } from '../../../ports/moves.ts';
 import type { ServiceSpec } from '../../../ports/services.ts';
+import type { SnapshotTask } from '../../../ports/snapshots.ts';
 import { emptyRelease } from '../../../services/base-directory.ts';
 import { noRelease, readDefinition } from '../../model/definition.ts';
 import { finalPhases, type MoveChoice, type MovePhase, type MovePlan, type MoveView } from './api.ts';
@@ -23,7 +24,7 @@ async function setUp(spec: Partial<ServiceSpec> = {}) {
   const behaviour = { passMs: 0, failsIn: '', hangsIn: '' };
   const swapped = new Set<string>();
 
-  const perform = (nodeId: string, service: string, task): object => {
+  const perform = (nodeId: string, service: string, task: SnapshotTask): object => {
     const here = `${nodeId} ${service}`;
     const live = data.get(here) ?? [];
     if (task.does === 'survey')
@@ -46,7 +47,7 @@ async function setUp(spec: Partial<ServiceSpec> = {}) {
       data.set(here, data.get(`${here} ${task.aside}`) ?? []).set(`${here} ${task.aside}`, live);
     }
     if (task.does === 'discard') data.delete(`${here} ${task.aside}`);
-    return ['send', 'discard'].includes(task.does) ? {} : { path: `/aside/${task.move ?? task.aside}` };
+    return task.does === 'swap' || task.does === 'set-aside' ? { path: '/aside' } : {};
   };
 
   for (const [nodeId, host] of world.hosts) {
@@ -172,7 +173,7 @@ describe('a move', () => {
     const { world, events, move } = await setUp();
     await world.deploy('1', { name: 'api', port: 4000, ...on('h2') });
     await world.deploy('1', { name: 'other', ...on('h2') });
-    await world.deploy('2', { uses: ['api'], ...on('h2') });
+    await world.deploy('2', { uses: { API_URL: 'api' }, ...on('h2') });
     events.length = 0;
 
     expect(await move()).toMatchObject({ phase: 'moved', services: ['api', 'shop'] });
