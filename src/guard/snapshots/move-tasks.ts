@@ -8,7 +8,7 @@ import { type MoveOrder, type MoveResults, partialCopyId } from '../../ports/mov
 import { deleteTrees } from '../../release/trash.ts';
 import { stopDatabases } from '../../services/database-access.ts';
 import { requireData } from '../service/data/missing-data.ts';
-import { releaseOfData } from '../service/data/unstarted.ts';
+import { forgetUnstarted, releaseOfData } from '../service/data/unstarted.ts';
 import { requireSealedBy } from '../service/start/seal.ts';
 import { createState, inodeOf, nameAside, putAside, swap } from './aside.ts';
 import { keepKnownData, takeKnownData } from './known-aside.ts';
@@ -87,6 +87,8 @@ async function setAside(run: Conductor, { move }: Order<'set-aside'>): Promise<M
   };
   const path = await swap(run, { does: 'swap', aside: move, to: 'restored' }, { isDown: true, beforeExchange });
   takeKnownData(run, move);
+  // Otherwise `run` would still find a release here once the seal is gone.
+  forgetUnstarted(run);
   writeTextAtomic(exchanged, '', disk);
   return { path };
 }

@@ -10,9 +10,11 @@ import { readEnvFile } from '../../services/env-file.ts';
 import { isSnapshotTask } from '../../services/snapshots/format.ts';
 import type { RunStep } from '../../services/snapshots/steps.ts';
 import { addServiceRelease } from '../../services/testing/service-tree.ts';
+import { recordUnstarted } from '../service/data/unstarted.ts';
 import { parseQueueRequest } from '../service/requests/host-request.ts';
 import { applyRequest } from '../service/requests/requests.ts';
 import { afterRun } from '../service/requests/runs.ts';
+import { writeSeal } from '../service/start/seal.ts';
 import { putAside } from './aside.ts';
 import { readTaskStatus, writeMark } from './marks.ts';
 import { restoreSecrets } from './meta.ts';
@@ -250,4 +252,16 @@ it('a link whose target is gone does not stop a swap', async () => {
   await host.stopService();
   await host.swap(first, 'restored');
   expect(host.data()).toBe('new');
+});
+
+it('a host whose data a move has put aside no longer has a release for commands', async () => {
+  const host = await withTasks();
+  const record = join(host.deps.base, 'data/unstarted.json');
+  writeSeal(host.deps, { move: first, to: 'n2' });
+  recordUnstarted(host.deps, { release: 'c'.repeat(64) });
+  expect(existsSync(record)).toBe(true);
+
+  await host.perform({ does: 'set-aside', move: first });
+
+  expect([host.data(first), existsSync(record)]).toEqual(['old', false]);
 });
