@@ -22,6 +22,8 @@ export interface Watch {
   progress?: TaskProgress | undefined;
   /** Ends the current attempt, because the record has changed. */
   interrupt?: () => void;
+  /** This node leads in a later epoch, in which another watch continues the move. */
+  isSuperseded?: true;
 }
 
 type RunningPhase = keyof typeof steps;
@@ -81,7 +83,7 @@ export async function continueMove(
   watch: Watch,
   signal: AbortSignal,
 ): Promise<void> {
-  while (!signal.aborted && deps.raft.isLeader()) {
+  while (!signal.aborted && !watch.isSuperseded && deps.raft.isLeader()) {
     const interrupted = new AbortController();
     watch.interrupt = () => interrupted.abort();
     const move = runningMove(await existing(deps, service)) as Running | undefined;

@@ -54,7 +54,10 @@ export function createMoves(deps: RestoreDeps): LeaderMoves {
   const follow = (service: string, { id }: Move, epoch: number, signal: AbortSignal): void => {
     const known = watches.get(id);
     // An attempt of an earlier leadership ends first.
-    if (known !== undefined && known.epoch !== epoch) known.interrupt?.();
+    if (known !== undefined && known.epoch !== epoch) {
+      known.isSuperseded = true;
+      known.interrupt?.();
+    }
     if (known !== undefined) return;
     const watch = { epoch };
     watches.set(id, watch);
