@@ -81,7 +81,14 @@ describe('the simulation of services', () => {
     }
     const [quick = [], exact = []] = told;
     expect(JSON.parse(quick.at(-1) ?? '{}')).toMatchObject({ sum: { seeds: 60, violations: 0, mismatches: 0 } });
-    for (const text of ['power cut before', 'beat.1 starts', 'starts run', 'leads its service', 'point of no return'])
+    for (const text of [
+      'power cut before',
+      'beat.1 starts',
+      'starts run',
+      'leads its service',
+      'point of no return',
+      'in phase moved',
+    ])
       expect(exact.join()).toContain(text);
     expect(quick).toEqual(exact);
   }, 180_000);

@@ -8,6 +8,7 @@ import { bundleServices } from '../services/bundle.ts';
 import { compatibility } from './compatibility.ts';
 import { type Mutant, mutants as updateMutants } from './list.ts';
 import { membershipMutants } from './members.ts';
+import { moveMutants } from './moves.ts';
 import { rebootMutants } from './reboots.ts';
 import { serviceMutants } from './services.ts';
 
@@ -16,6 +17,7 @@ export const allMutants: Mutant[] = [
   ...membershipMutants,
   ...compatibility,
   ...serviceMutants,
+  ...moveMutants,
   ...rebootMutants,
 ];
 

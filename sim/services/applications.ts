@@ -170,7 +170,7 @@ export function releaseFiles(
     Parts &
     Access &
     Verdicts &
-    Partial<Pick<ServiceSpec, 'quorum' | 'oneWay' | 'readyMs' | 'database'>>,
+    Partial<Pick<ServiceSpec, 'quorum' | 'oneWay' | 'readyMs' | 'database' | 'data' | 'uses'>>,
 ): ReleaseFiles {
   const key = JSON.stringify(fields);
   const found = known.get(key);

@@ -130,12 +130,17 @@ export class SimClusterChecker implements ClusterChecker {
     if (isNew && this.interruptions.has(id)) this.mustBlock.add(updateId);
   }
 
-  private requireOtherHost({ world, name, service }: Instance): void {
+  private requireOtherHost(instance: Instance): void {
+    const { world, name, service } = instance;
     world.count('scaled in');
     if (
       world.instancesOf(service).every(({ checker }) => (checker.trial?.release ?? checker.committed) === emptyRelease)
     )
-      world.violate('last host', `the leader retires ${name}, although no other host has the service`);
+      world.violate(
+        'last host',
+        `the leader retires ${name}, although no other host has the service`,
+        world.moves?.hasLeft(instance) && 'the source of a move never starts again',
+      );
   }
 
   private write(record: UpdateRecord): void {

@@ -1,5 +1,6 @@
 /** Checks P2, P3, P4, P7 and the host hold for one instance. It reads the disk and the processes, never a report. */
 
+import { hasArrived } from '../../src/guard/service/data/unstarted.ts';
 import { readDamage } from '../../src/guard/trial/release-integrity.ts';
 import type { Trial } from '../../src/guard/trial/trial-file.ts';
 import { committedHere } from '../../src/release/committed.ts';
@@ -239,10 +240,12 @@ export class SimInstanceChecker implements InstanceChecker {
   }
 
   private cannotReturn({ release, knownGood }: Trial): boolean {
-    return release !== knownGood && this.instance.world.oneWay.isBarred(this.instance, knownGood);
+    const { world, base } = this.instance;
+    const hasMovedHere = world.features.moves && knownGood === emptyRelease && hasArrived(base);
+    return release !== knownGood && (hasMovedHere || world.oneWay.isBarred(this.instance, knownGood));
   }
 
-  /** A failed trial ends on its own release, because the floor forbids the previous one. */
+  /** A failed trial ends on its own release, because the floor forbids the previous one, or a move has just brought it. */
   private keep({ release, secrets = this.revision }: Trial): void {
     const { world, name } = this.instance;
     world.trace.line(`${name} keeps ${world.label(release)}`);

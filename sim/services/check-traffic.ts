@@ -90,7 +90,7 @@ export class SimTrafficChecker implements TrafficChecker {
       // A former host that must stay keeps the site that it had, because it may get no new key.
       const isFormer = !isPlaced && checker.committed !== emptyRelease;
       if (isFormer && domains.length > 0 && (has.length > 0 || !proxy.hasHadSite)) continue;
-      const wanted = isPlaced || isFormer ? domains : [];
+      const wanted = isPlaced || isFormer || world.moves?.hasLeft(instance) ? domains : [];
       if (`${has.toSorted()}` !== `${wanted.toSorted()}`) {
         // The host may know better than the store, but it must have lost none of the names.
         const mayKeep = isPlaced && predatesRecovery(world, definition) && wanted.every((one) => has.includes(one));
@@ -200,6 +200,9 @@ function whyUnanswered(instance: Instance): string | false {
   const helps = (one: Instance): boolean =>
     !whyNot(one) && isLinked(one) && hosts !== undefined && matchesPlacement(hosts, one.host.asMember());
   if (!host.isUp) return whyHindered(instance);
+  // sim/moves/check-visitors.ts checks the pause, and the state at rest shows that the start has followed.
+  if (world.moves && world.definition(service)?.missed.includes(host.id))
+    return 'a move has left the start to the leader';
   const helpers = isLinked(instance) ? world.instancesOf(service).filter(helps) : [];
   if (helpers.length === 0) return whyNot(instance);
   const isPassedOver = !helpers.some(hasWebLabel) && world.instancesOf(service).some(hasWebLabel);

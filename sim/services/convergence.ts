@@ -66,6 +66,7 @@ function* driftsOf(instance: Instance, definition: Definition | null): Generator
     const exemption = areUnconfirmed ? 'secrets are unconfirmed after a recovery' : whyUnchanged(instance, definition);
     yield ['does not have the committed secrets', exemption];
   }
+  if (world.moves?.hasLeft(instance)) return;
   // A host that keeps another release must still serve with it.
   if (assignedProcesses(instance, checker.committed).web && instance.illness() !== '')
     yield ['does not serve', whyDown(instance, 'web')];

@@ -75,7 +75,8 @@ export class SimCopies implements Copies {
         const { committed, trial } = this.instance.checker;
         world.schedules.keepsOnly(this.instance, [...protect, committed, trial?.release ?? committed]);
       },
-      removeAll: async () => {
+      removeAll: async (keepData) => {
+        if (!keepData) world.moves?.deletes(this.instance);
         world.schedules.keepsOnly(this.instance, []);
         world.oneWay.removed(this.instance);
         removeDir(base);

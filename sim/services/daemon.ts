@@ -167,6 +167,7 @@ export class SimDaemon implements Daemon {
       trial: null,
       protocol: globalThis.simVersion.protocol,
       services: heartbeat?.services ?? {},
+      ...(world.features.moves && heartbeat !== null && { platform: { arch: 'x64' } }),
     };
   }
 
@@ -189,6 +190,7 @@ export class SimDaemon implements Daemon {
           const serve = async (): Promise<void> => {
             const isLate = 'updateId' in request && !isRunning(world, service, String(request.updateId));
             if (world.features.snapshots) world.snapshots.receives(to.instance(service), command, request);
+            world.moves?.receives(daemon, service, command, request);
             try {
               const result =
                 world.features.snapshots && /snapshot/i.test(command)

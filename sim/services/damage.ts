@@ -1,7 +1,8 @@
 /** Damage to the files of releases, power cuts while they travel, the hourly hash, and what must follow (P7). */
 import { neededReleases } from '../../src/guard/service/releases/damage.ts';
 import { hashNeededReleases } from '../../src/guard/service/releases/verify.ts';
-import type { Instance, Moment, World } from './types.ts';
+import type { Moment } from './moments.ts';
+import type { Instance, World } from './types.ts';
 
 /** The hour of the story. */
 const hashEveryMs = 20_000;

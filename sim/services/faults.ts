@@ -2,8 +2,9 @@
 import { keys } from '../../src/base/store-keys.ts';
 import { generationOfEpoch } from '../../src/cluster/complete-recovery.ts';
 import { existsSync, unlinkSync, writeFileSync } from '../world/fs-shim.ts';
+import type { Moment } from './moments.ts';
 import { changeTier } from './story.ts';
-import { type Host, type Instance, type Moment, required, type Trouble, type World } from './types.ts';
+import { type Host, type Instance, required, type Trouble, type World } from './types.ts';
 
 /** Begins a fault of `ms`, and returns what ends it, if anything must. */
 type Fault = (instance: Instance, ms: number) => (() => void) | undefined;

@@ -40,6 +40,8 @@ export interface Features {
   surroundings: boolean;
   /** One server with default times, whose daemon leaves for long once a trial gets requests. */
   unattendedTrial: boolean;
+  /** The story is one of sim/moves/. */
+  moves: boolean;
 }
 
 export const featureNames = [
@@ -65,6 +67,7 @@ export const featureNames = [
   'innerPort',
   'surroundings',
   'unattendedTrial',
+  'moves',
 ] as const;
 
 export const noFeatures: Features = {
@@ -90,10 +93,14 @@ export const noFeatures: Features = {
   innerPort: false,
   surroundings: false,
   unattendedTrial: false,
+  moves: false,
 };
 
 export function featuresOf(seed: number): Features {
   const random = createRandom(seed, 'services');
+  // With this name, no seed of an older mutant has moves.
+  const moves = random.fork('moves 23988');
+  if (moves.chance(0.04)) return pickForMoves(moves);
   const main = pickMain(random);
   // With this name, few of the seeds in sim/mutants/caught-by.json change.
   const further = random.fork('further 396');
@@ -134,6 +141,12 @@ function pickMain(random: Random): Features {
   const features = { ...noFeatures, ...pickOrdinary(random), oneWay: share < 0.11 };
   // With this name, no seed of an older mutant has snapshots.
   return { ...features, snapshots: features.jobs && random.fork('snapshots 490').chance(0.2) };
+}
+
+function pickForMoves(random: Random): Features {
+  const [domains, processes, schedules] = [random.chance(0.7), random.chance(0.35), random.chance(0.1)];
+  const others = { secrets: random.chance(0.25), jobs: random.chance(0.15) };
+  return { ...noFeatures, ...others, moves: true, domains, processes, schedules };
 }
 
 /** Most users have this setup. */

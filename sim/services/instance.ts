@@ -81,6 +81,7 @@ export class SimInstance implements Instance {
     const slotChecker = new SimSlotChecker(this);
     this.disk = this.world.mount(this.name, host, (change, path) => {
       this.checker.diskChanged(change, path);
+      this.world.moves?.diskChanged(this, change, path);
       slotChecker.fileChanged(path);
     });
     this.tmpfs = this.world.mount(`${this.name}.run`, host, (_change, path) => slotChecker.fileChanged(path));
@@ -259,6 +260,7 @@ export class SimInstance implements Instance {
       unit: {
         jobs,
         runs,
+        ...(world.moves && { snapshots: world.moves.tasksOf(this, proc, () => this.guard) }),
         async restartReplicas(names) {
           for (const name of names) {
             if (isSlot(name)) web.restart(name, 'requested');

@@ -27,6 +27,7 @@ export class SimJobRunner implements JobRunner {
     const { random, sched } = world;
     this.running.set(plan.id, world.jobs.started(this.instance, plan));
     world.oneWay.starts(this.instance, world.release(plan.release), plan.name);
+    world.moves?.starts(this.instance, plan.name);
     this.lines.set(plan.id, [`migrating with ${plan.secrets.PASSWORD}`]);
     // A few jobs outlast every deadline of the leader.
     const ms = random.chance(0.01) ? 130_000 : random.pick([10, 100, 700, 1_500]);

@@ -131,6 +131,7 @@ export class SimProxy implements InstanceProxy {
     if (!isNew) return;
     world.trace.line(`${name} routes to ${serves ?? 'other hosts'}${isChecked ? '' : ' after its own check'}`);
     world.traffic.routed(this.instance);
+    world.moves?.routed(this.instance);
   }
 
   private reachable(upstream: Upstream | null): App | null {

@@ -110,6 +110,7 @@ export class SimReplicas implements Replicas {
     if (world.features.busy && flaw === null)
       this.schedule(name, random.int(5_000, 7_500), () => this.recycle(name, app));
     world.oneWay.starts(this.instance, release, name);
+    world.moves?.starts(this.instance, name);
     world.processes.started(this.instance, name, app);
     if (flaw === 'crashes' || flaw === 'healthy, then dead')
       this.schedule(name, lifeMs, () => this.crash(name, backoffMs));

@@ -1,5 +1,6 @@
 /** The entry point of the simulation of services. */
 import '../world/abort.ts';
+import { startMoves } from '../moves/story.ts';
 import { runSeeds } from '../seeds.ts';
 import type { RunResult } from '../world/world.ts';
 import { findPending } from './convergence.ts';
@@ -19,14 +20,17 @@ function runSeed(seed: number, keepLines: boolean): RunResult {
     if (!sched.actor().dead) world.violate('internal', `unhandled rejection: ${thrown}`);
   };
   process.on('unhandledRejection', onRejection);
-  startStory(world);
-  planFaults(world);
-  planDamage(world);
+  const moves = world.features.moves ? startMoves(world) : null;
+  if (moves === null) {
+    startStory(world);
+    planFaults(world);
+    planDamage(world);
+  }
   if (world.features.domains) world.traffic.start();
   let unsettled = 'nothing has run';
   const tick = (): void => {
     world.tick();
-    unsettled = findPending(world);
+    unsettled = moves?.findPending() || findPending(world);
     world.after(1_000, tick);
   };
   world.after(1_000, tick);

@@ -1,4 +1,4 @@
-/** A model of the service manager's runs of schedules, for one instance in one boot. */
+/** A model of the service manager's runs of schedules and one-off commands, for one instance in one boot. */
 
 import type { RunPlan, RunRunner } from '../../src/guard/service/ports.ts';
 import { runStopMs, timedOut } from '../../src/guard/service/requests/runs.ts';
@@ -26,10 +26,17 @@ export class SimRunRunner implements RunRunner {
     if (this.proc.dead) return;
     const { world } = this.instance;
     const { random, sched } = world;
-    this.running.set(plan.id, world.schedules.started(this.instance, plan));
+    const oneOff: Run = {
+      schedule: plan.name,
+      release: plan.release,
+      hostId: this.instance.host.id,
+      result: 'unknown',
+    };
+    this.running.set(plan.id, plan.schedule === null ? oneOff : world.schedules.started(this.instance, plan));
     world.oneWay.starts(this.instance, world.release(plan.release), plan.name);
+    world.moves?.starts(this.instance, plan.name);
     // The long ones last through a deployment, the next due time, or their timeout.
-    const ms = random.pick([10, 700, 700, 5_000, 5_000, 70_000, 200_000]);
+    const ms = random.pick(plan.schedule === null ? [10, 700, 15_000] : [10, 700, 700, 5_000, 5_000, 70_000, 200_000]);
     const timeoutMs = plan.schedule?.timeoutMs ?? Infinity;
     const exit = ms > timeoutMs ? timedOut : exitWith('itself', Number(random.chance(0.15)));
     sched.after(this.proc, Math.min(ms, timeoutMs + runStopMs), () => this.end(plan.id, exit));

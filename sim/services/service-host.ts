@@ -8,10 +8,13 @@ import { runStatus } from '../../src/guard/service/requests/runs.ts';
 import { applySecretCommand } from '../../src/guard/service/requests/secret-commands.ts';
 import { readBeside } from '../../src/guard/service/slots/slots.ts';
 import { routeTraffic } from '../../src/guard/service/slots/traffic.ts';
+import { readTaskStatus } from '../../src/guard/snapshots/marks.ts';
+import { snapshotTaskStatus } from '../../src/guard/snapshots/requests.ts';
 import { defaultProxySettings } from '../../src/ports/proxy.ts';
 import { postgres } from '../../src/services/databases.ts';
 import { deploymentJob } from '../../src/services/job.ts';
 import type { HostProxy, RequestEntry, ServiceHost, Upstream } from '../../src/services/service-host.ts';
+import { clockOf } from '../world/ports.ts';
 import type { Proc } from '../world/scheduler.ts';
 import { upstreams } from './applications.ts';
 import { furtherPortsOf } from './inner-port.ts';
@@ -90,6 +93,9 @@ export function serviceHostOf(host: Host, proc: Proc): ServiceHost {
     job: (name, updateId, kind) =>
       host.instance(name).enqueue(proc, (guard) => jobStatus(guard, deploymentJob(updateId, kind))),
     run: (name, id) => host.instance(name).enqueue(proc, (guard) => runStatus(guard, id)),
+    snapshotTask: async (name, id) =>
+      readTaskStatus(filesOf(name), id, clockOf(host.world, host, proc).nowMs()) ??
+      host.instance(name).enqueue(proc, (guard) => snapshotTaskStatus(guard, id)),
     secrets: (name, command, request) =>
       host.instance(name).enqueue(proc, async (guard) => applySecretCommand(guard, command, request)),
     execCheck: async (name, _timeoutMs, replica = '') => host.instance(name).replicas.illness(replica),

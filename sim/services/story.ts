@@ -205,12 +205,17 @@ function pickHistory(world: World, service: string): void {
   const current = newRelease(world, service, 'v2', hosts, random.chance(0.1) ? pickFlaw(world) : null);
   const hasJustJoined =
     world.hosts.length === 4 && hosts === everywhere && world.features.quorum === 0 && random.chance(0.5);
-  provision(world, previous, current, hasJustJoined ? 'n4' : undefined);
+  provision(world, previous, current, hasJustJoined ? { joined: 'n4' } : {});
 }
 
-/** Prepares the state after two deployments. The host `joined` has missed them. */
-export function provision(world: World, previous: Release, current: Release, joined?: string): void {
-  const { name: service, hosts } = current.spec;
+/** Prepares the state after two deployments. The host `joined` has missed them. `hosts` defaults to the manifest's. */
+export function provision(
+  world: World,
+  previous: Release,
+  current: Release,
+  { joined, hosts = current.spec.hosts }: { joined?: string; hosts?: Placement } = {},
+): void {
+  const { name: service } = current.spec;
   for (const host of world.hosts)
     if (host.id !== joined && matchesPlacement(hosts, host.asMember()))
       host.instance(service).provision(previous, current);

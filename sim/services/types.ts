@@ -33,6 +33,7 @@ import type {
   QuorumResult,
   Upstream,
 } from '../../src/services/service-host.ts';
+import type { Moves } from '../moves/types.ts';
 import type { SimDisk } from '../world/disk.ts';
 import type { Network } from '../world/network.ts';
 import type { Random } from '../world/random.ts';
@@ -42,29 +43,7 @@ import type { Trace } from '../world/trace.ts';
 import type { Violation } from '../world/types.ts';
 import type { Flaw, Release } from './applications.ts';
 import type { Features } from './features.ts';
-
-/** The leader sends a command, a process on trial starts or passes its first check, or other work begins. */
-export type Moment =
-  | InstanceCommand
-  | 'request'
-  | 'approval'
-  | 'start'
-  | 'healthy'
-  | 'starts beside'
-  | 'healthy beside'
-  | 'gets requests'
-  | 'watched'
-  | 'watch rolls back'
-  | 'page broken'
-  | 'job runs'
-  | 'draining'
-  | 'upload'
-  | 'import'
-  | 'singleton starts'
-  | 'singleton stops'
-  | 'run runs'
-  | 'nearly due'
-  | 'at rest';
+import type { Moment } from './moments.ts';
 
 /** For the action 'secrets', `password` is the new plain text. Without it, the user removes the secret. */
 export type UserRequest = DeployRequest & { password?: string };
@@ -140,6 +119,8 @@ export interface World {
   tick(): void;
   /** By default, any voter may win. */
   elect(candidates?: Host[]): void;
+  /** Only in sim/moves/. */
+  moves?: Moves<Instance, Daemon>;
   /** Only in sim/reboots/. */
   rebootHostOf?(host: Host, proc: Proc): RebootHost;
 }

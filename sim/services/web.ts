@@ -150,6 +150,7 @@ export class SimWeb implements Web {
     this.apps.set(unit, app);
     world.members.started(this.instance, app);
     world.oneWay.starts(this.instance, release, unit);
+    world.moves?.starts(this.instance, unit);
     // As in the journal, the lines of earlier starts stay.
     const write = (line: string) => output.set(release.hash, [...(output.get(release.hash) ?? []), line].slice(-3));
     if (password !== undefined) write(`connecting with ${password}`);

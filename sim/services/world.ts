@@ -31,9 +31,9 @@ import { SimTrafficChecker } from './check-traffic.ts';
 import { type Features, featuresOf } from './features.ts';
 import { SimHost } from './host.ts';
 import { SimImpact } from './impact.ts';
+import type { Moment } from './moments.ts';
 import { SimQuorum } from './quorum.ts';
 import { SimSnapshots } from './snapshots.ts';
-import type { Snapshots } from './types.ts';
 import {
   type ClusterChecker,
   type Daemon,
@@ -42,7 +42,6 @@ import {
   type Impact,
   type Instance,
   type JobChecker,
-  type Moment,
   type OneWayChecker,
   type OverlapChecker,
   type ProcessChecker,
@@ -53,6 +52,7 @@ import {
   type ScheduleChecker,
   type SecretChecker,
   type SmokeChecker,
+  type Snapshots,
   type TrafficChecker,
   type World,
 } from './types.ts';
@@ -124,7 +124,9 @@ export class SimWorld implements World {
     this.wallOffsetMs = this.features.schedules ? 120_000 - random.int(300, 3_000) : 0;
     this.slowWork = random.fork('copies');
     this.copies =
-      !fixed && this.slowWork.chance(0.15) ? this.slowWork.pick(['damaged', 'damaged', 'writable']) : 'intact';
+      !fixed && !this.features.moves && this.slowWork.chance(0.15)
+        ? this.slowWork.pick(['damaged', 'damaged', 'writable'])
+        : 'intact';
     this.trace = trace;
     this.sched = sched;
     this.net = net;
@@ -136,13 +138,13 @@ export class SimWorld implements World {
       0,
       !fixed && random.chance(0.15) ? random.pick([2, 2, 2, 3]) : (fixed?.services ?? 1),
     );
-    const { balancer, labels, processes, schedules, domains, quorum, oneWay } = this.features;
-    const fewest = balancer !== null || labels || processes ? 2 : 1;
+    const { balancer, labels, processes, schedules, domains, quorum, oneWay, moves } = this.features;
+    const fewest = balancer !== null || labels || processes || moves ? 2 : 1;
     const length =
       (this.features.oneServer ? 1 : fixed?.hosts) ??
       (quorum > 0
         ? quorum + Number(quorum < 5 && random.chance(0.1))
-        : random.pick(random.chance(schedules || domains || oneWay ? 0.35 : 0.18) ? [3, 3, 4] : [fewest, 2]));
+        : random.pick(random.chance(schedules || domains || oneWay || moves ? 0.35 : 0.18) ? [3, 3, 4] : [fewest, 2]));
     const voters = fixed ? 3 : random.pick([1, 3, 3]);
     this.hosts = Array.from({ length }, (_, at) => new SimHost(this, `n${at + 1}`, at < voters ? 'voter' : 'worker'));
     this.allHosts = [...this.hosts];
