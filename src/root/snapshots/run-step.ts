@@ -10,7 +10,13 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { ClusterError } from '../../errors.ts';
 import { followStep } from '../../services/snapshots/follow-step.ts';
-import { hasSocket, type RunStep, type StepInput, type StepWatch } from '../../services/snapshots/steps.ts';
+import {
+  hasSocket,
+  type RunStep,
+  type StepInput,
+  type StepName,
+  type StepWatch,
+} from '../../services/snapshots/steps.ts';
 import { streamSocket } from '../../systemd/service-paths.ts';
 import { showUnit } from '../../systemd/systemctl.ts';
 import { formatSocket, type UnitHost, unitFile, writeUnit } from '../service/derived-unit.ts';
@@ -55,14 +61,17 @@ export function createStepRunner(host: UnitHost, id: string): RunStep {
   };
 }
 
+/** Only a collection frees the buffers of a stream, so frequent ones save such a step 55 MB. */
+const semiSpaceMbOf = (step: StepName): number => (hasSocket(step) ? 1 : 4);
+
 /** It follows an operator's drop-ins, because each other command of the unit would get the streams too. */
-const formatProgram = (step: string, task: string, dir: string): string => `[Unit]
+const formatProgram = (step: StepName, task: string, dir: string): string => `[Unit]
 Description=%i: ${step} (claudecluster snapshot)
 BindsTo=${task}
 [Service]
 Type=exec
 ${['Condition', 'StartPre', 'Start', 'StartPost', 'Stop', 'StopPost'].map((name) => `Exec${name}=`).join('\n')}
-ExecStart=/usr/lib/claudecluster/node --v8-pool-size=1 --max-semi-space-size=4 /usr/lib/claudecluster/snapshot-step.js
+ExecStart=/usr/lib/claudecluster/node --v8-pool-size=1 --max-semi-space-size=${semiSpaceMbOf(step)} /usr/lib/claudecluster/snapshot-step.js
 ${streams.map((name, fd) => `Standard${name}=file:${dir}/${fd}`).join('\n')}
 Environment=TMPDIR=/var/tmp
 SuccessExitStatus=
