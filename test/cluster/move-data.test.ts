@@ -147,7 +147,8 @@ it('a copy keeps odd names, modes, times, links, holes and empty directories, an
   fs.linkSync(at('-rf'), at('a/hard'));
   fs.symlinkSync('/nowhere', at('dangling'));
   execFileSync('mkfifo', [join(state, 'pipe')]);
-  execFileSync('truncate', ['-s', '64M', join(state, 'holes')]);
+  fs.writeFileSync(at('holes'), '');
+  fs.truncateSync(at('holes'), 64 << 20);
   fs.chmodSync(at('closed/kept'), 0o400);
   fs.chmodSync(at('closed'), 0o500);
   await copy();

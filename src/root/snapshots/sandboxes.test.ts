@@ -37,7 +37,8 @@ it("a move's sender starts on a sealed host without the guard, and has no secret
   cpSync(join(repoRoot, 'packaging/files/systemd'), join(root, 'usr/lib/systemd/system'), { recursive: true });
   const host = { paths: servicePaths(hostPaths(root), 'shop'), disk: createDisk(), systemctl: async () => '' };
   const order = { pass: 'last', to: 'n2', bootId: '', inode: '' } as const;
-  const { unit, dirs } = await prepareSandbox(host, { step: 'send', order, dirs: { state: root } }, tempDir('sandbox'));
+  const input: StepInput<'send'> = { step: 'send', order, dirs: { state: root } };
+  const { unit, dirs } = await prepareSandbox(host, input as StepInput, tempDir('sandbox'));
   const lines = unit.join('\n').split('\n');
   expect(lines.filter((line) => /^(Condition|Wants|After|\w+Credential|Bind)/.test(line))).toEqual([
     'BindReadOnlyPaths=/usr /bin /lib -/lib64',
