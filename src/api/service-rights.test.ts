@@ -106,6 +106,7 @@ const table: Row[] = [
   ['FinishBuild', json({ service: 'shop', id: buildId, nodeId: 'n2' }), 'ci'],
   ['FinishBuild', json({ service: 'blog', id: buildId, nodeId: 'n2' }), ''],
   ['RunBuild', { request: JSON.stringify({ service: 'blog', id: buildId }) }, ''],
+  ['ReadMovingData', { request: JSON.stringify({ service: 'shop', sender: buildId }) }, ''],
   ['OpenSession', json({ csr: 'x', renews: true }), 'ci'],
   ['OpenSession', json({ csr: 'x' }), ''],
   ['Tunnel', { nodeId: 'n1' }, 'ci'],
