@@ -5,8 +5,10 @@ import type { MethodDefinition } from '@grpc/grpc-js';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import { auditInMemory } from '../../test/support/audit.ts';
 import { shopSpec } from '../../test/support/fake-services.ts';
-import { createFixture, type Fixture, methodRoles, tlsFor } from '../../test/support/grpc-fixture.ts';
+import { createFixture, type Fixture, methodRoles, silentLogger, tlsFor } from '../../test/support/grpc-fixture.ts';
+import { systemClock } from '../adapters/system-clock.ts';
 import type { AuditEvent } from '../agent/audit/line.ts';
+import { createMoveRelay, type MoveRelay } from '../agent/services/commands/move-relay.ts';
 import { fakeStatus } from '../client/testing/documents.ts';
 import {
   fakeDeployment,
@@ -139,6 +141,14 @@ let fixture: Fixture;
 let callers: Record<'ci' | 'worker' | 'viewer', Channel>;
 const audited: AuditEvent[] = [];
 
+/** The target of its move is none of the callers. */
+function relayToAnotherNode(): MoveRelay {
+  const deps = { nodeId: 'n1', host: {}, clock: systemClock, logger: silentLogger };
+  const relay = createMoveRelay({ ...deps, openStream: () => expect.unreachable() });
+  relay.begin('shop', buildId, { does: 'send', move: buildId, pass: 'hot', to: 'n9' });
+  return relay;
+}
+
 beforeAll(async () => {
   fixture = await createFixture();
   const worker = async () => ({ role: 'worker', approved: true, leader: 'n1' }) as const;
@@ -157,6 +167,7 @@ beforeAll(async () => {
       mayFetch: async (_, service) => service === 'shop',
       serveTransfer: async () => ({ exitCode: 0, stderr: '' }),
       finishPush: async () => {},
+      admitMove: relayToAnotherNode().admit,
     },
     workers: {
       Attach: (call: { end(): void }) => call.end(),
