@@ -1,13 +1,13 @@
 /** `nodes retire` replaces the only server, under writes to its address. Each test continues from the one before. */
 import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import { parse, stringify } from 'yaml';
 import { generateOnce } from '../apps/support/project.ts';
 import { repoRoot } from '../support/cli.ts';
 import { busyboxImage, programFiles, writeImage } from '../support/images.ts';
 import { readDocument } from '../support/manual.ts';
-import { etcdMembers, state } from './support/cluster.ts';
+import { etcdMembers, state, statusOf } from './support/cluster.ts';
 import { offerPackages } from './support/debian-archive.ts';
 import { fetchFrom, localSite, renewCertificate, type Site, servedSerial } from './support/domains.ts';
 import type { Fleet } from './support/fleet.ts';
@@ -93,7 +93,7 @@ async function writeParts(): Promise<void> {
 async function withShoppers({ address }: Host, work: () => Promise<unknown>): Promise<string[]> {
   const sites = domains.map((domain) => ({ domain, onlyApi: domain !== shop.domain }));
   const program = new URL('../apps/support/shoppers-main.js', import.meta.url);
-  const options = { address, ca: shop.ca, sites };
+  const options = { address, ca: shop.ca, sites, everyMs: 1_000 };
   const result = await withClient<Record<'accepted' | 'failures', string[]>>(fleet, program, options, work);
   process.stdout.write(`${result.accepted.length} orders were accepted, and ${result.failures.length} failed\n`);
   for (const domain of domains) expect(result.accepted.join()).toContain(`${domain}/`);
@@ -135,7 +135,6 @@ beforeAll(async () => {
   await client(laptop, 'secrets set ledger API_KEY --yes', 0, { input: 'tulip-4711', cwd: 'ledger' });
   for (const name of ['api', 'site', 'ledger', 'notes']) await cc(`deploy ${name} --yes`);
   shop = await localSite(old, 'shop.test');
-  await eventually(() => visit(old, 'notes.test', '/')).toContain('host1');
   pointAt(laptop, domains, old.address);
 }, 2 * timeoutMs);
 afterAll(async () => {
@@ -144,7 +143,9 @@ afterAll(async () => {
 });
 
 it('setup adds the new server, and one refused service keeps all others where they are', async () => {
+  await eventually(() => visit(old, 'notes.test', '/')).toContain('host1');
   const envFile = join(old.root, 'etc/claudecluster/services/notes.env');
+  mkdirSync(dirname(envFile), { recursive: true });
   const failures = await withShoppers(old, async () => {
     await cc('setup root@host2 --name prod --yes');
     await cc('operator create ci --role deployer > ci.yaml');
@@ -205,16 +206,22 @@ it('the old server is a worker without the store and the keys of the CAs', async
   expect(await visit(old, 'ledger.test', '/')).toBe('host2 tulip-4711');
 });
 
-it('setup, deployments, certificates and an update work while the old server forwards', async () => {
+it('setup, deployments and certificates work while the old server forwards', async () => {
   const failures = await withShoppers(old, async () => {
     expect(await cc('setup root@host1 root@host2 --yes')).toContain('prod is up to date');
     await deployLedger('2.0.0');
     await renewCertificate([fresh, old], 'ledger.test');
     for (const host of [old, fresh]) await host.ok(['claudecluster', 'node', 'renew']);
-    await fresh.ok(['claudecluster', 'update', '/packages/good-1.tar.gz', '--yes'], { timeoutMs });
   });
   expect(failures).toEqual([]);
   expect(await servedSerial(old, 'ledger.test')).toBe(await servedSerial(fresh, 'ledger.test'));
+});
+
+it('both servers take an update while the old one forwards', async () => {
+  await laptop.installClient('99.0.0');
+  expect(await withShoppers(old, () => cc('setup --yes'))).toEqual([]);
+  const { nodes } = await statusOf(fresh);
+  expect(nodes.map(({ role, release }) => `${role} ${release?.version}`)).toEqual(['worker 99.0.0', 'voter 99.0.0']);
 });
 
 it('the second run removes the node only after DNS has changed and the root key is stored', async () => {

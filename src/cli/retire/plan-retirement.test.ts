@@ -238,6 +238,11 @@ describe('a retirement changes nothing', () => {
       /nodes remove host3/,
     ],
     ['while the target is down', [(one) => (recordOf(one, 2).status = 'offline')], /^offline/],
+    [
+      'if a shared service would lose the target of its route',
+      [onBoth([{}, {}], { routes: { '/api': 'shop' } })],
+      /docs would stay on host1 without shop/,
+    ],
     ['during an update', [(one) => (one.status.update = { id: 'u-1', state: 'running' } as never)], /u-1 is running/],
     ['during a CA rotation', [(one) => (one.status.cas = { id: '', step: 'trust' } as never)], /ca rotate/],
     [

@@ -43,7 +43,20 @@ export function fateOf(cluster: Cluster, service: ServiceView, from: string, to:
     const next = `to keep the data of ${from}, set ${hostsLine([from])} in claudecluster.yaml; to keep that of ${listText(others)}, set ${hostsLine(others)}. Deploy, and run this command again`;
     return refused('move', from, seen, 'data on one side', next);
   }
-  return refuseShared(service, from, others) ?? { kind: 'shared', others };
+  return refuseCaller(cluster, service, from) ?? refuseShared(service, from, others) ?? { kind: 'shared', others };
+}
+
+/** A proxy reaches only the services of its own host, so the visitors of this one would get 503 after the move. */
+function refuseCaller(
+  cluster: Cluster,
+  { name, stopped, uses = {}, routes = {} }: ServiceView,
+  from: string,
+): Fate | null {
+  const called = [...Object.values(uses), ...Object.values(routes)];
+  const leaving = cluster.services.find((one) => called.includes(one.name) && hostsOf(cluster, one).join() === from);
+  if (stopped || leaving === undefined) return null;
+  const next = `set ${hostsLine([from])} in the claudecluster.yaml of ${name} and deploy, so that both move together`;
+  return refused('target', from, `${name} would stay on ${from} without ${leaving.name}`, 'both on one host', next);
 }
 
 /** Another host must have the release and the secrets, and run every process. */

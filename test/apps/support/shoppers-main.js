@@ -7,8 +7,8 @@ import { request } from 'node:https';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-/** @type {{ address: string, ca: string, sites: { domain: string, auth?: string, onlyApi?: boolean }[] }} */
-const { address, ca, sites } = JSON.parse(process.argv[2] ?? '');
+/** @type {{ address: string, ca: string, everyMs?: number, sites: { domain: string, auth?: string, onlyApi?: boolean }[] }} */
+const { address, ca, everyMs = 200, sites } = JSON.parse(process.argv[2] ?? '');
 /** @type {{ accepted: string[], failures: string[] }} */
 const result = { accepted: [], failures: [] };
 
@@ -39,7 +39,7 @@ console.log('started');
 const visits = [];
 while (!process.stdin.readableEnded) {
   visits.push(...sites.map(shop));
-  await sleep(200);
+  await sleep(everyMs);
 }
 await Promise.all(visits);
 console.log(JSON.stringify(result));
