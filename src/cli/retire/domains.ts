@@ -10,8 +10,9 @@ export interface DomainState {
   name: string;
   /** 'elsewhere': it has an address of no server that setup knows, such as a CDN's. */
   leadsTo: 'old' | 'new' | 'elsewhere' | 'unresolved';
-  /** Its records now. With 'old', only those of the old server. */
+  /** Its records now, and those of them that lead to the old server. */
   addresses: string[];
+  stale: string[];
   ttlMs: number;
   /** The node that serves it afterwards, and the addresses for its records. They may be unknown. */
   nodeId: string;
@@ -71,12 +72,13 @@ export function judgeDomains(situation: Situation): DomainState[] {
     const known = {
       name,
       addresses: all,
+      stale,
       ttlMs: dns[name]?.ttlMs ?? 0,
       nodeId,
       wanted: wantedOf(situation, nodeId, stale),
     };
     if (all.length === 0) return { ...known, leadsTo: 'unresolved' };
-    if (stale.length > 0) return { ...known, leadsTo: 'old', addresses: stale };
+    if (stale.length > 0) return { ...known, leadsTo: 'old' };
     return { ...known, leadsTo: all.every(isNew) ? 'new' : 'elsewhere' };
   });
 }
@@ -84,13 +86,14 @@ export function judgeDomains(situation: Situation): DomainState[] {
 const recordType = (address: string): string => (isIP(address) === 6 ? 'AAAA' : 'A');
 
 /** What the user changes for a domain that does not lead to its new server. */
-export function dnsAdvice({ name, leadsTo, addresses, nodeId, wanted }: DomainState): string {
+export function dnsAdvice({ name, leadsTo, addresses, stale, nodeId, wanted }: DomainState): string {
   const place = listText(wanted) || `the public address of ${nodeId}`;
   if (leadsTo === 'elsewhere') return `point the CDN, load balancer or NAT in front of ${name} at ${place}`;
   if (leadsTo !== 'old' || wanted.length === 0) return `point ${name} at ${place}`;
-  const changes = addresses.map((address) => {
+  const missing = wanted.filter((one) => !addresses.includes(one));
+  const changes = stale.map((address) => {
     const type = recordType(address);
-    const replacement = wanted.find((one) => recordType(one) === type);
+    const replacement = missing.find((one) => recordType(one) === type);
     return replacement ? `change ${type} ${address} to ${replacement}` : `delete ${type} ${address}`;
   });
   const isReplaced = wanted.some((one) => addresses.some((address) => recordType(address) === recordType(one)));

@@ -282,8 +282,9 @@ describe('the removal waits', () => {
       'for a forgotten AAAA record',
       [ipv6, resolvesTo('203.0.113.2', '2001:DB8::1')],
       'skipDnsCheck',
-      /delete AAAA 2001:db8::1$/,
+      /shop.example, delete AAAA 2001:db8::1$/,
     ],
+    ['for an only AAAA record', [ipv6, resolvesTo('2001:db8::1')], 'skipDnsCheck', /add A 203.0.113.2 and delete AAAA/],
     ['for a private record', [resolvesTo('10.0.0.1')], 'skipDnsCheck', /change A 10.0.0.1 to 10.0.0.2$/],
     [
       'behind a CDN',

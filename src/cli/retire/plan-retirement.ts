@@ -189,7 +189,7 @@ function planRemoval(situation: Situation, domains: DomainState[], leftovers: Re
 }
 
 function refuseDomain(domain: DomainState, nodeId: string): Refusal[] {
-  const { name, leadsTo, addresses } = domain;
+  const { name, leadsTo, addresses, stale } = domain;
   const refuse = (seen: string, next: string): Refusal[] => [
     refusal('domain', nodeId, seen, `no visitors on ${nodeId}`, next),
   ];
@@ -197,7 +197,7 @@ function refuseDomain(domain: DomainState, nodeId: string): Refusal[] {
     case 'new':
       return [];
     case 'old':
-      return refuse(`${name} still resolves to ${nodeId} (${listText(addresses)})`, dnsAdvice(domain));
+      return refuse(`${name} still resolves to ${nodeId} (${listText(stale)})`, dnsAdvice(domain));
     case 'elsewhere':
       return refuse(
         `${name} resolves to ${listText(addresses)}, which may pass its visitors to ${nodeId}`,
