@@ -3,11 +3,12 @@ import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import { parse, stringify } from 'yaml';
+import type { ClusterStatus } from '../../src/cluster/control/status.ts';
 import { generateOnce } from '../apps/support/project.ts';
 import { repoRoot } from '../support/cli.ts';
 import { busyboxImage, programFiles, writeImage } from '../support/images.ts';
 import { readDocument } from '../support/manual.ts';
-import { etcdMembers, state, statusOf } from './support/cluster.ts';
+import { etcdMembers, state } from './support/cluster.ts';
 import { offerPackages } from './support/debian-archive.ts';
 import { fetchFrom, localSite, renewCertificate, type Site, servedSerial } from './support/domains.ts';
 import type { Fleet } from './support/fleet.ts';
@@ -220,7 +221,7 @@ it('setup, deployments and certificates work while the old server forwards', asy
 it('both servers take an update while the old one forwards', async () => {
   await laptop.installClient('99.0.0');
   expect(await withShoppers(old, () => cc('setup --yes'))).toEqual([]);
-  const { nodes } = await statusOf(fresh);
+  const { nodes }: ClusterStatus = JSON.parse(await fresh.ok(['claudecluster', 'status', '--json']));
   expect(nodes.map(({ role, release }) => `${role} ${release?.version}`)).toEqual(['worker 99.0.0', 'voter 99.0.0']);
 });
 

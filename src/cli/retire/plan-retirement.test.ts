@@ -13,7 +13,7 @@ import type { Server, Situation } from './situation.ts';
 import { handedOverLines, planLines } from './text.ts';
 
 const nowMs = Date.parse('2027-01-04T12:00:00Z');
-const release = { ...own, version: '0.9.0' };
+const release = { ...own, version: '0.9.0', gitCommit: '' };
 const mark = { clusterId: 'one', to: 'host2', wasVoter: true };
 
 const record = (number: number, role: NodeRole): NodeStatusView => ({
