@@ -4,6 +4,7 @@ import { appendFileSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { createRequire } from 'node:module';
 import { hostname } from 'node:os';
+import { setTimeout } from 'node:timers/promises';
 import { promisify } from 'node:util';
 
 // The types of Node.js 20 lack it.
@@ -42,6 +43,7 @@ async function serve() {
 
   createServer(async ({ url = '' }, response) => {
     const id = /^\/add\/([\w-]+)$/.exec(url)?.[1];
+    if (url === '/slow') await setTimeout(10_000);
     try {
       response.end(id ? await add(id) : url === '/entries' ? JSON.stringify(await list()) : hostname());
     } catch (thrown) {

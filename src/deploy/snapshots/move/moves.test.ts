@@ -158,6 +158,18 @@ describe('a move', () => {
     expect(events.join()).not.toContain('DESPITE');
   });
 
+  it('can return while the old host still retires its instance', async () => {
+    const { world, move, plan } = await setUp();
+    let retires = true;
+    intercept(world, 'h2', 'commit', () => retires && Promise.reject(new ClusterError('unavailable', 'not yet')));
+    await move();
+    while (world.host('h2').report('shop').trial === null) await world.clock.pass(100);
+
+    expect((await plan({ to: 'h2' })).refusals).toEqual([]);
+    retires = false;
+    expect(await move({ to: 'h2' })).toMatchObject({ phase: 'moved' });
+  });
+
   it('leaves a stopped service stopped', async () => {
     const { world, data, events, move } = await setUp();
     await world.run({ action: 'stop' });

@@ -234,7 +234,8 @@ function refuseTarget({ definition: { name }, source, target }: CopiedPart): Ref
   const found = survey.obstacles.map(({ seen, next }) =>
     refusal('move', nodeId, seen, 'a host that can take the data', next),
   );
-  if (report.trial !== null || !['absent', 'stopped'].includes(report.state)) {
+  // A former host may be retiring its instance just now, and runs nothing meanwhile.
+  if (!report.sealed && (report.trial !== null || !['absent', 'stopped'].includes(report.state))) {
     const next = `deploy it with ${hostsLine([source.node.nodeId])} first`;
     found.push(refusal('move', nodeId, `${name} still runs on ${nodeId}`, 'a host without it', next));
   } else if (survey.files > 0) {
