@@ -165,6 +165,44 @@ it('a copy keeps odd names, modes, times, links, holes and empty directories, an
   expect(describeTree(partial)).toEqual(describeTree(state));
 });
 
+it('a copy keeps extended attributes, also of read-only files, and follows their changes', async () => {
+  const { source, copy, partial } = await createRoute();
+  const python = (cwd: string, script: string): string =>
+    execFileSync('python3', ['-c', `import os\n${script}`], { cwd, encoding: 'utf8' });
+  const list = `print([(name, [(key, os.getxattr(name, key)) for key in sorted(os.listxattr(name))])
+    for name in ('directory', 'file', 'read-only')])`;
+  writeFiles(source.state, { file: 'data', 'read-only': 'data' });
+  fs.mkdirSync(join(source.state, 'directory'));
+  const setAll = (value: string): string => `for name in ('directory', 'file', 'read-only'):
+    os.chmod(name, 0o700)
+    os.setxattr(name, 'user.type', b'${value}' * 20)
+    os.chmod(name, 0o700 if name == 'file' else 0o500)`;
+  python(source.state, `os.setxattr('file', 'user.removed', b'1')\n${setAll('old')}`);
+  await copy();
+  expect(python(partial, list)).toBe(python(source.state, list));
+
+  python(source.state, `os.removexattr('file', 'user.removed')\n${setAll('new')}`);
+  await copy();
+  expect(python(partial, list)).toBe(python(source.state, list));
+});
+
+it('a hot pass succeeds while the service changes extended attributes and deletes their files', async () => {
+  const { source, copy } = await createRoute();
+  // rsync lists only a checksum of a long value, and reads the value again later.
+  const churn = `import itertools, os
+for n in itertools.count():
+    open(f'f{n}', 'w').close()
+    os.setxattr(f'f{n}', 'user.id', os.urandom(100))
+    if n >= 300:
+        os.setxattr(f'f{n - 100}', 'user.id', os.urandom(200))
+        os.removexattr(f'f{n - 200}', 'user.id')
+        os.remove(f'f{n - 300}')`;
+  const service = spawn('python3', ['-c', churn], { cwd: source.state });
+  onTestFinished(() => void service.kill());
+  await eventually('the first files', () => fs.readdirSync(source.state).length > 250);
+  for (let count = 0; count < 3; count += 1) await expect(copy()).resolves.toBeDefined();
+});
+
 it('the last pass has each write that rsync alone would miss, and reads no file that has stayed the same', async () => {
   const { source, target, copy, partial } = await createRoute();
   const { state } = source;

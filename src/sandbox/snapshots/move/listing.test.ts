@@ -111,3 +111,8 @@ it.each([
 ] as const)('a %s pass whose rsync ends with %s and %j fails with %s', (pass, code, problem, failure) => {
   expect(judgeRsync(pass, code, problem, '')?.code).toBe(failure);
 });
+
+it('a target without extended attributes fails a pass, and the error names the remedy', () => {
+  const problem = 'rsync: [receiver] rsync_xal_set: lsetxattr("a","user.id") failed: Operation not supported (95)';
+  expect(judgeRsync('hot', 23, problem, '')?.detail.next).toContain('a file system with extended attributes');
+});

@@ -18,7 +18,7 @@ export const directoryOf: Record<Part, string> = { files: '.', postgres: rootOf(
  * PostgreSQL changes a few pages of large files, so its files change in place. That would corrupt a file behind a hard
  * link, and a hole in its log could fail a write, so its copy gets neither.
  */
-const lettersOf: Record<Part, string> = { files: '-rlptHS', postgres: '-rlpt' };
+const lettersOf: Record<Part, string> = { files: '-rlptHSX', postgres: '-rlpt' };
 const common = ['--specials', '--numeric-ids'];
 
 /** The receiver contributes only the letters with which rsync announces its features. */
@@ -46,9 +46,9 @@ export function receiverArgs(part: Part, hasPostgres: boolean): string[] {
 /** 23 and 24 mean that some files were not copied. */
 const incomplete: unknown[] = [23, 24];
 const summary = /^rsync (error|warning): /;
-/** The service has deleted, replaced, shortened or rewritten a file while rsync read it. The next pass copies it. */
+/** The service has deleted or changed a file or its extended attributes while rsync read it. The next pass copies it. */
 const byChange =
-  /^(file|directory) has vanished: |failed verification -- update|: (No such file or directory|Not a directory|Is a directory|No data available|Too many levels of symbolic links|Invalid argument) \(\d+\)$/;
+  /^(file|directory) has vanished: |^failed to re-read xattr |failed verification -- update|: (No such file or directory|Not a directory|Is a directory|No data available|Too many levels of symbolic links|Invalid argument|Numerical result out of range) \(\d+\)$/;
 
 /** Returns why rsync has failed, or null. `problem` is the first of its errors that no change of a file explains. */
 export function judgeRsync(pass: Pass, code: number | string, problem: string, lastLine: string): ClusterError | null {
@@ -57,6 +57,10 @@ export function judgeRsync(pass: Pass, code: number | string, problem: string, l
   const seen = (problem || lastLine).slice(0, 500);
   if (/No space left|quota exceeded/.test(problem))
     return new ClusterError('disk', message, { seen, next: 'free up disk space on the target, and move again' });
+  if (/lsetxattr\(.*: Operation not supported/.test(problem)) {
+    const next = "put the target's data on a file system with extended attributes, and move again";
+    return new ClusterError('transfer-failed', message, { seen, next });
+  }
   const next = /Permission denied/.test(problem)
     ? "let the service's user read that file, and move again"
     : 'move again';
