@@ -3,6 +3,7 @@ import { hostAndPort } from '../../../base/address.ts';
 import { type Refusal, refusal } from '../../../base/refusal.ts';
 import type { NodeInfo } from '../../../ports/membership.ts';
 import { laterNeeds } from '../../../release/service-spec.ts';
+import { emptyRelease } from '../../../services/base-directory.ts';
 import { engines, packagesOf } from '../../../services/databases.ts';
 import { type GatherDeps, gather } from '../../1-gather/gather.ts';
 import type { DeployInput } from '../../1-gather/input.ts';
@@ -121,7 +122,11 @@ async function gatherPart(
   const asked = { requires: [], withData: false, withProxy, ...(packages.length > 0 && { packages }) };
   const facts = await deps.agents(target).call(service, 'facts', asked);
   const { refusals: startRefusals } = await planStart(deps, definition, target.nodeId);
-  return { definition, release, ...(from && { source: from }), target: { ...to, facts }, startRefusals };
+  const part = { definition, release, target: { ...to, facts }, startRefusals };
+  if (from === undefined) return part;
+  // A host describes `writable` only when asked about another release than its own.
+  const ofSource = { requires: [], withData: false, replacedBy: emptyRelease };
+  return { ...part, source: { ...from, facts: await deps.agents(from.node).call(service, 'facts', ofSource) } };
 }
 
 /**

@@ -445,6 +445,33 @@ describe('the plan of a move', () => {
     expect((await plan({ to })).refusals).toMatchObject([{ code }]);
   });
 
+  it('says that the databases get new ports and passwords', async () => {
+    const { surveys, plan } = await setUp();
+    expect((await plan()).notes.join()).not.toContain('password');
+
+    surveys.h2 = { data: { redis: true } };
+
+    expect((await plan()).notes).toContainEqual(
+      expect.stringContaining('the port and password of Redis change on h3. If shop has saved them'),
+    );
+  });
+
+  it('names the directories of `writable` whose written files stay behind', async () => {
+    const { world, plan } = await setUp();
+    const { facts } = world.host('h2');
+    const paths = ['logs', 'public/photos', 'tmp'];
+    const notes = async (): Promise<string[]> => (await plan()).notes.filter((note) => note.includes('`writable`'));
+
+    facts.writable = { paths, written: { files: [], unsearched: [] } };
+    expect(await notes()).toEqual([]);
+
+    facts.writable = { paths, written: { files: ['public/photos/cat.jpg'], unsearched: [] } };
+    expect(await notes()).toEqual([expect.stringContaining('has written in public/photos are not copied')]);
+
+    facts.writable = { paths };
+    expect(await notes()).toEqual([expect.stringContaining('has written in logs and public/photos are not copied')]);
+  });
+
   it('lists the packages that the target lacks', async () => {
     const { world, plan } = await setUp({ packages: ['imagemagick'] });
     world.host('h3').uninstalled.add('imagemagick');

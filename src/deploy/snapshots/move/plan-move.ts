@@ -5,10 +5,12 @@ import { deployCommand } from '../../../base/service-names.ts';
 import { withoutImageRoot } from '../../../ports/images.ts';
 import type { NodeInfo } from '../../../ports/membership.ts';
 import type { DataSurvey } from '../../../ports/moves.ts';
+import { namesText, visible } from '../../../project/manifest/field-types.ts';
 import { publicNames } from '../../../release/parts.ts';
 import { emptyRelease } from '../../../services/base-directory.ts';
 import { postgres, redis } from '../../../services/databases.ts';
 import type { HostFacts, InstanceReport } from '../../../services/messages.ts';
+import { isCache } from '../../../services/writable-paths.ts';
 import { hostsLine } from '../../2-preflight/data-notes.ts';
 import { summaryOf } from '../../hosts.ts';
 import type { Definition, KnownRelease } from '../../model/definition.ts';
@@ -25,17 +27,19 @@ export interface Side {
   survey: DataSurvey;
 }
 
+type SideWithFacts = Side & { facts: HostFacts };
+
 export interface Part {
   definition: Definition;
   release: KnownRelease;
   /** Absent if the target starts on its old copy. */
-  source?: Side;
-  target: Side & { facts: HostFacts };
+  source?: SideWithFacts;
+  target: SideWithFacts;
   /** What would refuse a start of the release on the target. */
   startRefusals: Refusal[];
 }
 
-type CopiedPart = Part & { source: Side };
+type CopiedPart = Part & { source: SideWithFacts };
 
 export interface MoveInput {
   service: string;
@@ -297,11 +301,21 @@ function refuseSpace({ nodeId }: NodeInfo, parts: CopiedPart[]): Refusal[] {
   ];
 }
 
+/** The directories of `writable` that have files of the service, or may have. Known caches do not count. */
+function writtenDirectories({ writable = { paths: [] } }: HostFacts): string[] {
+  const { paths, written } = writable;
+  if (written === undefined) return paths.filter((dir) => !isCache(dir));
+  const { files, unsearched } = written;
+  return paths.filter((dir) => unsearched.includes(dir) || files.some((file) => file.startsWith(`${dir}/`)));
+}
+
 function notesOf({ definition, release: { settings }, source, target }: CopiedPart): string[] {
   const { name, domains, hosts, snapshots, stopped } = definition;
   const [from, to] = [source.node.nodeId, target.node.nodeId];
   const isServing = hasWeb(settings) && !stopped;
   const hasNewLibc = source.survey.data.postgres && source.node.platform?.libc !== target.node.platform?.libc;
+  const databases = [postgres, redis].flatMap(({ kind, product }) => (source.survey.data[kind] ? product : []));
+  const written = writtenDirectories(source.facts).map((dir) => visible(dir));
   return [
     stopped && `${name} is stopped, and stays so. \`claudecluster start ${name}\` then starts it on ${to}`,
     isServing && domains && 'open WebSockets end at the stop, and their clients must connect again',
@@ -311,6 +325,10 @@ function notesOf({ definition, release: { settings }, source, target }: CopiedPa
     !stopped &&
       settings.schedule &&
       `a job of ${name} that runs at the stop is ended. Jobs that become due run on ${to}`,
+    databases.length > 0 &&
+      `the port and password of ${databases.join(' and ')} change on ${to}. If ${name} has saved them in a file, first make it read them from its variables`,
+    written.length > 0 &&
+      `any files that ${name} has written in ${namesText(written)} are not copied. To keep them, first deploy with their directory in \`data\` instead of \`writable\``,
     snapshots?.repository.startsWith('/') &&
       `the snapshots of ${name} are in ${snapshots.repository} on ${from}, which is not copied. Afterwards, run \`claudecluster snapshots setup ${name}\` to create a repository on ${to}`,
     hasNewLibc &&
