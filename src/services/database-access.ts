@@ -1,8 +1,8 @@
-/** The port and the password with which a service reaches its database. Both belong to the host, and not to the data. */
+/** The port and the password with which a service reaches its database. The host keeps both, apart from the data. */
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import { createDisk, readOrEmpty, removeDurable, writeTextAtomic } from '../base/files.ts';
-import { readFields } from '../base/strict-fields.ts';
+import { type Fields, isRecord, readFields } from '../base/strict-fields.ts';
 import { ClusterError } from '../errors.ts';
 import { byKind, type DatabaseKind, type Engine } from './databases.ts';
 
@@ -21,6 +21,10 @@ export interface DatabaseRunner {
   stop(): Promise<void>;
   /** Known after a start, unless the database has only its Unix socket. */
   access(): DatabaseAccess | undefined;
+  /** What its next start would use. Like `adopt`, it is absent where nodes share their ports. Never throws. */
+  storedAccess?(): DatabaseAccess | undefined;
+  /** Makes the next start use the login that a moved service had, unless that port is taken. Throws errno errors. */
+  adopt?(access: DatabaseAccess): void;
 }
 
 export type DatabaseRunners = Record<DatabaseKind, DatabaseRunner>;
@@ -45,8 +49,10 @@ export function storedPassword(engine: Engine, base: string): string | undefined
 }
 
 /** Reads a file with a `DatabaseAccess`. Never throws. */
-export function readAccess(file: string): DatabaseAccess | undefined {
-  const { port, password } = readFields(file);
+export const readAccess = (file: string): DatabaseAccess | undefined => parseAccess(readFields(file));
+
+export function parseAccess(value: unknown): DatabaseAccess | undefined {
+  const { port, password } = isRecord(value) ? value : ({} as Fields);
   return typeof port === 'number' && isPassword(password) ? { port, password } : undefined;
 }
 
@@ -78,7 +84,8 @@ export async function openAccess(engine: Engine, base: string, holder: PortHolde
   const file = passwordFile(engine, base);
   for (let tried = 0; tried < portsTried; tried += 1) {
     const port = claim();
-    if (await hold(port)) return { port, password: storedPassword(engine, base) ?? createPassword(file) };
+    if (await hold(port))
+      return { port, password: storedPassword(engine, base) ?? storePassword(engine, base, newPassword()) };
     log(`another program has port ${port}, so the ${engine.noun} gets a new port and a new password`);
     removeDurable(file, createDisk());
     release(port);
@@ -86,9 +93,9 @@ export async function openAccess(engine: Engine, base: string, holder: PortHolde
   throw new ClusterError('unavailable', `the ${engine.noun} cannot listen on ${databaseAddress}`);
 }
 
-function createPassword(file: string): string {
-  const password = newPassword();
+/** Returns it. Throws errno errors. */
+export function storePassword(engine: Engine, base: string, password: string): string {
   // The guard's own disk makes files readable for the daemon.
-  writeTextAtomic(file, password, createDisk(), 0o600);
+  writeTextAtomic(passwordFile(engine, base), password, createDisk(), 0o600);
   return password;
 }

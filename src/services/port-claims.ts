@@ -50,5 +50,18 @@ export function claimPort(
   throw new ClusterError('unavailable', `no port is free for ${owner}`, { next: `remove unused links from ${dir}` });
 }
 
+/** Gives the owner this port instead of its own. Returns false unless it is a free one of the range. Throws errno errors. */
+export function takePort(dir: string, owner: string, port: number): boolean {
+  const own = claimedPort(dir, owner);
+  if (own === port) return true;
+  if (!Number.isInteger(port) || port < firstPort || port >= firstPort + portCount) return false;
+  makeDir(dir);
+  if (readdirSync(dir).includes(String(port))) return false;
+  // A crash between the two must not leave both claims.
+  if (own !== null) releasePort(dir, own);
+  symlinkSync(owner, join(dir, String(port)));
+  return true;
+}
+
 /** Throws errno errors. */
 export const releasePort = (dir: string, port: number): void => rmSync(join(dir, String(port)), { force: true });

@@ -75,8 +75,11 @@ export const streamSocket = ({ checkSocket }: ServicePaths, id: string): string 
   join(dirname(dirname(checkSocket)), 'runs', `${id}.sock`);
 /** Where a build sees the cache of its service. */
 export const buildCachePath = '/var/cache/claudecluster';
+const claimsName = '.ports';
+
 /** The assigned ports of all services (../services/port-claims.ts). */
-export const portClaims = ({ base }: HostPaths): string => join(servicesOf(base), '.ports');
+export const portClaims = ({ base }: HostPaths): string => join(servicesOf(base), claimsName);
+export const portClaimsBeside = ({ base }: ServicePaths): string => join(base, '..', claimsName);
 export const hostKeyFile = ({ base }: HostPaths): string => join(base, 'secrets', 'host.key');
 export const servicesOf = (dir: string): string => join(dir, 'services');
 export const proxyStateFile = ({ run }: HostPaths): string => join(servicesOf(run), 'proxy.json');

@@ -44,7 +44,8 @@ it('Django keeps every acknowledged write, and no request fails', { timeout: 1_2
     await type('claudecluster setup root@host2 --name prod --yes');
     expect(await type('claudecluster nodes retire host1 --yes')).toContain('shop.test');
   });
-  // DNS has changed.
+  await laptop.machine.ok(['tee', '-a', '/etc/hosts'], { input: `${fresh.address} shop.test\n` });
+  await old.ok(['rm', '/etc/claudecluster/operator/root.key']);
   const after = await writeTo(fresh, async () => {
     await type('claudecluster nodes retire host1 --yes');
     await old.cutPower();

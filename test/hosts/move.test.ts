@@ -28,6 +28,9 @@ it('moves to a bare host, and no request fails', limits, async () => {
   await ledger.type(
     'claudecluster snapshots setup ledger --repository /srv/snapshots --restore-file ../l.restore --yes',
   );
+  const logins = (): Promise<string> =>
+    ledger.type(`claudecluster run ledger -- sh -c 'echo "$DATABASE_URL $REDIS_URL" | sha256sum' 2>/dev/null`);
+  const before = await logins();
   let output = '';
 
   const { failures } = await ledger.whileWriting([one], async () => {
@@ -40,6 +43,8 @@ it('moves to a bare host, and no request fails', limits, async () => {
   expect(output).toContain('claudecluster snapshots setup ledger');
   for (const proxy of [one, two]) expect(await fetchFrom(proxy, site)).toBe('host2');
   await ledger.expectAllWrites(one);
+  expect(before).toMatch(/^[0-9a-f]{64} /);
+  expect(await logins()).toBe(before);
 });
 
 it('the worker and the schedule continue on the new host', limits, async () => {

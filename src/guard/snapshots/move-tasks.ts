@@ -2,11 +2,12 @@
 import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { namesIn, removeDurable, writeJsonAtomic, writeTextAtomic } from '../../base/files.ts';
-import { isCount, readFields } from '../../base/strict-fields.ts';
+import { isCount, isRecord, readFields } from '../../base/strict-fields.ts';
 import { ClusterError } from '../../errors.ts';
 import { type MoveOrder, type MoveResults, partialCopyId } from '../../ports/moves.ts';
 import { deleteTrees } from '../../release/trash.ts';
-import { stopDatabases } from '../../services/database-access.ts';
+import { parseAccess, stopDatabases } from '../../services/database-access.ts';
+import { byKind, engines } from '../../services/databases.ts';
 import { requireData } from '../service/data/missing-data.ts';
 import { forgetUnstarted, releaseOfData } from '../service/data/unstarted.ts';
 import { requireSealedBy } from '../service/start/seal.ts';
@@ -37,8 +38,17 @@ async function send(run: Conductor, { move, pass, to }: Order<'send'>): Promise<
   // Requests wait during the last pass, so the sandbox starts while the databases stop.
   const ready = pass === 'last' ? endLastWriters(run) : Promise.resolve();
   const ended = Promise.allSettled([ready]);
-  await step(run, 'send', { pass, to, bootId, inode: inodeOf(state) }, { state }, ready).finally(() => ended);
+  // An installer may have saved them in the data, as in Nextcloud's config.php.
+  const logins = pass === 'last' ? byKind(({ kind }) => run.databases[kind].storedAccess?.()) : {};
+  await step(run, 'send', { pass, to, bootId, inode: inodeOf(state), logins }, { state }, ready).finally(() => ended);
   return {};
+}
+
+function adoptLogins({ databases }: Conductor, logins: unknown): void {
+  for (const { kind } of engines) {
+    const access = parseAccess(isRecord(logins) ? logins[kind] : undefined);
+    if (access !== undefined) databases[kind].adopt?.(access);
+  }
 }
 
 async function receive(run: Conductor, { move, pass, from }: Order<'receive'>): Promise<MoveResults['receive']> {
@@ -62,6 +72,7 @@ async function receive(run: Conductor, { move, pass, from }: Order<'receive'>): 
   };
   if (pass === 'hot') return result;
 
+  adoptLogins(run, received.logins);
   await run.handOver?.(dirs.copy);
   run.signal.throwIfAborted();
   writeJsonAtomic(join(partial, resultFile), result, disk);

@@ -6,7 +6,7 @@ import { nodePaths } from '../../base/paths.ts';
 import { isServiceName } from '../../base/service-names.ts';
 import { specOf } from '../../guard/service/files.ts';
 import type { Clock } from '../../ports/clock.ts';
-import { claimPort, releasePort } from '../../services/port-claims.ts';
+import { claimPort, releasePort, takePort } from '../../services/port-claims.ts';
 import { listeningSockets } from '../../services/sockets.ts';
 import { hostNet } from '../../systemd/listeners.ts';
 
@@ -21,6 +21,10 @@ const fixedPorts = (services: string): number[] =>
 export function assignPort(claims: string, owner: string, clock: Pick<Clock, 'randomId'>): number {
   return claimPort(claims, owner, clock, hostNet, (port) => !fixedPorts(dirname(claims)).includes(port));
 }
+
+/** See `takePort`. */
+export const assignGivenPort = (claims: string, owner: string, port: number): boolean =>
+  !fixedPorts(dirname(claims)).includes(port) && takePort(claims, owner, port);
 
 /** Ends an idle claim on a port that a manifest has fixed. Its owner gets another port at its next start. Never throws. */
 export function yieldToFixedPort(claims: string, port: number): void {

@@ -23,7 +23,7 @@ import { eventsOf } from '../../systemd/service-paths.ts';
 import { type Systemctl, showUnit } from '../../systemd/systemctl.ts';
 import { writeDropIn } from '../unit-conf.ts';
 import { assignPort } from './assigned-ports.ts';
-import { databaseUnit } from './database.ts';
+import { databaseUnit, portOwner } from './database.ts';
 import { unitFile } from './derived-unit.ts';
 import type { SystemdGuard } from './unit.ts';
 import { admitMounts } from './volumes.ts';
@@ -35,7 +35,7 @@ export async function prepareDatabaseStart(
   claims: string,
   log: RootLog,
 ): Promise<void> {
-  const { paths, service, clock } = guard;
+  const { paths, clock } = guard;
   const mark = missingDatabaseMark(paths.events, engine.kind);
   if (isDatabaseMissing(guard, engine)) writeTextAtomic(mark, '', guard.disk);
   else rmSync(mark, { force: true });
@@ -45,7 +45,7 @@ export async function prepareDatabaseStart(
   if (Number(pid) > 0)
     return readOrEmpty(`/proc/${pid}/comm`)?.trim() === 'postgres' ? withdraw(guard, engine) : undefined;
   await admitMounts(guard);
-  const owner = `${service}:${engine.field}`;
+  const owner = portOwner(engine, paths);
   try {
     const access = await openAccess(engine, paths.base, {
       claim: () => assignPort(claims, owner, clock),

@@ -1,12 +1,15 @@
 /** Runs the databases of a service in claudecluster-postgres@NAME.service and claudecluster-redis@NAME.service. */
 
+import { createDisk } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
-import type { DatabaseRunner } from '../../services/database-access.ts';
+import { type DatabaseRunner, storedPassword, storePassword } from '../../services/database-access.ts';
 import { type Engine, unitOf, usedEngines } from '../../services/databases.ts';
+import { claimedPort } from '../../services/port-claims.ts';
 import { readDatabaseCredentials } from '../../systemd/credentials.ts';
-import type { ServicePaths } from '../../systemd/service-paths.ts';
+import { portClaimsBeside, type ServicePaths } from '../../systemd/service-paths.ts';
 import { type Systemctl, showUnit } from '../../systemd/systemctl.ts';
+import { assignGivenPort } from './assigned-ports.ts';
 
 interface DatabaseHost {
   paths: ServicePaths;
@@ -14,6 +17,8 @@ interface DatabaseHost {
 }
 
 export const databaseUnit = (engine: Engine, { name }: ServicePaths): string => `${unitOf(engine, name)}.service`;
+
+export const portOwner = ({ field }: Engine, { name }: ServicePaths): string => `${name}:${field}`;
 
 export function createSystemdDatabase({ paths, systemctl }: DatabaseHost, engine: Engine): DatabaseRunner {
   const unit = databaseUnit(engine, paths);
@@ -23,10 +28,21 @@ export function createSystemdDatabase({ paths, systemctl }: DatabaseHost, engine
       throw new ClusterError('service-manager', `the ${engine.noun} of ${paths.name} did not ${verb}`, { next }, cause);
     });
   };
+  const [claims, owner] = [portClaimsBeside(paths), portOwner(engine, paths)];
   return {
     start: control('start'),
     stop: control('stop'),
     access: () => readDatabaseCredentials(paths.secrets)[engine.kind],
+    storedAccess() {
+      const [port, password] = [claimedPort(claims, owner), storedPassword(engine, paths.base)];
+      return port === null || password === undefined ? undefined : { port, password };
+    },
+    adopt({ port, password }) {
+      // With another port, the service might send this password to the program that has its old one.
+      if (!assignGivenPort(claims, owner, port)) return;
+      createDisk().fsyncDir(claims);
+      storePassword(engine, paths.base, password);
+    },
   };
 }
 

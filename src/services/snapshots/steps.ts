@@ -132,10 +132,18 @@ export interface Steps {
     };
   };
   programs: { order: object; dirs: never; result: Pick<DataSurvey, 'installed'> & { hasRsync: boolean } };
-  /** `to` and `from` are nodes. */
-  send: { order: OfState & { pass: Pass; to: string; bootId: string }; dirs: 'state'; result: object };
+  /** `to` and `from` are nodes. The receiver returns the sender's `logins` unchecked. */
+  send: {
+    order: OfState & { pass: Pass; to: string; bootId: string; logins: Accesses };
+    dirs: 'state';
+    result: object;
+  };
   /** Here `copy` is a state directory, and `records` has its listings. Both are on the disk afterwards. */
-  receive: { order: { pass: Pass; from: string }; dirs: 'copy' | 'records'; result: MoveResults['receive'] };
+  receive: {
+    order: { pass: Pass; from: string };
+    dirs: 'copy' | 'records';
+    result: MoveResults['receive'] & { logins: unknown };
+  };
 }
 
 /**

@@ -170,6 +170,14 @@ describe('a move', () => {
     expect(await move({ to: 'h2' })).toMatchObject({ phase: 'moved' });
   });
 
+  it('begins although the leader has begun to retire the old instance since the plan', async () => {
+    const { world, move } = await setUp();
+    await move();
+    intercept(world, 'h3', 'facts', () => world.clock.pass(30_000));
+
+    expect(await move({ to: 'h2' })).toMatchObject({ phase: 'moved' });
+  });
+
   it('leaves a stopped service stopped', async () => {
     const { world, data, events, move } = await setUp();
     await world.run({ action: 'stop' });
@@ -443,17 +451,6 @@ describe('the plan of a move', () => {
     const { plan } = await setUp();
 
     expect((await plan({ to })).refusals).toMatchObject([{ code }]);
-  });
-
-  it('says that the databases get new ports and passwords', async () => {
-    const { surveys, plan } = await setUp();
-    expect((await plan()).notes.join()).not.toContain('password');
-
-    surveys.h2 = { data: { redis: true } };
-
-    expect((await plan()).notes).toContainEqual(
-      expect.stringContaining('the port and password of Redis change on h3. If shop has saved them'),
-    );
   });
 
   it('names the directories of `writable` whose written files stay behind', async () => {

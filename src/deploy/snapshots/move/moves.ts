@@ -135,7 +135,7 @@ async function begin(deps: RestoreDeps, request: SnapshotRequest<'move'>, epoch:
     one?.restore,
     one?.move?.latest,
     one?.move?.copies.filter(({ state }) => state === 'discarded' && usesOldCopy),
-    one?.last?.kind === 'update' && one.running,
+    one?.last?.kind === 'update' ? one.running : null,
   ];
   await amendDefinitions(deps, services, epoch, (stored) => {
     if (stored.every(({ move }) => move?.latest.id === id)) return null;

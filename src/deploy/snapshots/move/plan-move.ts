@@ -314,7 +314,6 @@ function notesOf({ definition, release: { settings }, source, target }: CopiedPa
   const [from, to] = [source.node.nodeId, target.node.nodeId];
   const isServing = hasWeb(settings) && !stopped;
   const hasNewLibc = source.survey.data.postgres && source.node.platform?.libc !== target.node.platform?.libc;
-  const databases = [postgres, redis].flatMap(({ kind, product }) => (source.survey.data[kind] ? product : []));
   const written = writtenDirectories(source.facts).map((dir) => visible(dir));
   return [
     stopped && `${name} is stopped, and stays so. \`claudecluster start ${name}\` then starts it on ${to}`,
@@ -325,8 +324,6 @@ function notesOf({ definition, release: { settings }, source, target }: CopiedPa
     !stopped &&
       settings.schedule &&
       `a job of ${name} that runs at the stop is ended. Jobs that become due run on ${to}`,
-    databases.length > 0 &&
-      `the port and password of ${databases.join(' and ')} change on ${to}. If ${name} has saved them in a file, first make it read them from its variables`,
     written.length > 0 &&
       `any files that ${name} has written in ${namesText(written)} are not copied. To keep them, first deploy with their directory in \`data\` instead of \`writable\``,
     snapshots?.repository.startsWith('/') &&

@@ -20,6 +20,8 @@ export interface ListingEnd {
   origin: string;
   totalBytes: number;
   hasPostgres: boolean;
+  /** The ports and passwords of the databases. */
+  logins?: unknown;
 }
 
 const connectMs = 60_000;

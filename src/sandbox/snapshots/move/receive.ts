@@ -49,9 +49,9 @@ async function fetchListing(sender: Sender, file: string): Promise<ListingEnd> {
   const fd = openSync(file, 'w', 0o600);
   await ask(sender, { part: 'listing' });
   const answer = readAnswer(sender, (data) => writeFileSync(fd, data));
-  const { origin, totalBytes, hasPostgres } = await answer.finally(() => closeSync(fd));
+  const { origin, totalBytes, hasPostgres, logins } = await answer.finally(() => closeSync(fd));
   if (!isText(origin, 200) || !isCount(totalBytes)) throw invalidMessage(sender.name);
-  return { origin, totalBytes, hasPostgres: hasPostgres === true };
+  return { origin, totalBytes, hasPostgres: hasPostgres === true, logins };
 }
 
 /** Returns the bytes that the copy did not have. Throws ClusterError. */
@@ -91,7 +91,7 @@ export const receive: Step<'receive'> = async ({ order: { pass, from }, dirs: { 
   const socket = await acceptPeer(from, signal);
   const sender = { name: from, socket, frames: readFrames(socket) };
   try {
-    const { origin, totalBytes, hasPostgres } = await fetchListing(sender, newListing(records));
+    const { origin, totalBytes, hasPostgres, logins } = await fetchListing(sender, newListing(records));
     onProgress({ step: 'comparing' });
     distrustChanged(records, `${from} ${origin}`);
     let doneBytes = forceUntrusted(copy, records);
@@ -116,7 +116,7 @@ export const receive: Step<'receive'> = async ({ order: { pass, from }, dirs: { 
     onProgress({ step: 'writing to the disk', bytes: totalBytes, totalBytes });
     await runTool(['sync', '--file-system', copy], { signal });
     trustNewListing(records);
-    return { copiedBytes, totalBytes };
+    return { copiedBytes, totalBytes, logins };
   } finally {
     socket.destroy();
   }

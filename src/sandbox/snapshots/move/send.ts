@@ -61,7 +61,10 @@ function parseRequest(data: Buffer): Request | null {
   return isValid ? { part, capabilities } : null;
 }
 
-export const send: Step<'send'> = async ({ order: { pass, to, bootId, inode }, dirs: { state } }, { signal }) => {
+export const send: Step<'send'> = async (
+  { order: { pass, to, bootId, inode, logins }, dirs: { state } },
+  { signal },
+) => {
   requireState(state, inode);
   const syncedAtMs = await syncState(state, pass, signal);
   const socket = await acceptPeer(to, signal);
@@ -74,7 +77,9 @@ export const send: Step<'send'> = async ({ order: { pass, to, bootId, inode }, d
       request.part === 'listing'
         ? undefined
         : startRsync(senderArgs(request.part, request.capabilities), state, pass, 3);
-    const end = await (rsync ? sendOutput(socket, rsync) : sendListing(socket, state, bootId, syncedAtMs));
+    const end = rsync
+      ? await sendOutput(socket, rsync)
+      : { ...(await sendListing(socket, state, bootId, syncedAtMs)), logins };
     isAnswering = false;
     await writeFrame(socket, 'exit', JSON.stringify(end));
   };
