@@ -36,7 +36,7 @@ it("a move's sender starts on a sealed host without the guard, and has no secret
   const root = tempDir('host');
   cpSync(join(repoRoot, 'packaging/files/systemd'), join(root, 'usr/lib/systemd/system'), { recursive: true });
   const host = { paths: servicePaths(hostPaths(root), 'shop'), disk: createDisk(), systemctl: async () => '' };
-  const order = { pass: 'last', to: 'n2', bootId: '', inode: '' } as const;
+  const order = { pass: 'last', to: 'n2', bootId: '', inode: '', logins: {} } as const;
   const input: StepInput<'send'> = { step: 'send', order, dirs: { state: root } };
   const { unit, dirs } = await prepareSandbox(host, input as StepInput, tempDir('sandbox'));
   const lines = unit.join('\n').split('\n');
