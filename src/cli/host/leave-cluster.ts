@@ -11,6 +11,7 @@ import { refuseWithServices } from '../../cluster/members/instances.ts';
 import { leaveAnswerSchema } from '../../cluster/members/node-requests.ts';
 import type { NodeConfig } from '../../config/node.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
+import { readSeal } from '../../guard/service/start/seal.ts';
 import type { ServiceHost } from '../../services/service-host.ts';
 import type { HostPaths } from '../../systemd/host-paths.ts';
 import { askAsNode } from './ask-as-node.ts';
@@ -60,7 +61,8 @@ export function refuseRunningServices(
   const runs = (name: string): boolean =>
     [host.process(name), ...replicasOf(name)].some((one) => one !== null && one.state !== 'stopped') ||
     openTrialOf(host.baseOf(name)) !== null;
-  const running = host.names().filter(runs);
+  // The former host of a move may still be in the trial that retires its instance.
+  const running = host.names().filter((name) => readSeal(host.baseOf(name)) === undefined && runs(name));
   if (status === null && running.length > 0) {
     const unitsOf = (name: string): string =>
       `claudecluster-service@${name}${replicasOf(name).length > 0 ? ` 'claudecluster-process-*@${name}.service'` : ''}`;
