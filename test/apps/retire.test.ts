@@ -13,7 +13,7 @@ import { startBucket } from '../support/s3.ts';
 import { djangoShop } from './support/django.ts';
 
 it('Django keeps every acknowledged write, and no request fails', { timeout: 1_200_000 * patience }, async () => {
-  const { fleet, laptop } = await startWithLaptop(2, { debians: ['13', '13'] });
+  const { fleet, laptop } = await startWithLaptop(2, { debians: ['13', '13'], privateNetworks: true });
   onTestFinished(fleet.stop);
   const bucket = await startBucket(fleet);
   onTestFinished(bucket.stop);

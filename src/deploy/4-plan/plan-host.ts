@@ -27,6 +27,7 @@ import {
   retires,
   shouldServe,
   startsBeside,
+  staysStopped,
   timingOf,
 } from '../model/task-rules.ts';
 import { hostTimerKey, readHostTimer } from '../model/timers.ts';
@@ -254,7 +255,8 @@ function effectOfActivation(host: Host): Pick<StartFacts, 'hasChanged' | 'isLost
     case 'restart':
       return { hasChanged: isNew, isLost: !isNew };
     case 'start':
-      return { hasChanged: true, isLost: !isNew };
+      // A reboot changes the incarnation of a stopped service too.
+      return { hasChanged: true, isLost: !isNew || staysStopped(report) };
     case 'stop':
       return { hasChanged: true, isLost: !isNew || report.startsAtBoot === true };
   }

@@ -270,6 +270,20 @@ describe('a move that does not reach its switch', () => {
     expect(await readDefinition(world.memory.store, 'shop')).toMatchObject({ definition: { stopped: false } });
   });
 
+  it('repeats a start of the source that a reboot has swallowed, without waiting for its deadline', async () => {
+    const { world, behaviour, move } = await setUp({ readyMs: 600_000 });
+    behaviour.failsIn = 'receive last';
+    let starts = 0;
+    intercept(world, 'h2', 'operate', (request) => {
+      if ((request as { action: string }).action !== 'start' || ++starts > 1) return;
+      world.host('h2').instance('shop').starts += 1;
+      throw new ClusterError('unavailable', 'the host has lost power');
+    });
+
+    expect(await move()).toMatchObject({ phase: 'failed' });
+    expect([world.runs(), world.clock.nowMs() < 600_000]).toEqual(['absent 1 absent', true]);
+  });
+
   it('asks before a long pause, and goes on with consent', async () => {
     const { events, behaviour, move } = await setUp();
     behaviour.passMs = 70_000;
