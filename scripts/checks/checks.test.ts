@@ -4,13 +4,11 @@ import { appendFileSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSyn
 import { dirname, join } from 'node:path';
 import { build } from 'esbuild';
 import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { repositoryPaths } from '../../test/support/manual.ts';
 import { alive } from '../../test/support/processes.ts';
 import { tempDir } from '../../test/support/temp.ts';
 import { waitFor } from '../../test/support/wait.ts';
 import { isShipped } from './changes.js';
 import { runCi } from './ci.js';
-import { features } from './needed.js';
 import { releaseParts } from './parts.js';
 import { proveRelease } from './release.js';
 import { type Part, root, runPart } from './run-part.js';
@@ -28,7 +26,7 @@ const setup = { name: 'setup', argv: ['true'] };
 function part(name: string, more: Partial<Part> = {}): Part {
   const script = `cd "${dir}"; echo "$0" "$@" >> ran
     grep -qsx "$0" hang && : > hanging && exec sleep 600; echo "output of $0"; ! grep -qsx "$0" fail`;
-  return { name, argv: ['sh', '-c', script, name], need: 'every release', ...more };
+  return { name, argv: ['sh', '-c', script, name], ...more };
 }
 const make = (what: 'fail' | 'hang', name: string) => writeFileSync(join(dir, what), name);
 
@@ -132,7 +130,6 @@ describe('CI', () => {
 describe('the release proof', () => {
   let repo = '';
   let lastRelease = '';
-  let version = '';
   let parts: Part[] = [];
   const git = (...args: string[]) => execFileSync('git', args, { cwd: repo, encoding: 'utf8' }).trim();
   const commit = () => {
@@ -145,18 +142,12 @@ describe('the release proof', () => {
     git('add', file);
     commit();
   };
-  const optional = (name: string): Part => ({ name, argv: part(name).argv });
-  const reasons = async (...args: string[]) => {
-    const rows: { name: string; need: string }[] = JSON.parse((await prove('--list', '--json', ...args)).text).parts;
-    return Object.fromEntries(rows.map(({ name, need }) => [name, need]));
-  };
   const prove = (...args: string[]) =>
     observe((print) =>
       proveRelease(args, {
         setup,
         parts,
         repo,
-        version,
         lastRelease,
         dir,
         signal: stopper.signal,
@@ -168,7 +159,6 @@ describe('the release proof', () => {
     repo = tempDir('repo');
     parts = ['lint', 'hosts/a', 'hosts/b'].map((name) => part(name));
     git('init', '-q');
-    version = '0.8.0';
     lastRelease = commit();
     commit();
   });
@@ -286,12 +276,17 @@ describe('the release proof', () => {
       expect(await prove()).toMatchObject({ code: 1, ran: [expect.stringMatching(/^fresh/)] });
     });
 
+    it('does not repeat them on the same code', async () => {
+      const { code, ran, text } = await prove();
+      expect({ code, ran }).toEqual({ code: 0, ran: [expect.stringMatching(/^fresh/)] });
+      expect(text).toContain('The proof is complete.');
+    });
+
     it('repeats the latest ones', async () => {
       await prove();
       const latest = seedsIn((await prove('fresh/a')).ran);
+      change('src/a.ts');
       expect(seedsIn((await prove('--core')).ran)).toEqual(latest);
-      const { code, ran } = await prove('fresh/a', 'sim');
-      expect([code, ran.length, new Set(seedsIn(ran)).size]).toEqual([0, 2, 1]);
     });
 
     it('takes none of the last release', async () => {
@@ -305,54 +300,11 @@ describe('the release proof', () => {
     });
   });
 
-  it('needs each of the other parts once in four minor versions', async () => {
-    parts = releaseParts().filter(({ need }) => need === undefined);
-    const quarters: string[][] = [];
-    for (version of ['0.8.0', '0.9.0', '0.10.1', '0.11.0']) quarters.push(Object.keys(await reasons()));
-    expect(quarters.flat().sort()).toEqual(parts.map(({ name }) => name).sort());
-    for (const quarter of quarters) expect(quarter.length).toBeLessThan(parts.length / 3);
-  });
-
-  describe('outside of their turn', () => {
-    beforeEach(async () => {
-      parts = [part('lint'), optional('hosts/redis'), optional('hosts/adopt')];
-      for (version of ['0.8.0', '0.9.0', '0.10.0']) if (Object.keys(await reasons()).length === 1) break;
-    });
-
-    it.each([
-      ['src/sandbox/databases/redis.ts', { 'hosts/redis': 'changed: databases' }],
-      ['packaging/files/lib/adopted-units', { 'hosts/adopt': 'changed: adoption' }],
-      ['src/sandbox/databases/redis.test.ts', {}],
-      ['docs/guides/adoption.md', {}],
-    ])('after a change of %s, needs %j', async (file, more) => {
-      change(file);
-      commit();
-      expect(await reasons()).toEqual({ lint: 'every release', ...more });
-    });
-
-    it('runs parts only on request, and is not complete while one has failed', async () => {
-      expect(await prove()).toMatchObject({ ran: ['lint'], text: expect.stringContaining('The proof is complete.') });
-      make('fail', 'hosts/redis');
-      const { ran, text } = await prove('--all');
-      expect(ran).toHaveLength(2);
-      expect(text).toContain('The proof is not complete.');
-      expect(await reasons()).toEqual({ lint: 'every release', 'hosts/redis': 'its last run failed' });
-    });
-  });
-
-  it('needs all earlier releases and the mutants each time', () => {
-    const always = releaseParts().filter(({ name }) => /^versions\/|^sim\/mutants$/.test(name));
-    expect(new Set(always.map(({ need }) => need))).toEqual(new Set(['every release']));
-  });
-
-  it('has a feature for each part, and features name only parts and files that exist', () => {
-    const all = releaseParts();
-    const files = repositoryPaths().filter(isShipped);
-    const ofParts = Object.values(features).flatMap((one) => one.parts);
-    const ofFiles = Object.values(features).flatMap((one) => one.files);
-    expect(all.filter(({ name, need }) => !need && !ofParts.some((piece) => name.includes(piece)))).toEqual([]);
-    expect(ofParts.filter((piece) => !all.some(({ name }) => name.includes(piece)))).toEqual([]);
-    expect(ofFiles.filter((piece) => !files.some((file) => file.includes(piece)))).toEqual([]);
+  it('runs no file twice on the same system', () => {
+    const runs = releaseParts().flatMap(({ argv, env }) =>
+      argv.filter((word) => word.endsWith('.test.ts')).map((file) => JSON.stringify([file, env])),
+    );
+    expect(runs.filter((one, at) => runs.indexOf(one) !== at)).toEqual([]);
   });
 
   it('counts every file as shipped that the programs or their packing import', async () => {

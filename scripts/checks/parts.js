@@ -129,13 +129,7 @@ const eachFile = (suite) =>
     .sort()
     .map((file) => oneFile(suite, file.slice(0, -'.test.ts'.length)));
 
-/** @type {(file: string, suffix: string, pattern: string) => Part} */
-const oneApp = (file, suffix, pattern) => ({
-  ...longList('apps', `${file}-${suffix}`, `test/apps/${file}.test.ts`, '--testNamePattern', pattern),
-  cases: 'some',
-});
-
-/** The core must fit into two hours on two cores. It omits what CI runs on every commit, such as the journey. */
+/** The core takes about two hours on two cores. It omits what CI runs on every commit, such as the journey. */
 const core = [
   // The fresh seeds again, on the frozen code.
   ...simulations.map(({ name }) => `sim/${name}`),
@@ -149,36 +143,33 @@ const core = [
   'hosts/one-way',
   'guests/overload',
   // One real application for each feature.
-  'apps/lost-server-django', // database, snapshots
-  'apps/rehearsal-django', // migrations
+  'apps/lost-server', // database, snapshots
+  'apps/rehearsal', // migrations
   'apps/parts', // Redis, routes, access
   'apps/celery', // workers, schedules, `run`, secrets, environments
   'apps/node-red-errors', // rollback on errors
   'apps/docusaurus', // static sites, assets
   'apps/go', // proposals, builds
   'apps/ruby',
-  'apps/images-rails-13', // images
+  'apps/images-rails', // images
+  'apps/retire', // moves
   'hosts/reboots-single',
 ];
 
 /** @type {[Part['need'] & string, string[]][]} */
-const alwaysNeeded = [
+const firstParts = [
   // They fail most often, and a fix would outdate the core.
   ['fresh seeds', ['fresh']],
   ['core', core],
-  [
-    'every release',
-    ['lint', 'shell', 'types', 'alerts', 'test', 'demo', 'root', 'sim/tests', 'sim/mutants', 'versions'],
-  ],
 ];
 
 /**
- * The parts that every release needs come first. Throws an Error if one of them does not exist.
+ * The fresh seeds and the core come first. Throws an Error if one of them does not exist.
  * @returns {Part[]}
  */
 export function releaseParts() {
   const parts = allParts();
-  const first = alwaysNeeded.flatMap(([need, names]) => select(parts, names, []).map((part) => ({ ...part, need })));
+  const first = firstParts.flatMap(([need, names]) => select(parts, names, []).map((part) => ({ ...part, need })));
   return [...first, ...parts.filter((part) => !first.some(({ name }) => name === part.name))];
 }
 
@@ -191,7 +182,8 @@ function allParts() {
     ...staticChecks,
     test,
     demo,
-    { name: 'root', argv: ['npm', 'test', '--'], cases: 'all' },
+    // The other files of `npm test` are parts of their own, which run as root too.
+    { name: 'root', argv: ['npx', 'vitest', 'run', '--project', 'unit*'], cases: 'all' },
     simTests,
     { name: 'sim/mutants', argv: npm('sim:mutants') },
     ...simulations.flatMap(({ name, flags, fresh }) => [
@@ -208,9 +200,6 @@ function allParts() {
     ...eachFile('hosts'),
     variant(oneFile('hosts', 'journey'), 'debian-12', { HOSTS_DEBIAN: '12' }),
     ...eachFile('apps'),
-    oneApp('lost-server', 'django', 'Django.*from.Debian.12'),
-    oneApp('rehearsal', 'django', 'Django'),
-    oneApp('images-rails', '13', 'Debian.13'),
     // Each step of this file needs the one before, and npm is slow under emulation.
     ...eachFile('guests').map((part) => (part.name === 'guests/least-memory' ? { ...part, limitMs: 3_600_000 } : part)),
   ];

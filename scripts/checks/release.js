@@ -1,12 +1,11 @@
-// `npm run test:release`: runs the parts that a release needs, and records each result with its commit.
+// `npm run test:release`: runs the parts of a release's proof, and records each result with its commit.
 import { randomInt } from 'node:crypto';
 import { appendFileSync, existsSync, readFileSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { isMain, messageOf } from '../script-support.js';
-import { commitsSince, filesChangedSince, shipsTheSame, treeOf } from './changes.js';
-import { whyNeeded } from './needed.js';
+import { commitsSince, shipsTheSame, treeOf } from './changes.js';
 import { lastRelease, releaseParts, setupPart } from './parts.js';
 import { duration, interruption, root, runPart, select, table, whatFailed } from './run-part.js';
 
@@ -18,7 +17,6 @@ import { duration, interruption, root, runPart, select, table, whatFailed } from
  * @property {Part} setup
  * @property {Part[]} parts
  * @property {string} repo
- * @property {string} version Of the release to prove.
  * @property {string} lastRelease Its commit.
  * @property {string} dir Holds the results and logs.
  * @property {AbortSignal} signal
@@ -28,16 +26,15 @@ import { duration, interruption, root, runPart, select, table, whatFailed } from
 
 const help = `Usage: npm run test:release -- [PART…] [options]
 
-Runs every part that this release needs and that has not passed, so the same command continues after an interruption. It
-needs root on Debian, and several hours. PART is a suite such as "hosts", or one part such as "hosts/journey", which
-always runs. Begin with the suite "fresh", before you freeze the code: the core repeats its seeds.
+Runs every part that has not passed, so the same command continues after an interruption. It needs root on Debian, and
+many hours. PART is a suite such as "hosts", or one part such as "hosts/journey", which always runs. Begin with the suite
+"fresh", before you freeze the code: the core repeats its seeds if a shipped file changes.
 
   --core            only the core. Its results count until a shipped file changes
-  --all             also the parts that this release does not need
-  --since COMMIT    outside the core, also accepts the results of COMMIT and later ones. Repeat the parts that these touch
+  --since COMMIT    the freeze. Outside the core, results count from COMMIT on. Name the parts that a later fix touches
   --again           also runs the parts that have passed
   --without PART,…  leaves parts out
-  --list            runs nothing, and prints the table, with the reason for each part
+  --list            runs nothing, and prints the table
   --json            prints the table as JSON
 
 Results and logs are in $XDG_STATE_HOME/claudecluster-release-proof (default: ~/.local/state).
@@ -49,7 +46,7 @@ Exit codes: 0 the chosen parts have passed, 1 otherwise, 2 usage.`;
  * @param {Context} context
  */
 export async function proveRelease(args, context) {
-  const { parts, repo, version, lastRelease, dir, signal, print, progress } = context;
+  const { parts, repo, dir, signal, print, progress } = context;
   const flag = /** @type {const} */ ({ type: 'boolean' });
   const { values, positionals } = parseArgs({
     args,
@@ -57,22 +54,15 @@ export async function proveRelease(args, context) {
     options: {
       since: { type: 'string', default: 'HEAD' },
       without: { type: 'string', multiple: true, default: [] },
-      ...{ core: flag, all: flag, again: flag, list: flag, json: flag, help: flag },
+      ...{ core: flag, again: flag, list: flag, json: flag, help: flag },
     },
   });
   if (values.help) {
     print(help);
     return 0;
   }
-  const changed = filesChangedSince(repo, lastRelease);
-  /** @param {Part} part */
-  const reasonFor = (part) =>
-    whyNeeded(part, { version, changed }) ?? (resultsOf(dir, part.name).at(-1)?.problem ? 'its last run failed' : null);
-  const reasons = new Map(parts.map((part) => [part, reasonFor(part)]));
-  const needed = parts.filter((part) => reasons.get(part) !== null);
   const core = parts.filter(({ need }) => need === 'core');
-  const wanted = values.all || positionals.length > 0 ? parts : needed;
-  const offered = values.core ? core : wanted;
+  const offered = values.core ? core : parts;
   const chosen = select(parts, positionals, values.without).filter((part) => offered.includes(part));
   if (chosen.length === 0) throw new Error('these arguments leave no part to run: see --list');
   const isRecent = recencyRule(values.since, context);
@@ -83,7 +73,8 @@ export async function proveRelease(args, context) {
   const ranNow = new Map();
   /** @param {Part} part */
   const rowOf = (part) => {
-    const results = resultsOf(dir, part.name);
+    // Fresh seeds that have run on the final code need no repetition.
+    const results = [...(part.repeats ? resultsOf(dir, part.repeats) : []), ...resultsOf(dir, part.name)];
     const counted = results.filter((one) => !isModified && !one.isModified && isRecent(part, one));
     const now = ranNow.get(part);
     const isCore = core.includes(part);
@@ -92,7 +83,7 @@ export async function proveRelease(args, context) {
     const shown = valid ?? results.at(-1);
     const state = valid ? (valid.problem ? 'failed' : 'passed') : shown ? 'outdated' : 'not run';
     const isFlaky = state === 'passed' && counted.some((one) => one.problem && one.commit === valid?.commit);
-    return { ...shown, name: part.name, isCore, need: reasons.get(part) ?? null, seeds: part.seeds, state, isFlaky };
+    return { ...shown, name: part.name, isCore, need: part.need ?? null, seeds: part.seeds, state, isFlaky };
   };
 
   /** @param {Part} part */
@@ -102,18 +93,22 @@ export async function proveRelease(args, context) {
   const due = values.list ? [] : chosen.filter((part) => isDue(part) || getsNewSeeds(part));
   const setup = due.length > 0 ? await runPart(context.setup, { log: join(dir, 'logs/setup.log'), signal }) : null;
   if (setup?.problem) progress(whatFailed(setup));
-  for (const part of due) {
+  let settled = 0;
+  for (const [at, part] of due.entries()) {
     if (signal.aborted || setup?.problem) break;
-    const result = await runAndRecord(part, `[${ranNow.size + 1}/${due.length}]`, context);
+    const hasJustPassed =
+      [...ranNow.keys()].some(({ name }) => name === part.repeats) && rowOf(part).state === 'passed';
+    const result = hasJustPassed ? null : await runAndRecord(part, `[${at + 1}/${due.length}]`, context);
     if (result !== null) ranNow.set(part, result);
+    if (result !== null || hasJustPassed) settled += 1;
   }
 
   const rows = (positionals.length === 0 ? offered : chosen).map(rowOf);
   /** @param {Part[]} some */
   const areProven = (some) => some.map(rowOf).every((row) => row.state === 'passed' && !row.isModified);
-  const verdict = { isProven: areProven(parts.filter(reasonFor)), isCoreProven: areProven(core) };
+  const verdict = { isProven: areProven(parts), isCoreProven: areProven(core) };
   print(values.json ? JSON.stringify({ ...verdict, parts: rows }) : summary(rows, verdict));
-  return ranNow.size === due.length && chosen.every((part) => rowOf(part).state === 'passed') ? 0 : 1;
+  return settled === due.length && chosen.every((part) => rowOf(part).state === 'passed') ? 0 : 1;
 }
 
 /**
@@ -213,7 +208,7 @@ function summary(rows, { isProven, isCoreProven }) {
       tookMs === undefined ? '' : duration(tookMs),
       String(passed ?? ''),
       [
-        need ?? 'not needed',
+        need,
         seed && `seeds ${seed} to ${seed + seeds - 1}`,
         problem && `${problem}: ${log}`,
         isFlaky && 'FLAKY: it has also failed on this commit',
@@ -237,7 +232,6 @@ if (isMain(import.meta.url)) {
     setup: setupPart,
     parts: releaseParts(),
     repo: root,
-    version: JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')).version,
     lastRelease: lastRelease.commit,
     dir: join(process.env.XDG_STATE_HOME || join(homedir(), '.local/state'), 'claudecluster-release-proof'),
     signal: interruption(),

@@ -16,7 +16,7 @@ import { cleanUp, cleanUpAbandoned, makePartDir } from './leftovers.js';
  * @property {boolean} [onOwnNode] Uses the caller's Node.js. Default: the newer one of setup, as installed hosts do.
  * @property {number} [seeds] How many seeds the command runs. It gets `--seed` and `--seeds`.
  * @property {string} [repeats] The part whose latest seeds it runs again. Default: it draws fresh ones.
- * @property {'fresh seeds' | 'core' | 'every release'} [need] Why each release needs it. Default: see needed.js.
+ * @property {'fresh seeds' | 'core'} [need] Decides for how long its result counts. Default: from the freeze on.
  * @property {number} [limitMs] Default: 30 minutes.
  */
 
