@@ -168,7 +168,7 @@ export function refuseUnsupported({ observation, options, release }: PreflightIn
   const lost = observation.nodes.filter(({ needsVoter }) => needsVoter === true);
   if (speaks({ protocol: release.version.protocol.max }, 'workers without a store')) return found;
   for (const { nodeId } of lost) {
-    const next = `give ${nodeId} an \`etcd\` section and its certificate first: docs/operating/compatibility.md, "Return to 0.1.0"`;
+    const next = `give ${nodeId} an \`etcd\` section and its certificate first: docs/operating/older-releases.md, "Return to 0.1.0"`;
     const why = `workers on ${release.version.version} need direct access to the store, and ${nodeId} has none`;
     found.push(refusal('protocol', nodeId, why, 'a release whose workers connect through voters', next));
   }
