@@ -112,7 +112,7 @@ rehearse: true`,
       'AddIndex("note", models.Index(fields=["title"], name="by_title"))',
       'CreateModel("Tag", [("id", models.AutoField(primary_key=True)), ("note", models.ForeignKey("notes.Note", models.CASCADE))])',
     );
-    expect(await deploy(project, '2.0.2')).toMatch(/✓ (\d+) of the \1 queries that 1.9.0 has run/);
+    expect(await deploy(project, '2.0.2')).toMatch(/✓ All \d+ queries that 1.9.0 has run/);
     await awaitWrites('shop', 'notes_note');
     expect(await sql('shop', 'SELECT extname FROM pg_extension')).toBe('plpgsql');
     expect(await at(0).ok(['systemctl', '--failed', '--no-legend', 'list-units', 'claudecluster*'])).toBe('');
@@ -188,7 +188,7 @@ rehearse: true`,
   it('drops it once no release uses it, although a migration and the old worker have', async () => {
     await deploy(project, '2.0.3');
     expect(await tryDrop('3.0.0', 0)).toMatch(
-      /drops the column mails.receipt\n.*✓ (The only|(\d+) of the \2) quer.* 2.0.3/,
+      /drops the column mails.receipt\n.*✓ (The only|Both|All \d+) quer.* 2.0.3/,
     );
     await awaitWrites('mail', 'mails');
     expect(await project.sh('claudecluster logs mail --process worker')).not.toContain('does not exist');

@@ -148,5 +148,5 @@ longer('counts no query of an earlier release or of afterCommand, and each one a
   await client.deploy(release('4.0.0', '', 'name', { afterCommand: sql('SELECT mail FROM users') }));
   await inside(sql('SELECT name FROM users; SELECT max(age) FROM users'));
   const drop = release('5.0.0', sql('ALTER TABLE users DROP mail'));
-  expect((await client.run(deployArgs(drop))).stdout).toContain('✓ 2 of the 2 queries that 4.0.0 has run');
+  expect((await client.run(deployArgs(drop))).stdout).toContain('✓ Both queries that 4.0.0 has run');
 });

@@ -61,8 +61,14 @@ function unrecordedText(reason: string, { nodeId }: Rehearsed, service: string):
   return texts[reason as Unrecorded] ?? reason;
 }
 
+function countText(count: number, total: number): string {
+  if (count < total) return `${count} of the ${total} queries`;
+  if (total === 1) return 'The only query';
+  return total === 2 ? 'Both queries' : `All ${total} queries`;
+}
+
 const shareText = (count: number, { total }: RehearsedQueries, version: string): string =>
-  `${total === 1 ? 'The only query' : `${count} of the ${total} queries`} that ${version} has run`;
+  `${countText(count, total)} that ${version} has run`;
 
 const logCommand = (service: string): string => `\`claudecluster logs ${service} --job rehearsal\``;
 

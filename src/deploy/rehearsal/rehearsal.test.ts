@@ -114,6 +114,12 @@ it.each<[string, Partial<RehearsalResult>]>([
   ['✓ 37 of the 39 queries that 1 has run in the last 2h 00m', queried(0, 2)],
   ['? 2 of the 39 queries that 1 has run could not be prepared', queried(0, 2)],
   ['✓ The only query that 1 has run in the last', queried(0, 0, 1)],
+  ['✗ The only query that 1 has run would fail', queried(1, 0, 1)],
+  ['? The only query that 1 has run could not be prepared', queried(0, 1, 1)],
+  ['✗ 1 of the 2 queries that 1 has run would fail', queried(1, 0, 2)],
+  ['✓ Both queries that 1 has run in the last', queried(0, 0, 2)],
+  ['✓ All 39 queries that 1 has run in the last', queried(0)],
+  ['✗ All 39 queries that 1 has run would fail', queried(39)],
   ['? No query of 1 was recorded', queried(0, 0, 0)],
   ['not judged: PostgreSQL records them after its next restart', { unrecorded: ['awaits-restart'] }],
   ['not judged: that needs claudecluster 0.8.0', {}],
@@ -130,7 +136,7 @@ it.each<[string, Partial<RehearsalResult>]>([
   ['! 2 of the 39 queries that 1 has run may fail', warned],
   ['! users.phone is dropped or renamed, which affects 2 queries', warned],
   ['! Queries of 1 may fail', asOf080(warned)],
-  ['? 39 of the 39 queries that 1 has run passed only a check of names', asOf080(queried(0))],
+  ['? All 39 queries that 1 has run passed only a check of names', asOf080(queried(0))],
 ])('the plan of a rehearsal gives the queries no tick, and says "%s"', async (text, findings) => {
   const shown = paintAll((await (await shopThatFinds(findings)).plan()).lines(false), false);
   expect(shown).toContain(text);
