@@ -61,7 +61,8 @@ const readCalls = {
   GetService: 'yes',
   ListSchedules: 'yes',
 };
-const reports = { Transfer: 'yes', TransferService: 'yes', Attach: 'yes', Ask: 'yes' };
+// The handler of ReadMovingData admits only the recorded target of a move.
+const reports = { Transfer: 'yes', TransferService: 'yes', ReadMovingData: 'yes', Attach: 'yes', Ask: 'yes' };
 const userCalls = { PlanUpdate: 'denied', StartUpdate: 'denied' };
 
 describe('node permissions', () => {
