@@ -58,17 +58,14 @@ export const shortcuts: Replacement[] = [
   },
   ofText('src/release/committed.ts', 'parseCommitted', 'text: string | null', 'Committed[]'),
   ofText('src/base/build-hash.ts', 'isBuildHash', 'value: unknown', 'value is string'),
+  // Summaries whose fields are all identical need not be serialised. This names no field, so a new one cannot be missed.
   {
     file: 'src/agent/services/health/monitor.ts',
     old: 'announcedOf(before) !== announcedOf(summary)',
-    new: ['release', 'version', 'state', 'port', 'onTrial', 'secrets', 'lastResort', 'floor', 'damaged?.join()']
-      .map((field) => `before?.${field} !== summary.${field}`)
-      .concat('before?.assigned?.join() !== summary.assigned?.join()')
-      .concat(
-        '([before, summary].some((one) => one?.processes ?? one?.site ?? one?.beside ?? one?.oldProcess ?? one?.member) && announcedOf(before) !== announcedOf(summary))',
-      )
-      .concat("(summary.state !== 'starting' && before?.reason !== summary.reason)")
-      .join(' || '),
+    new: `(before === null ||
+      Object.keys(before).length !== Object.keys(summary).length ||
+      Object.keys(summary).some((field) => before[field] !== summary[field])) &&
+      announcedOf(before) !== announcedOf(summary)`,
   },
   ofRelease('isCompleteServiceTree', 'dir', 'boolean'),
   ofRelease('readSpec', 'releaseDir', 'ServiceSpec | null'),
