@@ -31,6 +31,8 @@ export function checkInnerPort(instance: Instance, app: App): void {
   const [own, other] = [app, holder].map(({ release, unit }) => `${release.spec.version} in ${unit}`);
   const hasCrashed =
     app.flaw === 'healthy, then dead' && 'the process has crashed, and lost its port to the one beside';
-  const exemption = hasCrashed || world.impact.whyAffected(instance);
+  const wasStarting =
+    app.launchedAtMs < holder.launchedAtMs && 'the old process was still starting when the one beside took its port';
+  const exemption = hasCrashed || wasStarting || world.impact.whyAffected(instance);
   world.violate('inner port', `${name} sends a request to ${own}, and ${other} answers it`, exemption);
 }
