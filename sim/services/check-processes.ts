@@ -38,6 +38,8 @@ function keepsLastWeb(instances: Instance[]): boolean {
 
 export class SimProcessChecker implements ProcessChecker {
   private readonly world: World;
+  /** When a manual stop last kept the replicas of each instance on the old release. */
+  private readonly untouchedAtMs = new Map<Instance, number>();
   /** By instance, boot, trial and replica. */
   private readonly crashCounts = new Map<string, number>();
 
@@ -103,14 +105,18 @@ export class SimProcessChecker implements ProcessChecker {
 
   tick(instance: Instance, installed: string | null, sinceMs: number): void {
     const { stoppedManually, checker } = instance;
+    const nowMs = this.world.sched.now();
     for (const [name, { release, stopMs }] of instance.replicas.running) {
       const isUntouched = stoppedManually && checker.trial !== null && release.hash === checker.committed;
+      if (isUntouched) this.untouchedAtMs.set(instance, nowMs);
+      // The start that follows a manual stop begins the replica's `stop`.
+      const wasUntouched = nowMs - (this.untouchedAtMs.get(instance) ?? -Infinity) <= stopMs + slackMs;
       // The replicas stop after `web`.
       if (release.hash !== installed && sinceMs > timing.stopMs + stopMs + slackMs)
         this.world.violate(
           'one trial',
           `${instance.name} still runs ${name} of ${release.spec.version}`,
-          isUntouched && 'a manual stop has cancelled the start',
+          wasUntouched && 'a manual stop has cancelled the start',
         );
     }
   }
