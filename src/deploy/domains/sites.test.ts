@@ -288,6 +288,20 @@ describe('the leader', () => {
     expect(world.domains()).toBe('shop.test - -');
   });
 
+  it('sends the site again to a host that has deleted the service since, although no heartbeat showed that', async () => {
+    const world = cluster(shop({ hosts: only('h1') }));
+    const deploy = (id: string, buildHash: string) => {
+      const running = { id, port: null, hosts: only('h1'), domains: [domain] };
+      world.state.definitions = [shop({ hosts: only('h1'), running })];
+      const record = { service: 'shop', id, epoch: 1, deployment: running } as unknown as DeploymentRecord;
+      return world.sites.beforeChange(record, { nodeId: 'h1', from: { buildHash }, to: hash } as HostTask);
+    };
+    await deploy('d1', hash);
+    Object.assign(world.host('h1'), { site: undefined, release: emptyRelease });
+    await deploy('d2', emptyRelease);
+    expect(world.domains()).toBe('shop.test - -');
+  });
+
   it('serves the domains of before and after during a deployment, and those of before when it has failed', async () => {
     const world = cluster(shop({ hosts: only('h1') }));
     await world.rounds();

@@ -132,7 +132,7 @@ async function updateNode(
 async function beforeChange(
   { wanted, sender, reads }: SitesState,
   { service, id, epoch, deployment }: DeploymentRecord,
-  { nodeId, to }: HostTask,
+  { nodeId, from, to }: HostTask,
 ): Promise<string | undefined> {
   if ((deployment.domains ?? deployment.settings?.uses) === undefined || to === emptyRelease) return undefined;
   // All hosts of a deployment share one read.
@@ -143,7 +143,8 @@ async function beforeChange(
   const node = wanted.latest.members.find((one) => one.nodeId === nodeId);
   if (node === undefined) return undefined;
 
-  const { kind } = await sender.update(service, node, false);
+  // A host that retires a service deletes its site, so no earlier attempt or heartbeat counts for a first release.
+  const { kind } = await sender.update(service, node, from?.buildHash === emptyRelease);
   const attempt = sender.attemptOf(service, nodeId);
   const hadSite = attempt?.isStored || Boolean(summaryOf(node, service)?.site);
   const hasSite = kind === 'serve' || (kind === 'leave-alone' && hadSite);
