@@ -225,6 +225,8 @@ function startFactsOf(host: Host): StartFacts {
   // The time before the activation that has arrived, such as a reboot, is not the release's.
   const hasArrived = !isLost && timer('last:activate') > 0;
   const isStopping = report.incarnation === task.incarnationBefore && report.state === 'starting' && isOnTrial(host);
+  // After `ready`, a process that has failed a check is unhealthy. So this one has neither passed nor failed.
+  const isUnjudged = hasChanged && report.state === 'starting';
   return {
     shouldServe: shouldServe(record, task),
     hasChanged,
@@ -238,8 +240,8 @@ function startFactsOf(host: Host): StartFacts {
     startedForMs: showsStart ? timer('ready') : 0,
     stopMs: timing.stopMs,
     readyMs: timing.readyMs + (hasTurned ? 0 : smokeLimitMs(host)),
-    // A process that got the traffic has met `ready`, but a daemon that restarts must check it once more.
-    graceMs: guardFirstMs + (isBeside ? checkSilenceMs : 0),
+    // A daemon that restarts must check the process once more, and a slow request can delay that check.
+    graceMs: guardFirstMs + (isBeside || isUnjudged ? checkSilenceMs : 0),
   };
 }
 

@@ -79,6 +79,22 @@ describe('a deployment that overlaps', () => {
     expect((await world.deploy('2', site)).outcome).toBe('committed');
   });
 
+  it('waits as long for the first check of a daemon that has restarted during a trial in place', async () => {
+    const inPlace = { ...site, overlap: false } as const;
+    const world = await shop(inPlace);
+    const host = world.host('h1');
+    const report = host.report.bind(host);
+    const { installed } = report('shop');
+    let changedMs: number | undefined;
+    host.report = (service) => {
+      const now = report(service);
+      if (now.installed === installed) return now;
+      changedMs ??= world.clock.nowMs();
+      return world.clock.nowMs() - changedMs < 14_000 ? { ...now, state: 'starting', reason: 'not checked yet' } : now;
+    };
+    expect((await world.deploy('2', inPlace)).outcome).toBe('committed');
+  });
+
   it('polls a host twice a second while its new process starts', async () => {
     const world = await shop();
     world.host('h2').hangs.add('2');
