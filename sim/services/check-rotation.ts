@@ -10,6 +10,8 @@ export const defaults = { drainMs: 5_000, settleMs: 10_000 };
 const reliefMs = 20_000;
 /** The leader may act on a view of this age: a lease, and a call that times out. */
 const staleMs = 6_000;
+/** A failure this short, such as an election, can lie between two health checks. */
+const unseenMs = 1_000;
 
 interface Backend {
   state: Rotation['state'];
@@ -18,7 +20,7 @@ interface Backend {
   inApp: App | null;
   /** Since when it has been in rotation and has served. */
   servesSinceMs: number;
-  /** The same, but across a failure that began and ended in rotation, within two questions of the balancer. */
+  /** The same, but across a failure that began and ended in rotation, within `unseenMs`. */
   staysSinceMs: number;
   /** When a deployment took it out, unless it has returned or something else keeps it down. */
   takenOutAtMs: number;
@@ -70,7 +72,7 @@ export class SimRotationChecker implements RotationChecker {
       world.reach('draining', instance);
     } else if (served) backend.lostAtMs = nowMs;
     backend.servesSinceMs = Infinity;
-    if (!served || state !== 'in') backend.staysSinceMs = Infinity;
+    if (nowMs - backend.lostAtMs >= unseenMs || state !== 'in') backend.staysSinceMs = Infinity;
     if (cannotReturn(instance)) backend.takenOutAtMs = -Infinity;
   }
 
