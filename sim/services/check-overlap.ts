@@ -200,10 +200,11 @@ export class SimOverlapChecker implements OverlapChecker {
     const isDone = open === undefined || (record.deployment?.action === 'restart' && progress.switched.has(open));
     if (isDone) return;
     const mayBeLost = world.impact.whyDisturbed(service) && (!isInReach(open) || progress.switched.has(open));
+    const hasLostWeb = progress.committed.has(instance) && !assignedProcesses(instance, record.target.buildHash).web;
     world.violate(
       'old process',
       `${what} before ${open.name} has committed`,
-      mayBeLost && 'the other host may be lost',
+      (mayBeLost && 'the other host may be lost') || (hasLostWeb && 'the user has taken the label of `web` away'),
     );
   }
 
