@@ -19,7 +19,6 @@ export const deployGrowth: Benchmark = {
   figures: {
     ratio: {
       what: `deployment with a domain on ${many} simulated hosts without staging, as a multiple of that on ${few}`,
-      published: true,
       unit: 'x',
     },
     shortRatio: { what: 'the same with `soak: 1s` instead of the default', unit: 'x' },

@@ -21,13 +21,11 @@ export const foldImage: Benchmark = {
     memory: {
       what: 'peak memory to fold and send a gzipped image of 1.5 GB in 100,000 files',
       unit: 'MB',
-      published: true,
     },
-    fold: { what: 'folding that image for the first time', unit: 's', published: true },
+    fold: { what: 'folding that image for the first time', unit: 's' },
     again: {
       what: 'folding an image of 200 MB in 17,000 files after one small layer changed',
       unit: 'ms',
-      published: true,
     },
   },
   async open({ dir, signal }) {

@@ -22,10 +22,7 @@ const figuresOf = (what: string): [string, Figure][] => [
   [`proxy ${what}`, { what: `the proxy's processor time for ${what}`, unit: 'µs' }],
   [`server ${what}`, { what: `the file server's processor time for ${what}`, unit: 'µs' }],
   [`caddy ${what}`, { what: `Caddy's processor time for ${what}`, unit: 'µs' }],
-  [
-    `ratio ${what}`,
-    { what: `processor time for ${what} over HTTPS, as a multiple of Caddy's`, unit: 'x', published: true },
-  ],
+  [`ratio ${what}`, { what: `processor time for ${what} over HTTPS, as a multiple of Caddy's`, unit: 'x' }],
 ];
 
 export const staticFiles: Benchmark = {

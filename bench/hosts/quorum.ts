@@ -1,5 +1,4 @@
 /** `npm run bench:hosts -- --quorum` compares the gap between writes in a deployment and in a careful manual restart. */
-import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { startFleet } from '../../test/hosts/support/fleet.ts';
@@ -17,20 +16,17 @@ import {
   type View,
 } from '../../test/hosts/support/quorum-rig.ts';
 import { deploy, unitOf } from '../../test/hosts/support/services.ts';
-import { repoRoot } from '../../test/support/cli.ts';
 import { median } from '../harness.ts';
 import { type Comparison, measuredOn, packageInto } from './comparison.ts';
 import { formCluster, installPackage } from './hosts.ts';
-import { writeInto } from './table.ts';
 
 const products: QuorumProduct[] = [etcd, nats, patroni];
 const pauseMs = 20;
 
-const help = `Usage: npm run bench:hosts -- --quorum [--only PRODUCT]… [--rounds N] [--write]
+const help = `Usage: npm run bench:hosts -- --quorum [--only PRODUCT]… [--rounds N]
 
   --only PRODUCT   one of: ${products.map(({ example }) => example).join(', ')}
   --rounds N       how often each procedure runs (default 5)
-  --write          put the table into docs/internals/comparisons.md
 
 It takes about five minutes for each product.
 Exit codes: 0 measured · 1 measurement failed, or a write was lost · 2 usage
@@ -44,9 +40,8 @@ export const quorum: Comparison = {
     const options = {
       only: { type: 'string', multiple: true },
       rounds: { type: 'string', default: '5' },
-      write: { type: 'boolean' },
     } as const;
-    const { only, rounds, write } = parseArgs({ args, options }).values;
+    const { only, rounds } = parseArgs({ args, options }).values;
     if (!/^[1-9]\d*$/.test(rounds)) throw new Error(`--rounds ${rounds} is not a positive number`);
     const unknown = only?.find((name) => !products.some(({ example }) => example === name));
     if (unknown !== undefined) throw new Error(`--only ${unknown}: no such product`);
@@ -66,9 +61,7 @@ export const quorum: Comparison = {
         rows.push(asRow(product, await measure(createRig(product, fleet, pauseMs), Number(rounds))));
         await stop();
       }
-      const table = `${rows.join('\n')}\n\nMedians of ${rounds} rounds, with their range. ${measuredOn()}`;
-      console.log(table);
-      if (write) writeInto(join(repoRoot, 'docs/internals/comparisons.md'), '--quorum --write', table);
+      console.log(`${rows.join('\n')}\n\nMedians of ${rounds} rounds, with their range. ${measuredOn()}`);
     };
   },
 };

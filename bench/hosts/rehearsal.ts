@@ -6,17 +6,14 @@ import { clientVariables, superuser } from '../../src/services/postgres.ts';
 import { offerPackages } from '../../test/hosts/support/debian-archive.ts';
 import type { Host } from '../../test/hosts/support/host.ts';
 import { type Laptop, startWithLaptop } from '../../test/hosts/support/laptop.ts';
-import { repoRoot } from '../../test/support/cli.ts';
 import { median } from '../harness.ts';
 import { type Comparison, measuredOn } from './comparison.ts';
-import { writeInto } from './table.ts';
 
-const help = `Usage: npm run bench:hosts -- --rehearsal [--sizes MB,MB] [--runs N] [--verbose] [--write]
+const help = `Usage: npm run bench:hosts -- --rehearsal [--sizes MB,MB] [--runs N] [--verbose]
 
   --sizes MB,MB   the sizes of the service's PostgreSQL database (default 50,500)
   --runs N        report the median of this many runs (default 3)
   --verbose       print the output of the commands, and each run
-  --write         put the table into docs/internals/figures.md
 
 The host runs Debian 13, unless HOSTS_DEBIAN=12.
 Exit codes: 0 measured · 1 measurement failed · 2 usage
@@ -56,7 +53,7 @@ export const rehearsal: Comparison = {
   help,
   parse(args) {
     const [flag, text] = [{ type: 'boolean' }, { type: 'string' }] as const;
-    const { values } = parseArgs({ args, options: { sizes: text, runs: text, verbose: flag, write: flag } });
+    const { values } = parseArgs({ args, options: { sizes: text, runs: text, verbose: flag } });
     const [sizes, count] = [(values.sizes ?? '50,500').split(',').map(Number), Number(values.runs ?? 3)];
     if (![...sizes, count].every((value) => value > 0)) throw new Error('--sizes and --runs take positive numbers');
     return async (packages, defer) => {
@@ -71,9 +68,9 @@ export const rehearsal: Comparison = {
         if (values.verbose) console.table(runs);
       }
       const version = (await shell(host, 'psql -Atc "SHOW server_version"')).split(' ')[0];
-      const table = `${asTable(columns)}\n\n${count > 1 ? `Medians of ${count} runs` : 'One run'} with PostgreSQL ${version}. ${measuredOn()}`;
-      console.log(table);
-      if (values.write) writeInto(join(repoRoot, 'docs/internals/figures.md'), '--rehearsal --write', table);
+      console.log(
+        `${asTable(columns)}\n\n${count > 1 ? `Medians of ${count} runs` : 'One run'} with PostgreSQL ${version}. ${measuredOn()}`,
+      );
     };
   },
 };

@@ -4,20 +4,17 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import type { Host } from '../../test/hosts/support/host.ts';
 import { type Laptop, startWithLaptop } from '../../test/hosts/support/laptop.ts';
-import { repoRoot } from '../../test/support/cli.ts';
 import { type Bucket, startBucket } from '../../test/support/s3.ts';
 import { removeDir } from '../../test/support/temp.ts';
 import { median } from '../harness.ts';
 import { type Comparison, measuredOn } from './comparison.ts';
-import { writeInto } from './table.ts';
 import { sampleMemory } from './unit-memory.ts';
 
-const help = `Usage: npm run bench:hosts -- --snapshots [--sizes GB,GB] [--runs N] [--verbose] [--write]
+const help = `Usage: npm run bench:hosts -- --snapshots [--sizes GB,GB] [--runs N] [--verbose]
 
   --sizes GB,GB   the sizes of the service's files (default 0.3,3)
   --runs N        report the median of this many runs (default 3)
   --verbose       print the output of the commands, each run, and the host's journal
-  --write         put the table into docs/internals/figures.md
 
 The host runs Debian 13, unless HOSTS_DEBIAN=12. It needs micromamba, and four times the largest size on the disk.
 Exit codes: 0 measured · 1 measurement failed · 2 usage
@@ -60,7 +57,7 @@ export const snapshots: Comparison = {
   help,
   parse(args) {
     const [flag, text] = [{ type: 'boolean' }, { type: 'string' }] as const;
-    const { values } = parseArgs({ args, options: { sizes: text, runs: text, verbose: flag, write: flag } });
+    const { values } = parseArgs({ args, options: { sizes: text, runs: text, verbose: flag } });
     const [sizes, count] = [(values.sizes ?? '0.3,3').split(',').map(Number), Number(values.runs ?? 3)];
     if (![...sizes, count].every((value) => value > 0)) throw new Error('--sizes and --runs take positive numbers');
     return async (packages, defer) => {
@@ -77,9 +74,9 @@ export const snapshots: Comparison = {
       }
       if (values.verbose) console.log(await bench.host.ok(['journalctl', '--merge', '-n400', '-oshort-precise']));
       const version = (await bench.host.ok(['restic', 'version'])).split(' ')[1];
-      const table = `${asTable(columns)}\n\n${count > 1 ? `Medians of ${count} runs` : 'One run'} with restic ${version}. ${measuredOn()}`;
-      console.log(table);
-      if (values.write) writeInto(join(repoRoot, 'docs/internals/figures.md'), '--snapshots --write', table);
+      console.log(
+        `${asTable(columns)}\n\n${count > 1 ? `Medians of ${count} runs` : 'One run'} with restic ${version}. ${measuredOn()}`,
+      );
     };
   },
 };

@@ -1,6 +1,5 @@
 /**
- * Counts lost requests behind all files of contrib/load-balancers at once. It prints the table of
- * docs/internals/comparisons.md.
+ * Counts lost requests behind all files of contrib/load-balancers at once, and prints them as a table.
  * Two services change together on the same three hosts. Only cart has `socket: true`, because a held port would hide
  * a drain that does not work.
  */

@@ -13,7 +13,7 @@ import { startSite } from './site.ts';
 
 const names = deployMethods.map(({ name }) => name.toLowerCase());
 
-/** Each table has its own hosts, and its own place in the documents. */
+/** Each table has its own hosts. */
 const tables = {
   server: { hostCount: 1, also: [], parts: serverParts, compare: compareOnServer },
   image: { hostCount: 1, also: [], parts: imageParts, compare: compareWithImage },
@@ -43,7 +43,7 @@ const help = `Usage: npm run bench:hosts -- --deploy [--table TABLE]… [--only 
   --package FILE  measure this Debian package, such as another commit's (default: package the working tree)
   --verbose       print each deployment's processor time by machine and unit, and its events
   --trace         print each deployment's processes with their memory, which slows it down
-  --write         put the tables into docs/internals/comparisons.md and README.md; takes only --table and --verbose
+  --write         put server and methods into docs/internals/comparisons.md and README.md; takes only --table and --verbose
 
 Example: --deploy --table server --part node-red --verbose
 The hosts run Debian 13, unless HOSTS_DEBIAN=12. The first run also installs Node-RED, Next.js and Go.
@@ -92,7 +92,7 @@ export const deployments: Comparison = {
         const { figures, readme } = await tables[name].compare(site, choice);
         const text = `${figures}\n\n${measuredOn()}`;
         console.log(`\n${text}`);
-        if (write) {
+        if (write && name !== 'image') {
           writeInto(join(repoRoot, 'docs/internals/comparisons.md'), `--deploy --table ${name} --write`, text);
           if (readme) writeInto(join(repoRoot, 'README.md'), `--deploy --table ${name} --write`, readme);
         }
