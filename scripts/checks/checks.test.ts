@@ -9,7 +9,7 @@ import { tempDir } from '../../test/support/temp.ts';
 import { waitFor } from '../../test/support/wait.ts';
 import { isShipped } from './changes.js';
 import { runCi } from './ci.js';
-import { releaseParts } from './parts.js';
+import { ciPlan, releaseParts, wholeFilesInCi } from './parts.js';
 import { proveRelease } from './release.js';
 import { type Part, root, runPart } from './run-part.js';
 
@@ -317,11 +317,18 @@ describe('the release proof', () => {
     expect(Object.keys(metafile.inputs).filter((file) => !isShipped(file))).toEqual([]);
   });
 
-  it('has every file of tests with real processes', () => {
+  it('has every file of tests with real processes that CI does not run whole', () => {
     const files = readdirSync(join(root, 'test'), { recursive: true, encoding: 'utf8' })
       .filter((file) => file.endsWith('.test.ts') && !/^(scenarios|support)\//.test(file))
       .map((file) => `test/${file}`);
     const words = releaseParts().flatMap(({ argv }) => argv);
-    expect(files.filter((file) => !words.includes(file))).toEqual([]);
+    expect(files.filter((file) => !words.includes(file) && !wholeFilesInCi().includes(file))).toEqual([]);
+  });
+
+  it('repeats no command of CI, and no file that CI runs whole', () => {
+    const inCi = [...ciPlan.steps.flat(), ...ciPlan.whenIdle].map(({ argv }) => argv.join(' '));
+    const repeats = ({ argv, env }: Part): boolean =>
+      env === undefined && (inCi.includes(argv.join(' ')) || argv.some((word) => wholeFilesInCi().includes(word)));
+    expect(releaseParts().filter(repeats)).toEqual([]);
   });
 });

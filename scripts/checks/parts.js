@@ -53,6 +53,45 @@ const simulations = [
   { name: 'mixed-twice', flags: ['--mixed', '--times', '2'], inCi: 0, fresh: 200 },
 ];
 
+/** The files that CI runs besides those of `npm test`. The journey shows further features on installed hosts. */
+export const clusterFilesInCi = [
+  'acme',
+  'build',
+  'cli',
+  'deploy-features',
+  'deploy-old-process',
+  'deploy-rollout',
+  'derived-builds',
+  'etcd-member',
+  'grpc',
+  'guard',
+  'image-fetch',
+  'images',
+  'install-cache',
+  'leadership',
+  'mcp',
+  'membership',
+  'migration-kinds',
+  'migration-locks',
+  'migration-pages',
+  'migration-rehearsal',
+  'move',
+  'move-data',
+  'parts',
+  'proxy',
+  'proxy-assets',
+  'proxy-faults',
+  'proxy-gate',
+  'proxy-location',
+  'proxy-outcomes',
+  'recover',
+  'rehearse',
+  'restic',
+  'service-manager',
+  'snapshot-data',
+  'write-gap',
+].map((name) => `test/cluster/${name}.test.ts`);
+
 /** @type {(name: string) => Part} */
 const shortList = (name) => ({ name, argv: npm(`test:${name}`, '--mode', 'ci'), cases: 'some' });
 
@@ -122,14 +161,20 @@ const oneFile = (suite, file) => longList(suite, file, `test/${suite}/${file}.te
 /** @type {(part: Part, suffix: string, env: Record<string, string>) => Part} */
 const variant = (part, suffix, env) => ({ ...part, name: `${part.name}-${suffix}`, env });
 
-/** @param {string} suite */
-const eachFile = (suite) =>
+/** The files of which CI runs every case, as root. A release needs CI too, so the proof does not repeat them. */
+export const wholeFilesInCi = () =>
+  ['test/hosts/journey.test.ts', ...clusterFilesInCi].filter(
+    (file) => !readFileSync(join(root, file), 'utf8').includes('/longer.ts'),
+  );
+
+/** @type {(suite: string, omitted?: string[]) => Part[]} */
+const eachFile = (suite, omitted = wholeFilesInCi()) =>
   readdirSync(join(root, 'test', suite), { recursive: true, encoding: 'utf8' })
-    .filter((file) => file.endsWith('.test.ts'))
+    .filter((file) => file.endsWith('.test.ts') && !omitted.includes(`test/${suite}/${file}`))
     .sort()
     .map((file) => oneFile(suite, file.slice(0, -'.test.ts'.length)));
 
-/** The core takes about two hours on two cores. It omits what CI runs on every commit, such as the journey. */
+/** The core takes about two hours on two cores. */
 const core = [
   // The fresh seeds again, on the frozen code.
   ...simulations.map(({ name }) => `sim/${name}`),
@@ -179,19 +224,14 @@ export function releaseParts() {
  */
 function allParts() {
   return [
-    ...staticChecks,
-    test,
-    demo,
     // The other files of `npm test` are parts of their own, which run as root too.
     { name: 'root', argv: ['npx', 'vitest', 'run', '--project', 'unit*'], cases: 'all' },
-    simTests,
     { name: 'sim/mutants', argv: npm('sim:mutants') },
     ...simulations.flatMap(({ name, flags, fresh }) => [
       { name: `fresh/${name}`, argv: npm('sim', ...flags), seeds: fresh },
       { name: `sim/${name}`, argv: npm('sim', ...flags), seeds: fresh, repeats: `fresh/${name}` },
     ]),
     ...eachFile('cluster'),
-    variant(oneFile('cluster', 'signed-releases'), 'external-etcd', { CLUSTER_ETCD: 'external' }),
     ...eachFile('page'),
     ...eachFile('faults'),
     ...eachFile('versions').flatMap((part) =>
