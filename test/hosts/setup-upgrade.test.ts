@@ -5,6 +5,7 @@
 import { copyFileSync, cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { readTextOrNull } from '../../src/base/files.ts';
 import type { ClusterStatus } from '../../src/cluster/control/status.ts';
 import type { ScheduleView } from '../../src/deploy/service-api.ts';
 import { patience } from '../support/patience.ts';
@@ -62,6 +63,23 @@ describe.each([
     return app;
   }
 
+  /** Runs `setup` in a pipe, and expects a line about the update while the hosts still report it as running. */
+  async function expectProgress(): Promise<void> {
+    const log = join(laptop.home, 'setup.log');
+    const ended = laptop.run(['bash', '-o', 'pipefail', '-c', 'claudecluster setup --yes 2>&1 | tee setup.log'], {
+      timeoutMs,
+    });
+    const early = count === 1 ? /host1: healthy; checking/ : /\| .*waiting for host\d to be stable/;
+    await waitFor('the progress', () => early.test(readTextOrNull(log) ?? ''), { timeoutMs, everyMs: 100 });
+    const { update }: ClusterStatus = JSON.parse(await host1.ok(['claudecluster', 'status', '--json']));
+    const { code, stdout } = await ended;
+    process.stdout.write(`$ claudecluster setup --yes\n${stdout}\n`);
+    expect([code, update?.outcome], stdout).toEqual([0, null]);
+    if (count > 1) return expect(stdout).toContain('(3 of 3 done)');
+    expect(stdout).toMatch(/installing the package.*copying and verifying.*restarting.*healthy;.*stable;.*is ready/s);
+    expect(stdout).not.toMatch(/leader|voter|nodes|epoch/i);
+  }
+
   const onAll = <T>(ask: (host: Host) => Promise<T>): Promise<T[]> => Promise.all(fleet.hosts.map(ask));
   const underRequests = (work: () => Promise<unknown>) =>
     expectNoFailure(fleet, { hosts: fleet.hosts, tls: site, perSecond: 20 }, work);
@@ -92,7 +110,7 @@ describe.each([
     expect(before).toEqual(fleet.hosts.map(() => expect.stringMatching(/^(\d+\n){2,}$/)));
     await laptop.installClient();
     await underRequests(async () => {
-      await client('setup', '--yes');
+      await expectProgress();
       await waitForState(host1, 'shop', 'healthy');
     });
     const { version } = JSON.parse(await client('version', '--json'));

@@ -20,6 +20,7 @@ import { type PlannedHost, routesOf, type SetupPlan, type Step } from './plan-se
 import { concurrency } from './probe.ts';
 import { askHost, lastLines, outputOf, type RootShell } from './root-shell.ts';
 import { type StatusView, statusSchema } from './survey.ts';
+import { createUpdateLog } from './update-log.ts';
 
 export interface ApplyDeps {
   ctx: Context;
@@ -191,31 +192,43 @@ async function untilHealthy(run: Run, nodeId: string): Promise<void> {
 /** The leader runs the update, so that of an interrupted run may still be going on, or may have ended meanwhile. */
 async function update(run: Run, shell: RootShell, acceptsDowntime: boolean): Promise<void> {
   const before = await readStatus(run);
-  const quote = (text: string): Promise<void> => printRemark(run.ctx, `         | ${text}`);
-  const follow = async (words: string[]): Promise<void> => {
-    // The update tells of the order of the nodes and of their leader. On one server, that matters only if it fails.
-    const held: string[] = [];
-    const onLine = (text: string): void => {
-      if (text.trim() === '') return;
-      if (before.nodes.length === 1) held.push(text);
-      else void quote(text);
-    };
-    try {
-      const { code, stdout, stderr } = await shell(['claudecluster', ...words], { onLine });
-      if (code === 0) return;
-      throw new ClusterError(code === 3 ? 'refused' : 'operator-needed', 'the update did not complete', {
-        seen: lastLines(stdout, 6) || lastLines(stderr, 6),
-      });
-    } catch (thrown) {
-      for (const text of held) await quote(text);
-      throw thrown;
-    }
-  };
-  const silence = before.nodes.length === 1 ? ' and watching it, which takes about a minute' : '';
-  await report(run, `updating to ${run.plan.target.version}${silence}`);
-  if (before.update !== null) await follow(['updates', 'watch']);
+  const isAlone = before.nodes.length === 1;
+  const follow = isAlone ? showStages : quoteLog;
+  await report(run, `updating to ${run.plan.target.version}`);
+  if (before.update !== null) {
+    await report(run, 'waiting for the update that is already running');
+    await follow(run, shell, ['updates', 'watch']);
+  }
   if ((await readStatus(run)).nodes.every(({ release }) => release?.buildHash === run.plan.target.buildHash)) return;
-  await follow(['update', '--installed', '--yes', ...(acceptsDowntime ? ['--accept-downtime'] : [])]);
+  if (isAlone) await report(run, `${run.voter.nodeId}: copying and verifying the release`);
+  await follow(run, shell, ['update', '--installed', '--yes', ...(acceptsDowntime ? ['--accept-downtime'] : [])]);
+}
+
+const quote = ({ ctx }: Run, text: string): Promise<void> => printRemark(ctx, `         | ${text}`);
+
+const incompleteUpdate = (code: number, seen: string): ClusterError =>
+  new ClusterError(code === 3 ? 'refused' : 'operator-needed', 'the update did not complete', { seen });
+
+async function quoteLog(run: Run, shell: RootShell, words: string[]): Promise<void> {
+  const onLine = (text: string): void => void (text.trim() !== '' && quote(run, text));
+  const { code, stdout, stderr } = await shell(['claudecluster', ...words], { onLine });
+  if (code !== 0) throw incompleteUpdate(code, lastLines(stdout, 6) || lastLines(stderr, 6));
+}
+
+/** The log tells of the order of the nodes and of their leader. On one server, that matters only if the update fails. */
+async function showStages(run: Run, shell: RootShell, words: string[]): Promise<void> {
+  const log = createUpdateLog();
+  const onLine = (text: string): void => {
+    const stage = log.read(text);
+    if (stage !== null) void report(run, `${run.voter.nodeId}: ${stage}`);
+  };
+  try {
+    const { code } = await shell(['claudecluster', ...words, '--json'], { onLine });
+    if (code !== 0) throw incompleteUpdate(code, log.lines.slice(-6).join('\n'));
+  } catch (thrown) {
+    for (const text of log.lines) await quote(run, text);
+    throw thrown;
+  }
 }
 
 function withToken(run: Run, { destination, nodeId, role }: PlannedHost, words: string[]): Promise<void> {

@@ -35,7 +35,8 @@ export function outputOf({ code, stdout, stderr }: RemoteResult, command: string
   );
 }
 
-function printedError(text: string): ClusterError | null {
+/** Returns the error in a JSON line of claudecluster, or null. */
+export function printedError(text: string): ClusterError | null {
   try {
     const { code, message, ...detail } = JSON.parse(text).error;
     const known = errorCodes.find((one) => one === code) ?? 'refused';

@@ -3,8 +3,11 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
+import { refusal } from '../../base/refusal.ts';
 import type { Context } from '../../client/context.ts';
+import { refusedReport } from '../../client/report.ts';
 import { listSavedClusters } from '../../client/saved-clusters.ts';
+import { fakePlan } from '../../client/testing/documents.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { fakeWorld, run, unavailable } from '../testing/fakes.ts';
 import { aptScript } from './apt.ts';
@@ -58,29 +61,103 @@ it('setup creates a cluster, saves it, shows the key once, and leaves no token',
   expect(hosts.commands.filter((one) => !/ (status|list) /.test(one))).toEqual([]);
 });
 
-it.each([
-  [[1], 0, false],
-  [[1], 4, true],
-  [[1], 'none, because the connection broke', true],
-  [[1, 2, 3], 0, true],
-])('for the hosts %j, an update with the exit code %s is quoted: %s', async (numbers, code, isQuoted) => {
+/** Sets up these hosts, and runs setup again as if they had an older release. `update` stands in for that command. */
+async function upgrade(
+  numbers: number[],
+  update: (print: (value: object | string) => void, shown: () => string) => number,
+  options: SetupOptions = { yes: true },
+) {
   await setup(numbers);
   const { shell } = hosts.deps.hosts;
+  const world = fakeWorld(undefined, { env: { HOME: home }, cwd: home });
   const outdated =
     (inner: RootShell): RootShell =>
-    async (argv, options) => {
+    async (argv, given) => {
       if (argv.includes('--installed')) {
-        options?.onLine?.('host1 is now the leader');
-        if (typeof code === 'string') throw new Error('the connection broke');
-        return { code, stdout: '', stderr: '' };
+        expect(argv.includes('--json')).toBe(numbers.length === 1);
+        const print = (value: object | string) =>
+          given?.onLine?.(typeof value === 'string' ? value : JSON.stringify(value));
+        return { code: update(print, world.err), stdout: '', stderr: '' };
       }
-      const ran = await inner(argv, options);
+      const ran = await inner(argv, given);
       return argv.includes('status') ? { ...ran, stdout: ran.stdout.replaceAll(own.buildHash, older.buildHash) } : ran;
     };
   hosts.deps.hosts.shell = (destination) => outdated(shell(destination));
-  const { err } = await setup([]);
-  expect(err()).toContain('updating to');
-  expect(err().includes('| host1 is now the leader')).toBe(isQuoted);
+  const deps = { ...hosts.deps, signal: world.interrupt.signal };
+  return { ...world, result: await runSetup(world.ctx, deps, [], options).catch(asClusterError) };
+}
+
+const eventOf = (kind: string, text: string, more = {}) => ({ event: { kind, nodeId: 'host1', text, ...more } });
+const newLeader = eventOf('leader', 'host1 is now the leader (epoch 2)');
+
+it.each([false, true])('one server shows each stage of its update as it begins (--json: %s)', async (json) => {
+  const latest: (string | undefined)[] = [];
+  const update: Parameters<typeof upgrade>[1] = (print, shown) => {
+    for (const value of [
+      'pushing 1f3c1f3c1f to host1, the leader',
+      eventOf('step', 'drain host1', { step: { kind: 'drain' } }),
+      eventOf('step', 'activate 1f3c on host1', { step: { kind: 'activate' } }),
+      newLeader,
+      eventOf('phase', 'host1: on trial', { phase: 'trial' }),
+      eventOf('phase', 'host1: committed', { phase: 'committed' }),
+    ]) {
+      const before = shown();
+      print(value);
+      latest.push(/host1: (.*)\n$/.exec(shown().slice(before.length))?.[1]);
+    }
+    return 0;
+  };
+  const { result, out, err } = await upgrade([1], update, { yes: true, json });
+  expect(result).toBe(0);
+  expect(err()).toMatch(/updating to \S+\n.*host1: copying and verifying the release\n.*restarting/);
+  expect(latest).toEqual([
+    undefined,
+    'restarting claudecluster; services keep running',
+    undefined,
+    undefined,
+    'healthy; checking that it stays stable',
+    'stable; the update is complete',
+  ]);
+  expect(err()).not.toMatch(/leader|voter|nodes|epoch/);
+  expect(out()).not.toMatch(/restarting|event/);
+});
+
+const failure = { nodeId: 'host1', kind: 'health', phase: 'activating', seen: 'it crashed', wanted: '', evidence: [] };
+const rolledBack = { ...refusedReport(null, 0, 0), outcome: 'rolled-back', updateId: 'u-1', failure };
+const refusals = [refusal('node-unhealthy', 'host1', 'its disk is full', 'a healthy node', 'free up space')];
+
+it.each<[string, object, number, string, string]>([
+  ['a rollback', rolledBack, 4, 'operator-needed', 'host1 failed (health, in phase activating): it crashed'],
+  ['a refusal', { plan: fakePlan({ refusals }) }, 3, 'refused', 'its disk is full'],
+  ['an error', { error: { code: 'disk', message: 'no room' } }, 1, 'operator-needed', 'error: no room'],
+  ['an unknown document', { plan: { newer: true } }, 1, 'operator-needed', '"newer"'],
+])('after %s, one server quotes the log of its update as text', async (_, last, exitCode, code, seen) => {
+  const { result, err } = await upgrade([1], (print) => {
+    for (const value of [newLeader, last]) print(value);
+    return exitCode;
+  });
+  expect(result).toMatchObject({ code, detail: { seen: expect.stringContaining(seen) } });
+  expect(err()).toContain('| host1 is now the leader (epoch 2)\n');
+  expect(err()).toContain(seen);
+  expect(err().includes('{')).toBe(seen === '"newer"');
+});
+
+it('one server quotes the log of its update after the connection has broken', async () => {
+  const { result, err } = await upgrade([1], (print) => {
+    print(newLeader);
+    throw new ClusterError('unavailable', 'the connection broke');
+  });
+  expect(result).toMatchObject({ message: 'the connection broke' });
+  expect(err()).toContain('| host1 is now the leader (epoch 2)\n');
+});
+
+it('several hosts quote the log of their update while it runs', async () => {
+  const { result } = await upgrade([1, 2, 3], (print, shown) => {
+    print('host1 is now the leader');
+    expect(shown()).toContain('| host1 is now the leader');
+    return 0;
+  });
+  expect(result).toBe(0);
 });
 
 it('a repeated setup completes one that lost its connection after any command', async () => {
