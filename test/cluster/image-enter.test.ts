@@ -2,9 +2,10 @@
 import { execFileSync, spawnSync } from 'node:child_process';
 import { mkdirSync, readFileSync, realpathSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { type ImageSettings, imageCommand, imageRoot } from '../../src/ports/images.ts';
-import { invocationOf } from '../../src/sandbox/image/enter.ts';
+import { invocationOf, withoutNamespaces } from '../../src/sandbox/image/enter.ts';
+import { system } from '../../src/sandbox/image/seccomp.ts';
 import { throughPipe } from '../../src/sandbox/launch.ts';
 import { dataRoot } from '../../src/services/data.ts';
 import { imageSettings } from '../../src/services/testing/service-tree.ts';
@@ -52,6 +53,38 @@ it('a command writes only to its own directories, and cannot create a namespace'
     'touch: a: Read-only file system',
     expect.stringMatching(/^unshare.*not permitted/),
   ]);
+});
+
+describe('a command of the host beside an image', () => {
+  function runBeside(argv: string[], env = {}): string {
+    const invocation = withoutNamespaces({ argv, env: { PATH: '/usr/bin', ...env } });
+    const [file = '', ...args] = invocation.argv;
+    const { stdout, stderr } = spawnSync(file, args, { env: { KEPT: 'yes', ...invocation.env }, encoding: 'utf8' });
+    return stdout + stderr;
+  }
+
+  it.each([
+    ['unshare', 'unshare --user true'],
+    ['clone', `perl -e 'syscall(${system?.clone}, 0x10000011, 0, 0, 0, 0) < 0 and die $!'`],
+    ['setns', `perl -e 'syscall(${system?.setns}, -1, 0); die $!'`],
+  ])('gets no namespace from %s', (_, script) => {
+    expect(spawnSync('sh', ['-c', script], { encoding: 'utf8' }).stderr).not.toContain('not permitted');
+    expect(runBeside(['sh', '-c', script])).toContain('not permitted');
+  });
+
+  it('cannot hide its flags in clone3', () => {
+    expect(runBeside(['perl', '-e', 'syscall(435, 0, 0); print $!'])).toBe('Function not implemented');
+  });
+
+  it('starts threads and processes', () => {
+    const script = `new worker_threads.Worker('require("child_process").execSync("echo hello", { stdio: "inherit" })', { eval: true })`;
+    expect(runBeside([process.execPath, '-e', script]).trim()).toBe('hello');
+  });
+
+  it("gets its variables over the step's, and Perl reads none of them", () => {
+    const lines = runBeside(['env'], { EMPTY: '', PERL5OPT: '-Mnone' }).trim().split('\n');
+    expect(lines.sort()).toEqual(['EMPTY=', 'KEPT=yes', 'PATH=/usr/bin', 'PERL5OPT=-Mnone']);
+  });
 });
 
 it("/proc/1/fd leads to the command's own output, also from a child whose output goes elsewhere", () => {

@@ -7,7 +7,7 @@ import { initCluster, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import { fetchFrom, localSite, type Site, waitForSite } from './support/domains.ts';
 import type { Host } from './support/host.ts';
 import { networkPackages, shell, writeSmallApp } from './support/network-images.ts';
-import { type App, change, dataOf, deploy, expectCommitted, waitForState } from './support/services.ts';
+import { type App, change, dataOf, deploy, expectCommitted, waitForState, writeApp } from './support/services.ts';
 
 const { at } = useHosts(2, { voters: 0, also: networkPackages, privateNetworks: true });
 const server = (): Host => at(0);
@@ -61,6 +61,14 @@ const blogFields = {
 };
 let site: Site;
 
+const namespaces = ['user', 'mount', 'cgroup', 'net', 'ipc', 'uts', 'pid'];
+/** Without the path, busybox's shell would take its own `unshare`. */
+const tryNamespaces = namespaces
+  .map((kind) => `/bin/unshare --${kind} true 2>&1 | grep -q 'not permitted' || echo ${kind}`)
+  .join('; ');
+/** Prints one line with the kinds of namespace that the kernel has not refused. */
+const reportNamespaces = (who: string): string => `echo ${who} may create: [$(${tryNamespaces})]`;
+
 beforeAll(async () => {
   await initCluster(server());
   await waitUntilHealthy(server(), 1);
@@ -112,7 +120,7 @@ it.each([
     'for to in 127.0.0.1 10.251.77.1; do timeout 2 wget -qO- $to:3307 2>&- || echo no; done',
     'no\nno\n',
   ],
-  ['no new namespace', 'unshare -U true 2>&1 | grep -o "not permitted"', 'not permitted\n'],
+  ['no new namespace', tryNamespaces, ''],
   ['no file of the host', '! ls -d /proc/*/root/usr/bin/perl 2>&- | grep .', ''],
   ['only the right to low ports', 'grep ^Cap[PEB] /proc/self/status | cut -f2 | sed s/^0*// | xargs', '400 400\n'],
 ])('a command in the image reaches %s', async (_, script, stdout) => {
@@ -165,6 +173,36 @@ it('a dump, the test of a snapshot and a rehearsal each reach their database', a
   expect(await server().ok(['claudecluster', 'snapshots', 'test', 'blog', '--json'])).toMatch(/"started": ?true/);
   const { code, text } = await shown(plain);
   expect([code, text]).toEqual([0, expect.stringMatching(/✓ releaseCommand.*✓ 3 answers.*✓ 2 answers/)]);
+});
+
+it('neither release creates a namespace in a rehearsal between a directory and an image', async () => {
+  const fieldsOf = (who: string, serve: string): Record<string, unknown> => ({
+    internal: true,
+    database: 'postgres',
+    rehearse: true,
+    releaseCommand: shell(reportNamespaces(`${who} migration`)),
+    run: shell(`${reportNamespaces(`${who} web`)}; exec busybox httpd -f -p ${serve}`),
+  });
+  const writeDirectory = (who: string): App =>
+    writeApp(server(), {
+      example: 'shell',
+      manifest: { name: 'mixed', health: undefined, ...fieldsOf(who, '127.0.0.1:$PORT') },
+    });
+  expectCommitted(await deploy(server(), writeDirectory('old-directory')));
+  expectCommitted(await deploy(server(), writeSmallApp(server(), 'mixed', '2', fieldsOf('image', '80'))));
+  expectCommitted(await deploy(server(), writeDirectory('new-directory')));
+  const reports = async (): Promise<string[]> => {
+    const log = await server().ok(['claudecluster', 'logs', 'mixed', '--job', 'rehearsal']);
+    return [...new Set(log.match(/\S+ \w+ may create: .*/g))];
+  };
+  const commands = [
+    'old-directory web',
+    'image migration',
+    'image web',
+    'new-directory migration',
+    'new-directory web',
+  ];
+  await expect.poll(reports, { timeout: 20_000 }).toEqual(commands.map((who) => `${who} may create: []`));
 });
 
 it('a POST waits while the image does not listen', async () => {

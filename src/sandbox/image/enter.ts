@@ -23,6 +23,7 @@ import { hostsFileOf } from './network/hosts-file.ts';
 import type { KeeperOrder } from './network/keeper.ts';
 import { keepaliveFilter } from './network/old-pasta.ts';
 import { enteringProgram } from './program.ts';
+import { namespaceFilter } from './seccomp.ts';
 
 /** An image with the directories of the host that it uses. The paths are absolute. */
 export interface Image {
@@ -84,14 +85,22 @@ const recreatedMax = 100;
 export function invocationOf(argv: string[], { spec, env, image }: Destination, entry: Entry): Invocation {
   if (image === undefined) return { argv, env };
   const lastSteps = entry === 'direct' ? ['run', ...argv] : stepsThroughEntrypoint(argv, image, env);
+  return { argv: [...enteringProgram(), ...stepsInto(image, spec).flat(), ...lastSteps], env: numbered(env) };
+}
+
+/** For a command of the host in a unit that may enter an image: it takes that right away again. */
+export function withoutNamespaces({ argv, env }: Invocation): Invocation {
+  const steps = ['no_new_privileges', 'seccomp', namespaceFilter(), 'variables', 'exec'];
+  return { argv: [...enteringProgram(), ...steps, ...argv], env: numbered(env) };
+}
+
+/** Under their own names, variables such as LD_PRELOAD would run the service's code before the last step. */
+function numbered(env: Variables): Variables {
   const renamed = Object.entries(env).flatMap(([name, value], index) => [
     [`CLAUDECLUSTER_NAME_${index}`, name],
     [`CLAUDECLUSTER_VALUE_${index}`, value],
   ]);
-  return {
-    argv: [...enteringProgram(), ...stepsInto(image, spec).flat(), ...lastSteps],
-    env: Object.fromEntries(renamed),
-  };
+  return Object.fromEntries(renamed);
 }
 
 function stepsThroughEntrypoint(argv: string[], { settings, dir }: Image, env: Variables): string[] {

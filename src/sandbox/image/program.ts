@@ -35,6 +35,9 @@ sub set {
   open($file, '>', "/proc/self/$_[0]") and syswrite($file, $_[1]) and close($file) or fail("writing $_[0]");
 }
 
+sub own_variables { map { /\ACLAUDECLUSTER_NAME_(\d+)\z/ ? ($ENV{$_}, $ENV{"CLAUDECLUSTER_VALUE_$1"}) : () } keys %ENV }
+sub no_new_privileges { call('prctl', $PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) or fail('dropping privileges') }
+
 sub find_program {
   my ($name) = @_;
   my @files = grep { -f } $name =~ m{/} ? $name : map { ($_ || '.') . "/$name" } split(/:/, $ENV{PATH});
@@ -140,6 +143,12 @@ my %steps = (
       }
     }
   },
+  no_new_privileges => \&no_new_privileges,
+  # A command of the host keeps the other variables.
+  variables => sub {
+    my @kept = map { ($_, $ENV{$_}) } grep { !/\ACLAUDECLUSTER_(NAME|VALUE)_\d+\z/ } keys %ENV;
+    %ENV = (@kept, own_variables());
+  },
   exec => sub { exec { $ARGV[0] } @ARGV or quit(127, "cannot run $ARGV[0]: $!") },
   user => sub {
     my ($uid, $gid, $host_uid, $host_gid) = (take(2), $> + 0, $) + 0);
@@ -184,9 +193,9 @@ my %steps = (
   run => sub {
     my $capability = 0;
     $capability += 1 while call('prctl', $PR_CAPBSET_DROP, $capability, 0, 0, 0);
-    call('prctl', $PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) or fail('dropping privileges');
+    no_new_privileges();
     exit 0 unless @ARGV;
-    my @own = map { /\ACLAUDECLUSTER_NAME_(\d+)\z/ ? ($ENV{$_}, $ENV{"CLAUDECLUSTER_VALUE_$1"}) : () } keys %ENV;
+    my @own = own_variables();
     my @added = map { ($_, $ENV{$_}) } grep { /\A(TERM|LISTEN_FDS|CLAUDECLUSTER_INSTANCE)\z/ } keys %ENV;
     %ENV = (@own, @added);
     $ENV{LISTEN_PID} = $$ if $ENV{LISTEN_FDS};

@@ -31,7 +31,8 @@ function smallImage(name: string, version: string): TestImage {
     'app/cgi-bin/client': cgi('echo "$REMOTE_ADDR"'),
   };
   const image = busyboxImage(own, { Cmd: ['httpd', '-f', '-p', '80'] });
-  return { ...image, layers: [...image.layers, programFiles('/usr/bin/perl')] };
+  // busybox's `unshare` knows no cgroup namespace.
+  return { ...image, layers: [...image.layers, ...['/usr/bin/perl', '/usr/bin/unshare'].map(programFiles)] };
 }
 
 function writeManifest(dir: string, name: string, { image = { port: 80 }, ...fields }: Record<string, unknown>): void {

@@ -14,7 +14,7 @@ import { createErrorCollector, tailWithErrors } from '../../../services/error-si
 import { createMask } from '../../../services/secrets/mask.ts';
 import type { RehearsedRelease } from '../../../services/snapshots/steps.ts';
 import { startDirectory } from '../../../services/spec.ts';
-import { type Entry, invocationOf, ownNetwork } from '../../image/enter.ts';
+import { type Entry, invocationOf, ownNetwork, withoutNamespaces } from '../../image/enter.ts';
 import { explain, type Launch, resolveCommand, throughPipe } from '../../launch.ts';
 
 /** Returns the tool's output. Throws ClusterError with one line of its errors. */
@@ -31,7 +31,10 @@ export function runTool([file = '', ...args]: string[], { signal }: { signal: Ab
   });
 }
 
-export type Application = Omit<Launch, 'secrets'>;
+export interface Application extends Omit<Launch, 'secrets'> {
+  /** A directory in a unit that may create namespaces, because it also runs an image. Default false. */
+  isBesideImage?: boolean;
+}
 
 /**
  * Creates the release's data directories in `state`, and for an image empty temporary ones. Throws errno errors.
@@ -96,7 +99,8 @@ export async function runCommand(
   const [tail, mask] = [createTail(1024 ** 2), maskOf(application)];
   try {
     signal.throwIfAborted();
-    const invocation = invocationOf(resolveCommand(command, { ...application, secrets: {} }), application, entry);
+    const usual = invocationOf(resolveCommand(command, { ...application, secrets: {} }), application, entry);
+    const invocation = application.isBesideImage ? withoutNamespaces(usual) : usual;
     const argv = throughPipe(invocation.argv);
     const [file = '', ...args] = socket === undefined ? argv : [...announceSocket, ...argv];
     const child = spawn(file, args, {

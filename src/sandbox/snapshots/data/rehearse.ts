@@ -14,7 +14,7 @@ import { notIsolated, type RehearsedRelease, type Step, type Steps } from '../..
 import { hasPort, hasWeb } from '../../../services/spec.ts';
 import { createClient } from '../../postgres/load/client.ts';
 import { loadPostgres } from './postgres.ts';
-import { runCommand } from './programs.ts';
+import { type Application, runCommand } from './programs.ts';
 import { beginQueryCheck } from './queries.ts';
 import {
   enterRelease,
@@ -29,6 +29,7 @@ import { compareTables, findRequiredColumns, readTables } from './tables.ts';
 import { placeSqlite } from './unpack.ts';
 
 type Answer = Pick<RehearsedCheck, 'seen' | 'status'>;
+type Enter = (release: RehearsedRelease) => Application;
 
 /** One start of `web`. */
 interface Round {
@@ -70,7 +71,7 @@ async function askPage(
   return { seen: '', ...(status >= 300 && { status }) };
 }
 
-async function tryRelease(copy: string, release: RehearsedRelease, pages: string[], trial: WebTrial): Promise<Round> {
+async function tryRelease(enter: Enter, release: RehearsedRelease, pages: string[], trial: WebTrial): Promise<Round> {
   const round: Round = { answers: new Map(), health: { seen: '', ms: 0 }, output: [] };
   const { spec } = release;
   if (!isStarted(spec)) return round;
@@ -78,7 +79,7 @@ async function tryRelease(copy: string, release: RehearsedRelease, pages: string
     round.health = { seen, ms };
     return trial.givesUp?.(seen, ms) === true;
   };
-  round.output = await withWeb(enterRelease(copy, release), { ...trial, givesUp }, async (failure, isRunning) => {
+  round.output = await withWeb(enter(release), { ...trial, givesUp }, async (failure, isRunning) => {
     round.answers.set(healthCheck, { seen: failure });
     // The health check may need the network although the pages do not.
     for (const page of isRunning && hasPort(spec) ? new Set(pages) : []) {
@@ -126,9 +127,14 @@ export const rehearse: Step<'rehearse'> = async ({ order, dirs: { copy } }, { si
   // A migration that rewrites a table needs this room. The conductor deletes what remains.
   void rm(dumped, { recursive: true }).catch(() => {});
   const logs: Steps['rehearse']['result']['logs'] = [];
+  const hasImage = [running, next].some(({ spec }) => spec.image !== undefined);
+  const enter: Enter = (release) => ({
+    ...enterRelease(copy, release),
+    isBesideImage: hasImage && release.spec.image === undefined,
+  });
   const start = (release: RehearsedRelease, pages: string[], givesUp: WebTrial['givesUp']): Promise<Round> => {
     onProgress({ step: `starting ${release.spec.version}` });
-    return tryRelease(copy, release, pages, { domains, signal, givesUp });
+    return tryRelease(enter, release, pages, { domains, signal, givesUp });
   };
 
   const run = async (): Promise<Findings> => {
@@ -141,7 +147,7 @@ export const rehearse: Step<'rehearse'> = async ({ order, dirs: { copy } }, { si
 
     onProgress({ step: 'running releaseCommand' });
     const sinceMs = clock.nowMs();
-    const { failure, output } = await runCommand(next.spec.releaseCommand ?? [], enterRelease(copy, migration), signal);
+    const { failure, output } = await runCommand(next.spec.releaseCommand ?? [], enter(migration), signal);
     signal.throwIfAborted();
     logs.push({ release: 'new', failed: failure !== '', lines: output });
     const networkError = failure && networkErrorIn(output);
