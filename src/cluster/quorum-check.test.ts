@@ -88,7 +88,8 @@ describe('the quorum check before a stop (P1)', () => {
 
   it('refuses with two voters, unless an operator accepts the downtime', async () => {
     const { ask } = world(three.slice(0, 2));
-    await expect(ask('n1')).rejects.toMatchObject({ code: 'quorum-unsafe' });
+    const detail = { seen: '1 of 1 other voter healthy' };
+    await expect(ask('n1')).rejects.toMatchObject({ code: 'quorum-unsafe', detail });
     await expect(ask('n1', { acceptDowntime: true })).resolves.toBeUndefined();
   });
 

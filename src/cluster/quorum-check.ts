@@ -3,6 +3,7 @@
  * the cluster's current epoch (P6).
  */
 
+import { shareText } from '../base/share-text.ts';
 import { keys } from '../base/store-keys.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
@@ -193,7 +194,7 @@ function refuseWithoutQuorum(voters: RaftPeer[], nodeId: string): ClusterError |
   const unhealthy = others.filter((peer) => !peer.healthy).map((peer) => `${peer.nodeId}: ${peer.reason}`);
   const detail = {
     nodeId,
-    seen: `${healthy.length} of ${others.length} other voters healthy${unhealthy.length > 0 ? ` (${unhealthy.join('; ')})` : ''}`,
+    seen: `${shareText(healthy.length, others.length, 'other voter')} healthy${unhealthy.length > 0 ? ` (${unhealthy.join('; ')})` : ''}`,
     wanted: `${wanted}`,
   };
   if (healthy.length + noResponse.length >= wanted) {

@@ -1,4 +1,5 @@
 /** Decides whether a release fails too many requests. Pure, and builtins only: the guard, the daemon and the leader share it. */
+import { shareText } from '../base/share-text.ts';
 import { isCount } from '../base/strict-fields.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import { type Comparison, defaultErrorLimits, type ErrorLimits, type Outcomes, type Tally } from '../ports/traffic.ts';
@@ -137,7 +138,7 @@ const outcomeWords = {
 export function describeOutcome(outcome: keyof typeof outcomeWords, requests: Comparison, previous: string): string {
   const [seen, before] = [tallyFor(outcome, requests.seen), tallyFor(outcome, requests.before)];
   const usual = before.requests === 0 ? 'no requests' : percentOf(before);
-  return `${seen.failures} of ${seen.requests} requests ${outcomeWords[outcome]} (${percentOf(seen)}; ${previous}: ${usual})`;
+  return `${shareText(seen.failures, seen.requests, 'request')} ${outcomeWords[outcome]} (${percentOf(seen)}; ${previous}: ${usual})`;
 }
 
 /** Describes the fault that passes the limits, or else the 5xx. */

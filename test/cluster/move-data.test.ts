@@ -14,6 +14,7 @@ import type { Tls } from '../../src/api/tls.ts';
 import { applyRequest } from '../../src/guard/service/requests/requests.ts';
 import { snapshotTaskStatus } from '../../src/guard/snapshots/requests.ts';
 import { lostConnection, type MoveOrder, type Pass, partialCopyId } from '../../src/ports/moves.ts';
+import type { TaskProgress } from '../../src/ports/snapshots.ts';
 import { pathIn } from '../../src/release/list.ts';
 import { settleMs } from '../../src/sandbox/snapshots/move/listing.ts';
 import { statusOfTask } from '../../src/services/messages/snapshots.ts';
@@ -42,12 +43,17 @@ afterAll(() => fixture.close());
 async function createMoveHost(nodeId: string) {
   const socket = join(tempDir('move'), 'step.sock');
   const env = { PATH: process.env.PATH, [stepSocketVariable]: socket };
+  const progress: TaskProgress[] = [];
   const host = await createSnapshotHost({ repository: '/unused', password: 'unused' }, async (input, watch, ready) => {
     await ready;
     const [file = '', ...args] = [...asOwner, process.execPath, join(dist, 'index.js'), 'supervise', '--snapshot-step'];
     const child = spawn(file, args, { env });
     const closed = once(child, 'close');
-    return followStep(child, input, watch).finally(() => closed);
+    const onProgress = (one: TaskProgress): void => {
+      progress.push(one);
+      watch.onProgress(one);
+    };
+    return followStep(child, input, { ...watch, onProgress }).finally(() => closed);
   });
   const tls = await tlsFor(fixture.ca, 'node', nodeId);
   /** The stream breaks once this many bytes have arrived. */
@@ -71,7 +77,7 @@ async function createMoveHost(nodeId: string) {
   const { state, store } = host.conductor;
   return {
     ...host,
-    ...{ state, store, relay, tls, link },
+    ...{ state, store, relay, tls, link, progress },
     async order(task: MoveOrder, id = newId()): Promise<string> {
       await host.begin(task, id);
       relay.begin('shop', id, task);
@@ -279,6 +285,19 @@ it('nothing is trusted that an interrupted pass has touched, or that was listed 
   source.conductor.bootId = 'another boot';
   expect(await copy()).toEqual({ copiedBytes: 3, totalBytes: (8 << 20) + 6 });
   expect(describeTree(partial)).toEqual(describeTree(state));
+});
+
+it('the progress and the result count neither holes nor hard links, as the plan does', async () => {
+  const { source, target, copy } = await createRoute();
+  const file = join(source.state, 'sparse');
+  fs.writeFileSync(file, randomBytes(1 << 20));
+  fs.truncateSync(file, 64 << 20);
+  fs.linkSync(file, join(source.state, 'link'));
+  const { copiedBytes, totalBytes } = await copy();
+  expect(totalBytes).toBe(fs.statSync(file).blocks * 512);
+  expect(target.progress.map(({ step }) => step)).toContain('copying');
+  const figures = target.progress.flatMap((one) => [one.bytes ?? 0, one.totalBytes ?? 0]);
+  expect(Math.max(copiedBytes, ...figures)).toBe(totalBytes);
 });
 
 it('a hot pass succeeds while the service deletes and shortens its files', async () => {

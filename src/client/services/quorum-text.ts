@@ -1,4 +1,5 @@
 /** How the terminal, the page and MCP describe a service with `quorum`. */
+import { shareText } from '../../base/share-text.ts';
 import type { DeployOptions, DeployPlan, MemberAnswer, ServiceView } from '../../deploy/service-api.ts';
 import type { MemberStatus, MemberView, QuorumView } from '../../ports/quorum.ts';
 import type { TrafficView } from '../../ports/traffic.ts';
@@ -17,7 +18,7 @@ export function withLags<View extends ServiceView>(view: View, traffic: readonly
 
 /** "leader host2, 3 of 3 members up, can lose 1" */
 export function quorumText({ leader, members, up, needed, hasQuorum, canLose }: QuorumView): string {
-  const count = `${up} of ${members} members up`;
+  const count = `${shareText(up, members, 'member')} up`;
   if (!hasQuorum) return `quorum ${hasQuorum === null ? 'unknown' : 'lost'}: ${count}, ${needed} needed`;
   return `leader ${leader ?? 'unknown'}, ${count}, can lose ${canLose || 'none'}`;
 }

@@ -1,5 +1,6 @@
 /** Everything that may influence a decision, as one plain value, and the queries on it. `../observe.ts` gathers it. */
 
+import { shareText } from '../../base/share-text.ts';
 import type { NodeHealth } from '../../ports/agent.ts';
 import type { HostPackage, NodeRole } from '../../ports/membership.ts';
 import type { RaftPeer } from '../../ports/raft.ts';
@@ -141,5 +142,5 @@ export function quorumWithout(observation: QuorumInput, nodeId: string | null): 
 export function describeQuorum(view: QuorumView, nodeId: string | null): string {
   const without = nodeId === null ? '' : ` without ${nodeId}`;
   const why = view.missing.length > 0 ? ` (${view.missing.join('; ')})` : '';
-  return `${view.healthyOthers} of ${view.voters} voters healthy${without}, quorum ${view.quorum}${why}`;
+  return `${shareText(view.healthyOthers, view.voters, 'voter')} healthy${without}, quorum ${view.quorum}${why}`;
 }

@@ -3,6 +3,7 @@
  * change runs under the voter hold (../voter-hold.ts). A new voter starts as a learner, which the leader promotes when
  * it has caught up (learners.ts). The leader also finishes interrupted changes (finish.ts).
  */
+import { shareText } from '../../base/share-text.ts';
 import { keys } from '../../base/store-keys.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -172,7 +173,8 @@ async function refuseWithoutQuorum({ raft }: RemovalDeps, nodeId: string): Promi
   if (others.length === 0 || healthy.length < quorumOf(others.length)) {
     throw new ClusterError('quorum-unsafe', `without ${nodeId} the cluster would have no quorum`, {
       nodeId,
-      seen: `${healthy.length} of the ${others.length} other voters healthy`,
+      seen:
+        others.length === 0 ? 'no other voter' : `${shareText(healthy.length, others.length, 'other voter')} healthy`,
       wanted: `${quorumOf(others.length)}`,
       next: others.length === 0 ? 'the last voter cannot be removed' : 'bring the other voters back first',
     });

@@ -139,6 +139,16 @@ describe('a voter change', () => {
   });
 });
 
+it.each([
+  [[], '0 of 2 other voters healthy'],
+  [['n2'], '0 of 1 other voter healthy'],
+  [['n1', 'n2'], 'no other voter'],
+])('a refused removal counts the other voters, after %j have left', async (left, seen) => {
+  const { deps } = group({ ill: ['n1', 'n2'] });
+  for (const name of left) await deps.admin.removeMember(`id-${name}`);
+  await expect(removeVoter(deps, 'n3')).rejects.toMatchObject({ detail: { seen } });
+});
+
 describe('a voter that never started', () => {
   const record = JSON.stringify({ nodeId: 'n4', peer: 'n4:2' });
 

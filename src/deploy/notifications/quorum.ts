@@ -1,4 +1,5 @@
 /** Reports that a service has lost its quorum, and its return. */
+import { shareText } from '../../base/share-text.ts';
 import type { NotificationDraft } from '../../cluster/notifications/notification.ts';
 import type { Condition } from '../../ports/conditions.ts';
 import { nameSome } from '../model/task-rules.ts';
@@ -18,7 +19,7 @@ export function readQuorum(
   const { leader, members, up, needed, hasQuorum } = quorum;
   const about = { subject: service, data: { service, leader, members, up, needed } };
   if (wasLost && hasQuorum && hasLasted('back')) {
-    const text = `${service} has its quorum again: ${up} of ${members} members are up`;
+    const text = `${service} has its quorum again: ${shareText(up, members, 'member is', 'members are')} up`;
     return { isLost: undefined, drafts: [{ type: 'service.quorum-back', ...about, text }] };
   }
   const isLost = conditions.some(({ code }) => code === 'service.quorum-lost');
@@ -26,6 +27,6 @@ export function readQuorum(
   const missing = nameSome(
     nodes.flatMap(({ nodeId, member }) => (member?.up === false ? `${nodeId} (${member.role})` : [])),
   );
-  const text = `${service} ${hasQuorum === null ? 'may have' : 'has'} lost its quorum: ${up} of ${members} members are up, and it needs ${needed}. Missing: ${missing}. Check: claudecluster services show ${service}`;
+  const text = `${service} ${hasQuorum === null ? 'may have' : 'has'} lost its quorum: ${shareText(up, members, 'member is', 'members are')} up, and it needs ${needed}. Missing: ${missing}. Check: claudecluster services show ${service}`;
   return { isLost: true, drafts: [{ type: 'service.quorum-lost', ...about, text }] };
 }

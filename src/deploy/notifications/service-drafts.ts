@@ -3,6 +3,7 @@
  * which may quote the application.
  */
 
+import { shareText } from '../../base/share-text.ts';
 import type { NotificationDraft } from '../../cluster/notifications/notification.ts';
 import { crashCounting } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
@@ -118,7 +119,7 @@ export function healthChanged(
   const reason = process === undefined || why.startsWith(process.name) ? why : `${process.name}: ${why}`;
   const state =
     type === 'service.recovered' ? `healthy again on ${hosts}` : `unhealthy on ${hosts} (${first.nodeId}: ${reason})`;
-  const text = `${service} is ${state}. ${healthy} of ${nodes.length} instances are healthy`;
+  const text = `${service} is ${state}. ${shareText(healthy, nodes.length, 'instance is', 'instances are')} healthy`;
   const data = {
     service,
     nodeIds,

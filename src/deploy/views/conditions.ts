@@ -3,6 +3,7 @@
  * follows from the views alone, so it also works with those of an older leader. Pure.
  */
 
+import { shareText } from '../../base/share-text.ts';
 import { type ConditionParts, clusterConditions, condition } from '../../cluster/control/conditions.ts';
 import type { ClusterStatus } from '../../cluster/control/status.ts';
 import { isDueToAbsence, isDueToReboot } from '../../cluster/reboot/expected.ts';
@@ -306,7 +307,7 @@ function* ofQuorum(view: ServiceView): Generator<Condition> {
   if (quorum === undefined) return;
   const { leader, members, up, needed, hasQuorum } = quorum;
   const parts = {
-    detail: `${up} of ${members} members are up, and it needs ${needed}`,
+    detail: `${shareText(up, members, 'member is', 'members are')} up, and it needs ${needed}`,
     values: { leader, members, up, needed },
   };
   // Hosts that have died look the same as silent ones, but a member that is up shows that the quorum holds.

@@ -13,6 +13,12 @@ export interface ListedFile {
   stamp: string;
 }
 
+interface FoundFile extends ListedFile {
+  isSettled: boolean;
+  /** Its size without holes. Hard links share it. */
+  dataBytes: number;
+}
+
 /** A file system may keep whole seconds, and its clock lags behind the system's. */
 export const settleMs = 2_000;
 const chunkBytes = 64 * 1024;
@@ -21,12 +27,14 @@ const chunkBytes = 64 * 1024;
  * Yields all regular files. A file is settled if it last changed well before `syncedAtMs`, the start of a syncfs. Each
  * later write then changes its ctime, even one through mmap. Throws errno errors.
  */
-export function* listFiles(state: string, syncedAtMs: number): Generator<ListedFile & { isSettled: boolean }> {
+export function* listFiles(state: string, syncedAtMs: number): Generator<FoundFile> {
   for (const { path, type } of walk(state)) {
     const stats = type.isFile() ? unlessGone(() => lstatSync(pathIn(state, path), { bigint: true })) : undefined;
     if (!stats?.isFile()) continue;
     const isSettled = Number(stats.ctimeMs) < syncedAtMs - settleMs;
-    yield { path, size: Number(stats.size), stamp: `${stats.ino}:${stats.ctimeNs}`, isSettled };
+    const size = Number(stats.size);
+    const dataBytes = Math.min(size, Number(stats.blocks) * 512) / Math.max(1, Number(stats.nlink));
+    yield { path, size, stamp: `${stats.ino}:${stats.ctimeNs}`, isSettled, dataBytes };
   }
 }
 

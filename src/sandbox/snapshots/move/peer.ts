@@ -18,7 +18,10 @@ export type Request = { part: 'listing' } | { part: Part; capabilities: string }
 /** Follows the listing. `origin` changes when the inodes and ctimes of earlier listings mean nothing any more. */
 export interface ListingEnd {
   origin: string;
+  /** The data in the files, which is never more than the plan has measured for them. */
   totalBytes: number;
+  /** The sum of their lengths, with holes. rsync's progress counts these. */
+  lengthBytes: number;
   hasPostgres: boolean;
   /** The ports and passwords of the databases. */
   logins?: unknown;

@@ -49,9 +49,9 @@ async function fetchListing(sender: Sender, file: string): Promise<ListingEnd> {
   const fd = openSync(file, 'w', 0o600);
   await ask(sender, { part: 'listing' });
   const answer = readAnswer(sender, (data) => writeFileSync(fd, data));
-  const { origin, totalBytes, hasPostgres, logins } = await answer.finally(() => closeSync(fd));
-  if (!isText(origin, 200) || !isCount(totalBytes)) throw invalidMessage(sender.name);
-  return { origin, totalBytes, hasPostgres: hasPostgres === true, logins };
+  const { origin, totalBytes, lengthBytes, hasPostgres, logins } = await answer.finally(() => closeSync(fd));
+  if (!isText(origin, 200) || !isCount(totalBytes) || !isCount(lengthBytes)) throw invalidMessage(sender.name);
+  return { origin, totalBytes, lengthBytes, hasPostgres: hasPostgres === true, logins };
 }
 
 /** Returns the bytes that the copy did not have. Throws ClusterError. */
@@ -91,7 +91,7 @@ export const receive: Step<'receive'> = async ({ order: { pass, from }, dirs: { 
   const socket = await acceptPeer(from, signal);
   const sender = { name: from, socket, frames: readFrames(socket) };
   try {
-    const { origin, totalBytes, hasPostgres, logins } = await fetchListing(sender, newListing(records));
+    const { origin, totalBytes, lengthBytes, hasPostgres, logins } = await fetchListing(sender, newListing(records));
     onProgress({ step: 'comparing' });
     distrustChanged(records, `${from} ${origin}`);
     let doneBytes = forceUntrusted(copy, records);
@@ -104,10 +104,14 @@ export const receive: Step<'receive'> = async ({ order: { pass, from }, dirs: { 
     for (const part of hasPostgres ? (['postgres', 'files'] as const) : (['files'] as const)) {
       const beforeBytes = doneBytes;
       const onBytes = (bytes: number): void => {
-        doneBytes = Math.min(totalBytes, beforeBytes + bytes);
+        doneBytes = Math.min(lengthBytes, beforeBytes + bytes);
         if (performance.now() - reportedAtMs < progressMs) return;
         reportedAtMs = performance.now();
-        onProgress({ step: 'copying', bytes: doneBytes, totalBytes });
+        onProgress({
+          step: 'copying',
+          bytes: Math.round(totalBytes * (doneBytes / Math.max(1, lengthBytes))),
+          totalBytes,
+        });
       };
       copiedBytes += await copyPart(sender, part, { copy, pass, hasPostgres, onBytes });
     }
@@ -116,7 +120,8 @@ export const receive: Step<'receive'> = async ({ order: { pass, from }, dirs: { 
     onProgress({ step: 'writing to the disk', bytes: totalBytes, totalBytes });
     await runTool(['sync', '--file-system', copy], { signal });
     trustNewListing(records);
-    return { copiedBytes, totalBytes, logins };
+    // rsync sends a hole as zeros.
+    return { copiedBytes: Math.min(copiedBytes, totalBytes), totalBytes, logins };
   } finally {
     socket.destroy();
   }

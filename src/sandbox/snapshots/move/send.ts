@@ -33,9 +33,11 @@ async function syncState(state: string, pass: Pass, signal: AbortSignal): Promis
 
 async function sendListing(socket: Socket, state: string, bootId: string, syncedAtMs: number): Promise<ListingEnd> {
   let totalBytes = 0;
+  let lengthBytes = 0;
   function* settledFiles(): Generator<ListedFile> {
     for (const file of listFiles(state, syncedAtMs)) {
-      totalBytes += file.size;
+      totalBytes += file.dataBytes;
+      lengthBytes += file.size;
       if (file.isSettled) yield file;
     }
   }
@@ -43,7 +45,7 @@ async function sendListing(socket: Socket, state: string, bootId: string, synced
   const { dev, ino } = lstatSync(state, { bigint: true });
   const hasPostgres = lstatSync(postgresRoot(state), { throwIfNoEntry: false })?.isDirectory() === true;
   // After a power cut, a file may have new data and its old ctime.
-  return { origin: `${bootId} ${dev} ${ino}`, totalBytes, hasPostgres };
+  return { origin: `${bootId} ${dev} ${ino}`, totalBytes: Math.round(totalBytes), lengthBytes, hasPostgres };
 }
 
 async function sendOutput(socket: Socket, { child, failure }: Rsync): Promise<object> {
