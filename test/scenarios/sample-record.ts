@@ -43,3 +43,10 @@ export function record(
   const made = newRecord(plan, defaultOptions, beginning);
   return { ...made, tasks: made.tasks.map((task) => ({ ...task, phase: phases[task.nodeId] ?? task.phase })), ...part };
 }
+
+/** A reboot of n2, with the protocol that every release writes into such a record. */
+export function rebootRecord(): UpdateRecord {
+  const update = record({ n2: 'staged' });
+  const target = { ...update.target, protocol: { min: 6, max: 6 } };
+  return { ...update, kind: 'reboot', epoch: 1, protocol: 6, target, reboot: { bootTimeoutMs: 1, accepted: [] } };
+}

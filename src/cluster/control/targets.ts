@@ -6,6 +6,7 @@ import type { TargetNode } from '../../project/pack.ts';
 import { format2Needs, laterNeeds, type NodeNeeds } from '../../release/service-spec.ts';
 import { parseRunningRecord } from '../../rollout/journal/stored-record.ts';
 import { createLabelReader, withLabels } from '../members/labels.ts';
+import { protocolLimitOf } from '../update/features.ts';
 
 /** Returns what the node must update before it meets `needs`. An offline node counts with what it last reported. */
 export function outdatedPart(
@@ -33,7 +34,7 @@ export async function readTargets({
     store.get(keys.update),
   ]);
   // Until an update from or to an older release has ended, any node may end up on that release.
-  const agreed = update === null ? Number.POSITIVE_INFINITY : (parseRunningRecord(update.value).protocol ?? 1);
+  const agreed = update === null ? Number.POSITIVE_INFINITY : protocolLimitOf(parseRunningRecord(update.value));
   const lackOf = (node: NodeInfo, needs: NodeNeeds): TargetNode['outdated'] =>
     agreed < needs.protocol ? 'release' : outdatedPart(node, needs);
   const approved = nodes.filter(({ status }) => status !== 'pending_approval');

@@ -99,7 +99,8 @@ async function readDeployments(store: Store): Promise<{ ids: string[] | null; un
 async function beginUpdate(store: Store, clock: Clock, record: UpdateRecord): ReturnType<Companion<UpdateRecord>> {
   const agreed = await lowerAgreed(store, clock, record.protocol ?? 1);
   const { max } = record.target.protocol;
-  if (readsAllFields(max)) return agreed;
+  // A reboot changes no release, and the protocol of its target is only that of its record.
+  if (record.kind === 'reboot' || readsAllFields(max)) return agreed;
   const { ids, unchanged } = await readDeployments(store);
   // A deployment may have begun since preflight.
   const refusals = ids === null ? [] : await refuseServiceFormats(store, record.target, []);

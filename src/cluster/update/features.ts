@@ -129,6 +129,10 @@ export function updateProtocol(
   return lowestProtocol([...approved, target]);
 }
 
+/** Returns the protocol that a node may be left with when this record ends. A reboot changes no release, so it sets no limit. */
+export const protocolLimitOf = ({ kind, protocol = firstProtocol }: Pick<Rollout, 'kind' | 'protocol'>): number =>
+  kind === 'reboot' ? Number.POSITIVE_INFINITY : protocol;
+
 /** Whether all nodes in this update support the feature. This is fixed when the update begins. */
 export function speaks<F extends string = Feature>(
   record: Pick<UpdateRecord, 'protocol'>,

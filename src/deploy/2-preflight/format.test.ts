@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { record as anUpdate } from '../../../test/scenarios/sample-record.ts';
+import { record as anUpdate, rebootRecord } from '../../../test/scenarios/sample-record.ts';
 import { fakeServices, intercept, runningShop, type World } from '../../../test/support/fake-services.ts';
 import { readTargets } from '../../cluster/control/targets.ts';
 import { createJournal } from '../../cluster/journal/journal.ts';
@@ -214,6 +214,19 @@ describe.each([
       await world.deploy('2', plain);
       await begin();
       expect((await world.plan({ action: 'rollback' })).refusals).toMatchObject([{ code: 'update-running' }]);
+    });
+
+    it('does not prevent a reboot, which changes no release', async () => {
+      const world = await runningShop(withField());
+      expect(await journalOf(world).create(rebootRecord(), 'reboot')).toMatchObject({ kind: 'reboot' });
+    });
+
+    it('is packed and deployed during a reboot', async () => {
+      const world = await runningShop(plain);
+      await journalOf(world).create(rebootRecord(), 'reboot');
+      const manifest = { ...parseManifest('name: shop\nrun: a'), ...withField() };
+      expect(chooseFormat(manifest, await targetsOf(world))).toEqual({ v: 2, notes: [] });
+      expect(await world.deploy('2', withField())).toMatchObject({ outcome: 'committed' });
     });
 
     it('is changed or removed only by an operator, and the leader does not store its value', async () => {

@@ -2,7 +2,7 @@
 
 import { type Refusal, refusal } from '../../base/refusal.ts';
 import { keys } from '../../base/store-keys.ts';
-import { assertSupported, servicesProtocol } from '../../cluster/update/features.ts';
+import { assertSupported, protocolLimitOf, servicesProtocol } from '../../cluster/update/features.ts';
 import type { UpdateEvent } from '../../cluster/update/record.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Compare, Store } from '../../ports/store.ts';
@@ -28,20 +28,26 @@ export type ServiceJournal = RolloutJournal<DeploymentRecord, UpdateEvent>;
 const kept = { records: 20, events: 15_000 };
 const keptBlocked = 100;
 
-/** Refuses during an update from or to a build below `needed`. `unchanged` holds until another update can have begun. */
+/**
+ * Refuses during an update from or to a build below `needed`. `unchanged` holds until another update can have begun.
+ * `rebootId` names a running reboot.
+ */
 export async function checkOwnUpdate(
   store: Store,
   needed = servicesProtocol,
-): Promise<{ refusals: Refusal[]; unchanged: Compare }> {
+): Promise<{ refusals: Refusal[]; unchanged: Compare; rebootId?: string }> {
   const kv = await store.get(keys.update);
   if (kv === null) return { refusals: [], unchanged: { key: keys.update, modRevision: 0 } };
-  const { id, protocol = 1 } = parseRunningRecord(kv.value);
+  const running = parseRunningRecord(kv.value);
+  const { id, kind } = running;
+  const protocol = protocolLimitOf(running);
   const lack = protocol < servicesProtocol ? 'manage services' : 'read the settings of this release';
   const seen = `update ${id} involves a build of claudecluster that cannot ${lack}`;
   const refused = refusal('update-running', null, seen, `protocol ${needed}`, `\`claudecluster updates watch ${id}\``);
   return {
     refusals: protocol < needed ? [refused] : [],
     unchanged: { key: keys.updateRecord(id), modRevision: 0 },
+    ...(kind === 'reboot' && { rebootId: id }),
   };
 }
 

@@ -63,9 +63,14 @@ async function refuseNodes({ store }: GatherDeps, members: NodeInfo[], nodeIds: 
       refusal('node-offline', nodeId, `${nodeId} is offline`, 'both hosts online', `start the daemon of ${nodeId}`),
     );
   const involved = members.filter((node) => node.role === 'voter' || hosts.includes(node));
-  const update = await checkOwnUpdate(store, laterNeeds[8].protocol);
-  return [...offline, ...refuseOutdated(involved, laterNeeds[8], 'a move'), ...update.refusals];
+  const { refusals, rebootId } = await checkOwnUpdate(store, laterNeeds[8].protocol);
+  const ofReboot = rebootId === undefined ? [] : [refuseDuringReboot(rebootId)];
+  return [...offline, ...refuseOutdated(involved, laterNeeds[8], 'a move'), ...refusals, ...ofReboot];
 }
+
+/** A host that goes down during the pause would turn it into an outage. */
+const refuseDuringReboot = (id: string): Refusal =>
+  refusal('update-running', null, `reboot ${id} is running`, 'no reboot', `\`claudecluster updates watch ${id}\``);
 
 function refusedPlan(
   { service, to }: MoveChoice & { service: string },

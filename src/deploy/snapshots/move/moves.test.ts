@@ -1,6 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
+import { rebootRecord } from '../../../../test/scenarios/sample-record.ts';
 import { fakeServices, intercept, processSpec } from '../../../../test/support/fake-services.ts';
+import { createJournal } from '../../../cluster/journal/journal.ts';
 import { refuseServiceFormats } from '../../../cluster/journal/service-formats.ts';
 import { ClusterError } from '../../../errors.ts';
 import { type DataSurvey, partialCopyId } from '../../../ports/moves.ts';
@@ -213,6 +215,14 @@ describe('a move', () => {
     await ask({ action: 'abortMove' });
     await until('failed');
     expect(await refusals()).toEqual([]);
+  });
+
+  it('is refused during a reboot, which could take a host away in the pause', async () => {
+    const { world, plan } = await setUp();
+    const { id } = await createJournal(world.memory.store, world.clock, 'h1', world.logger).create(rebootRecord(), '');
+    expect((await plan({ to: 'h3' })).refusals).toMatchObject([
+      { code: 'update-running', seen: `reboot ${id} is running` },
+    ]);
   });
 
   it('excludes deployments and a second move while it runs', async () => {
