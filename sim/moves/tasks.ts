@@ -26,6 +26,8 @@ interface Sender {
   proc: Proc;
   to: string;
   state: 'waits' | 'serves' | 'served' | 'broken';
+  /** When it gives up, unless its receiver connects or reads on. */
+  untilMs: number;
 }
 
 /** What the hosts share. */
@@ -38,6 +40,8 @@ export interface Transfers {
 
 /** How long one end of a pass waits for the other. */
 const meetMs = 30_000;
+/** gRPC ends the stream of a silent host after this long. */
+const keepaliveMs = 35_000;
 const stepMs = 100;
 
 const refusal = (message: string): ClusterError => new ClusterError('refused', message);
@@ -146,11 +150,10 @@ export class SimTasks implements SnapshotRunner {
     const { instance, proc } = this;
     const { sched } = instance.world;
     if (pass === 'last') requireSealedBy(this.guard(), move);
-    const sender: Sender = { instance, proc, to, state: 'waits' };
+    const sender: Sender = { instance, proc, to, state: 'waits', untilMs: sched.now() + meetMs };
     this.transfers.senders.set(run.id, sender);
-    const untilMs = sched.now() + meetMs;
     try {
-      while (sender.state === 'serves' || (sender.state === 'waits' && sched.now() < untilMs))
+      while ((sender.state === 'serves' || sender.state === 'waits') && sched.now() < sender.untilMs)
         await this.wait(run, stepMs);
       if (sender.state !== 'served') throw refusal(`${to} has not read the data`);
       return {};
@@ -200,6 +203,7 @@ export class SimTasks implements SnapshotRunner {
 
   private async stream(run: Running, sender: Sender, forMs: number): Promise<void> {
     for (let doneMs = 0; doneMs < forMs; doneMs += stepMs) {
+      sender.untilMs = this.instance.world.sched.now() + keepaliveMs;
       await this.wait(run, stepMs);
       if (sender.state !== 'serves' || !this.isLinked(sender)) throw refusal('the connection closed');
       if (this.instance.disk.full) throw new ClusterError('disk', 'not enough disk space');
