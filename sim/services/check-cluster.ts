@@ -251,7 +251,10 @@ export class SimClusterChecker implements ClusterChecker {
       if (returnedSlowly) return void world.exempt('P10', 'the previous release took unusually long to listen');
     }
     // To the leader that host was down, so the success of another one with `web` decides.
-    const servesElsewhere = tasks.some(({ phase, webBefore }) => phase === 'committed' && webBefore !== 'absent');
+    const servesElsewhere = tasks.some(
+      ({ nodeId, phase, webBefore }) =>
+        phase === 'committed' && (webBefore !== 'absent' || world.host(nodeId).instance(service).app !== null),
+    );
     if (wasUnchecked && (outcome !== 'committed' || servesElsewhere))
       return void world.exempt('P10', 'the old process had passed no check yet');
     world.violateIfCalm({ service, id }, 'P10', `${id} failed on a healthy host, but its release is not blocked`);
