@@ -31,7 +31,7 @@ const sealMutants: Mutant[] = [
   ]),
   mutant('the seal leaves commands running', 'no lost write', [requests, 'await endAllRuns(deps);', '']),
   mutant("another move's request lifts the seal", 'old copy', [seal, "sealedBy === move || sealedBy === ''", 'true']),
-  mutant('a late request writes the seal again', 'convergence', [seal, 'liftedMoves(base).includes(move)', 'false']),
+  mutant('a late request writes the seal again', 'convergence', [seal, 'liftedMoves(deps).includes(move)', 'false']),
   mutant('a discard lifts the seal of a host that has the release', 'old copy', [
     'deploy/snapshots/move/copies.ts',
     'sealed?.move === id && ',

@@ -54,6 +54,17 @@ it('only its own move lifts a seal, and a delayed request cannot bring it back',
   expect(host.start().run?.spec.version).toBe('1.0.0');
 });
 
+it("a delayed request cannot replace a later move's seal, although the disk was full at the revert", async () => {
+  const host = await sealedHost();
+  host.world.full = true;
+  await unseal(host);
+  host.world.full = false;
+  await seal(host, other);
+
+  await expect(seal(host)).rejects.toThrow('that move has been reverted');
+  expect(host.view().sealed).toEqual({ move: other, to: 'host2' });
+});
+
 it.each(['service', 'job', 'postgres', 'redis'])('systemd obeys the seal in the unit %s, without the guard', (kind) => {
   const file = join(repoRoot, `packaging/files/systemd/claudecluster-${kind}@.service`);
 

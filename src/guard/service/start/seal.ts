@@ -4,16 +4,17 @@
  * fails. Only a request of the leader removes it.
  */
 import { join } from 'node:path';
-import { quietly, readOrEmpty, removeDurable, writeJsonAtomic } from '../../../base/files.ts';
+import { readOrEmpty, removeDurable, writeJsonAtomic } from '../../../base/files.ts';
 import { nodePaths } from '../../../base/paths.ts';
 import { fieldsOf, isText, readFields } from '../../../base/strict-fields.ts';
 import { ClusterError } from '../../../errors.ts';
 import type { Seal } from '../../../ports/moves.ts';
 import { emptyRelease } from '../../../services/base-directory.ts';
+import { runFile, writeRunFile } from '../files.ts';
 import type { ServiceGuardDeps } from '../ports.ts';
 
 type Sealable = Pick<ServiceGuardDeps, 'base' | 'service'>;
-type Writer = Pick<ServiceGuardDeps, 'base' | 'disk'>;
+type Writer = Pick<ServiceGuardDeps, 'base' | 'runDir' | 'bootId' | 'disk'>;
 
 const sealFile = (base: string): string => join(base, 'sealed');
 const liftedFile = (base: string): string => join(nodePaths(base).data, 'unsealed.json');
@@ -39,23 +40,27 @@ export function requireSealedBy({ base, service }: Sealable, move: string): void
   if (readSeal(base)?.move !== move) throw new ClusterError('refused', `this move has not sealed ${service} here`);
 }
 
-function liftedMoves(base: string): unknown[] {
-  const { moves } = readFields(liftedFile(base));
-  return Array.isArray(moves) ? moves : [];
+function liftedMoves(deps: Writer): unknown[] {
+  const lists = [liftedFile(deps.base), runFile(deps, 'unsealed.json')].map((file) => readFields(file).moves);
+  return [...new Set(lists.filter(Array.isArray).flat())];
 }
 
 /** The seal is durable on return. Throws ClusterError 'refused' for a move that has ended here, and errno errors. */
-export function writeSeal({ base, disk }: Writer, { move, to }: Seal): void {
-  if (liftedMoves(base).includes(move)) throw new ClusterError('refused', 'that move has been reverted');
-  writeJsonAtomic(sealFile(base), { v: 1, move, to }, disk);
+export function writeSeal(deps: Writer, { move, to }: Seal): void {
+  if (liftedMoves(deps).includes(move)) throw new ClusterError('refused', 'that move has been reverted');
+  writeJsonAtomic(sealFile(deps.base), { v: 1, move, to }, deps.disk);
 }
 
 /** Removes the seal of this move, and keeps a delayed request from writing it again. Throws errno errors. */
-export function liftSeal({ base, disk }: Writer, move: string): void {
-  const lifted = liftedMoves(base);
-  // A full disk must not keep the service from returning.
-  if (!lifted.includes(move))
-    quietly(() => writeJsonAtomic(liftedFile(base), { v: 1, moves: [...lifted, move].slice(-rememberedMoves) }, disk));
+export function liftSeal(deps: Writer, move: string): void {
+  const { base, disk } = deps;
+  const lifted = { v: 1, moves: [...new Set([...liftedMoves(deps), move])].slice(-rememberedMoves) };
+  try {
+    writeJsonAtomic(liftedFile(base), lifted, disk);
+  } catch {
+    // A full disk must not keep the service from returning. The files of this boot need no room on it.
+    writeRunFile(deps, 'unsealed.json', lifted);
+  }
   const sealedBy = readSeal(base)?.move;
   if (sealedBy === move || sealedBy === '') removeDurable(sealFile(base), disk);
 }
