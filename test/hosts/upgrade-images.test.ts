@@ -1,4 +1,7 @@
-/** A host of 0.8.0 stores an image with a layer, moves to this build, and returns. Each test continues from the one before. */
+/**
+ * A host of 0.8.0 stores an image with a layer, takes this build with apt, and returns. last-release.test.ts has the
+ * rollbacks, the move and the restore. Each test continues from the one before.
+ */
 import { copyFileSync, existsSync, mkdirSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, inject, it } from 'vitest';
@@ -45,13 +48,7 @@ async function updateTo(source: string): Promise<void> {
   expect(outcome, ran.stdout.slice(-2_000) + ran.stderr).toBe('committed');
 }
 
-async function bootAgain(): Promise<void> {
-  await host.ok(['sync']);
-  await host.cutPower();
-  await host.boot();
-}
-
-/** Expects the site, the data, every file of the image, and no other layer than that of 0.8.0. */
+/** Expects the site, the data, every file of the image, and the layer of 0.8.0. Only 2.0.0 lacks the write bits. */
 async function expectWhole(version: string): Promise<void> {
   const answers = async (): Promise<boolean> => (await fetchFrom(host, site)) === 'hello';
   await waitFor('the site', answers, { timeoutMs: 90_000, everyMs: 500 });
@@ -59,7 +56,9 @@ async function expectWhole(version: string): Promise<void> {
   expect(await run(`echo $EDITION files/* $(${sql('SELECT name FROM users')})`)).toBe(
     `edition-${version} files/photo ann`,
   );
-  expect({ files: await run(listImageFiles), layers: layersOn(host, 'shop') }).toEqual(storedByOlder);
+  const writable = storedByOlder.files.replace(/^555,/gm, '755,').replace(/^444,/gm, '644,');
+  expect(await run(listImageFiles)).toBe(version === '2.0.0' ? storedByOlder.files : writable);
+  expect(layersOn(host, 'shop')).toEqual(expect.arrayContaining(storedByOlder.layers));
   expect(readdirSync(state(host, 'services/shop/dist/_image/usr')), 'the mount point of the layer').toEqual([]);
   await host.ok(['systemctl', 'start', 'claudecluster-verify@shop.service']);
   expect(existsSync(state(host, 'services/shop/data/damaged.json'))).toBe(false);
@@ -79,7 +78,7 @@ beforeAll(async () => {
   await initCluster(host);
   await waitUntilHealthy(host, 1);
   olderDaemon = installedOn(host);
-  for (const version of ['1.0.0', '2.0.0']) expectCommitted(await deployShop(version));
+  expectCommitted(await deployShop('2.0.0'));
   site = await localSite(host, 'shop.test');
   await run(`touch files/photo; ${sql("INSERT INTO users (name) VALUES ('ann')")}`);
   storedByOlder = { files: await run(listImageFiles), layers: layersOn(host, 'shop') };
@@ -102,40 +101,25 @@ it('the image keeps serving through the upgrade, and a rehearsal judges the quer
   await expectWhole('2.0.0');
 });
 
-it('this build rolls back to the other image of 0.8.0 under requests, and boots it', async () => {
-  await underRequests(() => rollBackTo('1.0.0'));
-  await bootAgain();
-  await expectWhole('1.0.0');
+it('the releases of this build have write bits, and share one new layer, also with `image.port`', async () => {
+  expectCommitted(await deployShop('3.0.0'));
+  await expectWhole('3.0.0');
+  expectCommitted(await deployShop('4.0.0', createUsers, { image: { archive: 'shop.tar', port: 80 } }));
+  await expectWhole('4.0.0');
+  expect(layersOn(host, 'shop')).toHaveLength(2);
 });
 
-it('a release of this build shares the layer of 0.8.0, and rolls back to a release of 0.8.0', async () => {
-  await underRequests(async () => {
-    expectCommitted(await deployShop('3.0.0'));
-    await expectWhole('3.0.0');
-    await rollBackTo('2.0.0');
-  });
-  await expectWhole('2.0.0');
-});
-
-it('the service changes to `image.port` under requests, and rolls back to the release of 0.8.0', async () => {
-  await underRequests(async () => {
-    expectCommitted(await deployShop('4.0.0', createUsers, { image: { archive: 'shop.tar', port: 80 } }));
-    await expectWhole('4.0.0');
-    expect(await run('echo $PORT')).toBe('80');
-    await rollBackTo('2.0.0');
-  });
-  await expectWhole('2.0.0');
-  await expect
-    .poll(async () => (await host.run(['pgrep', '-f', '^/usr/bin/pasta'])).stdout, { timeout: 60_000 })
-    .toBe('');
-});
-
-it('0.8.0 keeps the layer after the return, and boots the image that this build has stored', async () => {
+it('0.8.0 keeps the layers after the return, and boots the image that this build has stored', async () => {
+  // The return is refused while `image.port` is in use.
+  await rollBackTo('2.0.0');
   await underRequests(async () => {
     await updateTo(olderDaemon);
     await install('/opt/older.deb');
     await rollBackTo('3.0.0');
   });
-  await bootAgain();
+  await host.ok(['sync']);
+  await host.cutPower();
+  await host.boot();
   await expectWhole('3.0.0');
+  expect(layersOn(host, 'shop')).toHaveLength(2);
 });

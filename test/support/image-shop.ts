@@ -64,9 +64,12 @@ export interface ShopOptions {
   manifest?: Record<string, unknown>;
   /** The number of files in /usr. Default 10. */
   systemFiles?: number;
+  /** They add to the image's files, or replace them. Default: none. */
+  files?: TarItem[];
 }
 
-export function writeImageShop(dir: string, { version, migration, manifest, systemFiles = 10 }: ShopOptions): void {
+export function writeImageShop(dir: string, options: ShopOptions): void {
+  const { version, migration, manifest, systemFiles = 10, files } = options;
   const own = {
     ...scripts,
     tools: { link: '/bin' },
@@ -81,6 +84,7 @@ export function writeImageShop(dir: string, { version, migration, manifest, syst
     ...system,
     ...oddFiles,
   ]);
+  if (files) image.layers.push(files);
   writeImage(join(dir, 'shop.tar'), image, 'docker');
   writeFileSync(join(dir, 'claudecluster.yaml'), JSON.stringify({ ...shared, ...ofImage, ...manifest }));
 }

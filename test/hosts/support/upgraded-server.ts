@@ -1,121 +1,105 @@
 /**
  * The client of an earlier release sets up a server with a shop, its database, snapshots and a static site. Its user
- * upgrades while visitors place orders, and later loses the server. Each test continues from the one before.
+ * upgrades while visitors place orders, and later loses the server. From 0.8.0 on, the shop has layers, an image runs
+ * beside it, and the user also replaces the server. Each test continues from the one before.
  */
-import { copyFileSync, cpSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { copyFileSync, cpSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { ServiceView } from '../../../src/deploy/service-api.ts';
+import { listImageFiles, sql as psql } from '../../support/image-shop.ts';
 import { patience } from '../../support/patience.ts';
 import { type Bucket, startBucket } from '../../support/s3.ts';
 import { waitFor } from '../../support/wait.ts';
 import { clientOf, type Release } from '../../versions/support/build.ts';
+import { state } from './cluster.ts';
 import { offerPackages } from './debian-archive.ts';
 import { behindProxy, expectNoFailure, fetchFrom, localSite, type Site, waitForSite } from './domains.ts';
 import type { Fleet } from './fleet.ts';
 import type { Host } from './host.ts';
 import { type Laptop, startWithLaptop } from './laptop.ts';
+import { formOf, layersOn, releaseOn } from './layers.ts';
+import { type Mirror, startMirror } from './mirror.ts';
 import { bootingAgain } from './reboots.ts';
+import { pointAt, rolesSeenBy } from './retiring.ts';
 import { type App, listServices, waitForState, writeApp } from './services.ts';
 import { type Tally, underTraffic } from './traffic.ts';
+import { type Edition, lodashOf, redis, scriptOf, writeBlog, writeNotes, writeShop } from './upgraded-projects.ts';
 
 const timeoutMs = 600_000 * patience;
 const eventually = <T>(read: () => Promise<T>) => expect.poll(read, { timeout: 120_000 * patience, interval: 2_000 });
 
 const login = 'ann:tulip-meadow';
-const redis = 'redis-cli --no-auth-warning -u "$REDIS_URL"';
-
-const orders = 'CREATE TABLE IF NOT EXISTS orders (id serial PRIMARY KEY)';
-const tableOfNumbers = (name: string): string => `CREATE TABLE IF NOT EXISTS ${name} (id integer PRIMARY KEY)`;
-
-const manifest = {
-  database: 'postgres',
-  data: ['uploads'],
-  releaseCommand: ['psql', '-c', orders],
-};
-
-/** From 0.7.0 on, each order is also a job in Redis, which a worker ships. A scheduled job records each minute. */
-const withJobs = {
-  redis: true,
-  releaseCommand: ['psql', '-c', [orders, ...['shipped', 'minutes'].map(tableOfNumbers)].join(';')],
-  processes: { worker: { run: 'sh worker.sh' } },
-  schedule: {
-    tick: {
-      at: '* * * * *',
-      run: ['psql', '-c', 'INSERT INTO minutes VALUES (floor(extract(epoch FROM now()) / 60))'],
-    },
-  },
-};
-
-/** A job leaves the queue only after its row is written. */
-const worker = `
-  while :; do
-    id=$(${redis} LINDEX jobs 0 | grep -x '[0-9]*[0-9]') || { sleep 0.5; continue; }
-    psql -qc "INSERT INTO shipped VALUES ($id) ON CONFLICT DO NOTHING" && ${redis} LREM jobs 1 "$id" >/dev/null
-  done`;
-
-/**
- * A POST is answered after it has become a row, a line in a file, and with Redis a job. /sql/QUERY uses the process's
- * own URL.
- */
-const last = `
-  import { execFile } from 'node:child_process';
-  const [psql] = fs.readdirSync('/usr/lib/postgresql').map((major) => '/usr/lib/postgresql/' + major + '/bin/psql');
-  const [routes] = server.listeners('request');
-  server.off('request', routes).on('request', (request, response) => {
-    const query = (sql, then) => execFile(psql, [process.env.DATABASE_URL, '-qAtc', sql], (error, rows, why) =>
-      error ? response.writeHead(500).end(why) : then(rows));
-    if (request.url === '/token') return response.end(process.env.TOKEN);
-    if (request.url === '/receipts') return response.end(fs.readFileSync('uploads/receipts'));
-    if (request.url.startsWith('/sql/')) return query(decodeURI(request.url.slice(5)), (rows) => response.end(rows));
-    if (request.method !== 'POST') return routes(request, response);
-    const enqueue = (id, then) => !process.env.REDIS_URL ? then() :
-      execFile('redis-cli', ['--no-auth-warning', '-u', process.env.REDIS_URL, 'RPUSH', 'jobs', id.trim()], (_, length, why) =>
-        Number(length) > 0 ? then() : response.writeHead(500).end(length + why));
-    query('INSERT INTO orders DEFAULT VALUES RETURNING id', (id) => enqueue(id, () => {
-      fs.appendFileSync('uploads/receipts', id);
-      routes(request, response);
-    }));
-  });`;
 
 let fleet: Fleet;
 let laptop: Laptop;
 let bucket: Bucket;
+let mirror: Mirror | undefined;
 let host: Host;
 let shop: Site;
 let blog: Site;
+/** The image, once it runs. */
+let notes: Site | undefined;
 let hasJobs: boolean;
 let older: App;
 let admin: App;
 let storedByOlder: Awaited<ReturnType<typeof readStored>>;
-/** The number of orders that visitors saw succeed. */
-let acknowledged = 0;
-let savedByOlder: { id: string; acknowledged: number };
+let releasedByOlder: Awaited<ReturnType<typeof readReleases>>;
+/** The number of writes that visitors saw succeed. */
+const acknowledged = { shop: 0, notes: 0 };
+const savedByOlder = { shop: { id: '', acknowledged: 0 }, notes: { id: '', acknowledged: 0 } };
+
+const hasImages = (version: string): boolean => !['0.6.0', '0.7.0'].includes(version);
 
 async function setUp(release: Release, version: string): Promise<void> {
   const archive = await clientOf(release);
   hasJobs = version !== '0.6.0';
-  ({ fleet, laptop } = await startWithLaptop(2, { privateNetworks: true }));
+  ({ fleet, laptop } = await startWithLaptop(hasImages(version) ? 3 : 2, { privateNetworks: true }));
   bucket = await startBucket(fleet);
   host = fleet.hosts[0] as Host;
-  for (const one of fleet.hosts) await offerPackages(one, ['postgresql', 'redis-server']);
+  for (const one of fleet.hosts) await offerPackages(one, ['postgresql', 'redis-server', 'passt']);
+  // No release before 0.9.0 installs it.
+  await host.ok(['dpkg', '--purge', 'passt']);
+  if (hasImages(version)) mirror = await startMirror({ fleet });
   copyFileSync(archive, join(laptop.home, 'older.tgz'));
   older = await writeProjects(1);
   await type('npm install --global --prefix="$HOME/.local" --offline ~/older.tgz');
   expect(await type('claudecluster --version')).toContain(version);
   await type('claudecluster setup root@host1 --yes; printf tulip | claudecluster secrets set shop TOKEN --yes');
+  await mirror?.configure(host);
   await type('claudecluster deploy --yes; claudecluster deploy ../blog --yes');
   shop = await localSite(host, 'shop.test');
   blog = { ...shop, domain: 'blog.test' };
   await waitForSite(host, shop, older);
   await waitForSite(host, blog, { name: 'blog', version: '1', dir: '' });
-  const repository = `--repository ${bucket.url}/shop --restore-file ~/shop.restore`;
-  await withVisitors(() => type(`claudecluster snapshots setup shop ${repository} --yes`, bucket.env));
-  await type('claudecluster snapshots save shop');
-  savedByOlder = {
-    id: JSON.parse(await type('claudecluster snapshots list shop --json')).snapshots[0].id,
-    acknowledged,
-  };
+  await saveFirstSnapshot('shop');
+}
+
+async function saveFirstSnapshot(name: 'shop' | 'notes'): Promise<void> {
+  const repository = `--repository ${bucket.url}/${name} --restore-file ~/${name}.restore`;
+  await withVisitors(() => type(`claudecluster snapshots setup ${name} ${repository} --yes`, bucket.env));
+  await type(`claudecluster snapshots save ${name}`);
+  const { id } = JSON.parse(await type(`claudecluster snapshots list ${name} --json`)).snapshots[0];
+  savedByOlder[name] = { id, acknowledged: acknowledged[name] };
+}
+
+/** Adds what 0.7.0 lacks: an image, with its own database and snapshots. */
+async function setUpNotes(): Promise<void> {
+  await writeNotes(laptop, host, 1);
+  await type('claudecluster deploy ../notes --version 1.0.0 --yes');
+  notes = { ...shop, domain: 'notes.test' };
+  await waitForNotes();
+  await runIn('notes', `touch files/photo; ${psql("INSERT INTO users (name) VALUES ('ann')")}`);
+  await saveFirstSnapshot('notes');
+  releasedByOlder = await readReleases();
+  expect(releasedByOlder).toMatchObject({
+    shop: { form: 'layered', lodash: lodashOf[1], files: expect.stringMatching(/^[0-9a-f]{64} /) },
+    notes: { mountPoint: [], files: expect.stringContaining('/usr/share/shop/7\n'), data: 'files/photo ann\n' },
+  });
+  expect(
+    releasedByOlder.layers.map((ids) => ids.length),
+    'Node.js and node_modules; /usr',
+  ).toEqual([2, 1]);
 }
 
 /** Adds what 0.6.0 lacks: a service with Redis, a route and `access`, and a reboot schedule. */
@@ -148,9 +132,11 @@ function declareTests(release: Release, from: string): void {
   beforeAll(async () => {
     await setUp(release, from);
     if (from !== '0.6.0') await setUpAdmin();
+    if (hasImages(from)) await setUpNotes();
   }, 2 * timeoutMs);
 
   afterAll(async () => {
+    await mirror?.stop();
     await bucket?.stop();
     await fleet?.stop();
   });
@@ -162,7 +148,7 @@ function declareTests(release: Release, from: string): void {
     await withVisitors(async () => {
       const upgrade = async (): Promise<void> => {
         expect(await type('claudecluster setup --yes 2>&1')).not.toMatch(/leader|voter|nodes/i);
-        for (const name of ['shop', 'blog']) await waitForState(host, name, 'healthy');
+        await waitForServices();
       };
       await (hasJobs ? expectScheduleKept(upgrade) : upgrade());
     });
@@ -189,35 +175,102 @@ function declareTests(release: Release, from: string): void {
     await withVisitors(async () => {
       await type('claudecluster deploy --yes; claudecluster deploy ../blog --yes');
       expect(await pages()).toEqual([`shop ${newer.version}`, 'blog 2']);
+      if (hasImages(from)) expect(await fetchFrom(host, shop, '/lodash')).toBe(lodashOf[2]);
       await type('claudecluster rollback shop --yes; claudecluster rollback blog --yes');
       expect(await pages()).toEqual([`shop ${older.version}`, 'blog 1']);
     });
     await expectIntact();
   });
 
-  it(`returns on a bare server from the snapshot and the restore file that ${from} wrote`, async () => {
+  if (hasImages(from)) {
+    it(`deploys the image with \`image.port\`, and rolls it back to ${from} without a failed request`, expectImagePort);
+    it(`moves the releases of ${from} to a new server, and loses no request, row or job`, expectMove);
+    it('runs all services on the new server after the old one is removed', expectRemoval);
+  }
+
+  it(`returns on a bare server from the snapshots and the restore files that ${from} wrote`, async () => {
     await host.cutPower();
-    host = fleet.hosts[1] as Host;
-    await type('rm -r ~/.config/claudecluster ./*; claudecluster setup root@host2 --yes');
-    await type(`claudecluster snapshots restore shop ${savedByOlder.id} --from ~/shop.restore --yes`);
+    host = fleet.hosts.at(-1) as Host;
+    await type(`rm -r ~/.config/claudecluster ~/*/*; claudecluster setup root@${host.name} --yes`);
+    for (const name of notes ? (['shop', 'notes'] as const) : (['shop'] as const)) {
+      await type(`claudecluster snapshots restore ${name} ${savedByOlder[name].id} --from ~/${name}.restore --yes`);
+      acknowledged[name] = savedByOlder[name].acknowledged;
+    }
     shop = await localSite(host, 'shop.test');
+    notes &&= { ...shop, domain: 'notes.test' };
     await waitForSite(host, shop, older);
+    if (notes) await waitForNotes();
     if (hasJobs) await type('claudecluster snapshots resume shop');
-    acknowledged = savedByOlder.acknowledged;
-    expect(await sql('SELECT count(*), inet_client_addr() FROM orders')).toBe(`${acknowledged}|127.0.0.1`);
-    await withOrders(() => type('claudecluster snapshots save shop'));
+    expect(await sql('SELECT count(*), inet_client_addr() FROM orders')).toBe(`${acknowledged.shop}|127.0.0.1`);
+    await withWrites(() => type('claudecluster snapshots save shop'));
     await expectIntact();
   });
 }
 
+async function expectImagePort(): Promise<void> {
+  const visit = (path: string): Promise<string> => fetchFrom(host, notes as Site, path);
+  const pasta = async (): Promise<string> => (await host.run(['pgrep', '-f', '^/usr/bin/pasta'])).stdout;
+  await writeNotes(laptop, host, 2);
+  await withVisitors(async () => {
+    await type('claudecluster deploy ../notes --version 2.0.0 --yes');
+    expect([await visit('/'), await visit('/port')]).toEqual(['notes edition-2', '80']);
+    expect(await pasta()).not.toBe('');
+    expect(await runIn('notes', listNotesData)).toBe(releasedByOlder.notes.data);
+    await type('claudecluster rollback notes --yes');
+    expect(await visit('/')).toBe('notes edition-1');
+  });
+  await eventually(pasta).toBe('');
+  await expectIntact();
+}
+
+/** The visitors keep the old address. The new server has no mirror, so it cannot build the shop again. */
+async function expectMove(): Promise<void> {
+  await withVisitors(async () => {
+    await type('claudecluster setup root@host2 --name host1 --yes');
+    // The blog has no data, so it starts there by itself.
+    await eventually(() => healthyHostsOf('blog')).toEqual(['host1', 'host2']);
+    await type('claudecluster nodes retire host1 --yes');
+  });
+  host = fleet.hosts[1] as Host;
+  expect(await rolesSeenBy(laptop)).toEqual(['host1 worker', 'host2 voter']);
+  for (const name of ['shop', 'admin', 'notes']) await eventually(() => healthyHostsOf(name)).toEqual(['host2']);
+  await expectIntact();
+}
+
+async function healthyHostsOf(name: string): Promise<string[] | undefined> {
+  const service = (await listServices(host)).find((one) => one.name === name);
+  return service?.nodes
+    .filter((one) => one.state === 'healthy')
+    .map(({ nodeId }) => nodeId)
+    .sort();
+}
+
+async function expectRemoval(): Promise<void> {
+  const old = fleet.hosts[0] as Host;
+  const minute = thisMinute();
+  pointAt(laptop, ['shop.test', 'blog.test', 'admin.test', 'notes.test'], host.address);
+  await old.ok(['rm', '/etc/claudecluster/operator/root.key']);
+  await withVisitors(async () => {
+    await type('claudecluster nodes retire host1 --yes');
+    await old.cutPower();
+    await type('claudecluster snapshots save shop; claudecluster snapshots save notes');
+  });
+  expect(await rolesSeenBy(laptop)).toEqual(['host2 voter']);
+  expect(await readStored()).toEqual(storedByOlder);
+  await eventually(lastScheduledMinute).toBeGreaterThan(minute);
+  await type('claudecluster status --check');
+  await expectIntact();
+}
+
+const thisMinute = (): number => Math.floor(Date.now() / 60_000);
+const lastScheduledMinute = async (): Promise<number> => Number(await sql('SELECT max(id) FROM minutes'));
+
 /** Expects one run of the scheduled job in every minute from before `work` until after it. */
 async function expectScheduleKept(work: () => Promise<void>): Promise<void> {
-  const thisMinute = (): number => Math.floor(Date.now() / 60_000);
-  const latest = async (): Promise<number> => Number(await sql('SELECT max(id) FROM minutes'));
-  await eventually(latest).toBeGreaterThan(0);
-  const first = await latest();
+  await eventually(lastScheduledMinute).toBeGreaterThan(0);
+  const first = await lastScheduledMinute();
   await work();
-  await eventually(latest).toBeGreaterThan(thisMinute());
+  await eventually(lastScheduledMinute).toBeGreaterThan(thisMinute());
   const minutes = (await sql(`SELECT id - ${first} FROM minutes WHERE id >= ${first} ORDER BY id`)).split('\n');
   expect(minutes.map(Number)).toEqual([...minutes.keys()]);
   const [{ schedules }] = (await listServices(host)).filter(({ name }) => name === 'shop') as [ServiceView];
@@ -233,7 +286,7 @@ async function expectMoveToTcp(): Promise<void> {
 
   const traffic = { address: host.address, ports: [443], tls: shop, perSecond: 10, slowMs: 0 };
   const [tally] = (await underTraffic(fleet, traffic, () => type(`ssh root@host1 ${database}`))) as [Tally];
-  countOrders(tally);
+  acknowledged.shop += writesIn(tally);
   expect(tally.failed, 'only requests that need the database may fail').toBe(tally.failedPosts);
   await withVisitors(async () => {
     await eventually(named).toEqual([service]);
@@ -254,7 +307,7 @@ async function expectStoredKept(): Promise<void> {
     await waitFor('the shutdown', () => down[0], { timeoutMs: 180_000, everyMs: 2_000 });
     await eventually(() => host.ok(['claudecluster', 'status', '--json'])).toMatch(/"update": ?null/);
   });
-  for (const name of ['shop', 'blog', 'admin']) await waitForState(host, name, 'healthy');
+  await waitForServices();
   expect(await readStored()).toEqual(storedByOlder);
   expect(await sql('SELECT inet_client_addr()')).toBe('127.0.0.1');
   await type('claudecluster status --check');
@@ -282,47 +335,86 @@ async function type(line: string, env = {}): Promise<string> {
   return stdout;
 }
 
-const scriptOf = (edition: number): string => `/assets/main-5f3a9c0${edition}.js`;
-
 /** Writes the blog and the shop, and returns the shop. */
-async function writeProjects(edition: number): Promise<App> {
-  const app = writeApp(host, behindProxy('shop.test', { manifest: { ...manifest, ...(hasJobs && withJobs) }, last }));
-  writeFileSync(join(host.root, app.dir, 'worker.sh'), worker);
-  cpSync(join(host.root, app.dir), join(laptop.home, 'shop'), { recursive: true });
-  const dir = join(laptop.home, 'blog');
-  const fields = ['name: blog', 'static: public', 'assets: {/assets: public/assets}', 'domain: blog.test', 'soak: 1s'];
-  rmSync(dir, { recursive: true, force: true });
-  mkdirSync(join(dir, 'public/assets'), { recursive: true });
-  writeFileSync(join(dir, 'claudecluster.yaml'), fields.join('\n'));
-  writeFileSync(join(dir, 'public/index.html'), `blog ${edition}\n`);
-  writeFileSync(join(dir, 'public', scriptOf(edition)), `show(${edition});\n`);
-  await laptop.own();
-  return app;
+async function writeProjects(edition: Edition): Promise<App> {
+  await writeBlog(laptop, edition);
+  return writeShop(laptop, host, edition, { hasJobs, mirror });
 }
 
 const sql = (query: string): Promise<string> => fetchFrom(host, shop, encodeURI(`/sql/${query}`));
 
-function countOrders({ sent, failedPosts }: Tally): void {
-  acknowledged += Math.floor(sent / 2) - failedPosts;
+const writesIn = ({ sent, failedPosts }: Tally): number => Math.floor(sent / 2) - failedPosts;
+
+/** Expects that no request to the shop or the image fails during `work`, and counts their writes. */
+async function withWrites(work: () => Promise<unknown>): Promise<void> {
+  const writingTo = async (name: 'shop' | 'notes', tls: Site, during: () => Promise<unknown>): Promise<void> => {
+    const tally = await expectNoFailure(fleet, { hosts: [host], tls, perSecond: 10, atLeast: 20 }, during);
+    acknowledged[name] += writesIn(tally);
+  };
+  await writingTo('shop', shop, () => (notes ? writingTo('notes', notes, work) : work()));
 }
 
-async function withOrders(work: () => Promise<unknown>): Promise<void> {
-  countOrders(await expectNoFailure(fleet, { hosts: [host], tls: shop, perSecond: 10, atLeast: 20 }, work));
-}
-
-/** Expects that no request to the shop, the blog or its first script fails during `work`. */
+/** Expects that no request to the shop, the image, the blog or its first script fails during `work`. */
 async function withVisitors(work: () => Promise<unknown>): Promise<void> {
   const readers = { hosts: [host], tls: blog, perSecond: 20, files: ['/', scriptOf(1)] };
-  await expectNoFailure(fleet, readers, () => withOrders(work));
+  await expectNoFailure(fleet, readers, () => withWrites(work));
 }
 
 /** Expects a receipt, a row and a finished job for each acknowledged order, the secret, and no failed unit. */
 async function expectIntact(): Promise<void> {
   const receipts = (await fetchFrom(host, shop, '/receipts')).split('\n');
   const rows = new Set((await sql('TABLE orders')).split('\n'));
-  expect(new Set(receipts).size).toBe(acknowledged);
+  expect(new Set(receipts).size).toBe(acknowledged.shop);
   expect(receipts.filter((id) => !rows.has(id))).toEqual([]);
   if (hasJobs) await eventually(() => sql('TABLE orders EXCEPT TABLE shipped')).toBe('');
   expect(await fetchFrom(host, shop, '/token')).toBe('tulip');
   expect(await host.ok(['systemctl', '--failed', '--no-legend', 'list-units', 'claudecluster*'])).toBe('');
+  if (notes) await expectImageAndLayers(notes);
+}
+
+/** Expects a row for each write that the image has acknowledged, and the releases and layers of the older client. */
+async function expectImageAndLayers(site: Site): Promise<void> {
+  expect(await fetchFrom(host, site, '/count')).toBe(`${acknowledged.notes}`);
+  // Newer releases may have added layers.
+  const layers = releasedByOlder.layers.map((ids) => expect.arrayContaining(ids));
+  expect(await readReleases()).toEqual({ ...releasedByOlder, layers });
+  for (const name of ['shop', 'notes']) {
+    await host.ok(['systemctl', 'start', `claudecluster-verify@${name}.service`]);
+    expect(readdirSync(state(host, `services/${name}/data`))).not.toContain('damaged.json');
+  }
+}
+
+const listNotesData = `echo files/* $(${psql('SELECT name FROM users')})`;
+
+/** How the host stores the running releases of the shop and the image, and what their commands see. */
+async function readReleases() {
+  return {
+    shop: {
+      release: releaseOn(host, 'shop'),
+      form: formOf(host, 'shop'),
+      lodash: await fetchFrom(host, shop, '/lodash'),
+      files: await runIn(
+        'shop',
+        'find node_modules -type f | sort | xargs sha256sum "$(which node)" | cut -c -64 | sha256sum',
+      ),
+    },
+    notes: {
+      release: releaseOn(host, 'notes'),
+      mountPoint: readdirSync(state(host, 'services/notes/dist/_image/usr')),
+      files: await runIn('notes', listImageFiles),
+      data: await runIn('notes', listNotesData),
+    },
+    layers: [layersOn(host, 'shop'), layersOn(host, 'notes')],
+  };
+}
+
+const runIn = (name: string, script: string): Promise<string> =>
+  host.ok(['claudecluster', 'run', name, '--', 'sh', '-ec', script]);
+
+const waitForNotes = (): Promise<void> =>
+  waitForSite(host, notes as Site, { name: 'notes', version: 'edition-1', dir: '' });
+
+async function waitForServices(): Promise<void> {
+  const names = ['shop', 'blog', ...(hasJobs ? ['admin'] : []), ...(notes ? ['notes'] : [])];
+  for (const name of names) await waitForState(host, name, 'healthy');
 }
