@@ -31,7 +31,7 @@ const audit = (nodeId: string, ...words: string[]): Promise<CliResult> =>
 const linesOf = async (nodeId: string): Promise<AuditLine[]> =>
   (await audit(nodeId, 'tail', '--lines', '1000')).json as AuditLine[];
 
-/** Waits until the cluster has also recorded the node's last audit line. */
+/** Waits until the cluster has recorded a line of the node's audit log. */
 const verified = (nodeId: string): Promise<unknown> =>
   waitFor(
     `the cluster to have seen the audit of ${nodeId}`,
@@ -55,9 +55,10 @@ async function viewer(): Promise<string> {
 
 it('the audit log records an update and a denied viewer, and verification detects a modified line', async () => {
   const { dir, version } = await makeBuild({ to: join(work, 'next'), note: 'next' });
-  expect((await cluster.cli(['update', dir, '--yes', '--json'])).code).toBe(0);
+  // The refusal comes first. As the last line, its change would show only after the next heartbeat.
   const refused = await cli(['releases', 'quarantine', version.buildHash], { config: await viewer() });
   expect(refused.stderr).toContain('viewer tv may not call');
+  expect((await cluster.cli(['update', dir, '--yes', '--json'])).code).toBe(0);
 
   const all = await Promise.all(['n1', 'n2', 'n3'].map(linesOf));
   const what = expect.stringContaining(version.buildHash);
