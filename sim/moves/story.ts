@@ -2,6 +2,7 @@
 import type { ServiceControl } from '../../src/deploy/service-api.ts';
 import type { MoveChoice } from '../../src/deploy/snapshots/move/api.ts';
 import { isMoving, type Move } from '../../src/deploy/snapshots/move/state.ts';
+import { emptyRelease } from '../../src/services/base-directory.ts';
 import { newPassword } from '../services/check-secrets.ts';
 import type { Moment } from '../services/moments.ts';
 import { send } from '../services/story.ts';
@@ -112,10 +113,20 @@ class User {
     const move = await this.move({ to: target.id, ...(moves.isSlow && { acceptDowntime: true }) });
     // Further slow moves would outlast the run.
     moves.isSlow = false;
-    if (move === undefined && this.home !== undefined) this.requireFault(`the move of ${service} is refused`);
+    if (move === undefined && this.awaitsStart()) world.exempt('move ends', 'a stopped service has another release');
+    else if (move === undefined && this.home !== undefined) this.requireFault(`the move of ${service} is refused`);
     if (move === undefined || move.phase === 'moved' || this.unwanted.has(move.id)) return;
     if (move.phase !== 'unhealthy' || !move.services.some((one) => moves.isFlawedAtHome(one)))
       this.requireFault(`the move of ${service} ends as ${move.phase}: ${move.why}`);
+  }
+
+  /** A rollback of a stopped service changes no host, so the refusal of its move asks for a start. */
+  private awaitsStart(): boolean {
+    return this.world.services.some((service) => {
+      const definition = this.world.definition(service);
+      const installed = homeOf(this.world, service)?.checker.committed ?? emptyRelease;
+      return definition?.stopped === true && ![definition.current, emptyRelease].includes(installed);
+    });
   }
 
   private requireFault(text: string): void {
@@ -240,7 +251,8 @@ class User {
     const { world, moves } = this;
     const request = { service, by: 'user', isOperator: true };
     const home = homeOf(world, service)?.host;
-    if (home === undefined) return;
+    // After the loss of that host, a deployment says that it starts empty, and does so.
+    if (home === undefined || home.isGone) return;
     if (action === 'secrets') {
       const password = newPassword(world.checker.requests.size, false);
       return send(world, world.features.secrets ? { ...request, action, password } : { ...request, action: 'restart' });
