@@ -18,6 +18,7 @@ import { steps } from './steps.ts';
 
 /** What the leader keeps in memory about a move, for one epoch. */
 export interface Watch {
+  moveId: string;
   epoch: number;
   progress?: TaskProgress | undefined;
   /** Ends the current attempt, because the record has changed. */
@@ -87,7 +88,8 @@ export async function continueMove(
     const interrupted = new AbortController();
     watch.interrupt = () => interrupted.abort();
     const move = runningMove(await existing(deps, service)) as Running | undefined;
-    if (move === undefined) return;
+    // The next move of the service has a watch of its own.
+    if (move?.id !== watch.moveId) return;
     const outcome = await withSignals([signal, interrupted.signal], (both) => repeatPhase(deps, move, watch, both));
     watch.progress = undefined;
     if (outcome !== null) await recordOutcome(deps, move, watch.epoch, outcome);

@@ -180,6 +180,27 @@ describe('a move', () => {
     expect(await move({ to: 'h2' })).toMatchObject({ phase: 'moved' });
   });
 
+  it('is conducted only once, although the leader is still busy with the end of the move before', async () => {
+    const { world, events, behaviour, move } = await setUp();
+    const { store } = world.memory;
+    const txn = store.txn.bind(store);
+    let isDue = true;
+    store.txn = async (compares, ops) => {
+      const revision = await txn(compares, ops);
+      if (isDue && ops.some((op) => 'value' in op && op.value.includes('"phase":"moved"'))) {
+        isDue = false;
+        await world.clock.sleep(20_000);
+      }
+      return revision;
+    };
+    await move();
+    expect(isDue).toBe(false);
+    behaviour.passMs = 25_000;
+
+    expect(await move({ to: 'h2' })).toMatchObject({ phase: 'moved' });
+    expect(events.filter((one) => one === 'seal shop h3')).toHaveLength(1);
+  });
+
   it('leaves a stopped service stopped', async () => {
     const { world, data, events, move } = await setUp();
     await world.run({ action: 'stop' });
@@ -347,6 +368,26 @@ describe('after the switch', () => {
     expect(data.get('h2 shop')).toEqual([1, 2]);
   });
 
+  it('starts a tied service without waiting for one that has failed its trial to recover', async () => {
+    const { world, events, begin, until } = await setUp();
+    await world.deploy('api', { name: 'api', port: 4000, ...on('h2') });
+    await world.deploy('2', { uses: { API_URL: 'api' }, ...on('h2') });
+    const target = world.host('h3');
+    const report = target.report.bind(target);
+    target.broken.add('api');
+    target.report = (service) => {
+      const now = report(service);
+      return now.lastRollback ? { ...now, lastRollback: { ...now.lastRollback, kept: true } } : now;
+    };
+    await begin();
+    await until('starting');
+    await world.clock.pass(30_000);
+
+    expect(events).toContain('start shop h3');
+    expect(await until('starting', ...finalPhases)).toMatchObject({ phase: 'starting' });
+    expect(await until(...finalPhases)).toMatchObject({ phase: 'unhealthy', why: expect.stringContaining('api') });
+  });
+
   it('succeeds if the target keeps a release that fails its trial, and that release recovers', async () => {
     const { world, begin, until } = await setUp({ soakMs: 10_000 });
     const target = world.host('h3');
@@ -438,6 +479,10 @@ describe('the plan of a move', () => {
     rig.world.host('h3').info = { platform: { arch: 'x64', ...h3 } };
   };
   const deployed = (spec: Partial<ServiceSpec>) => (rig: Rig) => rig.world.deploy('2', { ...on('h2'), ...spec });
+  const rolledBackWhileStopped = async (rig: Rig) => {
+    await deployed({})(rig);
+    for (const action of ['stop', 'rollback'] as const) await rig.world.run({ action });
+  };
 
   it.each<[string, (rig: Rig) => unknown, string]>([
     ['an offline target', (rig) => (rig.world.host('h3').online = false), 'start the daemon of h3'],
@@ -456,6 +501,7 @@ describe('the plan of a move', () => {
     ['data on the target', (rig) => rig.data.set('h3 shop', [9]), 'sudo mv /state /state.old'],
     ['a mount in the data', survey('h2', { obstacles: [{ seen: 'a mount', next: 'unmount it' }] }), 'unmount it'],
     ['other variables', survey('h2', { environment: { file: 'shop.env', digest: 'a' } }), 'copy shop.env from h2'],
+    ['a stopped service that has yet to start its release', rolledBackWhileStopped, 'claudecluster start shop'],
     ['a process that names its host', deployed({ processes: { mail: processSpec(on('h2')) } }), 'processes.mail.hosts'],
   ])('refuses %s, and changes nothing', async (_, arrange, next) => {
     const rig = await setUp();

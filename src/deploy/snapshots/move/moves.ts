@@ -59,7 +59,7 @@ export function createMoves(deps: RestoreDeps): LeaderMoves {
       known.interrupt?.();
     }
     if (known !== undefined) return;
-    const watch = { epoch };
+    const watch = { moveId: id, epoch };
     watches.set(id, watch);
     void continueMove(deps, service, watch, signal)
       .then(stalls.reset, (thrown) => stalls.report(asClusterError(thrown)))

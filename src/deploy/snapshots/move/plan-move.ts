@@ -218,7 +218,7 @@ function refuseSource({ definition, release, source, target }: CopiedPart): Refu
     refuse(
       `${nodeId} does not run ${name} ${release.version.version}`,
       'the committed release',
-      `run ${deployCommand(name)} first`,
+      `run ${definition.stopped ? `\`claudecluster start ${name}\`` : deployCommand(name)} first`,
     );
   // Its copy is the newest one only if the seal's target has never had the data.
   if (report.sealed && (report.sealed.to !== target.node.nodeId || target.report.sealed))

@@ -160,7 +160,11 @@ async function swap(step: Step): Promise<Outcome> {
 }
 
 /** `healthyAtMs` is by the wall clock. */
-type Start = { deployment?: string } & ({ kind: 'healthy'; healthyAtMs: number } | { kind: 'failed'; why: string });
+type Start = { deployment?: string } & (
+  | { kind: 'healthy'; healthyAtMs: number }
+  /** 'kept': it has failed its trial, but still runs and may recover. */
+  | { kind: 'failed' | 'kept'; why: string }
+);
 
 const healthySince = ({ deps }: Step, { healthyForMs }: InstanceReport): number =>
   Date.parse(deps.clock.wallIso()) - healthyForMs;
@@ -191,9 +195,8 @@ async function startOn(step: Step, service: string, nodeId: string): Promise<Sta
 
     const why = `${service} did not start on ${nodeId}: ${failure?.seen ?? (reason || `it is ${state}`)}`;
     const isFinal = failure && (failure.kind === 'operator' || releaseFailureKinds.includes(failure.kind));
-    const recovered = failure?.kept ? await awaitRecovery(step, service, nodeId) : null;
-    if (recovered !== null) return recovered;
-    if (isFinal || failure?.kept || count === deploymentsMax) return { kind: 'failed', why, ...deployment };
+    if (failure?.kept) return { kind: 'kept', why, ...deployment };
+    if (isFinal || count === deploymentsMax) return { kind: 'failed', why, ...deployment };
     record = await deploy(step, service, 'start');
     // It runs already, as after a reboot, and its checks decide.
     if (record === null && state === 'starting')
@@ -213,6 +216,10 @@ async function startAll(step: Step, nodeId: string): Promise<Map<string, Start>>
     });
     starts.set(service, start);
   }
+  const kept = [...starts].filter(([, { kind }]) => kind === 'kept');
+  await Promise.all(
+    kept.map(async ([service, start]) => starts.set(service, (await awaitRecovery(step, service, nodeId)) ?? start)),
+  );
   return starts;
 }
 
@@ -225,7 +232,7 @@ async function start(step: Step): Promise<Outcome> {
   const timesMs = [];
   for (const [name, one] of starts) {
     const next = move.usesOldCopy ? `see \`claudecluster logs ${name}\`` : moveBackAdvice(name, move.from);
-    if (one.kind === 'failed') return { kind: 'failed', why: one.why, next, deployments };
+    if (one.kind !== 'healthy') return { kind: 'failed', why: one.why, next, deployments };
     timesMs.push(one.healthyAtMs);
   }
   if (move.pausedAt === undefined || timesMs.length === 0) return { kind: 'done', deployments };
@@ -248,7 +255,7 @@ async function revert(step: Step): Promise<Outcome> {
   const source = await onlineNode(deps, move.from);
   for (const service of move.services) await deps.agents(source).call(service, 'unseal', { epoch, move: move.id });
   for (const [name, one] of await startAll(step, move.from))
-    if (one.kind === 'failed')
+    if (one.kind !== 'healthy')
       return {
         kind: 'failed',
         why: one.why,
