@@ -233,3 +233,13 @@ it('a rollback that is interrupted at any point never looks like a commit', asyn
     expect(installed === host.v1 || trial?.updateId === 'd-2', `after ${changes} changes`).toBe(true);
   }
 });
+
+it('a stop that is repeated while the process ends needs no room on the disk', async () => {
+  const host = await createHost();
+  await host.ask('stop', 'd-2');
+  host.world.full = true;
+
+  await host.ask('stop', 'd-2');
+
+  expect(host.start().run).toBeNull();
+});

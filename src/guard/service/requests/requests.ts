@@ -460,8 +460,9 @@ async function operate(
   // They restart after `web`.
   if (action === 'restart' && process === undefined) markForRestart(deps, updateId);
   if (action !== 'stop' || !isStopped(base)) forgetUnstarted(deps);
-  if (action === 'stop') writeJsonAtomic(stopMark(base), { v: 1 }, disk);
-  else removeDurable(stopMark(base), disk);
+  if (action !== 'stop') removeDurable(stopMark(base), disk);
+  // The process is ending already, so a full disk must not make the repetition report a failure.
+  else if (!repeated || !isStopped(base)) writeJsonAtomic(stopMark(base), { v: 1 }, disk);
   if (action === 'stop') await endBeside(deps);
   if (action === 'restart') endSuccession(deps, latest);
   if (action === 'restart' && beside === undefined && latest?.slot !== undefined) markOutgoing(deps, incarnation);
