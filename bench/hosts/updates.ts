@@ -31,7 +31,7 @@ const help = `Usage: npm run bench:hosts -- [--table NAME] [--only METHOD]… [-
   --runs N        time N good updates with each method (default 3)
   --quick         of the failures, measure only the build that crashes; not with --write
   --trace         print the processes of each timed update, which slows it down; not with --write
-  --write         put the tables into docs/internals/comparisons.md
+  --write         put the table "times" into docs/internals/comparisons.md
 Takes about 40 minutes. Exit codes: 0 measured · 1 measurement failed · 2 usage
 `;
 
@@ -96,10 +96,11 @@ async function describeDefaultHeartbeat({ testbed, make }: Run): Promise<string>
   return `With its default heartbeat of 5 s, claudecluster's good update takes ${total.toFixed(0)} s, of which 45 s are soak.`;
 }
 
-function publish({ write }: Options, table: string, paragraphs: string[]): void {
+/** Returns the printed text. */
+function print(paragraphs: string[]): string {
   const text = [...paragraphs, measuredOn()].join('\n\n');
   console.log(`${text}\n`);
-  if (write) writeInto(join(repoRoot, 'docs/internals/comparisons.md'), `--table ${table} --write`, text);
+  return text;
 }
 
 async function compareUpdates(run: Run): Promise<void> {
@@ -113,10 +114,11 @@ async function compareUpdates(run: Run): Promise<void> {
     // Both scripts take the same steps after a failure.
     if (run.tables.includes('faults') && method !== sharedScript) measured.unshift(await measureFaults(method, run));
   }
-  if (measured.length > 0) publish(run, 'faults', [asFaultsTable(measured, run.scenarios)]);
+  if (measured.length > 0) print([asFaultsTable(measured, run.scenarios)]);
   if (timed.length === 0) return;
   const notes = run.methods.includes(claudecluster) ? [await describeDefaultHeartbeat(run)] : [];
-  publish(run, 'times', [asTimesTable(timed, script), ...notes]);
+  const text = print([asTimesTable(timed, script), ...notes]);
+  if (run.write) writeInto(join(repoRoot, 'docs/internals/comparisons.md'), '--table times --write', text);
 }
 
 function readOptions(args: string[]): Options {
