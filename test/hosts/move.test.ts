@@ -94,7 +94,10 @@ it('saves snapshots on the new host after the command that the plan has named', 
 it('moves back with the newer data, while visitors use both hosts and a request is slow', limits, async () => {
   const { one, two, site } = ledger;
   const slowAnswers: Promise<string>[] = [];
-  const timer = setInterval(() => slowAnswers.push(fetchFrom(two, site, '/slow', '--max-time', '200')), 4_000);
+  const askSlowly = (): void => void slowAnswers.push(fetchFrom(two, site, '/slow', '--max-time', '200'));
+  // A fast machine has stopped the source before the first interval ends.
+  askSlowly();
+  const timer = setInterval(askSlowly, 4_000);
 
   const { failures } = await ledger
     .whileWriting([one, two], () => ledger.moveTo(one))
