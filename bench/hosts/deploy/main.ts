@@ -19,6 +19,8 @@ const tables = {
   image: { hostCount: 1, also: [], parts: imageParts, compare: compareWithImage },
   methods: { hostCount: 3, also: ['ansible-core', 'capistrano', 'socat'], parts, compare: compareDeployments },
 };
+/** The other parts take longer than their rows are worth in each release. */
+const publishedMethodParts: (typeof parts)[number][] = ['node-red', 'faults'];
 const tableNames = Object.keys(tables) as (keyof typeof tables)[];
 const allParts = [...new Set(Object.values(tables).flatMap((table) => table.parts))];
 
@@ -43,7 +45,8 @@ const help = `Usage: npm run bench:hosts -- --deploy [--table TABLE]… [--only 
   --package FILE  measure this Debian package, such as another commit's (default: package the working tree)
   --verbose       print each deployment's processor time by machine and unit, and its events
   --trace         print each deployment's processes with their memory, which slows it down
-  --write         put server and methods into docs/internals/comparisons.md and README.md; takes only --table and --verbose
+  --write         put server, and node-red and faults of methods, into docs/internals/comparisons.md and README.md;
+                  takes only --table and --verbose
 
 Example: --deploy --table server --part node-red --verbose
 The hosts run Debian 13, unless HOSTS_DEBIAN=12. The first run also installs Node-RED, Next.js and Go.
@@ -89,7 +92,8 @@ export const deployments: Comparison = {
         let stopping: Promise<void> | undefined;
         const stop = (): Promise<void> => (stopping ??= site.fleet.stop());
         defer(stop);
-        const { figures, readme } = await tables[name].compare(site, choice);
+        const published = write && name === 'methods' && { parts: publishedMethodParts };
+        const { figures, readme } = await tables[name].compare(site, { ...choice, ...published });
         const text = `${figures}\n\n${measuredOn()}`;
         console.log(`\n${text}`);
         if (write && name !== 'image') {
