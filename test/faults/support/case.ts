@@ -9,7 +9,7 @@ import type { UpdateRecord } from '../../../src/cluster/update/record.ts';
 import { type Build, type BuildOptions, makeBuild } from '../../support/builds.ts';
 import { type DevCluster, startDevCluster } from '../../support/dev-cluster.ts';
 import { removeDir, tempDir } from '../../support/temp.ts';
-import { nowMs } from '../../support/wait.ts';
+import { nowMs, waitFor } from '../../support/wait.ts';
 import { startWriteProbe, type WriteProbe } from '../../support/write-probe.ts';
 import { createFaultInjector, type FaultInjector } from './fault-injector.ts';
 import { expectIntactReleases, expectRecordMatchesNodes, waitForHealthyCluster } from './invariants.ts';
@@ -153,9 +153,9 @@ async function runOn(
     ? await cluster.record()
     : null;
   if (record !== null) expectRecordMatchesNodes(record, status, ran);
+  await waitFor('50 writes', async () => (await probe.report()).acknowledged > 50);
   const report = await probe.stop();
   expect(report.lost, `${report.lost} of ${report.acknowledged} acknowledged writes are lost`).toBe(0);
-  expect(report.acknowledged).toBeGreaterThan(50);
   noteRow(running.section, {
     fault: running.title,
     happened: [...notes, ...(record === null ? [] : [summary(record)])].join('; '),

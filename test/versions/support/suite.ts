@@ -165,9 +165,9 @@ function createRun(held: DevCluster, { old, oldBundle, build }: Rooms): Run {
       // The record of the last update must match the releases that the nodes run.
       const record = watchedUpdates.length === 1 ? await cluster.new.record() : null;
       if (record !== null && record.kind === 'update') expectRecordMatchesNodes(record, status, ran);
+      await waitFor('50 writes', async () => (await probe.report()).acknowledged > 50);
       const report = await probe.stop();
       expect(report.lost, `${report.lost} of ${report.acknowledged} acknowledged writes are lost`).toBe(0);
-      expect(report.acknowledged).toBeGreaterThan(50);
     },
 
     async close() {
