@@ -311,6 +311,7 @@ it("the leader's commands and their results lose no field, and the audit log get
     ],
     facts: [
       {
+        ports: [8123],
         requires: ['A'],
         withData: false,
         withProxy: true,
@@ -320,6 +321,7 @@ it("the leader's commands and their results lose no field, and the audit log get
         reach: { host: '10.0.0.2', port: 7443 },
       },
       {
+        takenPorts: [8123],
         unreachable: 'no answer',
         missing: [],
         envFile: '',

@@ -66,10 +66,10 @@ export interface DataSurvey {
   environment: { file: string; digest: string };
   /** Why this host can neither send nor take the data, such as a mount in it or a link that leads out of it. */
   obstacles: { seen: string; next: string }[];
-  /** The databases in the data. The extensions are those that PostgreSQL uses. */
-  data: { postgres?: PostgresVersion; redis?: true };
-  /** What the host has installed. `redis` is a version such as 8.0.2. */
-  installed: { postgres: PostgresVersion[]; redis?: string };
+  /** The databases in the data. The extensions and the locales of libc are those that PostgreSQL uses. */
+  data: { postgres?: PostgresVersion; locales?: string[]; redis?: true };
+  /** What the host has installed. `redis` is a version such as 8.0.2. `locales` is absent if it cannot list them. */
+  installed: { postgres: PostgresVersion[]; locales?: string[]; redis?: string };
 }
 
 export interface MoveResults {

@@ -33,6 +33,7 @@ import {
   hashOrNone,
   packageNames,
   partNameSchema,
+  portsSchema,
   revision,
   runIdSchema,
   secretNameSchema,
@@ -149,6 +150,8 @@ export const instanceCommands = {
         .object({ retryAfterMs: z.number().min(0), network: z.literal(true).exactOptional() })
         .exactOptional(),
       packages: packageNames.exactOptional(),
+      /** The ports on which `web` is to listen. A node before 0.9.0 ignores them. */
+      ports: portsSchema.exactOptional(),
       /** The release that the host is to run next. */
       replacedBy: hash.exactOptional(),
       /** From protocol 8 on: the proxy of another node, to which the host tries to connect. */

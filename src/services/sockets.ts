@@ -33,6 +33,13 @@ const loopback = /^((0{16}FFFF0000)?\w{6}7F|0{24}01000000)$/;
 
 export const isOnLoopback = ({ address }: ListeningSocket): boolean => loopback.test(address);
 
+/** Whether a connection to 127.0.0.1 reaches it. /proc/net does not show that a socket on :: takes only IPv6. */
+export const isReachedByProxy = ({ address }: ListeningSocket): boolean =>
+  /^(0+|(0{16}FFFF0000)?(0100007F|0{8}))$/.test(address);
+
+export const takenPortError = (port: number | null | undefined): Error =>
+  new Error(`not started: another program listens on port ${port}. Stop it; \`ss -ltnp\` names it`);
+
 /** Whether other machines can connect to the port. Returns null if nothing listens on it. Throws errno errors. */
 export function reachOf(port: number, net?: string): 'outside' | 'loopback' | null {
   const sockets = listeningSockets(net).filter((one) => one.port === port);

@@ -22,6 +22,8 @@ export interface Credential {
   proxyHttp?: string;
   /** The value of PORT, if the host has assigned it. */
   port?: number | null;
+  /** The start must fail, because the proxy will not route to it. */
+  isPortTaken?: true | undefined;
   replica?: { name: string; release: string };
   /** A job or a run. A one-off command has no arguments here. */
   job?: { id: string; release: string; argv: string[]; outside?: true };

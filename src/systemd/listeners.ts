@@ -1,6 +1,6 @@
 /** Finds who listens on a TCP port. Each service has its own user, and the kernel lists the user of every socket. */
 import type { ServiceHost } from '../services/service-host.ts';
-import { listeningSockets } from '../services/sockets.ts';
+import { isReachedByProxy, listeningSockets } from '../services/sockets.ts';
 
 type Listener = Awaited<ReturnType<ServiceHost['listener']>>;
 
@@ -15,12 +15,15 @@ export const reachedByChecks = /^(0+|(0{16}FFFF0000)?(\w{6}7F|0{8})|0{24}0100000
  * belongs to root, because systemd created it for the service.
  */
 export function findListener(net: string, uid: number | null, port: number, heldPort: number | null = null): Listener {
-  const sockets = listeningSockets(net).map((one) => ({
-    ...one,
-    own: one.uid === uid || (one.uid === 0 && one.port === heldPort),
-  }));
-  return ownerOfPort(sockets, port);
+  return ownerOfPort(socketsWithOwner(net, uid, heldPort), port);
 }
+
+/** Whether another program would get the proxy's connections. The arguments are those of `findListener`. */
+export const isTakenFromProxy = (net: string, uid: number | null, port: number, heldPort: number | null): boolean =>
+  socketsWithOwner(net, uid, heldPort).some((one) => one.port === port && !one.own && isReachedByProxy(one));
+
+const socketsWithOwner = (net: string, uid: number | null, heldPort: number | null) =>
+  listeningSockets(net).map((one) => ({ ...one, own: one.uid === uid || (one.uid === 0 && one.port === heldPort) }));
 
 /** The port is the service's only if no other program can answer a check on it. */
 export function ownerOfPort(sockets: { address: string; port: number; own: boolean }[], port: number): Listener {

@@ -19,6 +19,7 @@ import {
 import {
   type App,
   type AppOptions,
+  answerOf,
   deploy,
   deployGood,
   expectCommitted,
@@ -165,6 +166,50 @@ it.each([true, false])('without the daemon, a trial that turns unhealthy ends ea
     /proxy's checks while the daemon was away.*"blocked":false/s,
   );
   await waitUntilHealthy(host, 1);
+});
+
+it.each([{ port: 8123 }, {}])('a program that takes the port of %j at a boot gets no request', async (manifest) => {
+  const host = at(0);
+  const app = await deployGood(host, shop({ manifest }));
+  const logs = () => host.ok(['claudecluster', 'logs', 'shop']);
+  // A boot starts the first slot, whichever has served before.
+  await host.reboot();
+  await waitUntilHealthy(host, 1);
+  await until('the boot', () => answers(app));
+  const port = Number([...(await logs()).matchAll(/listens on port (\d+)$/gm)].at(-1)?.[1]);
+  // systemd holds this socket before any service starts, and counts its connections.
+  const socket = `[Socket]\nListenStream=127.0.0.1:${port}\nAccept=yes\n[Install]\nWantedBy=sockets.target\n`;
+  await host.ok(['sh', '-c', 'printf %s "$1" > /etc/systemd/system/other.socket', '-', socket]);
+  const service = '[Service]\nStandardOutput=socket\nExecStart=echo HTTP/1.0 200 OK\n';
+  await host.ok(['sh', '-c', 'printf %s "$1" > /etc/systemd/system/other@.service', '-', service]);
+  await host.ok(['systemctl', 'enable', 'other.socket']);
+
+  await host.reboot();
+  await waitUntilHealthy(host, 1);
+
+  await until('the reason', async () => (await logs()).includes(`another program listens on port ${port}`));
+  expect(await post()).toBe('503');
+  expect(await host.ok(['systemctl', 'show', '--value', '-p', 'NAccepted', 'other.socket'])).toMatch(/^0$/m);
+  await host.ok(['systemctl', 'disable', '--now', 'other.socket']);
+  await until('the service', () => answers(app));
+});
+
+it('a deployment to a taken port is rolled back, and its visitors get only the old release', async () => {
+  const host = at(0);
+  const old = await deployGood(host, shop({ manifest: { port: 8123 } }));
+  const server = "http.createServer((_, response) => response.end('other')).listen(8124)";
+  await host.ok(['systemd-run', '--unit=taker', '/usr/lib/claudecluster/node', '-e', server]);
+  await until('the other program', async () => (await answerOf(host, 8124)) === 'other');
+  const greetings = new Set<string>();
+  let isOver = false;
+
+  const deploying = deploy(host, writeApp(host, shop({ manifest: { port: 8124 } }))).finally(() => (isOver = true));
+  while (!isOver) greetings.add(await fetchFrom(host, site, '/', '--max-time', '100'));
+
+  expect([...greetings]).toEqual([greetingOf(old)]);
+  expect((await deploying).text).toMatch(/another process listens on port 8124.*"blocked":false/s);
+  await host.ok(['systemctl', 'stop', 'taker']);
+  await deployGood(host, shop());
 });
 
 it('a damaged certificate keeps neither the proxy nor other domains from starting, and is replaced', async () => {

@@ -9,7 +9,7 @@ import { waitUntilHealthy } from './support/cluster.ts';
 import { fetchFrom, renewCertificate, startTestCa, type TestCa } from './support/domains.ts';
 import type { Host } from './support/host.ts';
 import { limits, programsOn, slowly, useMovingLedger } from './support/moving-ledger.ts';
-import { dataOf } from './support/services.ts';
+import { answerOf, dataOf } from './support/services.ts';
 
 const domain = 'ledger.example.com';
 const refused = 3;
@@ -119,6 +119,40 @@ it('keeps the old data until `snapshots discard`', limits, async () => {
 
   expect([await countCopies(one), await countCopies(two)]).toEqual([1, 0]);
   await ledger.expectAllWrites(two);
+});
+
+it('refuses a target on which another program has the fixed port', limits, async () => {
+  const { one, two } = ledger;
+  await ledger.writeProject({ port: 8123 });
+  await ledger.type('claudecluster deploy --yes --version 1.0.1-port');
+  const server = "http.createServer((_, response) => response.end('other')).listen(8123)";
+  await two.ok(['systemd-run', '--unit=other', '/usr/lib/claudecluster/node', '-e', server]);
+  await waitFor('the other program', async () => (await answerOf(two, 8123)) === 'other', slowly);
+
+  expect(await ledger.moveTo(two, refused)).toContain('another program listens on port 8123 of host2');
+
+  await ledger.waitForAnswer(one, one);
+  await two.ok(['systemctl', 'stop', 'other']);
+});
+
+it('refuses a target that lacks a locale of a database or a column, and moves once it has them', limits, async () => {
+  const { one, two } = ledger;
+  const addLocales = (host: Host, ...names: string[]) =>
+    Promise.all(names.map((name) => host.ok(['cp', '-r', '/usr/lib/locale/C.utf8', `/usr/lib/locale/${name}.utf8`])));
+  const psql = (words: string) => ledger.type(`claudecluster run ledger -- psql -At ${words}`);
+  await addLocales(one, 'de_DE', 'fr_FR', 'it_IT');
+  await psql(`-c "CREATE DATABASE books TEMPLATE template0 LOCALE_PROVIDER libc LOCALE 'de_DE.UTF-8'"`);
+  await psql(
+    `-d books -c "CREATE COLLATION french (LOCALE = 'fr_FR.UTF-8'); CREATE COLLATION unused (LOCALE = 'it_IT.UTF-8')"`,
+  );
+  await psql(`-d books -c "CREATE TABLE titles (title text COLLATE french); INSERT INTO titles VALUES ('Faust')"`);
+
+  expect(await ledger.moveTo(two, refused)).toContain('uses de_DE.UTF-8 and fr_FR.UTF-8, which host2 lacks');
+
+  await addLocales(two, 'de_DE', 'fr_FR');
+  await ledger.moveTo(two);
+  expect(await psql(`-d books -c "SELECT title FROM titles WHERE title > 'A'"`)).toContain('Faust');
+  await ledger.moveTo(one);
 });
 
 it('the old host asks for the password of `access` too', limits, async () => {

@@ -132,6 +132,8 @@ class FakeHost {
   unset = new Set<string>();
   /** The Debian packages that it lacks. */
   uninstalled = new Set<string>();
+  /** Other programs listen on them. */
+  takenPorts = new Set<number>();
   runsImages = true;
   readiness = { listens: false, asked: false };
   adopted: Adoption | undefined;
@@ -269,10 +271,11 @@ class FakeHost {
         results: pages.map(() => ({ status: this.pageStatus, end: 'whole' })),
         done: this.hasPages,
       }),
-      facts: ({ requires, packages = [], withImage }) => ({
+      facts: ({ requires, packages = [], ports = [], withImage }) => ({
         ...this.facts,
         ...(withImage && !this.runsImages && { imageProblem: { seen: 'no namespaces', next: 'allow them' } }),
         missingPackages: packages.filter((name) => this.uninstalled.has(name)),
+        takenPorts: ports.filter((port) => this.takenPorts.has(port)),
         secrets: this.digests.get(one.secrets.committed) ?? [],
         missing: [...this.facts.missing, ...requires.filter((name) => this.unset.has(name))],
       }),

@@ -47,6 +47,8 @@ export async function createSlotHost(first: Partial<ServiceSpec> = {}) {
     counters: { w1: {} } as Counters,
     onRoute: (_route: Route): void => {},
   };
+  /** The ports on which another program listens. */
+  const takenPorts = new Set<number>();
   let note: Partial<CheckNote> = {};
   const jump = deps.clock.sleep;
   // A time limit must not pass while the work that it limits is done at once.
@@ -61,6 +63,7 @@ export async function createSlotHost(first: Partial<ServiceSpec> = {}) {
     restartReplicas: async (names) => names.forEach((name) => void due.add(name)),
     readNote: () => JSON.stringify({ ...JSON.parse(readNote() ?? ''), ...note }),
     portOf: (spec, slot) => (spec.domain === undefined ? spec.port : (spec.port ?? ports[slot ?? 'web'])),
+    isPortTaken: (port) => takenPorts.has(port),
     logTail(_release, name) {
       events.push(`log ${name}`);
       return host.world.log;
@@ -89,6 +92,7 @@ export async function createSlotHost(first: Partial<ServiceSpec> = {}) {
     due.delete(name);
     end(name, 'requested');
     const { run, incarnation } = name === 'web' ? beforeStart(deps) : beforeReplicaStart(deps, name);
+    if (run?.isPortTaken) events.push(`fail ${name}`);
     if (run !== null) {
       apps.set(name, { version: run.spec.version, incarnation, port: run.port, token: run.secrets.TOKEN });
       events.push(`start ${name} ${run.spec.version}`);
@@ -106,6 +110,7 @@ export async function createSlotHost(first: Partial<ServiceSpec> = {}) {
     due,
     events,
     proxy,
+    takenPorts,
     step,
     runRestarts,
     add: (version: string, changes: Partial<ServiceSpec> = {}): string =>

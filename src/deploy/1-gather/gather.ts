@@ -327,13 +327,14 @@ async function askHosts(deps: GatherDeps, input: DeployInput): Promise<DeployInp
     asked.push(...former);
   }
   const requires = target.settings.requires.filter((name) => !input.secrets?.secrets.some((one) => one.name === name));
-  const { packages, image, network } = target.settings;
+  const { packages, image, network, port } = target.settings;
   // The answer shows whether the environment file sets it too.
   requires.push(...enginesOf(target.settings).map(({ urlVariable }) => urlVariable));
   const optional = {
     ...((input.domains ?? target.settings.uses) && { withProxy: true }),
     ...(packages && { packages }),
     ...(changesRelease(input) && { replacedBy: hash }),
+    ...(changesRelease(input) && port !== null && !input.definition?.adopted && { ports: [port] }),
     ...(image && {
       withImage: {
         retryAfterMs: stragglers === null ? 0 : stragglerProbeMs,

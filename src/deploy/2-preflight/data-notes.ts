@@ -14,7 +14,7 @@ import { currentEngines, type Definition, findRelease } from '../model/definitio
 import { selects } from '../model/processes.ts';
 import { nameSome } from '../model/task-rules.ts';
 import type { DeployPlan, PlannedHost, ServiceView } from '../service-api.ts';
-import { forwardersOf, isMoving, moveCommand, oldCopyAdvice } from '../snapshots/move/state.ts';
+import { awaitsFirstStart, forwardersOf, isMoving, moveCommand, oldCopyAdvice } from '../snapshots/move/state.ts';
 
 const maxInLine = 10;
 
@@ -95,7 +95,12 @@ export function dataPlanNotes(input: DeployInput, { service, action, order }: De
         : `${service} starts on ${nameSome(added)} without the data on ${nameSome(withData)}: each host has its own data`,
     );
   }
-  const reinstalled = order.filter(({ nodeId, from, does }) => does === 'change' && from === null && kept.has(nodeId));
+  const hasArrived = (nodeId: string): boolean =>
+    awaitsFirstStart(definition, nodeId) &&
+    input.reports.get(nodeId)?.staged.includes(definition?.current ?? '') === true;
+  const reinstalled = order.filter(
+    ({ nodeId, from, does }) => does === 'change' && from === null && kept.has(nodeId) && !hasArrived(nodeId),
+  );
   if (definition?.current != null && reinstalled.length > 0)
     notes.push(`${service} is missing on ${nameSome(idsOf(reinstalled))}. On a reinstalled host, it starts empty`);
   if (!hosts.byData || !isUsersDeploy(input) || enginesOf(target.settings).length > 0) return notes;

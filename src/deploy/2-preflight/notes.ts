@@ -1,5 +1,6 @@
 /** The warnings in the plan of a deployment. Pure. */
 
+import { webProcess } from '../../ports/services.ts';
 import { type DeployInput, lacksSecrets, migratedByOf, scopeOfInput } from '../1-gather/input.ts';
 import { accessNotes } from '../domains/access.ts';
 import { moveNotes } from '../domains/move.ts';
@@ -8,6 +9,7 @@ import { targetNotes } from '../domains/targets.ts';
 import { adoptionNotes } from '../model/adopted.ts';
 import { findRelease } from '../model/definition.ts';
 import { breaksOlderReleases } from '../model/jobs.ts';
+import { selects } from '../model/processes.ts';
 import { nameSome } from '../model/task-rules.ts';
 import { quorumNotes } from '../quorum/preflight.ts';
 import { isRenewal } from '../secrets/renewal.ts';
@@ -83,9 +85,25 @@ export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
     ...overlapNotes(input, plan),
     ...sharedDataNotes(input, plan),
     ...twinNotes(input, plan),
+    ...takenPortNotes(input, plan),
     ...quorumNotes(input, plan),
     ...(sparesWeb(input) || plan.overlap ? [] : readinessNotes(input, plan)),
     ...adoptionNotes(scopeOfInput(input), input.members),
+  ];
+}
+
+/** It is no refusal, because the program may listen on another address than the release. The trial decides. */
+function takenPortNotes(
+  { target: { settings }, members, facts }: DeployInput,
+  { service, order }: DeployPlan,
+): string[] {
+  const hosts = members
+    .filter(({ nodeId }) => order.some((one) => one.nodeId === nodeId && one.does === 'change'))
+    .filter((node) => selects(settings, webProcess, node) && facts.get(node.nodeId)?.takenPorts?.length)
+    .map(({ nodeId }) => nodeId);
+  if (hosts.length === 0) return [];
+  return [
+    `another program listens on port ${settings.port} of ${nameSome(hosts)}, so ${service} may fail to start. \`ss -ltnp\` names it there`,
   ];
 }
 

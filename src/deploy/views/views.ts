@@ -32,7 +32,7 @@ import type { DeploymentRecord } from '../model/record.ts';
 import { nameSome } from '../model/task-rules.ts';
 import { viewSchedules } from '../schedules/views.ts';
 import type { InstanceView, ServiceDetail, ServiceReleaseRow, ServiceView } from '../service-api.ts';
-import { isMoving, isPaused, moveNotes } from '../snapshots/move/state.ts';
+import { awaitsFirstStart, isMoving, isPaused, moveNotes } from '../snapshots/move/state.ts';
 import { viewMove } from '../snapshots/move/views.ts';
 import { awaitedStart, awaitsResume, isRestoring, pruningWaits, restoreNotes } from '../snapshots/restore/state.ts';
 import { viewSnapshots } from '../snapshots/views.ts';
@@ -231,7 +231,7 @@ function instanceOf(definition: Definition, node: NodeInfo): InstanceView {
   const summary = summaryOf(node, definition.name);
   if (summary === undefined || !hasInstance(node, definition.name)) {
     const [state, reason] = isOnline(node)
-      ? (['absent', 'not deployed yet'] as const)
+      ? (['absent', awaitsFirstStart(definition, nodeId) ? 'stopped since its move' : 'not deployed yet'] as const)
       : (['offline', 'the node is offline'] as const);
     return { nodeId, healthy: false, state, url: null, reason, release: null, onTrial: false };
   }

@@ -36,6 +36,8 @@ export interface ProcessRecord extends ServiceProcess {
   byHand: boolean;
   /** Another program had the port at a start or a crash. It may be gone at the rollback. */
   portWasTaken: boolean;
+  /** This start fails, and gets no request, because another program would get the proxy's connections. */
+  isPortTaken?: true;
   /** Why the latest of `crashes` happened, if it was for memory. */
   outOfMemory?: OutOfMemory | undefined;
   singleton?: true;
@@ -121,6 +123,7 @@ export function readRecord(files: InstanceFiles, replica?: string): ProcessRecor
     ...(isSlot(fields.slot) ? { slot: fields.slot } : {}),
     ...(isOutOfMemory(fields.outOfMemory) ? { outOfMemory: fields.outOfMemory } : {}),
     ...(isExit(fields.exit) ? { exit: fields.exit } : {}),
+    ...(fields.isPortTaken === true ? ({ isPortTaken: true } as const) : {}),
     ...(fields.isLeaving === true ? ({ isLeaving: true } as const) : {}),
     ...(fields.recycled === true ? ({ recycled: true } as const) : {}),
     ...(isStart(fields.first) ? { first: fields.first } : {}),

@@ -206,6 +206,8 @@ export interface ServiceUnit {
   readNote(): string | null;
   /** With `slot`, `portTaken` is about the port of that slot. */
   facts(spec: ServiceSpec, slot?: Slot): UnitFacts;
+  /** Another program would get the proxy's connections to this port of `web` or of a slot. Never throws. Default false. */
+  isPortTaken?(port: number, slot?: Slot): boolean;
   /** Of `web` in place, or of a slot. The ports may include those of the service's other processes. Default: none. */
   holdings?(slot?: Slot): Holdings;
   /** A package has just replaced a running database that the service needs. Never throws. Default false. */

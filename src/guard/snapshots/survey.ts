@@ -24,7 +24,7 @@ type Obstacle = DataSurvey['obstacles'][number];
 type Measured = Pick<DataSurvey, 'bytes' | 'files' | 'obstacles' | 'notes' | 'data'>;
 
 const obstaclesMax = 20;
-const extensionsMax = 2_000;
+const namesMax = 2_000;
 
 /** Throws errno errors. */
 export const findMounts = ({ state }: Conductor): Obstacle[] =>
@@ -59,7 +59,7 @@ async function findLinks(run: Conductor, spec: ServiceSpec | null): Promise<Obst
 const isObstacles = (value: unknown): value is Obstacle[] =>
   Array.isArray(value) && value.every((one) => isRecord(one) && isText(one.seen, 8192) && isText(one.next, 8192));
 
-/** Only a running PostgreSQL names its extensions. */
+/** Only a running PostgreSQL names its extensions and locales. */
 async function measureWithDatabase(run: Conductor, spec: ServiceSpec | null): Promise<Fields> {
   const measure = (): Promise<Fields> => step(run, 'measure', { inode: inodeOf(run.state) }, { state: run.state });
   const first = await measure();
@@ -82,10 +82,13 @@ async function measureData(run: Conductor, spec: ServiceSpec | null): Promise<Me
     data: hasFiles(redis, state) ? { redis: true } : {},
   };
   if (!isRecord(postgres)) return found;
-  const extensions = checked('measure', postgres.extensions ?? [], isTexts).slice(0, extensionsMax);
+  const extensions = checked('measure', postgres.extensions ?? [], isTexts).slice(0, namesMax);
   found.data.postgres = { major: checked('measure', postgres.major, isCount), extensions: extensions.map(mask) };
+  found.data.locales = checked('measure', postgres.locales, isTexts).slice(0, namesMax).map(mask);
   if (postgres.extensions === null)
-    found.notes.push(`The PostgreSQL of ${run.service} does not answer, so its extensions were not checked.`);
+    found.notes.push(
+      `The PostgreSQL of ${run.service} does not answer, so its extensions and locales were not checked.`,
+    );
   return found;
 }
 

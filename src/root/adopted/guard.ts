@@ -70,6 +70,8 @@ export function withAdoption(packaged: SystemdGuard): SystemdGuard {
         await restart(guard, isDone);
       },
       refresh: () => refreshAdopted(guard, record),
+      // The unit has no launcher that could fail its start.
+      isPortTaken: () => false,
       facts: (spec) => withUnitVariables(paths, unit.facts(spec)),
       ...(unit.jobs && { jobs: { ...unit.jobs, start: startJob } }),
     },

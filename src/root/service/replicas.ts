@@ -191,7 +191,8 @@ export async function planReplicaStart(
   const { release, run } = plan;
   if (run === null) rmSync(credentialFile(paths, replica), { force: true });
   else {
-    writeCredential(guard, replica, { secrets: run.secrets, port: run.port, replica: { name: replica, release } });
+    const { secrets, port, isPortTaken } = run;
+    writeCredential(guard, replica, { secrets, port, isPortTaken, replica: { name: replica, release } });
     writeStop(guard, events, run.spec);
     await admitMounts(guard);
     await requestDatabase(guard, run.spec);

@@ -10,7 +10,7 @@
 import { existsSync, rmSync, statfsSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { readBootId } from '../../base/boot.ts';
-import { quietly, readOrEmpty, writeTextAtomic } from '../../base/files.ts';
+import { orElse, quietly, readOrEmpty, writeTextAtomic } from '../../base/files.ts';
 import { takeCommandLock } from '../../base/lock.ts';
 import { within } from '../../base/within.ts';
 import { ClusterError } from '../../errors.ts';
@@ -40,7 +40,7 @@ import { usesReplacedServer } from '../../systemd/database-processes.ts';
 import { eventFile, formatPlan, hasInvocation, readHeldPort, readUnitStart } from '../../systemd/events.ts';
 import type { HostPaths } from '../../systemd/host-paths.ts';
 import { createJournalReader } from '../../systemd/journal.ts';
-import { findListener, hostNet } from '../../systemd/listeners.ts';
+import { findListener, hostNet, isTakenFromProxy } from '../../systemd/listeners.ts';
 import { readServiceLog } from '../../systemd/logs.ts';
 import { createHostDisk, type RootLog, rootClock } from '../../systemd/program-ports.ts';
 import { installedProxy } from '../../systemd/proxy.ts';
@@ -140,6 +140,10 @@ export function createSystemdGuard(
       readNote: cachedUntilChanged(paths.note, () => readSmall(paths.note, statSync(host.own), noteBytesMax)),
       facts: (spec, slot) =>
         readFacts(paths, spec, slot, hasAssignedPort(spec) ? claimedPort(claims, ownerOf(slot)) : spec.port),
+      isPortTaken(port, slot) {
+        const uid = readUnitStart(eventsOf(paths, slot))?.uid ?? null;
+        return orElse(() => isTakenFromProxy(hostNet, uid, port, readHeldPort(events)), false);
+      },
       hasLostNetwork: (release) => hasLostNetwork(paths.state, release),
       usesReplacedServer: () => usesReplacedServer(host, service),
       holdings: (slot) => readHoldings(holderOf(paths, slot), hostNet),
@@ -283,7 +287,8 @@ export async function prepareStart(guard: SystemdGuard, log: RootLog): Promise<v
   const plan = await planStart(guard, log, (next) => {
     const { secrets } = next.run ?? next.withoutWeb ?? {};
     const revision = readProcess(guard)?.secrets ?? '';
-    writeCredential(guard, 'service', secrets ? { secrets, revision, port: next.run?.port ?? null } : {});
+    const { port = null, isPortTaken } = next.run ?? {};
+    writeCredential(guard, 'service', secrets ? { secrets, revision, port, isPortTaken } : {});
   });
   const { spec } = plan.run ?? plan.withoutWeb ?? {};
   await admitMounts(guard);

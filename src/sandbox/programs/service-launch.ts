@@ -4,6 +4,8 @@ import { writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { nodePaths } from '../../base/paths.ts';
 import { pruneBytecode } from '../../services/environment.ts';
+import { takenPortError } from '../../services/sockets.ts';
+import { readCredential } from '../../systemd/credentials.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
 import { portUnit, servicePaths } from '../../systemd/service-paths.ts';
 import { siteCommand } from '../files/command.ts';
@@ -13,6 +15,8 @@ import { keepDepsInUnit } from '../keep-written-in-unit.ts';
 import { type Execve, explain, prepareLaunch, resolveCommand, throughPipe } from '../launch.ts';
 
 async function main(name: string): Promise<void> {
+  const { port, isPortTaken } = readCredential(process.env.CREDENTIALS_DIRECTORY ?? '/nonexistent');
+  if (isPortTaken) throw takenPortError(port);
   const launch = prepareLaunch(hostPaths(), name);
   const { cwd, spec, release } = launch;
   await keepWritten(keepDepsInUnit(servicePaths(hostPaths(), name), release));

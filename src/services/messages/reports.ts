@@ -333,6 +333,8 @@ export const hostFacts = z.object({
   unreachable: sentence.exactOptional(),
   /** Those of the requested Debian packages that the host lacks. */
   missingPackages: packageNames.exactOptional(),
+  /** Those of the requested ports on which another program listens. */
+  takenPorts: portsSchema.exactOptional(),
   /** With `replacedBy`: the `writable` of the committed release, unless that is the one named. From 0.9.0 on. */
   writable: z
     .object({

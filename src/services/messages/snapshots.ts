@@ -94,6 +94,7 @@ const rehearsedQueries = z.object({
 });
 
 const postgresVersion = z.object({ major: count, extensions: z.array(word).max(2_000) });
+const locales = z.array(word).max(2_000).exactOptional();
 
 const survey = z.object({
   directory: sentence,
@@ -105,8 +106,8 @@ const survey = z.object({
   notes,
   environment: z.object({ file: sentence, digest: word }),
   obstacles: z.array(z.object({ seen: sentence, next: sentence })).max(20),
-  data: z.object({ postgres: postgresVersion.exactOptional(), redis: z.literal(true).exactOptional() }),
-  installed: z.object({ postgres: z.array(postgresVersion).max(20), redis: version }),
+  data: z.object({ postgres: postgresVersion.exactOptional(), locales, redis: z.literal(true).exactOptional() }),
+  installed: z.object({ postgres: z.array(postgresVersion).max(20), locales, redis: version }),
 });
 
 const results: { [Does in keyof TaskResults]: z.ZodType<TaskResults[Does]> } = {

@@ -128,7 +128,7 @@ export interface Steps {
     order: OfState;
     dirs: 'state';
     result: Pick<DataSurvey, 'bytes' | 'files' | 'obstacles'> & {
-      postgres?: { major: number; extensions: string[] | null };
+      postgres?: { major: number; extensions: string[] | null; locales: string[] };
     };
   };
   programs: { order: object; dirs: never; result: Pick<DataSurvey, 'installed'> & { hasRsync: boolean } };

@@ -9,7 +9,7 @@ import type { ProxySettings } from '../../ports/proxy.ts';
 import { claimedPort, claimPort } from '../../services/port-claims.ts';
 import { type Family, membersOf, scanProcesses } from '../../services/process-tracking.ts';
 import type { ServiceHost } from '../../services/service-host.ts';
-import { listeningSockets } from '../../services/sockets.ts';
+import { isReachedByProxy, listeningSockets } from '../../services/sockets.ts';
 import { recordedFamily, type ServicePaths } from './layout.ts';
 import { reservePort } from './port-reservations.ts';
 
@@ -76,6 +76,11 @@ export function findListener(
     return { owner: 'other', ownPorts };
   return { owner: ownPorts.includes(port) ? 'service' : 'nobody', ownPorts };
 }
+
+/** Whether another program would get the proxy's connections. */
+export const isTakenFromProxy = (paths: ServicePaths, port: number, replica?: string): boolean =>
+  listeningSockets().some((one) => one.port === port && isReachedByProxy(one)) &&
+  findListener(paths, port, replica).owner === 'other';
 
 /** PF_EXITING in the flags of /proc/PID/stat. */
 const exitingFlag = 4;

@@ -51,6 +51,7 @@ import {
 } from '../../services/process-tracking.ts';
 import { createMask } from '../../services/secrets/mask.ts';
 import type { QuorumRequest, QuorumResult } from '../../services/service-host.ts';
+import { takenPortError } from '../../services/sockets.ts';
 import { isSlot, specOfProcess, startDirectory } from '../../services/spec.ts';
 import { copyOf, ensureCopy } from '../../services/writable.ts';
 import { type HeldSocket, holdSocket } from './held-socket.ts';
@@ -346,6 +347,7 @@ export class Runner {
   }
 
   private async start(release: string, planned: StartPlan['run'], signal: AbortSignal): Promise<Run | null> {
+    if (planned?.isPortTaken) throw takenPortError(planned.port);
     await this.holdPort(planned?.spec.socket ? planned.port : null);
     await deleteTrees([this.scratch]);
     if (planned === null) return null;

@@ -49,7 +49,7 @@ import { createJobs } from './jobs.ts';
 import type { LaunchOptions } from './launch.ts';
 import { servicePaths, supervisorPaths } from './layout.ts';
 import { createLogWriter } from './log-files.ts';
-import { assignPort, findListener, holderOf } from './ports.ts';
+import { assignPort, findListener, holderOf, isTakenFromProxy } from './ports.ts';
 import type { Message } from './protocol.ts';
 import type { SupervisedProxy } from './proxy.ts';
 import { type Planned, Runner } from './runner.ts';
@@ -168,6 +168,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
       if (!hasPort(spec)) return null;
       return slot === undefined ? (ports.get(undefined) ?? null) : claimPort(slot);
     },
+    isPortTaken: (port, slot) => orElse(() => isTakenFromProxy(paths, port, slot), false),
     hasLostNetwork: (release) => hasLostNetwork(paths.state, release),
     holdings: (slot) => readHoldings(holderOf(paths, slot)),
     lockedFiles: (locks, release) =>

@@ -124,7 +124,8 @@ async function gatherPart(
   ];
   const packages = [...new Set(wanted)].filter((name) => target.host !== undefined || !ownPackages.includes(name));
   const withProxy = (domains ?? release.settings.uses) !== undefined;
-  const asked = { requires: [], withData: false, withProxy, ...(packages.length > 0 && { packages }) };
+  const ports = from?.report.furtherPorts ?? [];
+  const asked = { requires: [], withData: false, withProxy, ports, ...(packages.length > 0 && { packages }) };
   const facts = await deps.agents(target).call(service, 'facts', asked);
   const { refusals: startRefusals } = await planStart(deps, definition, target.nodeId);
   const part = { definition, release, target: { ...to, facts }, startRefusals };
@@ -153,5 +154,21 @@ export async function planStart(
   } as const;
   const target = findRelease(definition, definition.current) ?? noRelease;
   const input = await gather(deps, request, null, { target, hosts: { names: [nodeId], roles: [] }, sources: [] });
-  return { input, refusals: preflight(input).refusals.filter(({ code }) => code !== 'already-at-target') };
+  const refusals = preflight(input).refusals.filter(({ code }) => code !== 'already-at-target');
+  // That refusal names the service which has the port.
+  if (refusals.some(({ code }) => code === 'port')) return { input, refusals };
+  return { input, refusals: [...refusals, ...refuseTakenPort(input, nodeId)] };
+}
+
+/** A deployment would only roll back, but a move would be past its switch. */
+function refuseTakenPort({ facts }: DeployInput, nodeId: string): Refusal[] {
+  return (facts.get(nodeId)?.takenPorts ?? []).map((port) =>
+    refusal(
+      'port',
+      nodeId,
+      `another program listens on port ${port} of ${nodeId}`,
+      'a free port',
+      `stop that program on ${nodeId} (\`ss -ltnp\` names it), or first deploy with another \`port\``,
+    ),
+  );
 }

@@ -212,6 +212,17 @@ describe('a move', () => {
     expect(events.filter((one) => one.startsWith('start'))).toEqual([]);
   });
 
+  it('does not call a stopped service missing on its new host', async () => {
+    const { world, move } = await setUp({ v: 2, data: ['uploads'] });
+    await world.run({ action: 'stop' });
+    await move();
+
+    const { notes } = await world.control.plan({ service: 'shop', action: 'start', by: 'ann', isOperator: true });
+    expect(notes.join()).not.toContain('starts empty');
+    const [shop] = await world.control.list();
+    expect(shop?.nodes.find(({ nodeId }) => nodeId === 'h3')?.reason).toBe('stopped since its move');
+  });
+
   it('takes the services that `uses` ties to it: callers stop first, and start last', async () => {
     const { world, events, move } = await setUp();
     await world.deploy('1', { name: 'api', port: 4000, ...on('h2') });
@@ -259,11 +270,14 @@ describe('a move', () => {
 });
 
 describe('a move that does not reach its switch', () => {
-  it.each(['send hot', 'receive hot'])('stops nothing if "%s" fails', async (task) => {
+  it.each([
+    ['send hot', 'h2'],
+    ['receive hot', 'h3'],
+  ])('stops nothing if "%s" fails, and names %s', async (task, nodeId) => {
     const { events, behaviour, move } = await setUp();
     behaviour.failsIn = task;
 
-    expect(await move()).toMatchObject({ phase: 'failed', why: expect.stringContaining('disk full') });
+    expect(await move()).toMatchObject({ phase: 'failed', why: `on ${nodeId}, disk full` });
     expect(events).toEqual([]);
   });
 
@@ -496,6 +510,20 @@ describe('the plan of a move', () => {
       'install postgresql-15',
     ],
     ['a missing extension', databases({ postgres: postgres(17, 'vector') }, { postgres: [postgres(17)] }), 'packages'],
+    [
+      'a missing locale',
+      (rig) => {
+        const data = { postgres: postgres(17), locales: ['C', 'de_DE.UTF-8'] };
+        rig.surveys.h2 = { data, installed: { postgres: [], locales: ['C', 'de_DE.utf8'] } };
+        rig.surveys.h3 = { installed: { postgres: [postgres(17)], locales: ['C', 'de_DE'] } };
+      },
+      'locales-all',
+    ],
+    [
+      'a port on which another program listens',
+      (rig) => deployed({ port: 8123 })(rig).then(() => rig.world.host('h3').takenPorts.add(8123)),
+      'stop that program on h3',
+    ],
     ['an older Redis', databases({ redis: true }, { postgres: [], redis: '7.0.15' }), 'newer redis-server'],
     ['too little space', survey('h3', { spareBytes: 1e6 }), 'free up disk space on h3'],
     ['data on the target', (rig) => rig.data.set('h3 shop', [9]), 'sudo mv /state /state.old'],
@@ -537,6 +565,26 @@ describe('the plan of a move', () => {
 
     facts.writable = { paths };
     expect(await notes()).toEqual([expect.stringContaining('has written in logs and public/photos are not copied')]);
+  });
+
+  it('accepts a locale in another spelling, and one that the source lacks too', async () => {
+    const { surveys, plan } = await setUp();
+    const installed = { postgres: [postgres(17)], locales: ['C', 'de_DE.utf8', 'sr_RS.utf8@latin'] };
+    const data = { postgres: postgres(17), locales: ['de_DE.UTF-8', 'sr_RS.UTF-8@latin', 'fr_FR.UTF-8'] };
+    Object.assign(surveys, { h2: { data, installed }, h3: { installed } });
+
+    expect((await plan()).refusals).toEqual([]);
+  });
+
+  it('fails before the stop if another program takes the port during the copy', async () => {
+    const { world, events, behaviour, begin, until } = await setUp({ port: 8123 });
+    behaviour.passMs = 2_000;
+    await begin();
+    await world.clock.pass(1_000);
+    world.host('h3').takenPorts.add(8123);
+
+    expect(await until(...finalPhases)).toMatchObject({ phase: 'failed', why: expect.stringContaining('port 8123') });
+    expect(events).toEqual([]);
   });
 
   it('lists the packages that the target lacks', async () => {

@@ -93,9 +93,15 @@ async function explain({ deps }: Attempt, tasks: [TaskHost, string][], error: Cl
       if (status.state === 'failed' && !status.why.startsWith(lostConnection))
         cause ??= new ClusterError('refused', status.why, { nodeId, next: status.next });
     }
-    if (cause !== undefined || !isRunning || deps.clock.nowMs() >= untilMs) return cause ?? error;
+    if (cause !== undefined || !isRunning || deps.clock.nowMs() >= untilMs) return withNode(cause ?? error);
     await deps.clock.sleep(100);
   }
+}
+
+/** A task says "the host", and a pass has two. */
+function withNode(error: ClusterError): ClusterError {
+  const { nodeId } = error.detail;
+  return nodeId === undefined ? error : new ClusterError(error.code, `on ${nodeId}, ${error.message}`, error.detail);
 }
 
 export interface HotCopy {

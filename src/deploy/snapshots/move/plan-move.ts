@@ -9,6 +9,7 @@ import { namesText, visible } from '../../../project/manifest/field-types.ts';
 import { publicNames } from '../../../release/parts.ts';
 import { emptyRelease } from '../../../services/base-directory.ts';
 import { postgres, redis } from '../../../services/databases.ts';
+import { describePorts } from '../../../services/further-ports.ts';
 import type { HostFacts, InstanceReport } from '../../../services/messages.ts';
 import { isCache } from '../../../services/writable-paths.ts';
 import { hostsLine } from '../../2-preflight/data-notes.ts';
@@ -166,6 +167,17 @@ function refuseSystem({ definition: { name }, release, source, target }: CopiedP
   return [];
 }
 
+/** libc takes de_DE.UTF-8 for de_DE.utf8. */
+const normalLocale = (locale: string): string =>
+  locale.replace(/\.[^@]*/, (codeset) => codeset.toLowerCase().replace(/[-_]/g, ''));
+
+/** A locale that the source does not list either is an alias, or is already missing. */
+function findLackedLocales(source: DataSurvey, target: DataSurvey): string[] {
+  const has = ({ installed }: DataSurvey, locale: string): boolean | undefined =>
+    installed.locales?.map(normalLocale).includes(normalLocale(locale));
+  return (source.data.locales ?? []).filter((locale) => has(source, locale) === true && has(target, locale) === false);
+}
+
 function refuseDatabases({ definition: { name }, source, target }: CopiedPart): Refusal[] {
   const { nodeId } = target.node;
   const { data, installed: before } = source.survey;
@@ -191,6 +203,13 @@ function refuseDatabases({ definition: { name }, source, target }: CopiedPart): 
         `install their packages on ${nodeId}`,
       );
   }
+  const locales = findLackedLocales(source.survey, target.survey);
+  if (locales.length > 0)
+    refuse(
+      `the PostgreSQL of ${name} uses ${namesText(locales)}, which ${nodeId} lacks`,
+      'the same locales',
+      `on ${nodeId}, run \`sudo apt install locales-all\``,
+    );
   if (data.redis && before.redis && (!installed.redis || isOlder(minorOf(installed.redis), minorOf(before.redis))))
     refuse(
       `${name} has Redis ${before.redis}, and ${nodeId} has ${installed.redis ?? 'none'}`,
@@ -206,7 +225,7 @@ function refuseSource({ definition, release, source, target }: CopiedPart): Refu
   const { nodeId } = node;
   const { missingData, dataFault } = summaryOf(node, name) ?? {};
   const found = survey.obstacles.map(({ seen, next }) =>
-    refusal('move', nodeId, seen, 'data in its state directory', next),
+    refusal('move', nodeId, seen, 'data that a move can copy', next),
   );
   const refuse = (seen: string, wanted: string, next: string): void =>
     void found.push(refusal('move', nodeId, seen, wanted, next));
@@ -314,6 +333,7 @@ function notesOf({ definition, release: { settings }, source, target }: CopiedPa
   const [from, to] = [source.node.nodeId, target.node.nodeId];
   const isServing = hasWeb(settings) && !stopped;
   const hasNewLibc = source.survey.data.postgres && source.node.platform?.libc !== target.node.platform?.libc;
+  const { takenPorts = [] } = target.facts;
   const written = writtenDirectories(source.facts).map((dir) => visible(dir));
   return [
     stopped && `${name} is stopped, and stays so. \`claudecluster start ${name}\` then starts it on ${to}`,
@@ -324,6 +344,8 @@ function notesOf({ definition, release: { settings }, source, target }: CopiedPa
     !stopped &&
       settings.schedule &&
       `a job of ${name} that runs at the stop is ended. Jobs that become due run on ${to}`,
+    takenPorts.length > 0 &&
+      `${name} also listens on ${describePorts(takenPorts)}, and so does another program on ${to}. Stop that program first, or ${name} may fail to start there`,
     written.length > 0 &&
       `any files that ${name} has written in ${namesText(written)} are not copied. To keep them, first deploy with their directory in \`data\` instead of \`writable\``,
     snapshots?.repository.startsWith('/') &&

@@ -8,7 +8,7 @@ import type { GatherDeps } from '../../1-gather/gather.ts';
 import type { DeployInput } from '../../1-gather/input.ts';
 import { proxyOf } from '../../domains/addresses.ts';
 import { readMembers, summaryOf } from '../../hosts.ts';
-import type { Definition } from '../../model/definition.ts';
+import { type Definition, findRelease, noRelease } from '../../model/definition.ts';
 import { deliverSecrets } from '../../secrets/hosts.ts';
 import { throwFirst } from '../rules.ts';
 import { planStart } from './gather.ts';
@@ -45,6 +45,13 @@ export async function prepareTarget(attempt: Attempt, definition: Definition, ta
     members: async () => input.members,
     signal,
   });
+}
+
+/** Throws ClusterError, with 'refused' if another program has taken the service's port on the target. */
+export async function requireFreePort({ deps, move }: Attempt, definition: Definition): Promise<void> {
+  if ((findRelease(definition, definition.current) ?? noRelease).settings.port === null) return;
+  const { refusals } = await planStart(deps, definition, move.to, move.id);
+  throwFirst(refusals.filter(({ code }) => code === 'port'));
 }
 
 async function stage({ deps, signal }: Attempt, input: DeployInput, target: NodeInfo, release: string): Promise<void> {

@@ -122,6 +122,17 @@ export function oldCopyAdvice(definition: Moved): string {
   return `. To start on the old copy on ${nodeId}, run ${moveCommand(definition.name, `--to ${nodeId} --accept-loss`)}`;
 }
 
+/** A service that has moved while it was stopped has its data on that host, but no instance until its first start. */
+export function awaitsFirstStart(definition: (Moved & { stopped: boolean }) | null, nodeId: string): boolean {
+  const move = definition?.move?.latest;
+  return (
+    definition?.stopped === true &&
+    move?.phase === 'moved' &&
+    move.to === nodeId &&
+    move.stopped.includes(definition.name)
+  );
+}
+
 /** For `services`. */
 export function moveNotes(definition: NonNullable<Moved>, isServing: boolean): string[] {
   const { name, move } = definition;

@@ -18,7 +18,7 @@ import type { MoveFigures, runningPhases } from './api.ts';
 import { copyHot, type Route, runPass } from './passes.ts';
 import type { Outcome } from './phases.ts';
 import { moveBackAdvice, pauseMsOf } from './plan-move.ts';
-import { type Attempt, deliverSites, prepareTarget, requireForwarding } from './prepare.ts';
+import { type Attempt, deliverSites, prepareTarget, requireForwarding, requireFreePort } from './prepare.ts';
 
 export interface Step extends Attempt {
   deps: RestoreDeps;
@@ -80,6 +80,7 @@ async function copy(step: Step): Promise<Outcome> {
   // The copy may have taken hours. A host that another deployment holds would prolong the pause.
   for (const definition of definitions) await requireForwarding(step, definition);
   for (const node of [route.source, route.target]) await awaitFreeHost(step, node);
+  for (const definition of definitions) await requireFreePort(step, definition);
   const parts = definitions.map((definition) => ({
     definition,
     release: findRelease(definition, definition.current) ?? noRelease,

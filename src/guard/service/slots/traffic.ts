@@ -10,7 +10,7 @@ import { crashCounting, type ServiceSpec, slots } from '../../../ports/services.
 import type { Upstream } from '../../../services/service-host.ts';
 import { overlaps } from '../../../services/spec.ts';
 import { readHealthyMarker } from '../../trial/trial-view.ts';
-import { addMarks, type ProcessRecord, readProcess, specOf } from '../files.ts';
+import { addMarks, type ProcessRecord, readProcess, readRecord, specOf } from '../files.ts';
 import type { Listener, Route, ServedRelease, ServiceGuardDeps } from '../ports.ts';
 import { awaitsSmoke } from '../verdict/smoke.ts';
 import { placeOf } from './slot-states.ts';
@@ -57,7 +57,11 @@ export function deriveRoute(deps: ServiceGuardDeps): Route | null {
   if (inPlace) list('web', inPlace);
   const overlapping = specs.find(overlaps);
   if (overlapping !== undefined) for (const [at, slot] of slots.entries()) list(slot, inSlots[at] ?? overlapping);
-  const serving = findServing(deps, target);
+  const found = findServing(deps, target);
+  const isTaken = found !== null && isPortTaken(deps, found.serves, upstreams[found.serves]?.port);
+  // Only a trial ends by itself, so otherwise requests do not wait.
+  if (isTaken && !isOnTrial(deps, target)) return { ...nobody, upstreams: {} };
+  const serving = isTaken ? null : found;
   const share = readLiveShare(deps);
   const isShared = share !== null && share.upstream !== serving?.serves && share.upstream in upstreams;
   const main = serving !== null && serving.serves in upstreams ? serving : nobody;
@@ -65,6 +69,14 @@ export function deriveRoute(deps: ServiceGuardDeps): Route | null {
   const canary = isShared ? readProcess(deps, share.upstream)?.release : undefined;
   if (share === null || canary === undefined) return route;
   return { ...route, share: { ...share, ...servedRelease(canary, specOf(base, canary)) } };
+}
+
+/** A start has decided that for its process. Before the first start of a boot, the kernel is asked. */
+function isPortTaken(deps: ServiceGuardDeps, upstream: Upstream, port: number | undefined): boolean {
+  const slot = upstream === 'web' ? undefined : upstream;
+  const record = readRecord(deps, slot);
+  if (record !== null) return record.isPortTaken === true;
+  return port !== undefined && deps.unit.isPortTaken?.(port, slot) === true;
 }
 
 function listenerOf({ network, port }: ServiceSpec, portOnHost: number): Listener {

@@ -15,7 +15,7 @@ import type { SlotOrder, SlotState } from '../slots/slot-states.ts';
 import { isSameVersion, readSlotStates, readSwitch, readTarget } from '../slots/slots.ts';
 import { environmentCause, refusals } from '../verdict/external-cause.ts';
 import { factsOf } from '../verdict/run.ts';
-import { decrypt, nextRecord, retire, runsNothing, type StartPlan, whyForbidden } from './start-plan.ts';
+import { decrypt, markTakenPort, nextRecord, retire, runsNothing, type StartPlan, whyForbidden } from './start-plan.ts';
 
 /** A slot that must run a process. It serves, or a deployment has ordered it beside. */
 export type OrderedSlot = Extract<SlotState, { order: SlotOrder }>;
@@ -59,18 +59,19 @@ function startSlot(deps: ServiceGuardDeps, previous: ProcessRecord | null, state
     record.outOfMemory = ended.outOfMemory;
   }
   record.series = series;
+  const taken = run && markTakenPort(deps, run, slot);
 
   if (run !== null) {
     record.port = run.port;
-    record.portWasTaken ||= factsOf(deps, release, revision, slot).portTaken === true;
+    record.portWasTaken ||= taken?.isPortTaken ?? factsOf(deps, release, revision, slot).portTaken === true;
     recordStartMounts(deps, record.incarnation, slot);
   } else if (state.name !== 'serving') {
     // Another start would not help, so the leader need not wait for the deadline.
     record.state = 'exited';
     record.crashes = state.order.crashesBefore + state.order.bootsMax;
   }
-  writeRunFile(deps, processFile(slot), record);
-  return { incarnation: record.incarnation, release, run, why, notes: [] };
+  writeRunFile(deps, processFile(slot), { ...record, ...taken });
+  return { incarnation: record.incarnation, release, run: run && { ...run, ...taken }, why, notes: [] };
 }
 
 /** The host as a slot finds it after a process of its present order has ended. */

@@ -1,7 +1,7 @@
 /** The plan and the record of one start, which `web`, the slots and the replicas share. */
 import { quietly, removeDurable } from '../../../base/files.ts';
 import { asClusterError, ClusterError } from '../../../errors.ts';
-import type { ServiceSpec } from '../../../ports/services.ts';
+import type { ServiceSpec, Slot } from '../../../ports/services.ts';
 import { emptyRelease } from '../../../services/base-directory.ts';
 import { type ProcessRecord, processFile, runFile } from '../files.ts';
 import type { ServiceGuardDeps } from '../ports.ts';
@@ -15,8 +15,11 @@ export type Secrets = Record<string, string>;
 export interface StartPlan {
   incarnation: string;
   release: string;
-  /** null: run nothing until the next restart. `why` has the reason. `spec` is that of `specOfProcess`. */
-  run: { dir: string; spec: ServiceSpec; port: number | null; secrets: Secrets } | null;
+  /**
+   * null: run nothing until the next restart. `why` has the reason. `spec` is that of `specOfProcess`. With
+   * `isPortTaken`, the service manager fails this start with `takenPortError`, and repeats it as after any crash.
+   */
+  run: { dir: string; spec: ServiceSpec; port: number | null; secrets: Secrets; isPortTaken?: true } | null;
   /** If the instance runs, but its `web` is in a slot or on other hosts: what the checks need. */
   withoutWeb?: { spec: ServiceSpec; secrets: Secrets };
   why: string;
@@ -36,6 +39,20 @@ export function whyForbidden(deps: ServiceGuardDeps, release: string): string {
 export function requireNotForbidden(deps: ServiceGuardDeps, release: string): void {
   const why = whyForbidden(deps, release);
   if (why !== '') throw new ClusterError('refused', `cannot start ${deps.service}: ${why}`);
+}
+
+/**
+ * The mark for the record and the plan of a start. The proxy cannot tell who answers on a port, so it would give the
+ * visitors' requests to the other program. The process must not run either: nothing would route to it if it got the port
+ * later.
+ */
+export function markTakenPort(
+  { unit }: ServiceGuardDeps,
+  { spec, port }: { spec: ServiceSpec; port: number | null },
+  slot?: Slot,
+): { isPortTaken?: true } {
+  const isProxied = spec.domain !== undefined || unit.proxy?.hasSite?.() === true;
+  return port !== null && isProxied && unit.isPortTaken?.(port, slot) ? { isPortTaken: true } : {};
 }
 
 /** The record of a start, with what carries over from the previous one. It runs nothing unless `why` is ''. */

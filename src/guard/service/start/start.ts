@@ -48,7 +48,7 @@ import {
 } from '../slots/slots.ts';
 import { environmentCause } from '../verdict/external-cause.ts';
 import { factsOf, isSwitched, markHealthy, runServiceGuard } from '../verdict/run.ts';
-import { decrypt, runsNothing, type Secrets, type StartPlan, whyForbidden } from './start-plan.ts';
+import { decrypt, markTakenPort, runsNothing, type Secrets, type StartPlan, whyForbidden } from './start-plan.ts';
 import { type GuardRun, gatherHistory, type InstanceStart, recordOfStart } from './start-record.ts';
 
 export type { StartPlan };
@@ -253,7 +253,9 @@ function recordStart(
   const why = 'why' in decision ? decision.why : '';
   const start: InstanceStart = { release, revision, spec, choice, port, guard, why, idle: idlePart[decision.kind] };
   const history = gatherHistory(deps, start);
-  const record = recordOfStart(start, history);
+  const taken = decision.kind === 'in-place' ? markTakenPort(deps, decision) : {};
+  const record = { ...recordOfStart(start, history), ...taken };
+  record.portWasTaken ||= record.trialId !== '' && record.isPortTaken === true;
   if (decision.kind === 'in-place') recordStartMounts(deps, record.incarnation);
   writeRunFile(deps, 'process.json', record);
   return record;
@@ -269,7 +271,8 @@ const idlePart: Record<StartDecision['kind'], InstanceStart['idle']> = {
 };
 
 /** What the service manager does with the decision. */
-function planOf(decision: StartDecision, { incarnation, release }: ProcessRecord, notes: string[]): StartPlan {
+function planOf(decision: StartDecision, record: ProcessRecord, notes: string[]): StartPlan {
+  const { incarnation, release, isPortTaken } = record;
   const plan = { incarnation, release, run: null, notes };
   if (decision.kind === 'idle') return { ...plan, why: decision.why };
   const { spec, secrets } = decision;
@@ -279,7 +282,9 @@ function planOf(decision: StartDecision, { incarnation, release }: ProcessRecord
       return { ...plan, why: decision.why, withoutWeb: { spec, secrets } };
     case 'in-slot':
       return { ...plan, why: `web runs as ${decision.slot}`, withoutWeb: { spec, secrets } };
-    case 'in-place':
-      return { ...plan, why: '', run: { dir: decision.dir, spec: specOfProcess(spec), port: decision.port, secrets } };
+    case 'in-place': {
+      const run = { dir: decision.dir, spec: specOfProcess(spec), port: decision.port, secrets };
+      return { ...plan, why: '', run: { ...run, ...(isPortTaken && { isPortTaken }) } };
+    }
   }
 }

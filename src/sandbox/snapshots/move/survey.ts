@@ -63,11 +63,18 @@ function findOutsideDatabase(state: string): Obstacles {
   });
 }
 
-async function extensionsInUse(state: string, signal: AbortSignal): Promise<string[]> {
+/** initdb creates a collation for each locale of its host, so only those count on which something depends. */
+const localesQuery = `
+  SELECT unnest(ARRAY[datcollate, datctype]::text[]) FROM pg_database
+  UNION SELECT unnest(ARRAY[collcollate, collctype]::text[]) FROM pg_collation WHERE collprovider = 'c'
+    AND oid IN (SELECT refobjid FROM pg_depend WHERE refclassid = 'pg_collation'::regclass)`;
+
+/** The distinct rows that the query returns in all databases. */
+async function askAll(state: string, query: string, signal: AbortSignal): Promise<string[]> {
   const server = createClient(state, signal);
   const found = new Set<string>();
   for (const name of await databaseNames(server))
-    for (const line of (await server.on(name).sql('SELECT extname FROM pg_extension')).split('\n')) found.add(line);
+    for (const line of (await server.on(name).sql(query)).split('\n')) found.add(line);
   return [...found].filter(Boolean).sort();
 }
 
@@ -78,8 +85,9 @@ export const measure: Step<'measure'> = async ({ order: { inode }, dirs: { state
   if (!hasDatabase(state)) return { bytes, files, obstacles };
   obstacles.push(...findOutsideDatabase(state));
   const major = Number(readOrEmpty(join(postgresRoot(state), 'PG_VERSION'))) || 0;
-  const extensions = await extensionsInUse(state, signal).catch(() => null);
-  return { bytes, files, obstacles, postgres: { major, extensions } };
+  const extensions = await askAll(state, 'SELECT extname FROM pg_extension', signal).catch(() => null);
+  const locales = extensions === null ? [] : await askAll(state, localesQuery, signal);
+  return { bytes, files, obstacles, postgres: { major, extensions, locales } };
 };
 
 /** Debian has them below /usr/share. A build from source has them beside its programs. */
@@ -94,5 +102,8 @@ export const programs: Step<'programs'> = async (_input, { signal }) => {
     .filter(({ major }, index, all) => all.findIndex((other) => other.major === major) === index)
     .map(({ major, bin }) => ({ major, extensions: availableExtensions(major, bin) }));
   const redis = /v=([\d.]+)/.exec(await runTool(['redis-server', '--version'], { signal }).catch(() => ''))?.[1];
-  return { installed: { postgres, ...(redis && { redis }) }, hasRsync: programExists('rsync', '/', process.env.PATH) };
+  const listed = await runTool(['locale', '-a'], { signal }).catch(() => '');
+  const locales = listed.split('\n').filter((name) => /^[\w.@-]+$/.test(name));
+  const installed = { postgres, ...(locales.length > 0 && { locales }), ...(redis && { redis }) };
+  return { installed, hasRsync: programExists('rsync', '/', process.env.PATH) };
 };
