@@ -153,7 +153,7 @@ async function runOn(
     ? await cluster.record()
     : null;
   if (record !== null) expectRecordMatchesNodes(record, status, ran);
-  await waitFor('50 writes', async () => (await probe.report()).acknowledged > 50);
+  await waitFor('50 writes', async () => (await probe.report()).acknowledged > 50, { timeoutMs: 30_000 });
   const report = await probe.stop();
   expect(report.lost, `${report.lost} of ${report.acknowledged} acknowledged writes are lost`).toBe(0);
   noteRow(running.section, {

@@ -18,6 +18,7 @@ import { type Build, type BuildOptions, makeBuild, readVersion } from '../../sup
 import { dist } from '../../support/cli.ts';
 import { type DevCluster, startDevCluster } from '../../support/dev-cluster.ts';
 import { removeDir, tempDir } from '../../support/temp.ts';
+import { waitFor } from '../../support/wait.ts';
 import { startWriteProbe, type WriteProbe } from '../../support/write-probe.ts';
 import { type Agent, startAgent } from './agent.ts';
 import { buildDir, type Release } from './build.ts';
@@ -165,7 +166,8 @@ function createRun(held: DevCluster, { old, oldBundle, build }: Rooms): Run {
       // The record of the last update must match the releases that the nodes run.
       const record = watchedUpdates.length === 1 ? await cluster.new.record() : null;
       if (record !== null && record.kind === 'update') expectRecordMatchesNodes(record, status, ran);
-      await waitFor('50 writes', async () => (await probe.report()).acknowledged > 50);
+      const { report: soFar } = probe;
+      await waitFor('50 writes', async () => (await soFar()).acknowledged > 50, { timeoutMs: 30_000 });
       const report = await probe.stop();
       expect(report.lost, `${report.lost} of ${report.acknowledged} acknowledged writes are lost`).toBe(0);
     },

@@ -587,6 +587,17 @@ describe('the plan of a move', () => {
     expect(events).toEqual([]);
   });
 
+  it('warns of a further port that another program has on the target', async () => {
+    const { world, plan } = await setUp();
+    world.host('h2').instance('shop').furtherPorts = [2222, 9000];
+    world.host('h3').takenPorts.add(2222);
+
+    const { notes, refusals } = await plan();
+
+    expect(refusals).toEqual([]);
+    expect(notes.join()).toContain('shop also listens on port 2222, and so does another program on h3');
+  });
+
   it('lists the packages that the target lacks', async () => {
     const { world, plan } = await setUp({ packages: ['imagemagick'] });
     world.host('h3').uninstalled.add('imagemagick');
