@@ -227,7 +227,11 @@ export class SimClusterChecker implements ClusterChecker {
       else if (this.mistaken.get(target.buildHash) === undeclaredQuorum) world.exempt('progress', undeclaredQuorum);
       else world.violateIfCalm({ service, id }, 'progress', `${id} ends ${outcome} without a fault: ${failure?.seen}`);
     }
-    if (failure?.excused && /PostgreSQL|both releases ran/.test(failure.seen))
+    // A host sees a leak only by comparison with the old process.
+    const leaksAlready = tasks.some(({ from }) => world.releases.get(from?.buildHash ?? '')?.greed === 'memory');
+    if (failure?.excused && leaksAlready && failure.seen.includes('both releases ran'))
+      world.exempt('P10', 'the previous release leaks memory too');
+    else if (failure?.excused && /PostgreSQL|both releases ran/.test(failure.seen))
       world.violateIfCalm({ service, id }, 'P10', `${id} is excused for what its release has caused: ${failure.seen}`);
     // A host cannot tell a previous release that has just begun to fail from a dependency that is down.
     const looksLikeOutage = tasks.some(
