@@ -163,12 +163,14 @@ describe('an MCP client', () => {
     const build = (await cluster.status()).release === second.version.buildHash ? third : second;
     const plan = await planOf(build);
     let first = '';
+    const patience = new AbortController();
     const long = client.callTool(
       { name: 'initiate_rolling_update', arguments: { release: build.version.buildHash, plan } },
       {
-        timeout: 8000,
+        signal: patience.signal,
         onprogress: ({ message }) => {
           first ||= message ?? '';
+          patience.abort('timed out');
         },
       },
     );
@@ -178,12 +180,12 @@ describe('an MCP client', () => {
     const waits: Waited[] = [];
     do {
       const result = await client.callTool(
-        { name: 'wait_update', arguments: { updateId, atMostSeconds: 4 } },
+        { name: 'wait_update', arguments: { updateId, atMostSeconds: 1 } },
         { timeout: 8000 },
       );
       expect(result.isError).toBeFalsy();
       waits.push(structured<Waited>(result));
-    } while (waits.at(-1)?.ended === false && waits.length < 60);
+    } while (waits.at(-1)?.ended === false && waits.length < 240);
     expect(waits[0]).toMatchObject({ updateId, ended: false, state: 'running', outcome: null });
     expect(waits.some(({ waitsFor, atMostSecondsMore }) => waitsFor !== null && atMostSecondsMore !== null)).toBe(true);
     expect(waits.at(-1)).toMatchObject({ updateId, ended: true, state: 'done', outcome: 'committed' });
