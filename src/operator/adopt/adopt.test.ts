@@ -288,3 +288,15 @@ it('a service with a damaged record still counts as adopted, and only operators 
   writeFileSync(recordFile(paths.base), '{"v":1');
   expect(daemon.adoption?.('shop')).toMatchObject({ asRoot: true, bypassed: expect.stringContaining('damaged') });
 });
+
+it('a host that returns a service takes no site for it, which would outlive the service in the proxy', async () => {
+  const { deps, guard } = await adopted();
+  const admitSite = () => admitRequest(guard(), { verb: 'site' } as never).then(() => 'admitted', String);
+  expect(await admitSite()).toBe('admitted');
+  const answers: Promise<string>[] = [];
+
+  // The first program runs before the site ends, and the leader sends a site again as soon as a host lacks it.
+  await releaseToHost({ ...deps, run: () => void answers.push(admitSite()) }, 'shop');
+
+  expect(await answers[0]).toContain('is being returned to the host');
+});

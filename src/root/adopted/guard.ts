@@ -145,6 +145,11 @@ export async function admitRequest(guard: SystemdGuard, request: QueueRequest): 
     const next = `on that host, run claudecluster services release-to-host ${service}`;
     throw new ClusterError('refused', `${service} runs under the host's own ${record.unit}`, { next });
   }
+  // The leader sends a site again as soon as a host lacks it. Nothing would report or remove that one.
+  if (request.verb === 'site' && record.phase === 'releasing') {
+    const next = `on that host, complete claudecluster services release-to-host ${service}`;
+    throw new ClusterError('refused', `${service} is being returned to the host`, { next });
+  }
   if (request.verb === 'activate') await admitRelease(guard, record, request.release);
   if (request.verb === 'start-job') noteVariables(guard, await readUnit(guard.systemctl, record.unit));
 }
