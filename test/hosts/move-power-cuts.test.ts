@@ -76,6 +76,8 @@ async function disturbMove(source: Host, phase: string, disturb: () => Promise<v
   return end;
 }
 
+const discardCopies = (): Promise<string> => ledger.type('claudecluster snapshots discard ledger --yes');
+
 const steps = [
   { step: 'a hot pass', phase: 'copying', isInPass: true },
   { step: 'the stop', phase: 'stopping' },
@@ -100,6 +102,9 @@ it.each(cases)(
     const isSwitched = phase === 'swapping' || phase === 'starting';
     // The source must not need the target to serve again.
     const staysAway = victim === ledger.two && side === 'target' && phase === 'sealing';
+
+    // A move is refused once twenty copies are left. The other cases meet those of earlier moves.
+    if (phase === 'swapping') await waitFor('the discard', discardCopies, slowly);
 
     const end = await disturbMove(source, phase, async () => {
       if (isInPass)

@@ -68,7 +68,9 @@ export class MovingLedger {
 /** What runs on the host of the service's processes and databases. */
 export async function programsOn(host: Host): Promise<string> {
   const pattern = 'server.mjs|claudecluster-postgres|redis-server';
-  return (await host.run(['pgrep', '--list-full', '--full', pattern])).stdout;
+  const { stdout } = await host.run(['pgrep', '--list-full', '--full', pattern]);
+  // Setting the old data aside stops the databases once more, and that command names their units.
+  return stdout.replace(/^\d+ systemctl stop .*\n/gm, '');
 }
 
 /**
