@@ -1,9 +1,10 @@
 /** Services with a domain in `dev up`, seen by clients that trust the local CA and never retry. */
+import { once } from 'node:events';
 import { existsSync, writeFileSync } from 'node:fs';
-import { get } from 'node:http';
+import { createServer, get } from 'node:http';
 import { Agent, get as getSecurely } from 'node:https';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { ask, startWebClient, type WebHost } from '../../scripts/lib/web-client.ts';
 import { quietly, readTextOrNull } from '../../src/base/files.ts';
 import { lockHolder } from '../../src/base/lock.ts';
@@ -166,6 +167,27 @@ describe('a domain on one node', () => {
     });
     expect(answers).toEqual(onEach('1.0.0', '2.0.0', '3.0.0', '2.0.0'));
     await client.run(['services', 'remove', 'metered', '--yes']);
+  });
+
+  it('does not start while another program has its port', async () => {
+    const lastStart = join(cluster.dir, 'last-start');
+    const displaced = (version: string): Application =>
+      release('displaced', version, {
+        manifest: { overlap: false },
+        before: `(await import('node:fs')).writeFileSync(${JSON.stringify(lastStart)}, '${version} ' + process.env.PORT);`,
+      });
+    await client.deploy(displaced('1.0.0'));
+    const port = Number(readTextOrNull(lastStart)?.split(' ')[1]);
+    await client.run(['stop', 'displaced', '--yes']);
+    const other = createServer((_request, response) => response.end('other'));
+    onTestFinished(() => void other.close());
+    await once(other.listen(port, '127.0.0.1'), 'listening');
+
+    const { failure } = await client.deploy(displaced('2.0.0'), 4);
+
+    expect(failure).toMatchObject({ seen: `another process listens on port ${port}`, excused: true });
+    expect(readTextOrNull(lastStart)).toBe(`1.0.0 ${port}`);
+    await client.run(['services', 'remove', 'displaced', '--yes']);
   });
 
   it('redirects plain HTTP, and its proxy starts again after it was killed', async () => {

@@ -18,6 +18,7 @@ import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { createSystemdHost } from '../../agent/systemd/host.ts';
 import { createDisk, readTextOrNull, switchLink } from '../../base/files.ts';
 import { applyRequest } from '../../guard/service/requests/requests.ts';
+import { markTakenPort } from '../../guard/service/start/start-plan.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { committedFile } from '../../release/committed.ts';
 import { checkProcess, createHostCopyCheck } from '../../root/adopted/bypass.ts';
@@ -299,4 +300,14 @@ it('a host that returns a service takes no site for it, which would outlive the 
   await releaseToHost({ ...deps, run: () => void answers.push(admitSite()) }, 'shop');
 
   expect(await answers[0]).toContain('is being returned to the host');
+});
+
+it('a taken port does not mark the start of an adopted unit, which would run and never get a route', async () => {
+  const { deps, paths } = await adopted();
+  const packaged = createSystemdGuard(deps.host, paths, noReleaseWork, deps.systemctl);
+  packaged.unit.isPortTaken = () => true;
+  const start = { spec: { domain: 'shop.test' } as never, port: 3000 };
+
+  expect(markTakenPort(packaged, start)).toEqual({ isPortTaken: true });
+  expect(markTakenPort(withAdoption(packaged), start)).toEqual({});
 });
