@@ -117,8 +117,11 @@ it('a writable copy survives a reboot and a change of its user, and is deleted w
   expect(await inside(3001, `cd build/cache; echo kept > page; ${hostile}`)).toBe('');
   const copies = '/var/lib/claudecluster/services/site/writable';
   await host.ok(['sh', '-c', `chown -Rh 61999:61999 ${copies}/*/build/cache`]);
+  // The tmpfs ends with the boot, and a service does not start without its data.
+  await host.ok(['cp', '-aT', '/var/lib/private', '/root/states']);
   await host.reboot();
   await host.ok(['mount', '-t', 'tmpfs', '-o', 'mode=0700', 'state', '/var/lib/private']);
+  await host.ok(['cp', '-aT', '/root/states', '/var/lib/private']);
   await host.ok(['systemctl', 'restart', unitOf('site')]);
   const page = (): Promise<string> => inside(3001, 'cd build/cache; echo again >> page; cat page');
   expect(await waitFor('the service', page, { timeoutMs: 60_000 })).toBe('kept\nagain');
