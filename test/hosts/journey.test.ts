@@ -231,7 +231,8 @@ describe('the journey of a shop', { timeout: 600_000 * patience }, () => {
     writeFileSync(manifest, readFileSync(manifest, 'utf8').replace('wiki.tar}', 'wiki.tar, port: 80}'));
     expect(await claudecluster('deploy ../wiki --yes')).toContain('started beside');
     expect(await visit(host1, '/', 'wiki.test')).toBe('hello');
-    const input = `echo $PORT; netstat -ltn | wc -l; nc ${host2.address} 22 < /dev/null | head -c 7`;
+    // Without `-e`, nc closes its sending side first, which Debian 12's pasta mishandles (guides/images.md#the-network).
+    const input = `echo $PORT; netstat -ltn | wc -l; nc ${host2.address} 22 -e sh -c 'head -c 7 >&3' 3>&1`;
     expect(await claudecluster('run wiki -- sh', { input })).toBe('80\n2\nSSH-2.0');
   });
 
