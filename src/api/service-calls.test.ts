@@ -336,6 +336,7 @@ it("the leader's commands and their results lose no field, and the audit log get
         memory: { availableBytes: 2, webBytes: 1 },
         stateDirectory: '/state',
         imageProblem: { seen: 'no namespaces', next: 'allow them' },
+        hasOldPasta: true,
         missingPackages: ['libvips42'],
         writable: { paths: ['var'], workdir: '/app', written: { files: ['var/a.db'], unsearched: ['var'] } },
       },

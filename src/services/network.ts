@@ -1,5 +1,5 @@
 /** What an image with `image.port` and its host can reach of each other (design/images.md#its-own-network). */
-import { lstatSync, readlinkSync } from 'node:fs';
+import { lstatSync, readFileSync, readlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { orElse } from '../base/files.ts';
 import type { NetworkSpec, ServiceSpec } from '../ports/services.ts';
@@ -44,6 +44,11 @@ export interface NetworkInput extends Pick<NetworkPlan, 'keeper'>, Partial<Pick<
 export const keeperName = 'claudecluster-network';
 
 export const pastaProgram = '/usr/bin/pasta';
+/**
+ * Whether it is from before November 2024, as in Debian 12 and Ubuntu 24.04. Debian's builds print no version. This text
+ * of a log line came with the answers to keepalive probes.
+ */
+export const hasOldPasta = (): boolean => orElse(() => !readFileSync(pastaProgram).includes('keep-alive'), false);
 /** A change of these may keep pasta from starting. */
 export const pastaFiles = [
   pastaProgram,

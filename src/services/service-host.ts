@@ -305,6 +305,7 @@ export interface ImageSupport {
   settings(name: string): string;
   /** Those of them that an operator has added. */
   dropIns(name: string): string[];
+  hasOldPasta(): boolean;
 }
 
 /** All methods that return a promise throw ClusterError. */

@@ -229,7 +229,9 @@ describe('the journey of a shop', { timeout: 600_000 * patience }, () => {
   step('with `image.port`, it listens on port 80 of its own network, and reaches another host', async () => {
     const manifest = join(laptop.home, 'wiki/claudecluster.yaml');
     writeFileSync(manifest, readFileSync(manifest, 'utf8').replace('wiki.tar}', 'wiki.tar, port: 80}'));
-    expect(await claudecluster('deploy ../wiki --yes')).toContain('started beside');
+    const report = await claudecluster('deploy ../wiki --yes');
+    expect(report).toContain('started beside');
+    expect(report.includes('host1 has an old pasta'), report).toBe(process.env.HOSTS_DEBIAN === '12');
     expect(await visit(host1, '/', 'wiki.test')).toBe('hello');
     // Without `-e`, nc closes its sending side first, which Debian 12's pasta mishandles (guides/images.md#the-network).
     const input = `echo $PORT; netstat -ltn | wc -l; nc ${host2.address} 22 -e sh -c 'head -c 7 >&3' 3>&1`;

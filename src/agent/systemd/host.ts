@@ -40,6 +40,7 @@ import type { LogSearch } from '../../services/log-signs.ts';
 import { clipped, tail } from '../../services/messages/fields.ts';
 import { memberReport } from '../../services/messages/reports.ts';
 import type { JobStatus, LogPage, RunStatus } from '../../services/messages.ts';
+import { hasOldPasta } from '../../services/network.ts';
 import { countMemoryKills } from '../../services/process-tracking.ts';
 import type { HostRequest } from '../../services/service-host.ts';
 import { quorumLimitsMs, type ServiceHost, type ServiceProcess } from '../../services/service-host.ts';
@@ -230,6 +231,7 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
       },
       settings: (name) => stampImageSettings(host, name),
       dropIns: operatorsDropIns,
+      hasOldPasta,
     },
     note: (name, note) => writeNote(of(name).note, note),
     async listener(name, port, replica) {

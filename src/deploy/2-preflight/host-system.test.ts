@@ -112,6 +112,17 @@ describe('`packages`', () => {
 describe('an image', () => {
   const image = { v: 2, image: {} } as const;
 
+  it('gets a warning for a host whose pasta damages connections, and a second one for a public port', async () => {
+    const world = await runningShop(image);
+    const warnings = async (port: number | null): Promise<string[]> =>
+      (await world.plan(world.upload(`2-${port}`, { ...image, port }))).notes.filter((note) => note.includes('pasta'));
+    expect(await warnings(2525)).toEqual([]);
+    Object.assign(world.host('h2').facts, { hasOldPasta: true });
+    const damage = expect.stringMatching(/^h2 has an old pasta: .* damaged answer\. .*Debian 13/);
+    expect(await warnings(null)).toEqual([damage]);
+    expect(await warnings(2525)).toEqual([damage, expect.stringMatching(/port 2525 .* speaks first/)]);
+  });
+
   it('has its digest and its user in the plan, and is refused for another architecture', async () => {
     const world = fakeServices();
     const text = paintAll(deployPlanLines(await world.plan(world.upload('1', image))), false);

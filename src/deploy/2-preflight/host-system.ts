@@ -92,6 +92,22 @@ export function systemPlanNotes(input: DeployInput, { action, order, refusals }:
   ];
 }
 
+/** It is no refusal, because an image that only speaks HTTP is not affected. */
+export function oldPastaNotes({ facts, target: { settings } }: DeployInput, { order }: DeployPlan): string[] {
+  const hosts = order
+    .filter(({ nodeId, does }) => does === 'change' && facts.get(nodeId)?.hasOldPasta)
+    .map(({ nodeId }) => nodeId);
+  if (hosts.length === 0) return [];
+  const damage = 'if the image closes its sending side of a connection first, as `nc` does, it gets a damaged answer';
+  const remedy = 'If it does that, use Debian 13, or remove `image.port`';
+  const notes = [`${nameSome(hosts)} ${hosts.length === 1 ? 'has' : 'have'} an old pasta: ${damage}. ${remedy}`];
+  if (settings.port !== null)
+    notes.push(
+      `with that pasta, clients of port ${settings.port} hang if the server speaks first, as in SMTP or MySQL`,
+    );
+  return notes;
+}
+
 /** Explains why a host that joined or got a label does not run the service. Heartbeats do not list packages. */
 export function systemNotes(definition: Definition, members: NodeInfo[]): string[] {
   const { name, current, hosts, running, stopped } = definition;

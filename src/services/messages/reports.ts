@@ -329,6 +329,8 @@ export const hostFacts = z.object({
   memory: z.object({ availableBytes: amount, webBytes: amount }).exactOptional(),
   /** With `withImage`: why the service cannot enter an image, and the remedy. */
   imageProblem: z.object({ seen: sentence, next: sentence }).exactOptional(),
+  /** With `withImage.network`: the host's pasta mishandles some connections. */
+  hasOldPasta: z.literal(true).exactOptional(),
   /** With `reach`: why the host cannot connect. */
   unreachable: sentence.exactOptional(),
   /** Those of the requested Debian packages that the host lacks. */

@@ -30,7 +30,7 @@ import { byKind, type Engine, engines, hasFiles, pidFileOf } from '../../service
 import { envFacts } from '../../services/env-file.ts';
 import { listenersBeside } from '../../services/inner-network.ts';
 import { knownDataFile } from '../../services/known-data.ts';
-import { pastaFiles } from '../../services/network.ts';
+import { hasOldPasta, pastaFiles } from '../../services/network.ts';
 import { claimedPort } from '../../services/port-claims.ts';
 import { countMemoryKills, membersOf, scanProcesses, usageOf } from '../../services/process-tracking.ts';
 import { quorumLimitsMs, type ServiceHost } from '../../services/service-host.ts';
@@ -142,6 +142,7 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
       },
       settings: () => pastaFiles.filter((file) => existsSync(file)).join(),
       dropIns: () => [],
+      hasOldPasta,
     },
     note: (name, note) => writeNote(pathsOf(name).note, note),
     listener: async (name, port, replica) => findListener(pathsOf(name), port, replica),

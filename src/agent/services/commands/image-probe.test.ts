@@ -2,10 +2,10 @@ import { expect, it, vi } from 'vitest';
 import { createImageProbe } from './image-probe.ts';
 
 function setUp() {
-  const state = { reason: '', files: 'a', nowMs: 0, sysctls: {} as Record<string, string> };
+  const state = { reason: '', files: 'a', nowMs: 0, isOld: false, sysctls: {} as Record<string, string> };
   const probe = vi.fn(async () => state.reason);
   const ask = createImageProbe({
-    host: { images: { probe, settings: () => state.files, dropIns: () => [] } },
+    host: { images: { probe, settings: () => state.files, dropIns: () => [], hasOldPasta: () => state.isOld } },
     clock: { nowMs: () => state.nowMs },
     logger: { warn: () => {} },
     readSysctl: (name) => state.sysctls[name] ?? '',
@@ -59,4 +59,13 @@ it.each([
   state.reason = reason;
   expect((await ask('shop', 0, true)).imageProblem?.next).toContain(remedy);
   expect(probe).toHaveBeenLastCalledWith('shop', true);
+});
+
+it('an old pasta is reported only to an image that uses it, and only until it is replaced', async () => {
+  const { state, ask } = setUp();
+  state.isOld = true;
+  expect(await ask('shop', 0)).toEqual({});
+  expect(await ask('shop', 0, true)).toEqual({ hasOldPasta: true });
+  state.isOld = false;
+  expect(await ask('shop', 0, true)).toEqual({});
 });

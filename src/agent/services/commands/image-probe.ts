@@ -6,7 +6,7 @@ import type { Logger } from '../../../ports/logger.ts';
 import type { HostFacts } from '../../../services/messages.ts';
 import type { ServiceHost } from '../../../services/service-host.ts';
 
-type Answer = Pick<HostFacts, 'imageProblem'>;
+type Answer = Pick<HostFacts, 'imageProblem' | 'hasOldPasta'>;
 
 interface Deps {
   host: Pick<ServiceHost, 'images'>;
@@ -71,7 +71,7 @@ export function createImageProbe(
       }
       known.set(service, last);
     }
-    if (last.reason === '') return {};
+    if (last.reason === '') return hasOwnNetwork && images.hasOldPasta() ? { hasOldPasta: true } : {};
 
     const dropIns = images.dropIns(service).join(', ');
     const ofUnit =

@@ -1,15 +1,10 @@
-/** Makes up for two faults of a pasta from before November 2024, as in Debian 12 and Ubuntu 24.04. */
+/** Makes up for two faults of an old pasta. The plan of a deployment warns of two others. */
 import { createSocket } from 'node:dgram';
-import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { orElse } from '../../../base/files.ts';
-import { pastaProgram } from '../../../services/network.ts';
+import { hasOldPasta } from '../../../services/network.ts';
 import { assembleFilter, type Rule, system } from '../seccomp.ts';
 import { innerAddresses } from './addresses.ts';
 import type { InnerSockets } from './inner-sockets.ts';
-
-/** Debian's builds print no version. This text of a log line came with the answers to keepalive probes. */
-const isOld = (): boolean => orElse(() => !readFileSync(pastaProgram).includes('keep-alive'), false);
 
 const [solSocket, soKeepalive] = [1, 9];
 
@@ -19,7 +14,7 @@ const [solSocket, soKeepalive] = [1, 9];
  * request for them succeeds and has no effect. Returns it in hexadecimal, or null if pasta needs none.
  */
 export function keepaliveFilter(): string | null {
-  if (system === undefined || !isOld()) return null;
+  if (system === undefined || !hasOldPasta()) return null;
   const when: Rule['when'] = [
     ['call', 'equals', system.setsockopt],
     ['second', 'equals', solSocket],
@@ -38,7 +33,7 @@ const announcements = { count: 10, everyMs: 400 };
  * image's address sends empty datagrams until those are over. Never rejects.
  */
 export async function announceIpv6(sockets: InnerSockets): Promise<void> {
-  const bound = isOld() ? await sockets.bind('udp', innerAddresses.IPv6, 0).catch(() => null) : null;
+  const bound = hasOldPasta() ? await sockets.bind('udp', innerAddresses.IPv6, 0).catch(() => null) : null;
   if (bound === null) return;
   const socket = createSocket('udp6').on('error', () => {});
   socket.bind(bound as object);
