@@ -77,7 +77,7 @@ function refusePackages(input: DeployInput, node: NodeInfo): Refusal[] {
   return [refusal('missing-packages', node.nodeId, seen, wanted, next)];
 }
 
-/** Names the hosts that are left out for their architecture, and those that lack packages without being refused. */
+/** Names the hosts that are left out for their architecture, lack packages without being refused, or have an old pasta. */
 export function systemPlanNotes(input: DeployInput, { action, order, refusals }: DeployPlan): string[] {
   const planned = new Set(order.map(({ nodeId }) => nodeId));
   const left = input.members.filter((node) => matchesPlacement(input.hosts, node) && !planned.has(node.nodeId));
@@ -86,17 +86,21 @@ export function systemPlanNotes(input: DeployInput, { action, order, refusals }:
     .filter(({ nodeId, does }) => does !== 'retire' && !refused.has(nodeId) && missingOn(input, nodeId).length > 0)
     .map(({ nodeId }) => nodeId);
   const names = nameSome([...new Set(hosts.flatMap((nodeId) => missingOn(input, nodeId)))]);
+  const withOldPasta = order
+    .filter(({ nodeId, does }) => does === 'change' && input.facts.get(nodeId)?.hasOldPasta)
+    .map(({ nodeId }) => nodeId);
   return [
     ...(action === 'rollback' || action === 'start' ? foreignNotes(input.target, left) : []),
     ...(hosts.length === 0 ? [] : [`packages are missing on ${nameSome(hosts)}; ${installAdvice} ${names}`]),
+    ...oldPastaNotes(withOldPasta, input.target),
   ];
 }
 
-/** It is no refusal, because an image that only speaks HTTP is not affected. */
-export function oldPastaNotes({ facts, target: { settings } }: DeployInput, { order }: DeployPlan): string[] {
-  const hosts = order
-    .filter(({ nodeId, does }) => does === 'change' && facts.get(nodeId)?.hasOldPasta)
-    .map(({ nodeId }) => nodeId);
+/**
+ * It is no refusal, because an image that only speaks HTTP is not affected.
+ * @param hosts those that get the release and report an old pasta
+ */
+export function oldPastaNotes(hosts: string[], { settings }: KnownRelease): string[] {
   if (hosts.length === 0) return [];
   const damage = 'if the image closes its sending side of a connection first, as `nc` does, it gets a damaged answer';
   const remedy = 'If it does that, use Debian 13, or remove `image.port`';

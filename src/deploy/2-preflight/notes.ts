@@ -19,7 +19,7 @@ import { replacedDataNotes } from '../snapshots/restore/state.ts';
 import { watchedUntil } from '../watch/state.ts';
 import { dataPlanNotes } from './data-notes.ts';
 import { databaseNotes } from './database.ts';
-import { oldPastaNotes, systemPlanNotes } from './host-system.ts';
+import { systemPlanNotes } from './host-system.ts';
 import { twinNotes } from './image-twins.ts';
 import { lossNotes } from './loss-notes.ts';
 import { isBelowFloor, oneWayNotes } from './one-way.ts';
@@ -81,7 +81,6 @@ export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
     ...oneWayNotes(input, plan),
     ...watchNotes(input, plan),
     ...systemPlanNotes(input, plan),
-    ...oldPastaNotes(input, plan),
     ...processPlanNotes(input, plan),
     ...overlapNotes(input, plan),
     ...sharedDataNotes(input, plan),

@@ -7,6 +7,7 @@ import { emptyRelease } from '../../../services/base-directory.ts';
 import { engines, packagesOf } from '../../../services/databases.ts';
 import { type GatherDeps, gather } from '../../1-gather/gather.ts';
 import type { DeployInput } from '../../1-gather/input.ts';
+import { oldPastaNotes } from '../../2-preflight/host-system.ts';
 import { preflight } from '../../2-preflight/preflight.ts';
 import { checkOwnUpdate } from '../../5-record/service-journal.ts';
 import { isOnline, readMembers } from '../../hosts.ts';
@@ -127,8 +128,9 @@ async function gatherPart(
   const ports = from?.report.furtherPorts ?? [];
   const asked = { requires: [], withData: false, withProxy, ports, ...(packages.length > 0 && { packages }) };
   const facts = await deps.agents(target).call(service, 'facts', asked);
-  const { refusals: startRefusals } = await planStart(deps, definition, target.nodeId);
-  const part = { definition, release, target: { ...to, facts }, startRefusals };
+  const { input, refusals: startRefusals } = await planStart(deps, definition, target.nodeId);
+  const startNotes = input.facts.get(target.nodeId)?.hasOldPasta ? oldPastaNotes([target.nodeId], release) : [];
+  const part = { definition, release, target: { ...to, facts }, startRefusals, startNotes };
   if (from === undefined) return part;
   // A host describes `writable` only when asked about another release than its own.
   const ofSource = { requires: [], withData: false, replacedBy: emptyRelease };

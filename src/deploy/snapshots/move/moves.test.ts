@@ -483,6 +483,18 @@ it.each(['operate', 'seal', 'startSnapshotTask'] as const)('a new leader continu
 });
 
 describe('the plan of a move', () => {
+  it("warns if the target's pasta damages the connections of an image, but not of the source's", async () => {
+    const { world, plan } = await setUp({ v: 2, image: {}, port: 2525 });
+    const warnings = async (): Promise<string[]> => (await plan()).notes.filter((note) => note.includes('pasta'));
+    Object.assign(world.host('h2').facts, { hasOldPasta: true });
+    expect(await warnings()).toEqual([]);
+    Object.assign(world.host('h3').facts, { hasOldPasta: true });
+    expect(await warnings()).toEqual([
+      expect.stringContaining('h3 has an old pasta'),
+      expect.stringContaining('port 2525'),
+    ]);
+  });
+
   type Rig = Awaited<ReturnType<typeof setUp>>;
   const survey = (nodeId: string, changes: Partial<DataSurvey>) => (rig: Rig) => (rig.surveys[nodeId] = changes);
   const postgres = (major: number, ...extensions: string[]) => ({ major, extensions });

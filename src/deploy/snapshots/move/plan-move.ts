@@ -38,6 +38,8 @@ export interface Part {
   target: SideWithFacts;
   /** What would refuse a start of the release on the target. */
   startRefusals: Refusal[];
+  /** What would not refuse that start, but may harm the service. */
+  startNotes: string[];
 }
 
 type CopiedPart = Part & { source: SideWithFacts };
@@ -69,6 +71,7 @@ export function planMove({ service, from, target, parts }: MoveInput): MovePlan 
     ...refuseSpace(target, copied),
     ...parts.flatMap(({ startRefusals }) => startRefusals),
   ];
+  const notes = parts.flatMap((part) => [...(isCopied(part) ? notesOf(part) : oldCopyNotes(part)), ...part.startNotes]);
   return {
     service,
     from,
@@ -82,7 +85,7 @@ export function planMove({ service, from, target, parts }: MoveInput): MovePlan 
     ),
     ...(copied.length === 0 && { usesOldCopy: true }),
     missingPackages,
-    notes: [...new Set(parts.flatMap((part) => (isCopied(part) ? notesOf(part) : oldCopyNotes(part))))],
+    notes: [...new Set(notes)],
     refusals: [...new Map(refusals.map((one) => [one.seen, one])).values()],
   };
 }

@@ -11,7 +11,7 @@ import { findNestedPath } from '../../../release/service-spec.ts';
 import { engines, enginesOf, packagesOf } from '../../../services/databases.ts';
 import type { HostFacts } from '../../../services/messages.ts';
 import { coverageOfSnapshot } from '../../../services/snapshots/coverage.ts';
-import { refuseImage } from '../../2-preflight/host-system.ts';
+import { oldPastaNotes, refuseImage } from '../../2-preflight/host-system.ts';
 import { isBelowFloor } from '../../2-preflight/one-way.ts';
 import { namesOf, ownerOf } from '../../domains/rules.ts';
 import { missingTargetNotes } from '../../domains/targets.ts';
@@ -135,6 +135,7 @@ export function planRestore(input: RestoreInput, choice: ReleaseChoice, facts: H
       ...releaseNotes(input, choice),
       ...startNotes(input, choice.release !== null),
       ...restorePlanNotes(input),
+      ...(facts.hasOldPasta && choice.release ? oldPastaNotes([node.nodeId], choice.release) : []),
       ...missingTargetNotes(caller, [node], targets),
     ],
     refusals: [],

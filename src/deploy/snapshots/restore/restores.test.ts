@@ -642,6 +642,17 @@ describe('the plan of a restore', () => {
     expect((await plan()).release).toBeNull();
   });
 
+  it("warns if the host's pasta damages the connections of an image", async () => {
+    const { h2, plan } = await setUp({ spec: { v: 2, image: {}, port: 2525 } });
+    const warnings = async (): Promise<string[]> => (await plan()).notes.filter((note) => note.includes('pasta'));
+    expect(await warnings()).toEqual([]);
+    Object.assign(h2.facts, { hasOldPasta: true });
+    expect(await warnings()).toEqual([
+      expect.stringContaining('h2 has an old pasta'),
+      expect.stringContaining('port 2525'),
+    ]);
+  });
+
   it('refuses an image while a voter is too old to continue its restore', async () => {
     const { world, plan } = await setUp({ spec: { v: 2, image: {} } });
     world.host('h3').info = { protocol: { min: 1, max: 6 } };

@@ -1,4 +1,4 @@
-/** Makes up for two faults of an old pasta. The plan of a deployment warns of two others. */
+/** Makes up for two faults of an old pasta. A plan warns of two others. */
 import { createSocket } from 'node:dgram';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { hasOldPasta } from '../../../services/network.ts';
