@@ -112,7 +112,8 @@ it('a host leaves after its services have been moved away or stopped', async () 
   if ((await answerOf(at(2))) === '') await deployGood(at(0));
   const leave = ['claudecluster', 'leave', '--yes'];
   const refused = await at(2).run(leave);
-  expect([refused.code, refused.stderr]).toEqual([3, expect.stringContaining('hosts: [host1, host2]')]);
+  expect([refused.code, refused.stderr]).toEqual([3, expect.stringContaining('take host3 out of its `hosts`')]);
+  expect(refused.stderr).toMatch(/next: +move each service with its data: `claudecluster services move /);
   await deployGood(at(0), { manifest: { hosts: ['host1', 'host2'] } });
   expect(await property(at(2), unitOf('shop'), 'MainPID')).toBe('0');
   await at(2).ok(['systemctl', 'stop', unitOf('cart')]);
