@@ -2,8 +2,9 @@
 import { cpSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { keys } from '../../src/base/store-keys.ts';
 import { waitFor } from '../support/wait.ts';
-import { state, useHosts } from './support/cluster.ts';
+import { state, storeValue, useHosts } from './support/cluster.ts';
 
 const { at } = useHosts(1, { diskMiB: 900 });
 const verify = () => at(0).run(['claudecluster', 'audit', 'verify', '--json']);
@@ -25,11 +26,13 @@ function edit(change: (lines: string[]) => string[]): void {
 describe('an audit log in which', () => {
   beforeEach(async () => {
     for (let made = 0; made < 3; made += 1) expect((await makeToken()).code).toBe(0);
+    // The cluster learns of a line with the next heartbeat, and cannot miss it before that.
     const isSeen = async (): Promise<boolean> => {
       const { code, stdout } = await verify();
-      return code === 0 && (JSON.parse(stdout) as { compared: number }).compared > 0;
+      const heads = JSON.parse((await storeValue(at(0), keys.audit('host1'))) ?? '[]') as { hash: string }[];
+      return code === 0 && (JSON.parse(stdout) as { last: { hash: string } }).last.hash === heads.at(-1)?.hash;
     };
-    await waitFor('the cluster to have seen it', isSeen, { timeoutMs: 30_000, everyMs: 300 });
+    await waitFor('the cluster to have seen the last line', isSeen, { timeoutMs: 30_000, everyMs: 300 });
     await at(0).ok(['systemctl', 'stop', 'claudecluster']);
     cpSync(dir(), kept(), { recursive: true });
     await at(0).ok(['systemctl', 'start', 'claudecluster']);
