@@ -87,12 +87,13 @@ export class SimSmokeChecker implements SmokeChecker {
     if (operatorMust?.includes('failing since the migration')) return;
     if (describeFailingPages(record) === null) return void violate('does not report the page that its migration broke');
     const requests = this.broken.get(id) ?? [];
-    const [first, second] = requests;
-    if (first === undefined) return;
+    if (requests.length === 0) return;
     const failedHosts = record.tasks.filter(({ failure }) => failure !== null).map(({ nodeId }) => world.host(nodeId));
     if (failedHosts.length > 0 && !requests.some(({ host }) => failedHosts.includes(host)))
       return void world.exempt('smoke', 'only a warning if another host ends the deployment during the smoke test');
-    if (deployment?.collision !== undefined && requests.every(({ isBeside }) => isBeside))
+    // After a collision, the old release may have answered the requests beside it.
+    const [first, second] = requests.filter(({ isBeside }) => !isBeside || deployment?.collision === undefined);
+    if (first === undefined)
       return void world.exempt('smoke', 'only a warning if the page failed only while the old process held a port');
     if (second === undefined && first.bootId !== first.host.bootId)
       return void world.exempt('smoke', 'only a warning after a reboot at the first failed request');
