@@ -1,7 +1,6 @@
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { simulationNode } from '../scripts/lib/setup.js';
 import { bundleServices } from '../sim/services/bundle.ts';
 import type { DeploymentCost } from '../sim/services/growth.ts';
 import type { Benchmark } from './harness.ts';
@@ -28,7 +27,7 @@ export const deployGrowth: Benchmark = {
     const program = join(bench.dir, 'deploy-growth.cjs');
     await bundleServices(program, [], { entry: 'sim/services/growth.ts' });
     const simulate = async (hosts: number, soakMs: number): Promise<DeploymentCost> => {
-      const { stdout } = await run(simulationNode(), [program, `${hosts}`, `${soakMs}`], { signal: bench.signal });
+      const { stdout } = await run(process.execPath, [program, `${hosts}`, `${soakMs}`], { signal: bench.signal });
       return JSON.parse(stdout) as DeploymentCost;
     };
     return async () => {

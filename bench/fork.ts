@@ -11,7 +11,7 @@ export async function forkMain(bench: BenchContext, main: string, options: objec
   const file = join(bench.dir, `${main}.json`);
   writeFileSync(file, JSON.stringify(options));
   const load = fork(fileURLToPath(new URL(main, import.meta.url)), [file], {
-    execArgv: ['--import', 'tsx'],
+    execArgv: [],
     detached: true, // Ctrl-C reaches only the parent; the child exits with it
     stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
   });

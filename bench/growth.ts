@@ -1,7 +1,6 @@
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { simulationNode } from '../scripts/lib/setup.js';
 import { bundle } from '../sim/bundle.ts';
 import type { Growth } from '../sim/growth.ts';
 import type { Benchmark } from './harness.ts';
@@ -46,7 +45,7 @@ export const growth: Benchmark = {
     await bundle(program, [], { entry: 'sim/growth.ts' });
     const simulate = async (workers: number, many: number): Promise<Growth> => {
       const args = [program, String(workers), String(many)];
-      return JSON.parse((await run(simulationNode(), args, { signal: bench.signal })).stdout) as Growth;
+      return JSON.parse((await run(process.execPath, args, { signal: bench.signal })).stdout) as Growth;
     };
     return async () => {
       const alone = voters * (await simulate(0, atOnce)).callsPerNode;

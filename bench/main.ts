@@ -48,7 +48,7 @@ Exit codes: 0 measured · 1 a benchmark could not be measured · 2 usage
 `;
 
 /** Returns the exit code. */
-export async function main(args: string[]): Promise<number> {
+async function main(args: string[]): Promise<number> {
   const options = readOptions(args);
   if (typeof options === 'string') {
     console.error(`${options}\n\n${help}`);
@@ -129,3 +129,5 @@ function readOptions(args: string[]): Options | string {
     return (wrong as Error).message;
   }
 }
+
+process.exit(await main(process.argv.slice(2)));

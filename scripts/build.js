@@ -8,7 +8,7 @@ import { chmod, cp, lstat, mkdir, readdir, readFile, rename, rm, writeFile } fro
 import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build as esbuild } from 'esbuild';
-import { chunksFile, packChunks } from './lib/chunks.js';
+import { chunksFile, nodeTarget, oldestNode, packChunks } from './lib/chunks.js';
 import { bundleProtoFiles, smallerZod } from './lib/patch-libraries.js';
 import { isMain, messageOf, readOptions } from './script-support.js';
 import { writeVersion } from './write-version.js';
@@ -41,7 +41,7 @@ Exit codes: 0 built, 1 failed, 2 usage.
 /** @type {(parts: ReleaseParts) => BuildOptions} */
 const forNode = ({ packageInfo, copies }) => ({
   platform: 'node',
-  target: 'node20',
+  target: nodeTarget,
   format: 'cjs',
   // Leaves a third less to parse at each start of a node command. Identifiers are kept for stack traces.
   minifyWhitespace: true,
@@ -154,7 +154,8 @@ async function checkTarget(out) {
  */
 async function fill(directory, { repo, entries }) {
   const manifest = JSON.parse(await readFile(join(repo, 'package.json'), 'utf8'));
-  const { name, version, engines, claudecluster } = manifest;
+  const { name, version, claudecluster } = manifest;
+  const engines = { node: `>=${oldestNode}` };
   const packageInfo = { name, version, protocol: claudecluster.protocol, node: engines.node };
   const copies = new Map([
     ['proto/claudecluster.proto', join(repo, 'proto', 'claudecluster.proto')],

@@ -73,7 +73,7 @@ const timeless = [
 ];
 const timeNames =
   /\b(Date\.now|new Date\(\)|performance\.now|Math\.random|setTimeout|setInterval|setImmediate|process\.hrtime|randomUUID|randomBytes|randomInt)\b/;
-/** AbortSignal.any leaks a reference on its sources in Node.js 20 (nodejs/node#55351). Use src/base/signals.ts. */
+/** AbortSignal.any leaks as long as one of its sources lives. Use src/base/signals.ts. */
 const leaks = /\bAbortSignal\.any\b/;
 const timeModules = /^(node:)?(timers|timers\/promises|perf_hooks)$/;
 
@@ -213,7 +213,7 @@ export function check(root) {
     graph.set(file, own);
     if (file.startsWith('src/')) {
       codeLines(text, leaks, (line) => {
-        broken.push(`${file}:${line}: AbortSignal.any: leaks memory on Node.js 20; use src/base/signals.ts`);
+        broken.push(`${file}:${line}: AbortSignal.any: leaks memory; use src/base/signals.ts`);
       });
     }
     if (timeless.some((pattern) => pattern.test(file))) {

@@ -10,7 +10,5 @@ try {
   console.error(`demo: ${problem.message}`);
   process.exit(problem.exitCode);
 }
-const { register } = await import('tsx/esm/api');
-register();
 const { main } = await import('./lib/demo.ts');
 process.exit(await main());

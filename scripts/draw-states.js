@@ -5,7 +5,7 @@
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { tsImport } from 'tsx/esm/api';
+import { stateTransitions, taskTransitions } from '../src/rollout/record.ts';
 
 /** @typedef {Record<string, readonly string[]>} Table The states that may follow each state. */
 /** @typedef {Record<string, Position>} Positions */
@@ -203,7 +203,7 @@ ${legend(total.height - 22)}
 `;
 }
 
-const wanted = draw(await tsImport('../src/rollout/record.ts', import.meta.url));
+const wanted = draw({ stateTransitions, taskTransitions });
 if (!process.argv.includes('--check')) {
   mkdirSync(dirname(picture), { recursive: true });
   writeFileSync(picture, wanted);

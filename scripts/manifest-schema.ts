@@ -1,4 +1,4 @@
-// Writes the JSON Schema of claudecluster.yaml: node --import tsx scripts/manifest-schema.ts && npm run format
+// Writes the JSON Schema of claudecluster.yaml: node scripts/manifest-schema.ts && npm run format
 import { writeFileSync } from 'node:fs';
 import { manifestJsonSchema } from '../src/project/manifest/manifest-fields.ts';
 

@@ -154,7 +154,7 @@ export function makeSetupFiles({ out, release }) {
     const [file, about] = [join(out, 'files.tar.gz'), join(out, 'files.json')];
     await rm(about, { force: true });
     /** @param {import('tar').WriteEntry} entry The option `portable` would make the release's files writable. */
-    const onWriteEntry = (entry) => void Object.assign(entry.stat ?? {}, { uid: 0, gid: 0 });
+    const onWriteEntry = (entry) => void Object.assign(entry, { uid: 0, gid: 0, uname: '', gname: '' });
     await createTar({ file, cwd: work, gzip: true, mtime: new Date(seconds * 1000), onWriteEntry }, ['root', 'setup']);
     const runtimes = Object.fromEntries(architectures.map((arch) => [arch, runtimePackage(arch)]));
     await writeFile(about, `${JSON.stringify({ version, buildHash, builtAt, id, runtimes }, null, 2)}\n`);

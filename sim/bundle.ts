@@ -54,7 +54,7 @@ export async function bundle(
     bundle: true,
     platform: 'node',
     format: 'cjs',
-    target: 'node20',
+    target: 'node24',
     logLevel: 'error',
     // Mutants are many and are not debugged, so they get no source map.
     sourcemap: replacements.length === 0 && 'inline',

@@ -133,7 +133,7 @@ ${head(`parse${what}Uncached`)}`,
   {
     file: 'src/base/files.ts',
     old: `    const bytes = Buffer.from(text);
-    for (let at = 0; at < bytes.length; ) at += writeSync(fd, bytes, at);
+    for (let at = 0; at < bytes.length;) at += writeSync(fd, bytes, at);
 `,
     new: `    globalThis.simWriteText(fd, text);
 `,

@@ -1,7 +1,6 @@
 /** Runs a bundle in a child process and reads its output line by line. */
 import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
-import { simulationNode } from '../scripts/lib/setup.js';
 
 /** Most objects live for milliseconds, so a large young generation reduces garbage collection work. */
 const nodeOptions = ['--min-semi-space-size=64', '--max-semi-space-size=64'];
@@ -20,7 +19,7 @@ export async function runWorker(
   onLine: (line: string) => void,
   enough?: AbortSignal,
 ): Promise<void> {
-  const child = spawn(simulationNode(), [...nodeOptions, file, ...args], { stdio: ['ignore', 'pipe', 'inherit'] });
+  const child = spawn(process.execPath, [...nodeOptions, file, ...args], { stdio: ['ignore', 'pipe', 'inherit'] });
   const ended = new Promise<number | null>((done) => child.once('close', done));
   const stop = (): void => void child.kill();
   enough?.addEventListener('abort', stop);

@@ -10,15 +10,15 @@ import { unitTestFiles } from './unit-tests.js';
 const npm = (script, ...args) => ['npm', 'run', '--silent', script, '--', ...args];
 
 /** @type {Part} */
-export const setupPart = { name: 'setup', argv: ['node', 'scripts/setup.js', '--for', 'ci'], onOwnNode: true };
+export const setupPart = { name: 'setup', argv: ['node', 'scripts/setup.js', '--for', 'ci'] };
 
 const asUser = ['sh', 'scripts/checks/as-user.sh'];
 
 /** @type {Part} */
-const test = { name: 'test', argv: [...asUser, 'npm', 'test', '--'], cases: 'some', onOwnNode: true };
+const test = { name: 'test', argv: [...asUser, 'npm', 'test', '--'], cases: 'some' };
 
 /** @type {Part} */
-const demo = { name: 'demo', argv: [...asUser, 'npm', 'run', 'demo'], onOwnNode: true };
+const demo = { name: 'demo', argv: [...asUser, 'npm', 'run', 'demo'] };
 
 /** @type {Part} The unit tests that `test` skips, because they need root. */
 const rootOnly = {

@@ -1,10 +1,9 @@
 // Runs one part of CI or of the release proof. Import only Node.js builtins here: this runs before node_modules exists.
 import { spawn } from 'node:child_process';
 import { closeSync, mkdirSync, openSync, readFileSync } from 'node:fs';
-import { delimiter, dirname, join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { stripVTControlCharacters } from 'node:util';
-import { simulationNode } from '../lib/setup.js';
 import { cleanUp, cleanUpAbandoned, makePartDir } from './leftovers.js';
 
 /**
@@ -13,7 +12,6 @@ import { cleanUp, cleanUpAbandoned, makePartDir } from './leftovers.js';
  * @property {string[]} argv
  * @property {Record<string, string>} [env]
  * @property {'all' | 'some'} [cases] Set if the command ends in vitest. With 'all', a skipped test fails the part.
- * @property {boolean} [onOwnNode] Uses the caller's Node.js. Default: the newer one of setup, as installed hosts do.
  * @property {number} [seeds] How many seeds the command runs. It gets `--seed` and `--seeds`.
  * @property {string} [repeats] The part whose latest seeds it runs again. Default: it draws fresh ones.
  * @property {'fresh seeds' | 'core'} [need] Decides for how long its result counts. Default: from the freeze on.
@@ -51,14 +49,16 @@ export async function runPart(part, { log, signal }) {
   try {
     const report = join(scratch, 'report.json');
     const reporters = ['--reporter=verbose', '--reporter=json', `--outputFile.json=${report}`];
-    const newer = {
-      PATH: [dirname(simulationNode()), process.env.PATH].join(delimiter),
-      NODE_COMPILE_CACHE: join(scratch, 'compiled'),
-    };
     // The caller's variables must not narrow down what a part proves.
     const { HOSTS_DEBIAN, HOSTS_DEB_ONLY, VERSIONS, CLUSTER_ETCD, MODE, ...inherited } = process.env;
-    const own = { CI: 'true', NO_COLOR: '1', TEST_PART: scratch, TMPDIR: scratch };
-    const env = { ...inherited, ...own, ...(part.onOwnNode ? {} : newer), ...part.env };
+    const own = {
+      CI: 'true',
+      NO_COLOR: '1',
+      TEST_PART: scratch,
+      TMPDIR: scratch,
+      NODE_COMPILE_CACHE: join(scratch, 'compiled'),
+    };
+    const env = { ...inherited, ...own, ...part.env };
     const argv = [...part.argv, ...(part.cases ? reporters : [])];
     let problem = await execute(argv, { env, log, signal, limitMs: part.limitMs ?? 1_800_000 });
     const { passed, failed, skipped } = part.cases

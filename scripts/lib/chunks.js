@@ -10,6 +10,13 @@ import { transform } from 'esbuild';
 
 export const chunksFile = 'chunks.txt';
 
+/**
+ * The oldest major version of Node.js that a release runs on. It is below `engines`, because the packages on hosts have
+ * this one (docs/internals/design/hosts.md).
+ */
+export const oldestNode = 24;
+export const nodeTarget = `node${oldestNode}`;
+
 /** Costly builtins that most commands never use. Our imports and commander's read their exports only at a call. */
 const lazyBuiltins =
   /\b((?:import_\w+=require|childProcess=\(0,[\w$.]+__require\))\(")(node:(?:child_process|crypto|https?|net|readline|stream|tls|zlib|fs\/promises)[\w/]*"\))/g;
@@ -26,7 +33,7 @@ const ownExports = '__defProp(stdin_exports,"__esModule",{value:true})';
  * @param {string} code
  */
 const withShortNames = async (code) =>
-  (await transform(code, { format: 'cjs', target: 'node20', minifyWhitespace: true, minifyIdentifiers: true })).code;
+  (await transform(code, { format: 'cjs', target: nodeTarget, minifyWhitespace: true, minifyIdentifiers: true })).code;
 
 /**
  * Names each chunk after a source file. With esbuild's hashes, one change would rename all chunks that import it.
@@ -74,7 +81,7 @@ export async function packChunks({ outputFiles, metafile: { inputs, outputs } })
     const text = bundled.replace(/"\.\/(chunk-\w{8}\.js)"/g, (_, to) => `"${names.get(to)}"`);
     const { code } = await transform(text, {
       format: 'cjs',
-      target: 'node20',
+      target: nodeTarget,
       supported: { 'dynamic-import': false },
       minifyWhitespace: true,
       banner: '"use strict";',
@@ -91,7 +98,7 @@ export async function packChunks({ outputFiles, metafile: { inputs, outputs } })
   const chunks = (await Promise.all(Object.entries(outputs).map(convert))).sort((a, b) => (a.name < b.name ? -1 : 1));
   const parts = chunks.map(({ name, code }) => [name, Buffer.byteLength(code)]);
   const keep = chunks.flatMap(({ isKept }, at) => (isKept ? [at] : []));
-  const table = JSON.stringify({ entry: names.get('index.js'), parts, keep });
+  const table = JSON.stringify({ entry: names.get('index.js'), oldestNode, parts, keep });
   const loader = await readFile(new URL('loader.cjs', import.meta.url), 'utf8');
   return { loader, chunks: `${table}\n${chunks.map(({ code }) => code).join('')}` };
 }

@@ -67,6 +67,12 @@ function orNull(work) {
 }
 
 const chunks = openParts(join(__dirname, 'chunks.txt'));
+// On an older Node.js, a command could fail halfway, or a daemon only after its update.
+if (Number.parseInt(process.versions.node, 10) < chunks.table.oldestNode) {
+  const next = 'install the latest Node.js (https://nodejs.org/en/download)';
+  process.stderr.write(`error: Node.js ${process.versions.node} is too old for claudecluster\n  next:   ${next}\n`);
+  process.exit(1);
+}
 setTimeout(() => orNull(chunks.keepInMemory), keepAfterMs).unref();
 
 // The compile cache (src/release/compile-cache.ts). V8 checks its own version and flags, but not the bytes.

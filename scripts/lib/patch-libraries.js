@@ -18,7 +18,8 @@ async function patched(path, seen, wanted) {
 }
 
 /**
- * Returns etcd's API as protobufjs parses it, without etcd's user management.
+ * Returns etcd's API as protobufjs parses it, without etcd's user management. The gRPC libraries read the result with
+ * protobufjs 7, so ours keeps that major version.
  * @param {string} protoFile
  */
 function parseEtcdProto(protoFile) {

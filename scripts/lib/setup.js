@@ -94,7 +94,6 @@ const programs = {
 export async function setup(purpose) {
   checkNode(process.versions.node);
   installModules();
-  if (['sim', 'ci', 'page'].includes(purpose)) installSimulationNode();
   if (purpose === 'sim') return;
   if (['ci', 'page'].includes(purpose)) installInspector();
   const forTests = ['test', 'cluster', 'faults', 'versions', 'hosts', 'apps', 'guests', 'ci'].includes(purpose);
@@ -128,13 +127,12 @@ const logStep = (line) => console.error(`setup: ${line}`);
 // ------------------------------------------------------------------------------------------------ Node and its modules
 
 /**
- * Throws SetupProblem unless `version`, such as "20.19.0", is supported.
+ * Throws SetupProblem unless `version`, such as "26.1.0", is supported.
  * @param {string} version
  */
 export function checkNode(version) {
-  const [major = 0, minor = 0] = version.split('.').map(Number);
-  if (major > 20 || (major === 20 && minor >= 19)) return;
-  throw new SetupProblem(`Node.js ${version} is too old: 20.19 or newer is needed (https://nodejs.org/en/download)`);
+  if (Number.parseInt(version, 10) >= 26) return;
+  throw new SetupProblem(`Node.js ${version} is too old: 26 or newer is needed (https://nodejs.org/en/download)`);
 }
 
 /**
@@ -162,25 +160,7 @@ function installModules() {
   run('npm', ['ci', '--no-audit', '--no-fund', '--loglevel=error']);
 }
 
-/** The preferred Node.js version for the simulation. A run has the same trace on every version. */
-const quickNode = '24.21.0';
-const quickNodePackage = `node-${process.platform}-${process.arch}`;
-const quickNodeRoot = join(root, 'node_modules', '.cache', `simulation-node-${quickNode}`);
-
-/** Returns the preferred Node.js for the simulation if it is installed, otherwise the running one. */
-export function simulationNode() {
-  const file = join(quickNodeRoot, 'node_modules', quickNodePackage, 'bin', 'node');
-  return isExecutable(file) ? file : process.execPath;
-}
-
-/** Installs Node.js 24, which runs a seed in two thirds of the time of Node.js 20. A failure is not fatal. */
-function installSimulationNode() {
-  if (Number(process.versions.node.split('.')[0]) >= 24 || simulationNode() !== process.execPath) return;
-  if (installAside(quickNodeRoot, `${quickNodePackage}@${quickNode}`, 'the simulation')) return;
-  logStep(`installation failed: the simulation will run on Node.js ${process.versions.node} and take about 50% longer`);
-}
-
-const inspector = '2.12.0';
+const inspector = '2.19.0';
 const inspectorRoot = join(root, 'node_modules', '.cache', `mcp-inspector-${inspector}`);
 
 /** The MCP inspector's executable, which one test runs. */
@@ -189,21 +169,12 @@ export const inspectorFile = join(inspectorRoot, 'node_modules', '.bin', 'mcp-in
 /** Installs the inspector separately, because it has a hundred dependencies and only one test needs it. */
 function installInspector() {
   if (existsSync(inspectorFile)) return;
-  if (installAside(inspectorRoot, `@modelcontextprotocol/inspector@${inspector}`, 'one MCP test')) return;
-  logStep('installation failed, so that test will fail. Check that the npm registry is reachable.');
-}
-
-/**
- * Installs a package into its own directory, so that package.json need not list it. Returns false on failure.
- * @param {string} directory
- * @param {string} wanted
- * @param {string} purpose
- */
-function installAside(directory, wanted, purpose) {
-  logStep(`npm install ${wanted} (for ${purpose} only)`);
+  const wanted = `@modelcontextprotocol/inspector@${inspector}`;
+  logStep(`npm install ${wanted} (for one MCP test only)`);
   const quiet = ['--no-save', '--no-package-lock', '--no-audit', '--no-fund', '--ignore-scripts', '--loglevel=error'];
-  mkdirSync(directory, { recursive: true });
-  return tryRun(['npm', 'install', '--prefix', directory, ...quiet, wanted]);
+  mkdirSync(inspectorRoot, { recursive: true });
+  if (tryRun(['npm', 'install', '--prefix', inspectorRoot, ...quiet, wanted])) return;
+  logStep('installation failed, so that test will fail. Check that the npm registry is reachable.');
 }
 
 /**

@@ -129,9 +129,9 @@ describe('setup of a fresh clone', () => {
 });
 
 describe('setup checks', () => {
-  it('accept Node.js 20.19 and newer', () => {
-    for (const version of ['20.19.0', '20.20.2', '22.1.0', '24.0.0']) expect(() => checkNode(version)).not.toThrow();
-    for (const version of ['18.20.4', '20.18.9']) expect(() => checkNode(version)).toThrow(/20\.19 or newer/);
+  it('accept Node.js 26 and newer', () => {
+    for (const version of ['26.0.0', '27.1.0', '100.0.0']) expect(() => checkNode(version)).not.toThrow();
+    for (const version of ['20.20.2', '24.21.0', '25.9.0']) expect(() => checkNode(version)).toThrow(/26 or newer/);
   });
 
   it('detect a missing or outdated package and ignore those of other platforms', () => {

@@ -2,7 +2,7 @@
  * The cluster's certificate authority (ECDSA P-256, PEM): creates keys, CAs, certificates, and revocation lists for
  * etcd. The X.509 library is loaded on first use.
  */
-import { createPublicKey, webcrypto } from 'node:crypto';
+import { createPublicKey } from 'node:crypto';
 import { ClusterError } from '../errors.ts';
 import { type Identity, identityUri, pageSessionUri, type Role, serviceUris } from './identity.ts';
 import { validity } from './validity.ts';
@@ -55,7 +55,7 @@ export async function createRequest(known?: string): Promise<{ csr: string; keyP
 }
 
 /** Verifies a request's signature and returns its public key. Throws ClusterError 'usage'. */
-async function requestedKey(x509: X509, csr: string): Promise<webcrypto.CryptoKey> {
+async function requestedKey(x509: X509, csr: string): Promise<CryptoKey> {
   try {
     const request = new x509.Pkcs10CertificateRequest(csr);
     if (!(await request.verify())) throw new Error("the signature does not match the request's key");
@@ -181,14 +181,13 @@ export async function loadX509(): Promise<X509> {
     };
   }
   const x509 = await import('@peculiar/x509');
-  // Node.js and the DOM declare different types for the same object.
-  x509.cryptoProvider.set(webcrypto as Crypto);
+  x509.cryptoProvider.set(crypto);
   return x509;
 }
 
-export async function newKeys(): Promise<{ keys: webcrypto.CryptoKeyPair; keyPem: string }> {
-  const keys = await webcrypto.subtle.generateKey(keyAlgorithm, true, ['sign', 'verify']);
-  const pkcs8 = await webcrypto.subtle.exportKey('pkcs8', keys.privateKey);
+export async function newKeys(): Promise<{ keys: CryptoKeyPair; keyPem: string }> {
+  const keys = await crypto.subtle.generateKey(keyAlgorithm, true, ['sign', 'verify']);
+  const pkcs8 = await crypto.subtle.exportKey('pkcs8', keys.privateKey);
   const lines =
     Buffer.from(pkcs8)
       .toString('base64')
@@ -197,17 +196,17 @@ export async function newKeys(): Promise<{ keys: webcrypto.CryptoKeyPair; keyPem
 }
 
 /** Derives the key pair from a private key. Throws ClusterError 'config' if the key is unusable. */
-export async function pairOf(keyPem: string): Promise<webcrypto.CryptoKeyPair> {
+export async function pairOf(keyPem: string): Promise<CryptoKeyPair> {
   const privateKey = await importKey(keyPem);
   const spki = createPublicKey(keyPem).export({ type: 'spki', format: 'der' });
-  return { privateKey, publicKey: await webcrypto.subtle.importKey('spki', spki, keyAlgorithm, true, ['verify']) };
+  return { privateKey, publicKey: await crypto.subtle.importKey('spki', spki, keyAlgorithm, true, ['verify']) };
 }
 
 /** Imports a signing key. Throws ClusterError 'config'. */
-export async function importKey(pem: string): Promise<webcrypto.CryptoKey> {
+export async function importKey(pem: string): Promise<CryptoKey> {
   const body = pem.replace(/-----[^-]+-----/g, '').replace(/\s+/g, '');
   try {
-    return await webcrypto.subtle.importKey('pkcs8', Buffer.from(body, 'base64'), keyAlgorithm, false, ['sign']);
+    return await crypto.subtle.importKey('pkcs8', Buffer.from(body, 'base64'), keyAlgorithm, false, ['sign']);
   } catch (cause) {
     throw new ClusterError('config', 'the key is not a PKCS#8 P-256 key', {}, cause);
   }

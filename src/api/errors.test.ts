@@ -1,13 +1,13 @@
 import { Metadata, status } from '@grpc/grpc-js';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { ClusterError, errorCodes } from '../errors.ts';
 import { errorTrailer, fromStatus, toStatus } from './errors.ts';
 
 describe('errors sent over gRPC', () => {
-  it('carry code, message and every detail, whatever characters they hold', () => {
+  it('carry code, message and every detail, whatever characters they hold', async () => {
     const text = fc.string({ unit: 'grapheme', maxLength: 200 });
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.constantFrom(...errorCodes),
         text,

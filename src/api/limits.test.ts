@@ -4,7 +4,7 @@ import { connect as connectTcp, type Socket } from 'node:net';
 import { connect as connectTls, type TLSSocket } from 'node:tls';
 import { ChannelCredentials, Client, Metadata, status } from '@grpc/grpc-js';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { createFixture, type Fixture, methodRoles, tlsFor } from '../../test/support/grpc-fixture.ts';
+import { byName, createFixture, type Fixture, methodRoles, tlsFor } from '../../test/support/grpc-fixture.ts';
 import { certificateWith } from '../../test/support/odd-certificates.ts';
 import { issueCert } from './ca.ts';
 import { createChannel } from './channel.ts';
@@ -176,7 +176,7 @@ describe("a certificate from the cluster's CA", () => {
     const credentials = ChannelCredentials.createSsl(
       ...[Buffer.from(fixture.ca.certPem), Buffer.from(keyPem), Buffer.from(certPem)],
     );
-    const client = new Client(address, credentials);
+    const client = new Client(address, credentials, byName);
     closers.push(() => client.close());
     expect(paths).toContain('/grpc.health.v1.Health/Check');
     for (const path of paths) {

@@ -65,7 +65,7 @@ function join(call: ClientDuplexStream<TunnelChunkMessage, TunnelChunkMessage>, 
     socket.once('drain', () => call.resume());
   });
   call.write({ nodeId });
-  socket.on('data', (data) => {
+  socket.on('data', (data: Buffer) => {
     if (call.write({ data })) return;
     socket.pause();
     call.once('drain', () => socket.resume());

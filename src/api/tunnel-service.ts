@@ -67,7 +67,7 @@ function join(call: Call, socket: Socket): void {
   call.on('end', () => socket.end());
   if (call.readableEnded) socket.end();
   call.on('cancelled', () => socket.destroy());
-  socket.on('data', (data) => {
+  socket.on('data', (data: Buffer) => {
     socket.pause();
     void send(call, { data }).then((taken) => (taken ? socket.resume() : socket.destroy()));
   });

@@ -86,7 +86,7 @@ function createSynced(path: string, text: string | Uint8Array, mode: number): vo
   const fd = openSync(path, 'wx', mode);
   try {
     const bytes = Buffer.from(text);
-    for (let at = 0; at < bytes.length; ) at += writeSync(fd, bytes, at);
+    for (let at = 0; at < bytes.length;) at += writeSync(fd, bytes, at);
     fsyncSync(fd);
   } finally {
     closeSync(fd);

@@ -1,6 +1,6 @@
 /**
- * Combines abort signals without leaking. `AbortSignal.any` leaves a reference on each source that Node.js 20 never
- * drops (nodejs/node#55351), which is a leak on a signal that lives as long as the daemon.
+ * Combines abort signals without leaking. A signal of `AbortSignal.any` that has a listener lives as long as its sources,
+ * and one of them may live as long as the daemon.
  */
 
 export interface LinkedSignals {

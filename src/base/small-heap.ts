@@ -1,5 +1,5 @@
 /** Bounds the memory of the package's programs that handle lists of files. */
-import module from 'node:module';
+import { flushCompileCache } from 'node:module';
 import { setFlagsFromString } from 'node:v8';
 
 /**
@@ -7,7 +7,7 @@ import { setFlagsFromString } from 'node:v8';
  * that was cached with other flags, so on the command line this flag makes Node.js compile all its own modules.
  */
 export function keepHeapSmall(): void {
-  // Node.js would write the cache at the exit, with the changed flag. The package's version has this function.
-  (module as { flushCompileCache?(): void }).flushCompileCache?.();
+  // Node.js would write the cache at the exit, with the changed flag.
+  flushCompileCache();
   setFlagsFromString('--heap-growing-percent=50');
 }

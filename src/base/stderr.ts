@@ -14,7 +14,7 @@ export function stderrDestination(fd = 2): { write(line: string): void } {
   return {
     write(line) {
       const bytes = Buffer.from(line);
-      for (let at = 0, tries = 0; at < bytes.length && tries < maxTries; ) {
+      for (let at = 0, tries = 0; at < bytes.length && tries < maxTries;) {
         try {
           at += writeSync(fd, bytes, at);
         } catch (error) {

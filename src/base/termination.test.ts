@@ -17,14 +17,6 @@ it('Ctrl-C removes the temporary directories that are still in use, and ends the
     setTimeout(() => {}, 30_000);
     process.kill(process.pid, 'SIGINT');`;
   const module = new URL('termination.ts', import.meta.url).href;
-  const { signal } = spawnSync(process.execPath, [
-    '--import',
-    'tsx',
-    '--input-type=module',
-    '-e',
-    program,
-    module,
-    dir,
-  ]);
+  const { signal } = spawnSync(process.execPath, ['--input-type=module', '-e', program, module, dir]);
   expect({ signal, left: readdirSync(dir) }).toEqual({ signal: 'SIGINT', left: ['cancelled'] });
 }, 60_000);

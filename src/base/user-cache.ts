@@ -1,6 +1,6 @@
 /** The client's directory for caches. Everything in it only saves time. */
 import { statSync } from 'node:fs';
-import module from 'node:module';
+import { enableCompileCache } from 'node:module';
 import { basename, dirname, isAbsolute, join } from 'node:path';
 import { orElse } from './files.ts';
 
@@ -26,8 +26,7 @@ export function compileCacheOf(bundle: string, env: NodeJS.ProcessEnv, uid = pro
   return [dirname(dir), dir, join(dir, 'digests')].every(isOwn) ? join(dir, 'compiled') : null;
 }
 
-/** Does nothing before Node.js 22.8. */
 export function cacheCompiledCode(bundle: string, env: NodeJS.ProcessEnv): void {
   const dir = compileCacheOf(bundle, env);
-  if (dir !== null) (module as { enableCompileCache?(dir: string): void }).enableCompileCache?.(dir);
+  if (dir !== null) enableCompileCache(dir);
 }

@@ -5,8 +5,7 @@ import { runCli } from './cli.ts';
 import { systemContext } from './compose/system-context.ts';
 
 async function main(): Promise<void> {
-  // grpc-js uses an IP address as the TLS server name. Node.js warns that this is deprecated, but operators cannot fix
-  // it.
+  // Users cannot fix what Node.js deprecates in our libraries.
   process.noDeprecation = true;
   const ctx = systemContext(process, (code) => process.exit(code));
   cacheCompiledCode(ctx.bundle, ctx.env);

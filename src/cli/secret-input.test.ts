@@ -16,7 +16,7 @@ const command = `
   await ctx.stdout.write(String(await ctx.readInput('')));`;
 
 it('a command waits for a token that reaches standard input late and in parts', async () => {
-  const child = spawn(process.execPath, ['--import', 'tsx', '--input-type=module', '-e', command], { stdio: 'pipe' });
+  const child = spawn(process.execPath, ['--input-type=module', '-e', command], { stdio: 'pipe' });
   const errors = text(child.stderr);
   await once(child.stdout, 'data');
   child.stdin.write('CC1.');

@@ -174,7 +174,7 @@ it.each([
   ['channel 0: open failed: connect failed: Connection refused', 30_000, 5],
 ])('logins that end with "%s" stay within the usual limit of a server', (reason, windowMs, limit) => {
   let logins = 1;
-  for (let atMs = pauseAfterFailureMs(1, reason); atMs <= windowMs; ) atMs += pauseAfterFailureMs(++logins, reason);
+  for (let atMs = pauseAfterFailureMs(1, reason); atMs <= windowMs;) atMs += pauseAfterFailureMs(++logins, reason);
   expect(logins).toBeLessThanOrEqual(limit);
 });
 

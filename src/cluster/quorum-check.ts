@@ -98,7 +98,7 @@ export async function quorumCheck(deps: QuorumDeps, nodeId: string, asked: Quoru
   const endsAtMs = clock.nowMs() + retryForMs;
   const hold = { requested: false };
   try {
-    for (let moves = 0; ; ) {
+    for (let moves = 0; ;) {
       const open = await checkOnce(deps, nodeId, asked, hold);
       if (open === null) return;
       if ('nextLeader' in open) {

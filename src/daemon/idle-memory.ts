@@ -32,7 +32,7 @@ export async function freeMemoryWhenIdle(
   { clock, activeMs = () => performance.eventLoopUtilization().active, collect = collectGarbage }: IdleMemoryDeps,
   signal: AbortSignal,
 ): Promise<void> {
-  for (let workMs = 0; ; ) {
+  for (let workMs = 0; ;) {
     const beforeMs = activeMs();
     await clock.sleep(windowMs, signal, 'poll');
     if (signal.aborted) return;

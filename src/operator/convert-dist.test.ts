@@ -74,7 +74,7 @@ it('the dist directory is restored if the link cannot be created', async () => {
 it('the guard and the next conversion each recover dist after a power failure at any step (P2)', async () => {
   for (const recover of ['guard', 'convert']) {
     let k = 0;
-    for (let off = true; off; ) {
+    for (let off = true; off;) {
       k += 1;
       rmSync(base, { recursive: true, force: true });
       plainBase();

@@ -48,8 +48,7 @@ export interface BuildTicket {
 
 /** The leader has the release of an equal request, with the notes of its build, or names the host that builds it. */
 export type BuildAdmission =
-  | { reuse: { release: string; builtAt: string; notes?: string[] } }
-  | { ticket: BuildTicket };
+  { reuse: { release: string; builtAt: string; notes?: string[] } } | { ticket: BuildTicket };
 
 /** What the leader gives the build host, and its daemon the sandbox. */
 export interface BuildOrder extends Pick<BuildRequest, 'recipe' | 'source' | 'rebuild'> {

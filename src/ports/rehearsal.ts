@@ -91,13 +91,7 @@ export interface RehearsedQueries {
 
 /** Why a database has no recorded queries. A later release may add reasons. */
 export type Unrecorded =
-  | 'sqlite'
-  | 'awaits-restart'
-  | 'own-modules'
-  | 'no-module'
-  | 'turned-off'
-  | 'no-baseline'
-  | 'unreadable';
+  'sqlite' | 'awaits-restart' | 'own-modules' | 'no-module' | 'turned-off' | 'no-baseline' | 'unreadable';
 
 export interface Findings extends Losses {
   /** `failure` is '' after a success. `networkError` is a known phrase from the output of a failure. */

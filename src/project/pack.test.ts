@@ -12,7 +12,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { basename, join } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import ignore from 'ignore';
 import { afterAll, expect, it } from 'vitest';
 import { writeProject } from '../../test/support/project.ts';
@@ -103,7 +103,7 @@ it('packing refuses a manifest whose spec is too large for hosts', async () => {
   await expect(packService({ path: dir, env: {} })).rejects.toThrow('hosts cannot read this claudecluster.yaml');
 });
 
-it('the shortcut before the matcher of ignore patterns changes no result', () => {
+it('the shortcut before the matcher of ignore patterns changes no result', async () => {
   const textOf = (...parts: string[]) => fc.string({ unit: fc.constantFrom(...parts), minLength: 1, maxLength: 5 });
   const pattern = textOf('a', 'b', '.', '/', '*', '**', '?', '!', '[ab]', '[a-b]', '\\a', ' ', 'é');
   const path = fc.array(textOf('a', 'b', 'a.', 'é'), { minLength: 1, maxLength: 3 }).map((names) => names.join('/'));
@@ -114,7 +114,7 @@ it('the shortcut before the matcher of ignore patterns changes no result', () =>
     const all = paths.flatMap((one) => [one, `${one}/`]);
     expect(all.filter(readIgnoreRules(dir))).toEqual(all.filter((one) => plain.ignores(one)));
   };
-  fc.assert(fc.property(fc.array(pattern, { maxLength: 2 }), fc.array(path, { minLength: 10 }), agree), {
+  await fc.assert(fc.property(fc.array(pattern, { maxLength: 2 }), fc.array(path, { minLength: 10 }), agree), {
     numRuns: 300,
   });
 });

@@ -5,8 +5,7 @@ import { open } from 'node:fs/promises';
 import { pipeline, Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { crc32, createGunzip, inflateRawSync } from 'node:zlib';
-import { Parser } from 'tar/parse';
-import type { ReadEntry } from 'tar/read-entry';
+import { type EntryData, type ParseEvent, Parser, type TarError } from 'tar/core/raw';
 import yauzl from 'yauzl';
 
 export interface ArchiveEntry {
@@ -21,10 +20,10 @@ export interface ArchiveEntry {
 /** Returns a receiver if it wants the content of a file. The receiver gets null after the last chunk. */
 export type OnEntry = (entry: ArchiveEntry) => ((chunk: Buffer | null) => void) | undefined;
 
-/** The archive has something that the library would misread: a sparse file, a device, or a name that is not UTF-8. */
+/** The archive has something that the library cannot read, such as a sparse file, a device, or a name that is not UTF-8. */
 export class NeedsTarProgram extends Error {}
 
-const tarKinds: Partial<Record<ReadEntry['type'], ArchiveEntry['kind']>> = {
+const tarKinds: Partial<Record<EntryData['type'], ArchiveEntry['kind']>> = {
   File: 'file',
   OldFile: 'file',
   ContiguousFile: 'file',
@@ -38,37 +37,52 @@ const framingBytesMax = 16 * 1024 ** 2;
 const linkBytesMax = 4096;
 const chunkBytes = 256 * 1024;
 
+/** Throws NeedsTarProgram. */
+function entryOf({ path, type, mode = 0o644, size: sizeBytes, linkpath: target = '' }: EntryData): ArchiveEntry {
+  const kind = tarKinds[type];
+  if (kind === undefined || `${path}${target}`.includes('\ufffd')) throw new NeedsTarProgram();
+  return { path, kind, mode, sizeBytes, target };
+}
+
+/** Returns nothing if the parser needs more input. Throws NeedsTarProgram, or an Error for a damaged file. */
+function nextEvent(parser: Parser): ParseEvent | undefined {
+  try {
+    return parser.next();
+  } catch (thrown) {
+    // The library gives up on every header that two tar programs would read differently.
+    throw (thrown as TarError).recoverable === false ? new NeedsTarProgram() : thrown;
+  }
+}
+
 /** Throws NeedsTarProgram, an Error for a damaged file, and the errors of `onEntry`. */
 export async function readTar(file: string, isGzip: boolean, onEntry: OnEntry): Promise<void> {
   let hasEnded = false;
   let allowedBytes = framingBytesMax;
-  const needProgram = (): never => {
-    throw new NeedsTarProgram();
+  let receive: ReturnType<OnEntry>;
+  const parser = new Parser({ strict: true });
+  const handleEvents = (): void => {
+    for (let event = nextEvent(parser); event !== undefined; event = nextEvent(parser)) {
+      if (event.type === 'entry') {
+        allowedBytes = event.entry.size + framingBytesMax;
+        receive = onEntry(entryOf(event.entry));
+      } else if (event.type === 'body')
+        receive?.(Buffer.from(event.data.buffer, event.data.byteOffset, event.data.length));
+      else if (event.type === 'entryEnd') receive?.(null);
+      else hasEnded = true;
+    }
   };
-  // All listeners are synchronous, so `write` throws their errors, and nothing piles up in memory.
-  const parser = new Parser({ strict: true, zstd: false });
-  parser.on('ignoredEntry', needProgram);
-  parser.on('meta', (text: string) => /^\d+ GNU\.sparse\./m.test(text) && needProgram());
-  parser.on('eof', () => {
-    hasEnded = true;
-  });
-  parser.on('entry', (entry: ReadEntry) => {
-    const { path, type, mode = 0o644, size: sizeBytes, linkpath: target = '' } = entry;
-    if (`${path}${target}`.includes('\ufffd')) needProgram();
-    allowedBytes = sizeBytes + framingBytesMax;
-    const receive = onEntry({ path, kind: tarKinds[type] ?? needProgram(), mode, sizeBytes, target });
-    if (receive !== undefined) entry.on('end', () => receive(null)).on('data', receive);
-    entry.resume();
-  });
   const source = createReadStream(file, { highWaterMark: chunkBytes });
   // The loop reads on after the last entry, because the checksum of gzip follows it.
   for await (const chunk of isGzip ? pipeline(source, createGunzip({ chunkSize: chunkBytes }), () => {}) : source) {
-    if (!hasEnded) parser.write(chunk);
+    parser.push(chunk);
+    handleEvents();
     allowedBytes -= chunk.length;
     if (allowedBytes < 0) throw new Error('it has data that belongs to no file');
   }
+  const isComplete = hasEnded || isGzip;
   parser.end();
-  if (!hasEnded && !isGzip) throw new Error('its end is missing');
+  handleEvents();
+  if (!isComplete) throw new Error('its end is missing');
 }
 
 /** macOS and Info-ZIP write UTF-8 without the flag that says so. PowerShell separates names with backslashes. */

@@ -11,7 +11,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
-import { Header, type HeaderData } from 'tar/header';
+import { Header, type HeaderData } from 'tar';
 import { afterAll, expect, it, onTestFinished, vi } from 'vitest';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
 import { zipOf } from '../../test/support/zip.ts';
@@ -28,7 +28,9 @@ async function unpack(content: Buffer, bytesMax?: number): Promise<string> {
   writeFileSync(join(TMPDIR, 'archive'), content);
   const env = { PATH: process.env.PATH, TMPDIR };
   try {
-    return (await unpackArchive(join(TMPDIR, 'archive'), { wanted: '', next: '' }, env, bytesMax)).dir;
+    const { dir, remove } = await unpackArchive(join(TMPDIR, 'archive'), { wanted: '', next: '' }, env, bytesMax);
+    onTestFinished(remove);
+    return dir;
   } catch (thrown) {
     expect(readdirSync(TMPDIR)).toEqual(['archive']);
     throw thrown;
@@ -121,6 +123,12 @@ it.each<[string, Buffer, RegExp]>([
   ['implied directories', zipOf({ name: `${'d/'.repeat(50)}a` }), /files and directories/],
 ])('the size limit counts %s before anything is written', async (_, content, seen) => {
   await expect(unpack(content, 100_000)).rejects.toMatchObject(refusal(seen));
+});
+
+it('a tar that the library finds ambiguous is unpacked by the program', async () => {
+  // The name is also the start of a bzip2 file.
+  const path = 'BZh91AY&SY';
+  expect(readFileSync(join(await unpack(tarOf({ path, text: 'kept' })), path), 'utf8')).toBe('kept');
 });
 
 it.each(['gnu', 'pax'])(

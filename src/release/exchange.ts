@@ -32,18 +32,19 @@ export interface TransferIo {
   onProgress?: ((progress: Progress) => void) | undefined;
 }
 
-type Transform = (bytes: Buffer, options: object) => Buffer;
-const newer = zlib as { zstdCompressSync?: Transform; zstdDecompressSync?: Transform };
-const zstdLevel = 100;
-/** By the byte that begins a block. Zstandard is three times as fast as Brotli, but needs Node.js 22.15. */
+/** By the byte that begins a block. Zstandard is three times as fast as Brotli, but an older peer may lack it. */
 const codecs = [
   {
     pack: zlib.brotliCompressSync,
     unpack: zlib.brotliDecompressSync,
     params: { [zlib.constants.BROTLI_PARAM_QUALITY]: 1 },
   },
-  { pack: newer.zstdCompressSync, unpack: newer.zstdDecompressSync, params: { [zstdLevel]: 1 } },
-].filter((codec): codec is typeof codec & Record<'pack' | 'unpack', Transform> => codec.pack !== undefined);
+  {
+    pack: zlib.zstdCompressSync,
+    unpack: zlib.zstdDecompressSync,
+    params: { [zlib.constants.ZSTD_c_compressionLevel]: 1 },
+  },
+];
 
 /** Waits for one of the events. Throws if the transfer is aborted. */
 async function waitFor(stream: Readable | Writable, events: string[], signal: AbortSignal): Promise<void> {
@@ -63,7 +64,7 @@ async function waitFor(stream: Readable | Writable, events: string[], signal: Ab
 
 async function read({ input, signal }: TransferIo, length: number): Promise<Buffer> {
   const chunks: Buffer[] = [];
-  for (let lacking = length; lacking > 0; ) {
+  for (let lacking = length; lacking > 0;) {
     const chunk: Buffer | null = input.read();
     if (chunk === null) {
       if (!input.readable) throw brokenTransfer('the other side ended it');
@@ -95,7 +96,7 @@ export async function sendMessage(io: TransferIo, bytes: Buffer, codec = 0): Pro
 
 /** Yields the blocks of one message. Throws ClusterError 'transfer-failed' if they exceed `bytesMax` together. */
 export async function* receiveBlocks(io: TransferIo, bytesMax: number): AsyncGenerator<Buffer> {
-  for (let left = bytesMax; ; ) {
+  for (let left = bytesMax; ;) {
     const head = await read(io, lengthBytes);
     const length = head.readUIntBE(1, lengthBytes - 1);
     if (length === 0) return;

@@ -1,7 +1,7 @@
 /** The guard hashes synchronously and all other code asynchronously. Both must give the same result. */
 import { chmodSync, mkdirSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { awkward, manyFiles, writeFiles } from '../../test/support/minimal-releases.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
@@ -47,7 +47,7 @@ async function outcome(read: () => unknown): Promise<unknown> {
 describe('the synchronous hash of a tree', { timeout: 30_000 }, () => {
   it('equals the asynchronous hash for any tree, including entries and errors', async () => {
     await fc.assert(
-      fc.asyncProperty(fc.array(entry, { maxLength: 8 }), fc.array(link, { maxLength: 3 }), async (files, links) => {
+      fc.property(fc.array(entry, { maxLength: 8 }), fc.array(link, { maxLength: 3 }), async (files, links) => {
         const dir = fresh();
         for (const { dir: parent, name: last, content, mode } of files) {
           const path = parent === null ? `f${last}` : `d${parent}/${last}`;

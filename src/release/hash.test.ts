@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { chmodSync, mkdirSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { awkward, writeFiles } from '../../test/support/minimal-releases.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
@@ -74,7 +74,7 @@ const pick = (files: Map<string, File>, at: number): [string, File] => {
 describe('the hash of a tree', { timeout: 30_000 }, () => {
   it('is the same for the same tree, wherever it is and in whatever order it was written', async () => {
     await fc.assert(
-      fc.asyncProperty(tree, async (files) => {
+      fc.property(tree, async (files) => {
         const one = plant(files);
         const other = plant([...files].reverse());
         expect(await hashOf(other)).toBe(await hashOf(one));
@@ -85,7 +85,7 @@ describe('the hash of a tree', { timeout: 30_000 }, () => {
 
   it('changes with the content of any file', async () => {
     await fc.assert(
-      fc.asyncProperty(tree, fc.nat(), fc.uint8Array({ minLength: 1, maxLength: 4 }), async (files, at, more) => {
+      fc.property(tree, fc.nat(), fc.uint8Array({ minLength: 1, maxLength: 4 }), async (files, at, more) => {
         const [name, file] = pick(files, at);
         const before = await hashOf(plant(files));
         const changed = new Map(files).set(name, { ...file, content: Buffer.concat([file.content, more]) });
@@ -97,7 +97,7 @@ describe('the hash of a tree', { timeout: 30_000 }, () => {
 
   it('changes with the mode of any file', async () => {
     await fc.assert(
-      fc.asyncProperty(tree, fc.nat(), fc.nat({ max: 0o777 }), async (files, at, bit) => {
+      fc.property(tree, fc.nat(), fc.nat({ max: 0o777 }), async (files, at, bit) => {
         const [name, file] = pick(files, at);
         const mode = (bit | 0o400) === file.mode ? file.mode ^ 0o001 : bit | 0o400;
         expect(await hashOf(plant(new Map(files).set(name, { ...file, mode })))).not.toBe(await hashOf(plant(files)));
@@ -108,7 +108,7 @@ describe('the hash of a tree', { timeout: 30_000 }, () => {
 
   it('changes when a file is added, removed or renamed', async () => {
     await fc.assert(
-      fc.asyncProperty(tree, fc.nat(), component, async (files, at, extra) => {
+      fc.property(tree, fc.nat(), component, async (files, at, extra) => {
         const [name, file] = pick(files, at);
         const before = await hashOf(plant(files));
         const other = `x${extra}`;

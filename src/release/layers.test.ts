@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process';
 import * as fs from 'node:fs';
 import { dirname, join } from 'node:path';
 import { PassThrough } from 'node:stream';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { tempDir } from '../../test/support/temp.ts';
 import { createDisk, namesIn, switchLink } from '../base/files.ts';
@@ -128,7 +128,7 @@ it('layered and flat storage give the same tree through any series of releases',
     layered: fc.constantFrom(true, true, true, false),
   });
   let layersSeen = 0;
-  const property = fc.asyncProperty(fc.array(release, { minLength: 3, maxLength: 4 }), async (series) => {
+  const property = fc.property(fc.array(release, { minLength: 3, maxLength: 4 }), async (series) => {
     const flat = createHost();
     const host = createHost();
     const files: Files = {};

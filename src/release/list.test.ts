@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { ClusterError } from '../errors.ts';
 import { writeServiceTree } from '../services/testing/service-tree.ts';
@@ -79,7 +79,7 @@ describe('the list of a release', () => {
     expect(() => decodeList(bytes, forge([file('b')])[1])).toThrow(expect.objectContaining({ code: 'verify-failed' }));
   });
 
-  it('gets a clear answer whatever its records are', () => {
+  it('gets a clear answer whatever its records are', async () => {
     const [good] = forge([dir('a'), file('a/b'), link('c', 'a')]);
     const { records } = decodeList(good, forge([dir('a'), file('a/b'), link('c', 'a')])[1]);
     const edit = fc.tuple(fc.nat(records.length - 1), fc.nat(255), fc.nat(records.length));
@@ -94,6 +94,6 @@ describe('the list of a release', () => {
         expect(thrown).toBeInstanceOf(ClusterError);
       }
     });
-    fc.assert(property, { seed: 1, numRuns: 1_000 });
+    await fc.assert(property, { seed: 1, numRuns: 1_000 });
   });
 });

@@ -116,7 +116,7 @@ export function rangeBelow(entries: ListEntry[], dir: string): { start: number; 
 function findRange(count: number, pathAt: (index: number) => string, dir: string): { start: number; end: number } {
   const firstFrom = (path: string): number => {
     let low = 0;
-    for (let high = count; low < high; ) {
+    for (let high = count; low < high;) {
       const middle = (low + high) >>> 1;
       if (pathAt(middle) < path) low = middle + 1;
       else high = middle;

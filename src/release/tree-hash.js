@@ -298,7 +298,7 @@ export const toRead = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NO
  */
 export function* hashPieces(fd, hash, buffer, bytesMax = Number.POSITIVE_INFINITY, from = null) {
   let size = 0;
-  for (let hasEnded = false; !hasEnded && size < bytesMax; ) {
+  for (let hasEnded = false; !hasEnded && size < bytesMax;) {
     const wanted = Math.min(buffer.length, bytesMax - size);
     let filled = 0;
     while (!hasEnded && filled < wanted) {

@@ -169,9 +169,9 @@ function copyContent(source: number, to: string, left: Copy['left']): void {
   const target = openSync(to, 'wx', mode & 0o777);
   try {
     const buffer = Buffer.allocUnsafe(Math.min(size + 1024, 1 << 20));
-    for (let length = -1; length !== 0 && left.bytes >= 0; ) {
+    for (let length = -1; length !== 0 && left.bytes >= 0;) {
       length = readSync(source, buffer, 0, buffer.length, null);
-      for (let at = 0; at < length; ) at += writeSync(target, buffer, at, length - at);
+      for (let at = 0; at < length;) at += writeSync(target, buffer, at, length - at);
       left.bytes -= length;
     }
   } finally {

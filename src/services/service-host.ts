@@ -43,8 +43,7 @@ export type RunRequest =
   | { verb: 'stop-run'; id: string };
 
 export type SnapshotTaskRequest =
-  | { verb: 'start-snapshot-task'; id: string; task: SnapshotTask }
-  | { verb: 'stop-snapshot-task'; id: string };
+  { verb: 'start-snapshot-task'; id: string; task: SnapshotTask } | { verb: 'stop-snapshot-task'; id: string };
 
 /** From contract 7 on. */
 export type SealRequest = ({ verb: 'seal' } & Seal) | { verb: 'unseal'; move: string };

@@ -34,17 +34,7 @@ export interface UnitStart {
 }
 
 type EventName =
-  | 'plan'
-  | 'started'
-  | 'ended'
-  | 'requested'
-  | 'retiring'
-  | 'marked'
-  | 'held'
-  | 'job'
-  | 'job-stopped'
-  | 'stop'
-  | 'unit';
+  'plan' | 'started' | 'ended' | 'requested' | 'retiring' | 'marked' | 'held' | 'job' | 'job-stopped' | 'stop' | 'unit';
 
 export const eventFile = (events: string, name: EventName): string => join(events, name);
 

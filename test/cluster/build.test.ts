@@ -112,11 +112,19 @@ describe('a build', () => {
     expect(JSON.parse(stdout)).toEqual({
       reply: { healthy: true, incarnation: 'a1' },
       bundled: true,
-      own: { name: 'claudecluster', version: packageVersion, protocol: { min: 1, max: 8 }, node: '>=20.19' },
+      own: { name: 'claudecluster', version: packageVersion, protocol: { min: 1, max: 8 }, node: '>=24' },
       revision: '9223372036854775807',
       services: ['AgentService', 'ClusterService', 'WorkerService'].map((name) => `claudecluster.v1.${name}`),
     });
     expect((await run(process.execPath, [join(alone, 'guard.js')])).stdout).toBe('function\n');
+  });
+
+  it.each([
+    ['22.24.0', { code: 1, stdout: '', stderr: expect.stringMatching(/22\.24\.0 is too old.*\n +next: +install/) }],
+    ['24.0.0', { code: 0 }],
+  ])('starts only on the Node.js of the packages or a newer one: %s', async (value, expected) => {
+    const pretend = `data:text/javascript,Object.defineProperty(process.versions, 'node', { value: '${value}' })`;
+    expect(await exitOf(['--import', pretend, join(repo, 'dist/index.js')])).toMatchObject(expected);
   });
 
   it('has the same hash from another directory, under another umask, at another time', async () => {
@@ -234,7 +242,7 @@ describe('write-version', () => {
     const second = JSON.parse((await run(process.execPath, [script('write-version.js'), dir], { cwd: '/' })).stdout);
     expect(second.buildHash).toBe(first.buildHash);
     expect(await readVersion(dir)).toEqual(second);
-    expect(second).toMatchObject({ version: packageVersion, protocol: { min: 1, max: 8 }, node: '>=20.19' });
+    expect(second).toMatchObject({ version: packageVersion, protocol: { min: 1, max: 8 }, node: '>=24' });
     expect(second.gitCommit).toMatch(/^[0-9a-f]{7,40}$/);
     expect(readdirSync(dir).filter((name) => name.endsWith('.tmp'))).toEqual([]);
   });

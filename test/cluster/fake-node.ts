@@ -68,7 +68,7 @@ const stamp = {
 };
 
 /** Options that bundle the guard or another program into one file. */
-const bundling = { bundle: true, platform: 'node', format: 'cjs', target: 'node20' } as const;
+const bundling = { bundle: true, platform: 'node', format: 'cjs', target: 'node24' } as const;
 const guardText =
   buildSync({
     ...bundling,

@@ -20,7 +20,7 @@ import { channelCredentials, type Tls } from '../../src/api/tls.ts';
 import { openTransferPipe } from '../../src/api/transfer-client.ts';
 import type { UpdateEvent } from '../../src/cluster/update/record.ts';
 import { ClusterError } from '../../src/errors.ts';
-import { createFixture, type Fixture, health, tlsFor } from '../support/grpc-fixture.ts';
+import { byName, createFixture, type Fixture, health, tlsFor } from '../support/grpc-fixture.ts';
 import { freePorts } from '../support/ports.ts';
 import { alive } from '../support/processes.ts';
 
@@ -102,7 +102,7 @@ describe('mutual TLS (P9)', () => {
     const { address } = await fixture.serve();
     const other = await tlsFor({ ...fixture.ca, clusterId: 'c2' }, 'node', 'n1');
     // Disable the client's own check, which would fail before the server's check runs.
-    const careless = new Client(address, channelCredentials({ ...other, identity: fixture.node.identity }));
+    const careless = new Client(address, channelCredentials({ ...other, identity: fixture.node.identity }), byName);
     closers.push(() => careless.close());
     const method = loadProto().agent.HealthCheck;
     const refused = await new Promise((resolve) => {
@@ -311,7 +311,7 @@ describe('errors', () => {
       [() => channel.unary(proto.cluster.ListReleases, { limit: 1 }, limits), 'internal'],
     ];
     for (const [call, code] of hostile) await expect(call()).rejects.toMatchObject({ code });
-    const garbage = new Client(address, channelCredentials(fixture.node));
+    const garbage = new Client(address, channelCredentials(fixture.node), byName);
     closers.push(() => garbage.close());
     const answer = await new Promise((resolve) => {
       const bytes = Buffer.from('ffffffffffffffffffff01', 'hex');

@@ -5,7 +5,7 @@
 import { spawnSync } from 'node:child_process';
 import { lstatSync, readdirSync, readFileSync, readlinkSync, realpathSync } from 'node:fs';
 import { join, posix } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { orElse } from '../../src/base/files.ts';
 import { ClusterError } from '../../src/errors.ts';
@@ -75,7 +75,7 @@ it('random layers fold into the tree that umoci unpacks', { timeout: 900_000 }, 
   const numRuns = Number(process.env.FOLD_RUNS ?? 300);
   const dir = join(tempDir('umoci'), 'case');
   let compared = 0;
-  const property = fc.asyncProperty(layers, async (random) => {
+  const property = fc.property(layers, async (random) => {
     removeDir(dir);
     const layout = writeImage(join(dir, 'layout'), imageWith([base, ...random, { server: '#!' }]), 'layout');
     const theirs = join(dir, 'root');
@@ -101,6 +101,6 @@ it('random layers fold into the tree that umoci unpacks', { timeout: 900_000 }, 
     }
     compared += 1;
   });
-  await fc.assert(property, { seed: Number(process.env.FOLD_SEED ?? 1), numRuns, includeErrorInReport: true });
+  await fc.assert(property, { seed: Number(process.env.FOLD_SEED ?? 1), numRuns });
   expect(compared).toBeGreaterThan(numRuns / 2);
 });

@@ -4,7 +4,7 @@ import { createHash, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import * as fs from 'node:fs';
 import { dirname, join } from 'node:path';
-import { Duplex, PassThrough } from 'node:stream';
+import { type Duplex, duplexPair } from 'node:stream';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { systemClock } from '../../src/adapters/system-clock.ts';
 import { createMoveRelay } from '../../src/agent/services/commands/move-relay.ts';
@@ -369,8 +369,11 @@ describe('the stream of a pass', () => {
       openMovingData(from, { service: 'shop', sender: id }, { tls, proto, signal });
     return { source, target, task, sender, open };
   }
-  const sending = (frame: Buffer): Duplex =>
-    Duplex.from({ readable: new PassThrough().end(frame), writable: new PassThrough().resume() });
+  function sending(frame: Buffer): Duplex {
+    const [near, far] = duplexPair();
+    far.end(frame).resume();
+    return near;
+  }
 
   it('is only for the target of a task that the leader has started, and only once', async () => {
     const { source, target, task, sender, open } = await offer();

@@ -453,7 +453,7 @@ describe('the proxy after a fault', () => {
     writeProxyFiles(proxy.host);
     const lock = new URL('../../src/base/lock.ts', import.meta.url);
     const script = `(await import('${lock}')).tryLock('lock', 'x'); process.kill(process.pid, 'SIGKILL')`;
-    spawnSync(process.execPath, ['--import', import.meta.resolve('tsx'), '--input-type=module', '-e', script], {
+    spawnSync(process.execPath, ['--input-type=module', '-e', script], {
       cwd: proxy.host.dir,
     });
     expect(readdirSync(proxy.host.dir)).toContain('lock');

@@ -225,7 +225,7 @@ it('a full store accepts writes again after compaction, and loses no acknowledge
   const value = 'x'.repeat(1_000_000);
   /** Writes until a write fails. Returns the revision of the last acknowledged write. */
   const fill = async (): Promise<number> => {
-    for (let modRevision = 0; ; ) {
+    for (let modRevision = 0; ;) {
       try {
         const done = await store.txn(
           [{ key: '/full', modRevision }],

@@ -16,7 +16,7 @@ describe('a long-lived wait loop', () => {
       bundle: true,
       platform: 'node',
       format: 'cjs',
-      target: 'node20',
+      target: 'node24',
     });
   });
 

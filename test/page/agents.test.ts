@@ -12,7 +12,7 @@ import { Client } from '@modelcontextprotocol/client';
 import type { JsonRpcResponse } from '@modelcontextprotocol/ext-tasks/client';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { parse } from 'yaml';
-import { inspectorFile, simulationNode } from '../../scripts/lib/setup.js';
+import { inspectorFile } from '../../scripts/lib/setup.js';
 import type { UpdatePlan } from '../../src/cluster/update/request.ts';
 import { makeBuild } from '../support/builds.ts';
 import { repoRoot, spawnCli } from '../support/cli.ts';
@@ -176,7 +176,7 @@ describe('MCP over HTTP', () => {
     const failures = fileURLToPath(new URL('conformance.yaml', import.meta.url));
     const argv = [main, 'server', '--url', plain, '--expected-failures', failures];
     const { code, output } = await new Promise<{ code: number; output: string }>((done) => {
-      execFile(simulationNode(), argv, { cwd: work, timeout: 120_000 }, (error, stdout, stderr) =>
+      execFile(process.execPath, argv, { cwd: work, timeout: 120_000 }, (error, stdout, stderr) =>
         done({ code: error === null ? 0 : 1, output: stdout + stderr }),
       );
     });
@@ -187,7 +187,7 @@ describe('MCP over HTTP', () => {
     const { file } = await certified('inspected');
     const server = [process.execPath, join(repoRoot, 'dist/index.js'), 'mcp', '-e', `CLAUDECLUSTER_CONFIG=${file}`];
     const inspect = async (...argv: string[]) => {
-      const { stdout } = await promisify(execFile)(simulationNode(), [inspectorFile, '--cli', ...server, ...argv], {
+      const { stdout } = await promisify(execFile)(process.execPath, [inspectorFile, '--cli', ...server, ...argv], {
         cwd: work,
       });
       return JSON.parse(stdout);

@@ -2,7 +2,7 @@
  * Generators for fast-check: observations from plausible to hostile, and records that legal transitions can produce.
  */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { NodeObservation, Observation } from '../../src/cluster/update/observation.ts';
 import { defaultOptions, type UpdateOptions } from '../../src/cluster/update/options.ts';
 import { newRecord } from '../../src/cluster/update/preflight.ts';

@@ -3,7 +3,7 @@
  * the update ends with a correct record. A failure prints its commands, which you can paste into a scenario file.
  */
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { NodeTask, UpdateRecord } from '../../src/cluster/update/record.ts';
 import { isEnded } from '../../src/rollout/record.ts';
@@ -149,8 +149,8 @@ function expectedRelease(record: UpdateRecord, nodeId: string): string | null {
 }
 
 describe('random scenarios', { timeout: propertyTimeoutMs }, () => {
-  it('never take two voters out of service, end once the faults stop, and leave a correct record', () => {
-    fc.assert(
+  it('never take two voters out of service, end once the faults stop, and leave a correct record', async () => {
+    await fc.assert(
       fc.property(beginning, fc.array(happening, { maxLength: 60 }), (begin, happenings) => {
         const scenario = openScenario();
         const lines: string[] = [];

@@ -40,7 +40,7 @@ export function spawnCli(args: string[], options: CliOptions = {}): ChildProcess
     cwd: options.cwd ?? repoRoot,
     env: {
       ...process.env,
-      // Test clusters trust only their own CAs, and loading further ones triples the start time of Node.js 20.
+      // Test clusters trust only their own CAs, and loading further ones slows down each start.
       NODE_EXTRA_CA_CERTS: undefined,
       // Builds of `dev up` inherit it, so a test without a mirror of its own fails instead of reaching the internet.
       NODEJS_ORG_MIRROR: 'file:///no-mirror',

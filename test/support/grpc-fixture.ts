@@ -245,3 +245,6 @@ export async function createFixture(): Promise<Fixture> {
     },
   };
 }
+
+/** Options for a plain gRPC client. It would send the IP address as the server name, which Node.js refuses. */
+export const byName = { 'grpc.ssl_target_name_override': 'localhost' };

@@ -1,4 +1,3 @@
-import { webcrypto } from 'node:crypto';
 import { type Ca, issueCert } from '../../src/api/ca.ts';
 
 /** Issues a certificate with any number of URIs, which the product never does. */
@@ -13,7 +12,7 @@ export async function certificateWith(ca: Ca, uris: string[]): Promise<{ certPem
     subject: 'CN=odd',
     issuer: new x509.X509Certificate(ca.certPem).subject,
     publicKey: new x509.X509Certificate(certPem).publicKey,
-    signingKey: await webcrypto.subtle.importKey('pkcs8', body, algorithm, false, ['sign']),
+    signingKey: await crypto.subtle.importKey('pkcs8', body, algorithm, false, ['sign']),
     signingAlgorithm: algorithm,
     notBefore: new Date(Date.now() - 3_600_000),
     notAfter: new Date(Date.now() + 86_400_000),

@@ -43,8 +43,13 @@ function connect(options: ProbeOptions): KvClient[] {
   };
   const { ca, key, cert } = options.tls;
   const credentials = grpc.credentials.createSsl(readFileSync(ca), readFileSync(key), readFileSync(cert));
-  // A member that restarts is dialled again soon; the library's default waits for seconds.
-  const channel = { 'grpc.initial_reconnect_backoff_ms': 100, 'grpc.max_reconnect_backoff_ms': 500 };
+  const channel = {
+    // A member that restarts is dialled again soon; the library's default waits for seconds.
+    'grpc.initial_reconnect_backoff_ms': 100,
+    'grpc.max_reconnect_backoff_ms': 500,
+    // Node.js refuses an IP address as the server name. Every member's certificate has this name.
+    'grpc.ssl_target_name_override': 'localhost',
+  };
   return options.endpoints.map((address) => new loaded.etcdserverpb.KV(address, credentials, channel));
 }
 
@@ -145,7 +150,7 @@ async function countLost(clients: KvClient[], options: ProbeOptions, acknowledge
   const found = new Set<string>();
   const end = Buffer.from(keyOf(options.prefix, acknowledged + 1));
   let from = Buffer.from(keyOf(options.prefix, 0));
-  for (let more = true, failures = 0; more; ) {
+  for (let more = true, failures = 0; more;) {
     const client = clients[failures % clients.length];
     if (client === undefined) throw new Error('no endpoint');
     try {
@@ -215,7 +220,7 @@ async function main(options: ProbeOptions): Promise<void> {
   for (const client of clients) client.close();
   // The report is large after a long outage, and disconnecting before it is sent would lose it.
   const ended: ProbeToParent = { kind: 'ended', report };
-  process.send?.(ended, undefined, undefined, () => process.disconnect());
+  process.send?.(ended, undefined, undefined, () => process.disconnect?.());
 }
 
 await main(JSON.parse(process.argv[2] ?? '{}') as ProbeOptions);

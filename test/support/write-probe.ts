@@ -42,9 +42,7 @@ export interface ProbeReport {
 }
 
 export type ProbeToParent =
-  | { kind: 'writing' }
-  | { kind: 'report'; report: ProbeReport }
-  | { kind: 'ended'; report: ProbeReport };
+  { kind: 'writing' } | { kind: 'report'; report: ProbeReport } | { kind: 'ended'; report: ProbeReport };
 
 export interface WriteProbe {
   /** Returns the results so far. */
@@ -91,8 +89,7 @@ export async function startWriteProbe(
   const main = fileURLToPath(new URL('./write-probe-main.ts', import.meta.url));
   const child = fork(main, [JSON.stringify(all)], {
     ...(execPath === undefined ? {} : { execPath }),
-    // Addresses are IPs on purpose.
-    execArgv: ['--disable-warning=DEP0123', ...withoutLongPauses, '--import', 'tsx'],
+    execArgv: withoutLongPauses,
     detached: true, // Ctrl-C reaches only the parent; the child exits with it
     stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
   });

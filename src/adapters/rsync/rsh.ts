@@ -46,14 +46,12 @@ async function drained(output: Readable, stdout: Writable): Promise<void> {
 
 async function bridge(pipe: BytePipe, { stdin, stdout, stderr, signals }: Streams, endMs: number): Promise<number> {
   let timer: NodeJS.Timeout | undefined;
-  let giveUp = (): void => {};
-  const gaveUp = new Promise<never>((_, reject) => {
-    giveUp = () => {
-      pipe.input.destroy();
-      pipe.output.destroy();
-      reject(new ClusterError('transfer-failed', 'rsync disconnected', { next: 'try again' }));
-    };
-  });
+  const { promise: gaveUp, reject } = Promise.withResolvers<never>();
+  const giveUp = (): void => {
+    pipe.input.destroy();
+    pipe.output.destroy();
+    reject(new ClusterError('transfer-failed', 'rsync disconnected', { next: 'try again' }));
+  };
   // rsync closed a pipe, so it has finished or died. If it has finished, the server's result follows shortly.
   const closing = (): void => {
     timer ??= setTimeout(giveUp, endMs);

@@ -164,7 +164,7 @@ function isFileOrDevice({ fd, isTTY }: OutputStream): boolean {
 
 function writeAll(fd: number, chunk: string | Uint8Array): void {
   const bytes = Buffer.from(chunk);
-  for (let at = 0; at < bytes.length; ) at += writeSync(fd, bytes, at);
+  for (let at = 0; at < bytes.length;) at += writeSync(fd, bytes, at);
 }
 
 function syncFile(fd: number): void {

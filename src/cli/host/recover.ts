@@ -317,7 +317,7 @@ function openSource({ file, key }: { file: string; key?: string | undefined }): 
 async function writeChunks(file: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
   const fd = openSync(file, 'w', 0o600);
   try {
-    for await (const chunk of chunks) for (let at = 0; at < chunk.length; ) at += writeSync(fd, chunk, at);
+    for await (const chunk of chunks) for (let at = 0; at < chunk.length;) at += writeSync(fd, chunk, at);
     fsyncSync(fd);
   } catch (cause) {
     const seen = asClusterError(cause).message;

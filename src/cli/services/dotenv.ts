@@ -24,7 +24,7 @@ const quotedValue = /^[^\S\n]*(['"`])(?:\\\1|(?!\1).)*\1[^\S\n]*(?:#[^\n]*)?(?=\
 export function parseDotenv(file: string): DotenvEntry[] {
   const text = file.replace(/\r\n?/g, '\n');
   const entries: DotenvEntry[] = [];
-  for (let at = 0, line = 1; at < text.length; ) {
+  for (let at = 0, line = 1; at < text.length;) {
     const { length, entry } = readEntry(text.slice(at), line);
     if (entry !== undefined) entries.push(entry);
     line += text.slice(at, at + length).split('\n').length;

@@ -86,7 +86,7 @@ export async function followLogs(
   const read = async (host: Host): Promise<void> => {
     const { nodeId } = host;
     try {
-      for (let more = true; more && !signal.aborted && waiting.lines.length < maxWaitingLines; ) {
+      for (let more = true; more && !signal.aborted && waiting.lines.length < maxWaitingLines;) {
         const cursor = cursors.get(nodeId);
         const from = cursor ? { cursor } : { sinceMs: Math.ceil(clock.nowMs() - startedMs) + (request.sinceMs ?? 0) };
         const page = await readPage(session, host, { ...query, ...from, limit: pageLines }, cursors);

@@ -143,7 +143,7 @@ export function createLink(deps: LinkDeps): Link {
   return {
     async run(signal) {
       let last: string | undefined;
-      for (let failed = 0; !signal.aborted; ) {
+      for (let failed = 0; !signal.aborted;) {
         const servedBy = await dialer.follow(last, signal);
         asked.open();
         if (signal.aborted) return;

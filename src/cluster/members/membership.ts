@@ -297,7 +297,7 @@ function nodeInfoOf(of: NodeFacts, nowMs: number): NodeInfo {
   const live = record && heartbeatRecord && lastSeenMsAgo !== null && lastSeenMsAgo <= staleMs ? record : null;
   const known = record ?? member;
   const approved = member?.approved ?? false;
-  // This runs for every node at every read. Node.js 20 needs a hundred times as long for `{ ...common, more }`.
+  // This runs for every node at every read, so it builds one object and spreads none.
   const info: NodeInfo = {
     nodeId,
     address: known?.address ?? '',

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { anyObservation, propertyRuns, propertyTimeoutMs } from '../../../test/scenarios/arbitraries.ts';
 import { createNode, observe, type World } from '../../../test/scenarios/world.ts';
@@ -46,8 +46,8 @@ describe('quorum', () => {
 
   it('is safe only if more than half of all voters are healthy without the one that stops', {
     timeout: propertyTimeoutMs,
-  }, () => {
-    fc.assert(
+  }, async () => {
+    await fc.assert(
       fc.property(anyObservation, fc.constantFrom('n1', 'n2', 'n3', null), (observation, nodeId) => {
         const view = quorumWithout(observation, nodeId);
         const others = observation.peers.filter(

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { anyObservation, anyRecord, propertyRuns, propertyTimeoutMs } from '../../../test/scenarios/arbitraries.ts';
 import { openScenario, runLine } from '../../../test/scenarios/runner.ts';
@@ -50,8 +50,10 @@ function expectLawful(record: UpdateRecord, workersBefore: number): void {
   expect(record.reservation).toBe(voters[0]?.nodeId ?? null);
 }
 
-function check(property: (observation: Observation, record: UpdateRecord, step: UpdateStep) => void): void {
-  fc.assert(
+async function check(
+  property: (observation: Observation, record: UpdateRecord, step: UpdateStep) => void,
+): Promise<void> {
+  await fc.assert(
     fc.property(anyObservation, anyRecord, (observation, record) =>
       property(observation, record, plan(observation, record)),
     ),
@@ -60,8 +62,8 @@ function check(property: (observation: Observation, record: UpdateRecord, step: 
 }
 
 describe('the planner, for any observation,', { timeout: propertyTimeoutMs }, () => {
-  it('never throws, does not modify its input, and is deterministic', () => {
-    fc.assert(
+  it('never throws, does not modify its input, and is deterministic', async () => {
+    await fc.assert(
       fc.property(anyObservation, anyRecord, (observation, record) => {
         const step = plan(freeze(observation), freeze(record));
         expect(plan(structuredClone(observation), structuredClone(record))).toEqual(step);
@@ -71,8 +73,8 @@ describe('the planner, for any observation,', { timeout: propertyTimeoutMs }, ()
     );
   });
 
-  it('gives every wait a reason, the current state and a time limit', () => {
-    check((_observation, _record, step) => {
+  it('gives every wait a reason, the current state and a time limit', async () => {
+    await check((_observation, _record, step) => {
       if (step.kind !== 'await') return;
       expect(step.waiting.what).not.toBe('');
       expect(step.waiting.code).not.toBe('unknown');
@@ -84,16 +86,16 @@ describe('the planner, for any observation,', { timeout: propertyTimeoutMs }, ()
     });
   });
 
-  it('gives every failure a node, what was seen and wanted, and a next action (P8)', () => {
-    check((_observation, _record, step) => {
+  it('gives every failure a node, what was seen and wanted, and a next action (P8)', async () => {
+    await check((_observation, _record, step) => {
       if (!('failure' in step)) return;
       const { nodeId, seen, wanted, next } = step.failure;
       for (const text of [nodeId, seen, wanted, next]) expect(text).not.toBe('');
     });
   });
 
-  it('takes a voter out of service only if the other voters form a quorum (P1)', () => {
-    check((observation, record, step) => {
+  it('takes a voter out of service only if the other voters form a quorum (P1)', async () => {
+    await check((observation, record, step) => {
       if (step.kind !== 'drain' && step.kind !== 'activate') return;
       const { phase } = currentTask(record, step.nodeId);
       // A repeated drain or activation takes no further node out of service.
@@ -104,8 +106,8 @@ describe('the planner, for any observation,', { timeout: propertyTimeoutMs }, ()
     });
   });
 
-  it('touches no second node while a voter is in flight, and no voter while a worker is (P1)', () => {
-    check((_observation, record, step) => {
+  it('touches no second node while a voter is in flight, and no voter while a worker is (P1)', async () => {
+    await check((_observation, record, step) => {
       const flying = flyingIn(record);
       const [first] = flying;
       if (first === undefined) return;
@@ -120,8 +122,8 @@ describe('the planner, for any observation,', { timeout: propertyTimeoutMs }, ()
     });
   });
 
-  it('commits only a node that is stable or has already committed (P4)', () => {
-    check((observation, record, step) => {
+  it('commits only a node that is stable or has already committed (P4)', async () => {
+    await check((observation, record, step) => {
       if (step.kind !== 'commit') return;
       const task = currentTask(record, step.nodeId);
       const node = observation.nodes.find((one) => one.nodeId === step.nodeId);
@@ -132,8 +134,8 @@ describe('the planner, for any observation,', { timeout: propertyTimeoutMs }, ()
     });
   });
 
-  it('causes only legal transitions for any outcome, and never puts a second voter in flight', () => {
-    check((observation, record, step) => {
+  it('causes only legal transitions for any outcome, and never puts a second voter in flight', async () => {
+    await check((observation, record, step) => {
       if (step.kind === 'await') return;
       const before = flyingIn(record).length;
       const intended: Change<UpdateRecord> = recordIntent(freeze(record), step, observation);
@@ -146,8 +148,8 @@ describe('the planner, for any observation,', { timeout: propertyTimeoutMs }, ()
     });
   });
 
-  it('can continue from the record after every step', () => {
-    check((observation, record, step) => {
+  it('can continue from the record after every step', async () => {
+    await check((observation, record, step) => {
       if (step.kind === 'await') return;
       const intended = recordIntent(record, step, observation).record;
       expect(() => plan(observation, intended)).not.toThrow();
@@ -158,8 +160,8 @@ describe('the planner, for any observation,', { timeout: propertyTimeoutMs }, ()
     });
   });
 
-  it('stages at least one node per staging step, within the concurrency limit', () => {
-    check((_observation, record, step) => {
+  it('stages at least one node per staging step, within the concurrency limit', async () => {
+    await check((_observation, record, step) => {
       if (step.kind !== 'stage') return;
       expect(step.nodes.length).toBeGreaterThan(0);
       expect(step.nodes.length).toBeLessThanOrEqual(record.options.stageConcurrency);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { anyObservation, propertyRuns, propertyTimeoutMs } from '../../../test/scenarios/arbitraries.ts';
 import { record as aRecord } from '../../../test/scenarios/sample-record.ts';
@@ -139,8 +139,8 @@ describe('preflight', () => {
 
   it('never throws, and says in every refusal what was seen, wanted, and what to do (P8)', {
     timeout: propertyTimeoutMs,
-  }, () => {
-    fc.assert(
+  }, async () => {
+    await fc.assert(
       fc.property(anyObservation, fc.boolean(), (observation, acceptDowntime) => {
         const options = { ...defaultOptions, acceptDowntime };
         for (const { seen, wanted, next } of preflight({ ...input(), observation, options }).refusals) {
@@ -153,8 +153,8 @@ describe('preflight', () => {
 
   it('allows an update only if the quorum survives the restart of each voter (P1)', {
     timeout: propertyTimeoutMs,
-  }, () => {
-    fc.assert(
+  }, async () => {
+    await fc.assert(
       fc.property(anyObservation, (observation) => {
         if (preflight({ ...input(), observation }).refusals.length > 0) return;
         const all = observation.peers.filter((peer) => peer.kind === 'voter');

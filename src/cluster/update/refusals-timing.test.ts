@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { propertyRuns, propertyTimeoutMs } from '../../../test/scenarios/arbitraries.ts';
 import { commitMarginMs } from '../../rollout/record.ts';
@@ -51,10 +51,10 @@ describe('the check of timing options', () => {
     expect(seenBy({ maxLagEntries: 0 })).toEqual([]);
   });
 
-  it('accepts the options after its own advice is applied', { timeout: propertyTimeoutMs }, () => {
+  it('accepts the options after its own advice is applied', { timeout: propertyTimeoutMs }, async () => {
     const ms = fc.integer({ min: 1, max: 300_000 });
     const some = fc.record({ healthTimeoutMs: ms, stabilizeTimeoutMs: ms, trialMs: ms, rollbackTimeoutMs: ms });
-    fc.assert(
+    await fc.assert(
       fc.property(some, fc.integer({ min: 100, max: 30_000 }), (given, heartbeatMs) => {
         const fixed = { ...defaultOptions, ...given };
         fixed.stabilizeTimeoutMs = Math.max(fixed.stabilizeTimeoutMs, 4 * heartbeatMs);

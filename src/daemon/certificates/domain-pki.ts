@@ -1,5 +1,5 @@
 /** Creates the keys and certificates of domains and proxies (ECDSA P-256). The X.509 library is loaded on first use. */
-import { createHash, createPublicKey, webcrypto } from 'node:crypto';
+import { createHash, createPublicKey } from 'node:crypto';
 import type { Extension } from '@peculiar/x509';
 import { importKey, keyAlgorithm, loadX509, newKeys, signingAlgorithm, type X509 } from '../../api/ca.ts';
 import { checkChain } from '../../deploy/domains/certificates/own-certificate.ts';
@@ -49,13 +49,7 @@ async function createCa(name: 'local' | 'peer', validity: Validity): Promise<Vot
   return { id: sha256(certificate).digest('hex').slice(0, 16), certificate, privateKey: keyPem };
 }
 
-async function sign(
-  ca: VoterKey,
-  kind: 'local' | 'peer',
-  name: string,
-  publicKey: webcrypto.CryptoKey,
-  validity: Validity,
-) {
+async function sign(ca: VoterKey, kind: 'local' | 'peer', name: string, publicKey: CryptoKey, validity: Validity) {
   const x509 = await loadX509();
   const issuer = new x509.X509Certificate(ca.certificate);
   const { serverAuth, clientAuth } = x509.ExtendedKeyUsage;
@@ -79,10 +73,10 @@ async function sign(
   return `${certificate.toString('pem')}\n`;
 }
 
-async function importPublicKey(nodeId: string, pem: string): Promise<webcrypto.CryptoKey> {
+async function importPublicKey(nodeId: string, pem: string): Promise<CryptoKey> {
   try {
     const spki = createPublicKey(pem).export({ type: 'spki', format: 'der' });
-    return await webcrypto.subtle.importKey('spki', spki, keyAlgorithm, true, ['verify']);
+    return await crypto.subtle.importKey('spki', spki, keyAlgorithm, true, ['verify']);
   } catch (cause) {
     throw new ClusterError('refused', `the proxy of ${nodeId} has no P-256 public key`, { nodeId }, cause);
   }

@@ -205,7 +205,7 @@ async function retryStartStep<T>(
   waiting: string,
   work: () => Promise<T>,
 ): Promise<T | null> {
-  for (let lastError = ''; !signal.aborted; ) {
+  for (let lastError = ''; !signal.aborted;) {
     try {
       return await work();
     } catch (thrown) {

@@ -64,8 +64,7 @@ export interface ServingFacts extends Pick<Pace, 'overlap' | 'webAtOnce'> {
 
 /** `keepServing` is the number of healthy instances that serve at any time. */
 export type Serving =
-  | { kind: 'no-warning'; keepServing: number }
-  | { kind: 'single-host' | 'all-at-once'; keepServing: 0 };
+  { kind: 'no-warning'; keepServing: number } | { kind: 'single-host' | 'all-at-once'; keepServing: 0 };
 
 /** What a deployment does besides changing its hosts. */
 interface Work {

@@ -25,6 +25,4 @@ export interface Rehearsed extends Findings {
 
 /** 'due' and 'impossible' come with a refusal, and 'skipped' with a note. */
 export type PlannedRehearsal =
-  | Rehearsed
-  | { state: 'due'; nodeId: string }
-  | { state: 'skipped' | 'impossible'; why: string };
+  Rehearsed | { state: 'due'; nodeId: string } | { state: 'skipped' | 'impossible'; why: string };

@@ -205,7 +205,7 @@ function findDueTimes(record: ScheduleRecord, firstMs: number, nowMs: number): {
     latestMs = nextMs;
   }
   const intervalMs = (latestMs - firstMs) / maxCounted;
-  for (let upperMs = nowMs; nextDueMs(record, latestMs) <= nowMs; ) {
+  for (let upperMs = nowMs; nextDueMs(record, latestMs) <= nowMs;) {
     const middleMs = Math.floor((latestMs + upperMs) / 2);
     const foundMs = nextDueMs(record, middleMs);
     if (foundMs <= nowMs) latestMs = foundMs;

@@ -2,7 +2,7 @@
  * No command, and no schedule, destroys or passes over the only copy of recent data, unless its plan has said so.
  * A random user works with the real leaders of two clusters that share a repository. STORIES sets the number of stories.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { type FakeDisk, FakeRepository } from '../../../test/support/fake-repository.ts';
 import { ClusterError } from '../../errors.ts';
@@ -190,7 +190,7 @@ function rethrowUnlessRefused(thrown: unknown): void {
 
 it('no sequence of commands loses the only copy of recent data without saying so', async () => {
   const done = new Set<string>();
-  const holds = fc.asyncProperty(steps, async (all) => {
+  const holds = fc.property(steps, async (all) => {
     const story = new Story();
     await story.deploy(0);
     for (const [command, choice] of [['save', 0], ...all] as const) {
@@ -208,6 +208,6 @@ it('no sequence of commands loses the only copy of recent data without saying so
     expect(story.expiries).not.toContain(false);
     if (story.expiries.length > 0) done.add('retention');
   });
-  await fc.assert(holds, { seed: 77, numRuns: Number(process.env.STORIES ?? 40), unbiased: true });
+  await fc.assert(holds, { seed: 77, numRuns: Number(process.env.STORIES ?? 40), plugins: [fc.unbiased()] });
   expect(done).toEqual(new Set([...commands, 'retention']));
 }, 600_000);

@@ -106,7 +106,7 @@ export async function listOnHost(
   options: RunOptions,
 ): Promise<SnapshotInfo[]> {
   const found = new Map<string, SnapshotInfo>();
-  for (let after: string | undefined; found.size < gatheredSnapshotsMax; ) {
+  for (let after: string | undefined; found.size < gatheredSnapshotsMax;) {
     const task = { ...order, does: 'list', ...(after && { after }) } as const;
     const { snapshots } = await runTask(deps, host, deps.clock.randomId(8), task, options);
     const before = found.size;

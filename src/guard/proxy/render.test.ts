@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { createProxyHost, createTestCa, haproxy, healthz, siteOf } from '../../../test/support/proxy.ts';
 import { defaultProxySettings, type Site } from '../../ports/proxy.ts';
@@ -136,7 +136,7 @@ describe("the proxy's configuration", () => {
   it('is accepted by HAProxy for any valid input', async () => {
     const ca = createTestCa();
     const services = fc.uniqueArray(service, { selector: (one) => one.name, maxLength: 8 });
-    const isAccepted = fc.asyncProperty(settings.map(parseProxySettings), services, async (settings, services) => {
+    const isAccepted = fc.property(settings.map(parseProxySettings), services, async (settings, services) => {
       const host = createProxyHost();
       let peerKey = '';
       for (const { name, site, health, port } of services) {

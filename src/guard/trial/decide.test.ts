@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { decide } from './decide.ts';
 import type { Decision, TrialInput } from './decision.ts';
@@ -468,8 +468,8 @@ describe('for any state of the disk', () => {
     commandRunning: fc.boolean(),
   });
 
-  it('the guard chooses a complete release if one exists (P2)', () => {
-    fc.assert(
+  it('the guard chooses a complete release if one exists (P2)', async () => {
+    await fc.assert(
       fc.property(anyInput, (input) => {
         const { run } = decide(input);
         // Or the plain directory that a conversion had put aside, which ran before.
@@ -479,9 +479,9 @@ describe('for any state of the disk', () => {
     );
   });
 
-  it('a release without starts left does not run if another release exists (P3)', () => {
+  it('a release without starts left does not run if another release exists (P3)', async () => {
     const over = anyInput.filter((input) => input.complete.length > 1);
-    fc.assert(
+    await fc.assert(
       fc.property(over, (input) => {
         const counted = JSON.stringify({ ...progress, bootsUsed: 3 });
         const dist = { kind: 'link', hash: bad, foreign: false } as const;
@@ -501,10 +501,10 @@ describe('for any state of the disk', () => {
 });
 
 describe('the trial file parsers', () => {
-  it('accept only valid files and never throw', () => {
+  it('accept only valid files and never throw', async () => {
     expect(parseTrial(JSON.stringify(trial))).toEqual(trial);
     expect(parseProgress(JSON.stringify(progress))).toEqual(progress);
-    fc.assert(
+    await fc.assert(
       fc.property(fc.oneof(fc.string(), fc.json()), (text) => {
         expect(parseTrial(text)).toBeNull();
         expect(parseProgress(text)).toBeNull();

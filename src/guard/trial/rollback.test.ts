@@ -1,5 +1,5 @@
 /** Tests the choice of the rollback target when releases may be damaged. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { decide } from './decide.ts';
 import type { Decision, TrialInput } from './decision.ts';
@@ -240,8 +240,8 @@ describe('with any combination of damaged releases', () => {
     claimed: fc.boolean(),
   });
 
-  it('a rollback chooses an intact committed release if one exists, and never hashes a tree twice', () => {
-    fc.assert(
+  it('a rollback chooses an intact committed release if one exists, and never hashes a tree twice', async () => {
+    await fc.assert(
       fc.property(anything, ({ damaged, missing, committed, bak, claimed: isClaimed }) => {
         const complete = [bad, ...all].filter((hash) => !missing.includes(hash));
         const distBak = bak === null ? null : { hash: bak };

@@ -45,15 +45,11 @@ export function compressionOf(extent: Extent): string | null {
 }
 
 function createDecompressor(name: string, compression: string): Transform {
-  const { createZstdDecompress } = zlib as { createZstdDecompress?(options: object): Transform };
   const options = { chunkSize: chunkBytes };
   if (compression === 'gzip') return zlib.createGunzip(options);
-  if (compression === 'zstd' && createZstdDecompress) return createZstdDecompress(options);
-  const newerNode = compression === 'zstd' ? 'use Node.js 22.15 or newer, or ' : '';
+  if (compression === 'zstd') return zlib.createZstdDecompress(options);
   const message = `${name} is compressed with ${compression}, which Node.js ${process.versions.node} cannot read`;
-  throw new ClusterError('release-invalid', message, {
-    next: `${newerNode}export the image with gzip or without compression`,
-  });
+  throw new ClusterError('release-invalid', message, { next: 'export the image with gzip or without compression' });
 }
 
 async function* storedChunks(extent: Extent, onStored?: OnChunk): AsyncGenerator<Buffer, void> {
@@ -76,7 +72,7 @@ function zstdFrameBytes(extent: Extent, start: number): number {
   const dictionaryBytes = [0, 1, 2, 4][flags & 3] ?? 0;
   const sizeBytes = [1 - windowBytes, 2, 4, 8][flags >> 6] ?? 0;
   const checksumBytes = flags & 4;
-  for (let length = 5 + windowBytes + dictionaryBytes + sizeBytes; ; ) {
+  for (let length = 5 + windowBytes + dictionaryBytes + sizeBytes; ;) {
     const block = readPart(extent, start + length, 3).readUIntLE(0, 3);
     // An interrupted download may end in zeros, which would be countless empty blocks.
     if (block === 0 && readPart(extent, start + length, 64).every((byte) => byte === 0)) throw new RangeError('zeros');
@@ -90,7 +86,7 @@ async function* plainChunks(extent: Extent, onStored?: OnChunk): AsyncGenerator<
   const compression = compressionOf(extent);
   if (compression === null) return yield* storedChunks(extent, onStored);
   // Node.js stops after one frame of zstd, and Podman's zstd:chunked has one for each file.
-  for (let at = 0; at < extent.size; ) {
+  for (let at = 0; at < extent.size;) {
     const decompressor = createDecompressor(extent.name, compression);
     try {
       const size = compression === 'zstd' ? zstdFrameBytes(extent, at) : extent.size;

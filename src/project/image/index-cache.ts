@@ -68,7 +68,7 @@ function readIndex(file: string, key: string): IndexEntry[] | null {
   const checksum = createHash('sha256').update(key).update(lines).digest();
   if (!checksum.equals(bytes.subarray(-checksumBytes))) return null;
   const entries: IndexEntry[] = [];
-  for (let at = 0; at < lines.length; ) {
+  for (let at = 0; at < lines.length;) {
     const end = lines.indexOf('\n', at);
     entries.push(...JSON.parse(lines.toString('latin1', at, end)));
     at = end + 1;

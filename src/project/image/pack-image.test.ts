@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { generateKeyPairSync, randomBytes } from 'node:crypto';
 import * as fs from 'node:fs';
 import { join } from 'node:path';
-import zlib, { gzipSync } from 'node:zlib';
+import { gzipSync } from 'node:zlib';
 import { describe, expect, it } from 'vitest';
 import {
   addBlob,
@@ -96,12 +96,11 @@ describe("an image's archive", () => {
     expect(shown(await pack(Buffer.concat([link, archiveOf(files)])))).toEqual(['a 1 644']);
   });
 
-  it('may have several zstd frames in a layer, or else names the Node.js that reads them', async () => {
+  it('may have several zstd frames in a layer', async () => {
     // Each frame has one uncompressed block of 512 bytes, and a skippable frame follows it.
     const frame = (block: string): string => `28b52ffd0000011000${block}502a4d180100000000`;
     const compress = (tar: Buffer): Buffer => Buffer.from(tar.toString('hex').replace(/.{1024}/g, frame), 'hex');
-    if ('createZstdDecompress' in zlib) expect(await hashOf({ ...image, compress })).toBe(await hashOf(image));
-    else expect(await refusalOf({ ...image, compress })).toMatch(/zstd.*Node.js 22.15.*gzip/);
+    expect(await hashOf({ ...image, compress })).toBe(await hashOf(image));
   });
 
   it("provides the image for the hosts' architecture", async () => {

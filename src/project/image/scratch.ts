@@ -20,7 +20,7 @@ export class Scratch {
   append(chunk: Buffer): void {
     try {
       this.fd ??= this.create();
-      for (let at = 0; at < chunk.length; ) at += writeSync(this.fd, chunk, at, chunk.length - at, this.size + at);
+      for (let at = 0; at < chunk.length;) at += writeSync(this.fd, chunk, at, chunk.length - at, this.size + at);
       this.size += chunk.length;
     } catch (thrown) {
       const detail = {

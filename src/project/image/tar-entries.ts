@@ -57,7 +57,7 @@ export const isTarHeader = (header: Buffer): boolean => header.length === blockB
 
 /** Each record is "LENGTH KEY=VALUE\n". Returns false if one is malformed. */
 function addPaxRecords(bytes: Buffer, fields: Map<string, string>): boolean {
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const space = bytes.indexOf(' ', at);
     const equals = bytes.indexOf('=', space);
     const end = at + Number(bytes.toString('latin1', at, space));

@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterAll, expect, it } from 'vitest';
 import { writeProject } from '../../../test/support/project.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
@@ -52,7 +52,7 @@ it('the source has the files that git would add, for any patterns', async () => 
   const bodies = ['f', '/f', 'b', 'b/', 'f/', 'c/f', 'c/*', 'c/**', '**/b', '*.log', '*', '*/', '/c/ ', 'c/**/h', '?'];
   const pattern = fc.tuple(fc.constantFrom('', '!'), fc.constantFrom(...bodies)).map((parts) => parts.join(''));
   const files = fc.array(fc.array(pattern, { maxLength: 3 }), { minLength: dirs.length, maxLength: dirs.length });
-  const property = fc.asyncProperty(files, async (patterns) => {
+  const property = fc.property(files, async (patterns) => {
     for (const [index, at] of dirs.entries())
       writeFileSync(join(dir, at, '.gitignore'), patterns[index]?.join('\n') ?? '');
     const wanted = git(dir, 'ls-files', '-z', '--others', '--exclude-standard').split('\0');

@@ -1,6 +1,6 @@
 /** Gives the links of a project targets that hold on a host. */
 import { existsSync, readlinkSync } from 'node:fs';
-import nativePath, { join, type PlatformPath, posix } from 'node:path';
+import nativePath, { join, posix } from 'node:path';
 import { ClusterError } from '../../errors.ts';
 import { hostDirectories } from '../../release/tree-hash.js';
 import { visible } from '../manifest/field-types.ts';
@@ -27,7 +27,7 @@ export function portableTarget(
   roots: [string, ...string[]],
   path: string,
   written: string,
-  native: PlatformPath = nativePath,
+  native: typeof posix = nativePath,
 ): string | null {
   const slashed = written.replaceAll(native.sep, '/');
   // The target of a junction is always absolute.

@@ -74,7 +74,7 @@ export function checkNetlifyFile(dir: string, path: string, manifest: Manifest):
 export function findNetlifyFilesAbove(project: string): string[] {
   const top = findRepository(project) ?? dirname(project);
   const paths: string[] = [];
-  for (let dir = project; dir !== top; ) {
+  for (let dir = project; dir !== top;) {
     dir = dirname(dir);
     const table = readToml(dir, netlifyFile);
     const published = join(dir, textAt(table, 'build.base') ?? '', textAt(table, 'build.publish') ?? '');

@@ -32,7 +32,7 @@ function exists(dir: string, path: string): boolean {
   // A link may lead to a file that only the hosts have.
   if (!path.includes('*')) return orElse(() => lstatSync(join(dir, path)), null) !== null;
   const [first = '', ...rest] = path.split('/');
-  const pattern = new RegExp(`^${first.replace(/[.+]/g, '\\$&').replace(/\*+/g, '.*')}$`);
+  const pattern = new RegExp(`^${first.split(/\*+/).map(RegExp.escape).join('.*')}$`);
   const names = orElse(() => readdirSync(dir), []).filter((name) => pattern.test(name));
   return names.some((name) => exists(join(dir, name), rest.join('/')));
 }

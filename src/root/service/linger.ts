@@ -81,7 +81,7 @@ export async function serveAndLinger(deps: LingerDeps): Promise<boolean> {
     );
   const watchers = owner === undefined ? watchAll() : asOwner(owner, watchAll);
   try {
-    for (const untilMs = clock.nowMs() + lingerMs; clock.nowMs() < untilMs; ) {
+    for (const untilMs = clock.nowMs() + lingerMs; clock.nowMs() < untilMs;) {
       changed = new AbortController();
       if (!(await serve())) return false;
       if (await workAhead()) continue;

@@ -61,7 +61,10 @@ function setUp() {
   };
   const releases = { ...noReleaseWork, verify: async () => {}, hash: async () => {} };
   const plain = createSystemdGuard(hostPaths(root), paths, releases, systemctl);
-  const watcher = withReplicas({ ...plain, clock: { ...plain.clock, sleep: () => new Promise(setImmediate) } });
+  const watcher = withReplicas({
+    ...plain,
+    clock: { ...plain.clock, sleep: () => new Promise((done) => setImmediate(done)) },
+  });
   const queue = withQueueGuard(watcher, () => {});
   const start = (stopMs = 5_000): Promise<void> => {
     const release = addServiceRelease(paths.base, { v: 2, domain: ['shop.test'], port: null, stopMs });

@@ -89,7 +89,7 @@ export function createWorkAhead({ base, clock, reserveBytes, armWatcher }: WorkA
       try {
         if (starting !== '') await beginAfterStart(starting);
         if (steps === null) return false;
-        for (const untilMs = clock.nowMs() + sliceMs; steps !== null && clock.nowMs() < untilMs; )
+        for (const untilMs = clock.nowMs() + sliceMs; steps !== null && clock.nowMs() < untilMs;)
           if (steps.next().done) steps = null;
       } catch {
         [steps, starting] = [null, ''];

@@ -69,7 +69,7 @@ export async function waitForNextTick(dir: string): Promise<void> {
     rmSync(probe);
     return ctimeMs;
   };
-  for (const startMs = readClock(); readClock() === startMs; ) await setTimeout(1);
+  for (const startMs = readClock(); readClock() === startMs;) await setTimeout(1);
 }
 
 /** Replaces the content of `dir` with the inventory of `places`. Throws errno errors. */

@@ -5,7 +5,7 @@ import { createServer, type IncomingMessage, type ServerResponse } from 'node:ht
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
-import { Header, type HeaderData } from 'tar/header';
+import { Header, type HeaderData } from 'tar';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { createBuildProgram } from '../../../test/support/build-program.ts';
 import { tempDir } from '../../../test/support/temp.ts';

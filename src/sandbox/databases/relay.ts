@@ -37,7 +37,7 @@ function forward(from: Socket, to: Socket): void {
   from.once('close', () => to.resume().destroySoon()).resume();
 }
 
-/** The garbage collector would let 40 MB of these pile up, and the process would keep that size. Node.js 20 lacks the call. */
+/** The garbage collector would let 40 MB of these pile up, and the process would keep that size. */
 function free({ buffer, length }: Buffer): void {
-  if (buffer.byteLength === length) (buffer as { transfer?(bytes: number): unknown }).transfer?.(0);
+  if (buffer.byteLength === length) (buffer as ArrayBuffer).transfer(0);
 }

@@ -3,7 +3,7 @@ import { connect, createServer, type Server, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { identify } from '../../base/boot.ts';
 import type { TaskRequest } from '../../base/tasks/request.ts';
@@ -25,7 +25,7 @@ describe('sandbox frames', () => {
   it('arrive unchanged however the stream is split', async () => {
     const one = fc.tuple(fc.constantFrom(...known), fc.uint8Array({ maxLength: 40 }));
     await fc.assert(
-      fc.asyncProperty(fc.array(one), fc.integer({ min: 1, max: 50 }), async (sent, size) => {
+      fc.property(fc.array(one), fc.integer({ min: 1, max: 50 }), async (sent, size) => {
         const all = Buffer.concat(sent.map(([kind, payload]) => frame(kind, payload)));
         const chunks = Array.from({ length: Math.ceil(all.length / size) }, (_, at) =>
           all.subarray(at * size, (at + 1) * size),

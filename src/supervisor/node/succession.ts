@@ -32,9 +32,7 @@ export interface Succession {
 const minPolls = 2;
 
 type Preparing =
-  | { at: 'none' }
-  | { at: 'verifying'; release: string }
-  | { at: 'starting'; successor: Successor; sinceMs: number };
+  { at: 'none' } | { at: 'verifying'; release: string } | { at: 'starting'; successor: Successor; sinceMs: number };
 
 export function createSuccession(state: SupervisorState): Succession {
   const { base, clock, logger, settings } = state;

@@ -55,7 +55,7 @@ export function fill(base: string, leaveBytes: number): { empty(): void } {
   const chunk = Buffer.alloc(1 << 20);
   const out = openSync(file, 'w');
   try {
-    for (let left = bavail * bsize - leaveBytes; left > 0; ) {
+    for (let left = bavail * bsize - leaveBytes; left > 0;) {
       left -= writeSync(out, chunk, 0, Math.min(left, chunk.length));
     }
   } catch {

@@ -2,13 +2,11 @@
 import { execFile } from 'node:child_process';
 import { appendFileSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
-import { createRequire } from 'node:module';
 import { hostname } from 'node:os';
+import { DatabaseSync } from 'node:sqlite';
 import { setTimeout } from 'node:timers/promises';
 import { promisify } from 'node:util';
 
-// The types of Node.js 20 lack it.
-const { DatabaseSync } = createRequire(import.meta.url)('node:sqlite');
 const { DATABASE_URL = '', REDIS_URL = '', STATE_DIRECTORY, PORT } = process.env;
 const [role] = process.argv.slice(2);
 

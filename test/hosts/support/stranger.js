@@ -40,7 +40,7 @@ function sendTo() {
       for (let n = 0; n < framesEach; n += 1) socket.write(randomFrame());
       socket.end();
     });
-    socket.on('data', (chunk) => {
+    socket.on('data', (/** @type {Buffer} */ chunk) => {
       heard ??= chunk[0];
     });
     socket.on('error', () => undefined);

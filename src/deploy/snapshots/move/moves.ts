@@ -152,7 +152,7 @@ async function begin(deps: RestoreDeps, request: SnapshotRequest<'move'>, epoch:
 
 /** Returns the move once it can no longer switch. */
 async function abort(deps: RestoreDeps, { service, by }: SnapshotRequest<'abortMove'>, epoch: number): Promise<Move> {
-  for (let aborted: Move | undefined; ; ) {
+  for (let aborted: Move | undefined; ;) {
     const definition = await existing(deps, service);
     const move = runningMove(definition);
     if (move?.phase === 'reverting') return move;

@@ -173,7 +173,7 @@ const healthySince = ({ deps }: Step, { healthyForMs }: InstanceReport): number 
 /** The requests that have waited may keep the release from passing its trial. Returns null if it stays unhealthy. */
 async function awaitRecovery(step: Step, service: string, nodeId: string): Promise<Start | null> {
   const { deps, signal } = step;
-  for (const untilMs = deps.clock.nowMs() + recoveryMs; deps.clock.nowMs() < untilMs && !signal.aborted; ) {
+  for (const untilMs = deps.clock.nowMs() + recoveryMs; deps.clock.nowMs() < untilMs && !signal.aborted;) {
     const report = await reportOf(step, service, await onlineNode(deps, nodeId));
     if (report.state === 'healthy' && report.healthyForMs >= recoveredForMs)
       return { kind: 'healthy', healthyAtMs: healthySince(step, report) };

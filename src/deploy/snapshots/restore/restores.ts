@@ -49,14 +49,7 @@ import {
 } from './state.ts';
 
 type RestoreAction =
-  | 'planRestore'
-  | 'restore'
-  | 'restoreStatus'
-  | 'planUndo'
-  | 'undo'
-  | 'replacedData'
-  | 'discard'
-  | 'resume';
+  'planRestore' | 'restore' | 'restoreStatus' | 'planUndo' | 'undo' | 'replacedData' | 'discard' | 'resume';
 
 export interface LeaderRestores {
   /** They throw ClusterError. */

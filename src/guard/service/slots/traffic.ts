@@ -171,7 +171,7 @@ export async function drain({ unit, clock }: ServiceGuardDeps, upstream: Upstrea
 
 /** A move promises that no request fails, so it waits longer, but only for those without a response. Never rejects. */
 async function awaitResponses({ unit, clock }: ServiceGuardDeps, upstream: Upstream, waitMs: number): Promise<void> {
-  for (const untilMs = clock.nowMs() + waitMs; clock.nowMs() < untilMs; ) {
+  for (const untilMs = clock.nowMs() + waitMs; clock.nowMs() < untilMs;) {
     const streams = unit.proxy?.streams?.(upstream) ?? Promise.resolve(null);
     if (!(await within(clock, proxyWaitMs, streams).catch(() => null))?.waiting) return;
     await clock.sleep(streamsPollMs);

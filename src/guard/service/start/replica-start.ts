@@ -20,7 +20,7 @@ export function beforeReplicaStart(deps: ServiceGuardDeps, replica: string): Sta
   if (isSlot(replica)) return beforeSlotStart(deps, replica);
   const previous = readProcess(deps, replica);
   // Those who change the target read the record afterwards. So they see this start, or this start sees their change.
-  for (let target = readTarget(deps, replica); ; ) {
+  for (let target = readTarget(deps, replica); ;) {
     const plan = target === null ? retire(deps, replica) : recordReplicaStart(deps, previous, target);
     const latest = readTarget(deps, replica);
     if (JSON.stringify(latest?.replica) === JSON.stringify(target?.replica)) return plan;

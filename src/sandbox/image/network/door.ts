@@ -64,7 +64,7 @@ export class Door {
 
   private async search(afterMs: number): Promise<void> {
     await sleep(afterMs);
-    for (const sinceMs = performance.now(); this.state.kind === 'searching'; ) {
+    for (const sinceMs = performance.now(); this.state.kind === 'searching';) {
       for (const address of addresses) {
         if ((await this.isListening(address)) && (await this.open(address))) return;
       }

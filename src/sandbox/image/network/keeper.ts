@@ -88,7 +88,7 @@ async function whenUplinkGrows(link: Link, signal: AbortSignal): Promise<null> {
 async function keepLink(kept: Kept, first: Link, signal: AbortSignal): Promise<void> {
   const { order } = kept;
   let link = first;
-  for (let failures = 0; order.reach === 'outside'; ) {
+  for (let failures = 0; order.reach === 'outside';) {
     const sinceMs = performance.now();
     const round = new AbortController();
     const reason = await Promise.race([whenUplinkGrows(link, round.signal), ...(link ? [link.pasta.ended] : [])]);

@@ -73,7 +73,7 @@ export async function startPasta(order: PastaOrder, lastsMs: number): Promise<Pa
   );
   // Debian's AppArmor profile for pasta admits no signal from a unit that has a profile itself.
   const kill = (): void => void child.stdin.destroy();
-  for (const untilMs = performance.now() + startMs; performance.now() < untilMs; ) {
+  for (const untilMs = performance.now() + startMs; performance.now() < untilMs;) {
     const isReady = hasGateway(order);
     const reason = await Promise.race([ended, sleep(isReady ? lastsMs : pollMs, null)]);
     if (reason !== null) throw new Error(`pasta: ${reason}`);

@@ -37,7 +37,7 @@ export async function loadArchive(archive: Archive, { restore, onFailures }: Loa
   ];
   for (const { entries, changes, options = [] } of phases) {
     // pg_dump cannot see what the body of a function needs, so an entry may succeed after a later one.
-    for (let pending = entries; pending.length > 0; ) {
+    for (let pending = entries; pending.length > 0;) {
       const failures = await whileRelaxed(client, changes, () => restore(pending, options));
       const isStuck = failures.length === pending.length || failures.some(({ isPartial }) => isPartial);
       if (isStuck) onFailures(failures, entries !== schema);

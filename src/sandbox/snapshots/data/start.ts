@@ -125,7 +125,7 @@ async function awaitHealth(
   ended: Promise<Ending>,
 ): Promise<[string, boolean]> {
   const [sinceMs, limitMs] = [performance.now(), patience * web.spec.readyMs];
-  for (let waitMs = web.spec.health.kind === 'process' ? stayUpMs : pollMs; ; ) {
+  for (let waitMs = web.spec.health.kind === 'process' ? stayUpMs : pollMs; ;) {
     const ending = await within(realTimers, waitMs, ended);
     if (ending !== null) return [`ended (${ending.failure || 'exit code 0'})`, false];
     const { passed, seen } = await check(web, pid, trial.domains);
@@ -144,8 +144,7 @@ export async function withWeb(
   work: (failure: string, isRunning: boolean) => unknown,
 ): Promise<string[]> {
   const over = new AbortController();
-  let onSpawn = (_pid: number): void => {};
-  const spawned = new Promise<number>((resolve) => (onSpawn = resolve));
+  const { promise: spawned, resolve: onSpawn } = Promise.withResolvers<number>();
   const ended = withSignals([trial.signal, over.signal], (both) => runWeb(web, both, onSpawn));
   const pid = await Promise.race([spawned, ended.then(() => 0)]);
   await awaitHealth(web, pid, trial, ended)

@@ -1,6 +1,6 @@
 import { lstatSync, mkdirSync, readdirSync, statSync, symlinkSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { tempDir } from '../../../../test/support/temp.ts';
 import { distrustChanged, forceUntrusted, newListing, trustNewListing } from './force.ts';
@@ -23,25 +23,25 @@ const listing = fc
 const alikeIn = (files: ListedFile[]) => (file: ListedFile) =>
   files.some(({ path, size, stamp }) => path === file.path && size === file.size && stamp === file.stamp);
 
-it('a file is unchanged exactly if both listings describe it alike', () => {
-  fc.assert(
+it('a file is unchanged exactly if both listings describe it alike', async () => {
+  await fc.assert(
     fc.property(listing, listing, (now, before) => {
       expect([...unchangedFiles(now, before)]).toEqual(now.filter(alikeIn(before)));
     }),
   );
 });
 
-it('a listing in another order makes no changed file count as unchanged', () => {
-  fc.assert(
+it('a listing in another order makes no changed file count as unchanged', async () => {
+  await fc.assert(
     fc.property(listing, listing, (now, before) =>
       [...unchangedFiles(now.toReversed(), before)].every(alikeIn(before)),
     ),
   );
 });
 
-it('a listing keeps any name, also across the pieces in which it is read', () => {
+it('a listing keeps any name, also across the pieces in which it is read', async () => {
   const file = join(tempDir('listing'), 'listing');
-  const files = fc.sample(listing, { numRuns: 200, seed: 1 }).flat();
+  const files = (await fc.sample(listing, { numRuns: 200, seed: 1 })).flat();
   writeListing(file, files);
   expect(statSync(file).size).toBeGreaterThan(64 * 1024);
   expect([...readListing(file)]).toEqual(files);
@@ -64,7 +64,7 @@ it('a file that has changed shortly before the sync, or after it, is not settled
   expect([-5_000, 1_000, settleMs + 10].map(isSettledAfter)).toEqual([false, false, true]);
 });
 
-it('rsync may skip only a file that has had one stamp and origin in every pass since a completed one', () => {
+it('rsync may skip only a file that has had one stamp and origin in every pass since a completed one', async () => {
   const names = ['a', 'b', 'c'];
   const pass = fc.record({
     origin: fc.constantFrom('boot 1', 'boot 1', 'boot 1', 'boot 2'),
@@ -96,7 +96,7 @@ it('rsync may skip only a file that has had one stamp and origin in every pass s
     [same, interrupted, same],
     [same, { ...same, origin: 'boot 2' }],
   ].map((passes) => [passes] as never);
-  fc.assert(property, { numRuns: 20, examples });
+  await fc.assert(property, { numRuns: 20, examples });
 });
 
 it.each([

@@ -22,7 +22,7 @@ const twice = <T>(work: () => Promise<T>): Promise<T> =>
 /** The regular files of a tar archive with short names. */
 function filesOfTar(tar: Buffer): Map<string, Buffer> {
   const files = new Map<string, Buffer>();
-  for (let at = 0; at + 512 <= tar.length; ) {
+  for (let at = 0; at + 512 <= tar.length;) {
     const field = (from: number, to: number): string => tar.toString('latin1', at + from, at + to).split('\0')[0] ?? '';
     const size = Number.parseInt(field(124, 136), 8);
     if (!(size >= 0)) break;
