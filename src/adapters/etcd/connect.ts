@@ -3,8 +3,11 @@
  * five seconds after three failures, its retry repeats writes that may have been applied, and it picks hosts at random.
  * failover.ts chooses endpoints and retries instead.
  */
+import { isIP } from 'node:net';
+import { checkServerIdentity } from 'node:tls';
 import { Channel, type ChannelOptions } from '@grpc/grpc-js';
 import { Etcd3, type IOptions } from 'etcd3';
+import { hostAndPort } from '../../base/address.ts';
 import { type LivePem, liveCredentials } from '../../base/live-tls.ts';
 
 export type EtcdTls = LivePem;
@@ -45,16 +48,18 @@ const channelOptions = {
 export function connectEndpoint(address: string, tls: EtcdTls | undefined): Endpoint {
   const client = new Etcd3({
     hosts: address,
-    grpcOptions: { ...channelOptions, ...(tls ? renewable(tls) : {}) },
+    grpcOptions: { ...channelOptions, ...(tls ? renewable(tls, hostAndPort(address).host) : {}) },
     faultHandling: { host: () => once, global: once },
   });
   return { address, client };
 }
 
 /** etcd3 would keep its initial certificate, so it gets none. The channels created here present the current one. */
-function renewable(tls: EtcdTls): ChannelOptions {
-  const credentials = liveCredentials(tls);
+function renewable(tls: EtcdTls, host: string): ChannelOptions {
+  const credentials = liveCredentials(tls, { checkServerIdentity: (_, seen) => checkServerIdentity(host, seen) });
   return {
+    // grpc-js would send an IP address as the server name, which Node.js refuses. The certificate must still list it.
+    ...(isIP(host) !== 0 && { 'grpc.ssl_target_name_override': 'etcd.claudecluster.internal' }),
     channelFactoryOverride: (address: string, _: unknown, options: ChannelOptions) =>
       new Channel(address, credentials, options),
   };
