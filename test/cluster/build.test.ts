@@ -242,7 +242,7 @@ describe('write-version', () => {
     const second = JSON.parse((await run(process.execPath, [script('write-version.js'), dir], { cwd: '/' })).stdout);
     expect(second.buildHash).toBe(first.buildHash);
     expect(await readVersion(dir)).toEqual(second);
-    expect(second).toMatchObject({ version: packageVersion, protocol: { min: 1, max: 8 }, node: '>=24' });
+    expect(second).toMatchObject({ version: packageVersion, protocol: { min: 1, max: 8 }, node: '>=26' });
     expect(second.gitCommit).toMatch(/^[0-9a-f]{7,40}$/);
     expect(readdirSync(dir).filter((name) => name.endsWith('.tmp'))).toEqual([]);
   });
