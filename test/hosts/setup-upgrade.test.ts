@@ -16,7 +16,7 @@ import { offerPackages } from './support/debian-archive.ts';
 import { behindProxy, expectNoFailure, fetchFrom, localSite, type Site, waitForSite } from './support/domains.ts';
 import type { Fleet } from './support/fleet.ts';
 import type { Host } from './support/host.ts';
-import { type Laptop, startWithLaptop } from './support/laptop.ts';
+import { cacheRuntime, type Laptop, startWithLaptop } from './support/laptop.ts';
 import { type App, greetingOf, waitForState, writeApp } from './support/services.ts';
 
 const timeoutMs = 600_000 * patience;
@@ -98,6 +98,7 @@ describe.each([
     copyFileSync(archive, join(laptop.home, 'older.tgz'));
     await laptop.run(['npm', 'install', '--global', '--prefix=/home/ann/.local', '--offline', './older.tgz']);
     expect(await client('--version')).toContain('0.5.0');
+    await cacheRuntime(laptop);
     await client('setup', ...fleet.hosts.map(({ name }) => `root@${name}`), '--yes');
     older = await deploy();
     site = await localSite(host1, 'shop.test');

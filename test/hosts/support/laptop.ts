@@ -4,7 +4,7 @@ import { cpSync, existsSync, mkdirSync, readFileSync, realpathSync, rmSync, writ
 import { dirname, join } from 'node:path';
 import { inject } from 'vitest';
 import { buildRelease } from '../../../scripts/build.js';
-import { runtimeCache, runtimePackage } from '../../../scripts/lib/runtime.js';
+import { runtimeCache } from '../../../scripts/lib/runtime.js';
 import { findProgram } from '../../../scripts/lib/setup.js';
 import { makeSetupFiles } from '../../../scripts/package.js';
 import { runtimeArchive } from '../../../src/release/runtime-archive.js';
@@ -52,21 +52,27 @@ export async function startWithLaptop(
   const fleet = await startFleet(count, { ...options, packages, also: [...withSsh, ...also, 'skopeo', 'passt'] });
   try {
     const laptop = await prepareLaptop(await fleet.addLaptop(), packages);
-    if (!fetchesRuntime) {
-      const runtime = runtimePackage(execFileSync('dpkg', ['--print-architecture'], { encoding: 'utf8' }).trim());
-      const cached = join(laptop.home, `.cache/claudecluster/runtimes/${runtime.name}-${runtime.version}.tgz`);
-      cpSync(await runtimeArchive(runtime, runtimeCache), cached);
-    }
     const publicKey = readFileSync(join(laptop.home, '.ssh/id_ed25519.pub'), 'utf8');
     const knownHosts = await Promise.all(fleet.hosts.map((host) => prepareHost(host, publicKey)));
     writeFileSync(join(laptop.home, '.ssh/known_hosts'), knownHosts.join(''));
     await laptop.own();
     await laptop.installClient();
+    if (!fetchesRuntime) await cacheRuntime(laptop);
     return { fleet, laptop };
   } catch (thrown) {
     await fleet.stop();
     throw thrown;
   }
+}
+
+/** The laptop reaches no registry, so this puts the hosts' Node.js that its installed client wants into its cache. */
+export async function cacheRuntime({ home, own }: Laptop): Promise<void> {
+  const about = join(home, '.local/lib/node_modules/claudecluster/dist-host/files.json');
+  const arch = execFileSync('dpkg', ['--print-architecture'], { encoding: 'utf8' }).trim();
+  const runtime = JSON.parse(readFileSync(about, 'utf8')).runtimes[arch];
+  const cached = join(home, `.cache/claudecluster/runtimes/${runtime.name}-${runtime.version}.tgz`);
+  cpSync(await runtimeArchive(runtime, runtimeCache), cached);
+  await own();
 }
 
 /** Returns its line for known_hosts. All hosts share a tree, so each needs a key of its own. */

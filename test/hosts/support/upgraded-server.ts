@@ -17,7 +17,7 @@ import { offerPackages } from './debian-archive.ts';
 import { behindProxy, expectNoFailure, fetchFrom, localSite, type Site, waitForSite } from './domains.ts';
 import type { Fleet } from './fleet.ts';
 import type { Host } from './host.ts';
-import { type Laptop, startWithLaptop } from './laptop.ts';
+import { cacheRuntime, type Laptop, startWithLaptop } from './laptop.ts';
 import { formOf, layersOn, releaseOn } from './layers.ts';
 import { type Mirror, startMirror } from './mirror.ts';
 import { bootingAgain } from './reboots.ts';
@@ -65,6 +65,7 @@ async function setUp(release: Release, version: string): Promise<void> {
   older = await writeProjects(1);
   await type('npm install --global --prefix="$HOME/.local" --offline ~/older.tgz');
   expect(await type('claudecluster --version')).toContain(version);
+  await cacheRuntime(laptop);
   await type('claudecluster setup root@host1 --yes; printf tulip | claudecluster secrets set shop TOKEN --yes');
   await mirror?.configure(host);
   await type('claudecluster deploy --yes; claudecluster deploy ../blog --yes');
