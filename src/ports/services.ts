@@ -270,6 +270,9 @@ export const crashCounting = { windowMs: 600_000, max: 50, loop: 3 } as const;
 /** One slow request or a burst can keep a healthy process from answering its checks for this long. */
 export const checkSilenceMs = 15_000;
 
+/** The longest time between two checks of a healthy process outside a trial. */
+export const idleCheckMaxMs = 30_000;
+
 /** Begins the lines of a failure's evidence that quote the response to a health check. */
 export const checkResponseMark = 'health check: ';
 

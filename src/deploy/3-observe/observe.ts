@@ -283,8 +283,9 @@ function runBesideTimers(
   run('beside-hash', waits && report?.lastBeside?.verifying === true);
   if (exists || !waits) reset('first:startBeside', 'last:startBeside');
   if (!exists || report.beside?.share) reset('first:share');
-  // A start that is repeated after the host was held has its own limit.
-  if (isStarting) reset('first:drain', 'first:activate', 'health');
+  // A start that is repeated after the host was held has its own limit. After the switch, nothing repeats it.
+  const hasSwitched = phase === 'activating' && report !== undefined && hasStarted(record, task, report);
+  if (isStarting && !hasSwitched) reset('first:drain', 'first:activate', 'health');
 }
 
 function runTimer(timers: Timers, key: string, holds: boolean, nowMs: number): void {

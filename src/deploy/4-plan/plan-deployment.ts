@@ -1,5 +1,6 @@
 /** The planner's rules for a deployment as a whole: the order of hosts, when it stops, and how it ends. Pure. */
 
+import { idleCheckMaxMs } from '../../ports/services.ts';
 import { busyNodes, findNode, waited } from '../../rollout/observation.ts';
 import { failureOf, planCanary, waitForAnswer } from '../../rollout/plan.ts';
 import { currentTask, inFlightPhases, isOpen, releaseFailureKinds } from '../../rollout/record.ts';
@@ -345,10 +346,12 @@ function checkDeployed(observation: ServiceObservation, record: DeploymentRecord
     if (task.phase !== 'committed' || report === undefined || !shouldServe(record, task)) continue;
     if (report.state === 'stopped' || isSteady(record, task, report)) continue;
     const { readyMs, soakMs } = timingOf(record, task);
+    // Only a further check can prove the soak, and after the commit the host checks rarely.
+    const limitMs = readyMs + soakMs + (report.state === 'healthy' ? idleCheckMaxMs : 0);
     const seen = report.reason || 'it was restarted';
     // A member may fail its check during an election.
     const hasFailed = report.state === 'unhealthy' && record.deployment.quorum === undefined;
-    if (hasFailed || readHostTimer(observation, 'unwell', nodeId) >= readyMs + soakMs) {
+    if (hasFailed || readHostTimer(observation, 'unwell', nodeId) >= limitMs) {
       const wanted = `${record.service} to stay healthy on ${nodeId}`;
       return planStop(
         record,
@@ -367,7 +370,7 @@ function checkDeployed(observation: ServiceObservation, record: DeploymentRecord
       nodeId,
       waitReason('updated-node-health', nodeId),
       seen,
-      readyMs + soakMs,
+      limitMs,
     );
   }
   return waiting;

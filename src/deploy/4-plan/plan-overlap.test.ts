@@ -413,6 +413,37 @@ describe('a deployment that overlaps', () => {
     expect(besides(world)).toEqual([]);
   });
 
+  it('ends a restart if both processes keep failing right after the switch', async () => {
+    const world = await shop();
+    const host = world.host('h1');
+    const report = host.report.bind(host);
+    host.report = (service) => {
+      const now = report(service);
+      if (host.switches.length === 0 || now.beside === undefined) return now;
+      // A restart by hand has returned the traffic, so the new process is beside again.
+      const beside = { ...now.beside, updateId: record.id, state: 'unhealthy', crashes: 3 } as const;
+      return { ...now, state: 'unhealthy', reason: 'exit code 1', beside };
+    };
+    const record = await world.control.start({ service: 'shop', action: 'restart', by: 'ann', isOperator: true });
+    const { outcome, failure } = await world.until(record);
+    expect([outcome, failure?.seen]).toEqual(['failed', expect.stringMatching(/did not become healthy.*exit code 1/)]);
+  });
+
+  it.each([
+    [30_000, 'committed'],
+    [Infinity, 'failed'],
+  ])('waits for the next idle check of a process that starts after its commit: %d ms', async (checkMs, outcome) => {
+    const timing = { readyMs: 2_000 };
+    const world = await shop(timing);
+    const host = world.host('h1');
+    const record = await world.control.start(world.upload('2', { ...site, ...timing }));
+    await world.until(record, inPhase('h1', 'committed'));
+    const [report, checkedAtMs] = [host.report.bind(host), world.clock.nowMs() + checkMs];
+    host.instance('shop').starts += 1;
+    host.report = (service) => ({ ...report(service), ...(world.clock.nowMs() < checkedAtMs && { healthyForMs: 0 }) });
+    expect((await world.until(record)).outcome).toBe(outcome);
+  });
+
   it('is continued by a new leader at every step, and refused by a released one', async () => {
     const world = await shop();
     const record = await world.control.start(world.upload('2', site));

@@ -9,6 +9,7 @@ import {
   crashCounting,
   type InstanceState,
   type InstanceSummary,
+  idleCheckMaxMs,
   type ProcessSummary,
   type ServiceSpec,
 } from '../../../ports/services.ts';
@@ -109,7 +110,7 @@ export const never = Number.NEGATIVE_INFINITY;
 /** Intervals between checks, in ms. An `exec` check starts a process, so it runs less often. */
 export const intervals = {
   socket: { starting: 200, trial: 500, failing: 2_000, idle: 10_000 },
-  exec: { starting: 500, trial: 1_000, failing: 10_000, idle: 30_000 },
+  exec: { starting: 500, trial: 1_000, failing: 10_000, idle: idleCheckMaxMs },
 };
 /** The longest usual window of a rate limit. */
 const rateWindowMs = 3_600_000;
