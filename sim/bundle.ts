@@ -7,6 +7,7 @@ import { readFile } from 'node:fs/promises';
 import { basename, dirname, join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build, type Plugin } from 'esbuild';
+import { nodeTarget } from '../scripts/lib/chunks.js';
 import { quicker } from './quicker.ts';
 import { type Replacement, replaceOnce } from './replacement.ts';
 
@@ -54,7 +55,7 @@ export async function bundle(
     bundle: true,
     platform: 'node',
     format: 'cjs',
-    target: 'node24',
+    target: nodeTarget,
     logLevel: 'error',
     // Mutants are many and are not debugged, so they get no source map.
     sourcemap: replacements.length === 0 && 'inline',

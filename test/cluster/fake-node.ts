@@ -21,6 +21,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { buildSync } from 'esbuild';
+import { nodeTarget } from '../../scripts/lib/chunks.js';
 import { monotonicMs, readBootId } from '../../src/base/boot.ts';
 import type { Trial } from '../../src/guard/trial/trial-file.ts';
 import { sum } from '../../src/release/tree-hash.js';
@@ -68,7 +69,7 @@ const stamp = {
 };
 
 /** Options that bundle the guard or another program into one file. */
-const bundling = { bundle: true, platform: 'node', format: 'cjs', target: 'node24' } as const;
+const bundling = { bundle: true, platform: 'node', format: 'cjs', target: nodeTarget } as const;
 const guardText =
   buildSync({
     ...bundling,

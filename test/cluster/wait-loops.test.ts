@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { build } from 'esbuild';
 import { beforeAll, describe, expect, it } from 'vitest';
+import { nodeTarget } from '../../scripts/lib/chunks.js';
 import { tempDir } from '../support/temp.ts';
 
 describe('a long-lived wait loop', () => {
@@ -16,7 +17,7 @@ describe('a long-lived wait loop', () => {
       bundle: true,
       platform: 'node',
       format: 'cjs',
-      target: 'node24',
+      target: nodeTarget,
     });
   });
 
