@@ -63,6 +63,7 @@ export const clusterFilesInCi = [
   'deploy-rollout',
   'derived-builds',
   'etcd-member',
+  'example-stop',
   'grpc',
   'guard',
   'image-fetch',

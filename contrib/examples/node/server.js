@@ -1,6 +1,7 @@
 // A web application that answers with its version, and finishes open requests before it stops.
 import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
+import { Server as Listener } from 'node:net';
 
 const { name, version } = JSON.parse(readFileSync(new URL('package.json', import.meta.url), 'utf8'));
 
@@ -22,8 +23,10 @@ server.listen(listenOn, () => {
 });
 
 process.on('SIGTERM', () => {
-  // close() alone would wait for busy keep-alive connections until SIGKILL.
+  // Otherwise a busy keep-alive connection would stay open until SIGKILL.
   server.maxRequestsPerSocket = 1;
   server.keepAliveTimeout = 1000;
-  server.close(() => process.exit(0));
+  // In Node.js 26, server.close() also ends a new connection whose request is still on its way.
+  Listener.prototype.close.call(server, () => process.exit(0));
+  setTimeout(() => server.closeIdleConnections(), 1000);
 });
