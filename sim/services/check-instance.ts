@@ -129,6 +129,7 @@ export class SimInstanceChecker implements InstanceChecker {
     const isRollbackTarget =
       this.trial !== null && release.hash === this.committed && this.trial.release !== release.hash;
     if (unit !== web.current || (isRollbackTarget && (proxy.route?.serves ?? unit) !== unit)) return;
+    this.serving = this.instance.app;
     this.checks = { passingSinceMs: Infinity, provedUntilMs: -Infinity };
     if (this.nowMs - this.changedAtMs < slackMs) return;
     if (release.hash !== this.installed) this.violate('P2', `starts ${release.spec.version}, which is not installed`);
