@@ -15,6 +15,8 @@ import { externalRaft, startUpdater } from './updater.ts';
 
 const hostFaults = ['leader killed', 'leader frozen', 'daemon stopped', 'partition', 'lost calls', 'host off'];
 const memberFaults = ['member lags', 'member objects', 'status hangs', 'status fails', 'election'];
+/** The pause between two health checks of a failing instance, and the way of the result to the leader. */
+const noticeMs = 2_500;
 
 function pickFeatures(random: Random): Features {
   const quorum = random.chance(0.5) ? random.pick([1, 2, 3, 3, 3, 3, 3, 5]) : 0;
@@ -147,9 +149,14 @@ function checkDeparture(instance: Instance, machines: Machines): void {
   const { drainMs, settleMs } = { ...defaults, ...world.features.balancer };
   const { outMs } = world.rotation.timesOf(instance);
   world.count('drained');
+  const times = others.map((one) => world.rotation.timesOf(one));
+  const serving = times.filter(({ servesMs }) => servesMs >= 0);
+  if (serving.length > 0 && serving.every(({ staysMs, illMs }) => Math.max(staysMs, illMs) < noticeMs)) {
+    world.exempt('drain', 'the last resort has recovered since its last health check');
+    return;
+  }
   if (outMs < drainMs)
     machines.violateIfCalm('drain', `the host of ${name} reboots ${outMs} ms after it was in rotation`);
-  const times = others.map((one) => world.rotation.timesOf(one));
   const wantedMs = settleMs + drainMs - 2 * askEveryMs;
   if (times.some(({ servesMs }) => servesMs >= wantedMs)) return;
   if (times.some(({ servesMs, staysMs }) => servesMs >= 0 && staysMs >= wantedMs))

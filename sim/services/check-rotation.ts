@@ -18,6 +18,8 @@ interface Backend {
   /** When the balancer last heard 'in', and which process ran then. */
   inAtMs: number;
   inApp: App | null;
+  /** When it last heard 'in' from an unhealthy instance. */
+  illAtMs: number;
   /** Since when it has been in rotation and has served. */
   servesSinceMs: number;
   /** The same, but across a failure that began and ended in rotation, within `unseenMs`. */
@@ -55,6 +57,7 @@ export class SimRotationChecker implements RotationChecker {
     if (state === 'in') {
       backend.inAtMs = nowMs;
       backend.inApp = instance.app;
+      if (instance.illness() !== '') backend.illAtMs = nowMs;
     }
     const { bootId } = instance.host;
     if ((backend.bootId ?? bootId) !== bootId) backend.rebootedAtMs = nowMs;
@@ -76,10 +79,15 @@ export class SimRotationChecker implements RotationChecker {
     if (cannotReturn(instance)) backend.takenOutAtMs = -Infinity;
   }
 
-  timesOf(instance: Instance): { outMs: number; servesMs: number; staysMs: number } {
+  timesOf(instance: Instance): ReturnType<RotationChecker['timesOf']> {
     const { nowMs } = this;
-    const { inAtMs, servesSinceMs, staysSinceMs } = this.backendOf(instance);
-    return { outMs: nowMs - inAtMs, servesMs: nowMs - servesSinceMs, staysMs: nowMs - staysSinceMs };
+    const { inAtMs, servesSinceMs, staysSinceMs, illAtMs } = this.backendOf(instance);
+    return {
+      outMs: nowMs - inAtMs,
+      servesMs: nowMs - servesSinceMs,
+      staysMs: nowMs - staysSinceMs,
+      illMs: nowMs - illAtMs,
+    };
   }
 
   plannedStop(instance: Instance): void {
@@ -204,6 +212,7 @@ export class SimRotationChecker implements RotationChecker {
       state: 'out',
       inAtMs: -Infinity,
       inApp: null,
+      illAtMs: -Infinity,
       servesSinceMs: Infinity,
       staysSinceMs: Infinity,
       takenOutAtMs: -Infinity,

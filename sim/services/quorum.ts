@@ -19,6 +19,8 @@ export class SimQuorum implements Quorum {
   private readonly healthNeedsQuorum: boolean;
   private electedAtMs = Infinity;
   private noLeaderUntilMs = 0;
+  /** The members whose `status` has not reported the election that is under way. */
+  private unaware = new Set<Member>();
 
   constructor(world: World, instances: Instance[]) {
     const { random } = world;
@@ -144,7 +146,18 @@ export class SimQuorum implements Quorum {
     else if (this.electedAtMs === Infinity) this.electedAtMs = this.nowMs + this.pickMs([100, 100, 400]);
     if (this.nowMs < this.electedAtMs) return;
     const synced = voters.filter((one) => this.counts(one));
+    this.noteUnseenElection(synced);
     this.lead(this.world.random.pick(synced.length > 0 ? synced : voters));
+  }
+
+  /** A health check may have failed in it, while another member seems to have been caught up throughout. */
+  private noteUnseenElection(synced: Member[]): void {
+    if (!this.healthNeedsQuorum) return;
+    for (const { instance, app } of this.members) {
+      const isUnseen = synced.some((other) => other.instance !== instance && this.unaware.has(other));
+      if (isUnseen && app !== null && instance.checker.trial !== null)
+        this.world.checker.mistaken.set(app.release.hash, 'an election lay between two runs of `status`');
+    }
   }
 
   private lead(member: Member | null): void {
@@ -152,6 +165,7 @@ export class SimQuorum implements Quorum {
     const { name } = required(member ?? this.leader ?? undefined, 'leader').instance;
     this.world.trace.line(`${name} ${member === null ? 'no longer leads' : 'leads'} its service`);
     this.leader = member;
+    this.unaware = new Set(member === null ? this.members : []);
     this.electedAtMs = Infinity;
     if (member !== null) member.syncedAtMs = this.nowMs;
   }
@@ -164,6 +178,7 @@ export class SimQuorum implements Quorum {
   /** The answer is as old as the command is slow. */
   private status(member: Member): [number, QuorumResult] {
     const mute = this.whyMute(member);
+    this.unaware.delete(member);
     if (mute === 'hangs') return [quorumLimitsMs.status, answer(null, 'no answer in time')];
     const ms = this.world.random.pick([2, 10, 10, 120]);
     if (mute === 'fails') return [ms, answer(null, 'exit code 1')];

@@ -441,8 +441,11 @@ export interface ClusterChecker {
 
 export interface RotationChecker {
   heard(instance: Instance, state: Rotation['state']): void;
-  /** For how long it has been out of rotation, and has served in it. `staysMs` spans a moment's failure. */
-  timesOf(instance: Instance): { outMs: number; servesMs: number; staysMs: number };
+  /**
+   * For how long it has been out of rotation, and has served in it. `staysMs` spans a moment's failure. `illMs` is the
+   * time since it last was in rotation without being healthy.
+   */
+  timesOf(instance: Instance): { outMs: number; servesMs: number; staysMs: number; illMs: number };
   /** The leader has the process stopped. */
   plannedStop(instance: Instance): void;
   /** Returns how the rotation differs from the health of the instances, or ''. */
