@@ -29,6 +29,8 @@ import {
   writeApp,
 } from './support/services.ts';
 
+const thisArchive = '/packages/this-release.tar.gz';
+
 async function hostOfOlderPackage(name: string, also: string[] = []): Promise<Host> {
   const fleet = await startFleet(1, { packages: inject('packages'), also });
   onTestFinished(() => fleet.stop());
@@ -72,7 +74,7 @@ it('a host with the package of 5aa8a9fa runs format 1 until it is upgraded, and 
   expectCommitted(await setSecret(host, 'shop', 'TOKEN', 'hunter2'));
   const packedByOlder = await deployGood(host, { manifest, first });
 
-  await updateTo(host, '/packages/good-1.tar.gz');
+  await updateTo(host, thisArchive);
   const needsFormat2 = writeApp(host, { manifest: { ...manifest, stopSignal: 'SIGINT' }, first });
   const refused = await deployWithThisBuild(host, needsFormat2);
   expect([refused.code, refused.stderr]).toEqual([3, expect.stringMatching(/stopSignal.*package.* on host1/s)]);
@@ -106,7 +108,7 @@ it('a host with the package of 0.5.0 deploys its site with each pair of release 
     await waitForSite(host, await localSite(host, 'shop.test'), app);
   };
   await deploySite();
-  await updateTo(host, '/packages/good-1.tar.gz');
+  await updateTo(host, thisArchive);
   await deploySite();
   const withSmoke = writeApp(host, shop({ smoke: ['/'] }));
   const refused = await deployWithThisBuild(host, withSmoke);
@@ -135,7 +137,7 @@ it('a database, its snapshots and its restores survive an upgrade from the packa
     cli: (whose, words) =>
       host.ok(['/usr/lib/claudecluster/node', `${releases[whose]}/index.js`, ...words], { timeoutMs: 200_000 }),
     project: (manifest) => deployWords(writeApp(host, { manifest })),
-    update: (to) => updateTo(host, releases[to]),
+    update: (to) => updateTo(host, to === 'new' ? thisArchive : releases.old),
     async replaceHost(by) {
       await host.ok(['dpkg', '--install', '--force-confold', by === 'old' ? '/opt/older.deb' : '/packages/this.deb']);
       await host.reboot();
@@ -158,7 +160,7 @@ it('a service survives a return to 8e8ad94, and is managed again after the next 
   const needsUpdate = /host1 runs a release .* does not support services.*claudecluster update/s;
 
   await expectRefusal(needsUpdate);
-  await updateTo(host, '/packages/good-1.tar.gz');
+  await updateTo(host, thisArchive);
   await expectRefusal(/host1 is too old.*claudecluster setup/s);
   await host.ok(['dpkg', '--install', '--force-confold', '/packages/this.deb']);
   expectCommitted(await deploy(host, app, '--format', '1'));

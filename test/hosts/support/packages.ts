@@ -105,6 +105,8 @@ async function packAll(out: string, arch: string): Promise<void> {
   renameSync(deb, join(out, 'this.deb'));
   renameSync(tarball, join(out, 'this-install.tar.gz'));
   execFileSync('tar', ['-xpzf', archive, '-C', scratch]);
+  // Unlike the variants below, it has its Node.js, which the host of an older package lacks.
+  renameSync(archive, join(out, 'this-release.tar.gz'));
   const release = join(scratch, 'release');
   const pack = (name: string, dir: string): void => {
     execFileSync('tar', ['-czf', join(out, `${name}.tar.gz`), '-C', dir, '.']);
