@@ -29,6 +29,8 @@ export class DatabaseHistory {
   private upMs: number | null = null;
   /** The first problem, and the time of the latest one. A start for this deployment is none. */
   private outage: { problem: string; lastMs: number } | null = null;
+  /** From now on it is down whenever it is not ready: it was up or in use before, or the release has missed it. */
+  private isDue: boolean;
   private isFirstCheck = true;
   /** Others had used up its connections before the release started, and still do. */
   private isStillFull = false;
@@ -38,6 +40,7 @@ export class DatabaseHistory {
     this.probe = probe;
     this.clock = clock;
     this.sinceMs = clock.nowMs();
+    this.isDue = subject.wasUsed;
   }
 
   /** Callers share a running check. */
@@ -53,6 +56,13 @@ export class DatabaseHistory {
   async checkAnew(): Promise<void> {
     await this.running;
     await this.check();
+  }
+
+  /** The release has exited. A database that is not ready yet may be the cause, even if it is by the last exit. */
+  releaseExited(): void {
+    if (this.isDue) return;
+    this.isDue = true;
+    void this.checkAnew();
   }
 
   /** How the release has brought the database down, if it has. */
@@ -93,8 +103,10 @@ export class DatabaseHistory {
     this.wasKilledForMemory ||= wasKilledForMemory;
     const isOverloaded = isFull && !this.isStillFull;
     this.wasExhausted ||= isOverloaded;
-    if (problem === '' || problem === busy || isOverloaded) this.upMs ??= nowMs;
-    else if (this.upMs !== null || wasUsed) this.outage = { problem: this.outage?.problem ?? problem, lastMs: nowMs };
+    if (problem === '' || problem === busy || isOverloaded) {
+      this.upMs ??= nowMs;
+      this.isDue = true;
+    } else if (this.isDue) this.outage = { problem: this.outage?.problem ?? problem, lastMs: nowMs };
   }
 
   private name(): string {

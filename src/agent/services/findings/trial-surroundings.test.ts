@@ -40,6 +40,10 @@ function setUp({ hadDatabase = true, manifest = {} } = {}) {
   return {
     surroundings,
     commit: () => observe({ installed: 'new', spec }),
+    async exit(incarnation: string) {
+      observe({ beside: { process: { ...process, state: 'exited', incarnation }, spec } });
+      await settled();
+    },
     /** Each change lasts for `everyMs`. */
     async run(changes: Partial<typeof host>[], everyMs = 1_000) {
       for (const [at, change] of changes.entries()) {
@@ -104,6 +108,17 @@ describe('the database of a release that fails', () => {
     const { run, fail } = setUp({ hadDatabase: false });
     await run(checks(...problems));
     expect(await fail(how)).toMatch(verdict);
+  });
+
+  it.each<[string, string, string, RegExp]>([
+    ['after the first exit of the release', down, 'first', /was down during the trial/],
+    ['before that exit', '', 'first', /^blocked$/],
+    ['while the release waits for its first start', down, '', /^blocked$/],
+  ])('starts for this deployment, and is ready %s', async (_, problem, incarnation, verdict) => {
+    const { run, exit, fail } = setUp({ hadDatabase: false });
+    await run(checks(down, problem));
+    await exit(incarnation);
+    expect(await fail(crash, { problem: '' })).toMatch(verdict);
   });
 
   it.each<[string, string | undefined]>([

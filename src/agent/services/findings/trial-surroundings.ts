@@ -92,6 +92,8 @@ export class TrialSurroundings {
       this.attempt = { ...candidate, databases, memory: new OverlapMemory(), ended: null, verdicts: new Map() };
       this.wake.abort();
     }
+    if (candidate !== null && hasExited(facts, candidate))
+      for (const history of this.attempt?.databases ?? []) history.releaseExited();
     if (!this.isFollowing && this.isNeeded()) void this.follow();
   }
 
@@ -231,6 +233,12 @@ function findCandidate({ onTrial, installed, spec, process, beside }: DiskFacts,
   if (trial?.release !== installed || spec === null) return null;
   return { updateId: trial.updateId, release: installed, spec, units: unitsOf(process, beside?.process) };
 }
+
+/** A process beside is 'exited' before its first start too, but has no incarnation then. */
+const hasExited = ({ process, beside }: DiskFacts, { release }: Candidate): boolean =>
+  [process, beside?.process].some(
+    (one) => one?.release === release && one.state === 'exited' && one.incarnation !== '',
+  );
 
 async function checkAnew({ databases }: Attempt): Promise<void> {
   await Promise.all(databases.map((history) => history.checkAnew()));
