@@ -80,6 +80,19 @@ it('a first release whose database starts too slowly is not blocked', { timeout 
   expectFailure(result, false, /the PostgreSQL of shop (had not started yet|took \d+s)/);
 });
 
+it('a first release that waits for its slow database and then crashes is blocked', { timeout }, async () => {
+  const dropIn = '/run/systemd/system/claudecluster-postgres@slow.service.d';
+  await host.ok(['sh', '-c', `mkdir ${dropIn} && printf '[Service]\\nExecStartPre=sleep 8\\n' > ${dropIn}/slow.conf`]);
+  await systemctl('daemon-reload');
+  const manifest = { name: 'slow', domain: 'slow.localhost', ready: '60s' };
+  expectFailure(
+    await deploy(host, writeApp(host, optionsOf({ first: 'process.exit(1);', manifest }))),
+    true,
+    /exit code 1/,
+  );
+  await host.ok(['claudecluster', 'services', 'remove', 'slow', '--yes']);
+});
+
 it('a first release that crashes while its databases run is blocked', { timeout }, async () => {
   const app = writeApp(host, optionsOf({ first: 'process.exit(1);', manifest: { ready: '60s' } }));
   expectFailure(await deploy(host, app), true, /exit code 1/);

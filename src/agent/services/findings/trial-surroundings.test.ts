@@ -40,8 +40,8 @@ function setUp({ hadDatabase = true, manifest = {} } = {}) {
   return {
     surroundings,
     commit: () => observe({ installed: 'new', spec }),
-    async exit(incarnation: string) {
-      observe({ beside: { process: { ...process, state: 'exited', incarnation }, spec } });
+    async exit(why: string) {
+      observe({ beside: { process: { ...process, state: 'exited', why }, spec } });
       await settled();
     },
     /** Each change lasts for `everyMs`. */
@@ -111,13 +111,15 @@ describe('the database of a release that fails', () => {
   });
 
   it.each<[string, string, string, RegExp]>([
-    ['after the first exit of the release', down, 'first', /was down during the trial/],
-    ['before that exit', '', 'first', /^blocked$/],
-    ['while the release waits for its first start', down, '', /^blocked$/],
-  ])('starts for this deployment, and is ready %s', async (_, problem, incarnation, verdict) => {
+    ['after the first exit of the release', down, 'exit code 1', /was down during the trial/],
+    ['after the release was killed', down, 'killed by SIGABRT', /was down during the trial/],
+    ['before that exit', '', 'exit code 1', /^blocked$/],
+    ['while the release waits for its first start', down, 'restarting', /^blocked$/],
+    ['while systemd holds that start back', down, 'systemd has not started it', /^blocked$/],
+  ])('starts for this deployment, and is ready %s', async (_, problem, why, verdict) => {
     const { run, exit, fail } = setUp({ hadDatabase: false });
     await run(checks(down, problem));
-    await exit(incarnation);
+    await exit(why);
     expect(await fail(crash, { problem: '' })).toMatch(verdict);
   });
 

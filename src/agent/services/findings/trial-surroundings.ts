@@ -6,6 +6,7 @@
  */
 
 import { orElse } from '../../../base/files.ts';
+import { describesOwnExit } from '../../../guard/service/start/exit.ts';
 import { openTrial } from '../../../guard/trial/trial-view.ts';
 import type { Clock } from '../../../ports/clock.ts';
 import { crashCounting, type ServiceSpec, webProcess } from '../../../ports/services.ts';
@@ -234,10 +235,10 @@ function findCandidate({ onTrial, installed, spec, process, beside }: DiskFacts,
   return { updateId: trial.updateId, release: installed, spec, units: unitsOf(process, beside?.process) };
 }
 
-/** A process beside is 'exited' before its first start too, but has no incarnation then. */
+/** A process that waits for its first start, as for a slow database, is 'exited' too. */
 const hasExited = ({ process, beside }: DiskFacts, { release }: Candidate): boolean =>
   [process, beside?.process].some(
-    (one) => one?.release === release && one.state === 'exited' && one.incarnation !== '',
+    (one) => one?.release === release && one.state === 'exited' && describesOwnExit(one.why),
   );
 
 async function checkAnew({ databases }: Attempt): Promise<void> {

@@ -109,3 +109,6 @@ export function describeExit({ how, why, exitCode, signal }: ServiceExit): strin
   if (signal !== null) return `killed by ${signal}`;
   return exitCode === null ? 'exited' : `exit code ${exitCode}`;
 }
+
+/** Whether a result of `describeExit` says that the process has run, and has ended unasked. */
+export const describesOwnExit = (why: string): boolean => /^(exited|exit code|killed by)\b/.test(why);
