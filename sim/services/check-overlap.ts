@@ -127,6 +127,9 @@ export class SimOverlapChecker implements OverlapChecker {
     const progress = this.running.get(service);
     const record = world.checker.running.get(service);
     if (progress?.id !== updateId || release !== record?.target.buildHash || record.revertBegun) return;
+    // The old process may have died since the last tick.
+    const old = progress.old.get(instance);
+    if (old !== undefined && instance.web.apps.get(old.unit) !== old) progress.steady.delete(instance);
     const other = [...progress.switched].find((one) => one !== instance && one.checker.trial?.updateId === updateId);
     const needsProof = progress.committed.size === 0 && !progress.isUrgent;
     if (needsProof && other !== undefined && progress.steady.has(other) && isInReach(other))
