@@ -234,6 +234,7 @@ export class SimDaemon implements Daemon {
       world.overlap.passed(instance, app);
     }
     if (illness === '') return passedCheck;
+    world.quorums.get(instance.service)?.failedCheck(instance);
     if (illness !== 'no response') return failedCheck(illness, causeOfIllness[illness]);
     // The connection closes when the process ends.
     for (let ms = 0; ms < timeoutMs && web.apps.get(unit) === app; ms += 250) await this.clock.sleep(250);

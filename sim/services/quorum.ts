@@ -21,6 +21,8 @@ export class SimQuorum implements Quorum {
   private noLeaderUntilMs = 0;
   /** The members whose `status` has not reported the election that is under way. */
   private unaware = new Set<Member>();
+  /** The processes on trial that have failed a health check since the last leader was lost. */
+  private readonly failedInElection = new Map<Instance, App>();
 
   constructor(world: World, instances: Instance[]) {
     const { random } = world;
@@ -92,6 +94,11 @@ export class SimQuorum implements Quorum {
     return this.isCaughtUp(member) ? '' : 'HTTP status 503';
   }
 
+  failedCheck(instance: Instance): void {
+    const { app, checker } = instance;
+    if (this.leader === null && app !== null && checker.trial !== null) this.failedInElection.set(instance, app);
+  }
+
   run(instance: Instance, caller: Proc, request: QuorumRequest): Promise<QuorumResult> {
     const { world } = this;
     const member = required(this.memberOf(instance), `member ${instance.name}`);
@@ -150,12 +157,11 @@ export class SimQuorum implements Quorum {
     this.lead(this.world.random.pick(synced.length > 0 ? synced : voters));
   }
 
-  /** A health check may have failed in it, while another member seems to have been caught up throughout. */
+  /** A health check has failed in it, while another member seems to have been caught up throughout. */
   private noteUnseenElection(synced: Member[]): void {
     if (!this.healthNeedsQuorum) return;
-    for (const { instance, app } of this.members) {
-      const isUnseen = synced.some((other) => other.instance !== instance && this.unaware.has(other));
-      if (isUnseen && app !== null && instance.checker.trial !== null)
+    for (const [instance, app] of this.failedInElection) {
+      if (synced.some((other) => other.instance !== instance && this.unaware.has(other)))
         this.world.checker.mistaken.set(app.release.hash, 'an election lay between two runs of `status`');
     }
   }
@@ -166,6 +172,7 @@ export class SimQuorum implements Quorum {
     this.world.trace.line(`${name} ${member === null ? 'no longer leads' : 'leads'} its service`);
     this.leader = member;
     this.unaware = new Set(member === null ? this.members : []);
+    this.failedInElection.clear();
     this.electedAtMs = Infinity;
     if (member !== null) member.syncedAtMs = this.nowMs;
   }

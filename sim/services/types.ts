@@ -386,6 +386,8 @@ export interface Quorum {
   exists(): boolean;
   /** Returns why the health check of a running member fails, or ''. */
   illness(instance: Instance): string;
+  /** The member's daemon has seen a health check fail. */
+  failedCheck(instance: Instance): void;
   run(instance: Instance, caller: Proc, request: QuorumRequest): Promise<QuorumResult>;
   /** Returns the function that ends the trouble. */
   afflict(instance: Instance, trouble: Trouble): () => void;
