@@ -70,12 +70,13 @@ export function createFaultInjector(nodes: DevNode[]): FaultInjector {
     powerOff(...nodeIds) {
       noteFault();
       for (const nodeId of nodeIds) off.add(nodeId);
-      // Kill service managers first, so that they restart nothing. Repeat to catch processes that were just starting.
+      // Repeat to catch processes that were just starting.
       for (let round = 0; round < 20; round += 1) {
         const left = nodeIds.flatMap((nodeId) => processesOf(nodeOf(nodeId).base));
         if (left.length === 0) return;
-        const managers = left.filter(({ argv }) => argv.includes('supervise'));
-        for (const { pid } of managers.length > 0 ? managers : left) signal(pid, 'SIGKILL');
+        // Stop all first: after a power cut, no process is left to notice that another one has died.
+        for (const { pid } of left) signal(pid, 'SIGSTOP');
+        for (const { pid } of left) signal(pid, 'SIGKILL');
       }
       throw new Error(`processes of ${nodeIds.join(', ')} cannot be killed`);
     },
