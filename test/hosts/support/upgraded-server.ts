@@ -295,20 +295,29 @@ async function expectMoveToTcp(): Promise<void> {
   });
   await eventually(named).toEqual([]);
   expect(await sql('SELECT inet_client_addr()')).toBe('127.0.0.1');
+
+  // The package has brought a newer Node.js, and no schedule covers that reboot.
+  const conditions = async () => (await type('claudecluster status 2>&1')).match(/^! .*/gm);
+  await eventually(conditions).toEqual([expect.stringMatching(/node\.reboot-needed .* still use the old node\)/)]);
+  await reboot();
   await type('claudecluster status --check');
   await expectIntact();
 }
 
-async function expectStoredKept(): Promise<void> {
-  expect(await readStored()).toEqual(storedByOlder);
-  const [cookie = 'none=1'] = /__Host-[^;]+/.exec(await visitAdmin('/', '--include', '--user', login)) ?? [];
-  expect(await visitAdmin('/token', '--cookie', cookie, '--oauth2-bearer', 'own')).toBe('tulip');
+async function reboot(): Promise<void> {
   await bootingAgain([host], async (down) => {
     await type('claudecluster nodes reboot --accept-downtime --yes --detach');
     await waitFor('the shutdown', () => down[0], { timeoutMs: 180_000, everyMs: 2_000 });
     await eventually(() => host.ok(['claudecluster', 'status', '--json'])).toMatch(/"update": ?null/);
   });
   await waitForServices();
+}
+
+async function expectStoredKept(): Promise<void> {
+  expect(await readStored()).toEqual(storedByOlder);
+  const [cookie = 'none=1'] = /__Host-[^;]+/.exec(await visitAdmin('/', '--include', '--user', login)) ?? [];
+  expect(await visitAdmin('/token', '--cookie', cookie, '--oauth2-bearer', 'own')).toBe('tulip');
+  await reboot();
   expect(await readStored()).toEqual(storedByOlder);
   expect(await sql('SELECT inet_client_addr()')).toBe('127.0.0.1');
   await type('claudecluster status --check');
