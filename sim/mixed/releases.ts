@@ -26,6 +26,15 @@ const formerNames: Release['formerNames'] = {
 /** The newest comes first: most seeds use it. */
 export const releases: Release[] = [
   {
+    name: '0.9.0-59d584c6',
+    commit: '59d584c6536a43e1cd512dc8f3683b40bc82869a',
+    formerNames: {
+      activate: 'src/agent/node/in-cluster.ts#activate',
+      commit: 'src/agent/node/in-cluster.ts#commit',
+      rollback: 'src/guard/commands/rollback.ts#rollback',
+    },
+  },
+  {
     name: '0.8.0-5ce70289',
     commit: '5ce7028986fb3521f78d1818a8e11706ad4e9cd2',
     formerNames: {

@@ -308,6 +308,7 @@ export const readTargets: Reader<TargetNode[]> = reader(
       outdatedFor6: z.string().nullish(),
       outdatedFor7: z.string().nullish(),
       outdatedFor8: z.string().nullish(),
+      outdatedFor9: z.string().nullish(),
     }),
   ),
   'a list of nodes',

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { checkHash, checkSafeInteger, checkUpdateId } from './request-checks.ts';
-import { optionsOf, recordedBy } from './requests.ts';
+import { optionsOf, parseDeployment, recordedBy } from './requests.ts';
 
 describe('update options in a gRPC request', () => {
   it('are accepted if every name is known and every value has the right type', () => {
@@ -56,4 +56,13 @@ describe('gRPC request validation', () => {
   it.each([-1, 0.5, Number.NaN, 2 ** 53])('epoch %d is refused', (epoch) => {
     expect(() => checkSafeInteger('epoch', epoch)).toThrow(expect.objectContaining({ code: 'usage' }));
   });
+});
+
+it.each([
+  ['0.9.0, which names no protocol,', undefined, true],
+  ['this release', 9, undefined],
+  ['a later release', 10, undefined],
+])('the leader knows whether a client of %s lacks fields of the manifest', (_, clientProtocol, isOlderClient) => {
+  const json = JSON.stringify({ service: 'shop', action: 'deploy', release: 'a'.repeat(64), by: '', clientProtocol });
+  expect(parseDeployment(json, { clusterId: 'c1', role: 'operator', name: 'ann' }).isOlderClient).toBe(isOlderClient);
 });

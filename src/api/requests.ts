@@ -9,7 +9,7 @@ import type { RequestedOptions } from '../cluster/update/options.ts';
 import type { AdmitRequest } from '../deploy/builds/api.ts';
 import { type DeployRequest, deployRequestSchema } from '../deploy/service-api.ts';
 import { ClusterError } from '../errors.ts';
-import { labelsMax, specPatterns } from '../release/service-spec.ts';
+import { labelsMax, readsAllFields, specPatterns } from '../release/service-spec.ts';
 import {
   buildIdSchema,
   buildRequestSchema,
@@ -87,11 +87,16 @@ export function listLimit(limit: number): number {
 
 /** The certificate decides the caller's name and rights. Also throws ClusterError 'denied'. */
 export function parseDeployment(json: string, caller: Identity): DeployRequest {
-  const request = parseRequest(json, deployRequestSchema, 'deployment', maxLength);
+  const { clientProtocol = 0, ...request } = parseRequest(json, deployRequestSchema, 'deployment', maxLength);
   needAction(caller, request);
   // Without `canary`, `canaryMs` would be ignored and all hosts would change.
   if (request.options?.canaryMs && request.options.canaryShare === undefined) request.options.canary = true;
-  return { ...request, by: recordedBy(caller, request.by), isOperator: caller.role === 'operator' };
+  return {
+    ...request,
+    by: recordedBy(caller, request.by),
+    isOperator: caller.role === 'operator',
+    ...(!readsAllFields(clientProtocol) && { isOlderClient: true }),
+  };
 }
 
 /** A build needs the right to deploy. Also throws ClusterError 'denied'. */

@@ -4,8 +4,9 @@ import { domainsChangeSchema } from '../deploy/domains/certificates/api.ts';
 import { maintenanceRequestSchema } from '../deploy/domains/maintenance-api.ts';
 import { rehearsalRefSchema } from '../deploy/rehearsal/api.ts';
 import { scheduleRequestSchema } from '../deploy/schedules/api.ts';
-import { approvalSchema, type ServiceControl } from '../deploy/service-api.ts';
+import { approvalSchema, type DeployRequest, type ServiceControl } from '../deploy/service-api.ts';
 import { describeSnapshotRequest, snapshotRequestSchema } from '../deploy/snapshots/requests.ts';
+import { laterProtocols } from '../release/field-traits.ts';
 import * as describe from './audit-texts.ts';
 import * as documents from './documents.ts';
 import { userRoles } from './identity.ts';
@@ -34,6 +35,9 @@ export type ServicePorts = { [P in keyof ServiceControl as `services.${P}`]: Ser
 const buildCallMs = hourMs / 2;
 /** A host may have to read the repository twice. */
 const snapshotCallMs = hourMs / 6;
+
+const asDeployment = (request: DeployRequest): { json: string } =>
+  asJson({ ...request, clientProtocol: Math.max(...laterProtocols) });
 
 export const serviceMethods = {
   ListServices: {
@@ -115,7 +119,7 @@ export const serviceMethods = {
     timeoutMs: preflightMs,
     outlastsStall: true,
     needsServices: true,
-    send: asJson,
+    send: asDeployment,
     serve: ({ json }, { services, caller }) => services.plan(requests.parseDeployment(json, caller)),
     reply: documents.readDeployPlan,
   },
@@ -125,7 +129,7 @@ export const serviceMethods = {
     audit: (message) => ({ what: `${describe.deployment(message).what}: rehearsal` }),
     timeoutMs: buildCallMs,
     since: '0.7.0',
-    send: asJson,
+    send: asDeployment,
     serve: ({ json }, { services, caller }) => services.startRehearsal(requests.parseDeployment(json, caller)),
     reply: ignore,
   },
@@ -155,7 +159,7 @@ export const serviceMethods = {
     ifLost: ({ service }) =>
       `check with \`claudecluster services show ${service}\` whether the deployment started before you try again`,
     needsServices: true,
-    send: asJson,
+    send: asDeployment,
     serve: ({ json }, { services, caller }) => services.start(requests.parseDeployment(json, caller)),
     reply: documents.readUpdateRecord,
   },

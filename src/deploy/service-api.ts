@@ -114,6 +114,8 @@ export const deployRequestSchema = z
     planHash: z.string().refine(isHashPrefix, '8 to 64 lower-case hex digits').exactOptional(),
     /** The caller, for the record. */
     by: z.string(),
+    /** The newest protocol whose fields the client can write into a release. A client of 0.9.0 names none. */
+    clientProtocol: count.exactOptional(),
   })
   .refine(
     ({ action, release, options }) =>
@@ -146,12 +148,14 @@ export const deployRequestSchema = z
     message: "allowed only for the action 'restart'",
   });
 
-export interface DeployRequest extends z.infer<typeof deployRequestSchema> {
+export interface DeployRequest extends Omit<z.infer<typeof deployRequestSchema>, 'clientProtocol'> {
   /**
    * Only operators create and remove services. The schema drops this field, and the server sets it from the
    * certificate. Default false.
    */
   isOperator?: boolean;
+  /** The client lacks the newest fields of the manifest, so a refusal that needs one must name the upgrade. */
+  isOlderClient?: true;
   /** The id of the restore or move that makes this request. The schema drops it too. Its 'start' may name a buildHash. */
   restore?: string;
 }

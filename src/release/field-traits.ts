@@ -6,7 +6,7 @@
 import type { ServiceSpec } from '../ports/services.ts';
 
 /** The protocols that added keys to format 2. Format 1 is protocol 3, and format 2 began with protocol 4. */
-export const laterProtocols = [5, 6, 7, 8] as const;
+export const laterProtocols = [5, 6, 7, 8, 9] as const;
 export type LaterProtocol = (typeof laterProtocols)[number];
 
 interface Traits {

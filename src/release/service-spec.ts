@@ -99,12 +99,14 @@ export const protocol5Needs: NodeNeeds = { protocol: 5, contract: 4, version: '0
 export const protocol6Needs: NodeNeeds = { protocol: 6, contract: 5, version: '0.7.0' };
 const protocol7Needs: NodeNeeds = { protocol: 7, contract: 6, version: '0.8.0' };
 export const protocol8Needs: NodeNeeds = { protocol: 8, contract: 7, version: '0.9.0' };
+export const protocol9Needs: NodeNeeds = { protocol: 9, contract: 8, version: '0.10.0' };
 
 export const laterNeeds: Record<LaterProtocol, NodeNeeds> = {
   5: protocol5Needs,
   6: protocol6Needs,
   7: protocol7Needs,
   8: protocol8Needs,
+  9: protocol9Needs,
 };
 
 /** Whether a node with this protocol reads every release of this build. */

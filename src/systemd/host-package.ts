@@ -12,9 +12,9 @@ import type { HostPackage } from '../ports/membership.ts';
 
 /**
  * The contract version that this package provides, as in packaging/package.json. Contract 2 adds services, contract 3
- * format 2 of their releases and their lists, and contracts 4 to 7 the fields and requests of protocols 5 to 8.
+ * format 2 of their releases and their lists, and contracts 4 to 8 the fields and requests of protocols 5 to 9.
  */
-export const hostContract = 7;
+export const hostContract = 8;
 
 /** Throws ClusterError 'refused' if the release in `dir` needs a newer contract, or declares none. */
 export function requireHostContract(dir: string, ours = hostContract): void {

@@ -112,7 +112,7 @@ describe('a build', () => {
     expect(JSON.parse(stdout)).toEqual({
       reply: { healthy: true, incarnation: 'a1' },
       bundled: true,
-      own: { name: 'claudecluster', version: packageVersion, protocol: { min: 1, max: 8 }, node: '>=24' },
+      own: { name: 'claudecluster', version: packageVersion, protocol: { min: 1, max: 9 }, node: '>=24' },
       revision: '9223372036854775807',
       services: ['AgentService', 'ClusterService', 'WorkerService'].map((name) => `claudecluster.v1.${name}`),
     });
@@ -242,7 +242,7 @@ describe('write-version', () => {
     const second = JSON.parse((await run(process.execPath, [script('write-version.js'), dir], { cwd: '/' })).stdout);
     expect(second.buildHash).toBe(first.buildHash);
     expect(await readVersion(dir)).toEqual(second);
-    expect(second).toMatchObject({ version: packageVersion, protocol: { min: 1, max: 8 }, node: '>=26' });
+    expect(second).toMatchObject({ version: packageVersion, protocol: { min: 1, max: 9 }, node: '>=26' });
     expect(second.gitCommit).toMatch(/^[0-9a-f]{7,40}$/);
     expect(readdirSync(dir).filter((name) => name.endsWith('.tmp'))).toEqual([]);
   });
@@ -253,13 +253,13 @@ describe('write-version', () => {
     const earlier = JSON.parse(readFileSync(join(dir, 'version.json'), 'utf8'));
     writeFileSync(
       join(dir, 'version.json'),
-      JSON.stringify({ ...earlier, protocol: { min: 2, max: 8 }, node: '>=22' }),
+      JSON.stringify({ ...earlier, protocol: { min: 2, max: 9 }, node: '>=22' }),
     );
     writeFileSync(join(dir, 'package.json'), '{"version":"9.9.9"}');
     await run(process.execPath, [script('write-version.js'), dir]);
     expect(await readVersion(dir)).toMatchObject({
       version: '9.9.9',
-      protocol: { min: 2, max: 8 },
+      protocol: { min: 2, max: 9 },
       node: '>=22',
       gitCommit: 'abc1234',
     });

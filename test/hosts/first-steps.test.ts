@@ -79,7 +79,7 @@ describe('a cluster of hosts', () => {
     const files = { ca: join(tls, 'ca.pem'), cert: join(tls, 'etcd.pem'), key: join(tls, 'etcd.key') };
     const probe = await startWriteProbe({ endpoints, tls: files }, {}, fleet().nodeInLan);
     const before = installedOn(at(0));
-    await at(0).ok(['cp', '/packages/good-1.tar.gz', '/root/claudecluster-0.9.0-release.tar.gz']);
+    await at(0).ok(['cp', '/packages/good-1.tar.gz', '/root/claudecluster-0.10.0-release.tar.gz']);
     const updated = runAsDocumented(at(0), 'update');
     await Promise.allSettled([updated]);
     const { acknowledged, lost } = await probe.stop();

@@ -452,7 +452,7 @@ class FakeHost {
       heartbeatSeq: 1,
       release: null,
       trial: null,
-      protocol: { min: 1, max: 8 },
+      protocol: { min: 1, max: 9 },
       ...(this.online && { platform: { arch: 'x64' } }),
       services: Object.fromEntries(this.online ? services : []),
       ...this.info,

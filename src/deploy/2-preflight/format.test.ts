@@ -159,6 +159,7 @@ describe.each([
   { protocol: 6, since: '0.7.0', older: '0.6.0', contract: 4 },
   { protocol: 7, since: '0.8.0', older: '0.7.0', contract: 5 },
   { protocol: 8, since: '0.9.0', older: '0.8.0', contract: 6 },
+  { protocol: 9, since: '0.10.0', older: '0.9.0', contract: 7 },
 ] as const)(
   'a field of protocol $protocol that has only its row in the table',
   ({ protocol, since, older, contract }) => {
