@@ -285,6 +285,8 @@ export const readRehearsalProgress: Reader<RehearsalProgress> = reader(
   'the state of a rehearsal',
 );
 export const readSecretsView: Reader<SecretsView> = reader(secretsViewSchema, 'a list of secrets');
+export const readEnvNames: Reader<string[]> = reader(z.array(z.string()), 'a list of variables');
+export const readNoteDigests: Reader<string[]> = reader(z.array(z.string()), 'a list of notes');
 export const readRecipients: Reader<Recipient[]> = reader(z.array(recipientSchema), 'a list of host keys');
 export const readLabels: Reader<Labels> = reader(labels, "a node's labels");
 export const readLabelsByNode: Reader<Record<string, Labels>> = reader(

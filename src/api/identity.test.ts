@@ -79,6 +79,7 @@ describe('a page session', () => {
       ...['StartUpdate', 'SetQuarantine', 'OpenSession'],
       ...['CheckCertificate', 'Tunnel', 'AdmitBuild', 'FinishBuild'],
       ...['PlanDeployment', 'StartRehearsal', 'GetRehearsal', 'StartDeployment', 'GetStaging', 'ListSecrets'],
+      ...['ListEnvNames', 'GetShownNotes', 'SetShownNotes'],
       ...['ListLabels', 'ListSchedules', 'ChangeSchedule', 'ChangeMaintenance', 'AskMembers'],
       ...['ListTargets', 'SurveyHosts'],
       // These methods are for monitoring tools, not for the page.
@@ -243,6 +244,9 @@ describe('authorise', () => {
         'StartDeployment',
         'GetStaging',
         'ListSecrets',
+        'ListEnvNames',
+        'GetShownNotes',
+        'SetShownNotes',
         'ListRecipients',
         'ListLabels',
         'ChangeLabels',

@@ -4,7 +4,7 @@ import { domainsChangeSchema } from '../deploy/domains/certificates/api.ts';
 import { maintenanceRequestSchema } from '../deploy/domains/maintenance-api.ts';
 import { rehearsalRefSchema } from '../deploy/rehearsal/api.ts';
 import { scheduleRequestSchema } from '../deploy/schedules/api.ts';
-import { approvalSchema, type DeployRequest, type ServiceControl } from '../deploy/service-api.ts';
+import { approvalSchema, type DeployRequest, type ServiceControl, shownNotesSchema } from '../deploy/service-api.ts';
 import { describeSnapshotRequest, snapshotRequestSchema } from '../deploy/snapshots/requests.ts';
 import { laterProtocols } from '../release/field-traits.ts';
 import * as describe from './audit-texts.ts';
@@ -181,6 +181,41 @@ export const serviceMethods = {
     send: (service) => ({ service }),
     serve: ({ service }, { services }) => services.secrets(checkServiceName(service)),
     reply: documents.readSecretsView,
+  },
+  ListEnvNames: {
+    port: 'services.envNames',
+    roles: deployers,
+    audit: 'read-only',
+    timeoutMs: queryMs,
+    since: '0.10.0',
+    send: (service) => ({ service }),
+    serve: ({ service }, { services }) => services.envNames(checkServiceName(service)),
+    reply: documents.readEnvNames,
+  },
+  GetShownNotes: {
+    port: 'services.shownNotes',
+    roles: serviceDeployers,
+    audit: 'read-only',
+    timeoutMs: queryMs,
+    since: '0.10.0',
+    send: (service) => ({ service }),
+    serve: ({ service }, { services, caller }) => services.shownNotes(needService(caller, checkServiceName(service))),
+    reply: documents.readNoteDigests,
+  },
+  SetShownNotes: {
+    port: 'services.setShownNotes',
+    roles: serviceDeployers,
+    // It changes no service, and the audit log has its deployment.
+    audit: () => null,
+    timeoutMs: queryMs,
+    since: '0.10.0',
+    send: asJson,
+    serve({ json }, { services, caller }) {
+      const notes = parseRequest(json, shownNotesSchema, 'notes');
+      needService(caller, notes.service);
+      return services.setShownNotes(notes);
+    },
+    reply: ignore,
   },
   ListRecipients: {
     port: 'services.recipients',

@@ -67,6 +67,7 @@ export type RefusalCode =
   | 'unanswered'
   | 'no-question'
   | 'old-secrets'
+  | 'hidden-variable'
   | 'job-running'
   | 'snapshots'
   | 'move'

@@ -5,6 +5,7 @@ import { line } from '../client/render/text.ts';
 import { reportOf } from '../client/report.ts';
 import { type Planned, type RolloutPlan, runRollout } from '../client/rollout-flow.ts';
 import { type BuildReport, deployReportOf } from '../client/services/result.ts';
+import type { NoteFilter } from '../client/services/shown-notes.ts';
 import type { Session } from '../client/session.ts';
 import { showProgress, watchCommand } from '../client/show-progress.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
@@ -27,6 +28,8 @@ export interface Attempt<Plan> {
   /** The time of the whole command, once its report has named it. */
   commandMs?: number | undefined;
   build?: BuildReport;
+  /** Only `deploy` has one. */
+  noteFilter?: NoteFilter | undefined;
 }
 
 export function startAttempt<Plan>({ clock }: Context): Attempt<Plan> {
@@ -82,11 +85,14 @@ export async function runRolloutCommand<Plan extends RolloutPlan, Flags>(
         async unstarted(why) {
           if (why === 'unconfirmed') return cancel();
           if (json && why !== 'dry-run') await jsonLine(ctx, unstartedReport());
+          if (why === 'unchanged') await attempt.noteFilter?.save('unchanged');
           return exitOfPlan(plan);
         },
         async follow(record) {
           const code = await follow(ctx, session, record, options, attempt);
-          if (attempt.record?.outcome === 'committed') await command.afterCommit?.(session);
+          const isCommitted = attempt.record?.outcome === 'committed';
+          if (isCommitted || options.detach) await attempt.noteFilter?.save('deployed');
+          if (isCommitted) await command.afterCommit?.(session);
           return code;
         },
       });
@@ -131,6 +137,7 @@ function follow(
     verbose,
     commandMs: ctx.commandMs,
     build,
+    noteFilter: attempt.noteFilter,
     onEnded: (ended, commandMs) => Object.assign(attempt, { record: ended, commandMs }),
   });
 }

@@ -15,6 +15,7 @@ import { refuseMoveForOlderLeader } from './services/older-leader-move.ts';
 import { deployPlanLines, type ShownPlan } from './services/plan-text.ts';
 import { type RehearsalView, rehearse, withWarnings } from './services/rehearsal.ts';
 import { settleSameRelease } from './services/same-release.ts';
+import { allNotes, type NoteFilter } from './services/shown-notes.ts';
 import type { Session } from './session.ts';
 
 export type RolloutPlan = Pick<ShownPlan, 'planHash' | 'refusals' | 'unchanged' | 'repair'>;
@@ -70,6 +71,8 @@ interface DeploymentExtras extends RehearsalView {
   notes: readonly string[];
   /** The user has seen these warnings already, so the plan's lines omit them. Default false. */
   areNotesShown?: boolean;
+  /** Default: all notes of the leader appear. */
+  noteFilter?: NoteFilter | undefined;
   /** Shows a slow plan or start. Default: none. */
   meter?: Meter;
 }
@@ -78,7 +81,7 @@ interface DeploymentExtras extends RehearsalView {
 export async function planDeployment(
   session: Session,
   given: DeployRequest,
-  { notes, areNotesShown = false, meter = noMeter, ...view }: DeploymentExtras,
+  { notes, areNotesShown = false, noteFilter = allNotes, meter = noMeter, ...view }: DeploymentExtras,
 ): Promise<Planned<ShownPlan>> {
   const { services } = session;
   const ask = (request: DeployRequest): Promise<DeployPlan> =>
@@ -92,10 +95,12 @@ export async function planDeployment(
       : { request: given, notes: [] };
   const last = request === given ? first : await ask(request);
   const refusals = [...last.refusals, ...(await refuseMoveForOlderLeader(session, last))];
-  const fromLeader = await settleSameRelease(
+  const settled = await settleSameRelease(
     { ...withWarnings(last), refusals },
     { clock: view.clock, meter, ask: () => services.plan(request) },
   );
+  const ofLeader = settled.notes.filter((note) => !settled.procedure?.includes(note));
+  const fromLeader = { ...settled, notes: noteFilter.unseen(ofLeader) };
   const plan = { ...fromLeader, notes: [...notes, ...fromLeader.notes, ...advice] };
   return {
     plan,

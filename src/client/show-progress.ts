@@ -26,6 +26,7 @@ import { reportOf } from './report.ts';
 import { outputLines } from './services/job-text.ts';
 import { createHostsView, type HostsView } from './services/progress.ts';
 import { type BuildReport, deployReportOf, withDroppedTasks } from './services/result.ts';
+import { allNotes, type NoteFilter, unseenLines, unseenReport } from './services/shown-notes.ts';
 import { withStaging } from './services/staging.ts';
 import { withStartOutput } from './services/start-output.ts';
 import type { Session } from './session.ts';
@@ -44,6 +45,8 @@ interface FollowRequest {
   commandMs?(): number;
   /** The build that preceded the deployment. */
   build?: BuildReport | undefined;
+  /** Default: all notes of the result appear. */
+  noteFilter?: NoteFilter | undefined;
   /** Receives the final record of a deployment, and the time that its report names. */
   onEnded?(record: UpdateRecord, commandMs: number | undefined): void;
 }
@@ -54,7 +57,7 @@ const statusEveryMs = 1000;
 
 /** Shows the progress and then the result. Returns the exit code. An interrupt ends only the view. */
 export async function showProgress(ctx: Context, session: Session, request: FollowRequest): Promise<ExitCode> {
-  const { record, after, pushedBytes, startedMs, json, build } = request;
+  const { record, after, pushedBytes, startedMs, json, build, noteFilter = allNotes } = request;
   const signal = ctx.interrupts();
   const hosts = record.deployment ? createHostsView(ctx, session, request) : null;
   // After the last event, waiting for another one would never end.
@@ -76,8 +79,13 @@ export async function showProgress(ctx: Context, session: Session, request: Foll
   const now = !json && record.outcome === null ? await session.services.show(ended.service).catch(() => null) : null;
   const commandMs = request.commandMs?.();
   request.onEnded?.(ended, commandMs);
-  if (json) await jsonLine(ctx, { ...deployReportOf(ended, pushedBytes, elapsedMs), commandMs, build });
-  else await printLines(ctx, hosts.remainingLines(ended, { now, commandMs, buildMs: build?.durationMs }));
+  if (json) {
+    const report = unseenReport(noteFilter, deployReportOf(ended, pushedBytes, elapsedMs));
+    await jsonLine(ctx, { ...report, commandMs, build });
+  } else {
+    const lines = hosts.remainingLines(ended, { now, commandMs, buildMs: build?.durationMs });
+    await printLines(ctx, unseenLines(noteFilter, ended.outcome, lines));
+  }
   return exitOfRecord(ended);
 }
 

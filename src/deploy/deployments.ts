@@ -69,10 +69,12 @@ import { followRehearsal, startRehearsal } from './rehearsal/rehearsal.ts';
 import { scheduleRecordSchema } from './schedules/record.ts';
 import { createScheduler, type Scheduler } from './schedules/scheduler.ts';
 import { viewHistories } from './schedules/views.ts';
+import { readEnvNames } from './secrets/hidden-variables.ts';
 import { findRecipients } from './secrets/hosts.ts';
 import { newestRevision } from './secrets/renewal.ts';
 import { readSecrets, viewSecrets } from './secrets/sets.ts';
 import type { DeployPlan, DeployRequest, ServiceControl, ServiceView } from './service-api.ts';
+import { storeShownNotes } from './shown-notes.ts';
 import type { CallSnapshots, SnapshotAction } from './snapshots/api.ts';
 import { createSnapshotCalls } from './snapshots/control.ts';
 import { createDueTimes } from './snapshots/due.ts';
@@ -346,6 +348,9 @@ function createServiceControl(
     },
     staging: (name) => asLeader(async () => (await existing(name)).running && deployerOf(name).staging()),
     secrets: async (name) => viewSecrets(await readSecrets(store, name, newestRevision(await existing(name)))),
+    envNames: async (name) => readEnvNames(deps, await existing(name)),
+    shownNotes: async (name) => unlessRemoved((await readDefinition(store, name)).definition)?.shownNotes ?? [],
+    setShownNotes: (notes) => asLeader(() => storeShownNotes(deps, notes)),
     recipients: (name, hosts = { names: [], roles: [] }) =>
       asLeader(async () => {
         const { definition } = await readDefinition(store, checkServiceName(name));

@@ -94,6 +94,11 @@ export const secretsViewSchema = z.object({
 });
 export type SecretsView = z.infer<typeof secretsViewSchema>;
 
+export const maxShownNotes = 200;
+const noteDigestsSchema = z.array(z.string().regex(/^[0-9a-f]{16}$/)).max(maxShownNotes);
+export const shownNotesSchema = z.object({ service: serviceNameSchema, digests: noteDigestsSchema });
+export type ShownNotes = z.infer<typeof shownNotesSchema>;
+
 /** A host that a client encrypts a new secret for. */
 export const recipientSchema = z.object({ nodeId: z.string(), publicKey: z.string() });
 export type Recipient = z.infer<typeof recipientSchema>;
@@ -215,6 +220,8 @@ export interface DeployPlan extends Gate, Pick<Deployment, 'moves'> {
   refusals: Refusal[];
   /** Warnings, such as the interruption on a single host. */
   notes: string[];
+  /** Those of them that say how it proceeds. A client of 0.10.0 takes them out of `notes`, and shows them as steps. */
+  procedure?: string[];
   /** For 'deploy': the nodes on which the upload has repaired the target, and the online hosts that report it as damaged. */
   repaired?: string[];
   damaged?: string[];
@@ -469,6 +476,12 @@ export interface ServiceControl {
   /** Returns null without a running deployment. */
   staging(name: string): Promise<StagingView | null>;
   secrets(name: string): Promise<SecretsView>;
+  /** Returns the names under `env` in the committed release, as far as a host responds. Throws 'not-found'. */
+  envNames(name: string): Promise<string[]>;
+  /** Returns the digests of the notes that the last deployment had, or none for an unknown service. */
+  shownNotes(name: string): Promise<string[]>;
+  /** Only the leader serves it. */
+  setShownNotes(notes: ShownNotes): Promise<void>;
   /** `hosts` applies until the service's first deployment. */
   recipients(name: string, hosts?: Placement): Promise<Recipient[]>;
   /** Returns the schedules of the committed release, with their history. Throws 'not-found'. */

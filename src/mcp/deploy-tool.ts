@@ -8,6 +8,7 @@ import { noMeter } from '../client/meter.ts';
 import { clean } from '../client/render/text.ts';
 import { planDeployment } from '../client/rollout-flow.ts';
 import { type BuildReport, unstartedDeployReport } from '../client/services/result.ts';
+import { type NoteFilter, recallNotes, withUnseenNotes } from '../client/services/shown-notes.ts';
 import { deliverApplication, earlyNotes, packApplication, secretNamesIn } from '../client/services/upload.ts';
 import type { DeployOptions, DeployRequest } from '../deploy/service-api.ts';
 import { ClusterError } from '../errors.ts';
@@ -25,18 +26,27 @@ interface Target {
   bytesTransferred: number;
   notes: readonly string[];
   build?: BuildReport | undefined;
+  noteFilter?: NoteFilter | undefined;
 }
 
-export function runDeployment(call: ToolCall, action: Action, input: Input): Promise<CallToolResult> {
+/** The latest upload of each service. The call that confirms its plan packs nothing, but has the same notes. */
+export type Uploads = Map<string, { release: string; notes: string[] }>;
+
+interface DeployCall extends ToolCall {
+  uploads?: Uploads;
+}
+
+export function runDeployment(call: DeployCall, action: Action, input: Input): Promise<CallToolResult> {
   return runRolloutTool(call, input, async (progress) => {
     // Packing and uploading a large release can outlast a client's timeout.
     progress.whenQuiet(() => 'preparing the deployment');
-    const { service, release, bytesTransferred, notes, build } = await resolveTarget(call, action, input, progress);
+    const resolved = await resolveTarget(call, action, input, progress);
+    const { service, release, bytesTransferred, notes, build, noteFilter } = resolved;
     const request: DeployRequest = { service, action, options: optionsOf(input), by: `mcp:${call.ctx.user}` };
     if (release !== undefined) request.release = release;
     if (input.plan !== undefined) request.planHash = input.plan;
     const view = { clock: call.ctx.clock, meter: progress.meter ?? noMeter, signal: call.request.mcpReq.signal };
-    const planned = await planDeployment(call.session, request, { notes, ...view });
+    const planned = await planDeployment(call.session, request, { notes, noteFilter, ...view });
     const { target, planHash } = planned.plan;
     const { canary, canarySeconds, canaryShare, ignoreErrors, onFailure, again, answer, process } = input;
     const options = { canary, canarySeconds, canaryShare, ignoreErrors, onFailure, again, answer, process };
@@ -59,6 +69,7 @@ export function runDeployment(call: ToolCall, action: Action, input: Input): Pro
       noun: action === 'restart' ? 'a restart' : 'a deployment',
       pushedBytes: bytesTransferred,
       build,
+      noteFilter,
       unstartedReport: (elapsedMs) => unstartedDeployReport(request, planned.plan, bytesTransferred, elapsedMs),
       next: `${action} ${JSON.stringify(confirmed)}`,
     };
@@ -86,12 +97,18 @@ function optionsOf(input: Input): DeployOptions {
 }
 
 /** Uploads the release if the input has a path. There is no default path: clients start this server in any directory. */
-async function resolveTarget(call: ToolCall, action: Action, input: Input, progress: Progress): Promise<Target> {
+async function resolveTarget(call: DeployCall, action: Action, input: Input, progress: Progress): Promise<Target> {
   const { path, version, manifest, env, image, rebuild, service, release } = input;
   if (path !== undefined && service === undefined && release === undefined) return upload(call, path, input, progress);
   const isNamed = service !== undefined && (release !== undefined || action !== 'deploy' || input.answer !== undefined);
   if (isNamed && [path, version, manifest, env, image].every((given) => given === undefined) && !rebuild)
-    return { service, release, bytesTransferred: 0, notes: [] };
+    return {
+      service,
+      release,
+      bytesTransferred: 0,
+      notes: [],
+      noteFilter: action === 'deploy' ? await resumeNotes(call, service, release) : undefined,
+    };
   throw new ClusterError('usage', 'cannot tell what to deploy', {
     seen: Object.keys(input).join(', ') || 'no arguments',
     wanted:
@@ -100,8 +117,15 @@ async function resolveTarget(call: ToolCall, action: Action, input: Input, progr
   });
 }
 
+async function resumeNotes({ session, uploads }: DeployCall, service: string, release?: string): Promise<NoteFilter> {
+  const filter = await recallNotes(session, service);
+  const uploaded = uploads?.get(service);
+  if (uploaded !== undefined && uploaded.release === release) filter.unseen(uploaded.notes);
+  return filter;
+}
+
 async function upload(
-  { ctx, session, request }: ToolCall,
+  { ctx, session, request, uploads }: DeployCall,
   path: string,
   input: Input,
   progress: Progress,
@@ -123,10 +147,13 @@ async function upload(
         },
       );
     }
-    for (const note of earlyNotes(packed)) await send(note);
+    const service = packed.spec.name;
+    const recalled = recallNotes(session, service);
+    const unseen = await withUnseenNotes(packed, recalled);
+    for (const note of earlyNotes(unseen)) await send(note);
     let build: BuildReport | undefined;
     let shownMs = Number.NEGATIVE_INFINITY;
-    const { notes, ...delivered } = await deliverApplication(ctx, session, packed, input, {
+    const delivered = await deliverApplication(ctx, session, packed, input, {
       meter,
       report: send,
       say: send,
@@ -141,8 +168,11 @@ async function upload(
       },
       signal: request.mcpReq.signal,
     });
+    uploads?.set(service, { release: delivered.release, notes: [...packed.notes, ...delivered.notes] });
+    const noteFilter = await recalled;
+    const notes = noteFilter.unseen(delivered.notes);
     for (const note of notes) await send(note);
-    return { service: packed.spec.name, ...delivered, notes: [...packed.notes, ...notes], build };
+    return { service, ...delivered, notes: [...unseen.notes, ...notes], build, noteFilter };
   } finally {
     await packed.done();
   }

@@ -11,6 +11,7 @@ import { durationMs, reportOf, type UpdateReport } from '../client/report.ts';
 import { type Planned, type RolloutPlan, runRollout } from '../client/rollout-flow.ts';
 import { type BuildReport, type DeployReport, deployReportOf } from '../client/services/result.ts';
 import { deployResultLines } from '../client/services/result-text.ts';
+import { allNotes, type NoteFilter, unseenLines, unseenReport } from '../client/services/shown-notes.ts';
 import type { Session } from '../client/session.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import { ClusterError } from '../errors.ts';
@@ -33,6 +34,8 @@ interface PlannedCall {
   noun: string;
   pushedBytes: number;
   build?: BuildReport | undefined;
+  /** Default: all notes appear. */
+  noteFilter?: NoteFilter | undefined;
   unstartedReport(elapsedMs: number): UpdateReport;
   /** The call that runs the plan, or null to offer none. */
   next: string | null;
@@ -48,7 +51,15 @@ export async function runRolloutTool(
   const elapsedMs = (): number => ctx.clock.nowMs() - startedMs;
   const progress = createProgress(ctx.clock, request);
   try {
-    const { planned, noun, pushedBytes, build, unstartedReport, next } = await pushAndPlan(progress);
+    const {
+      planned,
+      noun,
+      pushedBytes,
+      build,
+      unstartedReport,
+      next,
+      noteFilter = allNotes,
+    } = await pushAndPlan(progress);
     const { plan } = planned;
     return await runRollout(planned, input.dryRun === true, {
       async confirm() {
@@ -60,6 +71,7 @@ export async function runRolloutTool(
       async unstarted(why) {
         const rows = planned.lines(true);
         const output = outputOf(unstartedReport(elapsedMs()), plan, build);
+        if (why === 'unchanged') await noteFilter.save('unchanged');
         if (why === 'refused' || why === 'unchanged') return toolResult(rows, output, why === 'refused');
         if (why === 'repaired') return toolResult(rows, output, plan.repair === 'failed');
         const planOnly = { ...output, outcome: null, dryRun: true };
@@ -68,8 +80,10 @@ export async function runRolloutTool(
         const message = line(`Nothing was started: ${noun} requires a confirmed plan. To run this one: ${next}`);
         return toolResult([...rows, [], message], { ...planOnly, next });
       },
-      follow: (record) =>
-        follow(call, progress, record, {
+      async follow(record) {
+        // A task outlives this call, as a deployment with --detach outlives its command.
+        if (acceptsTasks(request)) await noteFilter.save('deployed');
+        return follow(call, progress, record, {
           running() {
             const report = record.deployment
               ? deployReportOf(record, pushedBytes, elapsedMs())
@@ -77,10 +91,12 @@ export async function runRolloutTool(
             return { ...outputOf(report, plan, build), outcome: null, running: true };
           },
           async ended(ended) {
-            const result = endedResult(ended, plan, pushedBytes, elapsedMs(), build);
+            const result = endedResult(ended, plan, pushedBytes, elapsedMs(), build, noteFilter);
+            if (ended.outcome === 'committed') await noteFilter.save('deployed');
             return 'urls' in plan ? afterProxies(call, ended, result, request.mcpReq.signal, progress.meter) : result;
           },
-        }),
+        });
+      },
     });
   } finally {
     progress.end();
@@ -118,10 +134,17 @@ export function endedResult(
   pushedBytes = 0,
   elapsedMs = durationMs(record),
   build?: BuildReport,
+  noteFilter = allNotes,
 ): CallToolResult {
-  const report = (record.deployment ? deployReportOf : reportOf)(record, pushedBytes, elapsedMs);
+  const report = record.deployment
+    ? unseenReport(noteFilter, deployReportOf(record, pushedBytes, elapsedMs))
+    : reportOf(record, pushedBytes, elapsedMs);
   const rows = record.deployment
-    ? deployResultLines(record, { commandMs: elapsedMs, buildMs: build?.durationMs })
+    ? unseenLines(
+        noteFilter,
+        record.outcome,
+        deployResultLines(record, { commandMs: elapsedMs, buildMs: build?.durationMs }),
+      )
     : reportLines(report);
   return toolResult(rows, outputOf(report, plan, build), exitOfRecord(record) !== exit.done);
 }

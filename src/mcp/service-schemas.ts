@@ -197,7 +197,8 @@ export const deployOutput = updateOutput.omit({ raftLeaderChanges: true }).exten
       sendBytes: z.number().optional().describe('the contents that the hosts lack, added up'),
       expectedMs: z.number(),
       refusals: z.array(refusal).describe('empty if the deployment can start'),
-      notes: z.array(z.string()),
+      notes: z.array(z.string()).describe('deploy leaves out those that the last deployment had'),
+      procedure: z.array(z.string()).optional().describe('how it proceeds, such as a restart in place'),
     })
     .nullable(),
 });

@@ -52,6 +52,23 @@ async function connect(record = fakeDeployment()) {
   return { client, session, start, call, progress };
 }
 
+it('the deploy tool does not repeat the notes of a deployment that a second call has confirmed', async () => {
+  const path = mkdtempSync(join(tmpdir(), 'mcp-deploy-'));
+  onTestFinished(() => rmSync(path, { recursive: true }));
+  writeFileSync(join(path, 'claudecluster.yaml'), 'name: shop\nrun: sleep 100\nenv: {CACHE: $HOME/cache}\n');
+  const { session, call } = await connect();
+  let digests: string[] = [];
+  session.services.shownNotes = async () => digests;
+  session.services.setShownNotes = async (notes) => {
+    digests = notes.digests;
+  };
+  const plan = vi.spyOn(session.services, 'plan');
+  expect((await call('deploy', { path })).text).toContain('Note: The value of CACHE');
+  expect((await call('deploy', { path })).text).toContain('Note: The value of CACHE');
+  await call('deploy', { ...confirmed, release: plan.mock.lastCall?.[0].release });
+  expect((await call('deploy', { path })).text).not.toContain('Note:');
+});
+
 it('the deploy tool uploads a directory once, and starts only the confirmed plan', async () => {
   const path = mkdtempSync(join(tmpdir(), 'mcp-deploy-'));
   onTestFinished(() => rmSync(path, { recursive: true }));

@@ -10,7 +10,7 @@ import { detailLines, listLines, partialText, readService, readServices } from '
 import { withLags } from '../client/services/quorum-text.ts';
 import type { Session } from '../client/session.ts';
 import type { ServiceView } from '../deploy/service-api.ts';
-import { runDeployment } from './deploy-tool.ts';
+import { runDeployment, type Uploads } from './deploy-tool.ts';
 import { toolResult } from './results.ts';
 import {
   deployInput,
@@ -33,6 +33,7 @@ const planFirst =
 const planFirstAsApp = `${planFirst}, or app-deployer for this service.`;
 
 export function registerServiceTools(server: McpServer, ctx: Context, config: string): void {
+  const uploads: Uploads = new Map();
   server.registerTool(
     'deploy',
     {
@@ -49,7 +50,7 @@ export function registerServiceTools(server: McpServer, ctx: Context, config: st
       inSession(ctx, config, async (session) => {
         const { path, manifest, env } = input;
         if (path !== undefined) await refuseOtherCluster(ctx, config, { path, manifest, env });
-        return runDeployment({ ctx, session, request }, 'deploy', input);
+        return runDeployment({ ctx, session, request, uploads }, 'deploy', input);
       }),
   );
   server.registerTool(

@@ -14,6 +14,7 @@ import { Option } from 'commander';
 import { type Context, printLines, printRemark, wantsColor } from '../../client/context.ts';
 import { clean, paintAll, span } from '../../client/render/text.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
+import { recallNotes, withUnseenNotes } from '../../client/services/shown-notes.ts';
 import { deliverApplication, earlyNotes, packApplication, secretNamesIn } from '../../client/services/upload.ts';
 import type { Session } from '../../client/session.ts';
 import type { PackedService } from '../../project/pack.ts';
@@ -126,11 +127,13 @@ async function upload(
   const packed = await packApplication(ctx, { ...request, nodes, listSecrets: secretNamesIn(session) }, attempt.meter);
   try {
     attempt.service = packed.spec.name;
-    attempt.notes = packed.notes;
+    const recalled = recallNotes(session, packed.spec.name, options.verbose);
+    const unseen = await withUnseenNotes(packed, recalled);
+    attempt.notes = unseen.notes;
     checkDomainFlag(options.domain, packed.spec);
-    if (!(await confirmUpload(ctx, packed, options))) return null;
+    if (!(await confirmUpload(ctx, unseen, options))) return null;
     const color = wantsColor(ctx, ctx.stderr);
-    const { release, bytesTransferred, notes } = await deliverApplication(ctx, session, packed, options, {
+    const { release, bytesTransferred, ...built } = await deliverApplication(ctx, session, packed, options, {
       meter: attempt.meter,
       report,
       say: (text) => printRemark(ctx, text),
@@ -145,7 +148,9 @@ async function upload(
       record: (build) => Object.assign(attempt, { build }),
     });
     attempt.pushedBytes = bytesTransferred;
-    attempt.notes = [...packed.notes, ...notes];
+    attempt.noteFilter = await recalled;
+    const notes = attempt.noteFilter.unseen(built.notes);
+    attempt.notes = [...unseen.notes, ...notes];
     if (options.json) await ctx.stderr.write(paintAll(notes.map(noteLine), false));
     else await printLines(ctx, notes.map(noteLine));
     return { service: packed.spec.name, release };

@@ -11,9 +11,13 @@ import { fakeSession, fakeWorld } from '../testing/fakes.ts';
 const host = createKeyPair();
 
 /** Returns the exit code, all output, and the values that a host would decrypt. */
-async function set(args: string[], input: string | Buffer) {
+async function set(args: string[], input: string | Buffer, inEnv: string[] = []) {
   const start = vi.fn<ServiceControl['start']>(async () => fakeDeployment());
-  const services = fakeServices({ start, recipients: async () => [{ nodeId: 'n1', publicKey: host.publicKey }] });
+  const services = fakeServices({
+    start,
+    envNames: async () => inEnv,
+    recipients: async () => [{ nodeId: 'n1', publicKey: host.publicKey }],
+  });
   const { ctx } = fakeWorld(fakeSession({}, { services }), { readInput: async () => Buffer.from(input) });
   const writes = [ctx.stdout, ctx.stderr].map((stream) => vi.spyOn(stream, 'write'));
   const code = await runCli(['secrets', 'set', ...args, '--yes', '--detach'], ctx);
@@ -112,3 +116,24 @@ it.each([[[' typed \r']], [['{\r\t"a": 1\r}', '\r']], [['-----BEGIN KEY-----\r',
     expect(write.mock.calls).toEqual([['Value: '], ['\n']]);
   },
 );
+
+const conflict = '`env` in the manifest also sets MAIL_HOST. The secret hides it';
+
+it('secrets set --from names a variable that `env` sets too', async () => {
+  const { output } = await set(['shop', '--from', '-'], 'MAIL_HOST=hunter2\nTOKEN=hunter2', ['MAIL_HOST', 'TITLE']);
+  expect(output).toContain(conflict);
+  expect(output).not.toContain('hunter2');
+});
+
+it('secrets list names a secret that hides a variable of `env`, also in JSON', async () => {
+  const secrets = ['MAIL_HOST', 'TOKEN'].map((name) => ({ name, setAt: '2026-01-01T00:00:00.000Z', setBy: 'ann' }));
+  const services = fakeServices({ secrets: async () => ({ secrets }), envNames: async () => ['MAIL_HOST', 'TITLE'] });
+  const list = async (...flags: string[]): Promise<string> => {
+    const { ctx } = fakeWorld(fakeSession({}, { services }));
+    const write = vi.spyOn(ctx.stdout, 'write');
+    await runCli(['secrets', 'list', 'shop', ...flags], ctx);
+    return write.mock.calls.join('');
+  };
+  expect(await list()).toContain(conflict);
+  expect(JSON.parse(await list('--json')).secrets).toEqual([{ ...secrets[0], hidesEnv: true }, secrets[1]]);
+});

@@ -6,8 +6,10 @@ import { line, table } from '../../client/render/text.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
 import type { Session } from '../../client/session.ts';
 import { ClusterError } from '../../errors.ts';
+import { namesText } from '../../project/manifest/field-types.ts';
 import type { Manifest } from '../../project/manifest/manifest.ts';
 import { parseRegistryLogin } from '../../services/image-reference.ts';
+import { envNamesOf } from '../../services/manifest-variables.ts';
 import { minMaskedChars } from '../../services/secrets/mask.ts';
 import { sealSecret } from '../../services/secrets/seal.ts';
 import { parseLogin } from '../../services/site.ts';
@@ -91,7 +93,14 @@ async function set(ctx: Context, service: string, words: string[], options: SetO
       from === undefined
         ? { values: new Map([[key, await readValue(ctx, key, raw)]]), notes: [] as string[] }
         : await readValues(ctx, from);
-    const running = await services.show(service).catch(() => undefined);
+    const [running, envNames] = await Promise.all([
+      services.show(service).catch(() => undefined),
+      // A new service has no release, and a leader before 0.10.0 does not know the call.
+      services.envNames(service).catch(() => []),
+    ]);
+    const inEnv = new Set([...envNames, ...(manifest ? envNamesOf(manifest) : [])]);
+    const hiding = [...given.keys()].filter((name) => inEnv.has(name));
+    if (hiding.length > 0) notes.push(describeConflict(service, hiding));
     const isImageLogin = (name: string): boolean => manifest?.image?.login === name;
     const values = [...given].map(([name, value]): [string, string] => {
       const isPassword = [manifest, running].some((one) => one?.access?.password === name);
@@ -119,6 +128,12 @@ const invalidLogin = (field: 'access' | 'image', name: string): ClusterError =>
   new ClusterError('usage', `\`${field}\` uses ${name}, so its value needs the form user:password`, {
     next: 'repeat the command, and enter a user name, a colon and the password on one line',
   });
+
+function describeConflict(service: string, names: string[]): string {
+  const [secret, it] = names.length === 1 ? ['secret hides', 'it'] : ['secrets hide', 'them'];
+  const conflict = `\`env\` in the manifest also sets ${namesText(names, names.length)}. The ${secret} ${it}, so a deployment that changes ${it} is refused`;
+  return `${conflict}. Remove ${it} from \`env\`, or run \`claudecluster secrets remove ${service} ${names.join(' ')}\``;
+}
 
 function notesOn(name: string, value: string): string[] {
   return [
@@ -153,13 +168,18 @@ function accept(ctx: Context, service: string, options: ChangeOptions): Promise<
 
 async function list(ctx: Context, service: string, options: GlobalOptions): Promise<ExitCode> {
   checkServiceName(service);
-  const { secrets } = await withSession(ctx, options, ({ services }) => services.secrets(service));
+  const [view, envNames] = await withSession(ctx, options, ({ services }) =>
+    Promise.all([services.secrets(service), services.envNames(service).catch((): string[] => [])]),
+  );
+  const hiding = view.secrets.map(({ name }) => name).filter((name) => envNames.includes(name));
+  const secrets = view.secrets.map((one) => (hiding.includes(one.name) ? { ...one, hidesEnv: true } : one));
+  const conflicts = hiding.length === 0 ? [] : [noteLine(describeConflict(service, hiding))];
   const rows = secrets.map(({ name, setAt, setBy }) => [line(name), line(setAt.replace(/\.\d+Z$/, 'Z')), line(setBy)]);
   const none = line(`${service} has no secrets. Set one with: claudecluster secrets set ${service} KEY`);
   return printResult(
     ctx,
     options,
     { service, secrets },
-    rows.length === 0 ? [none] : table(['KEY', 'SET', 'BY'], rows),
+    rows.length === 0 ? [none] : [...table(['KEY', 'SET', 'BY'], rows), ...conflicts],
   );
 }

@@ -93,7 +93,8 @@ export async function changeService(ctx: Context, change: ServiceChange, options
           );
         // A program that reads JSON may publish all that it gets.
         const output = options.json ? undefined : print;
-        const extras = { notes: attempt.notes, areNotesShown: true, meter, clock: ctx.clock, output };
+        const { notes, noteFilter } = attempt;
+        const extras = { notes, noteFilter, areNotesShown: true, meter, clock: ctx.clock, output };
         return target && planDeployment(session, { ...target, action, by: ctx.user, ...flags }, extras);
       },
       async afterCommit({ services }) {

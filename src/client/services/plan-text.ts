@@ -36,6 +36,7 @@ export function deployPlanLines(
         ...processLines(plan),
         ...quorumPlanLines(plan, options),
         ...stepLines(plan, options),
+        ...procedureLines(plan),
         ...dataLines(plan, options),
       ];
   rows.unshift(...repairedLines(plan));
@@ -49,7 +50,14 @@ export function deployPlanLines(
   return [...rows, refused, ...plan.refusals.flatMap(refusalLines)];
 }
 
-export const noteLine = (text: string): Line => [span('Note: ', 'warn'), span(text)];
+const noteLabel = span('Note: ', 'warn');
+
+export const noteLine = (text: string): Line => [noteLabel, span(text)];
+
+/** Returns the text of a line that `noteLine` has made, or null for any other line. */
+export const noteIn = ([label, text]: Line): string | null => (label === noteLabel ? (text?.text ?? '') : null);
+
+export const procedureLines = ({ procedure = [] }: DeployPlan): Line[] => procedure.map((text) => line(`${text}.`));
 
 export const imageLines = (image: KnownImage | undefined): Line[] =>
   image === undefined ? [] : [...summaryLines(image), ...networkLines(image)];
@@ -128,7 +136,7 @@ export function problemsAfterRepair({ service, order, damaged }: DeployPlan): st
   return problems;
 }
 
-/** How a deployment that overlaps proceeds. A note explains any other way. */
+/** How a deployment that overlaps proceeds. `procedure` explains any other way. */
 function overlapText({ isNew, atOnce, order, urgent }: DeployPlan): string {
   const others = order.filter(({ does }) => does === 'change').length - 1;
   if (isNew && others === 0) return 'It gets requests once it is healthy.';

@@ -12,10 +12,11 @@ import { errorLines } from '../render/error.ts';
 import { fit, type Line, line, paint } from '../render/text.ts';
 import { outputLines } from './job-text.ts';
 import type { ShownPlan } from './plan-text.ts';
-import { deployPlanLines, noteLine } from './plan-text.ts';
+import { deployPlanLines, noteLine, procedureLines } from './plan-text.ts';
 import { rehearsalLines } from './rehearsal-text.ts';
 import type { BuildReport } from './result.ts';
 import { deployResultLines, failureLine } from './result-text.ts';
+import { allNotes, type NoteFilter, unseenLines } from './shown-notes.ts';
 import { realRelease, versionText } from './words.ts';
 
 /** How far a command got. */
@@ -28,6 +29,8 @@ export interface SummaryInput {
   /** The time of the whole command. Default: that of the record. */
   commandMs?: number | undefined;
   build?: BuildReport | undefined;
+  /** Default: all notes of the result appear. */
+  noteFilter?: NoteFilter | undefined;
 }
 
 /** GitHub takes comments of 65,536 characters, and a summary has at most six blocks. */
@@ -42,7 +45,7 @@ export function summaryMarkdown(input: SummaryInput): string {
   const parts = [`### ${headline(input)}${subject}`];
   if (error !== null) parts.push(block(errorLines(error)));
   if (plan !== null && (record ?? error) !== null) parts.push(...details('Rehearsal', rehearsalLines(plan), true));
-  if (record !== null) parts.push(...recordParts(record, plan?.notes ?? [], input));
+  if (record !== null) parts.push(...recordParts(record, input));
   else if (plan !== null && error === null)
     parts.push(block(deployPlanLines(plan, { detailed: plan.refusals.length === 0 })));
   return `${parts.join('\n\n')}\n`;
@@ -67,22 +70,28 @@ function headline({ action, plan, record, error, build }: SummaryInput): string 
   return record.tasks.some(({ failure }) => failure !== null) ? `⚠️ ${done}, but not on all hosts` : `✅ ${done}`;
 }
 
-function recordParts(record: UpdateRecord, notes: string[], { commandMs, build }: SummaryInput): string[] {
+function recordParts(record: UpdateRecord, { plan, commandMs, build, noteFilter = allNotes }: SummaryInput): string[] {
   const { id, failure, tasks, operatorMust } = record;
   if (record.outcome === null) return [`Watch it: ${code(`claudecluster deployments watch ${id}`)}`];
   const listed = tasks.length > maxListedHosts ? tasks.filter((task) => task.failure !== null) : tasks;
   const jobs = recordedJobs(record);
   const withoutOutput = jobs.map((job) => ({ ...job, lines: [], lineCount: 0 }));
+  const result = deployResultLines(record, {
+    tasks: listed,
+    jobs: withoutOutput,
+    commandMs,
+    buildMs: build?.durationMs,
+  });
   return [
     // A code span wraps, so the cause and the remedy are readable without scrolling.
     ...(failure === null ? [] : [`**Cause:** ${code(`${failure.nodeId} ${paint(failureLine(failure), false)}`)}`]),
     ...(operatorMust === null ? [] : [`**Next:** ${code(operatorMust)}`]),
-    block(deployResultLines(record, { tasks: listed, jobs: withoutOutput, commandMs, buildMs: build?.durationMs })),
+    block([...(plan ? procedureLines(plan) : []), ...unseenLines(noteFilter, record.outcome, result)]),
     ...(failure === null || failure.kind === 'job' ? [] : details('Last output', outputLines(failure.evidence), true)),
     ...jobs.flatMap(({ kind, lines, lineCount, state }) =>
       details(`Output of ${kind}`, outputLines(lines, lineCount - lines.length), state !== 'succeeded'),
     ),
-    ...details('Notes', notes.map(noteLine), true),
+    ...details('Notes', plan?.notes.map(noteLine) ?? [], true),
     `Details: ${code(`claudecluster deployments show ${id}`)}`,
   ];
 }

@@ -43,6 +43,7 @@ import { singletonsOf } from '../model/processes.ts';
 import { withFreshMembers } from '../quorum/ask.ts';
 import { gatherRehearsal } from '../rehearsal/gather.ts';
 import type { ScheduleRecord } from '../schedules/record.ts';
+import { findHiddenChanges } from '../secrets/hidden-variables.ts';
 import { findNewerSecrets } from '../secrets/recovered.ts';
 import { newestRevision } from '../secrets/renewal.ts';
 import { changeSecrets, readSecrets, type SecretSet } from '../secrets/sets.ts';
@@ -146,6 +147,7 @@ export async function gather(
   const asked = await withFreshMembers(deps, await askHosts(deps, { ...input, ...found, hosts, blocked }));
   if (isUsersDeploy(asked) && asked.target.settings.rehearse && !unbuilt)
     asked.rehearsal = await gatherRehearsal(deps, asked);
+  asked.hiddenChanges = await findHiddenChanges(deps, asked, asked.comparison?.spec);
   return { ...asked, newerSecrets: await findNewerSecrets(deps, asked), dataPaths: await findDataPaths(deps, asked) };
 }
 

@@ -9,6 +9,7 @@ import { type JobKind, jobKinds, type Placement } from '../../ports/services.ts'
 import type { TaskStatus } from '../../ports/snapshots.ts';
 import type { QuarantineEntry } from '../../rollout/journal/quarantine.ts';
 import { errorLimitsOf } from '../../services/errors.ts';
+import type { ManifestVariable } from '../../services/manifest-variables.ts';
 import type { HostFacts, InstanceReport, JobStatus, ReleaseChange, ServiceRelease } from '../../services/messages.ts';
 import type { Assignments } from '../assignments/stored.ts';
 import { summaryOf } from '../hosts.ts';
@@ -45,7 +46,7 @@ export interface DeployInput {
   running: DeploymentRecord | null;
   target: KnownRelease;
   /** For an upload: how it differs from the releases that the hosts have. */
-  comparison?: Pick<ServiceRelease, 'changes' | 'writableBytes' | 'repaired' | 'readOnlyTwin'>;
+  comparison?: Pick<ServiceRelease, 'changes' | 'writableBytes' | 'repaired' | 'readOnlyTwin' | 'spec'>;
   hosts: Placement;
   /** The domains that the service has afterwards. Absent if it has none. */
   domains?: string[] | undefined;
@@ -64,6 +65,8 @@ export interface DeployInput {
   secrets: SecretSet | null;
   /** After a recovery: the revisions that may be newer than the stored one, by nodeId. */
   newerSecrets?: Map<string, string>;
+  /** For a user's deployment: the changed variables of `env` that a secret hides. */
+  hiddenChanges?: ManifestVariable[];
   /** What its host now reports about the unanswered `releaseCommand`, if it responds. */
   unansweredJob: JobStatus | null;
   firstAttempts?: FirstAttempt[];

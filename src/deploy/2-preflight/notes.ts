@@ -69,7 +69,6 @@ export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
   return [
     ...notes,
     ...lossNotes(input),
-    ...writableNotes(input, plan),
     ...moveNotes(input),
     ...accessNotes(input),
     ...targetNotes(input),
@@ -79,16 +78,24 @@ export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
       : []),
     ...databaseNotes(input, plan),
     ...oneWayNotes(input, plan),
-    ...watchNotes(input, plan),
     ...systemPlanNotes(input, plan),
     ...processPlanNotes(input, plan),
-    ...overlapNotes(input, plan),
     ...sharedDataNotes(input, plan),
     ...twinNotes(input, plan),
     ...takenPortNotes(input, plan),
+    ...adoptionNotes(scopeOfInput(input), input.members),
+  ];
+}
+
+/** Says how the running release is replaced. A note appears only once, but every plan has these sentences. */
+export function procedureOf(input: DeployInput, plan: DeployPlan): string[] {
+  if (input.obstacles.length > 0 || isRenewal(input)) return [];
+  return [
+    ...writableNotes(input, plan),
+    ...watchNotes(input, plan),
+    ...overlapNotes(input, plan),
     ...quorumNotes(input, plan),
     ...(sparesWeb(input) || plan.overlap ? [] : readinessNotes(input, plan)),
-    ...adoptionNotes(scopeOfInput(input), input.members),
   ];
 }
 

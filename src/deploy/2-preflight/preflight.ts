@@ -26,7 +26,7 @@ import { plannedSnapshots, snapshotNotes } from '../snapshots/plan-migration.ts'
 import { missingDataNotes, missingDataOf, missingDataOn } from './data-notes.ts';
 import { bytesToSend, expectedMsOf } from './estimate.ts';
 import { isForeign } from './host-system.ts';
-import { notesOf } from './notes.ts';
+import { notesOf, procedureOf } from './notes.ts';
 import { floorOn, isBelowFloor, plannedOneWay } from './one-way.ts';
 import { isBehindProxy, isUrgent, overlapsIn } from './overlap.ts';
 import { plannedProcesses, plannedWeb, runsProcess, sparesWeb } from './plan-processes.ts';
@@ -99,15 +99,16 @@ export function preflight(input: DeployInput): DeployPlan {
     notes: [],
     ...optionalFieldsOf(input, order, pace, work),
   };
+  const procedure = [...procedureOf(input, draft), ...paceNotes(draft, pace, serving)];
   const notes = [
     ...notesOf(input, draft),
     ...snapshotNotes(input, draft),
     ...missingDataNotes(input, draft),
-    ...paceNotes(draft, pace, serving),
+    ...procedure,
   ];
   const refusals = [...draft.refusals, ...refuseChangedPlan(input, draft)];
   // A migration is rehearsed only if nothing else refuses the plan, so this comes last.
-  return withRehearsal(input, { ...draft, notes, refusals });
+  return withRehearsal(input, { ...draft, notes, refusals, ...(procedure.length > 0 && { procedure }) });
 }
 
 /** Returns the nodes that the deployment may touch. A change of secrets that is only stored touches none. */

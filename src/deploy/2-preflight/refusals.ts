@@ -19,6 +19,7 @@ import { answerAdvice } from '../model/jobs.ts';
 import { selects, summarisedWeb } from '../model/processes.ts';
 import { nameSome } from '../model/task-rules.ts';
 import { refuseQuorum } from '../quorum/preflight.ts';
+import { refuseHiddenChanges } from '../secrets/hidden-variables.ts';
 import { refuseOldSecrets } from '../secrets/recovered.ts';
 import type { PlannedHost } from '../service-api.ts';
 import { refuseFormerHost } from '../snapshots/move/former-hosts.ts';
@@ -90,6 +91,7 @@ export function refuseDeployment(input: DeployInput, order: PlannedHost[]): Refu
     ...refuseUnanswered(input),
     ...refuseFormat(input, order),
     ...refuseOldSecrets(input),
+    ...refuseHiddenChanges(input),
     ...refuseDomains(input),
     ...refuseDatabase(input),
     ...refuseOperatorFields(input),

@@ -13,6 +13,7 @@ import { defaultRolloutOptions } from '../../rollout/record.ts';
 import type { ServiceRelease } from '../../services/messages.ts';
 import { type GatherDeps, gather, inspectTimeoutMs } from '../1-gather/gather.ts';
 import { isOnline, pollReports, readNodes, summaryOf } from '../hosts.ts';
+import { findHiddenChanges } from '../secrets/hidden-variables.ts';
 import { deliverSecrets } from '../secrets/hosts.ts';
 import type { AdmitRequest, FinishedBuild } from './api.ts';
 import { type BuildPlan, noBuildHost, orderFor, planBuild, specDigest, unbuiltRelease } from './plan-build.ts';
@@ -32,6 +33,7 @@ export async function admitBuild(deps: GatherDeps, request: AdmitRequest): Promi
   const unbuilt = { target: unbuiltRelease(request), hosts: spec.hosts, sources: [deps.selfNodeId] };
   const deploy = { service, action: 'deploy', release: source, by: '', isOperator, options: { takeDomain } } as const;
   const input = await gather(deps, deploy, null, unbuilt);
+  input.hiddenChanges = await findHiddenChanges(deps, input, spec);
   const { results, tickets } = (await readBuilds(deps.store, service)).builds;
   const plan = planBuild(request, input, tickets[0]?.nodeId);
   if (Array.isArray(plan)) throw refusedBy({ refusals: plan });

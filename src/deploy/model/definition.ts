@@ -121,6 +121,8 @@ export interface Definition extends Gate {
   adopted?: AdoptedHost[];
   /** At most one for each node. */
   localRollbacks?: LocalRollback[];
+  /** The digests of the notes that the last deployment had. Only clients interpret them. */
+  shownNotes?: string[];
   /** For the estimate of the next deployment. */
   pace?: Pace;
   watch?: Watch;

@@ -1,0 +1,71 @@
+/** A secret wins over the manifest's `env`. This finds the variables whose new value would therefore have no effect. */
+
+import { type Refusal, refusal } from '../../base/refusal.ts';
+import type { NodeInfo } from '../../ports/membership.ts';
+import type { ServiceSpec } from '../../ports/services.ts';
+import { namesText } from '../../project/manifest/field-types.ts';
+import { envNamesOf, type ManifestVariable, manifestVariables } from '../../services/manifest-variables.ts';
+import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
+import { type DeploymentsDeps, isOnline, readNodes, summaryOf } from '../hosts.ts';
+import type { Definition } from '../model/definition.ts';
+
+const timeoutMs = 8_000;
+const maxAsked = 2;
+
+/** The store has no values of `env`, so a host reads them from the release. Returns null if none does. */
+async function readCurrentSpec(
+  deps: DeploymentsDeps,
+  { name, current: release }: Definition,
+  nodes: NodeInfo[],
+): Promise<ServiceSpec | null> {
+  if (release === null) return null;
+  const answers = nodes
+    .filter(isOnline)
+    .slice(0, maxAsked)
+    .map((node) => deps.agents(node).call(name, 'inspect', { release }, { timeoutMs }));
+  return (await Promise.any(answers).catch(() => null))?.spec ?? null;
+}
+
+/** Returns the names that the committed release sets under `env`, or none if no host with it responds. */
+export async function readEnvNames(deps: DeploymentsDeps, definition: Definition): Promise<string[]> {
+  const nodes = await readNodes(deps);
+  const holders = nodes.filter((node) => summaryOf(node, definition.name)?.release === definition.current);
+  const spec = await readCurrentSpec(deps, definition, holders);
+  return spec === null ? [] : envNamesOf(spec);
+}
+
+/** Moving a value to another process is no change, and an empty new variable only holds the place of its secret. */
+function isChanged({ name, value, expands }: ManifestVariable, running: ManifestVariable[]): boolean {
+  const before = running.filter((one) => one.name === name);
+  if (before.length === 0) return value !== '';
+  return !before.some((one) => one.value === value && one.expands === expands);
+}
+
+/** Asks a host only if a secret and a variable of the target's `spec` share a name. Never rejects. */
+export async function findHiddenChanges(
+  deps: DeploymentsDeps,
+  input: DeployInput,
+  spec: ServiceSpec | undefined,
+): Promise<ManifestVariable[]> {
+  const { definition, secrets, members, reports, target } = input;
+  if (spec === undefined || !isUsersDeploy(input) || definition?.current === target.version.buildHash) return [];
+  const hidden = manifestVariables(spec).filter(({ name }) => secrets?.secrets.some((one) => one.name === name));
+  if (hidden.length === 0) return [];
+  if (definition?.current == null) return hidden.filter((one) => isChanged(one, []));
+  const { current } = definition;
+  const holders = members.filter(({ nodeId }) => reports.get(nodeId)?.staged.includes(current));
+  const running = await readCurrentSpec(deps, definition, holders);
+  // Without the running release, nothing shows that a value has changed.
+  return running === null ? [] : hidden.filter((one) => isChanged(one, manifestVariables(running)));
+}
+
+export function refuseHiddenChanges({ request: { service }, hiddenChanges = [] }: DeployInput): Refusal[] {
+  const names = [...new Set(hiddenChanges.map(({ name }) => name))];
+  if (names.length === 0) return [];
+  const fields = namesText([...new Set(hiddenChanges.map(({ field }) => `\`${field}\``))]);
+  const [value, secret, it] = names.length === 1 ? ['value', 'secret', 'it'] : ['values', 'secrets', 'them'];
+  const seen = `the new ${value} of ${namesText(names)} in ${fields} would have no effect, because the ${secret} of the same name would hide ${it}`;
+  const remove = `claudecluster secrets remove ${service} ${names.join(' ')}`;
+  const next = `to use the manifest's ${value}, run \`${remove}\`. To keep the ${secret}, remove ${it} from ${fields} in claudecluster.yaml`;
+  return [refusal('hidden-variable', null, seen, 'each variable either in `env` or as a secret', next)];
+}
