@@ -59,6 +59,7 @@ export type RefusalCode =
   | 'architecture'
   | 'image'
   | 'database'
+  | 'data'
   | 'missing-packages'
   | 'build-secrets'
   | 'not-created'

@@ -300,6 +300,7 @@ describe('a release that another host has built', () => {
     chmod +x probe`;
   const manifest = {
     build,
+    hosts: ['host1', 'host2'],
     data: ['uploads'],
     writable: ['cache'],
     run: undefined,

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { fakeServices, intercept, type World } from '../../../test/support/fake-services.ts';
+import { fakeServices, intercept, processSpec, type World } from '../../../test/support/fake-services.ts';
 import { keys } from '../../base/store-keys.ts';
 import { ClusterError } from '../../errors.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
@@ -35,6 +35,83 @@ function claimInstance(world: World, nodeId: string): void {
   world.host(nodeId).instance('shop').installed = world.host('h1').instance('shop').installed;
 }
 
+const refusalsOf = async (world: World, request: Parameters<World['plan']>[0]): Promise<string> =>
+  (await world.plan(request)).refusals.map(({ code, seen, next }) => `${code}: ${seen}; ${next}`).join('\n');
+
+describe.each([
+  ['with', wiki],
+  ['without', { data: ['var'] }],
+])('a new service with data, %s a domain,', (_, spec) => {
+  it('gets one host, and stays there', async () => {
+    const world = fakeServices();
+    await world.deploy('1', spec);
+    expect(await settled(world)).toBe('1 absent absent');
+    world.host('h0');
+    world.elect('h2', 2);
+    expect(await planNotes(world, spec)).not.toContain('h0');
+    await world.deploy('2', spec);
+    await world.run({ action: 'rollback' });
+    await world.run({ ...world.upload('3', spec), isOlderClient: true });
+    expect(await settled(world)).toBe('3 absent absent absent');
+  });
+
+  it('gets several hosts from `hosts`', async () => {
+    const world = fakeServices();
+    await world.deploy('1', { ...spec, hosts: { names: ['h2', 'h3'], roles: [] } });
+    expect(await settled(world)).toBe('absent 1 1');
+  });
+
+  it('returns to the host of a first deployment that has failed', async () => {
+    const world = fakeServices();
+    world.host('h1').online = false;
+    world.elect('h2', 2);
+    world.host('h2').broken.add('1');
+    await world.deploy('1', spec);
+    world.host('h1').online = true;
+    await world.deploy('2', spec);
+    expect(await settled(world)).toBe('absent 2 absent');
+  });
+
+  it('gets a host that all its processes select, or needs `hosts`', async () => {
+    const world = fakeServices();
+    const only = (name: string) => ({ hosts: { names: [name], roles: [] } });
+    const processes = { worker: { ...processSpec(), ...only('h3') } };
+    const apart = world.upload('1', { ...spec, processes, web: only('h2') });
+    expect(await refusalsOf(world, apart)).toMatch(/^data: .*`hosts: \[h1, h2, h3\]`/);
+    await world.deploy('2', { ...spec, web: only('h2') });
+    expect(await settled(world)).toBe('absent 2 absent');
+  });
+
+  it('needs `hosts` from a client of 0.9.0, for which it means all nodes', async () => {
+    const older = (world: World) => ({ ...world.upload('1', spec), isOlderClient: true as const });
+    const world = fakeServices();
+    expect(await refusalsOf(world, older(world))).toMatch(/^data: .*set `hosts: \[h1\]`/);
+    for (const nodeId of ['h2', 'h3']) world.hosts.delete(nodeId);
+    expect((await world.run(older(world))).outcome).toBe('committed');
+  });
+
+  it('stays on its host after a recovery without its definition', async () => {
+    const world = fakeServices();
+    await world.deploy('1', spec);
+    await world.memory.store.txn([], [{ remove: key }]);
+    world.elect('h1', 1_000_001);
+    expect(await settled(world)).toBe('1 absent absent');
+  });
+});
+
+it('a service of 0.9.0 with data and without a domain spreads until its next deployment, and keeps its hosts', async () => {
+  const world = fakeServices();
+  const spec = { data: ['var'] };
+  for (const nodeId of ['h2', 'h3']) world.hosts.delete(nodeId);
+  for (const version of ['1', '2']) await world.run({ ...world.upload(version, spec), isOlderClient: true });
+  await world.run({ action: 'rollback' });
+  world.host('h2');
+  expect(await settled(world)).toBe('1 1');
+  await world.deploy('3', spec);
+  world.host('h3');
+  expect(await settled(world)).toBe('3 3 absent');
+});
+
 describe('a service with a domain and data, but without hosts,', () => {
   it('stays on its host through a join and every later change', async () => {
     const world = await grown();
@@ -51,11 +128,8 @@ describe('a service with a domain and data, but without hosts,', () => {
     expect(await shownNotes(world)).toMatch(/h2 is left out, because the data .* `hosts: \[h1, h2\]`/);
   });
 
-  it.each([
-    ['data', site],
-    ['a domain', { data: ['var'] }],
-  ])('spreads without %s', async (_, spec) => {
-    expect(await settled(await grown(spec))).toBe('1 1');
+  it('spreads without data', async () => {
+    expect(await settled(await grown(site))).toBe('1 1');
   });
 
   it('includes a host that `hosts` names, and keeps it when the line is dropped', async () => {
@@ -78,15 +152,16 @@ describe('a service with a domain and data, but without hosts,', () => {
     expect(await settled(world)).toBe('absent absent 3');
   });
 
-  it('keeps its instances when it gains `data`, and gets no more', async () => {
+  it('needs `hosts` to gain `data` on several hosts, but not on one', async () => {
     const world = fakeServices();
     await world.deploy('1', site);
     world.host('h3').online = false;
-    expect(await planNotes(world, wiki)).toContain('each of h1, h2, h3 has its own data');
-    await world.deploy('2', wiki);
+    expect(await refusalsOf(world, world.upload('2', wiki))).toMatch(/each of h1, h2, h3 .*`hosts: \[h1\]`/);
+    expect(await refusalsOf(world, world.upload('3', on('h1')))).toBe('');
+    await world.deploy('4', { ...site, hosts: { names: ['h2'], roles: [] } });
+    await world.deploy('5', wiki);
     world.host('h3').online = true;
-    world.host('h4');
-    expect(await settled(world)).toBe('2 2 2 absent');
+    expect(await settled(world)).toBe('absent 5 absent');
   });
 
   it('returns to its data in a rollback from a release without `data`', async () => {
@@ -95,28 +170,6 @@ describe('a service with a domain and data, but without hosts,', () => {
     expect(world.runs()).toBe('2 2');
     await world.run({ action: 'rollback' });
     expect(await settled(world)).toBe('1 absent');
-  });
-
-  it('warns before a first deployment to several hosts, also after a failed one', async () => {
-    const world = fakeServices();
-    world.host('h2').broken.add('1');
-    await world.deploy('1', wiki);
-    world.host('h4');
-    expect(await planNotes(world, wiki)).toMatch(/each of h1, h2, h3, h4 has its own data.*`hosts: \[h1\]`/);
-    expect(await planNotes(world, on('h1'))).not.toContain('data');
-    await world.deploy('2', wiki);
-    expect(await planNotes(world, wiki)).not.toContain('its own data');
-  });
-
-  it('leaves out the hosts that its first deployment did not reach', async () => {
-    const world = fakeServices();
-    world.host('h2').online = false;
-    intercept(world, 'h3', 'report', () => {
-      if (!world.runs().startsWith('1')) throw new ClusterError('unavailable', 'no response');
-    });
-    await world.deploy('1', wiki);
-    world.host('h2').online = true;
-    expect(await settled(world)).toBe('1 absent absent');
   });
 
   it('waits for an offline host, and warns once that host is removed', async () => {
@@ -148,11 +201,12 @@ describe('a service with a domain and data, but without hosts,', () => {
   });
 
   it.each([
-    [true, '2 absent'],
-    [false, '2 2'],
+    [true, '2 absent absent'],
+    [false, 'absent absent 2'],
   ])('is deployed again a day after a removal with keepData %s', async (keepData, runs) => {
     const world = await grown();
     await world.run({ action: 'remove', options: { keepData } });
+    world.host('h0');
     world.clock.wallIso = () => '2026-01-02T00:00:00.000Z';
     await settled(world);
     await world.deploy('2', wiki);
@@ -212,7 +266,7 @@ describe('a service with a domain that an older leader has deployed', () => {
 
   it('keeps all its instances, also offline ones, and gains none by a claim', async () => {
     const world = fakeServices();
-    await world.deploy('1', wiki);
+    await world.deploy('1', on('h1', 'h2', 'h3'));
     asOlderLeader(world);
     world.host('h3').online = false;
     claimInstance(world, 'h4');
@@ -242,7 +296,6 @@ it.each([
   ['takes shop off h1, which has its data', on('h2')],
   ['takes shop off h1, which has its data', { ...site, hosts: { names: ['h2'], roles: [] } }],
   ['takes the web process of shop off h1', { ...on('h1', 'h2'), web: { hosts: { names: ['h2'], roles: [] } } }],
-  ['starts on h2 without the data on h1', { data: ['var'] }],
 ])('a plan says that it %s', async (text, spec) => {
   expect(await planNotes(await grown(), spec)).toContain(text);
 });

@@ -1,6 +1,7 @@
 /**
- * Keeps a service with `domain` and `data`, but without `hosts`, on the hosts that have its data. Its placement then
- * names these hosts, so everything that follows a placement obeys, and so does an older leader. Pure.
+ * Gives a service with `data`, but without `hosts`, one host, and keeps it on the hosts that have its data. Its placement
+ * then names these hosts, so everything that follows a placement obeys, and so does an older leader. Pure.
+ * - data-refusals.ts: stops a deployment that would split the data, or leave it behind
  * - data-notes.ts: what plans and `services` say about it
  * - record-data-hosts.ts: corrects the definition between deployments
  */
@@ -9,8 +10,10 @@ import type { NodeInfo } from '../../ports/membership.ts';
 import type { Placement } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { matchesAll, matchesPlacement } from '../../services/spec.ts';
+import { isForeign } from '../2-preflight/host-system.ts';
 import { isOnline, summaryOf } from '../hosts.ts';
 import { type Definition, findRelease } from '../model/definition.ts';
+import { processesOf, selects } from '../model/processes.ts';
 import { type DeployInput, isUsersDeploy } from './input.ts';
 
 export const pinnedTo = (names: string[]): Placement => ({ names: names.toSorted(), roles: [], byData: true });
@@ -50,18 +53,50 @@ export function dataHostsOf(definition: Definition | null, members: NodeInfo[]):
   return installed.length > 0 ? installed : (dataOn ?? installedOn);
 }
 
-/** Returns the placement of a deployment. `input.hosts` is that of the manifest, or else of the definition. */
+/** Whether the leader chooses the hosts of a release with `data`. */
+function followsData(input: DeployInput): boolean {
+  const { request, hosts, definition, domains } = input;
+  const hasDomain = domains !== undefined;
+  if (!isUsersDeploy(input))
+    return request.action === 'rollback' && matchesAll(hosts) && (hasDomain || currentHasData(definition) === false);
+  // For a client of 0.9.0, a manifest without `hosts` and `domain` means all nodes.
+  const meansAll = request.isOlderClient === true && !hasDomain && definition?.hosts.byData !== true;
+  return hosts.byData === true || (matchesAll(hosts) && !meansAll);
+}
+
+/** The choice does not depend on the leader or the load, so a plan, its build and its start all get the same host. */
+function firstHosts({ request, target, definition, members }: DeployInput): NodeInfo[] {
+  const online = members.filter(isOnline);
+  if (request.isOlderClient) return online;
+  const runsAll = (node: NodeInfo): boolean =>
+    processesOf(target.settings).every(([name]) => selects(target.settings, name, node));
+  // A first deployment that has failed may have written data.
+  const tried = definition?.hosts.byData ? definition.hosts.names : [];
+  const drawbacks: ((node: NodeInfo) => boolean)[] = [
+    (node) => isForeign(target, node),
+    ({ status }) => status !== 'active',
+    ({ nodeId }) => !tried.includes(nodeId),
+    ({ role }) => role !== 'voter',
+  ];
+  const compare = (one: NodeInfo, two: NodeInfo): number =>
+    drawbacks.map((has) => Number(has(one)) - Number(has(two))).find((order) => order !== 0) ??
+    one.nodeId.localeCompare(two.nodeId, 'en', { numeric: true });
+  const [first] = online.filter(runsAll).sort(compare);
+  return first === undefined ? online : [first];
+}
+
+/**
+ * Returns the placement of a deployment. `input.hosts` is that of the manifest, or else of the definition. If it gives
+ * new data several hosts, preflight refuses the deployment.
+ */
 export function placementAfter(input: DeployInput): Placement {
-  const { request, hosts, target, definition, domains, members } = input;
-  const isOpen = isUsersDeploy(input)
-    ? matchesAll(hosts) || hosts.byData
-    : matchesAll(hosts) && request.action === 'rollback';
+  const { hosts, target, definition, members } = input;
   // An adopted service runs only where an operator has adopted it.
-  if (!isOpen || domains === undefined || !target.settings.hasData || definition?.adopted !== undefined) return hosts;
+  if (!target.settings.hasData || definition?.adopted !== undefined || !followsData(input)) return hosts;
   const withData = stillMembers(dataHostsOf(input.tombstone ?? definition, members), members);
   if (withData.length > 0) return pinnedTo(withData);
   const installed = definition === null ? [] : installedHosts(definition, members);
-  return pinnedTo(installed.length > 0 ? installed : members.filter(isOnline).map(({ nodeId }) => nodeId));
+  return pinnedTo(installed.length > 0 ? installed : firstHosts(input).map(({ nodeId }) => nodeId));
 }
 
 /** No node has such a name, so a new host with the name of a removed one is not taken for it. */

@@ -4,11 +4,11 @@ import { deployCommand } from '../../base/service-names.ts';
 import type { MissingData } from '../../ports/conditions.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import { webProcess } from '../../ports/services.ts';
-import { enginesOf, fieldsFor } from '../../services/databases.ts';
+import { fieldsFor } from '../../services/databases.ts';
 import { describeMissing, remedyOfMissing } from '../../services/known-data.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { awaitsPin, currentHasData, dataHostsOf, stillMembers, withoutMark } from '../1-gather/data-hosts.ts';
-import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
+import type { DeployInput } from '../1-gather/input.ts';
 import { summaryOf } from '../hosts.ts';
 import { currentEngines, type Definition, findRelease } from '../model/definition.ts';
 import { selects } from '../model/processes.ts';
@@ -103,13 +103,7 @@ export function dataPlanNotes(input: DeployInput, { service, action, order }: De
   );
   if (definition?.current != null && reinstalled.length > 0)
     notes.push(`${service} is missing on ${nameSome(idsOf(reinstalled))}. On a reinstalled host, it starts empty`);
-  if (!hosts.byData || !isUsersDeploy(input) || enginesOf(target.settings).length > 0) return notes;
-  const isFirst = withData.length === 0 || definition?.hosts.byData !== true;
-  return [
-    ...notes,
-    ...(isFirst ? separateNotes(service, hosts.names) : []),
-    ...leftOutNotes(service, hosts.names, members, forwardersOf(definition)),
-  ];
+  return notes;
 }
 
 /** An offline host loses the service when it returns, and a host may lose only `web`. */

@@ -56,10 +56,8 @@ describe('a service with a database', () => {
 
   it('is refused for several hosts', async () => {
     const world = cluster('h1', 'h2');
-    for (const spec of [shop, { ...shop, domain: ['shop.test'], data: ['var'] }])
-      expect(await refusals(world, world.upload('1', spec))).toMatch(
-        /h1, h2; set `hosts: \[h1\]`.*Patroni or a managed/,
-      );
+    expect(await refusals(world, world.upload('1', shop))).toMatch(/h1, h2; set `hosts: \[h1\]`.*Patroni or a managed/);
+    expect(await refusals(world, world.upload('1', { ...shop, data: ['var'] }))).toBe('');
     await world.deploy('1', on('h2'));
     expect(await refusals(world, world.upload('2', on('h1', 'h2')))).toMatch(/`hosts: \[h2\]`.*Patroni/);
   });

@@ -27,6 +27,7 @@ import { refuseWithSnapshots } from '../snapshots/plan-migration.ts';
 import { awaitedStart, hasOtherData, restoredHostOf, undoCommand } from '../snapshots/restore/state.ts';
 import { mayRollBack } from '../watch/state.ts';
 import { hostsLine } from './data-notes.ts';
+import { refuseData } from './data-refusals.ts';
 import { missingVariables, refuseDatabase } from './database.ts';
 import { packageAdvice, refuseFormat } from './format.ts';
 import { refuseSystem } from './host-system.ts';
@@ -118,6 +119,7 @@ export function refuseDeployment(input: DeployInput, order: PlannedHost[]): Refu
     ...members.filter(({ nodeId }) => does.has(nodeId)).flatMap(refusePackage),
     ...(ofPlacement.length > 0 ? ofPlacement : refuseProcessHosts(input, order)),
     ...(input.definition?.stopped === true ? [] : refuseRestart(input, order)),
+    ...(ofPlacement.length > 0 ? [] : refuseData(input)),
     ...ofHosts,
   ];
   const { answer, ignoreErrors } = request.options ?? {};

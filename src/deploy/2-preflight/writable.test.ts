@@ -4,7 +4,7 @@ import { ClusterError } from '../../errors.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import type { HostFacts } from '../../services/messages.ts';
 
-const site: Partial<ServiceSpec> = { v: 2, domain: ['shop.test'] };
+const site: Partial<ServiceSpec> = { v: 2, domain: ['shop.test'], hosts: { names: [], roles: ['voter', 'worker'] } };
 const planOf = (world: World, spec: Partial<ServiceSpec>) => world.plan(world.upload('9', { ...site, ...spec }));
 const notesOf = async (world: World, spec: Partial<ServiceSpec>) => (await planOf(world, spec)).notes.join('\n');
 

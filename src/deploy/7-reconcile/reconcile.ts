@@ -3,12 +3,13 @@
 import { keys } from '../../base/store-keys.ts';
 import { generationOfEpoch } from '../../cluster/complete-recovery.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
+import type { Placement, ServiceSpec } from '../../ports/services.ts';
 import type { Compare, Op } from '../../ports/store.ts';
 import { createFence } from '../../rollout/journal/fence.ts';
 import type { StepOutcome } from '../../rollout/record.ts';
 import { enginesOf } from '../../services/databases.ts';
 import { matchesAll, matchesPlacement } from '../../services/spec.ts';
-import { pinnedTo } from '../1-gather/data-hosts.ts';
+import { currentHasData, pinnedTo } from '../1-gather/data-hosts.ts';
 import { type GatherDeps, gather, inspectTimeoutMs } from '../1-gather/gather.ts';
 import type { DeployInput } from '../1-gather/input.ts';
 import { preflight } from '../2-preflight/preflight.ts';
@@ -191,6 +192,21 @@ export function createReconciler(deps: GatherDeps, name: string): Reconciler {
   };
 }
 
+/** Returns the placement for a release that the store has lost. One with `data` must not spread to further hosts. */
+function placementOfFound(
+  definition: Definition,
+  spec: ServiceSpec,
+  confirmed: NodeInfo[],
+  members: NodeInfo[],
+): Placement {
+  const { name, hosts } = definition;
+  if (!spec.data?.length || !matchesAll(spec.hosts) || spec.unit !== undefined) return spec.hosts;
+  if (hosts.byData && confirmed.some((node) => matchesPlacement(hosts, node))) return hosts;
+  // With a domain, record-data-hosts.ts follows. Without one, 0.9.0 has placed such a service on all nodes.
+  if (spec.domain !== undefined || (matchesAll(hosts) && currentHasData(definition))) return spec.hosts;
+  return pinnedTo(members.filter((node) => hasInstance(node, name)).map(({ nodeId }) => nodeId));
+}
+
 /** Returns a definition that includes every host that runs the service, or null if the heartbeats were out of date. */
 async function followHosts(
   deps: GatherDeps,
@@ -208,9 +224,7 @@ async function followHosts(
   if (known === undefined) {
     const found = await deps.agents(source).call(name, 'inspect', { release }, { timeoutMs: inspectTimeoutMs });
     known = { ...asKnownRelease(found), ...(source.role === 'voter' ? {} : { fromWorkers: true }) };
-    const { hasData, domain } = known.settings;
-    const staysPinned = hosts.byData && hasData && domain && matchesAll(found.spec.hosts);
-    if (!staysPinned || !confirmed.some((node) => matchesPlacement(hosts, node))) hosts = found.spec.hosts;
+    hosts = placementOfFound(definition, found.spec, confirmed, members);
   }
   if (enginesOf(known.settings).length > 0) hosts = pinnedTo([source.nodeId]);
   const unplaced = members.filter((node) => !hosts.byData && hasInstance(node, name) && !matchesPlacement(hosts, node));

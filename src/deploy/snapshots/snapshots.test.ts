@@ -435,7 +435,7 @@ describe('a removal with snapshots', () => {
   const remove = { ...shop, action: 'remove', isOperator: true } as const;
   const withData = (world: World) => [...world.hosts].flatMap(([nodeId, { facts }]) => (facts.data ? nodeId : []));
   async function filled(): Promise<World> {
-    const world = await withSnapshots({ data: ['uploads'] });
+    const world = await withSnapshots({ data: ['uploads'], hosts: { names: [], roles: ['voter', 'worker'] } });
     for (const { facts } of world.hosts.values()) facts.data = ['/uploads'];
     return world;
   }

@@ -183,7 +183,10 @@ const settings = {
     wholeNumber(specRanges.port),
   ),
   health: described('A path on `port`, a loopback URL, {path, host, headers}, or {exec: [bin/check]}.', health),
-  hosts: described('Node names, roles (`role: worker`) and labels (`zone=b`). Default: all nodes.', orEmpty(hosts)),
+  hosts: described(
+    'Node names, roles (`role: worker`) and labels (`zone=b`). Default: all nodes; with `data`, one.',
+    orEmpty(hosts),
+  ),
   env: described('Variables that are not secret. Values stay as typed, except in {expand: $HOME/db}.', env),
   requires: described('Variables that each host must set.', orEmpty(listOf(variableName))),
   ready: described(
