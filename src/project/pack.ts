@@ -26,7 +26,7 @@ import { servesOnlyFiles } from '../services/spec.ts';
 import type { DockerfileBuild } from './image/image-source.ts';
 import { checkEnvironment } from './manifest/environments.ts';
 import { visible } from './manifest/field-types.ts';
-import { notesOnInherited } from './manifest/inherited-addresses.ts';
+import { findInheritedAddresses, type InheritedAddresses } from './manifest/inherited-addresses.ts';
 import {
   findManifest,
   manifestName,
@@ -109,6 +109,8 @@ export interface PackedService extends Stamped {
   dockerfile?: DockerfileBuild;
   /** The names of all environments in the manifest. */
   environments: string[];
+  /** With them, `deploy` refuses this environment. */
+  inherited: InheritedAddresses | undefined;
   /** Sentences for the user. */
   notes: string[];
   /** Those of them that name a file which may have secrets. */
@@ -168,6 +170,7 @@ function projectIn(unpacked: string): string {
 
 interface LoadedManifest extends Variant {
   environments: string[];
+  inherited: InheritedAddresses | undefined;
   /** What the release has as its manifest, unless that is the project's file. */
   content?: string | Buffer;
 }
@@ -178,10 +181,10 @@ function loadManifest(project: string, options: PackOptions): LoadedManifest {
   const environments = others.flatMap(({ environment }) => environment ?? []);
   checkEnvironment(options.environment, environments, name);
   const variant = others.find(({ environment }) => environment === options.environment) ?? plain;
+  const loaded = { ...variant, environments, inherited: findInheritedAddresses(variant) };
   // A release has only its own settings, so the section of another environment does not change its hash.
-  if (others.length > 0)
-    return { ...variant, environments, content: stringify(variant.written, { schema: 'failsafe' }) };
-  return { ...variant, environments, ...(isInProject ? {} : { content }) };
+  if (others.length > 0) return { ...loaded, content: stringify(variant.written, { schema: 'failsafe' }) };
+  return { ...loaded, ...(isInProject ? {} : { content }) };
 }
 
 function readManifest(
@@ -224,7 +227,7 @@ async function packProject(project: string, options: FullOptions): Promise<Packe
   const { env, nodes, pushBytesMax: bytesMax, outputFile, archive, onProgress } = options;
   refuseHome(project, env);
   const loaded = loadManifest(project, options);
-  const { build, environments, content } = loaded;
+  const { build, environments, inherited, content } = loaded;
   const own = realpathSync(project);
   if (loaded.image !== undefined) return packWithImage(own, { ...loaded, image: loaded.image }, options);
   if (options.image !== undefined) {
@@ -269,7 +272,6 @@ async function packProject(project: string, options: FullOptions): Promise<Packe
     ...format.notes,
     ...workspaceNotes,
     ...(await notesOnNodeEnv(project, manifest, listSecrets)),
-    ...notesOnInherited(loaded),
     ...notesOnManifest(manifest),
     ...notesOnScript(build?.install?.script ?? '', 'install'),
     ...notesOnScript(build?.script ?? ''),
@@ -304,6 +306,7 @@ async function packProject(project: string, options: FullOptions): Promise<Packe
       recipe: hasOlderVoter(nodes) ? withOneScript(recipe) : recipe,
       adviseOnMissed: (complaints) => adviseOnMissedFile(found.leftOut, complaints),
       environments,
+      inherited,
       notes: [...notes, ...nodeNotes, ...found.notes, ...notesOnOlderHosts(draft, manifest, nodes)],
       secretNotes: found.secretNotes,
     };
@@ -321,7 +324,7 @@ async function packProject(project: string, options: FullOptions): Promise<Packe
   if (manifest.unit === undefined) notes.push(...notesOnEngines(engines?.node ?? '', hosts));
   const spec = await specOf(draft, dataDirectories);
   addDataDirectories(draft, spec);
-  return { ...stampDraft(draft, spec, await commit), environments, notes, secretNotes: found.secretNotes };
+  return { ...stampDraft(draft, spec, await commit), environments, inherited, notes, secretNotes: found.secretNotes };
 }
 
 /** A repository in an archive is never asked, because its configuration can run programs. */
@@ -336,7 +339,7 @@ async function packWithImage(
   loaded: LoadedManifest & Required<Pick<Variant, 'image'>>,
   options: FullOptions,
 ): Promise<PackedProject> {
-  const { manifest, image, environments } = loaded;
+  const { manifest, image, environments, inherited } = loaded;
   // Only format 2 has images, so this only refuses older nodes.
   chooseFormat(manifest, options.nodes, options.format);
   const { repository, git } = openRepository(dir, options);
@@ -361,8 +364,8 @@ async function packWithImage(
     listSecrets: async () => options.listSecrets?.(manifest.name) ?? [],
     onProgress: options.onProgress,
   });
-  const notes = [...notesOnInherited(loaded), ...notesOnManifest(manifest), ...packed.notes];
-  return { ...packed, image: image.source, environments, notes, secretNotes: [] };
+  const notes = [...notesOnManifest(manifest), ...packed.notes];
+  return { ...packed, image: image.source, environments, inherited, notes, secretNotes: [] };
 }
 
 /** Root mounts `writable`, so the spec has its paths from the top of the release. */

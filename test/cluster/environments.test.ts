@@ -10,13 +10,13 @@ let staging: string[];
 let project: string;
 
 /** It responds with what its environment gave it, and with the stages that have written to its data. */
-const shop = (version: string, before = '') =>
+const shop = (version: string, before = '', own: object = { DATABASE_URL: 'postgres://db.localhost/live' }) =>
   application('node', version, {
     manifest: {
       hosts: production,
       env: { STAGE: 'live', SHARED: 'both', DATABASE_URL: 'postgres://db.localhost/live' },
       data: ['store'],
-      environments: { staging: { hosts: staging, env: { STAGE: 'test' } } },
+      environments: { staging: { hosts: staging, env: { STAGE: 'test', ...own } } },
     },
     before: `import { readdirSync, writeFileSync } from 'node:fs';
       const { STAGE, SHARED, TOKEN = 'none' } = process.env;
@@ -41,14 +41,21 @@ beforeAll(async () => {
   client = clientOf(cluster);
   const nodeIds = cluster.nodes.map(({ nodeId }) => nodeId);
   [production, staging] = [nodeIds.slice(0, 1), nodeIds.slice(1)];
-  project = shop('1.0.0');
 });
 afterAll(() => cluster?.stop());
 
+it('an inherited address stops only the deployment of that environment', async () => {
+  project = shop('1.0.0', '', {});
+  expect(await inProject('deploy --env staging --yes', 3)).toContain('env: {DATABASE_URL: VALUE}');
+  expect(await inProject('services')).not.toContain('shop-staging');
+  expect(await inProject('services check')).toContain('`deploy --env staging` is refused');
+  expect(await inProject('deploy --yes')).not.toContain('DATABASE_URL');
+  project = shop('1.0.0');
+});
+
 it('an environment is a service with its own hosts, variables, secrets and data', async () => {
   await inProject('secrets set shop TOKEN --env staging --yes', 0, 'test-token');
-  expect(await inProject('deploy --env staging --yes')).toContain('inherits DATABASE_URL');
-  expect(await inProject('deploy --yes')).not.toContain('DATABASE_URL');
+  expect(await inProject('deploy --env staging --yes')).not.toContain('DATABASE_URL');
   expect(await responses('shop-staging', '1.0.0', staging)).toEqual(['test both test-token test']);
   expect(await responses('shop', '1.0.0', production)).toEqual(['live both none live']);
   expect(await inProject('logs --env staging')).toContain('started as test');

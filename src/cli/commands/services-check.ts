@@ -13,6 +13,7 @@ import { ClusterError } from '../../errors.ts';
 import type { BuildRecipe } from '../../ports/builds.ts';
 import { type ImageSource, imageCommand } from '../../ports/images.ts';
 import { type ProcessSpec, type ServiceSpec, webProcess } from '../../ports/services.ts';
+import { announceRefusal } from '../../project/manifest/inherited-addresses.ts';
 import type { PackedService } from '../../project/pack.ts';
 import type { CliCommand } from '../register.ts';
 import { withGlobals, withVia } from '../register.ts';
@@ -102,14 +103,14 @@ interface Report extends Pick<PackedService, 'sizeBytes' | 'spec' | 'notes'> {
 }
 
 async function reportOf({ clock }: Context, packed: PackedService): Promise<Report> {
-  const { spec, sizeBytes, notes, recipe, image } = packed;
+  const { spec, sizeBytes, notes, inherited, recipe, image } = packed;
   const { version, buildHash, gitCommit } = packed.version;
   const report = {
     service: spec.name,
     target: { version, buildHash, gitCommit },
     sizeBytes,
     spec,
-    notes,
+    notes: inherited ? [announceRefusal(inherited), ...notes] : notes,
     ...(recipe && { build: recipe }),
     ...(image && { image }),
   };

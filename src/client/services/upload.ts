@@ -1,6 +1,7 @@
 /** Packs an application and brings its release to the leader, for the CLI and MCP. */
 import { ClusterError } from '../../errors.ts';
 import { isNoteOnHome, noteOnOldHome } from '../../project/image/home-notes.ts';
+import { refuseInheritedAddresses } from '../../project/manifest/inherited-addresses.ts';
 import type { PackedService, PackOptions } from '../../project/pack.ts';
 import type { Context } from '../context.ts';
 import { type Meter, noMeter } from '../meter.ts';
@@ -46,7 +47,7 @@ interface DeliveryOptions {
 
 /**
  * Pushes a release to the leader, after any build of its Dockerfile, or has a host build it from a source.
- * Throws ClusterError 'usage', 'denied', 'transfer-failed', 'release-invalid', … No service is changed.
+ * Throws ClusterError 'usage', 'refused', 'denied', 'transfer-failed', 'release-invalid', … No service is changed.
  */
 export async function deliverApplication(
   ctx: Pick<Context, 'clock' | 'env'>,
@@ -55,6 +56,7 @@ export async function deliverApplication(
   options: DeliveryOptions,
   view: DeliveryView,
 ): Promise<Built> {
+  refuseInheritedAddresses(packed.spec.name, packed.inherited);
   const built = await makeRelease(ctx, session, packed, options, view);
   if (![...packed.notes, ...built.notes].some(isNoteOnHome)) return built;
   const { name } = packed.spec;

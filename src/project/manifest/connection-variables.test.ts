@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { chooseFormat, type TargetNode } from '../pack/target-nodes.ts';
-import { notesOnInherited } from './inherited-addresses.ts';
+import { findInheritedAddresses } from './inherited-addresses.ts';
 import { parseManifest, parseVariants } from './manifest.ts';
 import { notesOnManifest } from './manifest-notes.ts';
 
@@ -37,8 +37,8 @@ it.each([
   expect(notesOnManifest(parseManifest(`${least}env: {A: {expand: $${name}}}`)).join()).toContain(note),
 );
 
-it("an environment that inherits a reference is not warned of production's database", () =>
-  expect(parseVariants(`${least}${host}\nenvironments: {staging: {soak: 1s}}`).map(notesOnInherited)).toEqual([
-    [],
-    [],
+it("an environment that inherits a reference does not inherit production's database", () =>
+  expect(parseVariants(`${least}${host}\nenvironments: {staging: {soak: 1s}}`).map(findInheritedAddresses)).toEqual([
+    undefined,
+    undefined,
   ]));
