@@ -92,7 +92,9 @@ export const deployInput = z.strictObject({
   acceptBreaking: z
     .boolean()
     .optional()
-    .describe('true: deploy although the rehearsal breaks the running release. Only if the user accepts the errors'),
+    .describe(
+      'true: deploy although the rehearsal breaks the running release; `watch` then only notifies. Only if the user accepts the errors',
+    ),
   takeDomain: z
     .boolean()
     .optional()

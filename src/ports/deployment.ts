@@ -85,8 +85,6 @@ export interface Deployment {
   urgent?: true;
   /** Its release could overlap, but obeys the `overlap: false` of a later one. */
   inPlace?: true;
-  /** Its plan said that two releases share `data`. */
-  toldOfSharedData?: true;
   /** Present once those starts have begun. `healthyAfterMs` is the time until all of them were healthy. */
   beside?: { healthyAfterMs?: number };
   /** A new process lacked these ports of the old one, so the hosts that had not switched yet restart in place. */
@@ -117,6 +115,8 @@ export interface Deployment {
   acceptEmptyData?: true;
   /** Failed requests do not count against the release, and it is not watched. */
   ignoreErrors?: true;
+  /** Its migration may break the previous release, so its watch only notifies. */
+  acceptBreaking?: true;
   /** Failed requests count against it on the hosts where the previous release is healthy. */
   judged?: true;
   /** The previous `web` was healthy during this deployment, although no task's notes say so any more. */

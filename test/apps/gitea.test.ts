@@ -38,10 +38,13 @@ it('every request finds its repository while Gitea gets three deployments, a rol
     ${curl} -w '%{http_code}\\n' https://git.test/ann/notes/raw/branch/main/README.md; sleep 0.2; done | sort | uniq -c`);
 
   try {
+    appendFileSync(join(project, 'claudecluster.yaml'), 'overlap: true\n');
     const failed = await deploy(2, 4);
     expect(failed).toContain('the old process holds a lock on var/data/queues/common/LOCK');
     expect(failed).not.toContain('blocked');
-    appendFileSync(join(project, 'claudecluster.yaml'), `${/add the line `(.*?)`/.exec(failed)?.[1]}\n`);
+    expect(failed).toContain('set `overlap: false`');
+    // That is the default with `data`.
+    await type("sed -i '/^overlap:/d' claudecluster.yaml");
     await deploy(2);
     expect(await type('claudecluster rollback git --yes')).toContain('git 1.0.0 runs on host1');
 

@@ -190,7 +190,7 @@ describe('Gitea with SQLite on Debian 12', () => {
     write('git/app.ini', read('git/app.ini').replace('[database]', '$&\nDB_RETRIES = 1\nSQLITE_TIMEOUT = 20000'));
     appendFileSync(
       home('git/claudecluster.yaml'),
-      'overlap: false\nsmoke: [/explore/repos]\nreleaseCommand: sh -e migrate.sh\nrehearse: true\n',
+      'smoke: [/explore/repos]\nreleaseCommand: sh -e migrate.sh\nrehearse: true\n',
     );
     write(
       'git/sql.js',

@@ -326,7 +326,7 @@ describe('a release that another host has built', () => {
     onTestFinished(() => mirror.stop());
     for (const host of hosts) await mirror.configure(host);
     const deployWith = async (node: number): Promise<string> => {
-      const options = behindProxy('shop.test', { manifest: { ...manifest, runtime: `node ${node}` } });
+      const options = behindProxy('shop.test', { manifest: { ...manifest, overlap: true, runtime: `node ${node}` } });
       const { version } = await deployGood(at(0), options);
       return `${version} ${version} v${node}`;
     };

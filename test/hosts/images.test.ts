@@ -166,7 +166,7 @@ it("`run --outside` and the database's commands use the host's programs, in the 
 
 it('an image runs in a slot behind the proxy, with its check and its assets', async () => {
   const fields = { domain: 'blog.test', assets: { '/assets': 'public' }, health: { exec: ['test', '-e', '/run/up'] } };
-  const blog = writeImageApp('blog', '1.0.0', fields);
+  const blog = writeImageApp('blog', '1.0.0', { ...fields, overlap: true });
   expectCommitted(await deploy(at(0), blog));
   const site = await localSite(at(0), 'blog.test');
   await waitForSite(at(0), site, blog);

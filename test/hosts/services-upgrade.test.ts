@@ -102,7 +102,7 @@ it('a host with the package of 0.5.0 deploys its site with each pair of release 
   timeout: 600_000 * patience,
 }, async () => {
   const host = await hostOfOlderPackage('0.5.0-0c338abc', ['haproxy']);
-  const shop = (more = {}) => behindProxy('shop.test', { manifest: { data: ['uploads'], ...more } });
+  const shop = (more = {}) => behindProxy('shop.test', { manifest: { data: ['uploads'], overlap: true, ...more } });
   const deploySite = async (more = {}): Promise<void> => {
     const app = await deployGood(host, shop(more));
     await waitForSite(host, await localSite(host, 'shop.test'), app);

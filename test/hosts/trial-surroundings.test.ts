@@ -40,7 +40,7 @@ const fills = (mebibytes: number): string => `globalThis.kept = Buffer.alloc(${m
 
 function optionsOf({ manifest, first = '', ...rest }: AppOptions = {}): AppOptions {
   const fields = { name: 'shop', port: undefined, domain: 'shop.localhost', database: 'postgres', redis: true };
-  return { ...rest, first: client + first, manifest: { ...fields, ready: '20s', ...manifest } };
+  return { ...rest, first: client + first, manifest: { ...fields, ready: '20s', watch: 'off', ...manifest } };
 }
 
 /** Runs `fault` after the release has started, and before it does anything else. */

@@ -52,7 +52,7 @@ export async function moveWritableToData({ cli, createProject }: Stage, kind: 'd
   const orders = async (): Promise<string[]> => (await run('cat var/orders')).trim().split('\n');
   const written = kind === 'image' ? '/app/var' : 'var';
   const before = { writable: [written, 'tmp'] };
-  const after = { writable: ['tmp'], data: ['var'] };
+  const after = { writable: ['tmp'], data: ['var'], overlap: true };
 
   await deploy('1.0.0', before);
   expect(await deploy('1.1.0', before, { flag: '--dry-run' })).not.toContain('will not see');
@@ -74,8 +74,7 @@ export async function moveWritableToData({ cli, createProject }: Stage, kind: 'd
     '-attempt/var/orders-wal',
   );
 
-  expect(await deploy('2.2.0', after)).toContain('share its `data`');
-  expect(await deploy('2.3.0', after, { flag: '--dry-run' })).not.toContain('share its `data`');
+  expect(await deploy('2.2.0', after)).toContain('starts beside the old process');
 
   // The data has been committed, so the older files of the rollback target do not replace it.
   await cli(['rollback', kind, '1.0.0', '--yes'], 0);

@@ -31,7 +31,7 @@ longer(
       return stdout + stderr;
     };
     const before = { writable: ['var', 'tmp'] };
-    const after = { writable: ['tmp'], data: ['var'] };
+    const after = { writable: ['tmp'], data: ['var'], overlap: true };
 
     await deploy('image', '1.0.0', before);
     expect(await deploy('image', '2.0.0', after, 3)).toContain('the leader is too old to keep the files of var');

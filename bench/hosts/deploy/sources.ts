@@ -31,8 +31,8 @@ const nodeRed: Source = {
     rmSync(join(cwd, 'node_modules'), { recursive: true });
     execFileSync('npm', ['pkg', 'set', `scripts.start=${nodeRed.run}`, '--prefix', cwd]);
   },
-  // Node-RED listens before its flows have started.
-  manifest: (dir) => ({ ...proposedIn(dir, 'flows.test'), run: nodeRed.run, health: '/' }),
+  // Node-RED listens before its flows have started. These flows only answer requests, so two releases can run together.
+  manifest: (dir) => ({ ...proposedIn(dir, 'flows.test'), run: nodeRed.run, health: '/', overlap: true }),
 };
 
 const generated = async (part: string): Promise<string> => join(await generateOnce(scriptOf(nextJs)), part);

@@ -227,7 +227,7 @@ it('without a manifest, deploy proposes `build`, and asks for the domain until i
     'is not a domain. Enter only the name, without scheme, port or path: shop.example.com.',
   );
   expect(world.saved()).toMatch(
-    /^name: shop\ninstall: npm ci\nrun: node a.js\ndomain: \[shop.example.com, www.example.com\]\nenv:\n {2}NODE_ENV: production\nwatch: 10m # .+\n# h/,
+    /^name: shop\ninstall: npm ci\nrun: node a.js\ndomain: \[shop.example.com, www.example.com\]\nenv:\n {2}NODE_ENV: production\n# h/,
   );
   expect(world.admitBuild.mock.calls).toMatchObject([[{ spec: { port: null, domain: { length: 2 } } }]]);
 });

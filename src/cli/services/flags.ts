@@ -120,7 +120,7 @@ export const skipSnapshotHelp =
   'run releaseCommand and afterCommand without a snapshot (default: take one first, if they are on)';
 export const skipRehearsalHelp = 'with `rehearse`: do not try releaseCommand on a copy first (default: rehearse)';
 export const acceptBreakingHelp =
-  'with `rehearse`: deploy even if releaseCommand breaks the running release (default: refuse)';
+  'with `rehearse`: deploy even if releaseCommand breaks the running release; `watch` then only notifies (default: refuse)';
 export const answerHelp = '`done` if the command completed, or `again` to run it once more';
 export const manifestHelp = 'use this manifest, for example for a build directory (default: claudecluster.yaml in DIR)';
 

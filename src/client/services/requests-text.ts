@@ -56,13 +56,6 @@ function smokeText({ deployment }: UpdateRecord): string {
   return `The smoke test checked ${listText(pages)}${advice}.`;
 }
 
-/** Only a `deploy` is watched, and none with `--ignore-errors`. */
-function watchAdvice({ deployment }: UpdateRecord): string {
-  if (deployment?.action !== 'deploy' || deployment.ignoreErrors || deployment.settings?.watchMs !== undefined)
-    return '';
-  return ' To keep judging a release after its deployment, add `watch: 10m`.';
-}
-
 /** "Requests on trial: 636, of which 1 got 5xx (0.2 %; 1.8.0: 0.1 %)." */
 export function trialLines(record: UpdateRecord): Line[] {
   const { seen, before = noRequests } = judgedRequests(record) ?? {};
@@ -73,9 +66,7 @@ export function trialLines(record: UpdateRecord): Line[] {
   const name = previous ? versionText(previous, record.target) : 'before';
   const usual = before.requests === 0 ? '' : `; ${name}: ${percentOf(before)}`;
   const failed = seen.requests === 0 ? '' : `, of which ${seen.failures} got 5xx (${percentOf(seen)}${usual})`;
-  const verdict = hadTooFew(record)
-    ? ` That is too few to judge the release. ${smokeText(record)}${watchAdvice(record)}`
-    : '';
+  const verdict = hadTooFew(record) ? ` That is too few to judge the release. ${smokeText(record)}` : '';
   const lines = [line(`Requests on trial: ${seen.requests}${failed}.${verdict}`, 'dim')];
   for (const fault of ['cut', 'unanswered'] as const)
     if (tallyFor(fault, seen).failures > 0)

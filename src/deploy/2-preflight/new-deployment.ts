@@ -30,7 +30,7 @@ import { isRenewal } from '../secrets/renewal.ts';
 import type { DeployPlan, PlannedHost } from '../service-api.ts';
 import { portNotesOf } from './image-twins.ts';
 import { hostsWithoutRollback, oneWayPartsOf } from './one-way.ts';
-import { besideNotesOf, inheritsInPlace, tellsOfSharedData } from './overlap.ts';
+import { besideNotesOf, inheritsInPlace } from './overlap.ts';
 import { plannedPages } from './pages.ts';
 import { rotationOf, webAtOnceOf, webHostsOf } from './preflight.ts';
 
@@ -98,12 +98,12 @@ function optionalPartsOf(input: DeployInput, plan: DeployPlan): Partial<Deployme
   if (plan.overlap) parts.overlap = true;
   if (plan.urgent) parts.urgent = true;
   if (inheritsInPlace(input)) parts.inPlace = true;
-  if (tellsOfSharedData(input, plan)) parts.toldOfSharedData = true;
   const quorum = quorumOfInput(input);
   if (quorum !== undefined) parts.quorum = quorum;
-  const { canaryShare, ignoreErrors } = input.request.options ?? {};
+  const { canaryShare, ignoreErrors, acceptBreaking } = input.request.options ?? {};
   if (judgesRequests(input)) parts.judged = true;
   if (ignoreErrors) parts.ignoreErrors = true;
+  if (acceptBreaking) parts.acceptBreaking = true;
   if (canaryShare !== undefined) parts.canaryShare = canaryShare;
   if (sendBytes) parts.sendBytes = sendBytes;
   if (plan.process !== undefined) parts.process = plan.process;

@@ -4,10 +4,9 @@ import { webProcess } from '../../ports/services.ts';
 import { type DeployInput, lacksSecrets, migratedByOf, scopeOfInput } from '../1-gather/input.ts';
 import { accessNotes } from '../domains/access.ts';
 import { moveNotes } from '../domains/move.ts';
-import { changesDomains, isReachable } from '../domains/rules.ts';
+import { changesDomains } from '../domains/rules.ts';
 import { targetNotes } from '../domains/targets.ts';
 import { adoptionNotes } from '../model/adopted.ts';
-import { findRelease } from '../model/definition.ts';
 import { breaksOlderReleases } from '../model/jobs.ts';
 import { selects } from '../model/processes.ts';
 import { nameSome } from '../model/task-rules.ts';
@@ -22,8 +21,8 @@ import { databaseNotes } from './database.ts';
 import { systemPlanNotes } from './host-system.ts';
 import { twinNotes } from './image-twins.ts';
 import { lossNotes } from './loss-notes.ts';
-import { isBelowFloor, oneWayNotes } from './one-way.ts';
-import { overlapNotes, sharedDataNotes } from './overlap.ts';
+import { oneWayNotes } from './one-way.ts';
+import { overlapNotes } from './overlap.ts';
 import { plannedWeb, processPlanNotes, sparesWeb } from './plan-processes.ts';
 import { writableNotes } from './writable.ts';
 
@@ -80,7 +79,6 @@ export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
     ...oneWayNotes(input, plan),
     ...systemPlanNotes(input, plan),
     ...processPlanNotes(input, plan),
-    ...sharedDataNotes(input, plan),
     ...twinNotes(input, plan),
     ...takenPortNotes(input, plan),
     ...adoptionNotes(scopeOfInput(input), input.members),
@@ -114,26 +112,12 @@ function takenPortNotes(
   ];
 }
 
-function watchNotes(
-  { request, target, definition, domains }: DeployInput,
-  { service, action, isNew, oneWay }: DeployPlan,
-): string[] {
+function watchNotes({ target, definition }: DeployInput, { service, action }: DeployPlan): string[] {
   const notes =
     definition?.maintenance && action !== 'remove' ? [`${service} stays in maintenance, so its clients get 503`] : [];
   if ((action === 'secrets' || action === 'stop') && definition !== null && watchedUntil(definition) !== undefined)
     notes.push(`this ends the watch, so a later failure does not roll ${target.version.version} back`);
-  const { watchMs, jobs } = target.settings;
-  const isChange = action === 'deploy' && !isNew && definition?.current !== target.version.buildHash;
-  if (watchMs === undefined || !isChange || request.options?.ignoreErrors) return notes;
-  const time = watchMs % 60_000 === 0 ? `${watchMs / 60_000}m` : `${watchMs / 1_000}s`;
-  let effect = 'rolls back if it fails';
-  if (breaksOlderReleases(jobs)) effect = 'only notifies if it fails, because it has an afterCommand';
-  const previous = findRelease(definition, definition?.current);
-  if (previous !== undefined && !isReachable(previous.settings, domains))
-    effect = 'only notifies if it fails, because the previous release would get no requests with this `domain`';
-  if (isBelowFloor(previous?.version, oneWay?.below ?? definition?.floor))
-    effect = 'only notifies if it fails, because the upgrade is one-way';
-  return [...notes, `claudecluster watches this release for ${time} after the deployment, and ${effect}`];
+  return notes;
 }
 
 /** Warns if a load balancer seems intended, but does not follow the readiness of a host that is about to restart. */

@@ -60,20 +60,6 @@ export function besideNotesOf(input: DeployInput, node: NodeInfo, from: string, 
   return { beside: runsInSlot(to) === true, ...(back !== undefined && { revertsBeside: back }) };
 }
 
-/** Whether this is the first plan for a user in which two processes of `web` use the same `data`. */
-export function tellsOfSharedData(input: DeployInput, { action, order, overlap }: DeployPlan): boolean {
-  if (input.stragglers !== null || input.request.restore !== undefined || action === 'start') return false;
-  const isDue = input.target.settings.hasData && !input.definition?.toldOfSharedData;
-  return isDue === true && overlap === true && order.some(({ does, from }) => does === 'change' && from !== null);
-}
-
-export function sharedDataNotes(input: DeployInput, plan: DeployPlan): string[] {
-  if (!tellsOfSharedData(input, plan)) return [];
-  return [
-    `the old and the new process of ${plan.service} run side by side, and share its \`data\`. That is safe for uploads and SQLite. If it keeps a file in memory and writes it back, one process overwrites the other's changes: set \`overlap: false\` to restart in place. This note appears once`,
-  ];
-}
-
 export function overlapNotes(input: DeployInput, { service, action, order, overlap }: DeployPlan): string[] {
   const changed = order.filter(({ does, from }) => does === 'change' && from !== null);
   if (changed.length === 0 || !restartsWeb(input) || action === 'start') return [];
@@ -98,7 +84,8 @@ function whyInPlace(input: DeployInput): string {
   if (settings.quorum !== undefined) return 'it has `quorum`';
   if (settings.overlaps && !inheritsInPlace(input)) return 'files may have to move from `writable` to `data`';
   if (settings.overlaps) return 'its latest deployment has `overlap: false`';
-  return settings.port === null ? 'it has `overlap: false`' : 'it has a fixed `port`';
+  if (settings.port !== null) return 'it has a fixed `port`';
+  return settings.hasData && !settings.database ? 'it has `data` without `overlap: true`' : 'it has `overlap: false`';
 }
 
 /** A canary share needs both releases behind the proxy at the same time. */

@@ -65,16 +65,6 @@ it('a host of 0.8.0, which does not list `writable`, is refused by the name of t
   expect(await planOf(world, { data: ['uploads'] })).toMatchObject({ refusals: [], overlap: true });
 });
 
-it('a service with `data` is told once that its processes share it', async () => {
-  const data = ['uploads'];
-  const world = await runningShop({ ...site, data });
-  expect(await notesOf(world, { data, overlap: false })).not.toContain('share its `data`');
-  expect(await notesOf(world, { data })).toContain('share its `data`');
-  expect(await notesOf(world, { data })).toContain('`overlap: false`');
-  await world.deploy('2', { ...site, data });
-  expect(await notesOf(world, { data })).not.toContain('share its `data`');
-});
-
 it('a rollback to `data` is not refused for an older host, and its plan names the files', async () => {
   const world = await runningShop({ ...site, data: ['var'] });
   await world.deploy('2', { ...site, writable: ['var'] });

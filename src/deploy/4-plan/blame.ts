@@ -120,7 +120,7 @@ function withOldProcess(
   if (files.length === 0 && !mayBePort)
     return { ...failure, seen: `${seen} (if both need it, set \`overlap: false\`)` };
   const then = deployment.action === 'deploy' ? 'again' : 'before you repeat this command';
-  const next = `add the line \`overlap: false\` to the manifest, so that the old process stops first, and run ${deployCommand(service)} ${then}`;
+  const next = `set \`overlap: false\` in the manifest, so that the old process stops first, and run ${deployCommand(service)} ${then}`;
   return { ...failure, kind: 'unknown', seen, next };
 }
 

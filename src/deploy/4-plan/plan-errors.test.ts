@@ -62,16 +62,8 @@ describe('the requests of a deployment', () => {
   ])('are reported after a commit with %i on each host', async (requests, text) => {
     const world = await runningShop(site);
     countAll(world, '2', counts(requests, 0));
-    const advice =
-      ' To have pages checked, list them under `smoke`. To keep judging a release after its deployment, add `watch: 10m`.';
+    const advice = ' To have pages checked, list them under `smoke`.';
     expect(textOf(await world.deploy('2', site))).toContain(requests < 200 ? text + advice : text);
-  });
-
-  it('are followed by no advice to add `watch` if the manifest has it', async () => {
-    const world = await runningShop(site);
-    countAll(world, '2', counts(0, 0));
-    const lines = textOf(await world.deploy('2', { ...site, watchMs: 600_000 }));
-    expect(lines.find((text) => text.includes('too few'))).toMatch(/under `smoke`\.$/);
   });
 
   it('are followed by the pages of the smoke test if they were too few', async () => {

@@ -485,13 +485,17 @@ describe('the plan of a service with a domain', () => {
     expect(deployPlanLines(plan).map((row) => paint(row, false))[1]).toContain('starts beside the old process');
   });
 
-  it('says why an instance restarts in place, and warns of no interruption on a single host', async () => {
-    const spec = { ...site, port: 3000, hosts: { names: ['h1'], roles: [] } };
+  it.each([
+    [{ port: 3000 }, 'it has a fixed `port`'],
+    [{ overlap: false }, 'it has `overlap: false`'],
+    [{ overlap: false, data: ['var'] }, 'it has `data` without `overlap: true`'],
+  ] satisfies [Partial<ServiceSpec>, string][])('says why %j restarts in place', async (change, why) => {
+    const spec = { ...site, ...change, hosts: { names: ['h1'], roles: [] } };
     const world = await shop(spec);
     const { overlap, notes } = await world.plan(world.upload('2', spec));
     expect([overlap, notes.filter((note) => /restarts/.test(note))]).toEqual([
       false,
-      ['shop restarts in place, because it has a fixed `port`; meanwhile the proxy lets its requests wait'],
+      [`shop restarts in place, because ${why}; meanwhile the proxy lets its requests wait`],
     ]);
   });
 });

@@ -93,8 +93,6 @@ function afterOutcome(before: Definition, record: DeploymentRecord): Definition 
   const pace = paceAfter(before.pace, record);
   if (pace !== undefined) next.pace = pace;
   const { action, hosts, later = [], secrets, isOriginal, localRollbacks } = record.deployment;
-  // Nobody reads the plan of an automatic rollback.
-  if (record.deployment.toldOfSharedData && !record.deployment.automatic) next.toldOfSharedData = true;
   if (action === 'restart') return next;
   if (record.deployment.renewsLogin) return afterRenewal(next, record);
   // A rollback skips a host without starting or stopping it.

@@ -72,8 +72,6 @@ export interface Definition extends Gate {
   movedOut?: string[];
   /** A rollback has left a release with `overlap: false`. That line counts until the next `deploy`. */
   inPlace?: true;
-  /** A plan has said that two releases share `data`, so no later one does. */
-  toldOfSharedData?: true;
   stopped: boolean;
   /** When it was removed, ISO 8601. The definition then stays as a tombstone for the hosts in `missed`. */
   removedAt: string | null;

@@ -22,6 +22,8 @@ const watchSchema = z.looseObject({
   until: z.string(),
   /** The previous release's last hour on all hosts. Absent if only crash loops count. */
   before: tally.exactOptional(),
+  /** The deployment had --accept-breaking. Releases before 0.10.0 ignore this. */
+  breaksPrevious: z.literal(true).exactOptional(),
   /** The automatic rollback, and why it began. `nodeId` is null if all hosts together showed that. */
   rollback: z
     .object({
@@ -111,7 +113,7 @@ export function beginRollback(
 
 /** Returns the watch after a deployment that has ended. `before` is the definition during that deployment. */
 export function watchAfter({ watch, current }: Watched, record: DeploymentRecord): Watch | undefined {
-  const { action, automatic, ignoreErrors, jobs = {}, settings } = record.deployment;
+  const { action, automatic, ignoreErrors, acceptBreaking, jobs = {}, settings } = record.deployment;
   if (record.kind === 'straggler' || action === 'restart' || action === 'start') return watch;
   if (record.deployment.renewsLogin) return watch;
   if (automatic !== undefined) return afterRollback(watch, record);
@@ -134,6 +136,7 @@ export function watchAfter({ watch, current }: Watched, record: DeploymentRecord
     previous: current,
     ...periodFrom(record.endedAt, settings.watchMs),
     ...(hours.length > 0 && { before: hours.reduce(addTallies) }),
+    ...(acceptBreaking && { breaksPrevious: true }),
   };
 }
 

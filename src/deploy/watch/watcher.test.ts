@@ -186,11 +186,34 @@ describe('a watched release', () => {
     expect((await world.control.show('shop')).notes).toContainEqual(text);
   });
 
+  it('only causes a notification after --accept-breaking, also after a restart', async () => {
+    const world = await watched({}, { acceptBreaking: true });
+    await world.run({ action: 'restart' });
+    expect((await world.control.show('shop')).watchOnlyNotifies).toBe(true);
+    crash(world, 'h1', ['2']);
+    await world.clock.pass(30_000);
+    const text = expect.stringContaining('not rolled back, because it was deployed with --accept-breaking');
+    expect([world.runs(), await blocked(world)]).toEqual(['2 2 2', []]);
+    expect(await notified(world)).toMatchObject([{ type: 'deployment.watch-failed', text }]);
+  });
+
+  it('is rolled back if only the deployment before it had --accept-breaking', async () => {
+    const world = await watched({}, { acceptBreaking: true });
+    await world.deploy('3', site);
+    crash(world, 'h1', ['3']);
+    await world.clock.pass(30_000);
+    expect(world.runs()).toBe('2 2 2');
+  });
+
+  it('gets no note in its plan', async () => {
+    const world = await watched();
+    expect((await world.plan(world.upload('3', site))).notes.join()).not.toContain('watch');
+  });
+
   it('promises no rollback if the previous release needs the domain that it removes', async () => {
     const world = fakeServices();
     await world.deploy('1', { ...site, port: null });
     const plain = { v: 2 as const, port: 3000, watchMs: 600_000 };
-    expect((await world.plan(world.upload('2', plain))).notes.join()).toContain('only notifies');
     await world.deploy('2', plain);
     expect((await world.control.show('shop')).watchOnlyNotifies).toBe(true);
     crash(world, 'h1', ['2']);

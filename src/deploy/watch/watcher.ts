@@ -72,6 +72,10 @@ export function whyNoRollback(definition: Definition): { reason: string; next?: 
     const reason = `${previous?.version} would get no requests since \`domain\` has changed`;
     return { reason, next: 'Deploy that version again, or a fixed release' };
   }
+  if (watch?.breaksPrevious) {
+    const reason = `it was deployed with --accept-breaking, so ${previous?.version} may fail on the new schema`;
+    return { reason, next: 'Deploy a fixed release' };
+  }
   const jobs = findRelease(definition, watch?.release)?.settings.jobs;
   return breaksOlderReleases(jobs) ? { reason: 'it has an afterCommand' } : null;
 }

@@ -54,11 +54,11 @@ const partName = (reserved: Record<string, string>): Field<string> => ({
 
 const watchTime = duration(specRanges.watchMs);
 
-/** Its reader returns undefined for `off`. */
-const watch: Field<number> = {
+/** Its reader returns false for `off`. */
+const watch: Field<number | false> = {
   schema: { anyOf: [watchTime.schema, { enum: ['off', 'no', 'false', false, 0, '0', '0s'] }] },
   read: (value, at) =>
-    typeof value === 'string' && /^(off|no|false|0s?)$/i.test(value) ? undefined : watchTime.read(value, at),
+    typeof value === 'string' && /^(off|no|false|0s?)$/i.test(value) ? false : watchTime.read(value, at),
 };
 
 const rehearse: Field<boolean | string[]> = {
@@ -175,7 +175,7 @@ const settings = {
   unit: described('Instead of `run`: the systemd unit of `services adopt`.', unit),
   domain: described('A name or a list of names. The hosts serve them over HTTPS.', orEmpty(domain)),
   overlap: described(
-    'With `domain` and without `port`: the new release starts beside the old one. Default: true.',
+    'With `domain` and without `port`: the new release starts beside the old one. Default: true, but false with `data` and without `database`.',
     yesOrNo,
   ),
   port: described(
@@ -206,7 +206,7 @@ const settings = {
     orEmpty(smoke),
   ),
   watch: described(
-    'Time after a deployment in which failed requests and crash loops still roll it back. Default: off.',
+    'Time after a deployment in which failed requests and crash loops still roll it back, or `off`. Default: 10m with `domain` or `internal`, otherwise off.',
     watch,
   ),
   stop: described('Time from the first signal to SIGKILL. Default: 30s.', duration(specRanges.stopMs)),

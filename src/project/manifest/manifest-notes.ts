@@ -76,9 +76,6 @@ export const notesOnManifest = (manifest: Manifest): string[] => [
   ...notesOnPort(manifest),
   ...notesOnImage(manifest),
   ...notesOnConnectionVariables(manifest),
-  ...(manifest.watchMs !== undefined && manifest.afterCommand !== undefined
-    ? ['With an `afterCommand`, `watch` only notifies. The previous release may not work after that command.']
-    : []),
   ...notesOnValues('env', manifest.env),
   ...Object.entries({ web: manifest.web, ...manifest.processes }).flatMap(([name, own]) =>
     notesOnValues(`processes.${name}.env`, own?.env ?? {}),

@@ -16,6 +16,7 @@ import { enginesOf, fieldsFor, packagesOf, providedVariablesOf } from '../../ser
 import { hasPort } from '../../services/spec.ts';
 import { type BuildLimits, type BuildSettings, buildLimitsOf, resolveBuild } from './build-fields.ts';
 import { markConnectionVariables } from './connection-variables.ts';
+import { withDomainDefaults } from './domain-defaults.ts';
 import { applyEnvironment, checkEnvironment, locateProblem, serviceIn } from './environments.ts';
 import { inside, type Place, type Problem, refuse, visible } from './field-types.ts';
 import { checkBesideImage, withImagePaths } from './image-field.ts';
@@ -237,7 +238,8 @@ function toVariant(
   at: Place,
   environment?: string,
 ): Variant | null {
-  const manifest = toManifest(...withInternalName(fields, written, at), at, environment);
+  const [named, writtenWithName] = withInternalName(fields, written, at);
+  const manifest = toManifest(withDomainDefaults(named), writtenWithName, at, environment);
   const build = at.inImage ? undefined : resolveBuild(fields, written, at);
   if (at.inImage) checkBesideImage(fields, written, at);
   for (const problem of fields.internal && !written.domain ? at.problems : [])
@@ -317,7 +319,7 @@ function toManifest(
     ...resolveSchedules(fields, at),
     ...resolveDomain(fields, value, at),
     ...(fields.packages?.length ? { packages: fields.packages } : {}),
-    ...(fields.watch === undefined ? {} : { watchMs: fields.watch }),
+    ...(fields.watch ? { watchMs: fields.watch } : {}),
     ...(fields.snapshots?.dump || fields.snapshots?.exclude?.length ? { snapshots: fields.snapshots } : {}),
     ...resolveDatabase(fields, value, at),
     ...resolveQuorum(fields, value, at),

@@ -116,7 +116,7 @@ export const nodeRed: Detect = (dir, line) => {
   const settings = has(dir, 'settings.js') ? ' --settings settings.js' : '';
   const start = `node-red${settings} --userDir $STATE_DIRECTORY --port $PORT`;
   const notes = ['Every host runs every flow. To use one host, set `hosts`.'];
-  return { name: 'Node-RED', port: 1880, start, fields: { stopSignal: 'SIGINT' }, notes };
+  return { name: 'Node-RED', port: 1880, start, isSingleProcess: true, fields: { stopSignal: 'SIGINT' }, notes };
 };
 
 /** Gradle also builds a jar without dependencies, whose name ends with -plain. */

@@ -13,6 +13,8 @@ export interface Framework {
   development?: RegExp;
   /** The variable with the address on which it listens. */
   addressVariable?: string;
+  /** Two of its processes would overwrite each other's state, or do the same work twice. */
+  isSingleProcess?: true;
   /** It replaces the start script of package.json too. */
   isBuildOutput?: boolean;
   /** The commands that add a server to the virtual environment. */

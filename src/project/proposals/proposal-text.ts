@@ -1,6 +1,6 @@
 /** Writes a checked plan as a manifest with its notes. */
 import { basename, resolve } from 'node:path';
-import { Document, isPair, isSeq, visit } from 'yaml';
+import { Document, isPair, isSeq, type Node, visit } from 'yaml';
 import { isWithin } from '../../base/paths.ts';
 import { isServiceName } from '../../base/service-names.ts';
 import { isRecord } from '../../base/strict-fields.ts';
@@ -15,6 +15,7 @@ import { proposeAssets } from './propose-assets.ts';
 import { commandOf, resolveScripts } from './propose-command.ts';
 import { type Extra, fieldOf } from './propose-extras.ts';
 import { onLoopback } from './propose-loopback.ts';
+import { canShareData } from './propose-overlap.ts';
 import { findPort, isPortGuessed } from './propose-port.ts';
 import { rubyVariables } from './propose-ruby.ts';
 import { proposedWatch } from './propose-watch.ts';
@@ -44,7 +45,7 @@ interface Section {
 
 export function writeProposal(plan: Plan): Proposal {
   const { dir, guess, web, site, build, procfile, release, framework } = plan;
-  const extras = offerExtras(plan);
+  const extras = offerExtras(plan, { couldOverlap: couldOverlap(plan) });
   const others = extras.worker ? [...plan.others, extras.worker] : plan.others;
   const packages = packagesSection(plan);
   const server = serverSection(plan, others.length > 0);
@@ -59,13 +60,20 @@ export function writeProposal(plan: Plan): Proposal {
   });
   const parts = [build, procfile, site ? null : web, ...others, release, framework, server, extras, plan, packages];
   const notes = [...parts.flatMap((part) => part?.notes ?? []), ...notesOnProject(plan)];
+  const needsWatch = plan.options.canWatch !== false && fields.domain === undefined;
   return {
     source: guess.source,
     hasWeb: web !== null,
-    text: toYaml(fields) + (plan.options.canWatch === false ? '' : proposedWatch) + hintsFor(fields) + extras.comments,
+    text: toYaml(fields) + (needsWatch ? proposedWatch : '') + hintsFor(fields) + extras.comments,
     extras: extras.open,
     notes: [...new Set(notes)],
   };
+}
+
+/** Whether only the content of `data` decides whether two releases run side by side. */
+function couldOverlap(plan: Plan): boolean {
+  const { domain, port } = addressSection(plan).fields;
+  return domain !== undefined && port === undefined && plan.framework?.isSingleProcess !== true;
 }
 
 function hintsFor({ run, port, domain, health }: Fields): string {
@@ -132,7 +140,9 @@ function addressSection({ dir, options, guess, web, site, framework, steps }: Pl
     );
   if (assets && !site)
     notes.push(`The hosts serve ${Object.keys(assets)} to everyone, without the application's login or headers.`);
-  return { fields: { domain: domain.length === 1 ? domain[0] : domain, assets: assets ?? undefined, port }, notes };
+  const overlap = framework?.isSingleProcess && port === undefined ? singleProcess() : undefined;
+  const names = domain.length === 1 ? domain[0] : domain;
+  return { fields: { domain: names, assets: assets ?? undefined, port, overlap }, notes };
 }
 
 /** The variables that all processes of the project's language need. */
@@ -187,6 +197,12 @@ function processFields(processes: ProposedProcess[]): Fields {
   );
 }
 
+/** A value whose line in the manifest gives its reason. */
+export const commented = (value: unknown, reason: string): Node =>
+  Object.assign(new Document().createNode(value), { comment: ` ${reason}` });
+
+export const singleProcess = (): Node => commented(false, 'two releases would do the same work twice');
+
 export function toYaml(fields: Fields): string {
   const document = new Document(fields);
   visit(document, {
@@ -208,14 +224,18 @@ interface Offer {
   notes: string[];
 }
 
-/**
- * @param toCommand turns a line for a shell into a command. Default: one that runs in the project's release
- * @param otherFields the fields that the proposal has for other reasons
- */
+interface OfferOptions {
+  /** Turns a line for a shell into a command. Default: one that runs in the project's release. */
+  toCommand?: (line: string) => string | string[];
+  /** The fields that the proposal has for other reasons. Default: none. */
+  otherFields?: string[];
+  /** Whether two releases may run side by side, if the offered `data` allows it. */
+  couldOverlap: boolean;
+}
+
 export function offerExtras(
   { dir, options, build, release, extras }: Pick<Plan, 'dir' | 'options' | 'build' | 'release' | 'extras'>,
-  toCommand?: (line: string) => string | string[],
-  otherFields: string[] = [],
+  { toCommand, otherFields = [], couldOverlap }: OfferOptions,
 ): Offer {
   const { accepted = [], canRehearse = true } = options;
   const describe = (chosen: Extra[]): Pick<Offer, 'fields' | 'worker'> => {
@@ -227,10 +247,13 @@ export function offerExtras(
     const isLocal = extras.some(({ name }) => name === 'database') ? database : data;
     const paths = [...(data ? [data] : []), ...(values.uploads?.split(' ') ?? [])];
     const outermost = paths.filter((path) => !paths.some((other) => other !== path && isWithin(path, other)));
+    // The user may accept the other directories later, so all of them must be safe.
+    const overlaps = couldOverlap && paths.length > 0 && !database && canShareData(dir, extras);
     const fields = present({
       database,
       redis: values.redis ? true : undefined,
       data: outermost.length > 0 ? outermost : undefined,
+      overlap: overlaps ? commented(true, 'two releases can share SQLite and uploads') : undefined,
       releaseCommand: line && (toCommand?.(line) ?? commandOf(dir, resolveScripts(dir, line, build).line, build)),
       rehearse: canRehearse && isLocal && (line || release) ? true : undefined,
       processes: worker && processFields([worker]),

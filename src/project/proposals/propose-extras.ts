@@ -71,7 +71,7 @@ const workerTools: Tool[] = [
 ];
 
 /** Leaves out those that npm, Bundler or Go mark as indirect or for development. */
-function listDependencies(dir: string): string[] {
+export function listDependencies(dir: string): string[] {
   const read = (file: string): string => readProjectFile(dir, file).replace(/(^|\s)#.*/g, '');
   const names = (text: string, pattern: RegExp): string[] =>
     [...text.matchAll(pattern)].map(([, name = '']) => name.toLowerCase());

@@ -19,8 +19,9 @@ const failsOnDemand = `
     return fails ? response.writeHead(500).end() : working(request, response);
   });`;
 
+/** Tests also break a release after its deployment, so it is watched only if they say so. */
 export const breakableShop = (manifest: AppOptions['manifest'] = {}): AppOptions =>
-  behindProxy('shop.test', { manifest, last: failsOnDemand });
+  behindProxy('shop.test', { manifest: { watch: 'off', ...manifest }, last: failsOnDemand });
 
 /** From now on, this release fails a fifth of its requests. */
 export function breakApp(hosts: Host[], { name, version }: App): void {

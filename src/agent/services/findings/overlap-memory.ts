@@ -76,7 +76,7 @@ export class OverlapMemory {
       // Older leaders reject a report with a new code.
       code: 'by-hand',
       seen: `the host ran out of memory while both releases ran (the new one used ${own} MiB, the old one ${old} MiB)`,
-      next: 'add the line `overlap: false` to the manifest, so that the old process stops first, or add memory; then deploy again',
+      next: 'set `overlap: false` in the manifest, so that the old process stops first, or add memory; then deploy again',
     };
   }
 }

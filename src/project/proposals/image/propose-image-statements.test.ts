@@ -61,7 +61,7 @@ it.each([
   ['"./ignored:/a:rw,z", "./partly:/b", "./missing:/c"', ['/a', '/b', '/c']],
 ])('the Compose volumes %s are proposed as the `data` %j', async (volumes, data) => {
   const notes = expect.not.stringContaining('mounts at');
-  expect(await withService(`volumes: [${volumes}]`, tree)).toMatchObject({ data, overlap: false, notes });
+  expect(await withService(`volumes: [${volumes}]`, tree)).toMatchObject({ data, notes });
 });
 
 it.each([
@@ -154,7 +154,7 @@ it.each([
   ['fly.toml', 'deploy = {release_command = "env A=hunter2 migrate"}', 'sets a variable'],
 ])('%s with %j adds only a note to the proposal', async (file, text, note) => {
   const { name: _name, notes, ...fields } = await propose({ Dockerfile, [file]: text });
-  expect(Object.keys(fields)).toEqual(['image', 'domain', 'watch']);
+  expect(Object.keys(fields)).toEqual(['image', 'domain']);
   expect(notes).toContain(note);
 });
 

@@ -14,8 +14,8 @@ async function propose(files: Record<string, string>, options: Parameters<typeof
     accepted: ['database', 'releaseCommand'],
     ...options,
   });
-  const { name: _name, image: _image, domain: _domain, watch, ...fields } = parse(text);
-  expect(watch).toBe('10m');
+  const { name: _name, image: _image, domain: _domain, watch: _watch, ...fields } = parse(text);
+  expect(parseManifest(text).watchMs).toBe(600_000);
   return { imagePort: parseManifest(text).network?.port, fields, notes: notes.join(' ') };
 }
 
@@ -51,7 +51,7 @@ it('Rails without a page for the check is proposed without Thruster, which would
 });
 
 it.each([
-  ['EXPOSE 8080/tcp\r\nVOLUME ["/data/", "/tmp", "$HOME"]\r\n', {}, 8080, { data: ['/data'], overlap: false }],
+  ['EXPOSE 8080/tcp\r\nVOLUME ["/data/", "/tmp", "$HOME"]\r\n', {}, 8080, { data: ['/data'] }],
   ['EXPOSE 80\nVOLUME /cache\nFROM scratch\nENV PORT=8081', {}, 8081, {}],
   ['EXPOSE 8000\nCMD ["fastapi", "run", \\\n "--port", "80"]', {}, 80, {}],
   ['EXPOSE 9000 443\nEXPOSE 80\nEXPOSE 22', {}, 80, {}],
@@ -111,10 +111,9 @@ it.each([
   });
 });
 
-it('an image with `data` and without `database` is proposed to restart in place, with the reason', async () => {
+it('an image with `data` and without `database` restarts in place, because a volume may hold anything', async () => {
   const dir = writeProject(root, { Dockerfile: 'FROM scratch\nEXPOSE 80\nVOLUME /data\n' });
   const { text } = await proposeImage(dir, 'Dockerfile', { domain: ['shop.example.com'] });
-  expect(text).toMatch(/^# Two releases .*overwrite.*\n#.*\noverlap: false$/m);
   expect(parseManifest(text).overlap).toBe(false);
 });
 

@@ -9,7 +9,7 @@ import { notesOnDjango } from '../framework-servers.ts';
 import { detectFramework } from '../frameworks.ts';
 import type { Framework } from '../proposal-parts.ts';
 import type { ProposalOptions } from '../proposal-plan.ts';
-import { offerExtras, type Proposal, present, proposeName, toYaml } from '../proposal-text.ts';
+import { offerExtras, type Proposal, present, proposeName, singleProcess, toYaml } from '../proposal-text.ts';
 import { type Extra, type ExtraName, findExtras } from '../propose-extras.ts';
 import { proposedWatch } from '../propose-watch.ts';
 import { notesOnSqlite } from '../sqlite-drivers.ts';
@@ -42,13 +42,6 @@ function commandInImage(dir: string, line: string): string | string[] {
 }
 
 const listOf = (field: unknown): string[] => [field ?? []].flat().map(String);
-
-const overlapReason = [
-  "Two releases side by side could overwrite each other's changes in `data`, so a deployment restarts in place.",
-  'Uploads and SQLite do not need the next line.',
-];
-const withReason = (yaml: string): string =>
-  yaml.replace(/^(# )?overlap: false$/m, (line) => [...overlapReason.map((text) => `# ${text}`), line].join('\n'));
 
 /** The first deployments often need edits of the manifest, and each would build the image again. */
 function notesOnCopiedManifest(project: string, { dockerfile, context }: ImageBuild): string[] {
@@ -113,8 +106,12 @@ export async function proposeImage(project: string, dockerfile: string, options:
   extras.push(...offerImageUploads({ ...image, taken: { ...taken, data: [...volumes.data, ...offeredData] } }));
   const offer = offerExtras(
     { dir, build: null, release: null, extras, options: { accepted: [...accepted, ...certain] } },
-    (line) => commandInImage(dir, line),
-    hasData ? ['data'] : [],
+    {
+      toCommand: (line) => commandInImage(dir, line),
+      otherFields: hasData ? ['data'] : [],
+      // A volume may hold anything.
+      couldOverlap: domain.length > 0 && !hasData && !framework?.isSingleProcess,
+    },
   );
   const data = [...new Set([...listOf(offer.fields.data), ...volumes.data])];
   const provided = [
@@ -124,10 +121,6 @@ export async function proposeImage(project: string, dockerfile: string, options:
   ];
   const variables = findImageVariables(dir, statements, provided);
   const requires = [...new Set([...listOf(settings.requires), ...variables.requires])];
-  // Without a database server, the application probably keeps its state in those files.
-  const keepsStateInFiles = offer.fields.database === undefined;
-  const restartsInPlace = keepsStateInFiles && data.length > 0;
-  const offersData = keepsStateInFiles && !restartsInPlace && offer.open.some(({ name }) => name === 'data');
   const home = findImageHome(stage, { data, writable: taken.writable });
   const fields = present({
     name: proposeName(project),
@@ -143,7 +136,7 @@ export async function proposeImage(project: string, dockerfile: string, options:
     data: data.length > 0 ? data : undefined,
     writable: home?.writable.length ? home.writable : writable,
     ...(home && { env: { ...(settings.env as object), ...home.env } }),
-    overlap: restartsInPlace ? false : undefined,
+    ...(domain.length > 0 && framework?.isSingleProcess && { overlap: singleProcess() }),
   });
   if (domain.length === 0)
     notes.push(`Other machines reach the image on port ${fields.port} of its hosts, without HTTPS.`);
@@ -158,7 +151,7 @@ export async function proposeImage(project: string, dockerfile: string, options:
   return {
     source: [dockerfile, ...statements.map(({ file }) => file)].join(', '),
     hasWeb: true,
-    text: withReason(toYaml(fields) + proposedWatch + offer.comments + (offersData ? '# overlap: false\n' : '')),
+    text: toYaml(fields) + (domain.length > 0 ? '' : proposedWatch) + offer.comments,
     extras: offer.open,
     notes,
   };
