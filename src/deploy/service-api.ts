@@ -235,6 +235,8 @@ export interface DeployPlan extends Gate, Pick<Deployment, 'moves'> {
   snapshotHosts?: string[];
   /** The same before the `afterCommand`, or after the stop of a removal. A host with `why` cannot, and keeps its data. */
   snapshotsAfter?: HostSnapshot[];
+  /** Both are local copies of the databases, because the service has no snapshots. */
+  localCopies?: true;
   /** Of the jobs that it repeats. */
   firstAttempts?: FirstAttempt[];
   /** Present behind a load balancer. */

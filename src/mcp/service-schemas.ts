@@ -87,7 +87,7 @@ export const deployInput = z.strictObject({
   skipSnapshot: z
     .boolean()
     .optional()
-    .describe('true: no snapshot before releaseCommand and afterCommand. Only if the user says so'),
+    .describe('true: no snapshot or local copy before releaseCommand and afterCommand. Only if the user says so'),
   skipRehearsal: z.boolean().optional().describe('true: ignore `rehearse` of the manifest. Only if the user says so'),
   acceptBreaking: z
     .boolean()
@@ -160,6 +160,7 @@ export const deployOutput = updateOutput.omit({ raftLeaderChanges: true }).exten
   migratedBy: z.string().optional().describe('the version whose releaseCommand has run; no rollback undoes it'),
   snapshots: hostSnapshots.optional().describe('taken before the releaseCommand'),
   snapshotsAfter: hostSnapshots.optional().describe('taken before the afterCommand'),
+  localCopies: z.boolean().optional().describe('true: these are local copies, with only the databases'),
   firstAttempts: z
     .array(z.looseObject({ job: z.string(), snapshots: hostSnapshots }))
     .optional()

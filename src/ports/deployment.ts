@@ -58,6 +58,8 @@ export interface Deployment {
   snapshots?: HostSnapshot[];
   /** The same after all hosts have changed: before the `afterCommand`, or before a removal deletes their data. */
   snapshotsAfter?: HostSnapshot[];
+  /** Both are local copies of the databases, because the service has no snapshots. */
+  localCopies?: true;
   /** Of the jobs that this deployment repeats. */
   firstAttempts?: FirstAttempt[];
   /** For 'remove': the repository in which the service's snapshots stay. */
@@ -155,6 +157,8 @@ export interface HostSnapshot {
   nodeId: string;
   begun?: true;
   id?: string;
+  /** It has found no database for a local copy. */
+  empty?: true;
   /** The first note of its save, such as files that it lacks. */
   note?: string;
   /** Why it has none. Only in `snapshotsAfter`. */
@@ -169,6 +173,7 @@ export interface FirstAttempt {
   job: JobKind;
   version: string;
   at: string;
+  /** 'local' for local copies. */
   repository: string;
   /** From before it. Empty if the user skipped them. */
   snapshots: { nodeId: string; id: string }[];

@@ -1,6 +1,7 @@
 /** What takes the space on a node's disks. A node measures it only on request. Programs read these names. */
 
-export type UsageKind = 'releases' | 'build-caches' | 'data' | 'replaced-data' | 'journal' | 'snapshots' | 'store';
+export type UsageKind =
+  'releases' | 'build-caches' | 'data' | 'replaced-data' | 'local-copies' | 'journal' | 'snapshots' | 'store';
 
 export interface UsagePart {
   /** A `UsageKind`, or a kind of a newer release. */

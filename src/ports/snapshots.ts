@@ -51,6 +51,8 @@ export interface SnapshotInfo {
   bytes: number;
   /** The removal of the service took it, so it never expires. Its reason is 'manual', because 0.6.0 knows no other. */
   final?: true;
+  /** It is a local copy: it lies on its host's disk, and has only the databases. Its id is not restic's. */
+  local?: true;
 }
 
 /** Hosts before 0.7.0 ignore it. */
@@ -162,7 +164,20 @@ export type AsideOrder =
   | { does: 'swap'; aside: string; to: 'restored' | 'replaced'; asItIs?: boolean; unstarted?: UnstartedRelease }
   | { does: 'discard'; aside: string };
 
-export type SnapshotTask = SnapshotOrder | AsideOrder | RehearsalOrder | MoveOrder;
+/** See local-copies.ts. */
+export type LocalCopyOrder =
+  /** Makes a copy, and deletes the expired ones. Those with an id in `keep` do not expire. */
+  | { does: 'save-local'; cluster: string; nodeId: string; keep: string[] }
+  /** Like 'fetch', but the directory aside has only the databases. Its swaps keep the service's other files. */
+  | { does: 'fetch-local'; snapshot: string; skipFailed?: boolean };
+
+export interface LocalCopyResults {
+  /** `snapshot` is null if the service has no database on this host. */
+  'save-local': { snapshot: SnapshotInfo | null; notes: string[] };
+  'fetch-local': { notes: string[] };
+}
+
+export type SnapshotTask = SnapshotOrder | AsideOrder | RehearsalOrder | MoveOrder | LocalCopyOrder;
 
 /** For people: the parts of a snapshot, and the signs of a database outside it. */
 export interface Coverage {
@@ -179,7 +194,7 @@ export interface TestResult {
   why: string;
 }
 
-export interface TaskResults extends MoveResults {
+export interface TaskResults extends MoveResults, LocalCopyResults {
   open: { created: boolean };
   /** `repositoryId` is that of `RepositoryIdentity`, from contract 7 on. */
   save: { snapshot: SnapshotInfo; notes: string[]; repositoryId?: string };

@@ -154,6 +154,8 @@ export const instanceCommands = {
       ports: portsSchema.exactOptional(),
       /** The release that the host is to run next. */
       replacedBy: hash.exactOptional(),
+      /** Asks for the local copies, and with 'measure' also for the size of the next one. Older nodes ignore it. */
+      localCopies: z.enum(['list', 'measure']).exactOptional(),
       /** From protocol 8 on: the proxy of another node, to which the host tries to connect. */
       reach: z.object({ host: z.string().refine(isHost), port: z.int().min(1).max(65_535) }).exactOptional(),
     }),

@@ -4,6 +4,7 @@
  */
 
 import type { FirewallState } from '../ports/conditions.ts';
+import type { LocalCopyFacts } from '../ports/local-copies.ts';
 import type { Seal } from '../ports/moves.ts';
 import type { ProxySettings } from '../ports/proxy.ts';
 import type { MemberStatus } from '../ports/quorum.ts';
@@ -371,6 +372,8 @@ export interface ServiceHost {
   facts(name: string, requires: string[], withData: boolean): Promise<HostFacts>;
   /** It may start a root program. Returns null, the default, if the host's package is too old. */
   written?(name: string, release: string): Promise<WrittenFiles | null>;
+  /** Like `written`. With `withNext`, it also measures the databases. */
+  localCopies?(name: string, withNext: boolean): Promise<LocalCopyFacts | null>;
   logs(query: LogQuery): Promise<LogPage>;
   /** Default: no log is searched. */
   logSigns?: {

@@ -263,6 +263,7 @@ it.each([
   'ready',
   'job@shop',
   'remove-data@shop',
+  'remove-copies@shop',
   'unmap@shop',
   'query-baseline@shop',
   'verify@shop',

@@ -65,6 +65,8 @@ export class FakeRepository {
           snapshots: this.snapshots,
           ...(task.identify && this.id && { identity: { id: this.id } }),
         };
+      case 'save-local':
+      case 'fetch-local':
       case 'rehearse':
       case 'survey':
       case 'send':

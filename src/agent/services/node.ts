@@ -228,15 +228,17 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
       const { requires, withData = true, withProxy, withImage, packages = [], ports = [], replacedBy, reach } = request;
       const secrets = digestsOf(host.baseOf(service), readRevisions(host.baseOf(service)).committed);
       const noProxy = { proxyProblem: { seen: `${nodeId} has no proxy`, next: 'run `claudecluster setup`' } };
-      const [facts, ofProxy, ofImage, missingPackages, writable, unreachable, listeners] = await Promise.all([
-        host.facts(service, requires, withData),
-        withProxy && (host.proxy?.facts(service) ?? noProxy),
-        withImage && probeImage(service, withImage.retryAfterMs, withImage.network),
-        findMissingPackages(packages),
-        replacedBy && describeWritable(host, service, replacedBy),
-        reach && deps.tryConnecting?.(reach),
-        Promise.all(ports.map((port) => host.listener(service, port))),
-      ]);
+      const [facts, ofProxy, ofImage, missingPackages, writable, unreachable, listeners, localCopies] =
+        await Promise.all([
+          host.facts(service, requires, withData),
+          withProxy && (host.proxy?.facts(service) ?? noProxy),
+          withImage && probeImage(service, withImage.retryAfterMs, withImage.network),
+          findMissingPackages(packages),
+          replacedBy && describeWritable(host, service, replacedBy),
+          reach && deps.tryConnecting?.(reach),
+          Promise.all(ports.map((port) => host.listener(service, port))),
+          request.localCopies && host.localCopies?.(service, request.localCopies === 'measure'),
+        ]);
       const takenPorts = facts.assignsPorts ? [] : ports.filter((_, at) => listeners[at]?.owner === 'other');
       const lists = { ...(secrets.length > 0 && { secrets }), ...(missingPackages.length > 0 && { missingPackages }) };
       return {
@@ -246,6 +248,7 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
         ...lists,
         ...(writable && { writable }),
         ...(unreachable && { unreachable }),
+        ...(localCopies && { localCopies }),
         ...(takenPorts.length > 0 && { takenPorts }),
       };
     },

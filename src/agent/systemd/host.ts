@@ -25,6 +25,7 @@ import { describeExit } from '../../guard/service/start/exit.ts';
 import { isRecycling } from '../../guard/service/start/recycling.ts';
 import { readTaskStatus } from '../../guard/snapshots/marks.ts';
 import type { Clock } from '../../ports/clock.ts';
+import type { LocalCopyFacts } from '../../ports/local-copies.ts';
 import { defaultProxySettings, type ProxySettings } from '../../ports/proxy.ts';
 import { type Slot, slots } from '../../ports/services.ts';
 import type { TaskStatus } from '../../ports/snapshots.ts';
@@ -116,6 +117,7 @@ const imagesContract = 6;
 const networkContract = 7;
 const knownDataContract = 7;
 const writtenContract = 7;
+const localCopiesContract = 8;
 
 const lacksContract = (host: HostPaths, contract: number): boolean =>
   (readHostPackage(host.package)?.contract ?? 0) < contract;
@@ -301,6 +303,10 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
     },
     written: async (name, release) =>
       lacksContract(host, writtenContract) ? null : send<WrittenFiles>(of(name), { verb: 'written', release }),
+    localCopies: async (name, withNext) =>
+      lacksContract(host, localCopiesContract)
+        ? null
+        : send<LocalCopyFacts>(of(name), { verb: 'local-copies', withNext }),
     logs: readLog,
     logSigns: {
       search: readLog,

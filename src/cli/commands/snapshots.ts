@@ -53,7 +53,7 @@ export const register: Register = (program) => {
         scoped((scope) => runTasks(scope, verb)),
         taskExitCodes,
       );
-  add('list', 'list the complete snapshots of all hosts, newest first', neverAsks)
+  add('list', 'list the snapshots, and the local copies from before migrations, newest first', neverAsks)
     .option('--from <file>', fromHelp)
     .option('--node, --host <node>', 'the host that reads the repository (default: any host of the service)')
     .examples(example('list'), `${example('list')} --from ~/shop.restore`)
@@ -67,7 +67,7 @@ export const register: Register = (program) => {
     asks,
     withNamedService,
   )
-    .argument('[ID]', 'the snapshot, or with --undo the replaced data (default: the newest)')
+    .argument('[ID]', 'the snapshot or local copy, or with --undo the replaced data (default: the newest)')
     .option(
       '--copy-of <service>',
       "take another service's data, saved first unless ID or --from is given (default: its own)",

@@ -117,7 +117,7 @@ export function deployOptionsOf(given: ChangeOptions): DeployOptions {
 }
 
 export const skipSnapshotHelp =
-  'run releaseCommand and afterCommand without a snapshot (default: take one first, if they are on)';
+  'run releaseCommand and afterCommand without a snapshot (default: take one, or else a local copy of the databases)';
 export const skipRehearsalHelp = 'with `rehearse`: do not try releaseCommand on a copy first (default: rehearse)';
 export const acceptBreakingHelp =
   'with `rehearse`: deploy even if releaseCommand breaks the running release; `watch` then only notifies (default: refuse)';

@@ -4,7 +4,7 @@ import { minuteOf } from '../../client/render/report.ts';
 import { type Line, line, releaseText, span } from '../../client/render/text.ts';
 import { refusalLines } from '../../client/render/update-plan.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
-import { ageText, coverageLines, idText } from '../../client/services/snapshot-text.ts';
+import { ageText, coverageLines, idText, nounOf, reasonText } from '../../client/services/snapshot-text.ts';
 import { listText } from '../../client/services/words.ts';
 import type { ServiceView } from '../../deploy/service-api.ts';
 import type { RestorePlan, RestoreView } from '../../deploy/snapshots/api.ts';
@@ -22,7 +22,7 @@ export function restorePlanLines(plan: RestorePlan, now: string, login: string |
       ...refusals.flatMap(refusalLines),
     ];
   const facts = {
-    snapshot: `${idText(snapshot)} of ${snapshot.nodeId}, ${minuteOf(snapshot.at)} (${ageText(snapshot.at, now)}, ${snapshot.reason})`,
+    snapshot: `${idText(snapshot)} of ${snapshot.nodeId}, ${minuteOf(snapshot.at)} (${ageText(snapshot.at, now)}, ${reasonText(snapshot)})`,
     release: release === null ? 'none' : `${releaseText(release)}, from the ${release.from}; no migration runs`,
     secrets: isNew ? listText(plan.secrets) : plan.secrets.length > 0 && `adds ${plan.secrets.join(', ')}`,
     domains:
@@ -31,9 +31,12 @@ export function restorePlanLines(plan: RestorePlan, now: string, login: string |
     installs: login && `${plan.missingPackages.join(', ')}, through ssh to ${login}`,
     space: `${formatBytes(plan.neededBytes)} needed, ${formatBytes(plan.spareBytes)} available`,
   };
+  const stops = `${service} stops with its jobs and \`run\` commands`;
   const effects = [
-    `After the download, ${service} stops with its jobs and \`run\` commands, and gets the snapshot's data.`,
-    `${copyOf ? 'Its own writes' : 'Writes since the snapshot'} are then only in the replaced data, which stays until you discard it.`,
+    snapshot.local
+      ? `Once the copy is loaded, ${stops}, and gets these databases. It keeps all other files.`
+      : `After the download, ${stops}, and gets the snapshot's data.`,
+    `${copyOf ? 'Its own writes' : `Writes since the ${nounOf(snapshot)}`} are then only in the replaced data, which stays until you discard it.`,
   ];
   return [
     line(
@@ -43,7 +46,7 @@ export function restorePlanLines(plan: RestorePlan, now: string, login: string |
     ...Object.entries(facts).flatMap(([name, text]) =>
       text ? [[span(`  ${name.padEnd(10)}`, 'dim'), span(text)]] : [],
     ),
-    ...coverageLines(plan.coverage),
+    ...coverageLines(plan.coverage, `The ${nounOf(snapshot)}`),
     ...(isNew ? [] : effects.map((text) => line(text))),
     ...plan.notes.map(noteLine),
   ];
@@ -83,7 +86,7 @@ export function nextSteps(scope: Scope, view: RestoreView, now: ServiceView | nu
 
 export function outcomeLines(service: string, view: RestoreView, steps: string[]): Line[] {
   const { nodeId, phase, why, replaced, isUndo, copyOf } = view;
-  const saved = `the data of snapshot ${idText(view.snapshot)}${copyOf ? ` of ${copyOf}` : ''}`;
+  const saved = `the data of ${nounOf(view.snapshot)} ${idText(view.snapshot)}${copyOf ? ` of ${copyOf}` : ''}`;
   const data = isUndo ? 'its data from before the restore' : saved;
   // A new copy has not started, and its next step says so.
   const checked = isUndo || (copyOf && view.next) ? '' : ', and passed its health check';
@@ -98,7 +101,7 @@ export function outcomeLines(service: string, view: RestoreView, steps: string[]
   return [
     headlines[phase] ?? line(`${subject} continues in the cluster (${phase}).`),
     ...(replaced === null ? [] : [line(`The replaced data is in ${replaced}`)]),
-    ...(phase === 'failed' ? [] : coverageLines(view.coverage)),
+    ...(phase === 'failed' ? [] : coverageLines(view.coverage, `The ${nounOf(view.snapshot)}`)),
     ...view.notes.map(noteLine),
     ...(steps.length === 0 ? [] : [line('Next:', 'bold'), ...steps.map((step) => line(`  ${step}`))]),
   ];

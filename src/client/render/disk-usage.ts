@@ -10,6 +10,7 @@ const labels = new Map<string, string>(
     'build-caches': 'build caches',
     data: 'data',
     'replaced-data': 'replaced data',
+    'local-copies': 'local database copies',
     journal: 'journal',
     snapshots: 'snapshots',
     store: 'store, backups, audit',

@@ -3,7 +3,7 @@
 import { stripVTControlCharacters } from 'node:util';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import { isUnfinished, recordedJobs } from '../../deploy/model/jobs.ts';
-import { attemptText, savedBefore } from '../../deploy/snapshots/first-attempt.ts';
+import { attemptText, isLocalAttempt, savedBefore } from '../../deploy/snapshots/first-attempt.ts';
 import type { FirstAttempt, RecordedJob } from '../../ports/deployment.ts';
 import { type JobKind, jobKinds } from '../../ports/services.ts';
 import { type Line, line, span } from '../render/text.ts';
@@ -68,7 +68,9 @@ export function restoreLines(record: UpdateRecord, pagesFail: boolean): Line[] {
     const isSuspect = pagesFail && job === recordedJobs(record).at(-1)?.kind;
     const wentWell = outcome === 'committed' && state === 'succeeded' && !isSuspect;
     if (state === undefined || saved.length === 0 || wentWell) return rows;
-    const advice = `Nothing was restored. To return to the snapshot from before ${what}, without later writes:`;
+    const isLocal = first?.snapshots.length ? isLocalAttempt(first) : deployment?.localCopies;
+    const target = isLocal ? 'the databases to their local copy' : 'to the snapshot';
+    const advice = `Nothing was restored. To return ${target} from before ${what}, without later writes:`;
     return [...rows, line(advice), ...commandLines(record, saved)];
   });
 }

@@ -154,7 +154,8 @@ function stepLines(plan: DeployPlan, { canary, canaryMs, canaryShare }: DeployOp
   const isAlone = order.length === 1;
   if (firstJob)
     texts.push(`${firstJob} runs once, before ${isAlone ? 'the release starts' : 'the first host changes'}.`);
-  if (plan.snapshotHosts) texts.push(`A snapshot is taken on ${nameSome(plan.snapshotHosts)} before it.`);
+  const saved = plan.localCopies ? 'A local copy of the databases' : 'A snapshot';
+  if (plan.snapshotHosts) texts.push(`${saved} is taken on ${nameSome(plan.snapshotHosts)} before it.`);
   const until = canaryMs ? `after ${secondsText(canaryMs)}` : 'when you resume';
   if (canaryShare && first) {
     const share = `It starts beside the old process, and gets ${canaryShare} % of the clients`;
@@ -171,7 +172,7 @@ function stepLines(plan: DeployPlan, { canary, canaryMs, canaryShare }: DeployOp
   const saving = nameSome(plan.snapshotsAfter?.flatMap(({ nodeId, why }) => (why ? [] : nodeId)) ?? []);
   const unsaved = isAlone ? 'If that fails, the data stays' : 'A host that cannot save keeps its data';
   const when = lastJob ? 'before it' : `after the stop, and never expires. ${unsaved}`;
-  if (saving) texts.push(`A snapshot is taken on ${saving} ${when}.`);
+  if (saving) texts.push(`${saved} is taken on ${saving} ${when}.`);
   return texts.map((text) => line(text));
 }
 

@@ -10,6 +10,7 @@ import { describeFailingPages, failingPages, hasHangingPage, redirectedCall } fr
 import type { HostFailure } from '../../deploy/model/record.ts';
 import { nameSome, releaseNamesOf } from '../../deploy/model/task-rules.ts';
 import type { ServiceView } from '../../deploy/service-api.ts';
+import { snapshotNoun } from '../../deploy/snapshots/first-attempt.ts';
 import { unsavedTexts } from '../../deploy/snapshots/removal.ts';
 import type { RecordedJob } from '../../ports/deployment.ts';
 import { checkResponseMark, type JobKind } from '../../ports/services.ts';
@@ -71,7 +72,10 @@ export function deployResultLines(record: UpdateRecord, options: ResultOptions =
 export function snapshotLines(record: UpdateRecord, job: JobKind, width: number): Line[] {
   const taken = record.deployment?.[jobRules[job].snapshots] ?? [];
   return snapshotsBefore(record, job).flatMap(({ nodeId, id }) => {
-    const saved = labelled(nodeId, width, [span('✓ ', 'good'), span(`snapshot ${id.slice(0, 8)} saved`)]);
+    const saved = labelled(nodeId, width, [
+      span('✓ ', 'good'),
+      span(`${snapshotNoun(record.deployment ?? {})} ${id.slice(0, 8)} saved`),
+    ]);
     const note = taken.find((one) => one.id === id)?.note;
     return note === undefined ? [saved] : [saved, labelled('', width, noteLine(note))];
   });

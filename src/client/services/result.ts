@@ -35,7 +35,7 @@ export interface DeployReport
   extends UpdateReport,
     Pick<Deployment, 'jobs' | 'migratedBy' | 'urls' | 'moves' | 'ignoreErrors' | 'canaryShare' | 'canaryRequests'>,
     Pick<Deployment, 'collision'>,
-    Pick<Deployment, 'snapshots' | 'snapshotsAfter' | 'firstAttempts' | 'snapshotsKeptIn'>,
+    Pick<Deployment, 'snapshots' | 'snapshotsAfter' | 'localCopies' | 'firstAttempts' | 'snapshotsKeptIn'>,
     Pick<ShownPlan, 'unchanged' | 'repaired'> {
   /** Null if the manifest could not be read. */
   service: string | null;
@@ -100,6 +100,7 @@ export function deployReportOf(record: UpdateRecord, pushedBytes: number, elapse
     ...(deployment?.migratedBy ? { migratedBy: deployment.migratedBy } : {}),
     ...(deployment?.snapshots && { snapshots: deployment.snapshots }),
     ...(deployment?.snapshotsAfter && { snapshotsAfter: deployment.snapshotsAfter }),
+    ...(deployment?.localCopies && { localCopies: true }),
     ...(deployment?.firstAttempts && { firstAttempts: deployment.firstAttempts }),
     ...(deployment?.snapshotsKeptIn && { snapshotsKeptIn: deployment.snapshotsKeptIn }),
     ...(requests && {

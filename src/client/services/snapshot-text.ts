@@ -8,6 +8,13 @@ import { type Line, line, span, table } from '../render/text.ts';
 
 export const idText = ({ id }: SnapshotInfo): string => id.slice(0, 8);
 
+export const nounOf = ({ local }: SnapshotInfo): string => (local ? 'local copy' : 'snapshot');
+
+export function reasonText({ reason, final, local }: SnapshotInfo): string {
+  if (final) return 'removal';
+  return local ? `${reason}, local copy` : reason;
+}
+
 export const testText = ({ started, why }: TestResult): string =>
   started ? 'data verified, application started' : `data verified, not started${why && ` (${why})`}`;
 
@@ -77,7 +84,7 @@ export function snapshotsTable(snapshots: SnapshotInfo[], now: string): Line[] {
     line(minuteOf(one.at)),
     line(ageText(one.at, now)),
     line(hasClusters ? `${one.nodeId} of ${one.cluster}` : one.nodeId),
-    line(one.final ? 'removal' : one.reason),
+    line(reasonText(one)),
     line(one.version || '-'),
     line(formatBytes(one.bytes)),
   ]);

@@ -122,6 +122,7 @@ function optionalPartsOf(input: DeployInput, plan: DeployPlan): Partial<Deployme
   if (jobs !== undefined) parts.jobsDue = jobs;
   if (plan.snapshotHosts) parts.snapshots = plan.snapshotHosts.map((nodeId) => ({ nodeId }));
   if (plan.snapshotsAfter) parts.snapshotsAfter = plan.snapshotsAfter;
+  if (plan.localCopies) parts.localCopies = true;
   if (plan.firstAttempts) parts.firstAttempts = plan.firstAttempts;
   if (action === 'remove' && input.definition?.snapshots) parts.snapshotsKeptIn = input.definition.snapshots.repository;
   if (breaksOlderReleases(jobs)) parts.behind = [...offlineHosts(input, order), ...abandonedHosts(input, order)];

@@ -23,6 +23,7 @@ import { refuseHiddenChanges } from '../secrets/hidden-variables.ts';
 import { refuseOldSecrets } from '../secrets/recovered.ts';
 import type { PlannedHost } from '../service-api.ts';
 import { refuseFormerHost } from '../snapshots/move/former-hosts.ts';
+import { refuseWithoutLocalCopy } from '../snapshots/plan-local-copies.ts';
 import { refuseWithSnapshots } from '../snapshots/plan-migration.ts';
 import { awaitedStart, hasOtherData, restoredHostOf, undoCommand } from '../snapshots/restore/state.ts';
 import { mayRollBack } from '../watch/state.ts';
@@ -121,6 +122,7 @@ export function refuseDeployment(input: DeployInput, order: PlannedHost[]): Refu
     ...(input.definition?.stopped === true ? [] : refuseRestart(input, order)),
     ...(ofPlacement.length > 0 ? [] : refuseData(input)),
     ...ofHosts,
+    ...refuseWithoutLocalCopy(input, order),
   ];
   const { answer, ignoreErrors } = request.options ?? {};
   const endsWatch = ignoreErrors === true && input.definition !== null && mayRollBack(input.definition);

@@ -66,7 +66,7 @@ export interface ServiceObservation extends RolloutObservation {
   /** The status of the unfinished job. Absent if there is none, or if its host did not respond. */
   job?: JobStatus;
   /** The snapshots that have begun, by "LIST NODE", for the hosts that responded. */
-  snapshots?: Map<string, TaskStatus<'save'>>;
+  snapshots?: Map<string, TaskStatus<'save' | 'save-local'>>;
   /** The results so far of the hosts in `pagesRound` that responded. */
   pages?: (HostPages & { done: boolean })[];
   /** After a rollback for errors: the requests of the hosts that kept the previous release, then and before. */

@@ -3,6 +3,7 @@
  * - take.ts begins a snapshot or a test, with keys.ts and tasks.ts, and records it in stored.ts
  * - round.ts does that for the scheduler, at the times of due.ts
  * - plan-migration.ts and migration.ts do it as a step of a deployment, with removal.ts and first-attempt.ts
+ * - plan-local-copies.ts and local-copies.ts put a local copy of the databases in its place while snapshots are off
  * - pruning.ts keeps a setup or an older host from deleting snapshots unannounced
  * - views.ts describes the results, and expected-coverage.ts the next snapshot
  */
@@ -27,6 +28,7 @@ import { ownersOf } from '../secrets/pins.ts';
 import type { RepositoryAccess, SnapshotCalls, SnapshotRequest, SnapshotSettings, SnapshotsView } from './api.ts';
 import { expectedCoverage } from './expected-coverage.ts';
 import type { TaskHost } from './keys.ts';
+import { infosOf, newestFirst, readLocalCopies } from './local-copies.ts';
 import { expiringOf, knownSettings, longerOf, type Policy, policyBefore } from './pruning.ts';
 import { awaitedStart, pruningScope, refuseDuringRestore } from './restore/state.ts';
 import { refuseOutdated, snapshotHostsOf, throwFirst, whyUnsupported } from './rules.ts';
@@ -65,8 +67,8 @@ export function createSnapshotCalls(
       return { repository: before.repository };
     },
     async list(request) {
-      if (request.access === undefined) await existing(request.service);
-      return { snapshots: await listSnapshots(deps, await epoch(), request) };
+      if (request.access !== undefined) return { snapshots: await listSnapshots(deps, await epoch(), request) };
+      return { snapshots: await listOwn(deps, await epoch(), await existing(request.service), request.nodeId) };
     },
     save: begin,
     test: begin,
@@ -211,7 +213,19 @@ export async function listSnapshots(
     return listOnHost(deps, host, await orderFor(deps, host, access.keys), awaited);
   };
   const byId = new Map((await onAny(readers, list)).flat().map((one) => [one.id, one]));
-  return [...byId.values()].sort((one, two) => Date.parse(two.at) - Date.parse(one.at)).slice(0, gatheredSnapshotsMax);
+  return newestFirst([...byId.values()]).slice(0, gatheredSnapshotsMax);
+}
+
+/** The snapshots in the service's repository, and the local copies on its hosts. Throws ClusterError. */
+async function listOwn(
+  deps: GatherDeps,
+  epoch: number,
+  definition: Definition,
+  nodeId?: string,
+): Promise<SnapshotInfo[]> {
+  const copies = infosOf(await readLocalCopies(deps, definition, nodeId));
+  if (definition.snapshots === undefined && copies.length > 0) return copies;
+  return newestFirst([...copies, ...(await listSnapshots(deps, epoch, { service: definition.name, nodeId }))]);
 }
 
 /** Returns the results of the hosts that succeed. Throws the first error if none does. */

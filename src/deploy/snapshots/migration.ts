@@ -1,4 +1,5 @@
 /** Starts and observes the snapshots that plan-migration.ts asks for. After an abort they finish on their own. */
+
 import { createHash } from 'node:crypto';
 import { type SnapshotList, type SnapshotStep, snapshotLists } from '../../ports/deployment.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
@@ -13,6 +14,7 @@ import { withNames } from '../domains/rules.ts';
 import { readNodes } from '../hosts.ts';
 import { type Definition, readDefinition } from '../model/definition.ts';
 import type { DeploymentRecord, ServiceObservation } from '../model/record.ts';
+import { beginLocalCopy } from './local-copies.ts';
 import { awaitedSnapshots, failureOn } from './plan-migration.ts';
 import { beginTask, recordStatus } from './take.ts';
 import { pollTask } from './tasks.ts';
@@ -37,6 +39,7 @@ export async function startSnapshots(
   const id = taskIdOf(record, list);
   const begin = (stored: Definition, node: NodeInfo): Promise<void> => {
     const host = { service, node, epoch };
+    if (deployment.localCopies) return beginLocalCopy(deps, stored, host, id);
     if (deployment.action === 'remove') {
       const retired = tasks.find(({ nodeId }) => nodeId === node.nodeId)?.from?.buildHash ?? emptyRelease;
       const release = retired === emptyRelease ? (stored.current ?? retired) : retired;
@@ -78,7 +81,8 @@ export async function observeSnapshots(
     const node = members.find((one) => one.nodeId === nodeId);
     const id = taskIdOf(record, list);
     const status = node && (await poll(node, id).catch(() => undefined));
-    if (status) statuses.set(`${list} ${nodeId}`, statusOfTask('save', status));
+    if (status)
+      statuses.set(`${list} ${nodeId}`, statusOfTask(record.deployment.localCopies ? 'save-local' : 'save', status));
     const isSilent = (status?.state ?? 'none') === 'none' && record.requested !== 'pause';
     if (isSilent) noteAwait(timers, `snapshot-silent:${nodeId}`, deps.clock.nowMs());
     else timers.delete(`snapshot-silent:${nodeId}`);

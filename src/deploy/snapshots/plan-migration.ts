@@ -16,7 +16,8 @@ import { jobAt, migration } from '../model/jobs.ts';
 import type { DeploymentRecord, DeploymentStep, HostFailure, ServiceObservation } from '../model/record.ts';
 import { commandOf, isDue, nameSome } from '../model/task-rules.ts';
 import type { DeployPlan, PlannedHost } from '../service-api.ts';
-import { attemptText } from './first-attempt.ts';
+import { attemptText, snapshotNoun } from './first-attempt.ts';
+import { plannedLocalCopies } from './plan-local-copies.ts';
 import { finalSnapshots, removalNotes } from './removal.ts';
 import { isEntitled, whyUnsupported } from './rules.ts';
 
@@ -30,9 +31,10 @@ export function plannedSnapshots(
   input: DeployInput,
   order: PlannedHost[],
   jobs: JobKind[],
-): Pick<DeployPlan, 'snapshotHosts' | 'snapshotsAfter'> {
+): Pick<DeployPlan, 'snapshotHosts' | 'snapshotsAfter' | 'localCopies'> {
   const { definition, request, members, hosts, stragglers } = input;
-  if (!definition?.snapshots || stragglers !== null || request.options?.skipSnapshot) return {};
+  if (!definition?.snapshots) return plannedLocalCopies(input, order, jobs);
+  if (stragglers !== null || request.options?.skipSnapshot) return {};
   if (request.action === 'remove') return { snapshotsAfter: finalSnapshots(input, definition, order) };
   const entitled = new Set(
     members.filter((node) => isEntitled(definition, node) || matchesPlacement(hosts, node)).map(({ nodeId }) => nodeId),
@@ -63,6 +65,8 @@ export function snapshotNotes(input: DeployInput, plan: DeployPlan): string[] {
   return [...skipped.map((job) => `no snapshot is taken before the ${job}`), ...firstAttempts.map(attemptText)];
 }
 
+const isSettled = ({ id, why, empty }: HostSnapshot): boolean => (id ?? why ?? empty) !== undefined;
+
 const failedHosts = ({ tasks }: DeploymentRecord): Set<string> =>
   new Set(tasks.flatMap(({ nodeId, phase }) => (phase === 'failed' || phase === 'rolled-back' ? nodeId : [])));
 
@@ -70,7 +74,7 @@ const failedHosts = ({ tasks }: DeploymentRecord): Set<string> =>
 export function awaitedSnapshots(record: DeploymentRecord, list: SnapshotList): HostSnapshot[] {
   const dropped = list === 'snapshots' ? failedHosts(record) : null;
   return (record.deployment[list] ?? [])
-    .filter(({ nodeId, id, why }) => (id ?? why) === undefined && !dropped?.has(nodeId))
+    .filter((host) => !isSettled(host) && !dropped?.has(host.nodeId))
     .slice(0, atOnce);
 }
 
@@ -80,7 +84,7 @@ export function failureOn(
   what: Pick<HostFailure, 'kind' | 'seen' | 'next'>,
 ): HostFailure {
   const { phase = 'skipped' } = record.tasks.find((task) => task.nodeId === nodeId) ?? {};
-  return { nodeId, phase, ...what, wanted: 'a complete snapshot', evidence: [] };
+  return { nodeId, phase, ...what, wanted: `a complete ${snapshotNoun(record.deployment)}`, evidence: [] };
 }
 
 function snapshotFailure(
@@ -88,11 +92,10 @@ function snapshotFailure(
   list: SnapshotList,
   { nodeId, why, next: remedy }: { nodeId: string; why: string; next?: string | undefined },
 ): HostFailure {
+  const noun = snapshotNoun(record.deployment);
   const what =
-    list === 'snapshots'
-      ? 'the snapshot before the releaseCommand'
-      : 'afterCommand did not run: the snapshot before it';
-  const next = `${remedy || 'fix the cause'}. Then deploy again, or go on without a snapshot: ${deployCommand(record.service, '--skip-snapshot')}`;
+    list === 'snapshots' ? `the ${noun} before the releaseCommand` : `afterCommand did not run: the ${noun} before it`;
+  const next = `${remedy || 'fix the cause'}. Then deploy again, or go on without a ${noun}: ${deployCommand(record.service, '--skip-snapshot')}`;
   return failureOn(record, nodeId, { kind: 'job', seen: `${what} failed on ${nodeId}: ${why}`, next });
 }
 
@@ -141,7 +144,8 @@ export function planSnapshots(
     if (problem) hosts.push({ nodeId, why: problem.why });
     else if (status?.state === 'succeeded') {
       const { snapshot, notes } = status.result;
-      hosts.push({ nodeId, id: snapshot.id, ...(notes[0] && { note: notes[0].slice(0, maxWhyLength) }) });
+      if (snapshot === null) hosts.push({ nodeId, empty: true });
+      else hosts.push({ nodeId, id: snapshot.id, ...(notes[0] && { note: notes[0].slice(0, maxWhyLength) }) });
     } else if (!begun || (status?.state === 'none' && isDue(waited(observation, 'last:snapshot:'))))
       hosts.push({ nodeId, begun: true });
   }
@@ -162,21 +166,23 @@ export function recordSnapshots(
   { hosts, list = 'snapshots' }: SnapshotStep,
 ): Change<DeploymentRecord> {
   const { deployment } = record;
+  const noun = snapshotNoun(deployment);
   const begun: string[] = [];
   const texts: string[] = [];
   const snapshots = (deployment[list] ?? []).map((before) => {
     const after = hosts.find(({ nodeId }) => nodeId === before.nodeId);
-    if (after === undefined || (before.id ?? before.why) !== undefined) return before;
+    if (after === undefined || isSettled(before)) return before;
     if (after.why !== undefined) {
       const why = after.why.slice(0, maxWhyLength);
-      texts.push(`the snapshot of ${after.nodeId} failed: ${why}`);
+      texts.push(`the ${noun} of ${after.nodeId} failed: ${why}`);
       return { ...after, why };
     }
-    if (after.id !== undefined) texts.push(`snapshot ${after.id.slice(0, 8)} of ${after.nodeId} is complete`);
+    if (after.id !== undefined) texts.push(`${noun} ${after.id.slice(0, 8)} of ${after.nodeId} is complete`);
+    else if (after.empty) texts.push(`${after.nodeId} has no database to copy`);
     else if (!before.begun) begun.push(after.nodeId);
     return after;
   });
-  if (begun.length > 0) texts.push(`take a snapshot on ${nameSome(begun)}`);
+  if (begun.length > 0) texts.push(`take a ${noun} on ${nameSome(begun)}`);
   const events = texts.map((text) => ({ kind: 'step' as const, nodeId: null, text }));
   return { record: { ...record, deployment: { ...deployment, [list]: snapshots } }, events, quarantine: null };
 }

@@ -24,6 +24,7 @@ import {
   volumeAdvice,
 } from '../../services/volumes.ts';
 import { releaseOfData } from '../service/data/unstarted.ts';
+import { addOtherFiles, dropOtherFiles, readOnlyDatabases, requirePlainPaths } from './other-files.ts';
 import type { ConductorDeps } from './ports.ts';
 
 /** Node.js lacks renameat2, and every Debian and Ubuntu has perl-base. -100 is AT_FDCWD, and 2 is RENAME_EXCHANGE. */
@@ -31,14 +32,14 @@ const exchangeScript =
   'my ($call, $one, $two) = @ARGV; syscall($call + 0, -100, $one, -100, $two, 2) == 0 or die "$!\\n"';
 const renameat2: Record<string, number> = { x64: 316, arm64: 276 };
 
-const run = (program: string, ...args: string[]): Promise<unknown> =>
+export const runProgram = (program: string, ...args: string[]): Promise<unknown> =>
   promisify(execFile)(program, args, { env: { PATH: process.env.PATH } });
 
 export const inodeOf = (dir: string): string => String(lstatSync(dir, { bigint: true }).ino);
 
 async function exchange(one: string, two: string): Promise<void> {
   try {
-    await run('perl', '-e', exchangeScript, String(renameat2[process.arch] ?? -1), one, two);
+    await runProgram('perl', '-e', exchangeScript, String(renameat2[process.arch] ?? -1), one, two);
   } catch (cause) {
     const seen = (cause as { stderr?: string }).stderr?.trim() || 'perl did not run';
     const next = 'it needs perl, and both directories in one mount of a local file system such as ext4, XFS or Btrfs';
@@ -69,6 +70,13 @@ export async function requireVolumesStay(deps: ConductorDeps, incoming: string):
   throw new ClusterError('disk', message, { next: `delete the link, or ${volumeAdvice}` });
 }
 
+/** With `databases`, the swap exchanges only those paths, and the service keeps its other links. */
+async function requireSwappable(deps: ConductorDeps, aside: string, databases: string[] | null): Promise<void> {
+  if (databases === null) return requireVolumesStay(deps, aside);
+  requireNoMountToSwap(deps);
+  requirePlainPaths(deps.state, databases);
+}
+
 /** Finds out, before the download and the stop of the service, whether a swap can work. Throws ClusterError 'disk'. */
 export async function rehearseSwap(deps: ConductorDeps, work: string): Promise<void> {
   const { state, store } = deps;
@@ -87,7 +95,7 @@ export async function putAside(deps: ConductorDeps, id: string, unpacked: string
   const partial = join(work, 'aside');
   makeDir(partial);
   deps.disk.rename(unpacked, join(partial, 'state'));
-  await run('sync', '--file-system', partial);
+  await runProgram('sync', '--file-system', partial);
   nameAside(deps, partial, id);
 }
 
@@ -117,17 +125,23 @@ export async function swap(
     restored = inodeOf(state);
     writeTextAtomic(join(store, id, 'restored'), restored, disk);
   }
+  const databases = readOnlyDatabases(join(store, id));
   const exchanges = (inodeOf(state) === restored) !== (to === 'restored');
   // An undo asks for the data that the service has while it still runs, so it is refused before the stop.
-  if (exchanges || (!isDown && to === 'restored')) await requireVolumesStay(deps, aside);
+  if (exchanges || (!isDown && to === 'restored')) await requireSwappable(deps, aside, databases);
   if (exchanges) {
     if (!isDown) throw new ClusterError('refused', `${service} is not stopped on this host`);
     await beforeExchange();
     keepDatabases(enginesIn(aside), deps);
+    if (databases !== null) {
+      await addOtherFiles(deps, aside, databases);
+      await runProgram('sync', '--file-system', aside);
+    }
     await exchange(state, aside);
   }
   // An earlier attempt may have ended before this.
   for (const dir of [state, aside]) disk.fsyncDir(dirname(dir));
+  if (databases !== null) await dropOtherFiles(aside, databases);
   return namesIn(aside).length === 0 ? null : aside;
 }
 

@@ -29,6 +29,8 @@ const rules: Record<SnapshotTask['does'], { minutes: number; isShared?: true; wr
   save: { minutes: 720, writes: true },
   test: { minutes: 720, writes: true },
   fetch: { minutes: 720, writes: true },
+  'save-local': { minutes: 720, writes: true },
+  'fetch-local': { minutes: 720, writes: true },
   rehearse: { minutes: 240, writes: true },
   survey: { minutes: 10, isShared: true },
   send: { minutes: 2_880 },

@@ -1,13 +1,15 @@
 /** The tasks of a move that copy the data and put it aside (design/moves.md). */
+
 import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { namesIn, removeDurable, writeJsonAtomic, writeTextAtomic } from '../../base/files.ts';
+import { namesIn, removeDurable, renameDurable, writeJsonAtomic, writeTextAtomic } from '../../base/files.ts';
 import { isCount, isRecord, readFields } from '../../base/strict-fields.ts';
 import { ClusterError } from '../../errors.ts';
 import { type MoveOrder, type MoveResults, partialCopyId } from '../../ports/moves.ts';
 import { deleteTrees } from '../../release/trash.ts';
 import { parseAccess, stopDatabases } from '../../services/database-access.ts';
 import { byKind, engines } from '../../services/databases.ts';
+import { localCopiesIn } from '../../services/snapshots/local-copies.ts';
 import { requireData } from '../service/data/missing-data.ts';
 import { forgetUnstarted, releaseOfData } from '../service/data/unstarted.ts';
 import { requireSealedBy } from '../service/start/seal.ts';
@@ -98,6 +100,8 @@ async function setAside(run: Conductor, { move }: Order<'set-aside'>): Promise<M
   };
   const path = await swap(run, { does: 'swap', aside: move, to: 'restored' }, { isDown: true, beforeExchange });
   takeKnownData(run, move);
+  // No other host can restore them, so they are discarded with the data that they belong to.
+  if (existsSync(localCopiesIn(store))) renameDurable(localCopiesIn(store), localCopiesIn(join(store, move)), disk);
   // Otherwise `run` would still find a release here once the seal is gone.
   forgetUnstarted(run);
   writeTextAtomic(exchanged, '', disk);

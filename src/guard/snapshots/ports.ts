@@ -4,6 +4,7 @@
  * - conduct.ts: the conductor runs one task outside the queue, with its lock, limits and result
  * - tasks.ts, copy.ts, step.ts: the steps of each task, those of a rehearsal, and how one step runs
  * - move-tasks.ts, survey.ts: the tasks of a move
+ * - local-tasks.ts, local-store.ts, other-files.ts: the local copies of databases, and the swap that restores one
  * - meta.ts, import-release.ts: the parts of a snapshot that the conductor itself writes and reads
  * - excluded.ts, linked-files.ts: the files that a snapshot lacks
  * - aside.ts, known-aside.ts: restored and replaced state directories, and what the host knows of each

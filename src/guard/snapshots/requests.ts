@@ -18,7 +18,7 @@ import { afterTask, failureOf, readMark, readTaskStatus, unfinishedTasks, writeM
 
 const endMs = 30_000;
 /** These give way to a swap and to the removal of the service. */
-const routine = ['save', 'test', 'rehearse'];
+const routine = ['save', 'save-local', 'test', 'rehearse'];
 const passes = ['send', 'receive'];
 
 function runnerOf({ unit, service }: ServiceGuardDeps): SnapshotRunner {
@@ -60,7 +60,7 @@ export async function applySnapshotRequest(deps: ServiceGuardDeps, request: Snap
   if (final && (final.release === emptyRelease || !existsSync(releasePath(deps.base, final.release))))
     return writeMark(deps, id, { status: failureOf('the host does not have the release') });
   if (final) await endBeforeRemoval(deps);
-  if (task.does === 'save' && task.reason === 'migration') await endRehearsals(deps);
+  if (task.does === 'save-local' || (task.does === 'save' && task.reason === 'migration')) await endRehearsals(deps);
   // A new leader repeats a pass under new ids, and the old one would keep its turn.
   if (passes.includes(task.does)) await endTasks(deps, [task.does]);
   if (final || (task.does === 'swap' && isDown)) await endUsersOfData(deps);
@@ -152,6 +152,16 @@ export async function requireNoRestore(deps: ServiceGuardDeps, kinds = ['swap'])
 
 /** A service that is being restored on a new host looks like a leftover. Throws ClusterError 'unavailable'. */
 export async function endTasksBeforeRemoval(deps: ServiceGuardDeps): Promise<void> {
-  await requireNoRestore(deps, ['open', 'list', 'describe', 'fetch', 'swap', 'discard', 'receive', 'set-aside']);
+  await requireNoRestore(deps, [
+    'open',
+    'list',
+    'describe',
+    'fetch',
+    'fetch-local',
+    'swap',
+    'discard',
+    'receive',
+    'set-aside',
+  ]);
   await endTasks(deps, [...routine, 'send', 'survey']);
 }

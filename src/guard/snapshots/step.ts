@@ -75,6 +75,9 @@ export function checked<T>(name: StepName, value: unknown, check: (value: unknow
 export const isTexts = (value: unknown): value is string[] =>
   Array.isArray(value) && value.every((one) => isText(one, 8192));
 
+export const notesOf = ({ mask }: Conductor, { notes }: Fields): string[] =>
+  isTexts(notes) ? notes.slice(0, 20).map(mask) : [];
+
 export function workDir({ work }: Conductor, name: string): string {
   mkdirSync(join(work, name), { recursive: true, mode: 0o700 });
   return join(work, name);

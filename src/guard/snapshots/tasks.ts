@@ -2,7 +2,7 @@
 
 import { isBuildHash } from '../../base/build-hash.ts';
 import { orElse } from '../../base/files.ts';
-import { type Fields, isRecord } from '../../base/strict-fields.ts';
+import { isRecord } from '../../base/strict-fields.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type {
   SnapshotContents,
@@ -41,11 +41,12 @@ import { excludedPaths } from './excluded.ts';
 import { checkRelease, importRelease, listOf } from './import-release.ts';
 import { keepKnownData, takeKnownData } from './known-aside.ts';
 import { noteUnrestoredFiles, requireNoLinkedFiles } from './linked-files.ts';
+import { deleteExpiredCopies, localTasks } from './local-tasks.ts';
 import { readMark, writeMark } from './marks.ts';
 import { contentsOf, type MetaFiles, restoreSecrets, secretsOf, variablesOf, writeMeta } from './meta.ts';
 import { moveTasks } from './move-tasks.ts';
 import type { ConductorDeps } from './ports.ts';
-import { type Conductor, checked, isTexts, partOf, spareBytesOf, step, withOutput, workDir } from './step.ts';
+import { type Conductor, checked, isTexts, notesOf, partOf, spareBytesOf, step, withOutput, workDir } from './step.ts';
 
 type Does = SnapshotTask['does'];
 type Task<One extends Does> = SnapshotTask & { does: One };
@@ -56,9 +57,6 @@ interface Found {
   contents: SnapshotContents;
   files: MetaFiles;
 }
-
-const notesOf = ({ mask }: Conductor, { notes }: Fields): string[] =>
-  isTexts(notes) ? notes.slice(0, 20).map(mask) : [];
 
 function repositoryOf(run: Conductor, order: SnapshotOrder): Repository {
   const service = order.of ?? run.service;
@@ -196,7 +194,10 @@ async function save(run: Conductor, task: Task<'save'>): Promise<TaskResults['sa
   await deleteTrees([run.metaDir, dirs.dumps]);
   const only = task.prune === 'own' ? { cluster, nodeId } : null;
   // The snapshot is complete, whatever happens to the old ones.
-  await step(run, 'prune', { ...repository, keep: settings.keep, only }, {}).catch((thrown: unknown) =>
+  const pruning = deleteExpiredCopies(run, settings.keep).then(() =>
+    step(run, 'prune', { ...repository, keep: settings.keep, only }, {}),
+  );
+  await pruning.catch((thrown: unknown) =>
     notes.unshift(run.mask(`Old snapshots were not removed: ${asClusterError(thrown).message}`)),
   );
   return result;
@@ -293,6 +294,7 @@ const tasks: { [One in Does]: (run: Conductor, task: Task<One>) => Promise<TaskR
   fetch,
   rehearse,
   ...moveTasks,
+  ...localTasks,
   async open(run, task) {
     const repository = repositoryOf(run, task);
     const { created } = await step(run, 'open', { ...repository, create: task.create }, {});

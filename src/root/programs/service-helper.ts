@@ -27,6 +27,7 @@ import { jobStatus } from '../../guard/service/requests/jobs.ts';
 import { runStatus } from '../../guard/service/requests/runs.ts';
 import { applySecretCommand } from '../../guard/service/requests/secret-commands.ts';
 import { readBeside } from '../../guard/service/slots/slots.ts';
+import { describeLocalCopies } from '../../guard/snapshots/local-store.ts';
 import { snapshotTaskStatus } from '../../guard/snapshots/requests.ts';
 import { openTrial } from '../../guard/trial/trial-view.ts';
 import { removeStale } from '../../release/cleanup.ts';
@@ -67,6 +68,7 @@ import { createVerifier, isReadOnly } from '../service/verified-releases.ts';
 import { verifyService } from '../service/verify.ts';
 import { admitMounts } from '../service/volumes.ts';
 import { createWorkAhead, type WorkAhead } from '../service/work-ahead.ts';
+import { removeLocalCopies, storeOf } from '../snapshots/store.ts';
 import { withSnapshots } from '../snapshots/task-unit.ts';
 
 const host = hostPaths();
@@ -103,6 +105,7 @@ function createReleases(paths: ServicePaths, ahead: WorkAhead, isSwitch: boolean
     },
     async removeAll(keepData) {
       if (!keepData && hasData(base)) await removeDataAsService(paths);
+      if (!keepData) await removeLocalCopies(paths);
       await endSite(host, name, systemctl);
       await discard(base, base);
       await runUnitProgram(join(host.package, 'service-units'), ['close', name]);
@@ -137,6 +140,10 @@ async function work(guard: SystemdGuard, request: QueueRequest): Promise<object>
       return { data: listData(guard.paths.state), dataMounts: mountsIn(dataRoot(guard.paths.state)) };
     case 'written':
       return findWrittenFiles(guard.paths.base, request.release);
+    case 'local-copies': {
+      const place = { ...guard.paths, store: storeOf(guard.paths), reserveBytes: readRules().diskReserveBytes };
+      return describeLocalCopies(place, request.withNext);
+    }
     case 'prepare-checks':
       return prepareAdoptedChecks(guard, request.release).then(() => ({}));
     case 'job':

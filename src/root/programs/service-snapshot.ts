@@ -29,6 +29,7 @@ import { isUntouched } from '../service/derived-unit.ts';
 import { unitOf } from '../service/unit-state.ts';
 import { createStepRunner } from '../snapshots/run-step.ts';
 import { findLastingDropIns, findRunningUnits } from '../snapshots/service-units.ts';
+import { storeOf } from '../snapshots/store.ts';
 import { taskDirectory, taskUnit } from '../snapshots/task-unit.ts';
 
 const host = hostPaths();
@@ -59,8 +60,7 @@ async function main([service = '', id = '']: string[]): Promise<number> {
     disk: units.disk,
     keyFile: hostKeyFile(host),
     proxy: installedProxy(host),
-    // The state directories may have a disk of their own.
-    store: join(state, '..', '.snapshots', service),
+    store: storeOf(paths),
     metaDir: join(taskDirectory(paths, id), 'meta'),
     variables: { ...nodeVariables(host.nodeConfig), PATH: installedPath(host.package) },
     reserveBytes: rules.diskReserveBytes,

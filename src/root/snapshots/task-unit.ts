@@ -3,6 +3,7 @@
  * - ../programs/service-snapshot.ts: the unit's program, which runs the conductor (../../guard/snapshots/)
  * - run-step.ts, sandboxes.ts: the units of its steps
  * - service-units.ts: the service's own units, for a move
+ * - store.ts: the directory with replaced data and local copies
  * - repository-directory.ts: the directories that may be a repository
  */
 import { mkdirSync, writeFileSync } from 'node:fs';

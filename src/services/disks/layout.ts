@@ -5,6 +5,7 @@
  * - ../../agent/disks/: the daemon judges the free space, and drops build caches
  * - ../../root/programs/host-disks.ts: root's part on an installed host
  */
+
 import { existsSync, readFileSync, realpathSync, rmSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { type Disk, namesIn, orElse, quietly, writeTextAtomic } from '../../base/files.ts';
@@ -12,6 +13,7 @@ import { checkServiceName, isServiceName } from '../../base/service-names.ts';
 import type { UsageKind } from '../../ports/disks.ts';
 import { discard, emptyTrash } from '../../release/trash.ts';
 import { isRunId } from '../job.ts';
+import { localCopiesIn } from '../snapshots/local-copies.ts';
 
 export interface DiskLayout {
   base: string;
@@ -91,6 +93,7 @@ export function measuredPlaces(layout: DiskLayout): Place[] {
     { kind: 'store', path: join(resolved(own), 'data') },
     ...servicesIn(states).flatMap((service) => at('data', [join(states, service)], service)),
     ...servicesIn(replaced).flatMap((service) => at('replaced-data', setsIn(join(replaced, service)), service)),
+    ...servicesIn(replaced).flatMap((service) => at('local-copies', [localCopiesIn(join(replaced, service))], service)),
     ...outsidePlaces(layout),
   ];
 }

@@ -26,6 +26,7 @@ import {
   tail,
   word,
 } from './fields.ts';
+import { localCopyFactsSchema } from './snapshot-info.ts';
 
 /** One `inspect` compares a release with at most this many others. */
 export const maxCompared = 4;
@@ -323,6 +324,8 @@ export const hostFacts = z.object({
     .array(sentence)
     .transform((paths) => paths.slice(0, 20))
     .exactOptional(),
+  /** On request, from 0.10.0 on. */
+  localCopies: localCopyFactsSchema.exactOptional(),
   /** With `withProxy`: why the proxy cannot run, such as the program that has port 80, and the remedy. */
   proxyProblem: z.object({ seen: sentence, next: sentence }).exactOptional(),
   /** With `withProxy`: the memory that the host has available, and what `web` uses now. */

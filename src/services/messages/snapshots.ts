@@ -1,9 +1,10 @@
 /** The schemas of a host's answers in ports/snapshots.ts. They repeat what a repository says, so nothing is trusted. */
+
 import { z } from 'zod';
 import type { Access, SealedCertificate } from '../../ports/proxy.ts';
 import { lossesMax, queryErrorsMax } from '../../ports/rehearsal.ts';
 import type { SealedSecret } from '../../ports/services.ts';
-import { snapshotReasons, type TaskResults, type TaskStatus } from '../../ports/snapshots.ts';
+import type { TaskResults, TaskStatus } from '../../ports/snapshots.ts';
 import { isFloor } from '../../release/floor.ts';
 import { domainsMax, isAccess, isDomain, isRoutes, specPatterns } from '../../release/service-spec.ts';
 import { isSealedSecret, maxSecrets } from '../secrets/format.ts';
@@ -11,6 +12,7 @@ import { isSealedCertificate } from '../site.ts';
 import { listedSnapshotsMax, sqliteFilesMax } from '../snapshots/format.ts';
 import { amount, clipped, count, hash, partNameSchema, secretNameSchema, sentence, word } from './fields.ts';
 import { serviceRelease } from './reports.ts';
+import { snapshotInfoSchema as snapshot } from './snapshot-info.ts';
 
 export const sealedSecretSchema = z.custom<SealedSecret>(isSealedSecret, 'an encrypted value');
 
@@ -19,17 +21,6 @@ const domains = z.array(z.string().refine(isDomain)).max(2 * domainsMax);
 const notes = z.array(sentence).transform((all) => all.slice(0, 20));
 const version = word.exactOptional();
 const labels = z.record(z.string().regex(specPatterns.labelKey), z.string().regex(specPatterns.labelValue));
-
-const snapshot = z.object({
-  id: hash,
-  at: z.iso.datetime({ offset: true }).max(40),
-  cluster: word,
-  nodeId,
-  reason: z.enum(snapshotReasons),
-  version: word,
-  bytes: count,
-  final: z.literal(true).exactOptional(),
-});
 
 const identity = z.object({ id: hash });
 
@@ -142,6 +133,9 @@ const results: { [Does in keyof TaskResults]: z.ZodType<TaskResults[Does]> } = {
     requiredColumns: z.array(word).max(lossesMax).exactOptional(),
     output: z.array(clipped(500)).max(120),
   }),
+  // The first schema that fits drops the other fields, so those that ask least come last.
+  'save-local': z.object({ snapshot: snapshot.nullable(), notes }),
+  'fetch-local': z.object({ notes }),
 };
 
 const invalidResult = {

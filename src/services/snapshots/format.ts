@@ -1,4 +1,5 @@
 /** Validates the tasks of snapshots for root, which trusts neither the daemon nor a step. Builtins only. */
+
 import { addressPattern } from '../../base/address.ts';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { isServiceName } from '../../base/service-names.ts';
@@ -16,6 +17,7 @@ import { type Check, domainsMax, invalidSpecField, isDomain, matches } from '../
 import { isRunId } from '../job.ts';
 import { isSealedSecret } from '../secrets/format.ts';
 import { isNodeId, listOf, shaped } from '../site.ts';
+import { listedCopiesMax } from './local-copies.ts';
 
 export const listedSnapshotsMax = 1_000;
 export const sqliteFilesMax = 10_000;
@@ -75,6 +77,8 @@ const fieldsOfTask: Record<SnapshotTask['does'], Record<string, Check>> = {
   send: { ...ofPass, to: isNodeId },
   receive: { ...ofPass, from: shaped({ nodeId: isNodeId, address: matches(addressPattern) }), sender: isRunId },
   'set-aside': { move: isRunId },
+  'save-local': { cluster: ofRepository.cluster, nodeId: isNodeId, keep: listOf(listedCopiesMax, isBuildHash) },
+  'fetch-local': { snapshot: isBuildHash, skipFailed: absentOr(isFlag) },
 };
 
 export const isSnapshotTask = (value: unknown): value is SnapshotTask =>

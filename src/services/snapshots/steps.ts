@@ -89,6 +89,8 @@ export interface Steps {
       /** It then also writes the recorded queries. This is the release that has their baseline, if any has. */
       queriesOf?: string;
       redis?: Accesses['redis'];
+      /** For a local copy: it skips Redis and the check of SQLite, compresses, and returns the size of the dumps. */
+      local?: { hasPostgres: boolean };
     };
     dirs: 'state' | 'dumps' | 'release';
     result: { dumps: Dumps; leaveOut: string[]; notes: string[]; bytes?: number };

@@ -17,6 +17,7 @@ import { rememberData } from '../../guard/service/data/missing-data.ts';
 import { readProcess, writeNote } from '../../guard/service/files.ts';
 import { readReplicas } from '../../guard/service/replicas.ts';
 import { readBeside } from '../../guard/service/slots/slots.ts';
+import { describeLocalCopies } from '../../guard/snapshots/local-store.ts';
 import { readTaskStatus } from '../../guard/snapshots/marks.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
@@ -179,6 +180,10 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
       };
     },
     written: async (name, release) => findWrittenFiles(pathsOf(name).base, release),
+    localCopies(name, withNext) {
+      const store = join(supervisedLayout(base).replaced, name);
+      return describeLocalCopies({ ...pathsOf(name), store, reserveBytes: deps.reserveBytes }, withNext);
+    },
     job: async (service, updateId, kind) =>
       JSON.parse(await ask({ cmd: 'job', service, updateId, kind }, requestTimeoutMs)),
     run: async (service, id) => JSON.parse(await ask({ cmd: 'run', service, id }, requestTimeoutMs)),

@@ -1,6 +1,7 @@
 /** One service in the service supervisor: connects its runners, its request queue and its watcher to the guard. */
 
 import { statfsSync } from 'node:fs';
+import { join } from 'node:path';
 import { readBootId } from '../../base/boot.ts';
 import { createDisk, orElse, quietly, readTextOrNull } from '../../base/files.ts';
 import { createQueue } from '../../base/queue.ts';
@@ -26,6 +27,7 @@ import { baselineLimitMs, rehearsalJob } from '../../ports/rehearsal.ts';
 import type { Slot } from '../../ports/services.ts';
 import { prune } from '../../release/prune.ts';
 import { discard, emptyTrash } from '../../release/trash.ts';
+import { removeTree } from '../../release/tree.ts';
 import { verifyRelease } from '../../release/verify.ts';
 import { lendWritten } from '../../sandbox/keep-written.ts';
 import { takeBaseline } from '../../sandbox/postgres/queries/recorded.ts';
@@ -38,6 +40,7 @@ import { promisedVariables } from '../../services/environment.ts';
 import { deploymentJob } from '../../services/job.ts';
 import type { SiteCommands } from '../../services/messages.ts';
 import { hasLostNetwork } from '../../services/network.ts';
+import { localCopiesIn } from '../../services/snapshots/local-copies.ts';
 import { hasPort } from '../../services/spec.ts';
 import { requireNoMount } from '../../services/volumes.ts';
 import { copyOf, ensureCopy, pruneCopies } from '../../services/writable.ts';
@@ -47,7 +50,7 @@ import { childArgv, keeperArgv } from './control.ts';
 import { createSupervisedDatabase } from './database.ts';
 import { createJobs } from './jobs.ts';
 import type { LaunchOptions } from './launch.ts';
-import { servicePaths, supervisorPaths } from './layout.ts';
+import { servicePaths, supervisedLayout, supervisorPaths } from './layout.ts';
 import { createLogWriter } from './log-files.ts';
 import { assignPort, findListener, holderOf, isTakenFromProxy } from './ports.ts';
 import type { Message } from './protocol.ts';
@@ -208,6 +211,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
         if (!keepData) {
           requireNoMount(dataRoot(paths.state));
           await removeData(paths.state);
+          await removeTree(localCopiesIn(join(supervisedLayout(deps.base).replaced, service)));
         }
         await discard(base, base);
       },

@@ -106,7 +106,7 @@ export function createUnheldCommands(
     async startSnapshotTask(service, { epoch, id, task }) {
       deps.requireSnapshots?.();
       await admit(epoch);
-      if (['open', 'list', 'describe', 'fetch', 'swap', 'survey', 'receive'].includes(task.does))
+      if (['open', 'list', 'describe', 'fetch', 'fetch-local', 'swap', 'survey', 'receive'].includes(task.does))
         deps.releases.awaitRestore?.(service);
       await host.request(service, { verb: 'start-snapshot-task', id, task });
       if (task.does === 'rehearse') rehearsals.begin(service, id);

@@ -36,7 +36,7 @@ export function advance(definition: Restoring, outcome: Outcome, task: string): 
   }
   const isAgain = outcome.kind === 'interrupted' && latest.attempt + 1 < maxAttempts;
   const changes: Partial<Restore> = isAgain
-    ? { attempt: latest.attempt + 1, ...(latest.phase === 'fetching' && latest.source && { aside: task }) }
+    ? { attempt: latest.attempt + 1, ...(latest.phase === 'fetching' && latest.to === 'restored' && { aside: task }) }
     : outcome.kind === 'done'
       ? afterSuccess(definition, outcome)
       : afterFailure(definition, outcome);

@@ -18,7 +18,7 @@ import { missingTargetNotes } from '../../domains/targets.ts';
 import { asKnownRelease, type Definition, findRelease, type KnownRelease } from '../../model/definition.ts';
 import { hasWeb, selects } from '../../model/processes.ts';
 import type { RestorePlan } from '../api.ts';
-import { candidatesOf, snapshotText } from './choose.ts';
+import { type Cluster, candidatesOf, snapshotText } from './choose.ts';
 import { additionsOf, excludedOf, type RestoreInput, restoredEngines } from './input.ts';
 import { restorePlanNotes, startNotes } from './notes.ts';
 import { refuseStaleCopy } from './stale-copy.ts';
@@ -64,9 +64,14 @@ function whyUnfit(input: RestoreInput, saved: KnownRelease): string {
   if (contents.release?.virtualenv && !settings.image && before !== '' && before !== now && !getsPython)
     return `has a virtual environment for Python ${before}, ${now ? `and ${node.nodeId} has ${now}` : `which ${node.nodeId} lacks`}`;
   if (hasWeb(settings) && !selects(settings, webProcess, node)) return `does not run \`web\` on ${node.nodeId}`;
-  if (isNew) return '';
-  if (candidatesOf(input).length > 1) return 'is not the release of the other hosts';
-  const isReachable = settings.port !== null || (settings.domain === undefined) === (definition.domains === undefined);
+  return isNew ? '' : whyNotForHosts(input, saved);
+}
+
+/** Returns why another release cannot take the place of the service's current one, or ''. */
+export function whyNotForHosts(cluster: Cluster, { settings }: KnownRelease): string {
+  if (candidatesOf(cluster).length > 1) return 'is not the release of the other hosts';
+  const hasDomains = cluster.definition?.domains !== undefined;
+  const isReachable = settings.port !== null || (settings.domain !== undefined) === hasDomains;
   return isReachable ? '' : 'would get no requests, because `domain` has changed';
 }
 
@@ -143,9 +148,26 @@ export function planRestore(input: RestoreInput, choice: ReleaseChoice, facts: H
   return { ...plan, refusals: [...refuseBusy(definition), ...refusalsOf(input, plan, facts)] };
 }
 
+export function refuseWithoutRoom(
+  definition: Definition | null,
+  { service, nodeId, neededBytes, spareBytes }: Pick<RestorePlan, 'service' | 'nodeId' | 'neededBytes' | 'spareBytes'>,
+): Refusal[] {
+  const found: Refusal[] = [];
+  const asides = definition?.restore?.asides.filter(({ path }) => path !== null).length ?? 0;
+  const discard = `delete replaced data with \`claudecluster snapshots discard ${service}\``;
+  if (asides >= maxAsides)
+    found.push(refusal('limits', nodeId, `${asides} restores have left data`, `fewer than ${maxAsides}`, discard));
+  if (neededBytes > spareBytes) {
+    const next = `free up disk space on ${nodeId}${asides > 0 ? `, or ${discard}` : ''}`;
+    const wanted = `${neededBytes} bytes beside the current data`;
+    found.push(refusal('disk', nodeId, `${spareBytes} bytes available`, wanted, next));
+  }
+  return found;
+}
+
 function refusalsOf(input: RestoreInput, plan: RestorePlan, facts: HostFacts): Refusal[] {
   const { definition, contents, others, passedOver, lacking, snapshot } = input;
-  const { service, nodeId, neededBytes, spareBytes, missingPackages } = plan;
+  const { service, nodeId, missingPackages } = plan;
   const found = refuseImage(nodeId, facts);
   const refuse = (code: Refusal['code'], seen: string, wanted: string, next: string): void =>
     void found.push(refusal(code, nodeId, seen, wanted, next));
@@ -156,13 +178,7 @@ function refusalsOf(input: RestoreInput, plan: RestorePlan, facts: HostFacts): R
     const next = `repeat the command with the ID ${theirs} for the other server's data, or ${ours} for this host's`;
     refuse('snapshots', seen, 'the ID of a snapshot', next);
   }
-  const asides = definition?.restore?.asides.filter(({ path }) => path !== null).length ?? 0;
-  const discard = `delete replaced data with \`claudecluster snapshots discard ${service}\``;
-  if (asides >= maxAsides) refuse('limits', `${asides} restores have left data`, `fewer than ${maxAsides}`, discard);
-  if (neededBytes > spareBytes) {
-    const next = `free up disk space on ${nodeId}${asides > 0 ? `, or ${discard}` : ''}`;
-    refuse('disk', `${spareBytes} bytes available`, `${neededBytes} bytes beside the current data`, next);
-  }
+  found.push(...refuseWithoutRoom(definition, plan));
   if (missingPackages.length > 0) {
     const next = `on ${nodeId}, run \`sudo apt install ${missingPackages.join(' ')}\``;
     refuse('missing-packages', `not installed: ${missingPackages.join(', ')}`, 'the packages of the snapshot', next);

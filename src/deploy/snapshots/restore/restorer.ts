@@ -132,9 +132,14 @@ async function attemptPhase(deps: RestoreDeps, definition: Restoring, watch: Wat
       );
     if (phase === 'swapping') return { kind: 'done', ...(await swap(directionOf(restore.latest))) } satisfies Outcome;
     const notes: string[] = [];
-    // An undo has nothing to fetch. A swap to the data that the service has shows that the other still exists.
-    if (source === undefined) await swap('restored', !restore.asides.find((one) => one.id === aside)?.undo);
-    else {
+    const { localSource } = restore.latest;
+    if (localSource !== undefined) {
+      const fetch = { does: 'fetch-local', snapshot: snapshot.id, ...localSource } as const;
+      notes.push(...(await runTask(deps, place, id, fetch, { onProgress, signal })).notes);
+    } else if (source === undefined) {
+      // An undo has nothing to fetch. A swap to the data that the service has shows that the other still exists.
+      await swap('restored', !restore.asides.find((one) => one.id === aside)?.undo);
+    } else {
       const { access, withRelease, settings, adds, skipFailed } = source;
       const fetch: SnapshotOrder & { does: 'fetch' } = {
         ...(await readOrderFor(deps, place, access.keys, copyOf)),

@@ -2,6 +2,7 @@
  * Restores a service from a snapshot on the leader (design/snapshots.md). This file accepts the requests.
  * - gather.ts: asks the store, the host and the repository for input.ts
  * - choose.ts, plan-restore.ts, notes.ts: host and snapshot; release and refusals; what the plan says (pure)
+ * - local-copy.ts: the same for a local copy of the databases
  * - state.ts: the record in the definition, and what it excludes (pure)
  * - phases.ts: the record after each outcome (pure)
  * - restorer.ts: carries the phases out, also those that a former leader began
@@ -33,6 +34,7 @@ import { discardCopies, listCopies } from '../move/copies.ts';
 import { throwFirst } from '../rules.ts';
 import { type Described, existing, type Gathered, gatherPlan } from './gather.ts';
 import { additionsOf, restoredEngines } from './input.ts';
+import { gatherLocalPlan, type LocalPlan } from './local-copy.ts';
 import type { Restoring } from './phases.ts';
 import { refuseBusy } from './plan-restore.ts';
 import { discard, listReplaced, planUndo } from './replaced.ts';
@@ -97,6 +99,8 @@ export function createRestores(deps: RestoreDeps): LeaderRestores {
   return {
     calls: {
       async planRestore(request) {
+        const local = await gatherLocalPlan(deps, request);
+        if (local !== null) return local.plan;
         const { plan, input } = await gatherPlan(deps, request, await ownEpoch(deps));
         lastPlanned = plan.refusals.length === 0 ? input : undefined;
         return plan;
@@ -141,6 +145,8 @@ async function beginRestore(
   epoch: number,
   known?: Described,
 ): Promise<void> {
+  const local = await gatherLocalPlan(deps, request);
+  if (local !== null) return beginLocalRestore(deps, request, epoch, local);
   const gathered = await gatherPlan(deps, request, epoch, known);
   const { plan, input, choice } = gathered;
   if (plan.refusals.length > 0) throw refusedBy(plan);
@@ -159,6 +165,27 @@ async function beginRestore(
     ...(copyOf && { copyOf }),
     ...(coverage && { coverage }),
     ...(isNew && !copyOf && namesOf(input.contents.settings)),
+  });
+}
+
+async function beginLocalRestore(
+  deps: RestoreDeps,
+  request: SnapshotRequest<'restore'>,
+  epoch: number,
+  { plan, definition, why }: LocalPlan,
+): Promise<void> {
+  if (plan.refusals.length > 0) throw refusedBy(plan);
+  const { nodeId, snapshot, release, coverage } = plan;
+  await begin(deps, request, epoch, definition, {
+    nodeId,
+    snapshot,
+    release: release?.buildHash ?? null,
+    phase: 'fetching',
+    to: 'restored',
+    aside: request.id,
+    why: release === null ? why : '',
+    localSource: { skipFailed: request.skipFailed === true },
+    ...(coverage && { coverage }),
   });
 }
 

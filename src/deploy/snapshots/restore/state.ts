@@ -37,6 +37,8 @@ export interface Restore extends Omit<RestoreView, 'progress' | 'isUndo' | 'repl
   excluded?: string[] | undefined;
   /** Absent at the end and in an undo. */
   source?: Source | undefined;
+  /** In its place, if `snapshot` is a local copy. */
+  localSource?: { skipFailed: boolean };
 }
 
 export interface Source {

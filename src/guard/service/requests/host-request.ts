@@ -39,6 +39,7 @@ export type QueueRequest =
   | { verb: 'variables' }
   | { verb: 'data' }
   | { verb: 'written'; release: string }
+  | { verb: 'local-copies'; withNext: boolean }
   | { verb: 'prepare-checks'; release: string }
   | { verb: 'run'; id: string }
   | { verb: 'snapshot-task'; id: string }
@@ -92,6 +93,7 @@ export const fieldsOfVerb: Record<Verb, readonly string[]> = {
   variables: [],
   data: [],
   written: ['release'],
+  'local-copies': ['withNext'],
   'prepare-checks': ['release'],
   job: ['updateId', 'kind'],
   run: ['id'],
@@ -156,6 +158,7 @@ const fields = {
   usual: isOutcomes,
   below: isFloor,
   keepData: (value: unknown) => typeof value === 'boolean',
+  withNext: (value: unknown) => typeof value === 'boolean',
 };
 
 /** Root treats each request as untrusted. Returns the request, or the reason why it is invalid. */

@@ -11,16 +11,16 @@ import { engines, rootOf } from '../../../services/databases.ts';
 import { lossMarkOf } from '../../../services/network.ts';
 import { hasDatabase, postgresRoot } from '../../../services/postgres.ts';
 import { sqliteFilesMax } from '../../../services/snapshots/format.ts';
+import { companions, findDatabases, type Selection } from '../../../services/snapshots/sqlite-files.ts';
 import type { Step, StepInput } from '../../../services/snapshots/steps.ts';
 import { createClient } from '../../postgres/load/client.ts';
-import { copyFiles, measureFiles, type Selection } from './files.ts';
+import { copyFiles, measureFiles } from './files.ts';
 import { databaseSizes, dumpPostgres } from './postgres.ts';
 import { type Application, prepareApplication, runCommand } from './programs.ts';
 import { dumpQueries } from './queries.ts';
 import { dumpRedis } from './redis.ts';
 import { checkPages } from './sqlite-check.ts';
 import { copyDatabase, regularFile } from './sqlite-copy.ts';
-import { companions, findDatabases } from './sqlite-files.ts';
 
 const hourMs = 3_600_000;
 const bytecode = '.claudecluster-bytecode';
@@ -65,7 +65,11 @@ const isInUse = (file: string, { birthtimeMs, mtimeMs }: Stats): boolean =>
   companions.some((ending) => regularFile(file + ending)) || (birthtimeMs > 0 && mtimeMs - birthtimeMs > hourMs);
 
 /** Returns notes, or null if the file is gone. */
-async function dumpSqlite({ dirs }: StepInput<'dump'>, path: string, signal: AbortSignal): Promise<string[] | null> {
+async function dumpSqlite(
+  { order, dirs }: StepInput<'dump'>,
+  path: string,
+  signal: AbortSignal,
+): Promise<string[] | null> {
   const [from, to] = [join(dirs.state, path), join(dirs.dumps, 'sqlite', path)];
   const stats = regularFile(from);
   if (stats === null) return null;
@@ -79,7 +83,8 @@ async function dumpSqlite({ dirs }: StepInput<'dump'>, path: string, signal: Abo
       : `use journal_mode=WAL without an exclusive lock, or ${ownCopyAdvice}`;
     throw new ClusterError('unavailable', `cannot copy the SQLite database ${quotedPath(path)}: ${why}`, { next });
   }
-  const found = await checkPages(to);
+  // A migration may be the repair of a damaged file, so its local copy takes the file as it is.
+  const found = order.local ? null : await checkPages(to);
   chmodSync(to, (stats.mode & 0o777) | 0o400);
   utimesSync(to, stats.atime, stats.mtime);
   if (found === null || found.kind === 'unchecked') return [];
@@ -112,7 +117,7 @@ async function requireRoom(
 }
 
 export const dump: Step<'dump'> = async (input, { signal, onProgress }) => {
-  const { spec, env, network, writable, copyUpToBytes, follow = [] } = input.order;
+  const { spec, env, network, writable, copyUpToBytes, follow = [], local } = input.order;
   const { state, dumps, release } = input.dirs;
   if (spec?.snapshots?.dump) {
     onProgress({ step: 'running the dump command' });
@@ -130,8 +135,9 @@ export const dump: Step<'dump'> = async (input, { signal, onProgress }) => {
   const bytes =
     copyUpToBytes === undefined ? null : await requireRoom(state, { leftOut, follow }, copyUpToBytes, signal);
   // The queue comes first. A job that ends between the two copies then runs again after a restore, and is not lost.
-  const redis = bytes === null && (await dumpRedis(state, dumps, input.order.redis, signal));
-  const postgres = hasDatabase(state) && (await dumpPostgres(state, join(dumps, 'postgres'), signal));
+  const redis = bytes === null && !local && (await dumpRedis(state, dumps, input.order.redis, signal));
+  const hasPostgres = local?.hasPostgres ?? hasDatabase(state);
+  const postgres = hasPostgres && (await dumpPostgres(state, join(dumps, 'postgres'), signal, local !== undefined));
   const [sqlite, notes]: [string[], string[]] = [[], []];
   for await (const { path, isOpaque } of findDatabases(state, { leftOut, follow })) {
     signal.throwIfAborted();
@@ -156,6 +162,7 @@ export const dump: Step<'dump'> = async (input, { signal, onProgress }) => {
     leaveOut: [...leftOut],
     notes,
   };
+  if (local) return { ...result, bytes: measureFiles(dumps, { leftOut: new Set(), follow: [] }) };
   if (bytes === null) return result;
   if (postgres) await dumpQueries(input.dirs, input.order.queriesOf ?? null, signal);
   onProgress({ step: 'copying files' });

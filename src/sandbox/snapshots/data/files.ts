@@ -2,13 +2,7 @@
 import * as fs from 'node:fs';
 import { errno } from '../../../base/files.ts';
 import { listPath, pathIn } from '../../../release/list.ts';
-
-/** Paths from the state directory. */
-export interface Selection {
-  leftOut: ReadonlySet<string>;
-  /** The only links that are followed. */
-  follow: string[];
-}
+import type { Selection } from '../../../services/snapshots/sqlite-files.ts';
 
 const asListed = ({ leftOut, follow }: Selection): Selection => ({
   leftOut: new Set([...leftOut].map(listPath)),

@@ -36,14 +36,20 @@ export const databaseNames = async (server: Client): Promise<string[]> =>
   JSON.parse(await server.sql('SELECT json_agg(datname) FROM pg_database WHERE datallowconn AND datconnlimit <> -2'));
 
 /** Dumps the running server into the new directory `dir`. Throws ClusterError. */
-export async function dumpPostgres(state: string, dir: string, signal: AbortSignal): Promise<Dumped> {
+export async function dumpPostgres(
+  state: string,
+  dir: string,
+  signal: AbortSignal,
+  compresses = false,
+): Promise<Dumped> {
   const server = createClient(state, signal);
+  // restic compresses, and finds the unchanged parts only in an uncompressed dump.
+  const level = compresses ? '-Z1' : '-Z0';
   mkdirSync(dir);
   const sizes = await databaseSizes(server);
   for (const client of Object.keys(sizes).map(server.on)) {
     const stem = `${dir}/${encodeURIComponent(client.database)}`;
-    // restic compresses, and finds the unchanged parts only in an uncompressed dump.
-    await client.run(['pg_dump', '-Fc', '-Z0', '--no-sync', '--lock-wait-timeout=600000', '-f', `${stem}.dump`]);
+    await client.run(['pg_dump', '-Fc', level, '--no-sync', '--lock-wait-timeout=600000', '-f', `${stem}.dump`]);
     writeFileSync(`${stem}.owners.json`, JSON.stringify(await readOwners(client)));
   }
   const roles = await server.run(['pg_dumpall', '--roles-only']);

@@ -2,9 +2,9 @@
 import { chmodSync, lstatSync, rmSync, type Stats, truncateSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { orElse, quietly } from '../../../base/files.ts';
+import { companions, namesAnotherFile } from '../../../services/snapshots/sqlite-files.ts';
 import { runTool } from './programs.ts';
 import { type Connection, sqliteMessage, withSqlite } from './sqlite-driver.ts';
-import { companions, namesAnotherFile } from './sqlite-files.ts';
 
 /** SQLite's own wait polls too rarely to find the gaps between the transactions of a busy writer. */
 const lockPollMs = 2;

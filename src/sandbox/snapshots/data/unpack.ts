@@ -6,6 +6,7 @@ import { ClusterError } from '../../../errors.ts';
 import { removeTree } from '../../../release/tree.ts';
 import { engines, rootOf } from '../../../services/databases.ts';
 import { applicationName } from '../../../services/postgres.ts';
+import { companions } from '../../../services/snapshots/sqlite-files.ts';
 import type { Step } from '../../../services/snapshots/steps.ts';
 import { quotedPath } from './dump.ts';
 import { loadPostgres } from './postgres.ts';
@@ -13,7 +14,6 @@ import { runTool } from './programs.ts';
 import { loadRedis, redisDump } from './redis.ts';
 import { checkDatabase } from './sqlite-check.ts';
 import { regularFile } from './sqlite-copy.ts';
-import { companions } from './sqlite-files.ts';
 
 const invalid = (path: string, what: string): ClusterError =>
   new ClusterError('verify-failed', `the snapshot is damaged: ${JSON.stringify(path)} ${what}`, {

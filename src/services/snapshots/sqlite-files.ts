@@ -3,8 +3,15 @@
 import { closeSync, constants, fstatSync, openSync, readSync } from 'node:fs';
 import { opendir } from 'node:fs/promises';
 import { join } from 'node:path';
-import { errno } from '../../../base/files.ts';
-import type { Selection } from './files.ts';
+import { errno } from '../../base/files.ts';
+
+/** Paths from the state directory. */
+export interface Selection {
+  leftOut: ReadonlySet<string>;
+  /** The only links that are followed. */
+  follow: string[];
+  signal?: AbortSignal;
+}
 
 /** The endings of the files that belong to a database. */
 export const companions = ['-wal', '-journal', '-shm'];
@@ -46,9 +53,10 @@ export interface Found {
   isOpaque: boolean;
 }
 
-/** Throws errno errors. */
+/** Throws errno errors, and the reason of the signal. */
 export async function* findDatabases(state: string, selection: Selection, dir = ''): AsyncGenerator<Found> {
   for await (const entry of await opendir(join(state, dir), { bufferSize: 256 }).catch(skip)) {
+    selection.signal?.throwIfAborted();
     const path = join(dir, entry.name);
     if (selection.leftOut.has(path)) continue;
     if (entry.isDirectory() || selection.follow.includes(path)) yield* findDatabases(state, selection, path);
