@@ -286,6 +286,17 @@ describe('names and differences', () => {
     expect(printable(Buffer.from([0x66, 0xff]))).toBe('f\\xff');
   });
 
+  it("counts the entries that a service's release lacks, by its own directories", async () => {
+    const one = fresh();
+    const other = fresh();
+    writeFiles(one, { 'var/shipped': '' });
+    writeFiles(other, { 'var/shipped': '', 'var/hunter2/a': '', 'var/sess_hunter2': '', hunter2: '' });
+    expect(compareTrees((await hashRelease(other)).entries, (await hashRelease(one)).entries, 'counted')).toEqual([
+      'its top directory has 1 entry that is not part of the release',
+      'var has 3 entries that are not part of the release',
+    ]);
+  });
+
   it('reports which entry differs and how', async () => {
     const one = fresh();
     const other = fresh();

@@ -5,7 +5,7 @@
  */
 import { readFileSync } from 'node:fs';
 import { mkdir, open, readFile, rename, rm } from 'node:fs/promises';
-import { join } from 'node:path';
+import { join, posix } from 'node:path';
 import { nodePaths } from '../base/paths.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import { decodeList, encodeList, type ReleaseList, treeOf } from './list.ts';
@@ -51,16 +51,35 @@ function compareEntries(seen: TreeEntry, wanted: TreeEntry): string | null {
 }
 
 /** Describes the differences between two trees, one line per entry. */
-export function compareTrees(seen: TreeEntry[], wanted: TreeEntry[]): string[] {
+export function compareTrees(seen: TreeEntry[], wanted: TreeEntry[], added: 'named' | 'counted' = 'named'): string[] {
   const key = (entry: TreeEntry): string => entry.path.toString('latin1');
   const missing = new Map(wanted.map((entry) => [key(entry), entry]));
+  const known = new Set(missing.keys());
+  const further: string[] = [];
   const lines = seen.flatMap((entry) => {
     const other = missing.get(key(entry));
     missing.delete(key(entry));
-    if (other === undefined) return `${printable(entry.path)} is not part of the release`;
+    if (other === undefined && added === 'named') return `${printable(entry.path)} is not part of the release`;
+    if (other === undefined) {
+      further.push(key(entry));
+      return [];
+    }
     return compareEntries(entry, other) ?? [];
   });
-  return [...lines, ...[...missing.values()].map((entry) => `${printable(entry.path)} is missing`)];
+  const absent = [...missing.values()].map((entry) => `${printable(entry.path)} is missing`);
+  return [...countAdded(further, known), ...lines, ...absent];
+}
+
+/** An application may have added them, and a name can be a secret, so each counts for a directory of the release. */
+function countAdded(paths: string[], known: ReadonlySet<string>): string[] {
+  const knownParentOf = (path: string): string => {
+    const parent = posix.dirname(path);
+    return parent === '.' || known.has(parent) ? parent : knownParentOf(parent);
+  };
+  return [...Map.groupBy(paths, knownParentOf)].map(([dir, { length }]) => {
+    const place = dir === '.' ? 'its top directory' : printable(Buffer.from(dir, 'latin1'));
+    return `${place} has ${length === 1 ? '1 entry that is' : `${length} entries that are`} not part of the release`;
+  });
 }
 
 export interface Manifest {

@@ -83,7 +83,8 @@ async function verify(
   const tree = await hashRelease(dir, service === null ? 'daemon' : 'service', layers);
   if (tree.hash !== hash) {
     const reference = await readReference();
-    const different = reference === undefined ? [] : compareTrees(tree.entries, reference);
+    const added = service === null ? 'named' : 'counted';
+    const different = reference === undefined ? [] : compareTrees(tree.entries, reference, added);
     const where = different.length === 0 ? '' : `: ${different.slice(0, 3).join(', ')}`;
     const more = different.length > 3 ? ` and ${different.length - 3} more` : '';
     // Guards record this message, and released daemons read the differences from it. Its beginning must not change.

@@ -269,8 +269,8 @@ it('a start fails if it cannot reach the files of the previous release', async (
 
 it('the search for written files leaves out shipped files and caches, and follows no link', async () => {
   const { base, old, written } = await createHost();
-  expect(findWrittenFiles(base, old)).toEqual({ files: [], unsearched: [] });
-  write(written, { settings: 'changed!', 'db/a.db': '', 'cache/page': '', 'server.pid': '' });
+  expect(findWrittenFiles(base, old)).toEqual({ files: [], counts: [], unsearched: [] });
+  write(written, { settings: 'changed!', 'db/a.db': '', 'db/b.db': '', 'cache/page': '', 'server.pid': '' });
   symlinkSync(join(base, 'releases'), join(written, 'link'));
-  expect(findWrittenFiles(base, old)).toEqual({ files: ['var/settings', 'var/db/a.db'], unsearched: [] });
+  expect(findWrittenFiles(base, old)).toEqual({ files: ['var/*', 'var/db/*'], counts: [1, 2], unsearched: [] });
 });

@@ -22,6 +22,7 @@ import { createData, dataRoot, vanishedData } from '../services/data.ts';
 import { initialDataDir, initialMarksDir } from '../services/initial-data.ts';
 import { copiedMark, type Move, type MoveOrder, readMoves } from '../services/writable-move.ts';
 import { asideDir } from '../services/writable-paths.ts';
+import { withoutFileNames } from '../services/written-names.ts';
 import type { Image } from './image/enter.ts';
 
 export interface KeepDeps {
@@ -172,9 +173,14 @@ async function withLock({ state, clock, signal }: KeepDeps, work: () => Promise<
     }
   } catch (cause) {
     signal?.throwIfAborted();
-    const seen = ((cause as { stderr?: string }).stderr || String(cause)).split('\n')[0]?.slice(0, 300);
+    const seen = ((cause as { stderr?: string }).stderr || String(cause)).split('\n')[0] ?? '';
     const next = 'the previous release still has them. Correct that, then deploy again';
-    throw new ClusterError('disk', `cannot move the files of \`writable\` to \`data\`: ${seen}`, { next }, cause);
+    throw new ClusterError(
+      'disk',
+      `cannot move the files of \`writable\` to \`data\`: ${withoutFileNames(seen).slice(0, 300)}`,
+      { next },
+      cause,
+    );
   }
 }
 

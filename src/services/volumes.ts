@@ -9,6 +9,7 @@ import type { ServiceSpec } from '../ports/services.ts';
 import { dataRoot } from './data.ts';
 import { engines, rootOf } from './databases.ts';
 import { isWithin, readMounts } from './disks/file-systems.ts';
+import { quotedDirectoryOf } from './written-names.ts';
 
 /** A link that leads out of the state directory. */
 export interface OutwardLink {
@@ -112,5 +113,9 @@ export function isDangling({ target }: OutwardLink): boolean {
 }
 
 /** The service chooses the names, so they are quoted. */
-export const describeLink = (state: string, { path, target }: OutwardLink): string =>
-  `${JSON.stringify(join(state, path))} is a link to ${JSON.stringify(target)}`;
+export function describeLink(state: string, { path, target }: OutwardLink): string {
+  const link = join(state, path);
+  if (orElse(() => lstatSync(target).isFile(), false))
+    return `a link in ${quotedDirectoryOf(link)} leads to a file in ${quotedDirectoryOf(target)}`;
+  return `${JSON.stringify(link)} is a link to ${JSON.stringify(target)}`;
+}

@@ -1,4 +1,4 @@
-/** Finds the files that a release has written under `writable`, for the plan. It uses only Node.js builtins. */
+/** Counts the files that a release has written under `writable`, for the plan. It uses only Node.js builtins. */
 import { closeSync, constants, lstatSync, opendirSync, openSync, type Stats } from 'node:fs';
 import { join } from 'node:path';
 import { orElse } from '../base/files.ts';
@@ -10,20 +10,21 @@ import { isCache } from './writable-paths.ts';
 /** They bound the time of a plan, and the size of an answer. */
 const searchedMax = 20_000;
 const depthMax = 32;
-const namedPerDirectory = 5;
-const writtenFilesMax = 200;
+const directoriesMax = 200;
 
 const ofOneProcess = /\.(pid|lock)$/;
 
 export interface WrittenFiles {
-  /** They begin with the path of `writable`, and the application chooses the rest. A few stand for each directory. */
+  /** One path for each directory with such files. It ends in `*`, because a file's name can be a secret. */
   files: string[];
+  /** The number of files for each of them. A host of 0.9.0 has none, and names a few files of each directory. */
+  counts?: number[];
   /** The directories of `writable` that were too large to search completely. */
   unsearched: string[];
 }
 
 interface Search {
-  files: string[];
+  directories: { path: string; count: number }[];
   entriesLeft: number;
 }
 
@@ -43,7 +44,7 @@ function search(found: Search, dir: string, original: string, shown: string, dep
     const names = readNames(opened, found).filter((name) => !ofOneProcess.test(name));
     const entries = names.sort().map((name) => ({ name, stats: lstatOf(join(opened, name)) }));
     const written = entries.filter(({ name, stats }) => stats && isWritten(stats, lstatOf(join(original, name))));
-    found.files.push(...written.slice(0, namedPerDirectory).map(({ name }) => `${shown}/${name}`.slice(0, 300)));
+    if (written.length > 0) found.directories.push({ path: `${shown.slice(0, 290)}/*`, count: written.length });
     for (const { name, stats } of entries) {
       if (!stats?.isDirectory() || isCache(name) || depth >= depthMax || found.entriesLeft <= 0) continue;
       orElse(() => search(found, join(opened, name), join(original, name), `${shown}/${name}`, depth + 1), undefined);
@@ -71,15 +72,16 @@ function readNames(dir: string, found: Search): string[] {
 export function findWrittenFiles(base: string, release: string): WrittenFiles {
   const searched = [...readListed(base, release, 'writable').stored].filter(([name]) => !isCache(name));
   const treeWith = createTreeFinder(base, release);
-  const result: WrittenFiles = { files: [], unsearched: [] };
+  const result: Required<WrittenFiles> = { files: [], counts: [], unsearched: [] };
   for (const [name, place] of searched) {
     const copy = join(copyOf(base, release), place);
     if (lstatSync(copy, { throwIfNoEntry: false }) === undefined) continue;
-    const found: Search = { files: [], entriesLeft: searchedMax / searched.length };
+    const found: Search = { directories: [], entriesLeft: searchedMax / searched.length };
     search(found, copy, join(treeWith(place), place), name, 0);
-    const namedMax = Math.floor(writtenFilesMax / searched.length);
-    result.files.push(...found.files.slice(0, namedMax));
-    if (found.entriesLeft <= 0 || found.files.length > namedMax) result.unsearched.push(name);
+    const listed = found.directories.slice(0, Math.floor(directoriesMax / searched.length));
+    result.files.push(...listed.map(({ path }) => path));
+    result.counts.push(...listed.map(({ count }) => count));
+    if (found.entriesLeft <= 0 || listed.length < found.directories.length) result.unsearched.push(name);
   }
   return result;
 }

@@ -40,7 +40,7 @@ it('every request finds its repository while Gitea gets three deployments, a rol
   try {
     appendFileSync(join(project, 'claudecluster.yaml'), 'overlap: true\n');
     const failed = await deploy(2, 4);
-    expect(failed).toContain('the old process holds a lock on var/data/queues/common/LOCK');
+    expect(failed).toContain('the old process holds a lock on a file in "var/data/queues/common"');
     expect(failed).not.toContain('blocked');
     expect(failed).toContain('set `overlap: false`');
     // That is the default with `data`.

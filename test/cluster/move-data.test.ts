@@ -320,9 +320,14 @@ it.each(['file', 'directory'])('a %s that the service cannot read is an obstacle
   writeFiles(source.state, { file: 'data' });
   fs.chmodSync(join(source.state, kind), 0);
   const { obstacles } = await source.perform({ does: 'survey', salt: move });
-  expect(obstacles).toEqual([{ seen: expect.stringContaining(`/${kind}"`), next: expect.stringContaining('chmod') }]);
+  expect(obstacles).toEqual([
+    { seen: expect.stringContaining(`in "${source.state}"`), next: expect.stringContaining('chmod') },
+  ]);
   const { sent, received } = await attempt('hot');
-  expect([sent, received]).toMatchObject([{ why: expect.stringContaining(kind) }, { state: 'failed' }]);
+  expect([sent, received]).toMatchObject([
+    { why: expect.stringMatching(/cannot read|Permission denied/) },
+    { state: 'failed' },
+  ]);
 });
 
 it('a link in the copy never leads a later pass out of it', async () => {

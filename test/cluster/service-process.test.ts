@@ -61,14 +61,16 @@ it('a release changes its own copy of a writable directory, and gets its variabl
   expect(await inside(first, 'cat cache/page')).toBe('1.0.0 changed');
 });
 
-it('a release that changed its own files is reported with the file', async () => {
+it('a release that changed its own files is reported with their directory', async () => {
   const first = shellServer('1.0.0', { name: 'blog' });
   await client.deploy(first);
   await inside(first, 'chmod u+w . && touch cache.json');
   await client.deploy(shellServer('2.0.0', { name: 'blog' }));
   await eventually('the refusal', async () => {
     const { stdout, stderr } = await cluster.cli(['rollback', 'blog', '--dry-run']);
-    return /blog 1.0.0 has changed on its disk.*cache\.json.*`writable`/s.test(stdout + stderr);
+    return /blog 1.0.0 has changed on its disk.*1 entry that is not part of the release.*`writable`/s.test(
+      stdout + stderr,
+    );
   });
 });
 

@@ -199,7 +199,7 @@ describe.each(['this', "the package's"])('SQLite with %s Node.js', (which) => {
       `${accounts('PRAGMA journal_mode=WAL')}sql('PRAGMA wal_checkpoint(TRUNCATE)')\n${transfers}`,
     );
     overwrite(join(state, 'db'), 4096 * 100);
-    await expect(dump()).rejects.toThrow('the SQLite database "db" is damaged');
+    await expect(dump()).rejects.toThrow('a SQLite database in "." is damaged');
   });
 
   longer('an index that does not match its table is found when the copy is unpacked', async () => {
@@ -243,7 +243,7 @@ longer('a database that has a log and no header is reported', async () => {
   const { state, dump } = createService();
   inSqlite(join(state, 'db'), `${accounts('PRAGMA journal_mode=WAL')}os._exit(0)`);
   overwrite(join(state, 'db'), 0);
-  expect((await dump()).notes).toEqual([expect.stringContaining('"db" is encrypted or damaged')]);
+  expect((await dump()).notes).toEqual([expect.stringContaining('in "." is encrypted or damaged')]);
 });
 
 longer('a dump runs the command in the release, leaves out the excluded paths, and follows no link', async () => {

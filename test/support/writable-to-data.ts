@@ -58,7 +58,7 @@ export async function moveWritableToData({ cli, createProject }: Stage, kind: 'd
   expect(await deploy('1.1.0', before, { flag: '--dry-run' })).not.toContain('will not see');
   await run('echo first > var/orders; echo changed > var/settings');
   const plan = await deploy('1.1.0', before, { flag: '--dry-run' });
-  expect(plan).toContain(`will not see: ${written}/orders, ${written}/settings. To keep them`);
+  expect(plan).toContain(`will not see: 2 files in ${written}. To keep them`);
 
   const failed = await deploy('2.0.0', after, { code: 4, FAILS: 'yes' });
   expect(failed).toContain('var changes from `writable` to `data`');

@@ -13,15 +13,20 @@ async function shopWith(writable: NonNullable<HostFacts['writable']>): Promise<W
   world.host('h2').facts.writable = writable;
   return world;
 }
-const written = { paths: ['var', 'tmp'], written: { files: ['var/db/a.db', 'var/key\n'], unsearched: [] } };
+const written = { paths: ['var', 'tmp'], written: { files: ['var/db/*', 'var/*'], counts: [1, 7], unsearched: [] } };
 
-it('the plan names the written files that the new release will not see', async () => {
+it('the plan counts the written files that the new release will not see', async () => {
   const world = await shopWith(written);
-  expect(await notesOf(world, { writable: ['var'] })).toMatch(
-    /^on h2, .*will not see: var\/db\/a.db, var\/key\\u000a\./,
-  );
-  expect(await notesOf(world, { data: ['var/db'] })).toMatch(/will not see: var\/key/);
+  expect(await notesOf(world, { writable: ['var'] })).toMatch(/^on h2, .*will not see: 8 files in var\./);
+  expect(await notesOf(world, { data: ['var/db'] })).toContain('will not see: 7 files in var.');
   expect(await notesOf(world, { data: ['var'] })).not.toContain('will not see');
+});
+
+it('the plan has no name that a host of 0.9.0 reports, also not that of a directory', async () => {
+  const files = ['var/hunter2/a.pdf', 'var/sess_hunter2'];
+  const plan = await planOf(await shopWith({ paths: ['var'], written: { files, unsearched: [] } }), {});
+  expect(plan.procedure?.[0]).toContain('will not see: at least 2 files in var.');
+  expect(JSON.stringify(plan)).not.toContain('hunter2');
 });
 
 it("an image's WORKDIR is not advised as `data`", async () => {
@@ -32,7 +37,7 @@ it("an image's WORKDIR is not advised as `data`", async () => {
     workdir: '/app',
     written: { files: ['/app/a'], unsearched: [] },
   };
-  expect(await notesOf(world, {})).toContain('/app/a. To keep them, let it write them to a directory without code');
+  expect(await notesOf(world, {})).toContain('in /app. To keep them, let it write them to a directory without code');
 });
 
 it('a host that cannot search gets its directories named, except for caches', async () => {
@@ -65,11 +70,11 @@ it('a host of 0.8.0, which does not list `writable`, is refused by the name of t
   expect(await planOf(world, { data: ['uploads'] })).toMatchObject({ refusals: [], overlap: true });
 });
 
-it('a rollback to `data` is not refused for an older host, and its plan names the files', async () => {
+it('a rollback to `data` is not refused for an older host, and its plan counts the files', async () => {
   const world = await runningShop({ ...site, data: ['var'] });
   await world.deploy('2', { ...site, writable: ['var'] });
   world.host('h2').facts.writable = written;
   world.host('h2').info.lastContract = 6;
   const { refusals, notes } = await world.plan({ action: 'rollback' });
-  expect([refusals, notes.join()]).toEqual([[], expect.stringContaining('will not see: var/db/a.db')]);
+  expect([refusals, notes.join()]).toEqual([[], expect.stringContaining('will not see: 8 files in var')]);
 });

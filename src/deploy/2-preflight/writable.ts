@@ -9,9 +9,11 @@ import { namesText, visible } from '../../project/manifest/field-types.ts';
 import { protocol8Needs } from '../../release/service-spec.ts';
 import { dataRoot } from '../../services/data.ts';
 import { asideDir, findSharedPaths, isCache, nameOfShared, type WrittenPaths } from '../../services/writable-paths.ts';
+import { filesText } from '../../services/written-names.ts';
 import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
 import { uncheckedHosts } from '../1-gather/older-writable.ts';
 import { findRelease } from '../model/definition.ts';
+import { sum } from '../model/pace.ts';
 import { nameSome } from '../model/task-rules.ts';
 import type { DeployPlan, PlannedHost } from '../service-api.ts';
 import { packageAdvice } from './format.ts';
@@ -78,42 +80,51 @@ function holdsCode({ paths, workdir }: WrittenPaths = { paths: [] }): boolean {
   return workdir !== undefined && paths.some((path) => isWithin(workdir, posix.resolve(workdir, path)));
 }
 
-function leftNotes(input: DeployInput, service: string, changed: string[]): string[] {
-  const left = changed.flatMap((nodeId) => {
-    const writable = input.facts.get(nodeId)?.writable;
-    if (writable === undefined) return [];
-    const isLeft = (path: string): boolean =>
-      isOutdated(input, nodeId) ||
-      !findSharedPaths({ ...writable, paths: [path] }, dataOf(input)).some(({ belowWritable }) => belowWritable === '');
-    const { files = [], unsearched = writable.paths.filter((path) => !isCache(path)) } = writable.written ?? {};
-    return { nodeId, files: files.filter(isLeft), unsearched: unsearched.filter(isLeft) };
+/** The files that a release has written in one directory of `writable`, and that its successor will not see. */
+interface LeftFiles {
+  nodeId: string;
+  dir: string;
+  count: number;
+  /** False if the host has not counted all of them. */
+  isExact: boolean;
+}
+
+/** Names only the manifest's directories, because the application chooses all names below them. */
+function leftOn(input: DeployInput, nodeId: string): LeftFiles[] {
+  const writable = input.facts.get(nodeId)?.writable;
+  if (writable === undefined) return [];
+  const isLeft = (path: string): boolean =>
+    isOutdated(input, nodeId) ||
+    !findSharedPaths({ ...writable, paths: [path] }, dataOf(input)).some(({ belowWritable }) => belowWritable === '');
+  const { files = [], counts, unsearched = writable.paths.filter((path) => !isCache(path)) } = writable.written ?? {};
+  return writable.paths.flatMap((dir) => {
+    const count = sum(files.map((file, at) => (file.startsWith(`${dir}/`) && isLeft(file) ? (counts?.[at] ?? 1) : 0)));
+    const isUnsearched = unsearched.includes(dir) && isLeft(dir);
+    return count > 0 || isUnsearched ? { nodeId, dir, count, isExact: counts !== undefined && !isUnsearched } : [];
   });
+}
+
+function leftNotes(input: DeployInput, service: string, changed: string[]): string[] {
+  const left = changed.flatMap((nodeId) => leftOn(input, nodeId));
   const remedy = changed.some((nodeId) => holdsCode(input.facts.get(nodeId)?.writable))
     ? 'To keep them, let it write them to a directory without code, and list that under `data`'
     : 'To keep them, move their directory from `writable` to `data`';
-  const withFiles = left.filter(({ files }) => files.length > 0);
-  const files = [...new Set(withFiles.flatMap((one) => one.files))];
-  const unknown = [...new Set(left.flatMap((one) => one.unsearched))].filter(
-    (dir) => !files.some((file) => file.startsWith(`${dir}/`)),
-  );
+  const found = left.filter(({ count }) => count > 0);
+  const counted = Map.groupBy(found, ({ dir }) => dir);
+  const amounts = [...counted].map(([dir, parts]) => {
+    const files = filesText(sum(parts.map(({ count }) => count)));
+    return `${parts.every(({ isExact }) => isExact) ? files : `at least ${files}`} in ${visible(dir)}`;
+  });
+  const hosts = nameSome([...new Set(found.map(({ nodeId }) => nodeId))]);
+  const unknown = [...new Set(left.map(({ dir }) => dir))].filter((dir) => !counted.has(dir));
   const notes: string[] = [];
-  if (files.length > 0)
+  if (amounts.length > 0)
     notes.push(
-      `on ${nameSome(withFiles.map(({ nodeId }) => nodeId))}, ${service} has written files under \`writable\` that the new release will not see: ${nameFiles(input, files)}. ${remedy}`,
+      `on ${hosts}, ${service} has written files under \`writable\` that the new release will not see: ${amounts.join(', ')}. ${remedy}`,
     );
   if (unknown.length > 0)
     notes.push(
       `the new release will not see any files that ${service} has written in ${namesText(unknown.map((dir) => visible(dir)))}. ${remedy}`,
     );
   return notes;
-}
-
-const namedMax = 5;
-
-/** Each directory of `writable` gets a name, so that many logs do not hide a database. A host reports only some files. */
-function nameFiles({ facts }: DeployInput, files: string[]): string {
-  const dirs = [...facts.values()].flatMap(({ writable }) => writable?.paths ?? []);
-  const first = new Set(dirs.flatMap((dir) => files.find((file) => file.startsWith(`${dir}/`)) ?? []));
-  const named = [...new Set([...first, ...files])].slice(0, Math.max(first.size, namedMax));
-  return `${named.map((file) => visible(file)).join(', ')}${files.length >= namedMax ? ', and perhaps more' : ''}`;
 }

@@ -7,6 +7,7 @@ import { postgres, redis } from '../../services/databases.ts';
 import { failsTooOften } from '../../services/errors.ts';
 import type { ServiceRollback } from '../../services/messages.ts';
 import { describeOutOfMemory } from '../../services/out-of-memory.ts';
+import { quotedDirectoryOf } from '../../services/written-names.ts';
 import { workedOn } from '../model/pages.ts';
 import { type DeploymentRecord, type Host, type HostFailure, isDown } from '../model/record.ts';
 import { checkLogAdvice, commandOf, retires, shouldServe, startsBeside, timingOf } from '../model/task-rules.ts';
@@ -114,7 +115,8 @@ function withOldProcess(
 ): HostFailure {
   if (held === undefined || outOfMemory !== undefined) return failure;
   const { ports, files } = held;
-  const names = [...files.map((file) => `a lock on ${file}`), ...ports.map((port) => `port ${port}`)].join(' and ');
+  const locks = new Set(files.map((file) => `a lock on a file in ${quotedDirectoryOf(file)}`));
+  const names = [...locks, ...ports.map((port) => `port ${port}`)].join(' and ');
   const seen = `${failure.seen}, while the old process holds ${names}`;
   const mayBePort = logTail.length === 0 ? cause === 'boots' : namesPortError(logTail, ports);
   if (files.length === 0 && !mayBePort)

@@ -266,7 +266,7 @@ describe('a deployment that overlaps', () => {
   });
 
   it.for([
-    [{ ports: [], files: ['var/LOCK'] }, 'Unable to create queue', 'a lock on var/LOCK', undefined],
+    [{ ports: [], files: ['var/LOCK'] }, 'Unable to create queue', 'a lock on a file in "var"', undefined],
     [{ ports: [9100], files: [] }, 'listen EADDRINUSE', 'port 9100', undefined],
     [{ ports: [9100], files: [] }, "Cannot find module 'pg'", 'port 9100', true],
   ] as const)(

@@ -346,7 +346,13 @@ export const hostFacts = z.object({
       paths: z.array(sentence).max(64),
       workdir: z.string().max(4096).exactOptional(),
       /** A `WrittenFiles`. Absent if all paths are caches, or if the host cannot search them. */
-      written: z.object({ files: z.array(sentence).max(1000), unsearched: z.array(sentence).max(64) }).exactOptional(),
+      written: z
+        .object({
+          files: z.array(sentence).max(1000),
+          counts: z.array(z.int().nonnegative()).max(1000).exactOptional(),
+          unsearched: z.array(sentence).max(64),
+        })
+        .exactOptional(),
     })
     .exactOptional(),
 });

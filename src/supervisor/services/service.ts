@@ -281,7 +281,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
   };
 }
 
-/** Without a sandbox, the likely cause of a changed release is its own application. The message names the files. */
+/** Without a sandbox, the likely cause of a changed release is its own application. The message names the directories. */
 function explainChange(thrown: unknown): never {
   const { code, message } = asClusterError(thrown);
   if (code !== 'verify-failed') throw thrown;

@@ -15,7 +15,7 @@ export async function describeWritable(
   const release = openTrial(base)?.knownGood ?? readInstalled(base);
   if (release === null || release === replacedBy) return { paths: [] };
   const { paths, workdir } = readListed(base, release, 'writable');
-  // Without an answer, the plan names the directories instead of their files.
+  // Without an answer, the plan names the directories without a count.
   const written = paths.every(isCache) ? null : await host.written?.(service, release).catch(() => null);
   return { paths, ...(workdir && { workdir }), ...(written && { written }) };
 }

@@ -27,7 +27,7 @@ type CommandRequest = { [C in keyof Commands]: { verb: C } & Commands[C]['reques
 
 /**
  * 'variables' asks for the names, never the values, that the environment file sets. 'data' lists the data directories.
- * 'written' names files that a release has written under `writable`.
+ * 'written' counts files that a release has written under `writable`.
  * 'proxy' asks why the proxy cannot run. 'prepare-checks' lets the `quorum` commands of a release run for an adopted unit.
  */
 export type QueueRequest =

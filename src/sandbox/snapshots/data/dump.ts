@@ -13,6 +13,7 @@ import { hasDatabase, postgresRoot } from '../../../services/postgres.ts';
 import { sqliteFilesMax } from '../../../services/snapshots/format.ts';
 import { companions, findDatabases, type Selection } from '../../../services/snapshots/sqlite-files.ts';
 import type { Step, StepInput } from '../../../services/snapshots/steps.ts';
+import { quotedDirectoryOf } from '../../../services/written-names.ts';
 import { createClient } from '../../postgres/load/client.ts';
 import { copyFiles, measureFiles } from './files.ts';
 import { databaseSizes, dumpPostgres } from './postgres.ts';
@@ -45,7 +46,8 @@ const withCompanions = (path: string): string[] => [path, ...companions.map((end
 
 /** A path of the state directory as the manifest would name it. */
 export const manifestPath = (path: string): string => withoutImageRoot(path.replace(`${dataRoot('')}/`, ''));
-export const quotedPath = (path: string): string => JSON.stringify(manifestPath(path));
+/** Fits after "a". An application may name a database after a customer, or after the secret link to an upload. */
+export const describeSqlite = (path: string): string => `SQLite database in ${quotedDirectoryOf(manifestPath(path))}`;
 
 async function runDumpCommand(command: string[], application: Application, signal: AbortSignal): Promise<void> {
   const timeUp = AbortSignal.timeout(hourMs);
@@ -81,18 +83,19 @@ async function dumpSqlite(
     const next = /disk/.test(why)
       ? 'free up disk space on the host'
       : `use journal_mode=WAL without an exclusive lock, or ${ownCopyAdvice}`;
-    throw new ClusterError('unavailable', `cannot copy the SQLite database ${quotedPath(path)}: ${why}`, { next });
+    throw new ClusterError('unavailable', `cannot copy a ${describeSqlite(path)}: ${why}`, { next });
   }
   // A migration may be the repair of a damaged file, so its local copy takes the file as it is.
   const found = order.local ? null : await checkPages(to);
   chmodSync(to, (stats.mode & 0o777) | 0o400);
   utimesSync(to, stats.atime, stats.mtime);
   if (found === null || found.kind === 'unchecked') return [];
-  const damage = `SQLite database ${quotedPath(path)} is damaged (${found.seen})`;
-  if (found.kind !== 'broken' || !wasInUse) return [`The ${damage}. It is saved as it is.`];
+  const damage = `${describeSqlite(path)} is damaged (${found.seen})`;
+  if (found.kind !== 'broken' || !wasInUse) return [`A ${damage}. It is saved as it is.`];
   // Further snapshots would push the intact ones out of the repository.
-  const next = 'restore a snapshot, repair the file, or list it under `snapshots.exclude`';
-  throw new ClusterError('verify-failed', `the ${damage}`, { next });
+  const next =
+    'restore a snapshot, or find the file with `PRAGMA quick_check`. Repair it, or list it under `snapshots.exclude`';
+  throw new ClusterError('verify-failed', `a ${damage}`, { next });
 }
 
 /** Returns the size of the data. A database is loaded beside its dump. Throws ClusterError 'disk'. */
@@ -143,7 +146,7 @@ export const dump: Step<'dump'> = async (input, { signal, onProgress }) => {
     signal.throwIfAborted();
     if (isOpaque) {
       notes.push(
-        `The SQLite database ${quotedPath(path)} is encrypted or damaged, so its copy may be unusable. If it is encrypted, ${ownCopyAdvice}.`,
+        `A ${describeSqlite(path)} is encrypted or damaged, so its copy may be unusable. If it is encrypted, ${ownCopyAdvice}.`,
       );
       continue;
     }

@@ -8,7 +8,7 @@ import { engines, rootOf } from '../../../services/databases.ts';
 import { applicationName } from '../../../services/postgres.ts';
 import { companions } from '../../../services/snapshots/sqlite-files.ts';
 import type { Step } from '../../../services/snapshots/steps.ts';
-import { quotedPath } from './dump.ts';
+import { describeSqlite } from './dump.ts';
 import { loadPostgres } from './postgres.ts';
 import { runTool } from './programs.ts';
 import { loadRedis, redisDump } from './redis.ts';
@@ -61,8 +61,8 @@ export const unpack: Step<'unpack'> = async (
   for (const path of dumps.sqlite) {
     signal.throwIfAborted();
     const found = await checkDatabase(placeSqlite(copy, path));
-    const name = `SQLite database ${quotedPath(path)}`;
-    if (found?.kind === 'unchecked') notes.push(`Only the application can fully check the ${name} (${found.seen}).`);
+    const name = describeSqlite(path);
+    if (found?.kind === 'unchecked') notes.push(`Only the application can fully check a ${name} (${found.seen}).`);
     else if (found) damaged.push(`${name} is damaged (${found.seen})`);
   }
   // Only a dump becomes a database.
@@ -79,7 +79,7 @@ export const unpack: Step<'unpack'> = async (
   onProgress({ step: 'writing to the disk' });
   await runTool(['sync', '--file-system', state], { signal });
   return {
-    notes: [...damaged.map((one) => `The ${one}.`), ...notes],
-    ...(damaged[0] && { damage: `the ${damaged[0]}` }),
+    notes: [...damaged.map((one) => `A ${one}.`), ...notes],
+    ...(damaged[0] && { damage: `a ${damaged[0]}` }),
   };
 };

@@ -5,6 +5,7 @@ import { relayingShell, rshOption } from '../../../base/rsync-shell.ts';
 import { ClusterError } from '../../../errors.ts';
 import type { Pass } from '../../../ports/moves.ts';
 import { postgres, redis, rootOf } from '../../../services/databases.ts';
+import { withoutFileNames } from '../../../services/written-names.ts';
 import { redisSocket } from '../../databases/redis.ts';
 import { readLines } from '../../read-lines.ts';
 
@@ -54,7 +55,7 @@ const byChange =
 export function judgeRsync(pass: Pass, code: number | string, problem: string, lastLine: string): ClusterError | null {
   if (code === 0 || (pass === 'hot' && incomplete.includes(code) && problem === '')) return null;
   const message = `rsync failed (${typeof code === 'number' ? `exit code ${code}` : code})`;
-  const seen = (problem || lastLine).slice(0, 500);
+  const seen = withoutFileNames(problem || lastLine).slice(0, 500);
   if (/No space left|quota exceeded/.test(problem))
     return new ClusterError('disk', message, { seen, next: 'free up disk space on the target, and move again' });
   if (/lsetxattr\(.*: Operation not supported/.test(problem)) {

@@ -3,6 +3,7 @@ import { type Dirent, lstatSync, readdirSync } from 'node:fs';
 import { errno } from '../../../base/files.ts';
 import { ClusterError } from '../../../errors.ts';
 import { pathIn } from '../../../release/list.ts';
+import { quotedDirectoryOf } from '../../../services/written-names.ts';
 
 export interface Entry {
   path: string;
@@ -37,9 +38,13 @@ export function* walk(top: string, dir = ''): Generator<Entry> {
 export function explainUnreadable(thrown: unknown, state: string): unknown {
   if (errno(thrown) !== 'EACCES') return thrown;
   const { path = state } = thrown as NodeJS.ErrnoException;
-  return new ClusterError('refused', `the service's own user cannot read ${JSON.stringify(path)}`, {
-    next: `delete it, or run on that host: \`sudo chown -R --reference=${state} ${state}/ && sudo chmod -R u+rX ${state}/\``,
-  });
+  return new ClusterError(
+    'refused',
+    `the service's own user cannot read a file or directory in ${quotedDirectoryOf(String(path))}`,
+    {
+      next: `run on that host: \`sudo chown -R --reference=${state} ${state}/ && sudo chmod -R u+rX ${state}/\``,
+    },
+  );
 }
 
 /** An operator's drop-in may hide the data or cover it. The copy would then lack it. Throws ClusterError 'refused'. */

@@ -7,6 +7,7 @@ import { getSystemErrorMap } from 'node:util';
 import { errno, orElse } from '../../../base/files.ts';
 import { ClusterError } from '../../../errors.ts';
 import type { StepInput, Steps } from '../../../services/snapshots/steps.ts';
+import { quotedDirectoryOf } from '../../../services/written-names.ts';
 import { labelArguments, readCatalog, readRepositoryId } from './catalog.ts';
 import { failedAs, ResticError } from './failures.ts';
 import { runLocking } from './locks.ts';
@@ -88,7 +89,7 @@ async function saveFiles(
       if (path.startsWith(join(cwd, 'state/')) && hasVanished(path, error, startedMs)) seen.vanished += 1;
       else {
         seen.unreadable += 1;
-        seen.example ||= `${JSON.stringify(relative(cwd, path))}: ${reasonOf(error)}`;
+        seen.example ||= `one in ${quotedDirectoryOf(relative(cwd, path))}: ${reasonOf(error)}`;
       }
     }
   };
@@ -111,7 +112,7 @@ async function saveFiles(
     `the snapshot is incomplete: restic could not read ${seen.unreadable || 'some'} of its files`,
     {
       seen: seen.example || (warnings.at(-1) ?? ''),
-      next: 'check the disk and the permissions, or list the path under `snapshots.exclude` in the manifest',
+      next: 'check the disk and the permissions, or list that directory under `snapshots.exclude` in the manifest',
     },
   );
 }
