@@ -19,7 +19,6 @@ import { watchedUntil } from '../watch/state.ts';
 import { dataPlanNotes } from './data-notes.ts';
 import { databaseNotes } from './database.ts';
 import { systemPlanNotes } from './host-system.ts';
-import { twinNotes } from './image-twins.ts';
 import { lossNotes } from './loss-notes.ts';
 import { oneWayNotes } from './one-way.ts';
 import { overlapNotes } from './overlap.ts';
@@ -79,7 +78,6 @@ export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
     ...oneWayNotes(input, plan),
     ...systemPlanNotes(input, plan),
     ...processPlanNotes(input, plan),
-    ...twinNotes(input, plan),
     ...takenPortNotes(input, plan),
     ...adoptionNotes(scopeOfInput(input), input.members),
   ];

@@ -1,5 +1,7 @@
 /** Plans a host's soak, which ends with its commit or with a failure. Pure. */
 
+import { emptyRelease } from '../../services/base-directory.ts';
+import { describePorts, findLackedPorts } from '../../services/further-ports.ts';
 import type { DeploymentStep, Host } from '../model/record.ts';
 import { limitsOf, repeatMs, shouldServe, timingOf } from '../model/task-rules.ts';
 import { type CatchUp, catchUpOf } from '../quorum/verdict.ts';
@@ -18,6 +20,8 @@ export interface SoakFacts {
   catchUp: CatchUp;
   hasUnansweredCheck: boolean;
   hasUndecidedRequests: boolean;
+  /** The ports that a new instance has not got, because another service with its image holds them. */
+  portsOfTwin: number[];
   healthyForMs: number;
   unwellForMs: number;
   soakMs: number;
@@ -37,6 +41,7 @@ export type SoakDecision =
   | { kind: 'await-soak' }
   | { kind: 'await-recovery' }
   | { kind: 'not-caught-up'; why: string }
+  | { kind: 'shares-port' }
   | { kind: 'commit-ignored' }
   | { kind: 'timed-out' }
   | { kind: 'unstable' };
@@ -53,6 +58,7 @@ function soakFactsOf(host: Host): SoakFacts {
     catchUp: catchUpOf(host),
     hasUnansweredCheck: Boolean(report.unanswered),
     hasUndecidedRequests: Boolean(report.undecided),
+    portsOfTwin: portsOfTwin(host),
     healthyForMs: report.healthyForMs,
     unwellForMs: timer('unwell'),
     soakMs: timing.soakMs,
@@ -60,6 +66,16 @@ function soakFactsOf(host: Host): SoakFacts {
     limitMs: limitsOf(timing).stabilizeTimeoutMs,
     isCommitOverdue: timer('first:commit') >= record.options.gateTimeoutMs,
   };
+}
+
+/**
+ * Its web server would reach the inner server of the other service, and answer with that service's data. An instance
+ * that has run there before is spared, because the other service may have added a port that only it needs.
+ */
+function portsOfTwin({ record, task, report }: Host): number[] {
+  const isUsersDeploy = record.kind === 'update' && record.deployment.action === 'deploy';
+  const isNew = task.direction === 'forward' && task.from?.buildHash === emptyRelease;
+  return isUsersDeploy && isNew && task.twin ? findLackedPorts(task.twin.ports, report.furtherPorts ?? []) : [];
 }
 
 function soakedProcessOf({ record, task, report }: Host): SoakFacts['process'] {
@@ -81,6 +97,7 @@ export function decideSoak(facts: SoakFacts): SoakDecision {
     if (!hasSoaked && isOverdue) return { kind: 'timed-out' };
     if (!hasSoaked) return facts.hasUnansweredCheck ? { kind: 'await-check' } : { kind: 'await-soak' };
     if (facts.hasUndecidedRequests && !isOverdue) return { kind: 'await-requests' };
+    if (facts.portsOfTwin.length > 0) return { kind: 'shares-port' };
     return facts.isCommitOverdue ? { kind: 'commit-ignored' } : { kind: 'commit' };
   }
 
@@ -114,6 +131,10 @@ export function planSoak(host: Host): DeploymentStep {
       return waitOn(report.reason);
     case 'not-caught-up':
       return giveUp(host, 'join', decision.why);
+    case 'shares-port': {
+      const held = `${host.task.twin?.service} runs the same image, and holds ${describePorts(facts.portsOfTwin)}`;
+      return giveUp(host, 'unknown', `${held}, so it could answer for this service; set \`image.port\``);
+    }
     case 'commit-ignored':
       return giveUp(host, 'unknown', 'the host did not accept the commit');
     case 'timed-out':

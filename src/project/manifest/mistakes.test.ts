@@ -1,4 +1,4 @@
-import { mkdirSync, symlinkSync } from 'node:fs';
+import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 import { writeProject } from '../../../test/support/project.ts';
@@ -98,7 +98,7 @@ it('a note names only the packages that have no native module for a host', async
   expect(await verdictOn(dir, [])).toMatch(/^sqlite3 [^,]* and @next\/swc \([^)]*\) have .* for Linux\. /);
 });
 
-it('notes name Git LFS pointers and empty submodules, also in a subdirectory of the repository', async () => {
+it('Git LFS pointers and empty submodules are refused until they are ignored, also in a subdirectory', async () => {
   const pointer = `version https://git-lfs.github.com/spec/v1\noid sha256:${'7'.repeat(64)}\nsize 48213\n`;
   const repository = project('', {
     '.git/HEAD': '',
@@ -107,9 +107,17 @@ it('notes name Git LFS pointers and empty submodules, also in a subdirectory of 
     'web/logo.png': pointer,
     'web/about-lfs.md': `${pointer}is a pointer`,
     'web/lib/a.js': '',
+    'web/node_modules/a/logo.png': pointer,
+    'web/node_modules/a/.gitmodules': 'path = docs',
   });
-  for (const name of ['theme', 'empty']) mkdirSync(join(repository, 'web', name));
-  expect(await verdictOn(join(repository, 'web'))).toMatch(/LFS .* of logo\.png\. .*\n.*submodules .*: theme\. /);
+  for (const name of ['theme', 'empty', 'node_modules/a/docs']) mkdirSync(join(repository, 'web', name));
+  const ignoring = (rules: string): Promise<string> => {
+    writeFileSync(join(repository, 'web/.claudeclusterignore'), rules);
+    return verdictOn(join(repository, 'web'));
+  };
+  expect(await ignoring('')).toMatch(/^refused: .* of logo\.png \| .*`git lfs pull`/);
+  expect(await ignoring('/logo.png')).toMatch(/^refused: .* of theme \| .*`git submodule update/);
+  expect(await ignoring('/logo.png\ntheme')).toBe('');
 });
 
 it('one package of a workspace gets the root or `pnpm deploy` as the remedy', async () => {

@@ -43,17 +43,24 @@ function setUp(files: Record<string, string | Buffer> = { 'a.js': 'one', 'lib/b.
 it('packing an unchanged project reads only its keys again, gives the same notes, and keeps the cache file', async () => {
   const { pack, cacheFile } = setUp({
     'bin/run': '#!/bin/sh\n',
-    'logo.png': `version https://git-lfs.github.com/spec/v1\noid sha256:${'7'.repeat(64)}\nsize 48213\n`,
     'node_modules/a/a.node': Buffer.from('cffaedfe0c000001'.padEnd(256, '0'), 'hex'),
     'größe.js': '',
     key: (await createCa('one')).keyPem,
   });
   const options = { manifestText: 'name: a\nrun: bin/run' };
   const first = await pack(options);
-  expect([first.read.length, first.notes.length]).toEqual([6, 3]);
+  expect([first.read.length, first.notes.length]).toEqual([5, 2]);
   const { ino } = fs.statSync(cacheFile());
   expect(await pack(options)).toEqual({ ...first, read: ['key'] });
   expect(fs.statSync(cacheFile()).ino).toBe(ino);
+});
+
+it('a cached pointer of Git LFS is still refused', async () => {
+  const { pack } = setUp({
+    'logo.png': `version https://git-lfs.github.com/spec/v1\noid sha256:${'7'.repeat(64)}\nsize 9\n`,
+  });
+  await expect(pack()).rejects.toThrow('logo.png');
+  await expect(pack()).rejects.toThrow('logo.png');
 });
 
 it("a cached key is refused once a certificate beside it shows that it is a cluster's", async () => {

@@ -1,7 +1,7 @@
 /** Drafts the release of a directory that is ready to run: a project as it is, or the output of a build. */
 import { posix } from 'node:path';
 import type { ServiceSpec } from '../../ports/services.ts';
-import { notesOnCheckout } from './checkout.ts';
+import { refuseIncompleteCheckout } from './checkout.ts';
 import { addWritableDirectories, checkDataDirectories, findDataSubdirectories } from './data-directories.ts';
 import type { Draft } from './draft.ts';
 import type { IsIgnored } from './ignore-rules.ts';
@@ -33,7 +33,7 @@ export async function draftRelease(
   const { data } = paths;
   const isBuilt = manifest.built !== undefined;
   const notes = checkDataDirectories(project, data, paths.initial);
-  const rules = watchAccessRules(isIgnored, paths);
+  const rules = watchAccessRules(isIgnored, paths, manifest);
   const { draft, notes: leftOutNotes } = await listTree(tree, withoutUnserved(manifest, rules.isIgnored), paths);
   const virtualenvs = virtualenvsIn([...draft.entries.values()]);
   const virtualenvNotes = virtualenvs.flatMap((name) => checkVirtualenv(project, name, hosts, isBuilt));
@@ -43,7 +43,7 @@ export async function draftRelease(
   const subdirectories = findDataSubdirectories(project, v === 2 && !unit ? data : [], isIgnored);
   notes.push(...leftOutNotes, ...subdirectories.notes);
   // The client has looked at the checkout that a build starts from.
-  if (!isBuilt) notes.push(...notesOnCheckout(project, [...draft.entries.values()], archive !== null));
+  if (!isBuilt) refuseIncompleteCheckout(project, [...draft.entries.values()], archive !== null);
   notes.push(...virtualenvNotes, ...linkNotes, ...secretNotes, ...(await checkServedFiles(draft, manifest)));
 
   for (const name of virtualenvs) relocateVirtualenv(draft, project, name);

@@ -8,7 +8,7 @@ import type { BuildSettings } from '../manifest/build-fields.ts';
 import { visible } from '../manifest/field-types.ts';
 import { type Manifest, manifestNames } from '../manifest/manifest.ts';
 import { isNamed, readProjectFile } from '../manifest/project.ts';
-import { notesOnCheckout } from './checkout.ts';
+import { refuseIncompleteCheckout } from './checkout.ts';
 import { checkDataDirectories, findDataSubdirectories } from './data-directories.ts';
 import { addEntry, type Draft, fileInMemory, parentsOf } from './draft.ts';
 import { type IsIgnored, ignoreFile } from './ignore-rules.ts';
@@ -54,7 +54,7 @@ export async function draftSource(
   const checkedOut = data.filter((path) => ![...parentsOf(path), path].some((dir) => isIgnored(`${dir}/`)));
   const notes = checkDataDirectories(project, checkedOut, paths.initial);
   // The build makes an ignored output anew, and packing that has the same check.
-  const rules = watchAccessRules(isIgnored, output === '' ? paths : { ...paths, data: checkedOut });
+  const rules = watchAccessRules(isIgnored, output === '' ? paths : { ...paths, data: checkedOut }, manifest);
   const { draft, notes: leftOutNotes } = await listTree(tree, rules.isIgnored, paths);
   for (const name of lockFiles.filter((one) => existsSync(join(root, one)) && !draft.entries.has(one)))
     notes.push(
@@ -69,7 +69,8 @@ export async function draftSource(
   refuseMissingInputs(draft, home, install?.inputs ?? []);
   if (home !== '' && output === '') refuseTakenData(draft, manifest.data ?? []);
   const subdirectories = findDataSubdirectories(project, checkedOut, isIgnored);
-  notes.push(...subdirectories.notes, ...notesOnCheckout(project, [...draft.entries.values()], archive !== null));
+  notes.push(...subdirectories.notes);
+  refuseIncompleteCheckout(project, [...draft.entries.values()], archive !== null);
   // By these placeholders, packing finds the directories again, even if the build writes into them.
   for (const path of [...checkedOut.filter((dir) => existsSync(join(root, dir))), ...subdirectories.paths])
     if (!draft.entries.has(`${path}/.gitkeep`)) addEntry(draft, fileInMemory(`${path}/.gitkeep`, Buffer.alloc(0)));

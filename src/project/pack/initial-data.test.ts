@@ -85,6 +85,14 @@ describe.each(['', 'build: make\n'])('packing with %j', (build) => {
     expect(start()).toEqual([]);
   });
 
+  it('refuses a rule that Apache would lack, until the manifest names it or it is ignored', async () => {
+    const apache = `${build}packages: [libapache2-mod-php]\n`;
+    const line = 'initialData: [var/wiki/.htaccess]';
+    await expect(deliver(project(apache))).rejects.toMatchObject({ detail: { next: expect.stringContaining(line) } });
+    expect((await deliver(project(apache + line))).start()).toEqual(['.htaccess']);
+    expect((await deliver(project(apache, { '.claudeclusterignore': 'var/wiki/.htaccess' }))).start()).toEqual([]);
+  });
+
   it('refuses initial data that is missing, outside `data`, or a link', async () => {
     await expect(deliver(project(`${build}initialData: var/wiki/typo`))).rejects.toThrow('typo does not exist');
     await expect(deliver(project(`${build}initialData: var`))).rejects.toThrow('claudecluster.yaml');

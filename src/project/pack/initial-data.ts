@@ -2,6 +2,7 @@
 import { posix } from 'node:path';
 import { isWithin } from '../../base/paths.ts';
 import { ClusterError } from '../../errors.ts';
+import type { ServiceSpec } from '../../ports/services.ts';
 import { initialDataDir, isAccessRule } from '../../services/initial-data.ts';
 import { namesText, visible } from '../manifest/field-types.ts';
 import { findAccessRules } from './data-directories.ts';
@@ -31,10 +32,29 @@ export function refuseInitialLinks({ entries }: Draft, { data }: DataPaths): voi
       throw cannotUpload(path, 'a link', 'only files and directories in `initialData`', 'replace it with a copy');
 }
 
-/** Wraps the ignore rules of a listing. Afterwards, `notes` warns about the access rules that the draft lacks. */
+type Served = Pick<ServiceSpec, 'run' | 'packages' | 'initialData'>;
+
+/** Only Apache obeys .htaccess. For any other server, a missing rule proves no leak. */
+const runsApache = ({ run, packages = [] }: Served): boolean =>
+  [...run, ...packages].some((word) => /apache2|\bhttpd\b/.test(word) && !word.includes('apache2-utils'));
+
+function missingRules(rules: string[], { initialData = [] }: Served): ClusterError {
+  const names = rules.map((path) => visible(path, 200));
+  return new ClusterError('release-invalid', `Apache would serve \`data\` without ${namesText(names, 20)}`, {
+    seen: 'access rules inside `data`, whose content is not uploaded',
+    wanted: 'each rule on the hosts, so that visitors get no file that it denies',
+    next: `write \`initialData: [${[...initialData, ...names].join(', ')}]\` in the manifest, or list a needless rule in ${ignoreFile}`,
+  });
+}
+
+/**
+ * Wraps the ignore rules of a listing. Afterwards, `notes` warns about the access rules that the draft lacks. It throws
+ * ClusterError 'release-invalid' if Apache would lack one that nobody has chosen to ignore.
+ */
 export function watchAccessRules(
   isIgnored: IsIgnored,
   paths: DataPaths,
+  manifest: Served,
 ): { isIgnored: IsIgnored; notes(draft: Draft): string[] } {
   const ignored: string[] = [];
   const warn = (rules: string[], next: string): string[] => {
@@ -57,6 +77,8 @@ export function watchAccessRules(
     notes({ root, entries }) {
       const inData = findAccessRules(root, paths.data).filter((path) => !entries.has(path));
       const unnamed = inData.filter((path) => isLocalData(paths, path));
+      const needed = unnamed.filter((path) => path.endsWith('.htaccess') && !isIgnored(path));
+      if (needed.length > 0 && runsApache(manifest)) throw missingRules(needed, manifest);
       const others = [...new Set([...ignored, ...inData])].filter((path) => !unnamed.includes(path));
       return [
         ...warn(unnamed, 'List each rule in `initialData`.'),

@@ -133,7 +133,9 @@ export function chooseWorkspace(dir: string, script: string): { workspace: Works
     const note = `This package is uploaded without its workspace. To include the workspace and its lock file, install with \`${install}\`.`;
     return { workspace: null, notes: [note] };
   }
-  if (isDataPath(path)) return { workspace, notes: [`${path} is uploaded with its workspace, ${visible(root, 200)}.`] };
+  // An absolute path would make this a new note in each checkout.
+  const note = `${path} is uploaded with its workspace, which begins at ${posix.relative(`/${path}`, '/')}.`;
+  if (isDataPath(path)) return { workspace, notes: [note] };
   throw new ClusterError('release-invalid', `${visible(path)} cannot be built with its workspace`, {
     wanted: 'a path with letters, digits and . _ @ + -',
     next: "rename the package's directory, or deploy the workspace's root",
