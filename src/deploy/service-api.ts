@@ -383,6 +383,10 @@ export interface ServiceView extends Gate {
     pruningWaits?: true;
     /** After `--no-start`: the host with the restored data. */
     awaitsStartOn?: string;
+    /** It has the data of that service, so workers and schedules wait for `snapshots resume`. */
+    waitsAsCopyOf?: string;
+    /** Another cluster has taken this snapshot after `snapshots resume`. */
+    savedElsewhere?: RestoreView['snapshot'];
   };
   /** Its latest move to another host. It has `pause` while it keeps the service down; an 'overdue' one is an outage. */
   move?: Pick<MoveView, 'id' | 'from' | 'to' | 'phase'> & { isRunning: boolean; pause?: 'expected' | 'overdue' };

@@ -141,8 +141,17 @@ export type SnapshotOrder = {
    * Prepares a complete state directory aside, named by this task's id, while the service runs. `release` also imports
    * the release. `secrets` also writes a missing environment file, and seals secrets and certificates for this host.
    * From contract 5 on, that file lacks the variables in `without`, and `skipFailed` is that of the step 'unpack'.
+   * From contract 8 on, `isRename` also loads the Redis of `of`.
    */
-  | { does: 'fetch'; snapshot: string; release: boolean; secrets: boolean; without?: string[]; skipFailed?: boolean }
+  | {
+      does: 'fetch';
+      snapshot: string;
+      release: boolean;
+      secrets: boolean;
+      without?: string[];
+      skipFailed?: boolean;
+      isRename?: boolean;
+    }
 );
 
 /** The release of restored data that has not started, and the revision of its secrets. Default: the committed one. */

@@ -99,10 +99,10 @@ export const enginesIn = (state: string): Engine[] => engines.filter((engine) =>
 
 export const dumpedEngines = (dumps: Dumps): Engine[] => engines.filter(({ kind }) => dumps[kind]);
 
-/** A copy of another service gets no Redis, because its workers would run that service's jobs. */
-export function restoredDumps(dumps: Dumps, copyOf: string | undefined): Dumps {
+/** A copy of another service gets no Redis, because its workers would run that service's jobs. A rename takes them over. */
+export function restoredDumps(dumps: Dumps, { of, isRename }: { of?: string | undefined; isRename?: boolean }): Dumps {
   const { redis: _, ...others } = dumps;
-  return copyOf === undefined ? dumps : others;
+  return of === undefined || isRename ? dumps : others;
 }
 
 const keptMark = ({ field }: Engine, base: string): string => join(base, field);

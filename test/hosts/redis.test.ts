@@ -95,6 +95,20 @@ it('a snapshot has the jobs, and a copy gets none', { timeout: timeoutMs }, asyn
   expect([await ask('LLEN jobs'), await ask('LLEN jobs', 'shop-staging')]).toEqual(['1', '0']);
 });
 
+it("a copy's worker waits for `resume`, and a rename brings the jobs", { timeout: timeoutMs }, async () => {
+  const workerOf = (name: string) => property(host, `claudecluster-process-worker.1@${name}`, 'ActiveState');
+  expect(await workerOf('shop-staging')).toBe('inactive');
+  await run('snapshots resume shop-staging');
+  await waitFor('the worker', async () => (await workerOf('shop-staging')) === 'active', { timeoutMs: 60_000 });
+  await run('stop shop --yes');
+  await run('snapshots restore store --copy-of shop --rename --yes');
+  await writeShop({ name: 'store', domain: 'store.localhost' });
+  await run('deploy --yes');
+  // Its migration adds one.
+  expect([await ask('LLEN jobs', 'store'), await workerOf('store')]).toEqual(['2', 'active']);
+  await run('start shop --yes');
+});
+
 it('a stopped Redis is a condition, and a removal leaves no unit', async () => {
   await host.ok(['systemctl', 'stop', unit]);
   expect(await property(host, unit, 'Result')).toBe('success');

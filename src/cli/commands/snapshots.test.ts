@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
@@ -86,6 +87,15 @@ describe('snapshots setup', () => {
     const storeAndFail = () => Object.assign(service, { snapshots: view }) && Promise.reject(refused);
     const { cli, file } = cluster({ setup: [storeAndFail], list: [refused] }, service);
     expect([(await cli(setup)).code, existsSync(file)]).toEqual([3, true]);
+  });
+
+  it('writes no file into a project where git could publish it', async () => {
+    const { cli, cwd, file, sent } = cluster({ setup: [view] });
+    writeFileSync(join(cwd, 'claudecluster.yaml'), 'name: shop\nrun: app\n');
+    execFileSync('git', ['init', '--quiet'], { cwd });
+    expect([(await cli(setup)).code, existsSync(file), sent('setup')]).toEqual([3, false, []]);
+    writeFileSync(join(cwd, '.gitignore'), '*.restore\n');
+    expect((await cli(setup)).code).toBe(0);
   });
 
   it('never deletes a file that existed before', async () => {
@@ -229,6 +239,19 @@ describe('snapshots restore', () => {
     for (const code of [4, 0]) expect((await cli('snapshots restore shop --copy-of live --yes')).code).toBe(code);
     expect(sent('save')[0]?.service).toBe('live');
     expect(sent('planRestore')).toMatchObject([{ service: 'shop', copyOf: 'live', snapshot: fakeSnapshot.id }]);
+  });
+
+  it('leaves the refusal of a rename to the leader, without saving a source that still runs', async () => {
+    const { cli, sent } = cluster({ planRestore: [refused] });
+    expect((await cli('snapshots restore shop --rename --yes')).code).toBe(2);
+    expect((await cli('snapshots restore shop --copy-of live --rename --yes')).code).toBe(3);
+    expect([sent('save'), sent('planRestore')]).toMatchObject([[], [{ copyOf: 'live', isRename: true }]]);
+  });
+
+  it('resumes with --accept-loss also on a leader of 0.9.0', async () => {
+    const { cli, sent } = cluster({ resume: [new ClusterError('usage', 'unknown field'), { resumed: ['workers'] }] });
+    expect((await cli('snapshots resume shop --accept-loss')).code).toBe(0);
+    expect(sent('resume').map(({ acceptLoss }) => acceptLoss)).toEqual([true, undefined]);
   });
 
   it('adds the restore file to the advice to list snapshots, because a new cluster has no repository', async () => {

@@ -4,11 +4,20 @@ import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { line } from '../../client/render/text.ts';
 import { snapshotsTable } from '../../client/services/snapshot-text.ts';
 import { listText } from '../../client/services/words.ts';
-import { ClusterError } from '../../errors.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
 import { defaultRetention } from '../../ports/snapshots.ts';
 import { type CliCommand, type Register, withGlobals, withVia } from '../register.ts';
 import { onService, withNamedService, withService } from '../services/service-argument.ts';
-import { call, commandOf, confirm, inScope, type Scope, type SnapshotOptions, showing } from '../snapshots/calls.ts';
+import {
+  call,
+  commandOf,
+  commandsIn,
+  confirm,
+  inScope,
+  type Scope,
+  type SnapshotOptions,
+  showing,
+} from '../snapshots/calls.ts';
 import { discard } from '../snapshots/replaced.ts';
 import { repositoryOf, restore, showStatus } from '../snapshots/restore.ts';
 import { setup } from '../snapshots/setup.ts';
@@ -72,6 +81,7 @@ export const register: Register = (program) => {
       '--copy-of <service>',
       "take another service's data, saved first unless ID or --from is given (default: its own)",
     )
+    .option('--rename', 'with --copy-of a stopped service: replace it, also its Redis and workers (default: a copy)')
     .option('--no-start', 'leave it stopped, so that `run` can change the data before `start` (default: start it)')
     .option('--skip-failed', 'leave out the objects that PostgreSQL cannot restore, and name them (default: fail)')
     .option('--from <file>', fromHelp)
@@ -84,12 +94,19 @@ export const register: Register = (program) => {
       'claudecluster snapshots restore shop --undo',
       'claudecluster snapshots restore shop-staging --copy-of shop   fill staging from production',
       'claudecluster snapshots restore shop-staging --copy-of shop --no-start',
+      'claudecluster snapshots restore store --copy-of shop --rename',
       'claudecluster snapshots restore shop --from ~/shop.restore    on a new cluster',
     )
     .runs(onService(restore), restoreExitCodes);
-  add('resume', 'after a restore on a new cluster: start workers, schedules and pruning', neverAsks)
+  add('resume', 'after a copy, or a restore on a new cluster: start workers, schedules and pruning', neverAsks)
+    .option('--accept-loss', 'go on although another cluster has saved the service since its restore (default: refuse)')
     .examples(example('resume'))
-    .runs(scoped(resume), '');
+    .runs(
+      onService((ctx, service, options: SnapshotOptions & { acceptLoss?: true }) =>
+        inScope(ctx, service, options, (scope) => resume(scope, options.acceptLoss)),
+      ),
+      '',
+    );
   add('discard', 'delete the data that restores have replaced, or moves have left', asks, withNamedService)
     .argument('[ID]', 'the replaced data, from `snapshots status` (default: all)')
     .option('--dry-run', 'only print the plan (default: apply it)')
@@ -151,11 +168,25 @@ async function list(scope: Scope): Promise<ExitCode> {
   return printResult(ctx, options, { service, snapshots }, rows);
 }
 
-async function resume(scope: Scope): Promise<ExitCode> {
+async function resume(scope: Scope, acceptLoss: true | undefined): Promise<ExitCode> {
   const { ctx, service, options } = scope;
-  const { resumed } = await call(scope, 'resume', {});
+  const resuming = call(scope, 'resume', { ...(acceptLoss && { acceptLoss }) }).catch((thrown: unknown) => {
+    const { code, message, detail } = asClusterError(thrown);
+    // A leader of 0.9.0 refuses the field, and has no check to overrule.
+    if (acceptLoss && code === 'usage') return call(scope, 'resume', {});
+    throw new ClusterError(
+      code,
+      message,
+      { ...detail, ...(detail.next && { next: commandsIn(scope, detail.next) }) },
+      thrown,
+    );
+  });
+  const { resumed } = await showing(scope, 'resuming', resuming);
+  const accepted = acceptLoss ? ' The snapshots that other clusters have taken so far are accepted.' : '';
   const text =
-    resumed.length === 0 ? `Nothing of ${service} was waiting.` : `Resumed for ${service}: ${listText(resumed)}.`;
+    resumed.length === 0
+      ? `Nothing of ${service} was waiting.${accepted}`
+      : `Resumed for ${service}: ${listText(resumed)}.`;
   return printResult(ctx, options, { service, resumed }, [line(text)]);
 }
 

@@ -28,6 +28,7 @@ export function restorePlanLines(plan: RestorePlan, now: string, login: string |
     domains:
       isNew && listText(plan.domains.map((name) => (plan.redirects?.includes(name) ? `${name} (redirect)` : name))),
     keeps: !isNew && 'the current secrets, hosts and domains',
+    waiting: plan.workersWait && !plan.noStart && 'workers and schedules, until `snapshots resume`',
     installs: login && `${plan.missingPackages.join(', ')}, through ssh to ${login}`,
     space: `${formatBytes(plan.neededBytes)} needed, ${formatBytes(plan.spareBytes)} available`,
   };
@@ -38,11 +39,9 @@ export function restorePlanLines(plan: RestorePlan, now: string, login: string |
       : `After the download, ${stops}, and gets the snapshot's data.`,
     `${copyOf ? 'Its own writes' : `Writes since the ${nounOf(snapshot)}`} are then only in the replaced data, which stays until you discard it.`,
   ];
+  const verb = plan.isRename ? `Rename ${copyOf} to` : copyOf ? `Copy the data of ${copyOf} to` : 'Restore';
   return [
-    line(
-      `${copyOf ? `Copy the data of ${copyOf} to` : 'Restore'} ${service} on ${nodeId}${isNew ? ', as a new service' : ''}`,
-      'bold',
-    ),
+    line(`${verb} ${service} on ${nodeId}${isNew ? ', as a new service' : ''}`, 'bold'),
     ...Object.entries(facts).flatMap(([name, text]) =>
       text ? [[span(`  ${name.padEnd(10)}`, 'dim'), span(text)]] : [],
     ),
@@ -66,6 +65,7 @@ export function nextSteps(scope: Scope, view: RestoreView, now: ServiceView | nu
     ...(now?.redirects ?? []),
     ...(now?.restore?.awaitsStartOn ? (view.domains ?? []) : []),
   ]);
+  const copyOf = !takesOver && now?.restore?.waitsAsCopyOf;
   // The replaced data is the way out of an unhealthy restore, so only a success suggests deleting it.
   const hasReplaced = view.phase === 'restored' && view.replaced !== null;
   return [
@@ -75,6 +75,7 @@ export function nextSteps(scope: Scope, view: RestoreView, now: ServiceView | nu
       `point the DNS records of ${domains} to ${listText(addresses) || `the public address of ${view.nodeId}`}`,
     takesOver && `once the old server is off, start workers, schedules and pruning: ${command('resume')}`,
     !takesOver && now?.restore?.pruningWaits && `once the old server is off, start pruning: ${command('resume')}`,
+    copyOf && `once they can contact no customer of ${copyOf}, start workers and schedules: ${command('resume')}`,
     hasReplaced && !view.isUndo && `to swap back: ${command('restore', ' --undo')}`,
     hasReplaced &&
       view.isUndo &&

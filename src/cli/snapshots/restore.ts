@@ -31,6 +31,7 @@ import { awaitTasks, reportTasks } from './tasks.ts';
 interface RestoreOptions extends SnapshotOptions {
   undo?: boolean;
   copyOf?: string;
+  rename?: true;
   skipFailed?: true;
   /** false with --no-start. */
   start?: boolean;
@@ -54,7 +55,8 @@ function checkId(id: string): string {
 }
 
 export async function restore(ctx: Context, service: string, id: string | undefined, options: RestoreOptions) {
-  const { undo, from, host, dryRun, yes, copyOf, skipFailed } = options;
+  const { undo, from, host, dryRun, yes, copyOf, rename, skipFailed } = options;
+  if (rename && copyOf === undefined) throw new ClusterError('usage', '--rename needs --copy-of with the old name');
   if (undo && (from ?? host ?? copyOf ?? skipFailed) !== undefined)
     throw new ClusterError('usage', '--undo takes no --from, --host, --copy-of or --skip-failed');
   if (copyOf !== undefined) checkServiceName(copyOf);
@@ -71,6 +73,7 @@ export async function restore(ctx: Context, service: string, id: string | undefi
       ...named,
       ...stays,
       ...(copyOf && { copyOf }),
+      ...(rename && { isRename: true }),
       ...(skipFailed && { skipFailed }),
     };
     if (copyOf && copyOf !== service && !named && from === undefined) {
@@ -83,6 +86,8 @@ export async function restore(ctx: Context, service: string, id: string | undefi
 
 /** Saves the other service, and puts that snapshot into `choice`. If it has several hosts, the leader chooses. */
 async function saveFirst(scope: Scope, other: string, choice: RestoreChoice, isDryRun = false): Promise<ExitCode> {
+  // The leader refuses that rename, so a snapshot would be in vain.
+  if (choice.isRename && !(await scope.session.services.show(other)).stopped) return exit.done;
   if (isDryRun) {
     await printRemark(scope.ctx, `This plan uses an existing snapshot. Without --dry-run, ${other} is saved first.`);
     return exit.done;
@@ -111,6 +116,7 @@ export async function repositoryOf(
 function explainOldLeader(thrown: unknown): never {
   const { code, message, detail } = asClusterError(thrown);
   const text = code === 'usage' ? message + detail.seen : '';
+  if (text.includes('isRename')) throw tooOld('--rename', '0.10.0');
   if (text.includes('noStart')) throw tooOld('--no-start', '0.8.0');
   throw /copyOf|skipFailed/.test(text) ? tooOld('--copy-of and --skip-failed') : thrown;
 }
@@ -141,7 +147,7 @@ async function chooseAndPlan(scope: Scope, choice: RestoreChoice): Promise<Resto
     if (choice.nodeId === undefined && hosts.length > 1)
       return chooseAndPlan(scope, { ...choice, nodeId: await ask(`Which of ${listText(hosts)} gets the data? `) });
     if (choice.snapshot !== undefined || (choice.nodeId !== undefined && !hosts.includes(choice.nodeId))) throw thrown;
-    const { copyOf, skipFailed: _skip, noStart: _stays, ...repository } = choice;
+    const { copyOf, isRename: _renames, skipFailed: _skip, noStart: _stays, ...repository } = choice;
     const { snapshots } = await call({ ...scope, service: copyOf ?? service }, 'list', repository);
     const newest = snapshots.filter(
       (one) => one === snapshots.find(({ cluster, nodeId }) => cluster === one.cluster && nodeId === one.nodeId),

@@ -11,7 +11,7 @@ import type { RepositoryAccess, SnapshotCalls } from '../../deploy/snapshots/api
 import { asClusterError, ClusterError, isTransient } from '../../errors.ts';
 import type { RepositoryKeys } from '../../ports/snapshots.ts';
 import { findManifest } from '../../project/manifest/manifest.ts';
-import { pathBelow } from '../../project/manifest/project.ts';
+import { askGit, findRepository, pathBelow } from '../../project/manifest/project.ts';
 import { cronProblem, longestGapMs } from '../../services/cron.ts';
 import { checkRegion, readBucketKeys } from './bucket-keys.ts';
 import {
@@ -65,6 +65,7 @@ export async function setup(ctx: Context, service: string, given: SetupOptions):
     }
     const file = pathOf(ctx, restoreFile);
     const isNew = !existsSync(file);
+    if (isNew) await refusePublishable(scope, file);
     const keys = await (isNew ? newKeys(scope, options, current) : reusedKeys(scope, options, file));
     const question = `Save to ${keys.repository} from now on? The snapshots in ${current} stay, and need their own restore file.`;
     if (current !== undefined && current !== keys.repository && !(await confirm(scope, question))) return exit.done;
@@ -100,6 +101,16 @@ function policyOf({ at, keepDaily, keepWeekly, keepMonthly, keepDays }: SetupOpt
     ([name, text]) => (text === undefined ? [] : [[name, parseCount(text, `--keep-${name}`, 0)]]),
   );
   return { ...(at !== undefined && { at }), keep: Object.fromEntries(counts) };
+}
+
+/** The file opens all snapshots, with the service's secrets. `deploy` recognises it, but git does not. */
+async function refusePublishable({ ctx, service }: Scope, file: string): Promise<void> {
+  const isInProject = findManifest(ctx.cwd) !== null && pathBelow(ctx.cwd, file) !== null;
+  if (!isInProject || findRepository(ctx.cwd) === null) return;
+  if ((await askGit(ctx.cwd, ['check-ignore', '--', file], ctx.env)) !== '') return;
+  throw new ClusterError('refused', `${file} would be in the project, where git could publish it`, {
+    next: `pass --restore-file ~/${service}.restore`,
+  });
 }
 
 async function newKeys(scope: Scope, options: SetupOptions, current: string | undefined): Promise<RepositoryKeys> {
@@ -168,14 +179,11 @@ function riskText(scope: Scope, atRiskMs: number): string {
 
 function report(scope: Scope, view: Setup['result'], restoreFile: string | null): Promise<ExitCode> {
   const { ctx, service, options } = scope;
-  const isInProject =
-    restoreFile !== null && findManifest(ctx.cwd) !== null && pathBelow(ctx.cwd, restoreFile) !== null;
   const expiry = expiryText(view);
   const notes = [
     expiry && `${expiry}. To keep them, raise it again before then`,
     ...view.hosts.slice(0, 5).flatMap(({ pruneProblem }) => pruneProblem ?? []),
     !isBucket(view.repository) && 'this directory is lost with the server, unless it is on storage elsewhere',
-    isInProject && 'move the restore file out of the project: `deploy` refuses to upload it, and git could publish it',
   ].filter((note) => note !== false);
   const advice = `Copy ${restoreFile} to a password manager. If the server is lost, only this file opens the snapshots.`;
   const atRiskMs = longestGapMs(view.at, Date.parse(ctx.clock.wallIso()));

@@ -65,6 +65,11 @@ function todoOf(service: ServiceView): { what: string; next: string } | null {
       what: `${name} was restored, and its ${restore.awaitsResume ? 'workers, schedules and pruning wait' : 'pruning waits'}`,
       next: `once the old server is off, run ${resumeCommand(name)}`,
     };
+  if (restore?.waitsAsCopyOf)
+    return {
+      what: `${name} has the data of ${restore.waitsAsCopyOf}, so its workers and schedules wait`,
+      next: `once they can contact no real customer, run ${resumeCommand(name)}`,
+    };
   if (deployment === null || !hasNeverStarted(service)) return null;
   return {
     what: `${name} does not run: its ${failureText(deployment)}`,

@@ -14,6 +14,7 @@ import { quorumNotes } from '../quorum/preflight.ts';
 import { isRenewal } from '../secrets/renewal.ts';
 import type { DeployPlan } from '../service-api.ts';
 import { leftCopyNotes } from '../snapshots/move/state.ts';
+import { copiedDataPlanNotes } from '../snapshots/restore/copied-data.ts';
 import { replacedDataNotes } from '../snapshots/restore/state.ts';
 import { watchedUntil } from '../watch/state.ts';
 import { dataPlanNotes } from './data-notes.ts';
@@ -74,6 +75,7 @@ export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
     ...(plan.action === 'remove'
       ? [...replacedDataNotes(input.definition, true), ...leftCopyNotes(input.definition, true)]
       : []),
+    ...copiedDataPlanNotes(input),
     ...databaseNotes(input, plan),
     ...oneWayNotes(input, plan),
     ...systemPlanNotes(input, plan),

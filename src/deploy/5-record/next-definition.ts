@@ -80,7 +80,7 @@ export function definitionAtEnd(before: Definition, ended: DeploymentRecord): De
   if (next.removedAt !== null) {
     delete next.restore;
     delete next.move;
-    Object.assign(next, keptAtRemoval(before.restore), movesAtRemoval(before.move));
+    Object.assign(next, keptAtRemoval(before.restore, next.keepData === true), movesAtRemoval(before.move));
   }
   if (next.restore && next.current !== null && !next.stopped) next.restore = { ...next.restore, unstarted: undefined };
   const watch = watchAfter(before, record);

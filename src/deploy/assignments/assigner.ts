@@ -15,6 +15,7 @@ import { type Definition, findRelease, readDefinition } from '../model/definitio
 import { needsAssignment } from '../model/processes.ts';
 import type { DeploymentRecord, HostTask } from '../model/record.ts';
 import { timingOf } from '../model/task-rules.ts';
+import { mayHaveWaited } from '../snapshots/restore/state.ts';
 import type { Answer, AssignmentInput } from './hosts.ts';
 import { type AssignmentPlan, type Delivery, planAssignments } from './plan-assignments.ts';
 import { type Assignments, assignmentsSchema, usesAssignments } from './stored.ts';
@@ -182,7 +183,7 @@ export function createAssigner(deps: GatherDeps, service: string): Assigner {
 
     async beforeActivation(record, task, limits) {
       const { deliveries, definition, members } = await decideFor(record, task, 'activate');
-      if (!needsAssignment(findRelease(definition, task.to)?.settings) && !definition.restore?.takesOver) return;
+      if (!needsAssignment(findRelease(definition, task.to)?.settings) && !mayHaveWaited(definition)) return;
       if (!members.some((node) => node.nodeId === task.nodeId && isOnline(node)))
         throw new ClusterError('unavailable', `${task.nodeId} is offline`);
       // The host with the last `web` has no delivery, and keeps the assignment that it has.

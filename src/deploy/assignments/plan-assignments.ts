@@ -19,7 +19,7 @@ import { hasInstance, isOnline } from '../hosts.ts';
 import { type Definition, findRelease } from '../model/definition.ts';
 import { selects, singletonsOf } from '../model/processes.ts';
 import { isDown } from '../model/record.ts';
-import { awaitsResume } from '../snapshots/restore/state.ts';
+import { workersWait } from '../snapshots/restore/state.ts';
 import { type AssignmentInput, claimsOf, type Host, readHosts } from './hosts.ts';
 import { type AssignedHost, type Assignments, rivalsOf } from './stored.ts';
 
@@ -167,7 +167,7 @@ const describe = ({ nodeId, role, labels = {} }: NodeInfo): Assignment['node'] =
 
 /** An older package would refuse the field. A restore never chooses such a host. */
 const waitOf = (definition: Definition, node: NodeInfo): Pick<Assignment, 'onlyWeb'> =>
-  awaitsResume(definition) && outdatedPart(node, protocol5Needs) === undefined ? { onlyWeb: true } : {};
+  workersWait(definition) && outdatedPart(node, protocol5Needs) === undefined ? { onlyWeb: true } : {};
 
 type Members = Assignment['members'];
 

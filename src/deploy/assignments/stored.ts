@@ -6,6 +6,7 @@ import { keys } from '../../base/store-keys.ts';
 import type { Store } from '../../ports/store.ts';
 import type { Definition } from '../model/definition.ts';
 import { needsAssignment } from '../model/processes.ts';
+import { mayHaveWaited } from '../snapshots/restore/state.ts';
 
 const hostSchema = z.object({
   nodeId: z.string(),
@@ -37,8 +38,7 @@ export function createAssignmentReader(store: Store): () => Promise<Map<string, 
 
 /** A host can return to any release that the definition knows. */
 export const usesAssignments = (definition: Definition | null): boolean =>
-  definition?.restore?.takesOver === true ||
-  definition?.releases.some(({ settings }) => needsAssignment(settings)) === true;
+  mayHaveWaited(definition) || definition?.releases.some(({ settings }) => needsAssignment(settings)) === true;
 
 /**
  * Returns the singletons that must end on this host before `singleton` starts on another one. One that the release

@@ -7,7 +7,7 @@ import { isOnline, summaryOf } from '../hosts.ts';
 import { type Definition, findRelease } from '../model/definition.ts';
 import { processesOf, selects, singletonsOf } from '../model/processes.ts';
 import type { SingletonView } from '../service-api.ts';
-import { awaitsResume } from '../snapshots/restore/state.ts';
+import { workersWait } from '../snapshots/restore/state.ts';
 import { type Assignments, rivalsOf } from './stored.ts';
 
 export function singletonViews(definition: Definition, members: NodeInfo[], stored?: Assignments): SingletonView[] {
@@ -35,7 +35,7 @@ export function singletonViews(definition: Definition, members: NodeInfo[], stor
     return {
       name,
       nodeId,
-      state: state ?? (summary?.state === 'stopped' || awaitsResume(definition) ? 'stopped' : 'starting'),
+      state: state ?? (summary?.state === 'stopped' || workersWait(definition) ? 'stopped' : 'starting'),
     };
   });
 }

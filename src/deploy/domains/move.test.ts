@@ -137,7 +137,7 @@ describe('--take-domain', () => {
 
   it.each([
     [{}, /^to move it without a gap, run `claudecluster deploy --take-domain`/],
-    [{ data: ['uploads'] }, /^to rename shop with its data.*--copy-of shop.*--take-domain/],
+    [{ data: ['uploads'] }, /^to rename shop with its data.*--copy-of shop --rename.*--take-domain/],
   ])('is the advice for a name of a service with %j', async (spec, advice) => {
     const { world, take } = await shopWith(spec);
     expect((await world.plan(take({}, { takeDomain: false }))).refusals[0]?.next).toMatch(advice);

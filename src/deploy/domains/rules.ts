@@ -113,12 +113,12 @@ export const changesDomains = (input: DeployInput): boolean => !haveSameNames(in
 function moveAdvice(owner: string, { request: { service }, others, definition }: DeployInput): string {
   const take = deployCommand(service, '--take-domain');
   const old = others.find(({ name }) => name === owner) ?? null;
-  const { copyOf, phase } = definition?.restore?.latest ?? {};
-  if (old?.stopped && copyOf === owner && phase === 'restored') return `to finish the rename, run ${take}`;
+  const { copyOf, isRename, phase } = definition?.restore?.latest ?? {};
+  if (old?.stopped && copyOf === owner && isRename && phase === 'restored') return `to finish the rename, run ${take}`;
   const settings = findRelease(old, old?.current)?.settings;
   if (settings?.hasData === false && !settings.database) return `to move it without a gap, run ${take}`;
   const needs = old?.snapshots ? '' : ` once it has snapshots (\`claudecluster snapshots setup ${owner}\`)`;
-  return `to rename ${owner} with its data${needs}, run \`claudecluster stop ${owner}\`, \`claudecluster snapshots restore ${service} --copy-of ${owner}\` and ${take} (docs/guides/snapshots.md#rename-a-service). The last command alone moves the name without a gap, but no data`;
+  return `to rename ${owner} with its data${needs}, run \`claudecluster stop ${owner}\`, \`claudecluster snapshots restore ${service} --copy-of ${owner} --rename\` and ${take} (docs/guides/snapshots.md#rename-a-service). The last command alone moves the name without a gap, but no data`;
 }
 
 export function refuseTaken(domains: string[], others: Definition[], input?: DeployInput): Refusal[] {

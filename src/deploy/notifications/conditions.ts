@@ -18,6 +18,7 @@ const rules = [
   { code: 'service.stop-failed', holds: 'found', end: 'no old process fails to stop any more' },
   { code: 'service.write-denied', holds: 'found', end: 'its log shows no recent denied write' },
   { code: 'service.collation-changed', holds: 'found', end: "its indexes match the host's collations again" },
+  { code: 'snapshot.other-cluster', holds: 'found', end: 'an operator has settled the snapshot of another cluster' },
   { code: 'service.old-release', holds: 'behind', end: 'no host is left on another release' },
   { code: 'service.target-missing', holds: 'behind', end: 'it reaches the services of its `uses` and `routes` again' },
   { code: 'service.exposed', holds: 'behind', end: 'no failed firewall leaves its port open any more' },

@@ -28,6 +28,8 @@ export interface RestoreChoice {
   nodeId?: string;
   /** The service whose data it gets. `access` and `snapshot` are then those of that service. */
   copyOf?: string;
+  /** From 0.10.0 on. That service is stopped, and this one replaces it: it also gets its Redis, and nothing waits. */
+  isRename?: true;
   /** Leaves out the objects that PostgreSQL cannot restore. */
   skipFailed?: true;
   /** Leaves the service stopped, until a user starts it. */
@@ -52,6 +54,9 @@ export interface RestorePlan {
   /** Absent from a leader before 0.8.0. */
   coverage?: Coverage;
   copyOf?: string;
+  isRename?: true;
+  /** Workers and schedules will wait, because the data is another service's. */
+  workersWait?: true;
   noStart?: true;
   neededBytes: number;
   spareBytes: number;
@@ -75,6 +80,7 @@ export interface RestoreView extends TaskRef {
   /** Of all restores of the service, newest first. Absent from a leader of 0.6.0. */
   replacedData?: ReplacedData[];
   copyOf?: string;
+  isRename?: true;
   /** It ends as 'restored' after the swap. */
   noStart?: true;
   /** The domains that a new service takes when it starts. */
@@ -131,8 +137,11 @@ export interface SnapshotCalls extends MoveCalls {
   replacedData: { request: object; result: { all: ReplacedData[] } };
   /** Deletes the data that restores and moves have left: all, or `only` that with these ids. */
   discard: { request: { only?: string[] }; result: { paths: string[] } };
-  /** After a restore on a new cluster: starts workers, the application's schedules and pruning. */
-  resume: { request: object; result: { resumed: string[] } };
+  /**
+   * After a copy, or a restore on a new cluster: starts workers, the application's schedules and pruning. From 0.10.0 on,
+   * it needs `acceptLoss` if another cluster has saved the service since, and that also ends the condition.
+   */
+  resume: { request: { acceptLoss?: true }; result: { resumed: string[] } };
 }
 
 export type SnapshotAction = keyof SnapshotCalls;

@@ -15,6 +15,7 @@ import { asClusterError, ClusterError } from '../../errors.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import { defaultRetention, type SnapshotInfo, type TaskStatus } from '../../ports/snapshots.ts';
 import { protocol5Needs } from '../../release/service-spec.ts';
+import { bestEffort } from '../../rollout/attempt.ts';
 import { cronProblem } from '../../services/cron.ts';
 import type { GatherDeps } from '../1-gather/gather.ts';
 import { amendDefinition } from '../5-record/amend-definition.ts';
@@ -30,6 +31,7 @@ import { expectedCoverage } from './expected-coverage.ts';
 import type { TaskHost } from './keys.ts';
 import { infosOf, newestFirst, readLocalCopies } from './local-copies.ts';
 import { expiringOf, knownSettings, longerOf, type Policy, policyBefore } from './pruning.ts';
+import { recordNewSave } from './restore/other-clusters.ts';
 import { awaitedStart, pruningScope, refuseDuringRestore } from './restore/state.ts';
 import { refuseOutdated, snapshotHostsOf, throwFirst, whyUnsupported } from './rules.ts';
 import type { TaskKind } from './stored.ts';
@@ -68,7 +70,10 @@ export function createSnapshotCalls(
     },
     async list(request) {
       if (request.access !== undefined) return { snapshots: await listSnapshots(deps, await epoch(), request) };
-      return { snapshots: await listOwn(deps, await epoch(), await existing(request.service), request.nodeId) };
+      const definition = await existing(request.service);
+      const snapshots = await listOwn(deps, await epoch(), definition, request.nodeId);
+      await bestEffort(async () => recordNewSave(deps, definition, await epoch(), async () => snapshots));
+      return { snapshots };
     },
     save: begin,
     test: begin,
@@ -283,5 +288,11 @@ async function readTask(
     };
   const status = await pollTask(deps, host, id);
   await recordStatus(deps, host, id, status);
+  if (status.state === 'succeeded')
+    await bestEffort(async () => {
+      const { definition } = await readDefinition(deps.store, service);
+      if (definition)
+        await recordNewSave(deps, definition, epoch, () => listSnapshots(deps, epoch, { service, nodeId }));
+    });
   return status as TaskStatus<TaskKind>;
 }

@@ -22,7 +22,7 @@ const snapshot = z.string().regex(/^[0-9a-f]{1,64}$/, "the hex digits of a snaps
 const count = z.int().min(0).max(10_000).exactOptional();
 const keep = z.strictObject({ daily: count, weekly: count, monthly: count, days: count });
 const flag = z.literal(true).exactOptional();
-const choice = { access, copyOf: serviceNameSchema.exactOptional(), skipFailed: flag, noStart: flag };
+const choice = { access, copyOf: serviceNameSchema.exactOptional(), isRename: flag, skipFailed: flag, noStart: flag };
 const moveChoice = { to: nodeId, acceptDowntime: flag, acceptLoss: flag };
 
 /** An unknown field is refused, because the caller relies on its effect. */
@@ -47,7 +47,7 @@ export const snapshotRequestSchema: z.ZodType<SnapshotRequest> = z.discriminated
   request('undo', { id, data: id.exactOptional(), noStart: flag }),
   request('restoreStatus', {}),
   request('discard', { only: z.array(id).max(1_000).exactOptional() }),
-  request('resume', {}),
+  request('resume', { acceptLoss: flag }),
   request('replacedData', {}),
   request('planMove', moveChoice),
   request('move', { ...moveChoice, id }),
@@ -82,7 +82,7 @@ export function describeSnapshotRequest({ json }: { json: string }): { what: str
     'acceptDowntime' in value && 'accepting downtime',
     'acceptLoss' in value && 'accepting the loss of data',
     'snapshot' in value && value.snapshot?.slice(0, 8),
-    'copyOf' in value && `as a copy of ${value.copyOf}`,
+    'copyOf' in value && `as ${value.isRename ? 'the new name' : 'a copy'} of ${value.copyOf}`,
     'skipFailed' in value && 'without failed objects',
     'noStart' in value && 'without a start',
     'nodeId' in value && `on ${value.nodeId}`,

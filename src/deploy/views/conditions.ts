@@ -401,7 +401,15 @@ const snapshotRules: [ConditionCode, (host: SnapshotsView['hosts'][number]) => s
   ['snapshot.test-late', (host) => host.isTestLate && lateText(host.lastTest)],
 ];
 
-function* ofSnapshots({ name, snapshots }: ServiceView): Generator<Condition> {
+function* ofSnapshots({ name, snapshots, restore }: ServiceView): Generator<Condition> {
+  if (restore?.savedElsewhere) {
+    const { id, cluster, nodeId, at } = restore.savedElsewhere;
+    const next = `stop ${name} in that cluster, then run \`claudecluster snapshots resume ${name} --accept-loss\``;
+    yield condition('snapshot.other-cluster', 'warning', 'another cluster has saved it', next, {
+      detail: `${nodeId} in cluster ${cluster} took snapshot ${id.slice(0, 8)} at ${at}, so jobs may run twice`,
+      values: { snapshot: id, cluster, at },
+    });
+  }
   for (const [code, why] of snapshotRules) {
     const hosts = snapshots?.hosts.filter(why) ?? [];
     const detail = hosts[0] && why(hosts[0]);

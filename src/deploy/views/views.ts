@@ -34,6 +34,7 @@ import { viewSchedules } from '../schedules/views.ts';
 import type { InstanceView, ServiceDetail, ServiceReleaseRow, ServiceView } from '../service-api.ts';
 import { awaitsFirstStart, isMoving, isPaused, moveNotes } from '../snapshots/move/state.ts';
 import { viewMove } from '../snapshots/move/views.ts';
+import { awaitedCopyOf, copiedDataNotes } from '../snapshots/restore/copied-data.ts';
 import { awaitedStart, awaitsResume, isRestoring, pruningWaits, restoreNotes } from '../snapshots/restore/state.ts';
 import { viewSnapshots } from '../snapshots/views.ts';
 import { awaitsRetry, watchedUntil } from '../watch/state.ts';
@@ -121,6 +122,8 @@ export function viewOf(
   const data = dataViewOf(definition, members);
   const until = watchedUntil(definition);
   const awaited = awaitedStart(definition);
+  const waitsAsCopyOf = awaitedCopyOf(definition);
+  const savedElsewhere = definition.restore?.otherClusters?.saved;
   const awaits = running ? awaitedAction(running) : definition.unanswered && 'answer';
   const current = findRelease(definition, definition.current);
   const { image, data: dataPaths } = (current ?? definition.releases[0])?.settings ?? {};
@@ -128,6 +131,7 @@ export function viewOf(
   const singletons = singletonViews(definition, members, assignments?.get(name));
   const notes = [
     ...restoreNotes(definition),
+    ...copiedDataNotes(definition),
     ...moveNotes(
       definition,
       members.some((node) => summaryOf(node, name)?.state === 'healthy'),
@@ -195,6 +199,8 @@ export function viewOf(
         awaitsResume: awaitsResume(definition),
         ...(pruningWaits(definition) && { pruningWaits: true }),
         ...(awaited && { awaitsStartOn: awaited.nodeId }),
+        ...(waitsAsCopyOf && { waitsAsCopyOf }),
+        ...(savedElsewhere && { savedElsewhere }),
       },
     }),
     ...(notes.length > 0 ? { notes } : {}),

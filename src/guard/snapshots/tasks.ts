@@ -258,7 +258,7 @@ async function fetch(run: Conductor, task: Task<'fetch'>): Promise<TaskResults['
     ...(task.secrets ? (['secrets.json', 'environment', 'certificates.json'] as const) : []),
   ]);
   const { release } = found.contents;
-  const dumps = restoredDumps(found.contents.dumps, task.of);
+  const dumps = restoredDumps(found.contents.dumps, task);
   const files = task.release && release !== null ? listOf(run, found.files, release.version.buildHash) : null;
   const copy = await download(run, repository, found, files === null ? 0 : 2 * storedBytes(files));
   const damage: Pick<TaskResults['fetch'], 'releaseDamage'> = {};

@@ -50,10 +50,13 @@ const onlyReferences = /^(\w+:\/\/)?\$(\w+|\{\w+\})(\$\w+|\$\{\w+\}|[\d:/@])*(\?
 const addressInCommand =
   /\b(postgres(ql)?|mysql2?|mariadb|mongodb|rediss?|amqps?)(\+\w+)?:\/\/([^\s/]*@)?[\w[][^\s/@]*(\/|\s|$)/;
 
+/** For a secret, whose value is unknown. */
+export const isAddressName = (name: string): boolean => addressName.test(name);
+
 function isAddress(name: string, value: string, isImage: boolean): boolean {
   if (harmlessVariables.some((one) => one.test(`${name}=${value}`))) return false;
   if (isImage && fileInImage.test(value)) return false;
-  return addressName.test(name) || addressValues.some((one) => one.test(value));
+  return isAddressName(name) || addressValues.some((one) => one.test(value));
 }
 
 function addressVariables({ env, expand = {} }: NonNullable<Manifest['web']>, isImage: boolean): string[] {

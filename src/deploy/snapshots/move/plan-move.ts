@@ -335,7 +335,6 @@ function notesOf({ definition, release: { settings }, source, target }: CopiedPa
   const { name, domains, hosts, snapshots, stopped } = definition;
   const [from, to] = [source.node.nodeId, target.node.nodeId];
   const isServing = hasWeb(settings) && !stopped;
-  const hasNewLibc = source.survey.data.postgres && source.node.platform?.libc !== target.node.platform?.libc;
   const { takenPorts = [] } = target.facts;
   const written = writtenDirectories(source.facts).map((dir) => visible(dir));
   return [
@@ -353,8 +352,6 @@ function notesOf({ definition, release: { settings }, source, target }: CopiedPa
       `any files that ${name} has written in ${namesText(written)} are not copied. To keep them, first deploy with their directory in \`data\` instead of \`writable\``,
     snapshots?.repository.startsWith('/') &&
       `the snapshots of ${name} are in ${snapshots.repository} on ${from}, which is not copied. Afterwards, run \`claudecluster snapshots setup ${name}\` to create a repository on ${to}`,
-    hasNewLibc &&
-      `${to} has a newer libc. If \`claudecluster services\` then reports a changed collation, run \`claudecluster database reindex ${name}\``,
     !hosts.byData && `if the manifest of ${name} has \`hosts\`, set ${hostsLine([to])} before its next deployment`,
     ...source.survey.notes,
   ].flatMap((note) => note || []);

@@ -15,14 +15,16 @@ import { snapshotsOf } from '../take.ts';
 import { listOnHost, runTask } from '../tasks.ts';
 import { type Cluster, chooseHost, chooseSnapshot, findPassedOver } from './choose.ts';
 import { additionsOf, type RestoreInput, restoredEngines } from './input.ts';
+import { newestByCluster } from './other-clusters.ts';
 import { chooseRelease, planRestore, type ReleaseChoice } from './plan-restore.ts';
+import { requireLastState, requireStopped } from './rename.ts';
 import { onlineNode, type RestoreDeps, readOrderFor } from './restorer.ts';
 import { copyAgain, findLacking, lackingText, unlistedSaves } from './stale-copy.ts';
 
 type Request = RestoreChoice & { service: string };
 
 export type Described = TaskResults['describe'] &
-  Pick<RestoreInput, 'service' | 'copyOf' | 'node' | 'snapshot' | 'passedOver' | 'lacking'>;
+  Pick<RestoreInput, 'service' | 'copyOf' | 'node' | 'snapshot' | 'passedOver' | 'lacking' | 'known'>;
 
 export interface Gathered {
   plan: RestorePlan;
@@ -67,6 +69,9 @@ export async function gatherPlan(
   await onlineNode(deps, node.nodeId);
   const involved = participants(members, node.nodeId);
   if (request.noStart) throwFirst(refuseOutdated(involved, laterNeeds[7], '--no-start'));
+  if (request.isRename) throwFirst(refuseOutdated(involved, laterNeeds[9], '--rename'));
+  const renamed = await findRenamed(deps, request);
+  if (renamed) requireStopped(renamed, members);
   const flag = copyOf ? '--copy-of' : request.skipFailed && '--skip-failed';
   throwFirst(flag ? refuseOutdated(involved, protocol6Needs, flag) : refuseOutdated(involved));
 
@@ -76,6 +81,11 @@ export async function gatherPlan(
     known.node.nodeId === node.nodeId &&
     known.snapshot.id === request.snapshot;
   const described = isKnown ? known : await describe(deps, { ...cluster, node, epoch }, access, request);
+  // The plan of a dry run has an earlier snapshot. The restore itself always names its own.
+  if (request.isRename && copyOf && request.snapshot !== undefined) {
+    const record = (await deps.snapshots()).get(`${copyOf}/${described.snapshot.nodeId}`);
+    requireLastState(copyOf, described.snapshot, renamed, record);
+  }
   const { revision = '', generation = 0 } = definition?.secrets ?? {};
   const { staged, secrets: onHost } = await deps.agents(node).call(service, 'report', {});
   const input: RestoreInput = {
@@ -83,6 +93,7 @@ export async function gatherPlan(
     ...cluster,
     node,
     isNamed: request.snapshot !== undefined,
+    isRename: request.isRename === true,
     noStart: request.noStart === true,
     isFromFile: request.access !== undefined,
     tombstone: definition === null ? stored.definition : null,
@@ -113,6 +124,13 @@ export async function gatherPlan(
     ...(choice.packages.length > 0 && { packages: choice.packages }),
   });
   return { plan: planRestore(input, choice, facts), input, choice, staged, access };
+}
+
+/** Returns the service that a rename replaces, if this cluster has it. */
+async function findRenamed(deps: RestoreDeps, { copyOf, isRename }: Request): Promise<Definition | null> {
+  if (!isRename) return null;
+  if (copyOf === undefined) throw new ClusterError('usage', '--rename needs --copy-of with the old name');
+  return unlessRemoved((await readDefinition(deps.store, copyOf)).definition);
 }
 
 /** Returns the repository, and the host that reads it. */
@@ -168,5 +186,14 @@ async function describe(
     const { at, keep } = (await read(newest).catch(() => found)).contents.settings;
     found.contents = { ...found.contents, settings: { ...found.contents.settings, at, keep } };
   }
-  return { ...found, service, copyOf, node: host.node, snapshot, passedOver, lacking };
+  return {
+    ...found,
+    service,
+    copyOf,
+    node: host.node,
+    snapshot,
+    passedOver,
+    lacking,
+    known: newestByCluster(snapshots),
+  };
 }

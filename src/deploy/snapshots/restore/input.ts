@@ -2,6 +2,7 @@
 import { withoutImageRoot } from '../../../ports/images.ts';
 import type { NodeInfo } from '../../../ports/membership.ts';
 import type { SnapshotContents, SnapshotInfo, TaskResults } from '../../../ports/snapshots.ts';
+import { isAddressName } from '../../../project/manifest/inherited-addresses.ts';
 import { dumpedEngines, type Engine, restoredDumps, urlVariablesOf } from '../../../services/databases.ts';
 import { currentEngines, type Definition } from '../../model/definition.ts';
 import type { Cluster, PassedOver } from './choose.ts';
@@ -17,6 +18,10 @@ export type RestoreInput = Cluster &
     lacking: SnapshotInfo | undefined;
     /** The service that wrote the snapshot, if it is another one. */
     copyOf: string | undefined;
+    /** That service has stopped for good, so this one gets its Redis and its addresses too. */
+    isRename: boolean;
+    /** The time of each cluster's newest snapshot. */
+    known: Record<string, string>;
     noStart: boolean;
     /** The keys come from a restore file. */
     isFromFile: boolean;
@@ -34,8 +39,8 @@ export type RestoreInput = Cluster &
 export const excludedOf = ({ release }: SnapshotContents): string[] =>
   release?.spec.snapshots?.exclude?.map(withoutImageRoot) ?? [];
 
-export const restoredEngines = ({ contents, copyOf }: RestoreInput): Engine[] =>
-  dumpedEngines(restoredDumps(contents.dumps, copyOf));
+export const restoredEngines = ({ contents, copyOf, isRename }: RestoreInput): Engine[] =>
+  dumpedEngines(restoredDumps(contents.dumps, { of: copyOf, isRename }));
 
 interface Additions {
   /** Names from the snapshot's secrets, and from its environment file. */
@@ -48,16 +53,22 @@ interface Additions {
 }
 
 export function additionsOf(input: RestoreInput): Additions {
-  const { definition, contents, copyOf, isFromFile } = input;
+  const { definition, contents, copyOf, isRename, isFromFile } = input;
   const { secrets, variables } = contents;
-  if (definition?.current == null) return { secrets, variables, withheld: [], setsUp: copyOf === undefined };
-  if (copyOf !== undefined || !isFromFile) return { secrets: [], variables: [], withheld: [], setsUp: false };
+  const isCopy = copyOf !== undefined && !isRename;
+  if (definition?.current == null) {
+    const withheld = isCopy ? [...new Set([...secrets, ...variables])].filter(isAddressName) : [];
+    const isGiven = (name: string): boolean => !withheld.includes(name);
+    const setsUp = copyOf === undefined;
+    return { secrets: secrets.filter(isGiven), variables: variables.filter(isGiven), withheld, setsUp };
+  }
+  if (isCopy || !(isFromFile || isRename)) return { secrets: [], variables: [], withheld: [], setsUp: false };
   const urls = urlVariablesOf(currentEngines(definition));
   const isMissing = (name: string): boolean => !input.secrets.includes(name) && !urls.includes(name);
   return {
     secrets: input.hasUnconfirmedSecrets ? [] : secrets.filter(isMissing),
     variables: variables.filter(isMissing),
     withheld: urls.filter((name) => secrets.includes(name) || variables.includes(name)),
-    setsUp: (definition.snapshots ?? definition.snapshotsOff) === undefined,
+    setsUp: !isRename && (definition.snapshots ?? definition.snapshotsOff) === undefined,
   };
 }

@@ -40,8 +40,8 @@ function dataNotes({ service, definition, tombstone, contents, node, members, pa
   ];
 }
 
-function redisNote({ service, copyOf, contents, definition }: RestoreInput): string | undefined {
-  if (contents.dumps.redis === undefined) return undefined;
+function redisNote({ service, copyOf, isRename, contents, definition }: RestoreInput): string | undefined {
+  if (contents.dumps.redis === undefined || isRename) return undefined;
   if (copyOf === undefined)
     return 'Redis returns to the snapshot too: jobs that were queued then may run again, and later ones are dropped';
   const own = recordedEngines(definition).includes(redis) ? `. The Redis of ${service} starts empty` : '';
@@ -62,17 +62,15 @@ function stopNotes(input: RestoreInput): string[] {
   return others.length > 0 ? [`${input.service} also stops on ${nameSome(others)}, where it keeps its data`] : [];
 }
 
-export function startNotes({ service, definition, copyOf, noStart }: RestoreInput, hasRelease: boolean): string[] {
+export function startNotes({ service, definition, noStart }: RestoreInput, hasRelease: boolean): string[] {
   if (!hasRelease) {
     const advice = `\`run\` needs a release, and a deployment starts it on this data. To change the data first, deploy ${service} before you restore with --no-start`;
     return noStart ? [advice] : [];
   }
   if (noStart) return [`with --no-start, no process, worker or schedule runs. Afterwards, ${startAdvice(service)}`];
-  return [
-    definition?.stopped && `${service} is stopped now, and the restore starts it, unless you pass --no-start`,
-    copyOf &&
-      `${service} starts on the data of ${copyOf}, so its workers and schedules may contact real customers. To clean the copy first, pass --no-start`,
-  ].flatMap((note) => note || []);
+  return definition?.stopped
+    ? [`${service} is stopped now, and the restore starts it, unless you pass --no-start`]
+    : [];
 }
 
 function additionNotes(input: RestoreInput): Notes {
@@ -94,13 +92,17 @@ function additionNotes(input: RestoreInput): Notes {
   ];
 }
 
-function copyNotes({ service, copyOf, definition, others, contents, node, isFromFile }: RestoreInput): Notes {
+function copyNotes(input: RestoreInput): Notes {
+  const { service, copyOf, isRename, definition, others, contents, node, isFromFile } = input;
+  const { withheld } = additionsOf(input);
   const other = isFromFile ? undefined : others.find(({ name }) => name === copyOf);
   const current = findRelease(definition, definition?.current);
   const external = engines.filter(({ urlVariable }) =>
     [...contents.secrets, ...contents.variables].includes(urlVariable),
   );
   return [
+    withheld.length > 0 &&
+      `${service} does not get ${withheld.join(', ')}, because it must not use the servers of ${copyOf}`,
     other?.stopped === false && `${copyOf} keeps running, and its writes after this snapshot are not copied`,
     other && !isEntitled(other, node) && `${node.nodeId} reads the repository of ${copyOf}, and so learns its keys`,
     current?.settings.jobs?.includes('releaseCommand') &&
@@ -110,8 +112,7 @@ function copyNotes({ service, copyOf, definition, others, contents, node, isFrom
       !current.settings.database &&
       `${service} has no \`database\`. If it sets its own ${postgres.urlVariable}, it does not use the copied database`,
     ...external.map(
-      ({ noun, urlVariable }) =>
-        `the ${noun} at the ${urlVariable} of ${copyOf} is not copied${current ? '' : `. ${service} uses that same ${noun} until you change the secret`}`,
+      ({ noun, urlVariable }) => !isRename && `the ${noun} at the ${urlVariable} of ${copyOf} is not copied`,
     ),
   ];
 }

@@ -3,6 +3,7 @@ import { deployCommand } from '../../../base/service-names.ts';
 import { enginesOf } from '../../../services/databases.ts';
 import type { Definition } from '../../model/definition.ts';
 import { databasesOn } from '../../model/definition.ts';
+import { afterRestoring } from './other-clusters.ts';
 import { type Aside, hasReplacedData, type Restore, type Restores, startAdvice, undoCommand } from './state.ts';
 
 export type Restoring = Definition & { restore: Restores };
@@ -44,8 +45,8 @@ export function advance(definition: Restoring, outcome: Outcome, task: string): 
   const mayHaveSwapped = latest.phase === 'swapping' && next.phase !== 'swapping' && !hasOldData(next);
   const asides = asidesAfter(definition.restore, next, mayHaveSwapped);
   if (!['fetching', 'stopping', 'swapping'].includes(next.phase)) next.source = undefined;
-  const unstarted = mayHaveSwapped && { unstarted: unstartedAfter(next) };
-  const after = { ...definition, restore: { ...definition.restore, latest: next, asides, ...unstarted } };
+  const ofData = mayHaveSwapped && { unstarted: unstartedAfter(next), ...copiedAfter(definition.restore, next) };
+  const after = { ...definition, restore: { ...definition.restore, latest: next, asides, ...ofData } };
   return mayHaveSwapped ? withSettings(after, latest) : after;
 }
 
@@ -55,6 +56,12 @@ function unstartedAfter({ copyOf, release, noStart, phase, nodeId }: Restore): R
     release: copyOf ? null : release,
     ...(noStart && phase === 'restored' && release !== null && { awaitsStart: { nodeId, release } }),
   };
+}
+
+/** After an unconfirmed swap, the service may have either data. */
+function copiedAfter(before: Restores, next: Restore): Pick<Restores, 'copied' | 'hasHadCopy'> {
+  const copied = next.copied ?? (next.phase === 'unhealthy' ? before.copied : undefined);
+  return { copied, ...(copied && { hasHadCopy: true }) };
 }
 
 const hasOldData = ({ phase, isReverting }: Restore): boolean =>
@@ -114,7 +121,7 @@ function afterFailure(
   return { phase: 'unhealthy', why, next: canUndo ? `swap back with ${swapBack}, or ${fix}` : fix };
 }
 
-function asidesAfter({ latest, asides }: Restores, next: Restore, mayHaveSwapped: boolean): Aside[] {
+function asidesAfter({ latest, asides, copied }: Restores, next: Restore, mayHaveSwapped: boolean): Aside[] {
   const { aside: id, nodeId, snapshot, releaseBefore: release, to, excluded } = latest;
   if (mayHaveSwapped) {
     const [path, isConfirmed] = [next.replaced, next.phase !== 'unhealthy'];
@@ -123,7 +130,7 @@ function asidesAfter({ latest, asides }: Restores, next: Restore, mayHaveSwapped
     if (before && to === 'replaced' && !isConfirmed)
       return [...others, { ...before, undo: before.undo ?? { snapshot, release: latest.release } }];
     const canUndo = to === 'restored' && ((path ?? release) !== null || !isConfirmed);
-    const held = { id: latest.id, at: latest.startedAt, release, excluded };
+    const held = { id: latest.id, at: latest.startedAt, release, excluded, copied };
     return [...others, { id, nodeId, path, held, ...(canUndo && { undo: { snapshot, release } }) }];
   }
   if (!isAbandoned(latest, next)) return asides;
@@ -147,7 +154,9 @@ function withSettings(before: Restoring, { source, nodeId, startedAt, copyOf, sn
   const isOlder = snapshot.at < (before.restore.dataFrom ?? '');
   const restore: Restores = { ...before.restore, ...(!isOlder && { dataFrom: snapshot.at }) };
   const policy = settings ?? source.setsUp;
+  if (restore.otherClusters) restore.otherClusters = afterRestoring(restore.otherClusters, snapshot);
   if (policy === undefined) return { ...definition, restore };
+  restore.otherClusters = { since: startedAt, known: source.known ?? {} };
   if (settings) delete restore.resumedAt;
   const { snapshotsOff, formerSnapshots, ...rest } = definition;
   const { at, keep } = [snapshotsOff, formerSnapshots].find((one) => one?.repository === access.repository) ?? policy;

@@ -19,6 +19,7 @@ import { asKnownRelease, type Definition, findRelease, type KnownRelease } from 
 import { hasWeb, selects } from '../../model/processes.ts';
 import type { RestorePlan } from '../api.ts';
 import { type Cluster, candidatesOf, snapshotText } from './choose.ts';
+import { copiedBy } from './copied-data.ts';
 import { additionsOf, excludedOf, type RestoreInput, restoredEngines } from './input.ts';
 import { restorePlanNotes, startNotes } from './notes.ts';
 import { refuseStaleCopy } from './stale-copy.ts';
@@ -129,6 +130,8 @@ export function planRestore(input: RestoreInput, choice: ReleaseChoice, facts: H
     ...names,
     domains: publicNames(names.domains),
     ...(copyOf && { copyOf }),
+    ...(input.isRename && { isRename: true }),
+    ...(copiedBy(input) && { workersWait: true }),
     ...(input.noStart && { noStart: true }),
     coverage: coverageOfSnapshot(contents),
     secrets: additionsOf(input).secrets,

@@ -111,7 +111,7 @@ export async function readOrderFor(
 /** Returns null if it has begun a deployment. */
 async function attemptPhase(deps: RestoreDeps, definition: Restoring, watch: Watch, signal: AbortSignal) {
   const { name: service, restore } = definition;
-  const { phase, nodeId, generation, task: id, aside, source, snapshot, release, copyOf } = restore.latest;
+  const { phase, nodeId, generation, task: id, aside, source, snapshot, release, copyOf, isRename } = restore.latest;
   const { epoch } = watch;
   // The restore may have ended long ago, and the service may have newer data.
   if (generation !== generationOfEpoch(epoch)) return { kind: 'recovered' } satisfies Outcome;
@@ -140,7 +140,7 @@ async function attemptPhase(deps: RestoreDeps, definition: Restoring, watch: Wat
       // An undo has nothing to fetch. A swap to the data that the service has shows that the other still exists.
       await swap('restored', !restore.asides.find((one) => one.id === aside)?.undo);
     } else {
-      const { access, withRelease, settings, adds, skipFailed } = source;
+      const { access, withRelease, settings, withheld, adds, skipFailed } = source;
       const fetch: SnapshotOrder & { does: 'fetch' } = {
         ...(await readOrderFor(deps, place, access.keys, copyOf)),
         does: 'fetch',
@@ -148,11 +148,14 @@ async function attemptPhase(deps: RestoreDeps, definition: Restoring, watch: Wat
         release: withRelease,
         secrets: (settings ?? adds) !== undefined,
         ...(adds && { without: adds.without }),
+        ...(withheld && { without: withheld.variables }),
         ...(skipFailed && { skipFailed }),
+        ...(isRename && { isRename }),
       };
       const fetched = await runTask(deps, place, id, fetch, { onProgress, signal });
       notes.push(...fetched.notes);
-      if (settings) notes.push(...(await takeOver(deps, definition, epoch, { ...fetched, settings })));
+      const secrets = fetched.secrets.filter(({ name }) => !withheld?.secrets.includes(name));
+      if (settings) notes.push(...(await takeOver(deps, definition, epoch, { ...fetched, secrets, settings })));
       const { releaseDamage } = fetched;
       if (settings && releaseDamage) return { kind: 'done', notes, releaseDamage } satisfies Outcome;
       const next = `deploy ${snapshot.version} again and repeat the restore, or choose another snapshot`;

@@ -11,11 +11,12 @@ import {
   type SnapshotTask,
 } from '../../../ports/snapshots.ts';
 import type { ServiceRelease } from '../../../services/messages.ts';
-import { readDefinition } from '../../model/definition.ts';
+import { definitionOp, readDefinition } from '../../model/definition.ts';
 import { readSecrets } from '../../secrets/sets.ts';
+import { serviceConditions } from '../../views/conditions.ts';
 import type { RestoreView } from '../api.ts';
 import { chooseSnapshot } from './choose.ts';
-import { pruningScope } from './state.ts';
+import { pruningScope, workersWait } from './state.ts';
 
 const info = (digit: string, cluster = 'old', nodeId = 'gone'): SnapshotInfo => ({
   id: digit.repeat(64),
@@ -83,8 +84,9 @@ async function setUp({
   const orders: SnapshotTask[] = [];
   const perform = (id: string, task: SnapshotTask): object => {
     orders.push(task);
+    if (task.does === 'open') return { created: true };
     if (task.does === 'list') return { snapshots };
-    if (task.does === 'save') return { snapshot: info('f'), notes: [] };
+    if (task.does === 'save') return { snapshot: info('f', '', 'h2'), notes: [] };
     if (task.does === 'describe') return { contents, neededBytes: 10, spareBytes: disk.spareBytes };
     if (task.does === 'fetch') {
       disk.asides.set(id, { data: 'saved', has: 'replaced' });
@@ -449,7 +451,7 @@ describe("a copy of another service's data", () => {
     expect(notes.join()).toMatch(/has no files in `data`.*does not use the copied database/);
   });
 
-  it('binds a new service to the host of its database, and holds no worker back', async () => {
+  it('binds a new service to the host of its database', async () => {
     const rig = await setUp({ spec });
     const { world, h2 } = rig;
     rig.contents.dumps.postgres = { major: 15, bytes: 1 };
@@ -459,8 +461,21 @@ describe("a copy of another service's data", () => {
     expect([secrets, domains, snapshots]).toEqual([expect.anything(), undefined, undefined]);
     const { refusals } = await world.plan(world.upload('2', { ...spec, ...on('h3') }));
     expect(refusals[0]?.seen).toContain('away from its database on h2');
-    await world.deploy('2', { ...spec, processes: { mail: processSpec() } });
-    expect([world.runs(), h2.node('h2').services?.shop?.processes?.length]).toEqual(['absent 2 absent', 2]);
+    await world.deploy('2', spec);
+    expect(world.runs()).toBe('absent 2 absent');
+  });
+
+  it("gives a new service the other one's secrets, but none with an address", async () => {
+    const rig = await setUp({ spec });
+    Object.assign(rig.contents, { secrets: ['DATABASE_URL', 'KEY'], variables: ['SMTP_HOST', 'TZ'] });
+    await copy(rig);
+    const { secrets } = await readSecrets(
+      rig.world.memory.store,
+      'shop',
+      (await rig.definition())?.secrets?.revision ?? '',
+    );
+    expect(secrets.map(({ name }) => name)).toEqual(['KEY']);
+    expect(rig.orders.find(({ does }) => does === 'fetch')).toMatchObject({ without: ['SMTP_HOST'] });
   });
 
   it.each([
@@ -470,6 +485,258 @@ describe("a copy of another service's data", () => {
     const rig = await setUp();
     rig.world.host(nodeId).info = older;
     await expect(copy(rig)).rejects.toThrow(`on ${nodeId} is too old for --copy-of`);
+  });
+});
+
+type Rig = Awaited<ReturnType<typeof setUp>>;
+const withWork: Partial<ServiceSpec> = {
+  v: 2,
+  processes: { mail: processSpec() },
+  schedule: { bill: { at: '* * * * *', run: ['job'], timeoutMs: 1_000 } },
+};
+const resume = ({ world }: Rig, more: object = {}) => world.control.snapshots({ ...shop, action: 'resume', ...more });
+const restoreWith = async ({ world, choice, until }: Rig, more: object) => {
+  await world.control.snapshots({ ...choice, action: 'restore', snapshot: 'a', id: newId(), ...more });
+  return until();
+};
+
+/** Returns the processes of h2 after a minute, and 'bill' if that schedule has started meanwhile. */
+async function workOf({ world, h2 }: Rig): Promise<string> {
+  for (const run of h2.runs.values()) run.state = 'succeeded';
+  const before = h2.runs.size;
+  await world.clock.pass(61_000);
+  const processes = h2.node('h2').services?.shop?.processes?.map(({ name }) => name) ?? [];
+  return [...processes, ...(h2.runs.size > before ? ['bill'] : [])].join(' ');
+}
+
+describe("the workers and schedules on another service's data", () => {
+  const hosts = { ...on('h2'), ...withWork };
+  const copied = async (more: object = {}): Promise<Rig> => {
+    const rig = await setUp({ runs: '2', hosts });
+    expect((await restoreWith(rig, { copyOf: 'live', ...more })).phase).toBe('restored');
+    return rig;
+  };
+
+  it('wait for `resume`, across a deployment, a stop, a start and a change of leader', async () => {
+    const rig = await copied();
+    const { world } = rig;
+    expect(await workOf(rig)).toBe('web');
+    expect((await world.control.show('shop')).restore?.waitsAsCopyOf).toBe('live');
+    expect((await world.plan(world.upload('2', hosts))).notes.join()).not.toContain('resume');
+    expect((await world.plan(world.upload('3', hosts))).notes.join()).toContain('snapshots resume shop');
+    await world.deploy('3', hosts);
+    await world.run({ action: 'stop' });
+    await world.run({ action: 'start' });
+    world.elect('h3', 2);
+    expect(await workOf(rig)).toBe('web');
+    expect(await resume(rig)).toEqual({ resumed: ['workers', 'schedules'] });
+    expect(await workOf(rig)).toBe('web mail bill');
+    expect(await resume(rig)).toEqual({ resumed: [] });
+    await restoreWith(rig, { copyOf: 'live' });
+    expect(await workOf(rig)).toBe('web');
+  });
+
+  it('wait after the first deployment of a new copy', async () => {
+    const rig = await setUp();
+    await restoreWith(rig, { copyOf: 'live' });
+    await rig.world.deploy('2', hosts);
+    expect(await workOf(rig)).toBe('web');
+  });
+
+  it('start with the `start` after --no-start', async () => {
+    const rig = await copied({ noStart: true });
+    await rig.world.run({ action: 'start' });
+    expect(await workOf(rig)).toBe('web mail bill');
+  });
+
+  it('do not start with a deployment after --no-start, which a pipeline may make at any time', async () => {
+    const rig = await copied({ noStart: true });
+    await rig.world.deploy('3', hosts);
+    expect(await workOf(rig)).toBe('web');
+  });
+
+  it('run again on the own data after an undo, and wait again on the copy', async () => {
+    const rig = await copied();
+    const { id: data } = await rig.undo();
+    expect(await workOf(rig)).toBe('web mail bill');
+    await rig.world.control.snapshots({ ...shop, action: 'undo', id: newId(), data });
+    await rig.until();
+    expect(await workOf(rig)).toBe('web');
+  });
+
+  it('keep running after a copy that has failed', async () => {
+    const rig = await setUp({ runs: '2', hosts });
+    rig.faults.swap = [failed];
+    expect((await restoreWith(rig, { copyOf: 'live' })).phase).toBe('failed');
+    expect(await workOf(rig)).toBe('web mail bill');
+  });
+
+  it.each([
+    ['2026-01-02T00:00:00.000Z', true],
+    ['2025-12-31T00:00:00.000Z', false],
+  ])("after the restore of the service's own snapshot of %s, wait: %s", async (at, waits) => {
+    const rig = await copied();
+    rig.snapshots.push({ ...info('b'), at });
+    await restoreWith(rig, { snapshot: 'b' });
+    expect(workersWait(await rig.definition())).toBe(waits);
+  });
+
+  it.each([
+    [true, 'web'],
+    [false, 'web mail bill'],
+  ])('after a removal with keepData %s, a new deployment runs %s', async (keepData, work) => {
+    const rig = await copied();
+    await rig.world.run({ action: 'remove', options: { keepData } });
+    await rig.world.clock.pass(30_000);
+    await rig.world.deploy('3', hosts);
+    expect(await workOf(rig)).toBe(work);
+  });
+
+  it('are not mentioned for a service without any', async () => {
+    const rig = await setUp({ runs: '2' });
+    await restoreWith(rig, { copyOf: 'live' });
+    expect(JSON.stringify(await rig.world.control.show('shop'))).not.toMatch(/resume shop|waitsAsCopyOf/);
+  });
+});
+
+describe('a rename', () => {
+  const live = { service: 'live', by: 'ann' };
+  const rename = { copyOf: 'live', isRename: true } as const;
+  /** The service `live` runs on h2, and its saves give the snapshot f. */
+  const withSource = async (before: { runs?: string } = {}) => {
+    const rig = await setUp(before);
+    const { world, choice, contents, snapshots } = rig;
+    await world.deploy('1', { name: 'live', ...on('h2') });
+    await world.control.snapshots({ ...live, action: 'setup', access: choice.access });
+    Object.assign(contents, { secrets: ['SMTP_HOST'], dumps: { sqlite: [], redis: { bytes: 1 } } });
+    const save = async (): Promise<void> => {
+      const task = { ...live, id: newId(), nodeId: 'h2' };
+      await world.control.snapshots({ ...task, action: 'save' });
+      await world.control.snapshots({ ...task, action: 'task' });
+      snapshots.splice(0, 1, info('f', '', 'h2'));
+    };
+    const stop = () => world.run({ service: 'live', action: 'stop' });
+    return { ...rig, save, stop, rename: () => restoreWith(rig, { ...rename, snapshot: 'f' }) };
+  };
+
+  it('needs a stopped source, and a snapshot from after its stop', async () => {
+    const rig = await withSource();
+    await rig.save();
+    await expect(rig.rename()).rejects.toMatchObject({ detail: { next: 'run `claudecluster stop live` first' } });
+    await rig.stop();
+    await expect(rig.rename()).rejects.toThrow('may lack the last writes of live');
+    expect(await rig.definition()).toBeNull();
+  });
+
+  it.each([{}, { runs: '2' }])('brings Redis and all secrets to %j, and nothing waits', async (before) => {
+    const rig = await withSource(before);
+    await rig.stop();
+    await rig.save();
+    expect((await rig.rename()).phase).toBe('restored');
+    expect(rig.orders.find(({ does }) => does === 'fetch')).toMatchObject({ of: 'live', isRename: true });
+    const { secrets } = await readSecrets(
+      rig.world.memory.store,
+      'shop',
+      (await rig.definition())?.secrets?.revision ?? '',
+    );
+    expect([secrets.map(({ name }) => name), (await rig.definition())?.snapshots]).toEqual([['SMTP_HOST'], undefined]);
+    await rig.world.deploy('3', { ...on('h2'), ...withWork });
+    expect(await workOf(rig)).toBe('web mail bill');
+  });
+
+  it('takes only the snapshot of its removal from a service that this cluster lacks', async () => {
+    const rig = await setUp();
+    await expect(restoreWith(rig, rename)).rejects.toThrow('live may have run after snapshot aaaaaaaa');
+    rig.snapshots[0] = { ...info('a'), final: true };
+    expect((await restoreWith(rig, rename)).phase).toBe('restored');
+  });
+
+  it("is refused while the host's package would drop Redis in silence", async () => {
+    const rig = await setUp();
+    rig.h2.info = { lastContract: 7 };
+    await expect(restoreWith(rig, rename)).rejects.toThrow('on h2 is too old for --rename');
+  });
+});
+
+describe('the old server of a restored service', () => {
+  const later = (digit: string, day: number, cluster = 'old'): SnapshotInfo => ({
+    ...info(digit, cluster),
+    at: `2026-01-0${day}T00:00:00.000Z`,
+  });
+  const restored = async (): Promise<Rig> => {
+    const rig = await setUp({ spec: withWork });
+    await rig.restore();
+    return rig;
+  };
+  const conditions = async ({ world }: Rig): Promise<string[]> =>
+    serviceConditions(await world.control.show('shop')).map(({ code }) => code);
+
+  it('stops `resume` if it has saved since, until the user overrules that', async () => {
+    const rig = await restored();
+    rig.snapshots.unshift(later('b', 2));
+    await expect(resume(rig)).rejects.toMatchObject({
+      code: 'refused',
+      detail: { seen: expect.stringContaining('bbbbbbbb'), next: expect.stringContaining('resume shop --accept-loss') },
+    });
+    expect([await workOf(rig), await conditions(rig)]).toEqual(['web', []]);
+    expect(await resume(rig, { acceptLoss: true })).toEqual({ resumed: ['workers', 'schedules', 'pruning'] });
+    expect([await workOf(rig), await conditions(rig)]).toEqual(['web mail bill', []]);
+  });
+
+  it('is noticed although its clock is behind', async () => {
+    const rig = await setUp();
+    rig.snapshots[0] = { ...info('a'), at: '2020-01-01T00:00:00.000Z' };
+    await rig.restore();
+    rig.snapshots.unshift({ ...info('b'), at: '2020-01-02T00:00:00.000Z' });
+    await expect(resume(rig)).rejects.toThrow('another cluster has saved shop');
+  });
+
+  it("does not stop `resume` with a snapshot from before the restore, nor does this cluster's own", async () => {
+    const rig = await setUp();
+    rig.snapshots.unshift(later('b', 2));
+    await rig.restore();
+    rig.snapshots.unshift(later('c', 3, ''));
+    expect((await resume(rig)).resumed).toEqual(['pruning']);
+  });
+
+  it('does not stop `resume` once its newest snapshot is restored', async () => {
+    const rig = await restored();
+    rig.snapshots.unshift(later('c', 3), later('b', 2));
+    await restoreWith(rig, { snapshot: 'b' });
+    await expect(resume(rig)).rejects.toThrow('another cluster has saved shop');
+    await restoreWith(rig, { snapshot: 'c' });
+    expect((await resume(rig)).resumed).toContain('workers');
+  });
+
+  it('stops the `resume` of a restore that 0.9.0 has recorded', async () => {
+    const rig = await restored();
+    const { restore: { otherClusters: _, ...restore } = expect.unreachable(), ...rest } =
+      (await rig.definition()) ?? expect.unreachable();
+    await rig.world.memory.store.txn([], [definitionOp({ ...rest, restore })]);
+    rig.snapshots.unshift(later('b', 2));
+    await expect(resume(rig)).rejects.toThrow('another cluster has saved shop');
+  });
+
+  it('may be alive while the repository cannot be read', async () => {
+    const rig = await restored();
+    rig.faults.list = [failed, failed];
+    await expect(resume(rig)).rejects.toThrow('cannot check whether another cluster still saves shop');
+    expect((await resume(rig, { acceptLoss: true })).resumed).toContain('workers');
+  });
+
+  it('raises a condition with a save after `resume`, until the user accepts it', async () => {
+    const rig = await restored();
+    await resume(rig);
+    rig.snapshots.unshift(later('b', 2));
+    rig.world.elect('h3', 2);
+    expect([await workOf(rig), await conditions(rig)]).toEqual(['web mail bill', ['snapshot.other-cluster']]);
+    await expect(resume(rig)).rejects.toThrow('another cluster has saved shop');
+    await resume(rig, { acceptLoss: true });
+    await workOf(rig);
+    expect(await conditions(rig)).toEqual([]);
+    rig.snapshots.unshift(later('c', 3));
+    await rig.world.control.snapshots({ ...shop, action: 'list' });
+    expect(await conditions(rig)).toEqual(['snapshot.other-cluster']);
   });
 });
 
@@ -541,7 +808,6 @@ describe('a restore on a new cluster', () => {
 });
 
 describe('a restore with --no-start', () => {
-  type Rig = Awaited<ReturnType<typeof setUp>>;
   const begin = ({ world, choice }: Rig, more: object = {}) =>
     world.control.snapshots({ ...choice, action: 'restore', snapshot: 'a', id: newId(), noStart: true, ...more });
   const restore = (rig: Rig) => begin(rig).then(() => rig.until());
@@ -594,12 +860,6 @@ describe('a restore with --no-start', () => {
     expect((await rig.world.plan({ action: 'rollback', release: '1' })).refusals[0]?.seen).toContain('--no-start');
     await start(rig);
     expect(rig.starts).toEqual(['1 on saved']);
-  });
-
-  it('is named by the plan of a copy', async () => {
-    const { world, choice } = await setUp({ runs: '2' });
-    const { notes } = await world.control.snapshots({ ...choice, action: 'planRestore', copyOf: 'live' });
-    expect(notes.join()).toContain('pass --no-start');
   });
 
   it.each([

@@ -7,31 +7,24 @@
  * - phases.ts: the record after each outcome (pure)
  * - restorer.ts: carries the phases out, also those that a former leader began
  * - take-over.ts: secrets, certificates and settings from the snapshot
+ * - copied-data.ts, rename.ts: what another service's data may start; what a rename needs (pure)
+ * - resume.ts, other-clusters.ts: the end of the waits, and the signs that the old server is alive
  * - replaced.ts: the return to replaced data, and its deletion
  */
 
 import { refusedBy } from '../../../base/refusal.ts';
 import { generationOfEpoch } from '../../../cluster/complete-recovery.ts';
 import { asClusterError, ClusterError } from '../../../errors.ts';
-import { webProcess } from '../../../ports/services.ts';
 import { publicNames } from '../../../release/parts.ts';
 import { createStallLogger } from '../../../rollout/stalls.ts';
 import { postgres, redis } from '../../../services/databases.ts';
-import { amendDefinition } from '../../5-record/amend-definition.ts';
 import { ownEpoch } from '../../builds/builds.ts';
 import { namesOf } from '../../domains/rules.ts';
-import {
-  type Definition,
-  definitionOp,
-  findRelease,
-  newDefinition,
-  readDefinition,
-  unlessRemoved,
-} from '../../model/definition.ts';
-import { processesOf } from '../../model/processes.ts';
+import { type Definition, definitionOp, newDefinition, readDefinition, unlessRemoved } from '../../model/definition.ts';
 import type { RestoreView, SnapshotCalls, SnapshotRequest } from '../api.ts';
 import { discardCopies, listCopies } from '../move/copies.ts';
 import { throwFirst } from '../rules.ts';
+import { copiedBy } from './copied-data.ts';
 import { type Described, existing, type Gathered, gatherPlan } from './gather.ts';
 import { additionsOf, restoredEngines } from './input.ts';
 import { gatherLocalPlan, type LocalPlan } from './local-copy.ts';
@@ -39,16 +32,8 @@ import type { Restoring } from './phases.ts';
 import { refuseBusy } from './plan-restore.ts';
 import { discard, listReplaced, planUndo } from './replaced.ts';
 import { continueRestore, type RestoreDeps, recordOutcome, type Watch } from './restorer.ts';
-import {
-  awaitedStart,
-  awaitsResume,
-  isRestoring,
-  pruningWaits,
-  type Restore,
-  type Restores,
-  refuseDuringRestore,
-  type Source,
-} from './state.ts';
+import { createClusterWatch, resume } from './resume.ts';
+import { awaitedStart, isRestoring, type Restore, type Source } from './state.ts';
 
 type RestoreAction =
   'planRestore' | 'restore' | 'restoreStatus' | 'planUndo' | 'undo' | 'replacedData' | 'discard' | 'resume';
@@ -56,13 +41,14 @@ type RestoreAction =
 export interface LeaderRestores {
   /** They throw ClusterError. */
   calls: { [A in RestoreAction]: (request: SnapshotRequest<A>) => Promise<SnapshotCalls[A]['result']> };
-  /** Continues the running restores in the background. It reads nothing without one (P12). */
+  /** Continues the running restores in the background, and watches resumed services. It reads nothing without them (P12). */
   tend(definitions: Definition[], epoch: number, signal: AbortSignal): void;
 }
 
 export function createRestores(deps: RestoreDeps): LeaderRestores {
   const watches = new Map<string, Watch & { isBusy?: boolean }>();
   const stalls = createStallLogger(deps.logger, 'deployment');
+  const watchClusters = createClusterWatch(deps);
   /** Spares a confirmed restore two tasks. A snapshot never changes, and the fetch checks keys and space again. */
   let lastPlanned: Described | undefined;
   const statusOf = async (service: string): Promise<RestoreView | null> => {
@@ -84,6 +70,7 @@ export function createRestores(deps: RestoreDeps): LeaderRestores {
       notes,
       replacedData: listReplaced(definition),
       ...(copyOf && { copyOf }),
+      ...(latest.isRename && { isRename: true }),
       ...(noStart && { noStart }),
       ...(coverage && { coverage }),
       ...(latest.domains && { domains: publicNames(latest.domains) }),
@@ -120,9 +107,10 @@ export function createRestores(deps: RestoreDeps): LeaderRestores {
         const ofMoves = await discardCopies(deps, await existing(deps, request.service), request.only, epoch);
         return { paths: [...paths, ...ofMoves] };
       },
-      resume: async ({ service }) => resume(deps, service, await ownEpoch(deps)).finally(deps.wake),
+      resume: async (request) => resume(deps, request, await ownEpoch(deps)).finally(deps.wake),
     },
     tend(definitions, epoch, signal) {
+      watchClusters(definitions, epoch);
       const running = definitions.filter(isRestoring).map(({ name }) => name);
       for (const [name, { isBusy }] of watches) if (!isBusy && !running.includes(name)) watches.delete(name);
       for (const name of running) {
@@ -157,12 +145,14 @@ async function beginRestore(
     snapshot,
     release,
     excluded,
+    copied: copiedBy(input),
     phase: 'fetching',
     to: 'restored',
     aside: request.id,
     why: release === null ? choice.why : '',
     source: { ...sourceOf(gathered), ...(request.skipFailed && { skipFailed: true }) },
     ...(copyOf && { copyOf }),
+    ...(input.isRename && { isRename: true }),
     ...(coverage && { coverage }),
     ...(isNew && !copyOf && namesOf(input.contents.settings)),
   });
@@ -184,6 +174,8 @@ async function beginLocalRestore(
     to: 'restored',
     aside: request.id,
     why: release === null ? why : '',
+    // The files stay, and may be another service's.
+    copied: definition.restore?.copied,
     localSource: { skipFailed: request.skipFailed === true },
     ...(coverage && { coverage }),
   });
@@ -196,13 +188,21 @@ function sourceOf({ plan: { release, isNew, copyOf }, input, access, staged }: G
   const source = {
     access,
     withRelease,
+    known: input.known,
     hasDatabase: restored.includes(postgres),
     ...(restored.includes(redis) && { hasRedis: true }),
   };
-  // The minimum version belongs to the data, so a copy gets it too.
-  if (isNew)
-    return { ...source, settings: { ...settings, ...(copyOf && { domains: [], blocked: [], pausedSchedules: [] }) } };
   const { secrets, variables, withheld, setsUp } = additionsOf(input);
+  if (isNew && !copyOf) return { ...source, settings };
+  if (isNew) {
+    const pausedSchedules = input.isRename ? settings.pausedSchedules : [];
+    return {
+      ...source,
+      // The minimum version belongs to the data, so a copy gets it too.
+      settings: { ...settings, domains: [], blocked: [], pausedSchedules },
+      withheld: { secrets: withheld, variables: withheld.filter((name) => input.contents.variables.includes(name)) },
+    };
+  }
   return {
     ...source,
     ...(secrets.length + variables.length > 0 && { adds: { secrets, without: withheld } }),
@@ -223,6 +223,7 @@ async function beginUndo(deps: RestoreDeps, request: SnapshotRequest<'undo'>, ep
     snapshot: (aside.undo ?? (definition as Restoring).restore.latest).snapshot,
     release: plan.release?.buildHash ?? null,
     excluded: aside.held?.excluded,
+    copied: aside.held?.copied,
     aside: aside.id,
     why: plan.why,
     phase: aside.undo && (definition.stopped || definition.current === null) ? 'stopping' : 'fetching',
@@ -268,21 +269,4 @@ async function begin(
   if (!isAsPlanned || (await store.txn([await journalOf(service).fence(epoch), unchanged], [op])) === 0)
     throw new ClusterError('conflict', `${service} has just changed`, { next: 'run the command again' });
   logger.info({ service, restoreId: id, nodeId: parts.nodeId, epoch, by, to: parts.to }, 'restore has begun');
-}
-
-async function resume(deps: RestoreDeps, service: string, epoch: number): Promise<{ resumed: string[] }> {
-  const definition = await existing(deps, service);
-  throwFirst(refuseDuringRestore(definition));
-  if (!pruningWaits(definition)) return { resumed: [] };
-  const ended: Partial<Restores> = {
-    pruning: 'all',
-    ...(awaitsResume(definition) && { resumedAt: deps.clock.wallIso() }),
-  };
-  await amendDefinition(deps, service, epoch, ({ restore, ...stored }) =>
-    restore ? { definition: { ...stored, restore: { ...restore, ...ended } } } : null,
-  );
-  if (!awaitsResume(definition)) return { resumed: ['pruning'] };
-  const settings = findRelease(definition, awaitedStart(definition)?.release ?? definition.current)?.settings;
-  const hasWorkers = processesOf(settings).some(([name]) => name !== webProcess);
-  return { resumed: [...(hasWorkers ? ['workers'] : []), ...(settings?.schedule ? ['schedules'] : []), 'pruning'] };
 }

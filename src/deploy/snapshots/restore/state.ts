@@ -35,6 +35,8 @@ export interface Restore extends Omit<RestoreView, 'progress' | 'isUndo' | 'repl
   isReverting?: true;
   /** The paths that the snapshot lacks. */
   excluded?: string[] | undefined;
+  /** Workers and schedules wait on the data that it brings. */
+  copied?: CopiedData | undefined;
   /** Absent at the end and in an undo. */
   source?: Source | undefined;
   /** In its place, if `snapshot` is a local copy. */
@@ -49,9 +51,29 @@ export interface Source {
   skipFailed?: true;
   /** Only for a new service. */
   settings?: ServiceSettings;
+  /** The secrets and the variables of the environment file that such a service must not get. */
+  withheld?: { secrets: string[]; variables: string[] };
   /** For an existing one: the secrets that it gets, the variables that it must not get, and the settings of snapshots. */
   adds?: { secrets: string[]; without: string[] };
   setsUp?: Pick<ServiceSettings, 'at' | 'keep'>;
+  /** What the repository had when the restore was planned. Not from 0.9.0. */
+  known?: OtherClusters['known'];
+}
+
+/** The data of the service `of`, from its snapshot of that time, ISO 8601. No user has let workers start on it. */
+export interface CopiedData {
+  of: string;
+  at: string;
+}
+
+/** Tells the new snapshots of other clusters from those that the user has accepted. Times are ISO 8601. */
+export interface OtherClusters {
+  /** When the restore began, or the user last resumed the service. */
+  since: string;
+  /** The time of each cluster's newest snapshot at that moment, by the cluster's id. */
+  known: Record<string, string>;
+  /** A new one that the leader has found after the resume. */
+  saved?: SnapshotInfo;
 }
 
 /** A state directory that a restore has left on a host. `path` is null if it has no replaced data. */
@@ -62,7 +84,7 @@ export interface Aside {
   /** Present until its restore is undone. The host then knows on which side the replaced data is. */
   undo?: { snapshot: SnapshotInfo; release: string | null } | undefined;
   /** The data that it has now. `id` and `at` are those of the restore or undo that put it there. Not from 0.6.0. */
-  held?: { id: string; at: string; release: string | null; excluded?: string[] | undefined };
+  held?: { id: string; at: string; release: string | null } & Pick<Restore, 'excluded' | 'copied'>;
   /** Its deletion has begun. */
   isDiscarded?: true;
 }
@@ -89,6 +111,11 @@ export interface Restores {
   pruning?: 'waits' | 'all';
   /** The time of the newest snapshot of this service whose data it has got, ISO 8601, or ''. Not from 0.6.0. */
   dataFrom?: string;
+  /** With `takesOver` or `pruning`. Not from 0.9.0. */
+  otherClusters?: OtherClusters;
+  copied?: CopiedData | undefined;
+  /** It stays after `copied`, because only another assignment lets a host start the workers. */
+  hasHadCopy?: true;
 }
 
 /** Restores that this build cannot read must not make the service unreadable. */
@@ -123,6 +150,14 @@ export function omittedStart(definition: Restored): { restore: string; release: 
 export const awaitsResume = (definition: Restored): boolean =>
   definition?.restore?.takesOver === true && definition.restore.resumedAt === undefined;
 
+/** Whether workers and the application's schedules wait: for the old server, or because the data is another service's. */
+export const workersWait = (definition: Restored): boolean =>
+  awaitsResume(definition) || definition?.restore?.copied !== undefined;
+
+/** Whether a host may have an assignment that keeps its workers from starting. */
+export const mayHaveWaited = (definition: Restored): boolean =>
+  (definition?.restore?.takesOver ?? definition?.restore?.hasHadCopy) === true;
+
 export const pruningWaits = (definition: Restored): boolean =>
   awaitsResume(definition) || definition?.restore?.pruning === 'waits';
 
@@ -140,8 +175,11 @@ export const restoredHostOf = (
     : undefined;
 
 /** The replaced data outlives a removal, so a later service of that name can return to it or discard it. */
-export function keptAtRemoval(restore: Restores | undefined): { restore?: Restores } {
-  return restore?.asides.some(hasReplacedData) ? { restore: { latest: restore.latest, asides: restore.asides } } : {};
+export function keptAtRemoval(restore: Restores | undefined, keepsData: boolean): { restore?: Restores } {
+  if (restore === undefined) return {};
+  const { latest, asides, copied } = restore;
+  if (copied && keepsData) return { restore: { latest, asides, copied, hasHadCopy: true } };
+  return asides.some(hasReplacedData) ? { restore: { latest, asides } } : {};
 }
 
 /** @param id of the restore or undo that has replaced the data. Default: the latest restore */
@@ -149,7 +187,8 @@ export const undoCommand = (service: string, id?: string): string =>
   `\`claudecluster snapshots restore ${service} --undo${id === undefined ? '' : ` ${id.slice(0, 8)}`}\``;
 export const startAdvice = (service: string): string =>
   `prepare the data with \`claudecluster run ${service} -- COMMAND\`, then run \`claudecluster start ${service}\``;
-export const resumeCommand = (service: string): string => `\`claudecluster snapshots resume ${service}\``;
+export const resumeCommand = (service: string, flag?: string): string =>
+  `\`claudecluster snapshots resume ${service}${flag === undefined ? '' : ` ${flag}`}\``;
 
 /**
  * A move counts as a restore too.
@@ -174,13 +213,16 @@ export function admitDeployment(definition: Restored, id: string, own: string | 
   const [refused] = refuseDuringRestore(definition, own);
   if (refused !== undefined) throw new ClusterError('update-running', refused.seen, { next: refused.next });
   const restore = own === undefined || own === definition?.move?.latest.id ? undefined : definition?.restore;
-  return restore ? { restore: { ...restore, latest: { ...restore.latest, deployment: id } } } : {};
+  if (restore === undefined) return {};
+  // A user's `start` after `--no-start` says that the copy is prepared.
+  const prepared = omittedStart(definition) && { copied: undefined };
+  return { restore: { ...restore, ...prepared, latest: { ...restore.latest, deployment: id } } };
 }
 
 /** Returns why the application's schedules must not start, if so. */
 export function whySchedulesWait(definition: Restored): string | undefined {
   if (isRestoring(definition)) return 'the service is being restored';
-  return definition && awaitsResume(definition) ? `it waits for ${resumeCommand(definition.name)}` : undefined;
+  return definition && workersWait(definition) ? `it waits for ${resumeCommand(definition.name)}` : undefined;
 }
 
 /** For `services`. */
