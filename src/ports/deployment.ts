@@ -229,6 +229,8 @@ export type ReleaseSettings = ReleaseTiming &
     uses?: Record<string, string>;
     routes?: Record<string, string>;
     access?: Access;
+    /** Its manifest has `access: public`. */
+    isPublic?: true;
     compress?: true;
     watchMs?: number;
     /** Its `web` runs in a slot. */

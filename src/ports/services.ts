@@ -208,6 +208,8 @@ export interface ServiceSpec {
   /** See `Gate`. */
   routes?: Record<string, string>;
   access?: { password?: string; allow?: string[]; except?: string[] };
+  /** Protocol 9. Its manifest has `access: public`. */
+  isPublic?: true;
   /** Protocol 5, only with `domain`. The proxy compresses the responses of `web`. */
   compress?: true;
   /** Protocol 7. The release is an image, and its commands run inside it. */

@@ -48,7 +48,7 @@ import { ignoreFile, readIgnoreRules } from './pack/ignore-rules.ts';
 import { adviseOnMissedFile } from './pack/missed-files.ts';
 import { checkNetlifyFile, findNetlifyFilesAbove, netlifyFile } from './pack/netlify-config.ts';
 import { chooseNode } from './pack/node-version.ts';
-import { withSafeWatch } from './pack/older-watch.ts';
+import { forOlderNodes } from './pack/older-nodes.ts';
 import type { Tree } from './pack/read-tree.ts';
 import { notesOnOlderHosts } from './pack/rule-files.ts';
 import { notesOnEngines, notesOnNativeModules } from './pack/runtime-notes.ts';
@@ -227,7 +227,7 @@ type PackedProject = Omit<PackedService, 'done'> & Partial<Pick<PackedService, '
 async function packProject(project: string, options: FullOptions): Promise<PackedProject> {
   const { env, nodes, pushBytesMax: bytesMax, outputFile, archive, onProgress } = options;
   refuseHome(project, env);
-  const loaded = withSafeWatch(loadManifest(project, options), nodes);
+  const loaded = forOlderNodes(loadManifest(project, options), nodes);
   const { build, environments, inherited, content } = loaded;
   const own = realpathSync(project);
   if (loaded.image !== undefined) return packWithImage(own, { ...loaded, image: loaded.image }, options);

@@ -74,7 +74,7 @@ export const fieldTraits = {
   internal: { since: { internal: 6 }, inherited: 'always', changedBy: 'anyone', withUnit: true },
   uses: { since: { uses: 6 }, inherited: 'as list', changedBy: 'anyone', withUnit: true },
   routes: { since: { routes: 6 }, inherited: 'with domain', changedBy: 'operator', withUnit: true },
-  access: { since: { access: 6 }, inherited: 'with domain', changedBy: 'operator', withUnit: true },
+  access: { since: { access: 6, isPublic: 9 }, inherited: 'with domain', changedBy: 'operator', withUnit: true },
   image: { since: { image: 7, network: 8 }, inherited: 'always', changedBy: 'anyone', withUnit: false },
   install: { since: {}, inherited: 'always', changedBy: 'anyone', withUnit: false },
   installFiles: { since: {}, inherited: 'as list', changedBy: 'anyone', withUnit: true },
@@ -118,6 +118,7 @@ const partNames: { [Key in SpecKey]?: string } = {
   workspace: 'workspace',
   connectionVariables: 'CLAUDECLUSTER_DATABASE_* or CLAUDECLUSTER_REDIS_*',
   network: 'image.port',
+  isPublic: 'access: public',
 };
 
 /** The same as `keysAbove`, by the names that users know. */

@@ -12,6 +12,23 @@ export const internalName = (service: string): string => `${service}${suffix}`;
 export const isInternalName = (name: string | undefined): boolean => name?.endsWith(suffix) === true;
 export const publicNames = (names: string[] = []): string[] => names.filter((name) => !isInternalName(name));
 
+/** People take such a name for private, but the proxy serves it to everybody. */
+export const suggestsPrivacy = (name: string): boolean => name.endsWith('.internal');
+
+/** Says why `deploy` refuses a release with such a name, or returns null. A name that only redirects serves nothing. */
+export function describeOpenNames(release: {
+  domain?: string[];
+  access?: object;
+  isPublic?: true;
+}): { seen: string; next: string } | null {
+  const names = (release.domain ?? []).filter(suggestsPrivacy);
+  if (names.length === 0 || release.access !== undefined || release.isPublic) return null;
+  return {
+    seen: `anybody who reaches a host could visit ${names.join(', ')}`,
+    next: 'write `access: {password: SECRET_NAME}`, `access: {allow: [NETWORK]}` or `access: public` beside `domain`. If only other services call it, replace `domain` with `internal: true`',
+  };
+}
+
 /** Follows from the name alone, so it is the same on every host, and before the service exists. */
 export function loopbackAddressOf(service: string): string {
   const [one = 0, two = 0, three = 0] = createHash('sha256').update(service).digest();

@@ -373,6 +373,7 @@ const specFields: Record<keyof ServiceSpec, Check> = {
   uses: optional(targetsBy(isVariable)),
   routes: optional(isRoutes),
   access: optional(isAccess),
+  isPublic: optional(oneOf(true)),
   compress: optional(oneOf(true)),
   image: optional(shaped({ entrypoint: optional(listOf(isText)), login: optional(isVariable) })),
   network: optional(shaped({ port: inRange(specRanges.port), hostPorts: optional(isHostPorts) })),

@@ -32,7 +32,13 @@ const nodeRed: Source = {
     execFileSync('npm', ['pkg', 'set', `scripts.start=${nodeRed.run}`, '--prefix', cwd]);
   },
   // Node-RED listens before its flows have started. These flows only answer requests, so two releases can run together.
-  manifest: (dir) => ({ ...proposedIn(dir, 'flows.test'), run: nodeRed.run, health: '/', overlap: true }),
+  manifest: (dir) => ({
+    ...proposedIn(dir, 'flows.test'),
+    run: nodeRed.run,
+    health: '/',
+    overlap: true,
+    access: 'public',
+  }),
 };
 
 const generated = async (part: string): Promise<string> => join(await generateOnce(scriptOf(nextJs)), part);

@@ -16,6 +16,8 @@ export function refuseOperatorFields(input: DeployInput): Refusal[] {
     ...findRelease(definition, definition?.current)?.settings,
     routes: definition?.routes,
     access: definition?.access,
+    // This line only confirms that there is no `access`.
+    isPublic: target.settings.isPublic,
   };
   const differs = (key: string): boolean =>
     !isDeepStrictEqual(Reflect.get(before, key), Reflect.get(target.settings, key));

@@ -3,9 +3,11 @@ import { BlockList, isIPv4 } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
 import { isWithin } from '../../base/paths.ts';
 import { type Refusal, refusal } from '../../base/refusal.ts';
+import { outdatedPart } from '../../cluster/control/targets.ts';
 import type { Deployment } from '../../ports/deployment.ts';
 import type { Access } from '../../ports/proxy.ts';
-import { publicNames } from '../../release/parts.ts';
+import { describeOpenNames, publicNames } from '../../release/parts.ts';
+import { protocol9Needs } from '../../release/service-spec.ts';
 import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
 import type { DeploymentRecord } from '../model/record.ts';
 import { mayKeepTarget, nameSome } from '../model/task-rules.ts';
@@ -38,8 +40,28 @@ export function strictestOf(before: Access | undefined, after: Access | undefine
   };
 }
 
+export const refuseAccess = (input: DeployInput): Refusal[] => [
+  ...refuseMissingPassword(input),
+  ...refuseOpenNames(input),
+];
+
+/** While a node cannot read `access: public`, a current client checks that line itself, and leaves it out. */
+export const canStatePublic = ({ members }: DeployInput): boolean =>
+  members.every((node) => outdatedPart(node, protocol9Needs) === undefined);
+
+function refuseOpenNames(input: DeployInput): Refusal[] {
+  const { request, target } = input;
+  if (!isUsersDeploy(input) || !(request.isOlderClient || canStatePublic(input))) return [];
+  const open = describeOpenNames(target.settings);
+  if (open === null) return [];
+  const next = request.isOlderClient
+    ? `upgrade this client to ${protocol9Needs.version}; then ${open.next}`
+    : open.next;
+  return [refusal('domain', null, open.seen, '`access`', next)];
+}
+
 /** Without its secret, the hosts would serve nothing. */
-export function refuseAccess(input: DeployInput): Refusal[] {
+function refuseMissingPassword(input: DeployInput): Refusal[] {
   const { request, access, secrets } = input;
   const name = access?.password;
   if (name === undefined || secrets?.secrets.some((one) => one.name === name)) return [];
@@ -61,11 +83,6 @@ export function accessNotes(input: DeployInput): string[] {
   const { access, definition, routes = {} } = input;
   const names = publicNames(input.domains);
   const notes: string[] = [];
-  const misleading = nameSome(names.filter((name) => name.endsWith('.internal')));
-  if (misleading)
-    notes.push(
-      `${misleading} ${access ? 'is an ordinary domain' : 'is public without `access`: anybody who reaches a host can ask for it'}, and the hosts do not resolve it. For a private service, write \`internal: true\` instead of \`domain\`, and \`uses\` in its callers`,
-    );
   if (names.length > 0 && !isDeepStrictEqual(access, definition?.access))
     notes.push(
       access

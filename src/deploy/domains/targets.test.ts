@@ -94,14 +94,11 @@ describe('access', () => {
     expect((await world.control.domains()).domains).toMatchObject([{ outdatedOn: ['h2'] }]);
   });
 
-  it('needs its secret, and a name under .internal is no substitute', async () => {
+  it('needs its secret', async () => {
     const world = fakeServices();
     expect(await refusalsOf(world, { ...site, access: { password: 'LOGIN' } })).toEqual([
       '`access` needs the secret LOGIN',
     ]);
-    expect((await planOf(world, { ...site, domain: ['api.internal'] })).notes.join()).toMatch(
-      /is public without `access`.*do not resolve.*`internal: true`/,
-    );
   });
 
   it('admits during a change only what both versions do', () => {
@@ -110,5 +107,42 @@ describe('access', () => {
       allow: ['10.1.0.0/16'],
       except: ['/a/x'],
     });
+  });
+});
+
+describe('a name under .internal', () => {
+  const wiki: Partial<ServiceSpec> = { ...site, domain: ['shop.test', 'wiki.internal'] };
+
+  it.each([
+    [wiki, ['anybody who reaches a host could visit wiki.internal']],
+    [{ ...wiki, access }, []],
+    [{ ...wiki, isPublic: true }, []],
+    [{ ...site, redirect: ['wiki.internal'] }, []],
+    [{ ...site, domain: ['wiki.internal.test'] }, []],
+  ] satisfies [Partial<ServiceSpec>, string[]][])('in %j has the refusals %j', async (spec, refusals) => {
+    expect(await refusalsOf(fakeServices(), spec)).toEqual(refusals);
+  });
+
+  it('tells an older client to upgrade', async () => {
+    const world = fakeServices();
+    const { refusals } = await world.plan({ ...world.upload('1', wiki), isOlderClient: true });
+    expect(refusals).toMatchObject([{ next: expect.stringMatching(/^upgrade this client.*`access: public`/) }]);
+  });
+
+  it('from before the upgrade still rolls back and restarts, and a pipeline may state that it is public', async () => {
+    const world = fakeServices();
+    world.host('h3').info.lastContract = 7;
+    for (const version of ['1', '2']) await world.deploy(version, wiki);
+    delete world.host('h3').info.lastContract;
+    expect(await refusalsOf(world, wiki)).toHaveLength(1);
+    expect(await act(world, 'rollback')).toBe('committed');
+    expect((await world.run({ action: 'restart' })).outcome).toBe('committed');
+    expect(await refusalsOf(world, { ...wiki, isPublic: true }, false)).toEqual([]);
+  });
+
+  it('with `access` is opened only by an operator', async () => {
+    const world = fakeServices();
+    await world.deploy('1', { ...wiki, access });
+    expect((await refusalsOf(world, { ...wiki, isPublic: true }, false)).join()).toContain('only operators');
   });
 });

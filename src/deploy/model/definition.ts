@@ -277,6 +277,7 @@ export function asKnownRelease({ version, spec, sizeBytes, image }: ServiceRelea
     uses: spec.uses,
     routes: spec.routes,
     access: spec.access,
+    isPublic: spec.isPublic,
     assets: spec.assets && Object.keys(spec.assets),
     compress: spec.compress,
     atOnceGiven,

@@ -33,7 +33,8 @@ export function applyEnvironment(base: Written, section: Written, at: Place): Wr
     delete changes[field];
   }
   if (section.domain && !('internal' in section)) delete inherited.internal;
-  if (!section.domain && section.access !== null) delete inherited.access;
+  // `public` is a statement about the names beside it, and an environment has others.
+  if ((!section.domain || base.access === 'public') && section.access !== null) delete inherited.access;
   if (!section.domain && !isYes({ ...inherited, ...section }.internal))
     for (const field of fieldsWith('inherited', 'with domain')) if (section[field] !== null) delete inherited[field];
   // `build: null` removes `install` too, even if that stands alone.

@@ -175,13 +175,14 @@ export const fieldsNotWithImage = {
 
 /** `written` has all fields as typed. */
 export function checkBesideImage(
-  fields: { image?: { source: ImageSource } } & Partial<Pick<ServiceSpec, 'requires' | 'access'>>,
+  fields: { image?: { source: ImageSource }; requires?: string[]; access?: ServiceSpec['access'] | 'public' },
   written: Written,
   at: Place,
 ): void {
   const source = fields.image?.source;
   const secret = source?.kind === 'reference' && source.login;
-  if (secret && [...(fields.requires ?? []), fields.access?.password].includes(secret)) {
+  const password = fields.access === 'public' ? undefined : fields.access?.password;
+  if (secret && [...(fields.requires ?? []), password].includes(secret)) {
     const expected = 'a secret that `requires` and `access` do not name, because only the registry gets it';
     refuse(secret, inside(inside(at, 'image'), 'login'), expected);
   }

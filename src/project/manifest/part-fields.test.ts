@@ -12,6 +12,21 @@ function problemOf(text: string): string {
   }
 }
 
+it('`access: public` holds only for the names beside it', () => {
+  const all = manifests(`domain: a.internal
+access: public
+environments:
+  closed: {domain: b.internal, access: {password: LOGIN}}
+  open: {domain: c.internal, access: public}
+  silent: {domain: d.internal}`);
+  expect(all.map(({ access, isPublic }) => [access, isPublic])).toEqual([
+    [undefined, true],
+    [{ password: 'LOGIN' }, undefined],
+    [undefined, true],
+    [undefined, undefined],
+  ]);
+});
+
 it('an environment inherits routes and access, and reaches only its own targets', () => {
   const all = manifests(`domain: a.test
 uses: mail-api
@@ -57,6 +72,8 @@ it.each([
   ['domain: a.test\nroutes: {/a/../b: api}', 'a path prefix'],
   ['domain: a.test\nroutes: {/api: site}', 'another service'],
   ['domain: a.test\nroutes: {/api: api}\nsmoke: [/api/up]', 'outside `routes`'],
+  ['access: public', '`domain` as well'],
+  ['domain: a.test\naccess: private', 'or `public`'],
   ['domain: a.test\naccess:', '`password`, `allow` or both'],
   ['domain: a.test\naccess: {except: [/a]}', '`password`, `allow` or both'],
   ['domain: a.test\naccess: {pasword: A}', 'did you mean password'],

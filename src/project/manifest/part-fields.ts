@@ -91,13 +91,14 @@ const accessSettings = mapping(
 );
 
 /** An empty one is a mistake, because its site would be public. */
-const access: Field<Access> = {
-  schema: accessSettings.schema,
+const access: Field<Access | 'public'> = {
+  schema: { anyOf: [{ enum: ['public'] }, accessSettings.schema] },
   read(value, at) {
+    if (value === 'public') return value;
     const problems = at.problems.length;
     const read = isRecord(value) ? accessSettings.read(value, at) : undefined;
     if ((read?.password ?? read?.allow) !== undefined || at.problems.length > problems) return read;
-    const expected = '`password`, `allow` or both, as in {password: STAGING_PASSWORD}';
+    const expected = '`password`, `allow` or both, as in {password: STAGING_PASSWORD}; or `public`';
     at.problems.push({ path: at.path, actual: 'nothing that admits a visitor', expected });
   },
 };
@@ -106,7 +107,7 @@ export const partFields = {
   internal: described('Instead of `domain`: behind the proxy, but without a public name. Default: false.', yesOrNo),
   uses: described('The services that this one calls. [api] sets API_URL.', sortedList(target, targetsMax)),
   routes: described('Other services by path prefix, such as {/api: api}. The prefix is not stripped.', orEmpty(routes)),
-  access: described('With `domain`: who may visit, such as {password: STAGING_PASSWORD}.', access),
+  access: described('With `domain`: who may visit, such as {password: STAGING_PASSWORD}, or `public`.', access),
 };
 
 type PartFields = { [Name in keyof typeof partFields]?: ValueOf<(typeof partFields)[Name]> };
@@ -141,7 +142,7 @@ export function resolveParts(
   written: Written,
   at: Place,
   { environment, taken }: { environment: string | undefined; taken: string[] },
-): Pick<ServiceSpec, keyof PartFields> {
+): Pick<ServiceSpec, keyof PartFields | 'isPublic'> {
   const serviceOf = (name: string, field: 'uses' | 'routes'): string => {
     const service = environment === undefined ? name : `${name}-${environment}`;
     if (!isServiceName(service)) refuse(service, inside(at, field), 'a service name of at most 27 characters');
@@ -166,6 +167,6 @@ export function resolveParts(
     ...(fields.internal && { internal: true }),
     ...(used.length > 0 && { uses: Object.fromEntries(used) }),
     ...(routed.length > 0 && { routes: Object.fromEntries(routed) }),
-    ...(fields.access && { access: fields.access }),
+    ...(fields.access === 'public' ? { isPublic: true } : fields.access && { access: fields.access }),
   };
 }

@@ -3,6 +3,7 @@ import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { readPackageJson, readProjectFile } from '../manifest/project.ts';
 import { findWorkspacePackage } from '../pack/workspace-package.ts';
+import { readDjangoSettings } from './django-settings.ts';
 import { readConfig } from './framework-config.ts';
 import { findJars } from './jar.ts';
 import type { Detect, Framework } from './proposal-parts.ts';
@@ -75,7 +76,8 @@ export const django: Detect = (dir, line, isSource, domain) => {
   const admin = /^\s*path\(\s*["']([\w/-]*)["'],\s*admin\.site\.urls/m.exec(readProjectFile(dir, `${project}/urls.py`));
   const path = admin === null ? '/' : `/${admin[1]}login/`;
   const remedy = domain ? `Add ${domain} to it.` : `Name one: health: {path: ${path}, host: shop.example.com}`;
-  const isAllowed = domain === undefined ? host !== undefined : settingsText.includes(domain);
+  const allowsAll = /^ALLOWED_HOSTS\s*=.*["']\*["']/m.test(settingsText);
+  const isAllowed = allowsAll || (domain === undefined ? host !== undefined : settingsText.includes(domain));
   return {
     name: 'Django',
     port: 8000,
@@ -88,13 +90,12 @@ export const django: Detect = (dir, line, isSource, domain) => {
   };
 };
 
-/** Settings are code, and a proposal runs none, so only Django's own check on a host can tell their values. */
-export function notesOnDjango(dir: string, isSource: boolean): string[] {
-  if (!/django/i.test(readProjectFile(dir, 'manage.py')) && !requiresPython(dir, 'django')) return [];
-  const check = `${pythonIn(dir, isSource)} manage.py check --deploy --fail-level WARNING`;
+/** A proposal cannot replace the key, because the settings do not read it from a variable. */
+export function notesOnDjango(dir: string, line: string): string[] {
+  const [, key = ''] = [...readDjangoSettings(dir, line, new Map()).matchAll(/^SECRET_KEY *= *(.)/gm)].at(-1) ?? [];
+  if (!/["']/.test(key)) return [];
   return [
-    'With DEBUG on, Django shows visitors your code and settings, and a known SECRET_KEY lets them forge signed data. The proposal sets neither. Turn DEBUG off, read SECRET_KEY from a secret, and list that in `requires`.',
-    `To stop a release with unsafe settings, run \`${check}\` in \`releaseCommand\`. See docs/guides/frameworks.md#django.`,
+    "Django's SECRET_KEY is in the project's code, so its readers can forge signed data. Read it from a secret, and list that in `requires`.",
   ];
 }
 

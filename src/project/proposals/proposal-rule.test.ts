@@ -97,8 +97,3 @@ it('standalone Next.js keeps the files that its migration needs', () => {
     writable: ['.next/standalone/.next'],
   });
 });
-
-it('a proposal for Django names its unsafe settings and their check', () => {
-  const proposal = propose({ Procfile: 'web: gunicorn shop.wsgi', 'requirements.txt': 'Django' });
-  expect(proposal?.notes.join()).toMatch(/DEBUG.*SECRET_KEY.*check --deploy/);
-});

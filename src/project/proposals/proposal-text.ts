@@ -1,20 +1,22 @@
 /** Writes a checked plan as a manifest with its notes. */
 import { basename, resolve } from 'node:path';
-import { Document, isPair, isSeq, type Node, visit } from 'yaml';
+import type { Node } from 'yaml';
 import { isWithin } from '../../base/paths.ts';
 import { isServiceName } from '../../base/service-names.ts';
-import { isRecord } from '../../base/strict-fields.ts';
 import { readPackageJson } from '../manifest/project.ts';
 import { notesOnPins } from '../pack/toolchain-pins.ts';
 import { startsNode } from '../pack/variable-notes.ts';
+import { findExposure } from './exposures.ts';
 import { notesOnDjango } from './framework-servers.ts';
 import { proposeJava } from './jar.ts';
 import { readScripts } from './package-scripts.ts';
 import { type Plan, type ProposedProcess, proposeProcess, servesFiles, splitLine } from './proposal-plan.ts';
+import { commented, type Fields, present, type Section, toYaml } from './proposal-yaml.ts';
+import { accessSection } from './propose-access.ts';
 import { proposeAssets } from './propose-assets.ts';
 import { commandOf, resolveScripts } from './propose-command.ts';
 import { type Extra, fieldOf } from './propose-extras.ts';
-import { onLoopback } from './propose-loopback.ts';
+import { listensOnLoopback, onLoopback } from './propose-loopback.ts';
 import { canShareData } from './propose-overlap.ts';
 import { findPort, isPortGuessed } from './propose-port.ts';
 import { rubyVariables } from './propose-ruby.ts';
@@ -35,14 +37,6 @@ export interface Proposal {
   notes: string[];
 }
 
-type Fields = Record<string, unknown>;
-
-/** Some fields of the manifest, with what the user should know about them. */
-interface Section {
-  fields: Fields;
-  notes: string[];
-}
-
 export function writeProposal(plan: Plan): Proposal {
   const { dir, guess, web, site, build, procfile, release, framework } = plan;
   const extras = offerExtras(plan, { couldOverlap: couldOverlap(plan) });
@@ -60,7 +54,7 @@ export function writeProposal(plan: Plan): Proposal {
   });
   const parts = [build, procfile, site ? null : web, ...others, release, framework, server, extras, plan, packages];
   const notes = [...parts.flatMap((part) => part?.notes ?? []), ...notesOnProject(plan)];
-  const needsWatch = plan.options.canWatch !== false && fields.domain === undefined;
+  const needsWatch = plan.options.canWatch !== false && (fields.domain ?? fields.internal) === undefined;
   return {
     source: guess.source,
     hasWeb: web !== null,
@@ -82,7 +76,7 @@ function hintsFor({ run, port, domain, health }: Fields): string {
 }
 
 function notesOnProject({ dir, build, site, web, extras, isJar }: Plan): string[] {
-  const notes = site ? [] : notesOnDjango(dir, build !== null);
+  const notes = site ? [] : notesOnDjango(dir, web?.line ?? '');
   if (!site && !extras.some(({ name }) => name === 'data')) notes.push(...notesOnSqlite(dir));
   // A jar names its own Java, and a site that is deployed as it is needs no tool.
   if (!isJar && (!site || build !== null)) notes.push(...notesOnPins(dir));
@@ -164,18 +158,24 @@ function languageVariables({ dir, options, guess, site, web, procfile, build }: 
 
 function serverSection(plan: Plan, hasOthers: boolean): Section & { processes: Fields } {
   const { dir, options, web, site, build, framework } = plan;
-  const proxied = web && options.domain?.length ? onLoopback(dir, web.line, framework) : null;
-  const command = site ? null : proxied ? splitLine(dir, proxied.line, build) : web;
+  const { domain = [] } = options;
+  const exposure = web && !site ? findExposure({ dir, line: web.line, variables: new Map() }) : undefined;
+  const local = web && (domain.length > 0 || exposure) ? onLoopback(dir, web.line, framework) : null;
+  const command = site ? null : local ? splitLine(dir, local.line, build) : web;
   const { PORT, ...variables } = command?.variables ?? {};
   const { health, env: defaults, stopSignal, ...settings } = framework?.fields ?? {};
   const address = addressSection(plan);
+  const { port } = address.fields;
+  const loopbackPort = local && listensOnLoopback(local.line) && typeof port === 'number' ? port : undefined;
+  const access = accessSection({ service: proposeName(dir), domain: web ? domain : [], exposure, loopbackPort });
   const language = languageVariables(plan);
-  const env = { ...language.fields, ...(defaults ?? {}), ...proxied?.env };
+  const env = { ...language.fields, ...(defaults ?? {}), ...local?.env };
   return {
     fields: {
       run: command?.run,
       static: site?.static.fallback ? site.static : site?.static.dir,
       ...address.fields,
+      ...access.fields,
       health,
       // Files cannot crash after a while.
       soak: site && !hasOthers ? '2s' : undefined,
@@ -184,7 +184,7 @@ function serverSection(plan: Plan, hasOthers: boolean): Section & { processes: F
       ...settings,
     },
     processes: hasOthers ? present({ web: present({ env: variables, stopSignal }) }) : {},
-    notes: [...(proxied?.notes ?? []), ...address.notes, ...language.notes],
+    notes: [...access.notes, ...(local?.notes ?? []), ...address.notes, ...language.notes],
   };
 }
 
@@ -197,22 +197,7 @@ function processFields(processes: ProposedProcess[]): Fields {
   );
 }
 
-/** A value whose line in the manifest gives its reason. */
-export const commented = (value: unknown, reason: string): Node =>
-  Object.assign(new Document().createNode(value), { comment: ` ${reason}` });
-
 export const singleProcess = (): Node => commented(false, 'two releases would do the same work twice');
-
-export function toYaml(fields: Fields): string {
-  const document = new Document(fields);
-  visit(document, {
-    Collection(_, node, path) {
-      const key = path.filter(isPair).map((pair) => String(pair.key))[0];
-      node.flow = isSeq(node) || (key !== undefined && key !== 'env' && key !== 'processes');
-    },
-  });
-  return document.toString({ lineWidth: 0, flowCollectionPadding: false });
-}
 
 interface Offer {
   /** What the user has accepted. */
@@ -278,14 +263,6 @@ function scriptOf(lines: string[]): string | undefined {
   if (lines.length === 0) return undefined;
   return lines.length <= 2 && lines.join().length < 60 ? lines.join(' && ') : `${lines.join('\n')}\n`;
 }
-
-/** Leaves out the fields that are undefined or have no entries. */
-export const present = (fields: Fields): Fields =>
-  Object.fromEntries(
-    Object.entries(fields).filter(([, value]) =>
-      isRecord(value) ? Object.keys(value).length > 0 : value !== undefined,
-    ),
-  );
 
 export function proposeName(dir: string): string {
   const pythonName = readPyproject(dir).name;

@@ -11,7 +11,11 @@ const servers = [
   { command: 'puma', given: /\s(-b|--bind|-p|--port)/, option: `-b tcp://${loopback}:$PORT` },
   { command: 'rails s(?:erver)?', given: /\s(-b|--binding)/, option: `-b ${loopback}` },
   { command: 'next start', given: /\s(-H|--hostname)/, option: `-H ${loopback}` },
-  { command: 'node-red', given: /uiHost/, option: `-D uiHost=${loopback}` },
+  {
+    command: String.raw`(?:node-red|node (?:-\S+ )*\S*node-red/red\.js)`,
+    given: /uiHost/,
+    option: `-D uiHost=${loopback}`,
+  },
 ];
 
 /** Where a program's name stands: at the start of a command, after its variables, or after `bundle exec` and the like. */
@@ -54,4 +58,15 @@ export function onLoopback(
     env: variable === undefined ? {} : { [variable]: loopback },
     notes: isNext ? [`If you add middleware that rewrites, replace ${loopback} with 0.0.0.0.`] : [],
   };
+}
+
+const addressOption =
+  /(?:\s(?:-[abH]|--(?:address|bind|binding|host|hostname|ip|listen))[= ]|\buiHost=)["']?(?:tcp:\/\/)?(\S*)/g;
+const loopbackByDefault = /(^|[\s/])(uvicorn|daphne|hypercorn|granian|flask)\s/;
+
+/** Whether the command shows for certain that other machines cannot reach its server. */
+export function listensOnLoopback(line: string): boolean {
+  const addresses = [...line.matchAll(addressOption)].map(([, address = '']) => address);
+  if (addresses.length === 0) return loopbackByDefault.test(line) && !/_HOST=/.test(line);
+  return addresses.every((address) => address.startsWith(loopback) || address.startsWith('localhost'));
 }

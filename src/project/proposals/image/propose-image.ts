@@ -1,15 +1,27 @@
 /** Proposes a manifest that deploys the project's Dockerfile, with what the project states and the framework's row knows. */
 import { join } from 'node:path';
-import { type BaseImage, baseImageOf, copiedPathsOf, lastOf, readLastStage } from '../../image/dockerfile.ts';
+import { parseEnv } from 'node:util';
+import {
+  type BaseImage,
+  baseImageOf,
+  copiedPathsOf,
+  lastOf,
+  readLastStage,
+  type Stage,
+  variablesOf,
+} from '../../image/dockerfile.ts';
 import { splitCommand } from '../../manifest/command-line.ts';
 import { manifestName } from '../../manifest/manifest.ts';
 import { readPackageJson, readProjectFile } from '../../manifest/project.ts';
+import { findExposure, type Server } from '../exposures.ts';
 import { readProcfile } from '../find-start.ts';
 import { notesOnDjango } from '../framework-servers.ts';
 import { detectFramework } from '../frameworks.ts';
 import type { Framework } from '../proposal-parts.ts';
 import type { ProposalOptions } from '../proposal-plan.ts';
-import { offerExtras, type Proposal, present, proposeName, singleProcess, toYaml } from '../proposal-text.ts';
+import { offerExtras, type Proposal, proposeName, singleProcess } from '../proposal-text.ts';
+import { present, toYaml } from '../proposal-yaml.ts';
+import { accessSection } from '../propose-access.ts';
 import { type Extra, type ExtraName, findExtras } from '../propose-extras.ts';
 import { proposedWatch } from '../propose-watch.ts';
 import { notesOnSqlite } from '../sqlite-drivers.ts';
@@ -53,6 +65,17 @@ function notesOnCopiedManifest(project: string, { dockerfile, context }: ImageBu
   return [`List ${manifestName} in .dockerignore. Otherwise each edit of it repeats the build from \`COPY .\` on.`];
 }
 
+/** An image that copies the whole project also gets its .env, which many frameworks read. */
+function describeServer(dir: string, dockerfileText: string, stage: Stage, command: string): Server {
+  const copied = copiedPathsOf(dockerfileText);
+  const isIgnored = /^(\*\*\/|\/)?(\.env\*?|\*\.env|\.?\*)\s*$/m.test(readProjectFile(dir, '.dockerignore'));
+  const hasEnvFile = !isIgnored && copied.some((path) => /^\.(\/|env)?$/.test(path));
+  const ofFile = Object.entries(parseEnv(hasEnvFile ? readProjectFile(dir, '.env') : ''));
+  const variables = new Map([...ofFile.map(([name, value = '']) => [name, value] as const), ...variablesOf(stage)]);
+  const line = `${lastOf(stage, 'ENTRYPOINT')} ${command}`;
+  return { dir, line, variables, image: { base: baseImageOf(stage), copied } };
+}
+
 /** Returns the offers, and the names of those that need no question. */
 function findImageExtras(
   dir: string,
@@ -87,7 +110,8 @@ export async function proposeImage(project: string, dockerfile: string, options:
   const { domain = [], accepted = [], env = {} } = options;
   const { build, statements, notes: notesOnFiles } = readStatements(project, dockerfile);
   const dir = join(project, build.context);
-  const stage = readLastStage(readProjectFile(project, dockerfile), build.target);
+  const dockerfileText = readProjectFile(project, dockerfile);
+  const stage = readLastStage(dockerfileText, build.target);
   const command = lastOf(stage, 'CMD');
   const framework = detectFramework(dir, command, true, domain[0]);
   const { run, note = [] } = framework?.inImage?.replacements?.find(({ of }) => of.test(command)) ?? {};
@@ -122,36 +146,43 @@ export async function proposeImage(project: string, dockerfile: string, options:
   const variables = findImageVariables(dir, statements, provided);
   const requires = [...new Set([...listOf(settings.requires), ...variables.requires])];
   const home = findImageHome(stage, { data, writable: taken.writable });
+  const name = proposeName(project);
+  const server = describeServer(dir, dockerfileText, stage, run ?? command);
+  const exposure = findExposure(server);
+  // A host publishes an image's top-level `port` on all addresses.
+  const access = accessSection({ service: name, domain, exposure, loopbackPort: undefined });
+  const isBehindProxy = domain.length > 0 || exposure !== undefined;
   const fields = present({
-    name: proposeName(project),
+    name,
     image: { ...settingsOf(build), port: listener.port },
     run,
     health: check.health ?? health,
     ready: check.ready,
     domain: domain.length > 1 ? domain : domain[0],
-    port: domain.length > 0 ? undefined : publicPortFor(listener.port),
+    port: isBehindProxy ? undefined : publicPortFor(listener.port),
+    ...access.fields,
     ...settings,
     requires: requires.length > 0 ? requires : undefined,
     ...offer.fields,
     data: data.length > 0 ? data : undefined,
     writable: home?.writable.length ? home.writable : writable,
     ...(home && { env: { ...(settings.env as object), ...home.env } }),
-    ...(domain.length > 0 && framework?.isSingleProcess && { overlap: singleProcess() }),
+    ...(isBehindProxy && framework?.isSingleProcess && { overlap: singleProcess() }),
   });
-  if (domain.length === 0)
-    notes.push(`Other machines reach the image on port ${fields.port} of its hosts, without HTTPS.`);
+  notes.unshift(...access.notes);
+  if (!isBehindProxy) notes.push(`Other machines reach the image on port ${fields.port} of its hosts, without HTTPS.`);
   if ([...readProcfile(dir).lines.keys()].some((name) => name !== 'web'))
     notes.push(
       'The proposal leaves out the Procfile. Copy the commands that you need to `processes` and `releaseCommand`.',
     );
   notes.push(...notesOnFiles, ...volumes.notes, ...variables.notes, ...statements.flatMap((one) => one.notes));
   notes.push(...(framework?.notes ?? []), ...offer.notes, ...notesOnUrlParts(provided));
-  notes.push(...notesOnExtras, ...notesOnDjango(dir, true).map(withImagePython));
+  notes.push(...notesOnExtras, ...notesOnDjango(dir, server.line));
   notes.push(...notesOnCopiedManifest(project, build));
   return {
     source: [dockerfile, ...statements.map(({ file }) => file)].join(', '),
     hasWeb: true,
-    text: toYaml(fields) + (domain.length > 0 ? '' : proposedWatch) + offer.comments,
+    text: toYaml(fields) + (isBehindProxy ? '' : proposedWatch) + offer.comments,
     extras: offer.open,
     notes,
   };

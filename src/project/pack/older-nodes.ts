@@ -1,0 +1,30 @@
+/** Fits a manifest to a cluster that still has nodes before 0.10.0, so that no default does harm there. */
+import { ClusterError } from '../../errors.ts';
+import { describeOpenNames } from '../../release/parts.ts';
+import type { Manifest, Variant } from '../manifest/manifest.ts';
+import type { TargetNode } from './target-nodes.ts';
+
+/** Throws ClusterError 'refused' for a name under .internal without `access`. */
+export function forOlderNodes<Loaded extends Variant>(variant: Loaded, nodes: TargetNode[]): Loaded {
+  const older = nodes.filter(({ outdatedFor9 }) => outdatedFor9 !== null);
+  if (older.length === 0) return variant;
+  const mayLead = older.some(({ role, outdatedFor9 = 'release' }) => role === 'voter' && outdatedFor9 === 'release');
+  return { ...variant, manifest: withoutPublic(mayLead ? withSafeWatch(variant) : variant.manifest) };
+}
+
+/**
+ * An older leader also rolls back after --accept-breaking, to a release that the migration has broken. That flag needs
+ * `rehearse`, so a manifest with that field is watched there only if it says so.
+ */
+function withSafeWatch({ manifest, written }: Variant): Manifest {
+  const { watchMs: _, ...unwatched } = manifest;
+  return manifest.rehearse && !('watch' in written) ? unwatched : manifest;
+}
+
+/** Older nodes cannot read `access: public`, so the leader cannot check for it. */
+function withoutPublic(manifest: Manifest): Manifest {
+  const open = describeOpenNames(manifest);
+  if (open !== null) throw new ClusterError('refused', open.seen, { next: open.next });
+  const { isPublic: _, ...readable } = manifest;
+  return readable;
+}
