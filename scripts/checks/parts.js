@@ -88,6 +88,7 @@ export const clusterFilesInCi = [
   'recover',
   'rehearse',
   'restic',
+  'served-secrets',
   'service-manager',
   'snapshot-data',
   'write-gap',

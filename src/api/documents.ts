@@ -288,6 +288,7 @@ export const readSecretsView: Reader<SecretsView> = reader(secretsViewSchema, 'a
 export const readEnvNames: Reader<string[]> = reader(z.array(z.string()), 'a list of variables');
 export const readNoteDigests: Reader<string[]> = reader(z.array(z.string()), 'a list of notes');
 export const readRecipients: Reader<Recipient[]> = reader(z.array(recipientSchema), 'a list of host keys');
+export const readPublishedFiles: Reader<string[] | null> = reader(z.array(z.string()).nullable(), 'a list of files');
 export const readLabels: Reader<Labels> = reader(labels, "a node's labels");
 export const readLabelsByNode: Reader<Record<string, Labels>> = reader(
   z.record(z.string(), labels),

@@ -4,7 +4,13 @@ import { domainsChangeSchema } from '../deploy/domains/certificates/api.ts';
 import { maintenanceRequestSchema } from '../deploy/domains/maintenance-api.ts';
 import { rehearsalRefSchema } from '../deploy/rehearsal/api.ts';
 import { scheduleRequestSchema } from '../deploy/schedules/api.ts';
-import { approvalSchema, type DeployRequest, type ServiceControl, shownNotesSchema } from '../deploy/service-api.ts';
+import {
+  approvalSchema,
+  type DeployRequest,
+  publishedRequestSchema,
+  type ServiceControl,
+  shownNotesSchema,
+} from '../deploy/service-api.ts';
 import { describeSnapshotRequest, snapshotRequestSchema } from '../deploy/snapshots/requests.ts';
 import { laterProtocols } from '../release/field-traits.ts';
 import * as describe from './audit-texts.ts';
@@ -216,6 +222,21 @@ export const serviceMethods = {
       return services.setShownNotes(notes);
     },
     reply: ignore,
+  },
+  FindPublishedFiles: {
+    port: 'services.publishedFiles',
+    roles: serviceDeployers,
+    audit: 'read-only',
+    timeoutMs: preflightMs,
+    outlastsStall: true,
+    since: '0.10.0',
+    send: asJson,
+    serve({ json }, { services, caller }) {
+      const request = parseRequest(json, publishedRequestSchema, 'files', 4 << 20);
+      needService(caller, request.service);
+      return services.publishedFiles(request);
+    },
+    reply: documents.readPublishedFiles,
   },
   ListRecipients: {
     port: 'services.recipients',

@@ -58,6 +58,8 @@ const table: Row[] = [
   ...each('ListSecrets ListRecipients ListLabels ChangeLabels ChangeDomains ChangeSchedule RunCommand', ''),
   ...each('HealthCheck GetStatus ListUpdates ListReleases Attach Ask', 'worker'),
   ...each('ListDomains ListEndpoints ListTargets SurveyHosts', 'ci'),
+  ['FindPublishedFiles', json({ service: 'shop', paths: [] }), 'ci'],
+  ['FindPublishedFiles', json({ service: 'shop-admin', paths: [] }), ''],
   ['GetDiskUsage', {}, ''],
   ['ReportTraffic', json({}), ''],
   ['GetTraffic', {}, 'ci'],

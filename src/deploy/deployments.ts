@@ -82,6 +82,7 @@ import { createMoves, type LeaderMoves } from './snapshots/move/moves.ts';
 import { upcomingHostOf } from './snapshots/move/state.ts';
 import { createRestores, type LeaderRestores } from './snapshots/restore/restores.ts';
 import { hostRecordSchema } from './snapshots/stored.ts';
+import { findPublishedFiles } from './views/published-files.ts';
 import { askMembers } from './views/quorum-view.ts';
 import { routeDeployments } from './views/route.ts';
 import { createTrafficViews } from './views/traffic.ts';
@@ -318,6 +319,7 @@ function createServiceControl(
     traffic: async (name) => traffic(name === undefined ? undefined : (await existing(name)).name),
     askMembers: (name) =>
       asLeader(async () => askMembers(deps, await existing(name), await deps.journalOf(name).current())),
+    publishedFiles: (request) => asLeader(() => findPublishedFiles(deps, request)),
     async create(name, by) {
       for (;;) {
         const { definition, unchanged } = await readDefinition(store, checkServiceName(name));

@@ -27,7 +27,13 @@ import type {
   SealedSecret,
 } from '../ports/services.ts';
 import type { TrafficView } from '../ports/traffic.ts';
-import { partNameSchema, progressSchema, secretNameSchema, serviceNameSchema } from '../services/messages.ts';
+import {
+  partNameSchema,
+  progressSchema,
+  secretNameSchema,
+  serviceNameSchema,
+  sitePaths,
+} from '../services/messages.ts';
 import { isSealedSecret, maxSecrets } from '../services/secrets/format.ts';
 import type { AdmitRequest, FinishedBuild } from './builds/api.ts';
 import type { CertificateView, DomainsChange, DomainsView } from './domains/certificates/api.ts';
@@ -168,6 +174,9 @@ export interface DeployRequest extends Omit<z.infer<typeof deployRequestSchema>,
 /** `by` is the caller, for the record. */
 export const approvalSchema = z.object({ service: serviceNameSchema, updateId: z.string().max(200), by: z.string() });
 export type Approval = z.infer<typeof approvalSchema>;
+
+export const publishedRequestSchema = z.object({ service: serviceNameSchema, paths: sitePaths });
+export type PublishedRequest = z.infer<typeof publishedRequestSchema>;
 
 export interface PlannedHost {
   nodeId: string;
@@ -452,7 +461,8 @@ export type StagingView = z.infer<typeof stagingViewSchema>;
 
 /**
  * All methods throw ClusterError. Only the leader serves `admitBuild`, `finishBuild`, `plan`, `start`, `staging`,
- * `recipients`, `askMembers`, `changeSchedule`, `changeDomains` and `changeMaintenance`; other voters throw 'not-leader'.
+ * `recipients`, `askMembers`, `publishedFiles`, `changeSchedule`, `changeDomains` and `changeMaintenance`; other voters
+ * throw 'not-leader'.
  */
 export interface ServiceControl {
   list(): Promise<ServiceView[]>;
@@ -488,6 +498,8 @@ export interface ServiceControl {
   shownNotes(name: string): Promise<string[]>;
   /** Only the leader serves it. */
   setShownNotes(notes: ShownNotes): Promise<void>;
+  /** Returns those of the paths that the running release serves with `static`, or null if no node can tell. */
+  publishedFiles(request: PublishedRequest): Promise<string[] | null>;
   /** `hosts` applies until the service's first deployment. */
   recipients(name: string, hosts?: Placement): Promise<Recipient[]>;
   /** Returns the schedules of the committed release, with their history. Throws 'not-found'. */

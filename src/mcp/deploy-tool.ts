@@ -9,7 +9,7 @@ import { clean } from '../client/render/text.ts';
 import { planDeployment } from '../client/rollout-flow.ts';
 import { type BuildReport, unstartedDeployReport } from '../client/services/result.ts';
 import { type NoteFilter, recallNotes, withUnseenNotes } from '../client/services/shown-notes.ts';
-import { deliverApplication, earlyNotes, packApplication, secretNamesIn } from '../client/services/upload.ts';
+import { deliverApplication, earlyNotes, packApplication, questionsTo } from '../client/services/upload.ts';
 import type { DeployOptions, DeployRequest } from '../deploy/service-api.ts';
 import { ClusterError } from '../errors.ts';
 import type { Progress } from './progress.ts';
@@ -134,8 +134,7 @@ async function upload(
   const { send, meter = noMeter } = progress;
   await send(`packing ${clean(path)}`);
   const nodes = await session.control.targets();
-  const listSecrets = secretNamesIn(session);
-  const options = { path, version, manifest, environment, image, isConfined: true, nodes, listSecrets };
+  const options = { path, version, manifest, environment, image, isConfined: true, nodes, ...questionsTo(session) };
   const packed = await packApplication(ctx, options, meter);
   try {
     if (packed.dockerfile !== undefined && !ctx.agentsMayBuild) {

@@ -14,7 +14,7 @@ import type {
   ScheduleSpec,
   ServiceSpec,
 } from './services.ts';
-import type { PageChecks, PageResult, SmokeFailure } from './smoke.ts';
+import type { PageChecks, PageResult, ServedSecret, SmokeFailure } from './smoke.ts';
 import type { Comparison } from './traffic.ts';
 
 export interface Deployment {
@@ -310,6 +310,8 @@ export interface FailureNotes {
   errors?: 'release' | 'dependency';
   /** The page that failed the smoke test. */
   smoke?: SmokeFailure;
+  /** The private file that the release has served to the smoke test. */
+  served?: ServedSecret;
   /** A page that worked before the migration, and that the new release fails. With `excused`, the previous one does too. */
   lostPage?: string;
   /** Why the release crashed last, if it was for memory. */

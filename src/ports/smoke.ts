@@ -62,3 +62,22 @@ export interface FailingPage {
 
 /** Stands for `smoke: off` in a release without a domain. Released nodes refuse that key there, but accept a variable. */
 export const smokeVariable = 'CLAUDECLUSTER_SMOKE';
+
+/** 'login': a file that exists only for credentials. 'settings': one such as secrets.json, with a password in it. */
+export const privateKinds = ['env', 'git', 'key', 'login', 'settings', 'build-secret'] as const;
+
+/** A file of a release that no visitor may get. */
+export interface PrivateFile {
+  /** From the top of the release, or absolute in an image. */
+  path: string;
+  kind: (typeof privateKinds)[number];
+  /** For a 'build-secret': its name. */
+  secret?: string;
+  /** The SHA-256 of the file, in hex. It stays in the release, because it would help to guess a weak password. */
+  digest: string;
+}
+
+/** A private file with which a new process has answered a request for `page`. */
+export interface ServedSecret extends Omit<PrivateFile, 'digest'> {
+  page: string;
+}

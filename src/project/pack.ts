@@ -44,7 +44,8 @@ import { type Draft, follow, hashDraft } from './pack/draft.ts';
 import { draftRelease } from './pack/draft-release.ts';
 import { draftSource } from './pack/draft-source.ts';
 import { readGitIgnore } from './pack/git-ignore.ts';
-import { ignoreFile, readIgnoreRules } from './pack/ignore-rules.ts';
+import { ignoreFile, readIgnoreRules, readInclusions } from './pack/ignore-rules.ts';
+import type { FindPublished } from './pack/ignored-site-files.ts';
 import { adviseOnMissedFile } from './pack/missed-files.ts';
 import { checkNetlifyFile, findNetlifyFilesAbove, netlifyFile } from './pack/netlify-config.ts';
 import { chooseNode } from './pack/node-version.ts';
@@ -95,6 +96,8 @@ export interface PackOptions {
   pushBytesMax?: number | undefined;
   /** Returns the names of a service's secrets, for notes. Default: it has none. */
   listSecrets?: ((service: string) => Promise<string[]>) | undefined;
+  /** Default: the service does not run yet. */
+  findPublished?: FindPublished | undefined;
   /** Called for each file, so it must be cheap. The totals are 0 until all files are listed. */
   onProgress?: ((progress: Progress) => void) | undefined;
 }
@@ -122,7 +125,8 @@ export interface PackedService extends Stamped {
 
 /**
  * Throws ClusterError 'usage', 'not-found' (no manifest), 'config' (an invalid one), 'refused' (a node is too old for
- * it, or a file changed meanwhile), 'release-invalid' or 'disk', and then leaves nothing behind.
+ * it, a file changed meanwhile, or a site needs an ignored file), 'release-invalid' or 'disk', and then leaves nothing
+ * behind.
  */
 export async function packService(options: PackOptions): Promise<PackedService> {
   const path = resolve(options.cwd ?? '.', options.path);
@@ -299,7 +303,7 @@ async function packProject(project: string, options: FullOptions): Promise<Packe
       tree,
       manifest,
       build,
-      await readGitIgnore(root, repository, git, env),
+      (await readGitIgnore(root, repository, git, env)).isIgnored,
     );
     found.notes.push(...(await notesOnPublicVariables(draft, home, manifest, build, listSecrets)));
     return {
@@ -314,7 +318,14 @@ async function packProject(project: string, options: FullOptions): Promise<Packe
   }
 
   const hosts = hostsOf(manifest, nodes);
-  const target = { manifest: { v: format.v, ...manifest }, hosts, isIgnored: readIgnoreRules(project) };
+  const site = manifest.static && {
+    root,
+    manifest: { ...manifest, static: manifest.static },
+    git: await readGitIgnore(root, repository, git, env),
+    findPublished: options.findPublished,
+  };
+  const rules = { isIgnored: readIgnoreRules(project), isIncluded: readInclusions(project) };
+  const target = { manifest: { v: format.v, ...manifest }, hosts, ...rules, site };
   const { draft, dataDirectories, ...found } = await draftRelease(tree, target);
   notes.push(...found.notes, ...notesOnOlderHosts(draft, manifest, nodes));
   const usesPackage = !servesOnlyFiles(manifest) && follow(draft, 'package.json') !== null;

@@ -77,8 +77,13 @@ export {
 const noArguments: z.ZodType<object> = z.object({});
 const kind = z.enum(jobKinds);
 const dataPaths = z.array(z.string().refine(isDataPath)).max(dataPathsMax);
+export const sitePathsMax = 1_000;
+/** Of files, from the top of a static site. */
+export const sitePaths = z.array(z.string().max(4_096)).max(sitePathsMax);
 /** The process that the command starts is not healthy until it has passed this smoke test. */
 const smoke = z.enum(smokeScopes).exactOptional();
+/** Nor is it healthy if it serves a private file of its release. A node before 0.10.0 ignores this. */
+const checkPrivate = z.literal(true).exactOptional();
 /** The listed pages and `/`. */
 const pagesMax = smokePagesMax + 1;
 /** With `smoke`: the pages that worked before the migration. They are tested whatever the old process answers now. */
@@ -296,6 +301,7 @@ export const instanceCommands = {
       fresh: z.boolean().exactOptional(),
       smoke,
       worked,
+      checkPrivate,
     }),
     result: z.null(),
     timeoutMs: 120_000,
@@ -340,6 +346,7 @@ export const instanceCommands = {
       beside: z.string().max(200).exactOptional(),
       smoke,
       worked,
+      checkPrivate,
       /** Failed requests may fail the trial, by the limits of the release. */
       judge: z.literal(true).exactOptional(),
       /** The last hour that they are compared with. Default: that of the release that serves on this host. */
@@ -418,6 +425,13 @@ export const instanceCommands = {
     request: z.object({ release: hash, paths: dataPaths }),
     result: z.object({ digest: hash, missing: dataPaths }),
     timeoutMs: 30_000,
+    readOnly: true,
+  },
+  /** From protocol 9 on: returns those of the paths that a release serves with `static`. */
+  publishedFiles: {
+    request: z.object({ release: hash, paths: sitePaths }),
+    result: sitePaths,
+    timeoutMs: 10_000,
     readOnly: true,
   },
   /** Tells a task to end. One that has not started never will. */

@@ -31,7 +31,7 @@ import type { WrittenFiles } from './written-files.ts';
 /** A request with the fields of the leader's command. The daemon runs the smoke test itself. */
 type Forwarded<Verb, Command extends keyof InstanceCommands> = { verb: Verb } & Omit<
   InstanceCommands[Command]['request'],
-  'smoke' | 'worked'
+  'smoke' | 'worked' | 'checkPrivate'
 >;
 
 /** With `judge`: the 5xx of `usual`, for a guard that knows no other outcomes. Default: there were no requests. */
@@ -124,8 +124,8 @@ export interface CheckNote {
   webHealthy?: true;
   replica?: string;
   late?: true;
-  /** The smoke test of a trial in place. */
-  smoke?: { updateId: string; state: SmokeState };
+  /** The smoke test of a trial in place. With `mayLeak`, the process has yet to show that it serves no private file. */
+  smoke?: { updateId: string; state: SmokeState; mayLeak?: true };
 }
 
 /** Except for `state`, these are the texts of files, or '' for one that cannot be read. */

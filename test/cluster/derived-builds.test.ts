@@ -232,14 +232,17 @@ longer.each<[string, object, Files, (dir: string) => void]>([
 });
 
 it('--rebuild, the size limit and the search for secrets apply to a build without `build`', async () => {
-  const { build, dir, state } = await setUp(nodeProject);
+  const withAssets = manifest({ domain: 'shop.test', assets: { '/s/': 'public' } });
+  const { build, dir, state } = await setUp({ ...nodeProject, 'claudecluster.yaml': withAssets });
   await build(dir);
   expect((await build(dir, { rebuild: true })).log).toContain('--rebuild ignores the cache');
   await expect(build(dir, { bytesMax: 16 * 4096 })).rejects.toThrow(/^the project is too large/);
   state.secrets = { TOKEN: 'hunter2hunter2' };
   await build(dir);
   write(dir, { 'server.js': 'hunter2hunter2' });
-  expect((await build(dir)).notes.join()).toContain('server.js contains the secret TOKEN');
+  expect((await build(dir)).way).toBe('sandbox');
+  write(dir, { 'public/a.css': 'hunter2hunter2' });
+  await expect(build(dir)).rejects.toThrow("public/a.css, which has the build's secret TOKEN");
 });
 
 longer('a release with a layer is derived while an older `install` runs, but not without that layer', async () => {

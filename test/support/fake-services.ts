@@ -320,6 +320,7 @@ class FakeHost {
       },
       snapshotTask: ({ id }) => this.tasks.get(id)?.status ?? { state: 'none' },
       wake: () => null,
+      publishedFiles: () => [],
       digestPaths: ({ release, paths }) => {
         const { FILES: digest } = this.releases.get(release)?.spec.env ?? {};
         return { digest, missing: digest === undefined ? paths : [] };

@@ -210,6 +210,7 @@ export async function createFixture(): Promise<Fixture> {
           start: no,
           staging: no,
           secrets: no,
+          publishedFiles: no,
           recipients: no,
           labels: no,
           label: no,

@@ -15,7 +15,7 @@ import { type Context, printLines, printRemark, wantsColor } from '../../client/
 import { clean, paintAll, span } from '../../client/render/text.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
 import { recallNotes, withUnseenNotes } from '../../client/services/shown-notes.ts';
-import { deliverApplication, earlyNotes, packApplication, secretNamesIn } from '../../client/services/upload.ts';
+import { deliverApplication, earlyNotes, packApplication, questionsTo } from '../../client/services/upload.ts';
 import type { Session } from '../../client/session.ts';
 import type { PackedService } from '../../project/pack.ts';
 import { isConfirmed } from '../consent.ts';
@@ -124,7 +124,7 @@ async function upload(
     ...proposed,
     outputFile: attempt.summaryFile,
   } as const;
-  const packed = await packApplication(ctx, { ...request, nodes, listSecrets: secretNamesIn(session) }, attempt.meter);
+  const packed = await packApplication(ctx, { ...request, nodes, ...questionsTo(session) }, attempt.meter);
   try {
     attempt.service = packed.spec.name;
     const recalled = recallNotes(session, packed.spec.name, options.verbose);

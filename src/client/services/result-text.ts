@@ -460,7 +460,8 @@ function setbackLines(record: UpdateRecord): Line[] {
       : `set \`smoke: off\`, or repeat the change with ${flags}`;
     rows.push(line(`Fix that page. If it is allowed to fail, ${remedy}.`, 'dim'));
   }
-  if ((!blocked || failure?.outOfMemory || failure?.overload) && failure?.next && record.operatorMust === null)
+  const hasRemedy = !blocked || failure?.outOfMemory || failure?.overload || failure?.served;
+  if (hasRemedy && failure?.next && record.operatorMust === null)
     rows.push([span('Next: ', 'dim'), span(failure.next)]);
   return rows;
 }

@@ -1,8 +1,10 @@
 /** Packs an application and brings its release to the leader, for the CLI and MCP. */
+import { isUnknownCall } from '../../api/errors.ts';
 import { ClusterError } from '../../errors.ts';
 import { isNoteOnHome, noteOnOldHome } from '../../project/image/home-notes.ts';
 import { refuseInheritedAddresses } from '../../project/manifest/inherited-addresses.ts';
 import type { PackedService, PackOptions } from '../../project/pack.ts';
+import { sitePathsMax } from '../../services/messages.ts';
 import type { Context } from '../context.ts';
 import { type Meter, noMeter } from '../meter.ts';
 import { pushToLeader } from '../push.ts';
@@ -27,10 +29,30 @@ export async function packApplication(
 }
 
 /** Only notes depend on the names, and a new service has none, so an error gives an empty list. */
-export const secretNamesIn =
-  ({ services }: Session) =>
-  async (service: string): Promise<string[]> =>
-    (await services.secrets(service).catch(() => null))?.secrets.map(({ name }) => name) ?? [];
+const listSecrets = async ({ services }: Session, service: string): Promise<string[]> =>
+  (await services.secrets(service).catch(() => null))?.secrets.map(({ name }) => name) ?? [];
+
+async function findPublished({ services }: Session, service: string, paths: string[]): Promise<string[] | 'unknown'> {
+  const published: string[] = [];
+  for (let at = 0; at < paths.length; at += sitePathsMax) {
+    const found = await services
+      .publishedFiles({ service, paths: paths.slice(at, at + sitePathsMax) })
+      .catch((error) => {
+        if (error instanceof ClusterError && isUnknownCall(error)) return null;
+        throw error;
+      });
+    if (found === null)
+      return (await services.list()).some((one) => one.name === service && one.release) ? 'unknown' : [];
+    published.push(...found);
+  }
+  return published;
+}
+
+/** The questions of packing to the cluster. */
+export const questionsTo = (session: Session): Pick<PackOptions, 'listSecrets' | 'findPublished'> => ({
+  listSecrets: (service) => listSecrets(session, service),
+  findPublished: (service, paths) => findPublished(session, service, paths),
+});
 
 /** The notes that scripts and agents see before the upload. The plan has all notes. */
 export const earlyNotes = ({ recipe, notes, secretNotes }: PackedService): string[] => (recipe ? notes : secretNotes);

@@ -196,6 +196,7 @@ export function fakeServices(change: Partial<ServiceControl> = {}): ServiceContr
     envNames: async () => [],
     shownNotes: async () => [],
     setShownNotes: async () => {},
+    publishedFiles: async () => [],
     recipients: async () => [],
     domains: async () => ({ domains: [], settings: {}, defaultDirectory: null, localCa: null }),
     admitBuild: async ({ source }) => ({ reuse: { release: source, builtAt: '2026-01-01T00:00:00.000Z' } }),

@@ -7,12 +7,13 @@ import { postgres, redis } from '../../services/databases.ts';
 import { failsTooOften } from '../../services/errors.ts';
 import type { ServiceRollback } from '../../services/messages.ts';
 import { describeOutOfMemory } from '../../services/out-of-memory.ts';
+import { adviseOnServed } from '../../services/private-files.ts';
 import { quotedDirectoryOf } from '../../services/written-names.ts';
 import { workedOn } from '../model/pages.ts';
 import { type DeploymentRecord, type Host, type HostFailure, isDown } from '../model/record.ts';
 import { checkLogAdvice, commandOf, retires, shouldServe, startsBeside, timingOf } from '../model/task-rules.ts';
 import { describeRequests, describeShares, errorLimitsFor, findDependencyFailure } from './plan-errors.ts';
-import { describeSmoke, smokeOf } from './plan-smoke.ts';
+import { describeServed, describeSmoke, smokeOf } from './plan-smoke.ts';
 
 /** The record is one value in the store, so only the first failures keep the application's output. */
 const evidenceLimits = { failures: 5, lines: 30, lineLength: 400 };
@@ -79,6 +80,12 @@ function judgeRollback(host: Host, last: ServiceRollback): HostFailure {
   // A fault of the host excuses the release, but must not hide what its migration has done.
   const lost = lostPageOf(host);
   Object.assign(failure, lost);
+  const { served } = smokeOf(host) ?? {};
+  // No fault of the host explains this. The output stays on the host, because it may quote the file.
+  if (served !== undefined) {
+    const next = adviseOnServed(served, Boolean(record.deployment.settings?.image));
+    return { ...failure, kind: 'health', seen: describeServed(served), next, evidence: [], served };
+  }
   if (last.damage !== undefined) return causedByDamage(record, failure, last.damage);
   if (last.verifying && last === report.lastBeside) return causedByDamage(record, failure, undefined);
   if (last.excuse !== null)

@@ -1,5 +1,4 @@
 import { expect, it } from 'vitest';
-import type { SmokeFailure } from '../../ports/smoke.ts';
 import { decideStart, type StartDecision, type StartFacts } from './plan-host.ts';
 
 const starting: StartFacts = {
@@ -17,7 +16,7 @@ const starting: StartFacts = {
   readyMs: 60_000,
   graceMs: 1_000,
 };
-const failedPage = { page: '/', got: 'status 500', attempts: 6, gotBefore: 'status 200' } as SmokeFailure;
+const failedPage = 'GET / got status 500 in 6 attempts';
 
 it.each<[string, Partial<StartFacts>, StartDecision['kind']]>([
   ['is starting', {}, 'await-health'],

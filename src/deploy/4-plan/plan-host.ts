@@ -8,7 +8,6 @@
  */
 
 import { checkSilenceMs } from '../../ports/services.ts';
-import type { SmokeFailure } from '../../ports/smoke.ts';
 import { findNode, noAnswer } from '../../rollout/observation.ts';
 import { failedStep, failureOf, rollbackStep } from '../../rollout/plan.ts';
 import { waitFor, waitForHost } from '../../rollout/waits.ts';
@@ -44,7 +43,7 @@ import {
 } from './host-trial.ts';
 import { planRollingBack } from './plan-rollback.ts';
 import { drainStep, needsLastResort, waitForDrain } from './plan-rotation.ts';
-import { describeSmoke, smokeLimitMs, smokeOf } from './plan-smoke.ts';
+import { describeSmokeFailure, smokeLimitMs, smokeOf } from './plan-smoke.ts';
 import { planSoak } from './plan-soak.ts';
 import { describeStop, waitReason } from './waits.ts';
 
@@ -184,8 +183,8 @@ export interface StartFacts {
   isLost: boolean;
   /** The last activation is old enough to send another one. */
   mayRepeat: boolean;
-  /** The page that failed the smoke test, and how long the leader has waited for the guard since. */
-  failedPage: SmokeFailure | undefined;
+  /** Why a page has failed the smoke test, and how long the leader has waited for the guard since. */
+  failedPage: string | undefined;
   failedPageForMs: number;
   /** The new process cannot start until the old one has ended. */
   awaitsOldStop: boolean;
@@ -202,10 +201,10 @@ export interface StartFacts {
 export type StartDecision =
   | { kind: 'begin-soak' }
   | { kind: 'activate-again' }
-  | { kind: 'await-guard'; page: SmokeFailure }
+  | { kind: 'await-guard'; page: string }
   | { kind: 'await-old-stop' }
   | { kind: 'await-health' }
-  | { kind: 'page-failed'; page: SmokeFailure }
+  | { kind: 'page-failed'; page: string }
   | { kind: 'not-stopped' }
   | { kind: 'not-started' }
   | { kind: 'not-healthy' };
@@ -233,7 +232,7 @@ function startFactsOf(host: Host): StartFacts {
     isAsWanted: isAsWanted(host),
     isLost,
     mayRepeat: isDue(timer('last:activate')),
-    failedPage: hasOldPages ? undefined : smoke?.failure,
+    failedPage: hasOldPages ? undefined : describeSmokeFailure(host),
     failedPageForMs: timer('smoke'),
     awaitsOldStop: isStopping && !isBeside,
     activatedForMs: hasArrived ? Math.min(timer('health'), timer('last:activate')) : timer('health'),
@@ -293,7 +292,7 @@ function planStarting(host: Host): DeploymentStep {
     case 'activate-again':
       return planActivation(host);
     case 'await-guard':
-      return wait(host, 'smoke', waitReason('rollback', task.nodeId), describeSmoke(host, decision.page), 0);
+      return wait(host, 'smoke', waitReason('rollback', task.nodeId), decision.page, 0);
     case 'await-old-stop': {
       const why = describeStop(stopMs, record.deployment.settings);
       return wait(host, 'health', waitReason('old-stop', task.nodeId), why, stopMs + readyMs);
@@ -301,7 +300,7 @@ function planStarting(host: Host): DeploymentStep {
     case 'await-health':
       return wait(host, 'health', reasonOf(host, 'health'), seen, stopMs + readyMs);
     case 'page-failed':
-      return giveUp(host, 'health', describeSmoke(host, decision.page));
+      return giveUp(host, 'health', decision.page);
     case 'not-stopped':
       return giveUp(host, 'activate', `did not stop within ${seconds(stopMs + readyMs)}`);
     case 'not-started':

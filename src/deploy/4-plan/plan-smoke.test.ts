@@ -19,6 +19,20 @@ it.each([
   expect(smokeOrderOf({ kind, deployment } as DeploymentRecord, { direction } as HostTask).smoke).toBe(scope);
 });
 
+it.each([
+  [{}, true],
+  [{ judged: undefined, settings: { smoke: false } }, true],
+  [{ action: 'secrets' }, undefined],
+  [{ action: 'rollback' }, undefined],
+  [{ action: 'restart' }, undefined],
+  [{ action: 'start' }, undefined],
+  [{ direction: 'back' }, undefined],
+  [{ kind: 'straggler' }, undefined],
+])("only a user's deployment asks for private files: %j gives %s", (differences, asks) => {
+  const { kind, direction, ...deployment } = { kind: 'update', direction: 'forward', action: 'deploy', ...differences };
+  expect(smokeOrderOf({ kind, deployment } as DeploymentRecord, { direction } as HostTask).checkPrivate).toBe(asks);
+});
+
 it('a process that fails after its smoke test, before the leader has seen it healthy, gets only `ready`', async () => {
   const world = await runningShop();
   const host = world.host('h1');

@@ -181,9 +181,11 @@ export function parseNote(text: string | null): CheckNote | null {
 }
 
 function parseSmoke(value: unknown): Pick<CheckNote, 'smoke'> {
-  const { updateId, state: given } = (value ?? {}) as Record<string, unknown>;
+  const { updateId, state: given, mayLeak } = (value ?? {}) as Record<string, unknown>;
   const state = smokeStates.find((one) => one === given);
-  return isText(updateId) && state !== undefined ? { smoke: { updateId, state } } : {};
+  return isText(updateId) && state !== undefined
+    ? { smoke: { updateId, state, ...(mayLeak === true && { mayLeak }) } }
+    : {};
 }
 
 const trialIn = (path: string): Trial | null => (existsSync(path) ? parseTrial(readOrEmpty(path) ?? '') : null);

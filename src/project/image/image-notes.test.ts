@@ -54,28 +54,6 @@ describe("the note about the home of an image's user", () => {
   });
 });
 
-describe("the note about a project's private files", () => {
-  const config = { WorkingDir: '/app' };
-
-  it('names them in WORKDIR, and where the Dockerfile has copied the project', async () => {
-    const files = ['app/.env', 'app/api/.env.production', 'srv/site/.git/HEAD'];
-    expect(await notesOf({ files, config }, { codeRoots: ['/app', '/srv/site'] })).toContain(
-      'The image has /app/.env, /app/api/.env.production and /srv/site/.git,',
-    );
-  });
-
-  it('names only those at the top of an image without WORKDIR', async () => {
-    expect(await notesOf({ files: ['.env', 'opt/tool/.git/HEAD'] })).toContain('The image has /.env, so');
-  });
-
-  it('is absent for examples, dependencies, the base image and a reference', async () => {
-    const files = ['app/.env.example', 'app/node_modules/a/.env', 'app/.nvm/.git/HEAD', 'opt/tool/.git/HEAD'];
-    expect(await notesOf({ files, config })).toBe('');
-    const origin = { ref: 'shop:1', digest: `sha256:${'a'.repeat(64)}` };
-    expect(await notesOf({ files: ['app/.env'], config }, { origin })).toBe('');
-  });
-});
-
 describe('the note about files in temporary directories', () => {
   it('names those that an application may read', async () => {
     const files = ['tmp/site/index.html', 'var/tmp/model.bin', 'run/keeper/settings.ini'];

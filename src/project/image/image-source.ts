@@ -21,7 +21,6 @@ import { refuseHome } from '../pack/secrets.ts';
 import { type Stamped, stampDraft } from '../pack/stamp.ts';
 import { describeHosts, type Host } from '../pack/target-nodes.ts';
 import { notesOnBuildArguments } from './build-argument-notes.ts';
-import { codeRootsOf, readLastStage } from './dockerfile.ts';
 
 type OnProgress = (progress: Progress) => void;
 type DockerfileSource = Extract<ImageSource, { kind: 'dockerfile' }>;
@@ -81,13 +80,12 @@ async function packDockerfile(project: ImageProject, source: DockerfileSource): 
   const { manifest, version, hosts } = project;
   const path = locate(project, 'dockerfile', source.path);
   const text = readProjectFile(dirname(path), basename(path));
-  const codeRoots = codeRootsOf(readLastStage(text, source.target));
   const dockerfile: DockerfileBuild = {
     ...source,
     path,
     context: locate(project, 'context', source.context),
     arch: hosts[0]?.arch,
-    pack: (archive, onProgress) => packArchive(project, archive, onProgress, codeRoots),
+    pack: (archive, onProgress) => packArchive(project, archive, onProgress),
   };
   refuseHome(dockerfile.context, project.env);
   const notes = await notesOnBuildArguments({
@@ -161,12 +159,7 @@ function packReference(project: ImageProject, ref: string): PackedSource {
   return { ...stampManifest(project, version), recipe, notes };
 }
 
-async function packArchive(
-  project: ImageProject,
-  path: string,
-  onProgress?: OnProgress,
-  codeRoots?: string[],
-): Promise<PackedSource> {
+async function packArchive(project: ImageProject, path: string, onProgress?: OnProgress): Promise<PackedSource> {
   const { manifest, version, gitCommit, hosts, bytesMax, env } = project;
   const { packImage } = await import('./pack-image.ts');
   const cache = userCache(env);
@@ -177,7 +170,6 @@ async function packArchive(
     archs: [...new Set(hosts.map(({ arch }) => arch))],
     bytesMax,
     cacheDir: cache && join(cache, 'image-layers'),
-    codeRoots,
     onProgress,
   });
 }

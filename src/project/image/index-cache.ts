@@ -11,7 +11,7 @@ import { readPart } from './bytes.ts';
 import type { ImageLayer } from './choose-image.ts';
 import type { IndexEntry } from './layer-index.ts';
 
-const format = 'claudecluster image layer 3';
+const format = 'claudecluster image layer 4';
 const checksumBytes = 32;
 const cacheBytesMax = 128 * 1024 ** 2;
 /** Hashing a layer of this size takes a few milliseconds, so its bytes are part of its key. */

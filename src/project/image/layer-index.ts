@@ -1,5 +1,7 @@
 /** Reads an image layer once, to verify it and to list its entries with the digests of their contents. */
 import { createHash } from 'node:crypto';
+import type { PrivateFile } from '../../ports/smoke.ts';
+import { privateKindOf } from '../pack/private-files.ts';
 import { hintsAtKey } from '../pack/published-keys.ts';
 import { isSearched } from '../pack/secrets.ts';
 import { type ByteReader, compressionOf, openStream } from './bytes.ts';
@@ -17,6 +19,7 @@ export interface IndexEntry extends TarEntry {
   /** It must be read before it is published. */
   mayHaveKey?: true;
   keys?: FoundKeys;
+  privateKind?: PrivateFile['kind'];
   /** In the image's tree, for a hard link: the entry that brought the file. */
   original?: IndexEntry;
 }
@@ -84,8 +87,10 @@ async function describeContent(reader: ByteReader, entry: IndexEntry, keepsText:
     chunks?.push(chunk);
   });
   entry.digest = hash.digest('hex');
-  if (chunks === null) return;
-  const content = Buffer.concat(chunks);
+  const content = chunks && Buffer.concat(chunks);
+  const privateKind = privateKindOf(entry.path, content, entry.mayHaveKey === true);
+  if (privateKind !== undefined) entry.privateKind = privateKind;
+  if (content === null) return;
   const keys = findKeys(content);
   if (keys !== null) entry.keys = keys;
   if (keepsText) entry.text = content.toString('latin1');

@@ -14,8 +14,10 @@ import type { Progress } from '../../ports/transfer.ts';
 import { invalidImageField } from '../../release/image-settings.ts';
 import type { ReleaseSource } from '../../release/list.ts';
 import { specBytesMax, stopSignals } from '../../release/service-spec.ts';
+import { hasPort } from '../../services/spec.ts';
 import { visible } from '../manifest/field-types.ts';
 import { addEntry, type Draft, fileInMemory } from '../pack/draft.ts';
+import { listPrivateFiles } from '../pack/private-files.ts';
 import { jsonFile, type Stamped, stampDraft } from '../pack/stamp.ts';
 import { applyLayer, checkEntry } from './apply-layer.ts';
 import { checkCommands } from './check-commands.ts';
@@ -31,7 +33,7 @@ import { listImageTree } from './list-tree.ts';
 import { MemorySaver } from './memory-saver.ts';
 import { openArchive } from './open-archive.ts';
 import { addMountPoints, addPlaces, addWorkdir, checkAssets, notesOnVolumes } from './places.ts';
-import { notesOnPrivateFiles } from './private-files.ts';
+import { findPrivateFiles, refuseInAssets } from './private-files.ts';
 import { Scratch } from './scratch.ts';
 import type { TarEntry } from './tar-entries.ts';
 import { notesOnTemporaryFiles } from './temporary-files.ts';
@@ -52,8 +54,6 @@ export interface PackImageOptions {
   /** For decompressed contents. Default: TMPDIR or /var/tmp. */
   tempDir?: string | undefined;
   origin?: ImageSettings['origin'] | undefined;
-  /** The directories beside WORKDIR into which a Dockerfile copies the project. Default: none. */
-  codeRoots?: string[] | undefined;
   /** Counts the stored bytes of the layers. */
   onProgress?: ((progress: Progress) => void) | undefined;
 }
@@ -92,7 +92,7 @@ async function describeImage(
   scratch: Scratch,
   saver: MemorySaver,
 ): Promise<Omit<PackedImage, 'done'>> {
-  const { path, spec, archs, bytesMax, origin, codeRoots = [] } = options;
+  const { path, spec, archs, bytesMax, origin } = options;
   const image = chooseImage(await openArchive(path, scratch, bytesMax), archs);
   const { id, arch, config } = image;
   const layers = await indexLayers(image, options, saver);
@@ -118,10 +118,12 @@ async function describeImage(
   const notes = notesOnVolumes(tree, Object.keys(config.Volumes ?? {}), places);
   notes.push(...notesOnHome({ tree, settings, places }, spec, home));
   notes.push(...notesOnTemporaryFiles(tree, settings, places));
-  // An image in a registry is often somebody else's, and its files are already published.
-  if (origin === undefined) notes.push(...notesOnPrivateFiles(tree, [workdir, ...codeRoots]));
-  for (const place of places)
-    if (place.field === 'assets') notes.push(...(await checkAssets(tree, contents, place, workdir)));
+  const privateFiles = findPrivateFiles(tree, workdir);
+  for (const place of places.filter(({ field }) => field === 'assets')) {
+    notes.push(...(await checkAssets(tree, contents, place, workdir)));
+    refuseInAssets(privateFiles, place);
+  }
+  if (hasPort(spec)) listPrivateFiles(metadata, privateFiles);
   if (config.StopSignal && !settings.stopSignal && !spec.stopSignal)
     notes.push(
       `Hosts send SIGTERM instead of the image's STOPSIGNAL ${visible(config.StopSignal)}. \`stopSignal\` chooses another one.`,

@@ -1,34 +1,39 @@
-/** Names the files of a project that do not belong in its image, and that `COPY . .` takes along. */
-import { namesText } from '../manifest/field-types.ts';
-import { isNamedLikeSecret } from '../pack/secrets.ts';
-import { type ImageTree, isDirectory, shownNames, type TreeNode, walk } from './image-tree.ts';
-import { namesOfText } from './places.ts';
+/** Finds the files of an image that no visitor may get, such as those that `COPY . .` takes along. */
+import { isWithin } from '../../base/paths.ts';
+import { ClusterError } from '../../errors.ts';
+import type { PrivateFile } from '../../ports/smoke.ts';
+import { describeContent } from '../../services/private-files.ts';
+import { visible } from '../manifest/field-types.ts';
+import { isPublic, pathFrom } from '../pack/served-files.ts';
+import { type ImageTree, leafOf, walk } from './image-tree.ts';
+import type { Place } from './places.ts';
 
-/** Package managers and version managers keep repositories of their own. */
-const ofTools = /(^|\/)(node_modules|site-packages|vendor|deps|\.[^/]+)\//;
+/** Base images keep test keys and the machine's own keys there, and no web root. */
+const ofSystem = /^(\/usr(\/local)?)?\/(lib(32|64)?|go|share\/doc)\/|^\/etc\/(ssl|ssh|pki)\//;
 
-function isPrivate(names: string[], node: TreeNode): boolean {
-  const path = names.join('/');
-  if (ofTools.test(path)) return false;
-  return isDirectory(node) ? names.at(-1) === '.git' && node.size > 0 : node.size > 0 && isNamedLikeSecret(path);
-}
-
-function findPrivateFiles(tree: ImageTree, root: string): string[] {
-  const { names: above = [], node: dir } = tree.resolve(namesOfText(root)) ?? {};
-  if (!isDirectory(dir)) return [];
-  // Below the top of the image, the project's files cannot be told from those of the base image.
-  const entries = above.length === 0 ? [...dir].map(([name, node]) => ({ names: [name], node })) : walk(dir);
-  const found: string[] = [];
-  for (const { names, node } of entries) if (isPrivate(names, node)) found.push(shownNames([...above, ...names]));
+/** The web root may be anywhere, so this searches the whole image. */
+export function findPrivateFiles(tree: ImageTree, workdir: string): PrivateFile[] {
+  const found: PrivateFile[] = [];
+  for (const { names, node } of walk(tree.top)) {
+    const { privateKind: kind, digest = '' } = leafOf(node) ?? {};
+    if (kind === undefined) continue;
+    const path = Buffer.from(`/${names.join('/')}`, 'latin1').toString();
+    if (!ofSystem.test(path) || (workdir !== '/' && isWithin(path, workdir))) found.push({ path, kind, digest });
+  }
   return found;
 }
 
-/** @param roots the absolute directories that may have the project's files */
-export function notesOnPrivateFiles(tree: ImageTree, roots: string[]): string[] {
-  const found = [...new Set(roots.flatMap((root) => findPrivateFiles(tree, root)))];
-  if (found.length === 0) return [];
-  const them = found.length === 1 ? 'it' : 'them';
-  return [
-    `The image has ${namesText(found)}, so every host of the service and everybody who may deploy it can read ${them}. List ${them} in .dockerignore, and set variables with \`claudecluster secrets set --from FILE\`.`,
-  ];
+/** The assets server answers before the process does. Throws ClusterError 'release-invalid'. */
+export function refuseInAssets(files: PrivateFile[], { real }: Place): void {
+  const file = files.find(
+    ({ path, kind }) => kind !== 'settings' && isWithin(path, real) && isPublic(pathFrom(real, path)),
+  );
+  if (file === undefined) return;
+  throw new ClusterError(
+    'release-invalid',
+    `assets: visitors could download ${visible(file.path, 200)}, ${describeContent(file)}`,
+    {
+      next: 'list it in .dockerignore or move it elsewhere, and build the image again',
+    },
+  );
 }

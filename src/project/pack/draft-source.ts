@@ -16,6 +16,7 @@ import { dataPathsOf, watchAccessRules } from './initial-data.ts';
 import type { LeftOut } from './missed-files.ts';
 import { packageManagers } from './package-managers.ts';
 import { listTree, readTree, type Tree } from './read-tree.ts';
+import { npmLogin } from './secrets.ts';
 import { leaveOutOthersSecrets, readWorkspaceRules, refuseTakenData } from './workspace-files.ts';
 
 const lockFiles = [...packageManagers.flatMap((manager) => manager.lockFiles), 'uv.lock', 'poetry.lock'];
@@ -85,9 +86,6 @@ function refuseMissingInputs({ entries }: Draft, home: string, inputs: string[])
     next: `correct the path, or check .gitignore and ${ignoreFile}`,
   });
 }
-
-/** A password or token that is written out, and not the name of a variable. */
-const npmLogin = /^[^#;\n]*(?:_auth(?:Token)?|_password|\bkey)\s*=\s*(?!["']?\$\{)\S|^[^#;\n]*:\/\/[^\s/$]+@/im;
 
 /** npm needs the settings of .npmrc to install what the lock file says, so only one with a login stays behind. */
 function leaveOutLogins({ root, entries }: Draft, isIgnoredInRelease: IsIgnored): string[] {

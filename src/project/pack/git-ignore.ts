@@ -51,8 +51,15 @@ export function createGitRules(top: string, excludes: string[] = [], ignorecase 
   return (path) => rulesIn(posix.dirname(path)).ignores(path);
 }
 
+export interface GitIgnore {
+  /** A file that git tracks is never ignored, nor is a directory with one. */
+  isIgnored: IsIgnored;
+  /** Asks only the patterns. '' is the project itself. */
+  matches: IsIgnored;
+}
+
 /**
- * A file that git tracks is never ignored. Throws like `readPatterns`, also from the result.
+ * Throws like `readPatterns`, also from the result.
  * @param root the real path of the project
  * @param repository the top of its work tree, or null
  */
@@ -61,7 +68,7 @@ export async function readGitIgnore(
   repository: string | null,
   git: Git,
   env: NodeJS.ProcessEnv,
-): Promise<IsIgnored> {
+): Promise<GitIgnore> {
   const top = repository ?? root;
   const [index, ignorecase, excludes] = await Promise.all([
     git('ls-files', '-z', '--recurse-submodules'),
@@ -79,5 +86,6 @@ export async function readGitIgnore(
     ...files,
     ...[...new Set(files.map(posix.dirname))].flatMap((dir) => parentsOf(`${dir}/-`)),
   ]);
-  return (path) => !tracked.has(path.replace(/\/$/, '').normalize()) && isListed(prefix + path);
+  const matches: IsIgnored = (path) => prefix + path !== '' && isListed(prefix + path);
+  return { matches, isIgnored: (path) => !tracked.has(path.replace(/\/$/, '').normalize()) && matches(path) };
 }

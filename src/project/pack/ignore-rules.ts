@@ -64,3 +64,13 @@ export function readIgnoreRules(project: string, exceptions: string[] = []): IsI
   const mayMatch = new RegExp(excluding.map((pattern) => plainPartOf(pattern).replaceAll('.', '\\.')).join('|'));
   return (path) => mayMatch.test(path) && rules.ignores(path);
 }
+
+/** Returns a test of whether a line with `!` names a path itself. Throws like `readPatterns`. */
+export function readInclusions(project: string): (path: string) => boolean {
+  const rules = ignore({ ignorecase: false, allowRelativePaths: true });
+  rules.add(readPatterns(join(project, ignoreFile)) ?? []);
+  return (path) => rules.test(path).unignored;
+}
+
+/** The line that matches only this path. */
+export const patternFor = (path: string): string => `/${path.replace(/[[\]*?\\]| $/g, '\\$&')}`;

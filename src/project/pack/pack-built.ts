@@ -11,13 +11,16 @@ import { findManifest, manifestNames, readManifestFile } from '../manifest/manif
 import { addDataDirectories } from './data-directories.ts';
 import { type Draft, parentsOf } from './draft.ts';
 import { draftRelease } from './draft-release.ts';
-import { ignoreFile } from './ignore-rules.ts';
+import { ignoreFile, readInclusions } from './ignore-rules.ts';
 import type { Tree } from './read-tree.ts';
 import { stampDraft } from './stamp.ts';
 import { relocateActivate, virtualenvsIn } from './virtualenv.ts';
 import { readWorkspaceRules } from './workspace-files.ts';
 
-type Known = Pick<Tree, 'cacheDir' | 'listed' | 'lookedUp'>;
+interface Known extends Pick<Tree, 'cacheDir' | 'listed' | 'lookedUp'> {
+  /** The values to search the release for, by their names. Default: none. */
+  buildSecrets?: Map<string, string>;
+}
 
 /** Only builds need the rest of Node.js, such as its headers. */
 const releasedOfNode = /^[^/]+\/((bin|lib)\/|LICENSE$|$)/;
@@ -67,7 +70,7 @@ async function packOutput(
   dir: string,
   order: BuildOrder,
   gitCommit: string,
-  known: Known,
+  { buildSecrets, ...known }: Known,
 ): ReturnType<typeof packBuilt> {
   const project = findOutput(dir, outputPath(order));
   const [home, packageDir] = [startDirectory(order.spec), join(dir, order.spec.workspace ?? '')];
@@ -88,7 +91,13 @@ async function packOutput(
     `${path}/`.startsWith(`${nodeDirectory}/`)
       ? !(order.spec.built?.node && releasedOfNode.test(path))
       : isListed(path);
-  const target = { manifest: order.spec, hosts: order.hosts, isIgnored };
+  const target = {
+    manifest: order.spec,
+    hosts: order.hosts,
+    isIgnored,
+    isIncluded: readInclusions(packageDir),
+    buildSecrets,
+  };
   const { draft, dataDirectories, notes } = await draftRelease(tree, target);
   // Installed hosts show the release at the path of its build.
   if (dir !== buildPath) for (const name of virtualenvsIn([...draft.entries.values()])) relocateActivate(draft, name);

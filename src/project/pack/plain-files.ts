@@ -9,7 +9,7 @@ import { createHash } from 'node:crypto';
 import type { BuildOrder, SourceRules } from '../../ports/builds.ts';
 import type { ListEntry } from '../../release/list.ts';
 import { inputsIn } from './install-inputs.ts';
-import { isNamedLikeSecret } from './secrets.ts';
+import { hasPrivateName } from './secrets.ts';
 import { findTraits } from './traits.ts';
 
 /** Packing reads these, or leaves them out although a client uploads them. */
@@ -19,7 +19,7 @@ export const specialName =
 /** Returns a test for an entry of a source or of its release. A file must also have `isPlainContent`. */
 export function matchPlain(fixed: Set<string>): (entry: ListEntry) => boolean {
   return ({ kind, path }) =>
-    kind !== 'link' && !isInside(fixed, path) && !specialName.test(path) && !isNamedLikeSecret(path);
+    kind !== 'link' && !isInside(fixed, path) && !specialName.test(path) && !hasPrivateName(path);
 }
 
 /** Whether `paths` has this path, or a directory above it. */

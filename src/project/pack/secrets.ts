@@ -7,7 +7,7 @@ import { ClusterError } from '../../errors.ts';
 /** A client configuration with its key and certificates is much smaller. */
 const keyFileBytesMax = 32 * 1024;
 /** Packages are many, and some have keys for their tests. */
-const inPackage = /(^|\/)(node_modules|site-packages|vendor)\//;
+export const inPackage = /(^|\/)(node_modules|site-packages|vendor)\//;
 
 const secretNames =
   /^\.env\.|\.env$|^\.(envrc|pgpass|htpasswd|my\.cnf)$|^(master|production)\.key$|^(secrets?|credentials)\.(json|ya?ml|toml)$|\.(p12|pfx|tfstate)$/;
@@ -17,6 +17,16 @@ export function isNamedLikeSecret(path: string): boolean {
   const name = path.slice(path.lastIndexOf('/') + 1);
   return secretNames.test(name) && !/example|sample|template/.test(name) && !inPackage.test(path);
 }
+
+const otherPrivateNames =
+  /(^|\/)(\.git\/(HEAD|config)|\.aws\/credentials|\.(netrc|npmrc|pypirc|git-credentials))$|\.(key|der|ppk|gpg|asc|pem)$/;
+
+/** Whether packing reads a file of this name, to decide whether visitors may get it. */
+export const hasPrivateName = (path: string): boolean =>
+  isNamedLikeSecret(path) || (otherPrivateNames.test(path) && !inPackage.test(path));
+
+/** In .npmrc: a password or token that is written out, and not the name of a variable. */
+export const npmLogin = /^[^#;\n]*(?:_auth(?:Token)?|_password|\bkey)\s*=\s*(?!["']?\$\{)\S|^[^#;\n]*:\/\/[^\s/$]+@/im;
 
 /** Throws ClusterError 'release-invalid' if `dir` is the user's home directory or contains it. */
 export function refuseHome(dir: string, env: NodeJS.ProcessEnv): void {

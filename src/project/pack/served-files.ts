@@ -28,9 +28,11 @@ interface Served {
   entries: DraftEntry[];
 }
 
-const isBelow = (dir: string, path: string): boolean => dir === '.' || `${path}/`.startsWith(`${dir}/`);
-const pathFrom = (dir: string, path: string): string => posix.relative(`/${dir}`, `/${path}`) || '.';
-const isPublic = (name: string): boolean => !/(^|\/)\.(?!well-known\/)/.test(name) && !manifestNames.includes(name);
+export const isBelow = (dir: string, path: string): boolean => dir === '.' || `${path}/`.startsWith(`${dir}/`);
+export const pathFrom = (dir: string, path: string): string => posix.relative(`/${dir}`, `/${path}`) || '.';
+/** Whether the file server answers for this path of a site. */
+export const isPublic = (name: string): boolean =>
+  !/(^|\/)\.(?!well-known\/)/.test(name) && !manifestNames.includes(name);
 const invalid = ({ field }: Served, what: string, detail: ClusterError['detail']): ClusterError =>
   new ClusterError('release-invalid', `${field}: ${what}`, detail);
 

@@ -1,13 +1,12 @@
 /** Selects the files of a workspace that is packed for one of its packages. `home` is that package's path. */
 import { existsSync } from 'node:fs';
 import { join, posix } from 'node:path';
-import ignore from 'ignore';
 import { orElse } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
 import { namesText, visible } from '../manifest/field-types.ts';
 import { findManifest, manifestNames, parseManifest, readManifestFile } from '../manifest/manifest.ts';
 import { addEntry, type Draft, follow, isFile, parentsOf } from './draft.ts';
-import { type IsIgnored, ignoreFile, readIgnoreRules, readPatterns } from './ignore-rules.ts';
+import { type IsIgnored, ignoreFile, readIgnoreRules, readInclusions } from './ignore-rules.ts';
 import { isNamedLikeSecret } from './secrets.ts';
 
 /**
@@ -43,11 +42,11 @@ function readOtherRules(dir: string, isTop: boolean, exceptions: string[]): IsIg
 
 /** The hosts of one service must not get the secrets of the others. The files must be hashed. Returns notes. */
 export function leaveOutOthersSecrets({ root, entries }: Draft, home: string): string[] {
-  const rules = ignore({ ignorecase: false, allowRelativePaths: true }).add(readPatterns(join(root, ignoreFile)) ?? []);
+  const isIncluded = readInclusions(root);
   const paths = [...entries.values()]
     .filter((entry) => isFile(entry) && (entry.traits?.hasKey || isNamedLikeSecret(entry.path)))
     .map(({ path }) => path)
-    .filter((path) => !path.startsWith(`${home}/`) && !rules.test(path).unignored);
+    .filter((path) => !path.startsWith(`${home}/`) && !isIncluded(path));
   for (const path of paths) entries.delete(path);
   const names = paths.map((path) => visible(path, 200));
   const remedy = `To upload one, add a line such as \`!/${names[0]}\` to the workspace's ${ignoreFile}.`;

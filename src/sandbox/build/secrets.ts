@@ -1,11 +1,7 @@
-/** Keeps a build's secrets out of its log, and finds them in its release. */
-import { readFileSync } from 'node:fs';
+/** Keeps a build's secrets out of its log, and chooses those that packing searches its release for. */
 import { StringDecoder } from 'node:string_decoder';
 import { orElse } from '../../base/files.ts';
 import { publicPrefix } from '../../project/pack/variable-notes.ts';
-import { type ReleaseSource, shownPath } from '../../release/list.ts';
-import { inSlices } from '../../release/tree-hash.js';
-import { nodeDirectory } from '../../services/build-protocol.ts';
 import type { Variables } from '../../services/environment.ts';
 import { createMask } from '../../services/secrets/mask.ts';
 
@@ -41,38 +37,9 @@ export async function* maskOutput(output: AsyncIterable<Buffer>, values: string[
 
 /** Shorter values appear by chance. */
 const searchedCharsMin = 8;
-const searchedBytesMax = 16 * 1024 ** 2;
-const dependencies = /(^|\/)(node_modules|site-packages)\//;
 
 /** A public variable is listed so that the pages contain it. */
 export const searchedSecrets = (secrets: Variables): Map<string, string> =>
   new Map(
     Object.entries(secrets).filter(([name, value]) => value.length >= searchedCharsMin && !publicPrefix.test(name)),
   );
-
-/** Returns a note for each secret that a file of the release contains. It does not read the dependencies. */
-export function findSecrets(source: ReleaseSource, secrets: Variables): Promise<string[]> {
-  return inSlices(searchInSteps(source, secrets));
-}
-
-function* searchInSteps({ list, locate }: ReleaseSource, secrets: Variables): Generator<void, string[]> {
-  const open = searchedSecrets(secrets);
-  const notes: string[] = [];
-  for (const entry of list.entries) {
-    if (open.size === 0) break;
-    const { kind, path, size } = entry;
-    if (kind !== 'file' || size > searchedBytesMax || path.startsWith(nodeDirectory) || dependencies.test(path))
-      continue;
-    const place = locate(entry);
-    const content = 'content' in place ? place.content : readFileSync(place.file);
-    for (const [name, value] of open) {
-      if (!content.includes(value)) continue;
-      open.delete(name);
-      notes.push(
-        `${shownPath(path)} contains the secret ${name}. Releases are not encrypted, so remove it at the end of \`build\`.`,
-      );
-    }
-    yield;
-  }
-  return notes;
-}

@@ -65,7 +65,7 @@ describe('the program of a build', () => {
     expect(log).toBe('kept\n');
   });
 
-  it("masks secrets and a mirror's password in the log and in the error, and notes a secret in the release", async () => {
+  it("masks secrets and a mirror's password in the log and in the error", async () => {
     const { build } = createBuildProgram();
     const input = { secrets: { TOKEN: 'very-secret' }, env: { PIP_INDEX_URL: 'http://me:hunter22@127.0.0.1/' } };
     const failed = await build({ ...input, script: 'echo "$TOKEN $PIP_INDEX_URL"; false' });
@@ -73,8 +73,6 @@ describe('the program of a build', () => {
     const refused = await build({ ...input, script: 'ln -s "../$TOKEN" link' });
     expect(JSON.stringify(refused.error)).toContain('***');
     expect(JSON.stringify([failed.error, refused.error])).not.toMatch(/very-secret|hunter22/);
-    const { notes } = await build({ ...input, script: 'echo "key=$TOKEN" > bundle.js' });
-    expect(notes).toContainEqual(expect.stringContaining('bundle.js contains the secret TOKEN'));
   });
 
   it('kills the processes that the script leaves behind, also in another session or without its environment', async () => {

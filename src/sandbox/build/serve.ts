@@ -30,7 +30,7 @@ import { findSourceRules } from './basis.ts';
 import { buildCache, closeCache, emptyDirectory, openCache } from './cache.ts';
 import { takeHomeFiles } from './home-files.ts';
 import { openKeptTrees } from './kept-trees.ts';
-import { findSecrets, passwordsIn, searchedSecrets } from './secrets.ts';
+import { passwordsIn, searchedSecrets } from './secrets.ts';
 import { receiveSource } from './source.ts';
 import { runSteps } from './steps.ts';
 import { buildVariables } from './variables.ts';
@@ -164,16 +164,16 @@ async function build(
     await onPacking();
     if (options.hasNode) await kept.move(cache.node, join(output, nodeDirectory));
     const known = { cacheDir: cache.digests, listed: steps.listed, lookedUp: steps.basis && new Set<string>() };
-    const { source: release, notes, draft } = await packBuilt(top, order, source.gitCommit, known);
-    notes.push(...(await takeHomeFiles(cache, recipe.output, kept.has)), ...(await findSecrets(release, host.secrets)));
+    const buildSecrets = searchedSecrets(host.secrets);
+    const { source: release, notes, draft } = await packBuilt(top, order, source.gitCommit, { ...known, buildSecrets });
+    notes.push(...(await takeHomeFiles(cache, recipe.output, kept.has)));
     const locate: ReleaseSource['locate'] = (entry) => {
       const place = release.locate(entry);
       return 'file' in place ? { file: kept.locate(String(place.file)) } : place;
     };
     const packed = { order, source: source.entries, release: release.list.entries, draft, installed: kept.inWorkDir() };
     // Only a build's sandbox has the secrets that changed files are searched for.
-    const rules =
-      steps.basis && searchedSecrets(host.secrets).size === 0 && orElse(() => findSourceRules(packed), null);
+    const rules = steps.basis && buildSecrets.size === 0 && orElse(() => findSourceRules(packed), null);
     const basis = steps.basis && rules ? { ...steps.basis, rules } : null;
     return { source: { ...release, locate }, notes: [...new Set([...steps.notes, ...notes])], basis };
   } finally {

@@ -3,7 +3,7 @@
 import { z } from 'zod';
 import type { TrialView } from '../../ports/agent.ts';
 import { type Adoption, instanceStates } from '../../ports/services.ts';
-import { responseEnds, smokeStates } from '../../ports/smoke.ts';
+import { privateKinds, responseEnds, smokeStates } from '../../ports/smoke.ts';
 import { specPatterns } from '../../release/service-spec.ts';
 import { parseJobDatabase } from '../job-database.ts';
 import { maxSecrets } from '../secrets/format.ts';
@@ -187,6 +187,14 @@ export type MemberReport = z.infer<typeof memberReport>;
 export const pagePath = z.string().regex(specPatterns.path);
 export const pageResult = z.object({ status: z.int().nullable(), end: z.enum(responseEnds) });
 
+/** A `ServedSecret`. */
+export const servedSecret = z.object({
+  page: clipped(150),
+  path: clipped(150),
+  kind: z.enum(privateKinds),
+  secret: clipped(128).exactOptional(),
+});
+
 /** The latest smoke test on a host, also after its end. */
 export const smokeReport = z.object({
   updateId: word,
@@ -200,6 +208,8 @@ export const smokeReport = z.object({
   failure: z
     .object({ page: clipped(150), listed: z.boolean(), attempts: count, got: clipped(50), gotBefore: clipped(50) })
     .exactOptional(),
+  /** The process has failed the test, because it serves a private file. */
+  served: servedSecret.exactOptional(),
   /** The previous release fails that page too, or will be asked when it runs again. */
   previous: z.enum(['fails', 'awaited']).exactOptional(),
   /** A page that worked before the migration, and whose latest request to the new release failed. */

@@ -209,8 +209,8 @@ export function createChangeCommands(
       });
       return null;
     },
-    async startBeside(service, { smoke: scope, worked, ...asked }) {
-      const beginSmoke = await deps.smoke?.prepare(service, { ...asked, scope, worked, inPlace: false });
+    async startBeside(service, { smoke: scope, worked, checkPrivate, ...asked }) {
+      const beginSmoke = await deps.smoke?.prepare(service, { ...asked, scope, worked, checkPrivate, inPlace: false });
       await fence(asked);
       beginSmoke?.();
       await announced(service, host.request(service, { verb: 'start-beside', ...asked }));
@@ -231,9 +231,9 @@ export function createChangeCommands(
       await announced(service, host.request(service, { verb: 'share', ...asked, ...lastHour(service, asked) }));
       return null;
     },
-    async activate(service, { smoke: scope, worked, ...trial }) {
+    async activate(service, { smoke: scope, worked, checkPrivate, ...trial }) {
       if (trial.beside !== undefined) await requireHealthyBeside(service, trial.updateId, trial.beside);
-      const beginSmoke = await deps.smoke?.prepare(service, { ...trial, scope, worked, inPlace: true });
+      const beginSmoke = await deps.smoke?.prepare(service, { ...trial, scope, worked, checkPrivate, inPlace: true });
       await fence(trial);
       beginSmoke?.();
       return disrupt(service, { verb: 'activate', ...trial, ...lastHour(service, trial) });

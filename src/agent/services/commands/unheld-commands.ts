@@ -3,6 +3,7 @@
 import { ClusterError } from '../../../errors.ts';
 import { refuseStaleEpoch } from '../../../guard/epoch.ts';
 import type { SecretCommands, SiteCommands } from '../../../services/messages.ts';
+import { filterPublished } from '../releases/published-files.ts';
 import type { HeldRequests } from '../traffic/held-requests.ts';
 import { type BuildOrders, type CommandDeps, type CommandParts, createFences, type Handlers } from './commands.ts';
 import type { MoveRelay } from './move-relay.ts';
@@ -34,6 +35,7 @@ export function createUnheldCommands(
   | 'stopSnapshotTask'
   | 'snapshotTask'
   | 'digestPaths'
+  | 'publishedFiles'
   | 'prepareBuild'
   | 'buildResult'
   | 'member'
@@ -124,6 +126,7 @@ export function createUnheldCommands(
       return (await host.snapshotTask?.(service, id)) ?? { state: 'none' };
     },
     digestPaths: (service, { release, paths }) => digestPaths(host.baseOf(service), release, paths),
+    publishedFiles: (service, { release, paths }) => filterPublished(host.baseOf(service), release, paths),
     async shareSnapshotKeys(service, { epoch, keys, publicKey }) {
       deps.requireSnapshots?.();
       await admit(epoch);

@@ -1,5 +1,7 @@
 /** Requests one page from a process on loopback, as the proxy would for a visitor. It follows no redirect. */
+import { createHash } from 'node:crypto';
 import { request } from 'node:http';
+import { request as requestSecurely } from 'node:https';
 import type { PageResult } from '../../../ports/smoke.ts';
 
 export interface PageRequest {
@@ -11,6 +13,10 @@ export interface PageRequest {
   timeoutMs: number;
   /** For X-Forwarded-Proto. Default: https. */
   proto?: 'http' | 'https';
+  /** The process itself ends TLS. Default: no. */
+  tls?: boolean;
+  /** Asks for `digest`. Default: no. */
+  withDigest?: boolean;
 }
 
 export interface PageResponse extends PageResult {
@@ -18,6 +24,8 @@ export interface PageResponse extends PageResult {
   excerpt?: string[];
   /** The host name in a redirect to an HTTPS address. */
   httpsHost?: string;
+  /** The SHA-256 of the body as far as it has arrived, in hex. */
+  digest?: string;
 }
 
 /** Never rejects. */
@@ -35,6 +43,8 @@ export const requestLoopbackPage: RequestPage = ({
   domain,
   timeoutMs,
   proto = 'https',
+  tls = false,
+  withDigest = false,
 }) =>
   new Promise((resolve) => {
     const headers = {
@@ -50,7 +60,10 @@ export const requestLoopbackPage: RequestPage = ({
     };
     // The parser must accept whatever the proxy does.
     const lenient = { insecureHTTPParser: true, maxHeaderSize: 1 << 17 };
-    const asked = request({ host: address, port, path: page, headers, agent: false, ...lenient });
+    const options = { host: address, port, path: page, headers, agent: false, ...lenient };
+    // The caller knows who owns the port, and the request has no secret.
+    const asked = tls ? requestSecurely({ ...options, rejectUnauthorized: false }) : request(options);
+    const hash = withDigest ? createHash('sha256') : null;
     let status: number | null = null;
     let start = Buffer.alloc(0);
     let bytes = 0;
@@ -59,7 +72,14 @@ export const requestLoopbackPage: RequestPage = ({
       clearTimeout(timer);
       const text = (status ?? 0) < 400 ? '' : start.toString().replace(/[^\P{Cc}\t\n]/gu, '');
       const excerpt = [`body: ${text}${isComplete && bytes === start.length ? '' : '…'}`];
-      resolve({ status, end, ...(text.trim() !== '' && { excerpt }), ...(httpsHost && { httpsHost }) });
+      const digest = hash?.copy().digest('hex');
+      resolve({
+        status,
+        end,
+        ...(digest && { digest }),
+        ...(text.trim() !== '' && { excerpt }),
+        ...(httpsHost && { httpsHost }),
+      });
       asked.destroy();
     };
     const timer = setTimeout(finish, timeoutMs, 'stalled');
@@ -74,6 +94,7 @@ export const requestLoopbackPage: RequestPage = ({
       response.on('data', (chunk: Buffer) => {
         start = Buffer.concat([start, chunk.subarray(0, excerptBytes - start.length)]);
         bytes += chunk.length;
+        hash?.update(chunk);
         if (bytes > flowing.bytes || performance.now() >= flowsAtMs) finish('whole');
       });
       if (streamTypes.test(response.headers['content-type'] ?? '')) finish('whole');

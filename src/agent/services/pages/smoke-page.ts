@@ -35,14 +35,20 @@ export interface FailedPage {
   before: PageResponse | null;
 }
 
+/** The Host of a page, and the addresses to try. */
+export interface PageTarget {
+  domain: string;
+  addresses: string[];
+}
+
 /**
- * Returns the Host of a page and the addresses to try, or null if the release's port may not speak HTTP.
+ * Returns null if the release's port may not speak HTTP.
  * @param domains those of the host's site
  */
 export function pageTargetOf(
   { name: service, domain, health, port }: ServiceSpec,
   domains: string[] = [],
-): { domain: string; addresses: string[] } | null {
+): PageTarget | null {
   if (domain?.[0]) return { domain: checkedHost(service, [...domains, ...domain]), addresses: ['127.0.0.1'] };
   if (health.kind !== 'http' || (health.port ?? port) !== port) return null;
   const [, named] = Object.entries(health.headers ?? {}).find(([name]) => name.toLowerCase() === 'host') ?? [];

@@ -16,9 +16,12 @@ import type { PageResult, SmokeScope } from '../../../ports/smoke.ts';
 import { pageResult, type SmokeReport, smokeReport } from '../../../services/messages/reports.ts';
 import { describeResponse, isAnswered, isBroken, isFailure } from '../../../services/page-results.ts';
 import type { CheckNote, ServiceHost, ServiceProcess } from '../../../services/service-host.ts';
+import { hasPort } from '../../../services/spec.ts';
 import { openTrialOf } from '../commands/hold.ts';
-import type { PageRequest, RequestPage } from './page-request.ts';
-import { type Ask, pageTargetOf, pageTimeoutMs, requestAtAny, testPage } from './smoke-page.ts';
+import { loopbackAddresses } from '../health/probe.ts';
+import type { PageRequest, PageResponse, RequestPage } from './page-request.ts';
+import { findServedSecret, readPrivateFiles } from './served-secrets.ts';
+import { type Ask, type PageTarget, pageTargetOf, pageTimeoutMs, requestAtAny, testPage } from './smoke-page.ts';
 
 export interface SmokeDeps {
   /** The daemon's own directory. */
@@ -39,6 +42,8 @@ export interface SmokeOrder {
   scope: SmokeScope | undefined;
   /** The pages that worked before the deployment's migration. The old process cannot excuse a failure of these. */
   worked?: (PageResult & { page: string })[] | undefined;
+  /** Ask for the private files of the release, whatever `scope` is. */
+  checkPrivate?: true | undefined;
   inPlace: boolean;
 }
 
@@ -68,6 +73,8 @@ const stored = z.object({
   pages: z.array(
     z.object({ page: z.string(), listed: z.boolean(), before: pageResult.nullable(), worked: pageResult.optional() }),
   ),
+  /** The process has not been asked for the release's private files yet, or has served one. */
+  mayLeak: z.literal(true).optional(),
   /** In place: until when the previous release is expected back, to show whether it fails the page too. */
   recheckUntilMs: z.number().optional(),
 });
@@ -116,18 +123,20 @@ export function createSmokeTests(deps: SmokeDeps): SmokeTests {
   };
   const isRechecking = ({ recheckUntilMs = 0 }: Test): boolean => clock.nowMs() < recheckUntilMs;
   const note: SmokeTests['note'] = (name) => {
-    const { inPlace, report } = testOf(name) ?? {};
-    return inPlace && report ? { smoke: { updateId: report.updateId, state: report.state } } : {};
+    const { inPlace, report, mayLeak } = testOf(name) ?? {};
+    if (!inPlace || !report) return {};
+    return { smoke: { updateId: report.updateId, state: report.state, ...(mayLeak && { mayLeak }) } };
   };
 
   return {
     note,
     async prepare(name, order) {
-      const { updateId, release, scope, inPlace } = order;
+      const { updateId, release, scope, checkPrivate, inPlace } = order;
+      const isOrdered = (scope ?? checkPrivate) !== undefined;
       const isNew = (): boolean => testOf(name)?.report.updateId !== updateId;
       // The deployment has given up its start beside, where the old release may have answered.
-      if (scope !== undefined && inPlace && !isNew() && !testOf(name)?.inPlace) forget(name);
-      const test = scope !== undefined && isNew() ? await newTest(deps, name, order) : null;
+      if (isOrdered && inPlace && !isNew() && !testOf(name)?.inPlace) forget(name);
+      const test = isOrdered && isNew() ? await newTest(deps, name, order) : null;
       return () => {
         if (test === null || !isNew()) return;
         tests.set(name, test);
@@ -141,7 +150,7 @@ export function createSmokeTests(deps: SmokeDeps): SmokeTests {
     },
     async afterCheck(name, process, spec, passed) {
       const test = testOf(name);
-      if (test === undefined || test.pages.length === 0) return null;
+      if (test === undefined || (test.pages.length === 0 && !test.mayLeak)) return null;
       const { report, release, secrets } = test;
       const startedBy = 'updateId' in process ? process.updateId : openTrialOf(host.baseOf(name));
       if (process.release !== release || (secrets !== undefined && secrets !== (process.secrets ?? ''))) {
@@ -155,13 +164,16 @@ export function createSmokeTests(deps: SmokeDeps): SmokeTests {
         const requests = start(name, test, () => run({ ...deps, save }, name, test, process, spec));
         await within(clock, checkWaitMs, requests);
       }
+      if (report.served !== undefined) return { seen: `GET ${report.served.page} got a private file` };
       if (report.failure !== undefined) {
         const { page, got } = report.failure;
         return { seen: `GET ${page} got ${got}`, ...(test.excerpt && { excerpt: test.excerpt }) };
       }
       const [next] = test.pages;
-      if (next === undefined || (!passed && test.running === undefined)) return null;
+      if (!passed && test.running === undefined) return null;
       // The time for the pages does not count against `ready`.
+      if (test.mayLeak) return { seen: 'checking that it serves no private file', webHealthy: true };
+      if (next === undefined) return null;
       const seen = `waiting for a good response to GET ${next.page}`;
       return { seen, webHealthy: true, ...(test.excerpt && { excerpt: test.excerpt }) };
     },
@@ -176,11 +188,25 @@ export function createSmokeTests(deps: SmokeDeps): SmokeTests {
 /** Returns null if there is nothing to ask. */
 async function newTest(deps: SmokeDeps, name: string, order: SmokeOrder): Promise<Test | null> {
   const { host } = deps;
-  const { updateId, release, secrets, scope, inPlace } = order;
+  const { updateId, release, secrets, scope, checkPrivate, inPlace } = order;
   const spec = specOf(host.baseOf(name), release);
-  const domain = spec && pageTargetOf(spec, host.proxy?.site(name)?.domains)?.domain;
-  if (!domain || spec.smoke === false) return null;
-  const listed = spec.smoke ?? [];
+  if (spec === null) return null;
+  const domain = pageTargetOf(spec, host.proxy?.site(name)?.domains)?.domain ?? '';
+  const pages = domain && scope && spec.smoke !== false ? await choosePages(deps, name, order, spec) : [];
+  const mayLeak = checkPrivate && hasPort(spec) && readPrivateFiles(host.baseOf(name), release).length > 0;
+  if (pages.length === 0 && !mayLeak) return null;
+  return { report: { updateId, state: 'due' }, release, secrets, domain, inPlace, pages, ...(mayLeak && { mayLeak }) };
+}
+
+async function choosePages(
+  deps: SmokeDeps,
+  name: string,
+  order: SmokeOrder,
+  spec: ServiceSpec,
+): Promise<Test['pages']> {
+  const { host } = deps;
+  const { scope, inPlace } = order;
+  const listed = spec.smoke || [];
   const old = host.process(name);
   const worked = new Map(order.worked?.map(({ page, ...result }) => [page, result]));
   const all = new Set([...listed, ...worked.keys(), ...(scope === 'all' && old?.state === 'running' ? ['/'] : [])]);
@@ -193,28 +219,62 @@ async function newTest(deps: SmokeDeps, name: string, order: SmokeOrder): Promis
     if (listed.includes(page) || worked.has(page) || !inPlace || isAnswered(before))
       pages.push({ page, listed: listed.includes(page), before, worked: worked.get(page) });
   }
-  return pages.length === 0 ? null : { report: { updateId, state: 'due' }, release, secrets, domain, inPlace, pages };
+  return pages;
 }
 
 /** The owner is confirmed for each request, so that a release cannot make the daemon ask another program. */
-export function askerOf(
+async function requestFrom(
   { host, requestPage }: SmokeDeps,
+  name: string,
+  process: ServiceProcess | null,
+  request: Omit<PageRequest, 'port'> & PageTarget,
+): Promise<PageResponse | null> {
+  const isSame = (now?: ServiceProcess | null): boolean =>
+    now?.state === 'running' && now.incarnation === process?.incarnation;
+  if (!process?.port || !(isSame(host.process(name)) || isSame(host.beside?.(name)))) return null;
+  const { owner } = await host.listener(name, process.port, process.slot);
+  return owner === 'service' ? requestAtAny(requestPage, { ...request, port: process.port }) : null;
+}
+
+export function askerOf(
+  deps: SmokeDeps,
   name: string,
   process: ServiceProcess | null,
   page: string,
   spec: ServiceSpec,
   proto: PageRequest['proto'] = 'https',
 ): Ask {
-  const isSame = (now?: ServiceProcess | null): boolean =>
-    now?.state === 'running' && now.incarnation === process?.incarnation;
   const ask: Ask = async (timeoutMs) => {
-    if (!process?.port || !(isSame(host.process(name)) || isSame(host.beside?.(name)))) return null;
-    const { owner } = await host.listener(name, process.port, process.slot);
-    const target = pageTargetOf(spec, host.proxy?.site(name)?.domains);
-    if (owner !== 'service' || target === null) return null;
-    return requestAtAny(requestPage, { ...target, page, port: process.port, timeoutMs, proto });
+    const target = pageTargetOf(spec, deps.host.proxy?.site(name)?.domains);
+    return target && requestFrom(deps, name, process, { ...target, page, timeoutMs, proto });
   };
   return (timeoutMs) => ask(timeoutMs).catch(() => null);
+}
+
+/** Like `findServedSecret`, for a process that has passed a health check. */
+async function askForPrivateFiles(
+  deps: SmokeDeps,
+  name: string,
+  process: ServiceProcess,
+  spec: ServiceSpec,
+): ReturnType<typeof findServedSecret> {
+  const { clock, host } = deps;
+  const known = pageTargetOf(spec, host.proxy?.site(name)?.domains);
+  const target = known ?? { domain: 'localhost', addresses: loopbackAddresses('localhost') };
+  const result = await findServedSecret({
+    clock,
+    spec,
+    files: readPrivateFiles(host.baseOf(name), process.release),
+    speaksHttp: known !== null,
+    ask: (request) => requestFrom(deps, name, process, { ...target, ...request, withDigest: true }).catch(() => null),
+  });
+  // Without a check of its port, a process may pass before it listens, and one for UDP never does.
+  if (result !== 'gone' || known !== null || clock.nowMs() - process.startedAtMs < spec.readyMs / 2) return result;
+  const listener = await host.listener(name, process.port ?? 0, process.slot).catch(() => null);
+  const now = host.process(name);
+  return listener?.owner === 'nobody' && now?.state === 'running' && now.incarnation === process.incarnation
+    ? 'none'
+    : 'gone';
 }
 
 /** A migration may break the health check too. Late in `ready`, this finds out whether a page fails with it. */
@@ -258,6 +318,12 @@ async function run(
   const { report, inPlace } = test;
   const { startedAtMs } = process;
   report.state = 'running';
+  if (test.mayLeak) {
+    const served = await askForPrivateFiles(deps, name, process, spec);
+    if (served === 'gone') return;
+    if (served !== 'none') return void Object.assign(report, { state: 'failed', served });
+    delete test.mayLeak;
+  }
   for (const { page, listed, before, worked } of [...test.pages]) {
     const askOld = async () => (inPlace ? before : askerOf(deps, name, host.process(name), page, spec)(pageTimeoutMs));
     let last: PageResult = { status: null, end: 'cut' };

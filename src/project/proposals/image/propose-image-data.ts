@@ -34,10 +34,10 @@ const tidy = (path: string): string => posix.normalize(path).replace(/(?<=.)\/$/
 async function readIgnored(dir: string, env: NodeJS.ProcessEnv): Promise<IsIgnored> {
   const root = realpathSync(dir);
   // Packing reports an unreadable .gitignore. Here it only means that a mount gets a note instead.
-  const isIgnored = await readGitIgnore(root, findRepository(root), (...args) => askGit(root, args, env), env).catch(
+  const git = await readGitIgnore(root, findRepository(root), (...args) => askGit(root, args, env), env).catch(
     () => null,
   );
-  return (path) => orElse(() => isIgnored?.(path) ?? false, false);
+  return (path) => orElse(() => git?.isIgnored(path) ?? false, false);
 }
 
 /** Whether a fresh checkout has at most placeholders in this directory. */
