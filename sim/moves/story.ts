@@ -251,7 +251,7 @@ class User {
     const { world, moves } = this;
     const request = { service, by: 'user', isOperator: true };
     const home = homeOf(world, service)?.host;
-    // After the loss of that host, a deployment says that it starts empty, and does so.
+    // After the loss of that host, a deployment needs --accept-empty-data.
     if (home === undefined || home.isGone) return;
     if (action === 'secrets') {
       const password = newPassword(world.checker.requests.size, false);

@@ -63,7 +63,8 @@ export function needAction(caller: Identity, { service, action, options }: Deplo
     const detail = { seen: `role ${role}`, wanted: 'role operator', next: 'ask an operator' };
     throw new ClusterError('denied', `${role} ${name} may not change the members of ${service}`, detail);
   }
-  if (options?.acceptEmptyData && role !== 'operator') {
+  // After a deployment the files stay on the host, and a rollback returns to them.
+  if (options?.acceptEmptyData && action !== 'deploy' && role !== 'operator') {
     const detail = { seen: `role ${role}`, wanted: 'role operator', next: 'ask an operator' };
     throw new ClusterError('denied', `${role} ${name} may not give up the data of ${service}`, detail);
   }

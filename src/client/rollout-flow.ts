@@ -123,8 +123,13 @@ function explainOlderLeader({ service, options }: DeployRequest, thrown: unknown
     throw new ClusterError('refused', message, { wanted: '0.7.0 or newer', next: `leave out ${flag}` }, thrown);
   }
   if (options?.acceptEmptyData) {
-    const message = "the leader's release has no --accept-empty-data; nothing was changed";
-    throw new ClusterError('refused', message, { wanted: '0.9.0 or newer', next: 'run `claudecluster setup`' }, thrown);
+    const message = "the leader's release has no --accept-empty-data for this command; nothing was changed";
+    throw new ClusterError(
+      'refused',
+      message,
+      { wanted: '0.10.0 or newer', next: 'run `claudecluster setup`' },
+      thrown,
+    );
   }
   if (options?.skipSnapshot) {
     const message = "the leader's release takes no snapshots, so it has no --skip-snapshot; nothing was changed";

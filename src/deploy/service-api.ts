@@ -84,7 +84,7 @@ const optionsSchema = z.strictObject({
   process: partNameSchema.exactOptional(),
   /** For 'secrets' after a recovery: the stored secrets may replace newer ones on the hosts. Default false. */
   acceptOld: z.boolean().exactOptional(),
-  /** For 'start': hosts forget the data that they miss, and create it empty. Default false. */
+  /** For 'start': hosts forget the data that they miss, and create it empty. For 'deploy': data may stay behind. Default false. */
   acceptEmptyData: z.boolean().exactOptional(),
 });
 export type DeployOptions = z.infer<typeof optionsSchema>;
@@ -150,10 +150,13 @@ export const deployRequestSchema = z
     path: ['options', 'takeDomain'],
     message: "allowed only for the action 'deploy'",
   })
-  .refine(({ action, options }) => action === 'start' || options?.acceptEmptyData === undefined, {
-    path: ['options', 'acceptEmptyData'],
-    message: "allowed only for the action 'start'",
-  })
+  .refine(
+    ({ action, options }) => action === 'start' || action === 'deploy' || options?.acceptEmptyData === undefined,
+    {
+      path: ['options', 'acceptEmptyData'],
+      message: "allowed only for the actions 'start' and 'deploy'",
+    },
+  )
   .refine(({ action, options }) => action === 'restart' || options?.process === undefined, {
     path: ['options', 'process'],
     message: "allowed only for the action 'restart'",

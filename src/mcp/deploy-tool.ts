@@ -61,6 +61,7 @@ export function runDeployment(call: DeployCall, action: Action, input: Input): P
       skipSnapshot,
       skipRehearsal,
       acceptBreaking,
+      acceptEmptyData: input.acceptEmptyData,
       takeDomain,
       plan: planHash,
     };
@@ -89,6 +90,7 @@ function optionsOf(input: Input): DeployOptions {
     ...(input.skipSnapshot ? { skipSnapshot: true } : {}),
     ...(input.skipRehearsal ? { skipRehearsal: true } : {}),
     ...(input.acceptBreaking ? { acceptBreaking: true } : {}),
+    ...(input.acceptEmptyData ? { acceptEmptyData: true } : {}),
     ...(onFailure ? { onFailure } : {}),
     ...(again ? { again } : {}),
     ...(answer ? { answer } : {}),

@@ -95,6 +95,10 @@ export const deployInput = z.strictObject({
     .describe(
       'true: deploy although the rehearsal breaks the running release; `watch` then only notifies. Only if the user accepts the errors',
     ),
+  acceptEmptyData: z
+    .boolean()
+    .optional()
+    .describe('true: deploy although files in `data` or HOME stay behind. Only if the user says so'),
   takeDomain: z
     .boolean()
     .optional()

@@ -4,6 +4,7 @@ import { accessSync, closeSync, constants, openSync, readSync, statSync } from '
 import { join, resolve } from 'node:path';
 import { nodePaths } from '../base/paths.ts';
 import { asClusterError } from '../errors.ts';
+import { earlierDataOf } from '../guard/service/data/earlier-data.ts';
 import { readRevisions } from '../guard/service/files.ts';
 import { findLostLayer } from '../guard/service/releases/lost-layers.ts';
 import { readInstalled } from '../guard/trial/trial-view.ts';
@@ -113,7 +114,7 @@ export function prepareLaunch(
   // Only the guard refuses a start for them, unless it has failed. An application may be replacing one right now.
   const vanished = vanishedData(base, state, spec);
   if (unguarded && vanished.length > 0) throw new Error(`the data of ${name} is missing: ${vanished.join(', ')}`);
-  createData(state, spec, dir, vanished);
+  createData(state, spec, dir, vanished, earlierDataOf(base, hash));
   const shared = { spec, release: hash, secrets: withPasswords(secrets, access) };
   if (settings) {
     // A held socket already belongs to the host's network.

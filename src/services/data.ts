@@ -9,9 +9,12 @@ import { quietly, switchLink } from '../base/files.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import { removeTree } from '../release/tree.ts';
 import { sharedLink } from '../release/tree-hash.js';
+import { carryData, storedPath } from './data-carry.ts';
+import { type DataLayout, findOverlaps, type Overlap, respelled } from './data-layout.ts';
 import { isWithin } from './disks/file-systems.ts';
 import { fillData, initialMarksDir } from './initial-data.ts';
 import { knownDataFile, readKnownData } from './known-data.ts';
+import { readDataLayout } from './read-data-layout.ts';
 
 const listedMax = 64;
 
@@ -33,8 +36,16 @@ export function vanishedData(base: string, state: string, { data = [] }: Pick<Se
   return data.map((path) => join(dataRoot(state), path)).filter((dir) => known.includes(dir) && !existsSync(dir));
 }
 
+export interface EarlierData {
+  /** The directories of the releases that may have written the data. */
+  releases: string[];
+  /** Whether the starting release may run already. Its processes would lose an empty directory that a link replaces. */
+  mayRun: boolean;
+}
+
 /**
- * Creates the directories that are new, with the initial data of the directory `release`. Throws errno errors.
+ * Creates the directories that are new, with the initial data of the directory `release`. One that an earlier release
+ * has listed in another way keeps its files. Throws like `carryData`.
  * @param vanished from `vanishedData`
  */
 export function createData(
@@ -42,20 +53,34 @@ export function createData(
   spec: Pick<ServiceSpec, 'data' | 'dataDirectories' | 'image'>,
   release: string,
   vanished: string[] = [],
+  earlier: EarlierData = { releases: [], mayRun: true },
 ): void {
-  const mayCreate = (path: string): boolean => !vanished.some((dir) => isWithin(join(dataRoot(state), path), dir));
+  const root = dataRoot(state);
+  const mayCreate = (path: string): boolean => !vanished.some((dir) => isWithin(join(root, path), dir));
   const paths = (spec.data ?? []).filter(mayCreate);
-  for (const path of paths) fillData(dataRoot(state), release, path, { isMounted: spec.image !== undefined });
-  const create = (path: string): unknown => mkdirSync(join(dataRoot(state), path), { recursive: true });
+  if (paths.length === 0) return;
+  const layout = readDataLayout(release);
+  const overlapsWith = (before: DataLayout): Overlap[] =>
+    findOverlaps(before, layout).filter(({ after }) => mayCreate(after));
+  const overlaps = earlier.releases.map(readDataLayout).flatMap(overlapsWith);
+  carryData(root, overlaps, { replacesEmpty: !earlier.mayRun });
+  carryData(root, overlapsWith(respelled(layout)), { replacesEmpty: false });
+  for (const path of paths) {
+    const inner = overlaps.flatMap(({ after, belowAfter }) => (after === path && belowAfter) || []);
+    fillData(root, release, path, { isMounted: spec.image !== undefined, stored: storedPath(root, path), inner });
+  }
+  const create = (path: string): unknown => mkdirSync(join(root, storedPath(root, path)), { recursive: true });
   for (const path of paths) create(path);
   // The application may have put a file in the place of a subdirectory.
   for (const path of (spec.dataDirectories ?? []).filter(mayCreate)) quietly(() => create(path));
 }
 
-/** The paths of `snapshots.exclude`, from the state directory. */
-export function excludedBy({ data = [], snapshots }: Pick<ServiceSpec, 'data' | 'snapshots'>): string[] {
-  const isData = (path: string): boolean => data.some((dir) => `${path}/`.startsWith(`${dir}/`));
-  return (snapshots?.exclude ?? []).map((path) => (isData(path) ? join(dataRoot(''), path) : path));
+/** The paths of `snapshots.exclude`, from the state directory. Never throws. */
+export function excludedBy(state: string, { data = [], snapshots }: Pick<ServiceSpec, 'data' | 'snapshots'>): string[] {
+  return (snapshots?.exclude ?? []).map((path) => {
+    const dir = data.find((one) => isWithin(path, one));
+    return dir === undefined ? path : join(dataRoot(''), storedPath(dataRoot(state), dir), path.slice(dir.length));
+  });
 }
 
 /** The paths that `removeData` deletes, for display. Throws errno errors. */

@@ -42,30 +42,45 @@ export const storedLinkTarget = (target: string): string =>
 
 export const isAccessRule = (path: string): boolean => /(^|\/)(\.htaccess|web\.config)$/i.test(path);
 
+const marksOf = (root: string, stored: string): string => join(root, initialMarksDir, stored.replaceAll('/', ':'));
+
+/** It is written after the last file of the initial data. */
+export const filledMark = (root: string, stored: string): string => join(marksOf(root, stored), 'filled');
+
+interface FillOptions {
+  /** Processes mount the directory, so they would lose it if a rename replaced it. Default false. */
+  isMounted?: boolean;
+  /** Where the directory really is, from `root`. Default: at `path`. */
+  stored?: string;
+  /** The directories in it that another release has listed. They keep their files, and do not count. Default: none. */
+  inner?: string[];
+}
+
 /**
  * A directory is new if it is missing, or has no files and was never filled, as after a first deployment that failed
  * without them. Any other gets only the access rules that it lacks. Throws errno errors.
  * @param root holds the data directories
  * @param path one of `data`
- * @param isMounted processes mount the directory, so they would lose it if a rename replaced it
  */
-export function fillData(root: string, release: string, path: string, { isMounted = false } = {}): void {
-  const [from, to] = [join(release, initialDataDir, path), join(root, path)];
+export function fillData(root: string, release: string, path: string, options: FillOptions = {}): void {
+  const { isMounted = false, stored = path, inner = [] } = options;
+  const [from, to] = [join(release, initialDataDir, path), join(root, stored)];
   if (namesIn(from).length === 0) return;
-  const own = join(root, initialMarksDir, path.replaceAll('/', ':'));
-  const mark = join(own, 'filled');
+  const own = marksOf(root, stored);
+  const mark = filledMark(root, stored);
   const unfinished = join(own, 'filling');
-  const listIfNew = (): string[] | null => (!existsSync(to) ? [] : existsSync(mark) ? null : listIfEmpty(to));
+  const kept = inner.map((below) => join(to, below)).filter((dir) => existsSync(dir));
+  const listIfNew = (): string[] | null => (!existsSync(to) ? [] : existsSync(mark) ? null : listIfEmpty(to, kept));
   const empty = listIfNew();
   if (empty !== null) {
-    const isReplaced =
-      (!isMounted || empty.length === 0) && !existsSync(unfinished) && fillAtOnce(from, to, own, empty);
+    const mayReplace = kept.length === 0 && (!isMounted || empty.length === 0);
+    const isReplaced = mayReplace && !existsSync(unfinished) && fillAtOnce(from, to, own, empty);
     if (!isReplaced && listIfNew() !== null) markUnfinished(root, unfinished);
   }
   // After the listing, because another process writes this mark before its first file.
   if (existsSync(unfinished)) {
-    addMissing(from, to, () => existsSync(unfinished));
-    sync(dirname(to));
+    addMissing(from, to, kept, () => existsSync(unfinished));
+    syncPath(dirname(to));
     removeDurable(unfinished);
   }
   addAccessRules(from, to);
@@ -78,7 +93,7 @@ export function fillData(root: string, release: string, path: string, { isMounte
 }
 
 /** Returns a tree's directories, the deepest first, or null if it has anything else or is unreadable. */
-function listIfEmpty(top: string): string[] | null {
+function listIfEmpty(top: string, skipped: string[]): string[] | null {
   const found = [top];
   for (const dir of found) {
     const entries = orElse(
@@ -86,7 +101,7 @@ function listIfEmpty(top: string): string[] | null {
       null,
     );
     if (!entries?.every((entry) => entry.isDirectory())) return null;
-    for (const { name } of entries) found.push(join(dir, name));
+    for (const { name } of entries) if (!skipped.includes(join(dir, name))) found.push(join(dir, name));
   }
   return found.reverse();
 }
@@ -112,7 +127,7 @@ function replaceEmpty(dir: string, copy: string, empty: string[]): void {
   for (const one of empty.slice(0, -1)) quietly(() => rmdirSync(one));
   try {
     renameSync(copy, dir);
-    sync(dirname(dir));
+    syncPath(dirname(dir));
   } catch (thrown) {
     // Another process has put files there meanwhile.
     if (!['ENOTEMPTY', 'EEXIST'].includes(errno(thrown))) throw thrown;
@@ -125,21 +140,22 @@ function replaceEmpty(dir: string, copy: string, empty: string[]): void {
 function markUnfinished(root: string, mark: string): void {
   mkdirSync(dirname(mark), { recursive: true });
   writeFileSync(mark, '');
-  for (const dir of [dirname(mark), join(root, initialMarksDir), root]) sync(dir);
+  for (const dir of [dirname(mark), join(root, initialMarksDir), root]) syncPath(dir);
 }
 
 /** @param isUnfinished false once another process has finished, after which the application may delete files */
-function addMissing(from: string, to: string, isUnfinished: () => boolean): void {
+function addMissing(from: string, to: string, skipped: string[], isUnfinished: () => boolean): void {
+  if (skipped.includes(to)) return;
   mkdirSync(to, { recursive: true });
   for (const entry of readdirSync(from, { withFileTypes: true })) {
     if (!isUnfinished()) return;
     const [source, target] = [join(from, entry.name), join(to, entry.name)];
     const present = lstatSync(target, { throwIfNoEntry: false });
-    if (entry.isDirectory() && (present?.isDirectory() ?? true)) addMissing(source, target, isUnfinished);
+    if (entry.isDirectory() && (present?.isDirectory() ?? true)) addMissing(source, target, skipped, isUnfinished);
     else if (present === undefined) addFile(source, target);
   }
   removeUnnamed(to);
-  sync(to);
+  syncPath(to);
 }
 
 function addAccessRules(from: string, to: string): void {
@@ -204,10 +220,10 @@ function copyDurably(from: string, to: string): void {
     copyFileSync(from, to);
     chmodSync(to, (stats.mode & 0o755) | 0o200);
   }
-  sync(to);
+  syncPath(to);
 }
 
-function sync(path: string): void {
+export function syncPath(path: string): void {
   const fd = openSync(path, 'r');
   try {
     fsyncSync(fd);

@@ -39,6 +39,7 @@ import {
   secretNameSchema,
 } from './messages/fields.ts';
 import {
+  dataLayout,
   hostFacts,
   jobStatus,
   maxCompared,
@@ -65,6 +66,7 @@ export {
   type HostFacts,
   type InstanceReport,
   type JobStatus,
+  type LeftData,
   type MemberReport,
   maxCompared,
   type ReleaseChange,
@@ -161,6 +163,8 @@ export const instanceCommands = {
       replacedBy: hash.exactOptional(),
       /** Asks for the local copies, and with 'measure' also for the size of the next one. Older nodes ignore it. */
       localCopies: z.enum(['list', 'measure']).exactOptional(),
+      /** Where that release expects its files. A node before 0.10.0 ignores it. */
+      nextData: dataLayout.exactOptional(),
       /** From protocol 8 on: the proxy of another node, to which the host tries to connect. */
       reach: z.object({ host: z.string().refine(isHost), port: z.int().min(1).max(65_535) }).exactOptional(),
     }),

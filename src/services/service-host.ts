@@ -12,12 +12,14 @@ import type { Adoption, JobKind, SiteSummary, Slot } from '../ports/services.ts'
 import type { SmokeState } from '../ports/smoke.ts';
 import type { SnapshotTask, TaskStatus } from '../ports/snapshots.ts';
 import type { Outcomes, Tally, WaitingStreams } from '../ports/traffic.ts';
+import type { DataLayout } from './data-layout.ts';
 import type { DatabaseKind } from './databases.ts';
 import type { LogSearch } from './log-signs.ts';
 import type {
   HostFacts,
   InstanceCommands,
   JobStatus,
+  LeftData,
   LogPage,
   LogQuery,
   RunStatus,
@@ -374,6 +376,8 @@ export interface ServiceHost {
   written?(name: string, release: string): Promise<WrittenFiles | null>;
   /** Like `written`. With `withNext`, it also measures the databases. */
   localCopies?(name: string, withNext: boolean): Promise<LocalCopyFacts | null>;
+  /** Like `written`. */
+  leftData?(name: string, release: string, next: DataLayout): Promise<LeftData | null>;
   logs(query: LogQuery): Promise<LogPage>;
   /** Default: no log is searched. */
   logSigns?: {

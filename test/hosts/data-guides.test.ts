@@ -53,7 +53,8 @@ describe('data.md', () => {
 
   it('copies the files of a renamed directory, and replaces a database that the new release has created', async () => {
     writeShop(home(), {}, 'public/uploads');
-    await sh('claudecluster deploy');
+    expect(await sh('claudecluster deploy', 3)).toContain('no longer sees its files in uploads');
+    await sh('claudecluster deploy --accept-empty-data');
     await inside('touch public/uploads/new');
     const copyFiles = guideBlock('data.md', 'Renaming a directory');
     // The first block is for a directory without a database.

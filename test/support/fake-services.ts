@@ -271,7 +271,8 @@ class FakeHost {
         results: pages.map(() => ({ status: this.pageStatus, end: 'whole' })),
         done: this.hasPages,
       }),
-      facts: ({ requires, packages = [], ports = [], withImage }) => ({
+      facts: ({ requires, packages = [], ports = [], withImage, nextData }) => ({
+        ...(nextData && { leftData: { paths: [] } }),
         ...this.facts,
         ...(withImage && !this.runsImages && { imageProblem: { seen: 'no namespaces', next: 'allow them' } }),
         missingPackages: packages.filter((name) => this.uninstalled.has(name)),

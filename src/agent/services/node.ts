@@ -53,6 +53,7 @@ import { createChangeCommands, type Handlers } from './commands/commands.ts';
 import { findMissingPackages } from './commands/debian-packages.ts';
 import { createHostHold, type Holder, openTrialOf, ownUpdateOf } from './commands/hold.ts';
 import { createImageProbe } from './commands/image-probe.ts';
+import { describeLeftData } from './commands/left-data-facts.ts';
 import { createHostReboot, type HostReboot, type RebootDeps } from './commands/reboot.ts';
 import { createUnheldCommands, type SnapshotSupport } from './commands/unheld-commands.ts';
 import { describeWritable } from './commands/writable-facts.ts';
@@ -228,7 +229,7 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
       const { requires, withData = true, withProxy, withImage, packages = [], ports = [], replacedBy, reach } = request;
       const secrets = digestsOf(host.baseOf(service), readRevisions(host.baseOf(service)).committed);
       const noProxy = { proxyProblem: { seen: `${nodeId} has no proxy`, next: 'run `claudecluster setup`' } };
-      const [facts, ofProxy, ofImage, missingPackages, writable, unreachable, listeners, localCopies] =
+      const [facts, ofProxy, ofImage, missingPackages, writable, unreachable, listeners, localCopies, leftData] =
         await Promise.all([
           host.facts(service, requires, withData),
           withProxy && (host.proxy?.facts(service) ?? noProxy),
@@ -238,6 +239,7 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
           reach && deps.tryConnecting?.(reach),
           Promise.all(ports.map((port) => host.listener(service, port))),
           request.localCopies && host.localCopies?.(service, request.localCopies === 'measure'),
+          request.nextData && describeLeftData(host, service, request.nextData),
         ]);
       const takenPorts = facts.assignsPorts ? [] : ports.filter((_, at) => listeners[at]?.owner === 'other');
       const lists = { ...(secrets.length > 0 && { secrets }), ...(missingPackages.length > 0 && { missingPackages }) };
@@ -247,6 +249,7 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
         ...ofImage,
         ...lists,
         ...(writable && { writable }),
+        ...(leftData && { leftData }),
         ...(unreachable && { unreachable }),
         ...(localCopies && { localCopies }),
         ...(takenPorts.length > 0 && { takenPorts }),

@@ -40,7 +40,7 @@ import { deploymentJob } from '../../services/job.ts';
 import type { LogSearch } from '../../services/log-signs.ts';
 import { clipped, tail } from '../../services/messages/fields.ts';
 import { memberReport } from '../../services/messages/reports.ts';
-import type { JobStatus, LogPage, RunStatus } from '../../services/messages.ts';
+import type { JobStatus, LeftData, LogPage, RunStatus } from '../../services/messages.ts';
 import { hasOldPasta } from '../../services/network.ts';
 import { countMemoryKills } from '../../services/process-tracking.ts';
 import type { HostRequest } from '../../services/service-host.ts';
@@ -118,6 +118,7 @@ const networkContract = 7;
 const knownDataContract = 7;
 const writtenContract = 7;
 const localCopiesContract = 8;
+const leftDataContract = 8;
 
 const lacksContract = (host: HostPaths, contract: number): boolean =>
   (readHostPackage(host.package)?.contract ?? 0) < contract;
@@ -307,6 +308,8 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
       lacksContract(host, localCopiesContract)
         ? null
         : send<LocalCopyFacts>(of(name), { verb: 'local-copies', withNext }),
+    leftData: async (name, release, next) =>
+      lacksContract(host, leftDataContract) ? null : send<LeftData>(of(name), { verb: 'left-data', release, next }),
     logs: readLog,
     logSigns: {
       search: readLog,

@@ -1,7 +1,6 @@
 /** Packs an application and brings its release to the leader, for the CLI and MCP. */
 import { isUnknownCall } from '../../api/errors.ts';
 import { ClusterError } from '../../errors.ts';
-import { isNoteOnHome, noteOnOldHome } from '../../project/image/home-notes.ts';
 import { refuseInheritedAddresses } from '../../project/manifest/inherited-addresses.ts';
 import type { PackedService, PackOptions } from '../../project/pack.ts';
 import { sitePathsMax } from '../../services/messages.ts';
@@ -75,25 +74,10 @@ export async function deliverApplication(
   ctx: Pick<Context, 'clock' | 'env'>,
   session: Session,
   packed: PackedService,
-  options: DeliveryOptions,
-  view: DeliveryView,
-): Promise<Built> {
-  refuseInheritedAddresses(packed.spec.name, packed.inherited);
-  const built = await makeRelease(ctx, session, packed, options, view);
-  if (![...packed.notes, ...built.notes].some(isNoteOnHome)) return built;
-  const { name } = packed.spec;
-  // A new service has no view.
-  const running = await session.services.show(name).catch(() => null);
-  return running?.release ? { ...built, notes: [...built.notes, noteOnOldHome(name)] } : built;
-}
-
-async function makeRelease(
-  ctx: Pick<Context, 'clock' | 'env'>,
-  session: Session,
-  packed: PackedService,
   { rebuild, takeDomain }: DeliveryOptions,
   view: DeliveryView,
 ): Promise<Built> {
+  refuseInheritedAddresses(packed.spec.name, packed.inherited);
   const { recipe, dockerfile } = packed;
   if (recipe !== undefined)
     return (await import('./build.ts')).buildApplication(ctx, session, packed, { recipe, rebuild, takeDomain }, view);

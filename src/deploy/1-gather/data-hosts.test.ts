@@ -134,7 +134,6 @@ describe('a service with a domain and data, but without hosts,', () => {
 
   it('includes a host that `hosts` names, and keeps it when the line is dropped', async () => {
     const world = await grown();
-    expect(await planNotes(world, on('h1', 'h2'))).toContain('starts on h2 without the data on h1');
     await world.deploy('2', on('h1', 'h2'));
     world.host('h3');
     await world.deploy('3', wiki);
@@ -145,8 +144,8 @@ describe('a service with a domain and data, but without hosts,', () => {
     const world = fakeServices();
     await world.deploy('1', on('h2'));
     world.host('h2').online = false;
-    expect(await planNotes(world, on('h3'))).toContain('takes shop off h2, which has its data');
-    await world.deploy('2', on('h3'));
+    expect(await refusalsOf(world, world.upload('2', on('h3')))).toContain('away from its data on h2');
+    await world.run({ ...world.upload('2', on('h3')), options: { acceptEmptyData: true } });
     await world.deploy('3', wiki);
     world.host('h2').online = true;
     expect(await settled(world)).toBe('absent absent 3');
@@ -172,7 +171,7 @@ describe('a service with a domain and data, but without hosts,', () => {
     expect(await settled(world)).toBe('1 absent');
   });
 
-  it('waits for an offline host, and warns once that host is removed', async () => {
+  it('waits for an offline host, and needs a flag once that host is removed', async () => {
     const world = await grown();
     world.host('h1').online = false;
     world.elect('h2', 2);
@@ -180,9 +179,9 @@ describe('a service with a domain and data, but without hosts,', () => {
     world.hosts.delete('h1');
     expect(await settled(world)).toBe('absent');
     expect(await shownNotes(world)).toContain('was on h1, which left the cluster');
-    expect(await planNotes(world, wiki)).toContain('was on h1, which left the cluster, so it starts empty on h2');
+    expect(await refusalsOf(world, world.upload('2', wiki))).toContain('which left the cluster, so it starts empty');
     expect(await world.control.recipients('shop')).toMatchObject([{ nodeId: 'h2' }]);
-    await world.deploy('2', wiki);
+    await world.run({ ...world.upload('2', wiki), options: { acceptEmptyData: true } });
     world.host('h1');
     expect(await settled(world)).toBe('2 absent');
   });
@@ -290,12 +289,4 @@ describe('a service with a domain that an older leader has deployed', () => {
     await world.deploy('2', wiki);
     expect(world.runs()).toBe('2 absent');
   });
-});
-
-it.each([
-  ['takes shop off h1, which has its data', on('h2')],
-  ['takes shop off h1, which has its data', { ...site, hosts: { names: ['h2'], roles: [] } }],
-  ['takes the web process of shop off h1', { ...on('h1', 'h2'), web: { hosts: { names: ['h2'], roles: [] } } }],
-])('a plan says that it %s', async (text, spec) => {
-  expect(await planNotes(await grown(), spec)).toContain(text);
 });

@@ -55,9 +55,9 @@ import { wantsLocalCopies } from '../snapshots/plan-local-copies.ts';
 import { omittedStart, refuseDuringRestore } from '../snapshots/restore/state.ts';
 import type { HostRecord } from '../snapshots/stored.ts';
 import { placementAfter } from './data-hosts.ts';
-import { findDataPaths } from './data-paths.ts';
 import { placementWithDatabase } from './database-host.ts';
 import { changesRelease, type DeployInput, isUsersDeploy, judgesRequests, startsRestored } from './input.ts';
+import { nextLayoutOn } from './left-data.ts';
 import { withOlderWritable } from './older-writable.ts';
 
 export interface GatherDeps extends DeploymentsDeps {
@@ -149,7 +149,7 @@ export async function gather(
   if (isUsersDeploy(asked) && asked.target.settings.rehearse && !unbuilt)
     asked.rehearsal = await gatherRehearsal(deps, asked);
   asked.hiddenChanges = await findHiddenChanges(deps, asked, asked.comparison?.spec);
-  return { ...asked, newerSecrets: await findNewerSecrets(deps, asked), dataPaths: await findDataPaths(deps, asked) };
+  return { ...asked, newerSecrets: await findNewerSecrets(deps, asked) };
 }
 
 /** An image that 0.8.0 has blocked has another hash today. */
@@ -351,7 +351,9 @@ async function askHosts(deps: GatherDeps, input: DeployInput): Promise<DeployInp
   const facts = new Map<string, HostFacts>();
   const readFacts = async (node: NodeInfo): Promise<void> => {
     try {
-      facts.set(node.nodeId, await deps.agents(node).call(service, 'facts', request, { timeoutMs }));
+      const nextData = nextLayoutOn(input, node);
+      const own = { ...request, ...(nextData && { nextData }) };
+      facts.set(node.nodeId, await deps.agents(node).call(service, 'facts', own, { timeoutMs }));
     } catch (thrown) {
       // The host checks the same before it starts the release, so one host cannot block a fix here.
       deps.logger.warn(

@@ -46,7 +46,7 @@ export interface DeployInput {
   running: DeploymentRecord | null;
   target: KnownRelease;
   /** For an upload: how it differs from the releases that the hosts have. */
-  comparison?: Pick<ServiceRelease, 'changes' | 'writableBytes' | 'repaired' | 'readOnlyTwin' | 'spec'>;
+  comparison?: Pick<ServiceRelease, 'changes' | 'writableBytes' | 'repaired' | 'readOnlyTwin' | 'dataLayout' | 'spec'>;
   hosts: Placement;
   /** The domains that the service has afterwards. Absent if it has none. */
   domains?: string[] | undefined;
@@ -57,8 +57,6 @@ export interface DeployInput {
   /** With `--take-domain`. `others` then has the former owners as they are afterwards, and `formerOwners` as they are now. */
   moves?: DomainMove[];
   formerOwners?: Definition[];
-  /** The `data` of the releases that the target replaces, and its own. Absent if it can leave none behind. */
-  dataPaths?: { before: string[]; after: string[] } | 'unknown' | undefined;
   /** Read only if the target has a singleton. */
   assignments?: Assignments | undefined;
   /** The secrets that the hosts get, or null if they keep what they have. */
@@ -88,6 +86,10 @@ export interface DeployInput {
 
 export const isUsersDeploy = ({ request, stragglers }: DeployInput): boolean =>
   request.action === 'deploy' && stragglers === null;
+
+/** For a deployment, the same option only accepts files that stay behind. */
+export const givesUpMissingData = ({ request: { action, options } }: DeployInput): boolean =>
+  action === 'start' && options?.acceptEmptyData === true;
 
 /** Whether the hosts get the target in place of their own release. */
 export const changesRelease = ({ request: { action } }: DeployInput): boolean =>

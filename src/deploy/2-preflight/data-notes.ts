@@ -8,7 +8,7 @@ import { fieldsFor } from '../../services/databases.ts';
 import { describeMissing, remedyOfMissing } from '../../services/known-data.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { awaitsPin, currentHasData, dataHostsOf, stillMembers, withoutMark } from '../1-gather/data-hosts.ts';
-import type { DeployInput } from '../1-gather/input.ts';
+import { type DeployInput, givesUpMissingData, isUsersDeploy } from '../1-gather/input.ts';
 import { summaryOf } from '../hosts.ts';
 import { currentEngines, type Definition, findRelease } from '../model/definition.ts';
 import { selects } from '../model/processes.ts';
@@ -24,7 +24,7 @@ export const hostsLine = (names: string[]): string =>
 const idsOf = (nodes: { nodeId: string }[]): string[] => nodes.map(({ nodeId }) => nodeId);
 
 /** Only a service on one host can move. */
-const moveAdvice = (service: string, from: string[], to = 'NODE'): string =>
+export const moveAdvice = (service: string, from: string[], to = 'NODE'): string =>
   from.length === 1 ? `. To move ${service} with its data, run ${moveCommand(service, `--to ${to}`)}` : '';
 
 /** @param moved the hosts that it has moved away from, which `deploy` may refuse */
@@ -38,7 +38,7 @@ function leftOutNotes(service: string, names: string[], members: NodeInfo[], mov
   ];
 }
 
-const lostText = (service: string, names: string[]): string =>
+export const lostText = (service: string, names: string[]): string =>
   `the data of ${service} was on ${nameSome(names.map(withoutMark))}, which left the cluster`;
 
 /** Returns undefined for a service without data. */
@@ -64,7 +64,7 @@ export function dataNotes(definition: Definition, members: NodeInfo[]): string[]
       : [];
   if (names.length === 0)
     return [
-      `${lostText(name, hosts.names)}; ${deployCommand(name)} starts it with empty data on the other nodes${oldCopyAdvice(definition)}`,
+      `${lostText(name, hosts.names)}; ${deployCommand(name, '--accept-empty-data')} starts it with empty data on another node${oldCopyAdvice(definition)}`,
     ];
   if (isMoving(definition)) return [];
   return [...separateNotes(name, names), ...leftOutNotes(name, names, members, forwardersOf(definition))];
@@ -77,24 +77,19 @@ function separateNotes(service: string, names: string[]): string[] {
   ];
 }
 
+/** A user's deployment is refused instead of the first two notes (data-refusals.ts). Nothing may stop the other actions. */
 export function dataPlanNotes(input: DeployInput, { service, action, order }: DeployPlan): string[] {
-  const { definition, target, hosts, members } = input;
+  const { definition, target, members } = input;
   if (!['deploy', 'rollback', 'start'].includes(action) || definition?.adopted !== undefined) return [];
   const isUnknown = currentHasData(definition) === undefined && !target.settings.hasData;
   const recorded = isUnknown ? [] : dataHostsOf(input.tombstone ?? definition, members);
-  const withData = stillMembers(recorded, members);
-  const notes = leavingNotes(input, order, new Set([...withData, ...(definition?.dataOn ?? [])]));
+  const kept = new Set(stillMembers(recorded, members));
+  const notes = isUsersDeploy(input)
+    ? []
+    : leavingNotes(input, order, new Set([...kept, ...(definition?.dataOn ?? [])]));
   if (!target.settings.hasData) return notes;
-
-  const kept = new Set(withData);
-  const added = idsOf(members.filter((node) => matchesPlacement(hosts, node) && !kept.has(node.nodeId)));
-  if (recorded.length > 0 && added.length > 0) {
-    notes.push(
-      withData.length === 0
-        ? `${lostText(service, recorded)}, so it starts empty on ${nameSome(added)}`
-        : `${service} starts on ${nameSome(added)} without the data on ${nameSome(withData)}: each host has its own data`,
-    );
-  }
+  if (!isUsersDeploy(input) && recorded.length > 0 && kept.size === 0 && order.length > 0)
+    notes.push(`${lostText(service, recorded)}, so it starts empty on ${nameSome(idsOf(order))}`);
   const hasArrived = (nodeId: string): boolean =>
     awaitsFirstStart(definition, nodeId) &&
     input.reports.get(nodeId)?.staged.includes(definition?.current ?? '') === true;
@@ -145,13 +140,13 @@ export function missingDataOf(input: DeployInput, order: PlannedHost[]): (Missin
 
 /** The host itself refuses a start, because the data may be back by then, or the new release may not use it. */
 export function missingDataNotes(input: DeployInput, { service, action, order }: DeployPlan): string[] {
-  const { options, restore } = input.request;
-  if (action === 'stop' || restore !== undefined) return [];
+  const givesUp = givesUpMissingData(input);
+  if (action === 'stop' || input.request.restore !== undefined) return [];
   const notes = missingDataOf(input, order).map(({ nodeId, ...missing }) =>
-    options?.acceptEmptyData
+    givesUp
       ? `${service} starts with empty data on ${nodeId}, in place of ${describeMissing(missing)}. New snapshots will have that empty data`
       : `the data of ${service} is missing on ${nodeId} (${describeMissing(missing)}), so no release that uses it starts there: ${remedyOfMissing(service, missing)}`,
   );
-  if (!options?.acceptEmptyData || notes.length > 0) return notes;
+  if (!givesUp || notes.length > 0) return notes;
   return [`no host has reported missing data. A host that finds some missing starts ${service} with empty data`];
 }

@@ -80,7 +80,7 @@ describe('a service with a database', () => {
     join(world, 'h2');
     expect(await settled(world)).toBe('absent absent');
     expect(await refusals(world, world.upload('2', shop))).toContain('was on h2, which left the cluster');
-    await world.deploy('3', on('h1'));
+    await world.run({ ...world.upload('3', on('h1')), options: { acceptEmptyData: true } });
     expect(await settled(world)).toBe('3 absent');
   });
 

@@ -52,7 +52,7 @@ function refuseHosts(input: DeployInput, engine: Engine): Refusal[] {
   if (recorded !== undefined && home === undefined)
     return refuse(
       `the ${noun} of ${service} was on ${withoutMark(recorded)}, which left the cluster`,
-      `remove the service and run ${restore}. To start with an empty ${noun}, ${stay}${oldCopyAdvice(input.definition)}`,
+      `remove the service and run ${restore}. To start with an empty ${noun}, ${stay} and pass --accept-empty-data${oldCopyAdvice(input.definition)}`,
     );
   if (recorded !== undefined && !names.includes(recorded))
     return refuse(

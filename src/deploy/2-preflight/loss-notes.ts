@@ -1,34 +1,31 @@
 /** Names the directories and the domains that a service has before a change, but not after it. Pure. */
 
-import { isWithin } from '../../base/paths.ts';
-import { imageRoot, withoutImageRoot } from '../../ports/images.ts';
+import { withoutImageRoot } from '../../ports/images.ts';
 import { publicNames } from '../../release/parts.ts';
-import { dataRoot } from '../../services/data.ts';
 import type { DeployInput } from '../1-gather/input.ts';
+import { droppedPaths, layoutOfKnown } from '../1-gather/left-data.ts';
+import { findRelease } from '../model/definition.ts';
+import { acceptedLossNotes } from './data-refusals.ts';
 
-export const lossNotes = (input: DeployInput): string[] => [...directoryNotes(input), ...domainNotes(input)];
+export const lossNotes = (input: DeployInput): string[] => [
+  ...acceptedLossNotes(input),
+  ...rollbackNotes(input),
+  ...domainNotes(input),
+];
 
-function directoryNotes({ request, dataPaths }: DeployInput): string[] {
-  if (dataPaths === undefined) return [];
-  const root = dataRoot('$STATE_DIRECTORY');
-  if (dataPaths === 'unknown')
-    return [
-      `no host could compare \`data\` with the previous release. A directory that is no longer listed stays in ${root}`,
-    ];
-  const before = dataPaths.before.map(withoutImageRoot);
-  const after = dataPaths.after.map(withoutImageRoot);
-  const left = before.filter((path) => !after.some((top) => isWithin(path, top)));
-  if (left.length === 0) return [];
-  const names = left.map((path) => {
-    const kept = after.filter((inner) => isWithin(inner, path));
-    return kept.length === 0 ? path : `${path} (except ${kept.join(', ')})`;
-  });
-  const added = after.filter((path) => !before.some((old) => isWithin(path, old) || isWithin(old, path)));
-  const [directory, it] = left.length === 1 ? ['directory', 'it'] : ['directories', 'them'];
-  const storage = left.every((path) => path.startsWith('/')) ? `${root}/${imageRoot}` : root;
-  const notMoved = added.length === 0 ? '' : `, and they are not moved to ${added.join(', ')}`;
+/** A deployment is refused for this, but nothing may stop a rollback. */
+function rollbackNotes({ request, stragglers, definition, target, reports }: DeployInput): string[] {
+  // The directories of an adopted service stay linked without `data`.
+  if (request.action !== 'rollback' || stragglers !== null || definition?.adopted) return [];
+  // An aborted deployment leaves hosts on its release.
+  const inUse = new Set([definition?.current, ...[...reports.values()].map(({ installed }) => installed)]);
+  const replaced = [...inUse].flatMap((hash) => findRelease(definition, hash) ?? []);
+  const left = new Set(replaced.flatMap((one) => droppedPaths(layoutOfKnown(one), layoutOfKnown(target))));
+  // A leader before 0.7.0 recorded no paths.
+  if (left.size === 0 || (target.settings.hasData !== false && target.settings.data === undefined)) return [];
+  const names = [...left].map(withoutImageRoot).join(', ');
   return [
-    `this leaves the data ${directory} ${names.join(', ')} behind: ${request.service} no longer sees those files${notMoved}. They stay in ${storage}, and return with a release that lists ${it} in \`data\``,
+    `${request.service} no longer sees its files in ${names}. They return with a release that lists them in \`data\``,
   ];
 }
 

@@ -12,7 +12,14 @@ import {
   type RolloutOptions,
 } from '../../rollout/record.ts';
 import { emptyRelease, emptyReleaseRef } from '../../services/base-directory.ts';
-import { type DeployInput, judgesRequests, lacksSecrets, migratedByOf, releaseFor } from '../1-gather/input.ts';
+import {
+  type DeployInput,
+  givesUpMissingData,
+  judgesRequests,
+  lacksSecrets,
+  migratedByOf,
+  releaseFor,
+} from '../1-gather/input.ts';
 import { usesAssignments } from '../assignments/stored.ts';
 import { plannedAccess } from '../domains/access.ts';
 import { plannedAssets } from '../domains/assets.ts';
@@ -132,7 +139,7 @@ function optionalPartsOf(input: DeployInput, plan: DeployPlan): Partial<Deployme
   if (isRenewal(input)) parts.renewsLogin = true;
   if (input.target.isOriginal === true) parts.isOriginal = true;
   if (action === 'remove' && input.request.options?.keepData === true) parts.keepData = true;
-  if (input.request.options?.acceptEmptyData === true) parts.acceptEmptyData = true;
+  if (givesUpMissingData(input)) parts.acceptEmptyData = true;
   return parts;
 }
 

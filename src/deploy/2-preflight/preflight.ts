@@ -9,7 +9,15 @@ import { emptyRelease } from '../../services/base-directory.ts';
 import type { InstanceReport } from '../../services/messages.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { awaitsPin } from '../1-gather/data-hosts.ts';
-import { type DeployInput, isUsersDeploy, jobsOf, lacksSecrets, releaseFor, scopeOfInput } from '../1-gather/input.ts';
+import {
+  type DeployInput,
+  givesUpMissingData,
+  isUsersDeploy,
+  jobsOf,
+  lacksSecrets,
+  releaseFor,
+  scopeOfInput,
+} from '../1-gather/input.ts';
 import { addressesOf } from '../domains/addresses.ts';
 import { hasInstance, isOnline, summaryOf } from '../hosts.ts';
 import { manageable } from '../model/adopted.ts';
@@ -403,6 +411,6 @@ function changeOf(input: DeployInput, report: InstanceReport, nodeId: string, is
   if (action === 'start' && report.state === 'unhealthy' && report.web !== undefined) return 'change';
   // The host has not tried to start it in this boot.
   if (action === 'start' && report.incarnation === '') return 'change';
-  if (input.request.options?.acceptEmptyData && missingDataOn(input, nodeId)) return 'change';
+  if (givesUpMissingData(input) && missingDataOn(input, nodeId)) return 'change';
   return isAtTarget && (report.state !== 'stopped' || action === 'rollback') ? 'nothing' : 'change';
 }

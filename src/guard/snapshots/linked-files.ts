@@ -14,7 +14,7 @@ const notesMax = 5;
 
 /** A database is dumped by its server, wherever its files are. */
 export const findLinkedFiles = (run: Conductor, spec: Saved): Promise<OutwardLink[]> =>
-  findLinkedData(run, spec, [...excludedBy(spec), ...engines.map((engine) => rootOf(engine, ''))]);
+  findLinkedData(run, spec, [...excludedBy(run.state, spec), ...engines.map((engine) => rootOf(engine, ''))]);
 
 /**
  * Throws ClusterError 'refused' if a snapshot would lack a `data` directory, or files that the service may have written.

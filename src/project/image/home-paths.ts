@@ -1,12 +1,6 @@
 /** The rules about the home directory of an image's user that the offer and the plan share. All paths are absolute. */
 import { isWithin } from '../../base/paths.ts';
 
-/** A WORKDIR below the home, such as /home/node/app, has the application. That does not find it through HOME. */
-export function belongsToHome(path: string, home: string, workdir: string): boolean {
-  const isOfApplication = workdir !== home && isWithin(workdir, home) && isWithin(path, workdir);
-  return isWithin(path, home) && !isOfApplication;
-}
-
 /**
  * Returns the paths that `writable` needs for this HOME. They must not overlap those that the manifest lists. So if one of
  * those lies in the home, only the cache and the other directories of the home remain.

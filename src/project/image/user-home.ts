@@ -2,11 +2,11 @@
 import { isWithin } from '../../base/paths.ts';
 import { type ImageSettings, imageRoot, imageState, withoutImageRoot } from '../../ports/images.ts';
 import { isDataPath } from '../../release/service-spec.ts';
+import { belongsToHome } from '../../services/data-layout.ts';
 import { homeIn } from '../../services/environment.ts';
 import { namesText, visible } from '../manifest/field-types.ts';
 import type { Manifest } from '../manifest/manifest.ts';
-import { noteOnHome } from './home-notes.ts';
-import { belongsToHome, writableForHome } from './home-paths.ts';
+import { writableForHome } from './home-paths.ts';
 import { type ImageTree, isDirectory, namesOf, walk } from './image-tree.ts';
 import { isTemporary, type Place, realPath } from './places.ts';
 
@@ -64,5 +64,8 @@ export function notesOnHome(image: Folded, manifest: Manifest, accountHome: stri
   const found = [...new Set([...data.map(({ real }) => real), ...entries])];
   if (found.length === 0) return [];
   const names = found.map((path) => visible(`~${path.slice(home.length)}`));
-  return [noteOnHome(namesText(names, 4), home, editsFor(image, manifest, home, entries))];
+  const edits = editsFor(image, manifest, home, entries).join(', and ');
+  return [
+    `HOME is ${imageState}, so the application may not find ${namesText(names, 4)} in its user's home ${home}. To use that home, ${edits}.`,
+  ];
 }

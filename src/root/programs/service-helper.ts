@@ -14,6 +14,7 @@ import { ClusterError } from '../../errors.ts';
 import { applyWithAssets } from '../../guard/assets/keep.ts';
 import { readStreams } from '../../guard/proxy/streams.ts';
 import { awaitDatabaseRestart } from '../../guard/service/data/database-restart.ts';
+import { findLeftData } from '../../guard/service/data/left-data.ts';
 import { rememberData } from '../../guard/service/data/missing-data.ts';
 import type { ServiceReleases } from '../../guard/service/ports.ts';
 import { importList } from '../../guard/service/releases/import.ts';
@@ -144,6 +145,8 @@ async function work(guard: SystemdGuard, request: QueueRequest): Promise<object>
       const place = { ...guard.paths, store: storeOf(guard.paths), reserveBytes: readRules().diskReserveBytes };
       return describeLocalCopies(place, request.withNext);
     }
+    case 'left-data':
+      return findLeftData(guard.paths, request.release, request.next);
     case 'prepare-checks':
       return prepareAdoptedChecks(guard, request.release).then(() => ({}));
     case 'job':

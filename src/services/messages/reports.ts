@@ -5,6 +5,7 @@ import type { TrialView } from '../../ports/agent.ts';
 import { type Adoption, instanceStates } from '../../ports/services.ts';
 import { privateKinds, responseEnds, smokeStates } from '../../ports/smoke.ts';
 import { specPatterns } from '../../release/service-spec.ts';
+import { type DataLayout, isDataLayout } from '../data-layout.ts';
 import { parseJobDatabase } from '../job-database.ts';
 import { maxSecrets } from '../secrets/format.ts';
 import {
@@ -301,6 +302,19 @@ export const report = z.object({
 });
 export type InstanceReport = z.infer<typeof report>;
 
+export const dataLayout = z.custom<DataLayout>(isDataLayout, 'the data directories of a release');
+
+/** What the committed release has stored, and the next one would not see. */
+const leftData = z.object({
+  /** The paths of its `data` that have such files. */
+  paths: z.array(sentence).max(64),
+  /** Its HOME, if that has files. */
+  home: sentence.exactOptional(),
+  /** The host could not search them, so they may be empty. */
+  unchecked: z.literal(true).exactOptional(),
+});
+export type LeftData = z.infer<typeof leftData>;
+
 /** What preflight needs to know about a host. */
 export const hostFacts = z.object({
   /** The requested variables that the host does not set, and the file that sets them. */
@@ -350,6 +364,8 @@ export const hostFacts = z.object({
   missingPackages: packageNames.exactOptional(),
   /** Those of the requested ports on which another program listens. */
   takenPorts: portsSchema.exactOptional(),
+  /** With `nextData`, from 0.10.0 on. */
+  leftData: leftData.exactOptional(),
   /** With `replacedBy`: the `writable` of the committed release, unless that is the one named. From 0.9.0 on. */
   writable: z
     .object({
@@ -398,6 +414,8 @@ export const serviceRelease = z.object({
   }),
   spec: specSchema,
   image: imageSummary.exactOptional(),
+  /** From 0.10.0 on. */
+  dataLayout: dataLayout.exactOptional(),
   sizeBytes: count,
   inodes: count,
   /** For those releases in `compareWith` whose list the node has. */

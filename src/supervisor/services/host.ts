@@ -13,6 +13,7 @@ import { createLogFollower } from '../../guard/proxy/access-log.ts';
 import { createCountersReader } from '../../guard/proxy/counters-socket.ts';
 import { readSite } from '../../guard/proxy/files.ts';
 import { readStreams } from '../../guard/proxy/streams.ts';
+import { findLeftData } from '../../guard/service/data/left-data.ts';
 import { rememberData } from '../../guard/service/data/missing-data.ts';
 import { readProcess, writeNote } from '../../guard/service/files.ts';
 import { readReplicas } from '../../guard/service/replicas.ts';
@@ -184,6 +185,7 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
       const store = join(supervisedLayout(base).replaced, name);
       return describeLocalCopies({ ...pathsOf(name), store, reserveBytes: deps.reserveBytes }, withNext);
     },
+    leftData: async (name, release, next) => findLeftData(pathsOf(name), release, next),
     job: async (service, updateId, kind) =>
       JSON.parse(await ask({ cmd: 'job', service, updateId, kind }, requestTimeoutMs)),
     run: async (service, id) => JSON.parse(await ask({ cmd: 'run', service, id }, requestTimeoutMs)),

@@ -7,6 +7,7 @@ import { hostAndPort } from '../../base/address.ts';
 import { quietly, readOrEmpty } from '../../base/files.ts';
 import { whenAborted } from '../../base/signals.ts';
 import { within } from '../../base/within.ts';
+import { earlierDataOf } from '../../guard/service/data/earlier-data.ts';
 import { rememberData } from '../../guard/service/data/missing-data.ts';
 import { readProcess, specOf } from '../../guard/service/files.ts';
 import type { RunPlan, ServiceGuardDeps } from '../../guard/service/ports.ts';
@@ -154,7 +155,7 @@ export class Runner {
     quietly(() => mkdirSync(paths.state, { recursive: true, mode: 0o700 }));
     // The link is relative, because the directory of a local cluster can be moved.
     if (spec.data !== undefined) linkData(paths.base, relative(paths.base, paths.state));
-    createData(paths.state, spec, dir, vanishedData(paths.base, paths.state, spec));
+    createData(paths.state, spec, dir, vanishedData(paths.base, paths.state, spec), earlierDataOf(paths.base, release));
     // A release without the line may not need it any more.
     for (const { kind, field } of usedEngines(paths, spec))
       await this.deps.databases[kind].start().catch((thrown: unknown) => spec[field] && Promise.reject(thrown));

@@ -43,8 +43,8 @@ export async function expectDataRoundTrip({ dir, cli, project, update, replaceHo
   await update('new');
   whose = 'new';
   await expectRows('a');
-  const renamed = project({ ...fields, data: ['media'] });
-  expect(await cli(whose, [...renamed, '--dry-run'])).toContain('leaves the data directory uploads behind');
+  const renamed = [...project({ ...fields, data: ['media'] }), '--accept-empty-data'];
+  expect(await cli(whose, [...renamed, '--dry-run'])).toContain('no longer sees its files in uploads');
   await confirm(...project({ ...fields, afterCommand: 'true' }));
 
   await replaceHost('new');

@@ -40,6 +40,7 @@ import {
 import { emptyTrash } from '../../../release/trash.ts';
 import { removeTree } from '../../../release/tree.ts';
 import type { InstanceCommands, ServiceRelease } from '../../../services/messages.ts';
+import { readDataLayout } from '../../../services/read-data-layout.ts';
 import { type Derivation, derivedLink } from '../builds/build-derive.ts';
 import type { Handlers } from '../commands/commands.ts';
 import { createHostAssets } from './assets.ts';
@@ -283,7 +284,11 @@ async function inspect(
     throw new ClusterError('not-found', `${service} has no such release`, {
       next: `claudecluster services show ${service}`,
     });
-  const found = { ...describeRelease(path, spec), ...(await compare(base, release, spec, compareWith)) };
+  const found = {
+    ...describeRelease(path, spec),
+    dataLayout: readDataLayout(path),
+    ...(await compare(base, release, spec, compareWith)),
+  };
   const isRepaired = withRepair && trust.takeRepair(service, release);
   return isRepaired ? { ...found, repaired: true } : found;
 }

@@ -2,25 +2,16 @@
  * Compares the known directories of a service with its disk. It changes nothing. A false alarm takes a healthy site down,
  * so it relies on no inode, device or owner: all of them change when data is copied or the application replaces a directory.
  */
-import {
-  type Dirent,
-  existsSync,
-  lstatSync,
-  opendirSync,
-  readdirSync,
-  readlinkSync,
-  realpathSync,
-  type Stats,
-  statSync,
-} from 'node:fs';
-import { basename, dirname, join, resolve } from 'node:path';
+import { existsSync, opendirSync, readdirSync, type Stats, statSync } from 'node:fs';
+import { dirname, join, resolve } from 'node:path';
 import { errno, orElse, readOrEmpty } from '../../../base/files.ts';
+import { resolveLinks } from '../../../base/resolve-links.ts';
 import type { MissingData } from '../../../ports/conditions.ts';
 import { engines, rootOf } from '../../../services/databases.ts';
 import { isWithin, type Mount, mountOf, readMounts } from '../../../services/disks/file-systems.ts';
 import { type KnownDirectory, type KnownMount, ownFilesPath } from '../../../services/known-data.ts';
 import type { ServiceProcess } from '../../../services/service-host.ts';
-import { isCache } from '../../../services/writable-paths.ts';
+import { hasFile, isLasting } from './find-files.ts';
 
 export interface DataPlace {
   state: string;
@@ -41,9 +32,6 @@ export type Surveyed =
   /** `awaited` is a mount point of /etc/fstab that would hold it, and is not mounted. */
   | ({ is: 'missing'; directory: KnownDirectory; awaited: string | undefined } & Pick<MissingData, 'cover' | 'cause'>);
 
-/** A search for a file ends after this many entries, because `data` may have millions. */
-const searchedMax = 200_000;
-const linksMax = 40;
 /** An application may take this long between deleting a directory and creating the next one. */
 const replacing = { withinMs: 500, pollMs: 10 };
 
@@ -150,52 +138,6 @@ function exists(real: string, needsEntries: boolean): boolean {
 function isHiddenFromRoot(real: string): boolean {
   const [top] = /^\/(home|root)(?=\/)/.exec(real) ?? [];
   return top !== undefined && existsSync(top) && orElse(() => readdirSync(top).length === 0, false);
-}
-
-/** Like `realpath`, but also for a path that does not exist, and through a link that leads nowhere. Never throws. */
-function resolveLinks(path: string, linksLeft = linksMax): string {
-  const real = orElse(() => realpathSync.native(path), null);
-  if (real !== null || path === dirname(path)) return real ?? path;
-  const own = join(resolveLinks(dirname(path), linksLeft), basename(path));
-  const target = linksLeft === 0 ? null : orElse(() => readlinkSync(own), null);
-  return target === null ? own : resolveLinks(resolve(dirname(own), target), linksLeft - 1);
-}
-
-/** The state directory is also HOME, and a service that has only traces of its programs there needs no volume. */
-function isLasting(entry: Dirent): boolean {
-  if (/^\.claudecluster-|\.(pid|lock)$|^\..*_history$/.test(entry.name)) return false;
-  return entry.isDirectory() ? !isCache(entry.name) : entry.isFile();
-}
-
-/** It reads no further than its caller, because a directory may have millions of entries. Never throws. */
-function* entriesOf(dir: string): Generator<Dirent> {
-  const stream = orElse(() => opendirSync(dir), null);
-  const next = (): Dirent | null => orElse(() => stream?.readSync() ?? null, null);
-  try {
-    for (let entry = next(); entry !== null; entry = next()) yield entry;
-  } finally {
-    stream?.closeSync();
-  }
-}
-
-/**
- * Whether a tree has anything but directories, which was written after `afterMs` if that is given. It follows no link,
- * and goes deep first, because a store of uploads may have files only below several levels of directories.
- */
-function hasFile(top: string, counts: (entry: Dirent) => boolean, afterMs?: number): boolean {
-  const pending = [top];
-  let searched = 0;
-  for (let dir = pending.pop(); dir !== undefined; dir = pending.pop()) {
-    for (const entry of entriesOf(dir)) {
-      searched += 1;
-      if (searched >= searchedMax) return false;
-      if (!counts(entry)) continue;
-      const path = join(dir, entry.name);
-      if (entry.isDirectory()) pending.push(path);
-      else if (afterMs === undefined || orElse(() => lstatSync(path).ctimeMs, 0) > afterMs) return true;
-    }
-  }
-  return false;
 }
 
 /** Returns the mount points, the shortest first. */

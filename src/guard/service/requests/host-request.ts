@@ -5,6 +5,7 @@ import { isCount } from '../../../base/strict-fields.ts';
 import type { JobKind } from '../../../ports/services.ts';
 import { isFloor } from '../../../release/floor.ts';
 import { assignmentFields } from '../../../services/assignment.ts';
+import { type DataLayout, isDataLayout } from '../../../services/data-layout.ts';
 import { isOutcomes, isTally } from '../../../services/errors.ts';
 import { isJobKind, isRunId } from '../../../services/job.ts';
 import type { SecretCommands, SiteCommands } from '../../../services/messages.ts';
@@ -28,6 +29,7 @@ type CommandRequest = { [C in keyof Commands]: { verb: C } & Commands[C]['reques
 /**
  * 'variables' asks for the names, never the values, that the environment file sets. 'data' lists the data directories.
  * 'written' counts files that a release has written under `writable`.
+ * 'left-data' names the directories whose files the next release would not see.
  * 'proxy' asks why the proxy cannot run. 'prepare-checks' lets the `quorum` commands of a release run for an adopted unit.
  */
 export type QueueRequest =
@@ -40,6 +42,7 @@ export type QueueRequest =
   | { verb: 'data' }
   | { verb: 'written'; release: string }
   | { verb: 'local-copies'; withNext: boolean }
+  | { verb: 'left-data'; release: string; next: DataLayout }
   | { verb: 'prepare-checks'; release: string }
   | { verb: 'run'; id: string }
   | { verb: 'snapshot-task'; id: string }
@@ -94,6 +97,7 @@ export const fieldsOfVerb: Record<Verb, readonly string[]> = {
   data: [],
   written: ['release'],
   'local-copies': ['withNext'],
+  'left-data': ['release', 'next'],
   'prepare-checks': ['release'],
   job: ['updateId', 'kind'],
   run: ['id'],
@@ -144,6 +148,7 @@ const fields = {
   keys: isSealedSecret,
   task: isSnapshotTask,
   site: isSite,
+  next: isDataLayout,
   upstream: (value: unknown) => upstreamNames.some((name) => name === value),
   peer: isPeerCertificate,
   beside: requestFields.incarnation,

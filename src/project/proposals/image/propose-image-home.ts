@@ -1,7 +1,8 @@
 /** Proposes HOME for an image that keeps `data` in its user's home, because the application looks for it through HOME. */
 import { posix } from 'node:path';
+import { belongsToHome } from '../../../services/data-layout.ts';
 import { expand, lastOf, type Stage, variablesOf, workdirOf } from '../../image/dockerfile.ts';
-import { belongsToHome, writableForHome } from '../../image/home-paths.ts';
+import { writableForHome } from '../../image/home-paths.ts';
 
 /** Only the image's /etc/passwd is certain, and the user may come from a base image. So a path also suggests a home. */
 function findHome(stage: Stage, path: string): string | undefined {

@@ -131,7 +131,7 @@ export const dump: Step<'dump'> = async (input, { signal, onProgress }) => {
     );
     onProgress({ step: 'copying databases' });
   }
-  const excluded = (spec ? excludedBy(spec) : []).flatMap((path) =>
+  const excluded = (spec ? excludedBy(state, spec) : []).flatMap((path) =>
     regularFile(join(state, path)) ? withCompanions(path) : path,
   );
   const leftOut = new Set([...ownFiles, ...excluded]);

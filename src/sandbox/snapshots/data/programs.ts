@@ -9,7 +9,7 @@ import { createGroupStopper } from '../../../base/tasks/run.ts';
 import { realTimers, within } from '../../../base/within.ts';
 import { ClusterError } from '../../../errors.ts';
 import { imageSettingsOf } from '../../../release/image-settings.ts';
-import { createData } from '../../../services/data.ts';
+import { createData, type EarlierData } from '../../../services/data.ts';
 import { createErrorCollector, tailWithErrors } from '../../../services/error-signs.ts';
 import { createMask } from '../../../services/secrets/mask.ts';
 import type { RehearsedRelease } from '../../../services/snapshots/steps.ts';
@@ -39,13 +39,15 @@ export interface Application extends Omit<Launch, 'secrets'> {
 /**
  * Creates the release's data directories in `state`, and for an image empty temporary ones. Throws errno errors.
  * @param copy as in `Image`
+ * @param earlier as in `createData`
  */
 export function prepareApplication(
   { dir, spec, env, network }: RehearsedRelease,
   state: string,
   copy = dir,
+  earlier?: EarlierData,
 ): Application {
-  createData(state, spec, dir);
+  createData(state, spec, dir, [], earlier);
   const settings = imageSettingsOf(spec, dir);
   const image = settings && {
     settings,

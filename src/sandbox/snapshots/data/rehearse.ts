@@ -129,7 +129,7 @@ export const rehearse: Step<'rehearse'> = async ({ order, dirs: { copy } }, { si
   const logs: Steps['rehearse']['result']['logs'] = [];
   const hasImage = [running, next].some(({ spec }) => spec.image !== undefined);
   const enter: Enter = (release) => ({
-    ...enterRelease(copy, release),
+    ...enterRelease(copy, release, { releases: [running.dir], mayRun: release === running }),
     isBesideImage: hasImage && release.spec.image === undefined,
   });
   const start = (release: RehearsedRelease, pages: string[], givesUp: WebTrial['givesUp']): Promise<Round> => {

@@ -16,7 +16,7 @@ import { realTimers, within } from '../../../base/within.ts';
 import type { ServiceSpec } from '../../../ports/services.ts';
 import { sharedLink } from '../../../release/tree-hash.js';
 import { buildPath } from '../../../services/build-protocol.ts';
-import { dataRoot } from '../../../services/data.ts';
+import { dataRoot, type EarlierData } from '../../../services/data.ts';
 import type { Accesses } from '../../../services/database-access.ts';
 import { engines } from '../../../services/databases.ts';
 import { listenersBeside } from '../../../services/inner-network.ts';
@@ -50,13 +50,13 @@ export function isIsolated(hostNetwork: string): boolean {
 }
 
 /** Gives a release its data directories, and the paths of its build, which the sandbox leads to `built/` of the copy. */
-export function enterRelease(copy: string, release: RehearsedRelease): Application {
+export function enterRelease(copy: string, release: RehearsedRelease, earlier?: EarlierData): Application {
   const { dir, spec } = release;
   const link = join(copy, 'built', basename(buildPath), spec.built?.output ?? '');
   rmSync(join(copy, 'built'), { recursive: true, force: true });
   mkdirSync(dirname(link), { recursive: true });
   symlinkSync(dir, link);
-  return prepareApplication(release, join(copy, 'state'));
+  return prepareApplication(release, join(copy, 'state'), dir, earlier);
 }
 
 /** Turns the copy into a base directory, in which the release's links to `data` work. Returns the release's new place. */
