@@ -36,12 +36,14 @@ it('a host measures each kind, and counts a file that releases share once', asyn
   write('log/daemon.log', 1);
   write('service-state/removed/file', 1);
   write('service-snapshots/shop/0123456789abcdef/state/file', 4);
+  write('service-snapshots/shop/local-copies/a/dumps/file', 5);
   expect(await measure()).toEqual([
     'releases - 2',
     'build-caches - 3',
     'journal - 1',
     'data removed 1',
     'replaced-data shop 4',
+    'local-copies shop 5',
   ]);
 });
 

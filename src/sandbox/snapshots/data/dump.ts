@@ -145,9 +145,10 @@ export const dump: Step<'dump'> = async (input, { signal, onProgress }) => {
   for await (const { path, isOpaque } of findDatabases(state, { leftOut, follow })) {
     signal.throwIfAborted();
     if (isOpaque) {
-      notes.push(
-        `A ${describeSqlite(path)} is encrypted or damaged, so its copy may be unusable. If it is encrypted, ${ownCopyAdvice}.`,
-      );
+      const result = local
+        ? 'the local copy lacks it'
+        : `its copy may be unusable. If it is encrypted, ${ownCopyAdvice}`;
+      notes.push(`A ${describeSqlite(path)} is encrypted or damaged, so ${result}.`);
       continue;
     }
     if (sqlite.length === sqliteFilesMax) {
