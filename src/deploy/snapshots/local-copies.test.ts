@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { intercept, runningShop, type World } from '../../../test/support/fake-services.ts';
+import { fakeServices, intercept, type World } from '../../../test/support/fake-services.ts';
 import { paint } from '../../client/render/text.ts';
 import { deployResultLines } from '../../client/services/result-text.ts';
 import { ClusterError } from '../../errors.ts';
@@ -19,7 +19,9 @@ const migrates = { releaseCommand: ['migrate'] };
 
 /** Version 1 runs, and each host has a database of 10 bytes. The ids of the copies count from 00000001. */
 async function withDatabases(spec: Partial<ServiceSpec> = on('h2')) {
-  const world = await runningShop(spec);
+  const world = fakeServices();
+  world.host('h2').unset.add('DATABASE_URL');
+  await world.deploy('1', spec);
   let count = 0;
   for (const [nodeId, host] of world.hosts) {
     const facts: LocalCopyFacts = { kept: [], spareBytes: 100, nextBytes: 10 };
