@@ -70,6 +70,7 @@ export const clusterFilesInCi = [
   'images',
   'install-cache',
   'leadership',
+  'local-copies',
   'mcp',
   'membership',
   'migration-kinds',

@@ -102,6 +102,11 @@ const deploymentMutants: Mutant[] = [
     'if (awaited[0] === undefined)',
     'if (awaited.every(({ begun }) => begun))',
   ]),
+  mutant('a service without snapshots gets no local copy', 'job order', [
+    'deploy/snapshots/plan-migration.ts',
+    'return plannedLocalCopies(input, order, jobs);',
+    'return {};',
+  ]),
   mutant('the afterCommand has no snapshot', 'job order', [
     'deploy/4-plan/plan-job.ts',
     "planSnapshots(observation, record, 'snapshotsAfter') ??",

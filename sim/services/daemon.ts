@@ -192,10 +192,9 @@ export class SimDaemon implements Daemon {
             if (world.features.snapshots) world.snapshots.receives(to.instance(service), command, request);
             world.moves?.receives(daemon, service, command, request);
             try {
-              const result =
-                world.features.snapshots && /snapshot/i.test(command)
-                  ? world.snapshots.serve(to.instance(service), command, request)
-                  : await daemon.node.call(service, command, request);
+              const result = world.snapshots.serves(to.instance(service), command, request)
+                ? world.snapshots.serve(to.instance(service), command, request)
+                : await daemon.node.call(service, command, request);
               if (isLate) world.checker.acceptedLate(to.instance(service), command);
               if (world.features.assets) world.assets.served(to.instance(service), command, request);
               answer(() => result);

@@ -259,6 +259,7 @@ function featureAims({ features }: World): [Moment[], string[]][] {
       ['shareSnapshotKeys', 'snapshotTask'],
       ['late call', 'leader killed', 'power cut'],
     ]);
+  if (features.localCopies) found.push([['snapshotTask'], ['late call', 'leader killed', 'power cut']]);
   if (features.jobs)
     found.push(
       [['startJob'], ['late call', 'leader killed', 'power cut between writes']],

@@ -8,6 +8,8 @@ export interface Features {
   jobs: boolean;
   /** Only with `jobs`: the user sets up snapshots first. */
   snapshots: boolean;
+  /** Only with `jobs` and without `snapshots`: each instance has a SQLite file. */
+  localCopies: boolean;
   secrets: boolean;
   labels: boolean;
   processes: boolean;
@@ -48,6 +50,7 @@ export const featureNames = [
   'balancer',
   'jobs',
   'snapshots',
+  'localCopies',
   'secrets',
   'labels',
   'processes',
@@ -74,6 +77,7 @@ export const noFeatures: Features = {
   balancer: null,
   jobs: false,
   snapshots: false,
+  localCopies: false,
   secrets: false,
   labels: false,
   processes: false,
@@ -117,8 +121,21 @@ export function featuresOf(seed: number): Features {
   const surroundings = mayHaveDatabase && random.fork('surroundings 184').chance(0.15);
   const isPlain = main.oneServer && main.domains && !isAimed && !main.errors && !innerPort && !surroundings;
   const unattendedTrial = isPlain && random.fork('unattended trial').chance(0.25);
+  const mayCopy = main.jobs && !main.snapshots && main.quorum === 0;
+  // With this name, no seed of an older mutant has local copies.
+  const localCopies = mayCopy && random.fork('local copies 898').chance(0.15);
   const times = { defaultTimes: defaultTimes || unattendedTrial };
-  return { ...main, ...times, watch, brokenMigration, fewRequests, innerPort, surroundings, unattendedTrial };
+  return {
+    ...main,
+    ...times,
+    watch,
+    brokenMigration,
+    fewRequests,
+    innerPort,
+    surroundings,
+    unattendedTrial,
+    localCopies,
+  };
 }
 
 function pickMain(random: Random): Features {

@@ -11,6 +11,7 @@ import { routeTraffic } from '../../src/guard/service/slots/traffic.ts';
 import { readTaskStatus } from '../../src/guard/snapshots/marks.ts';
 import { snapshotTaskStatus } from '../../src/guard/snapshots/requests.ts';
 import { defaultProxySettings } from '../../src/ports/proxy.ts';
+import { emptyRelease } from '../../src/services/base-directory.ts';
 import { postgres } from '../../src/services/databases.ts';
 import { deploymentJob } from '../../src/services/job.ts';
 import type { HostProxy, RequestEntry, ServiceHost, Upstream } from '../../src/services/service-host.ts';
@@ -90,6 +91,12 @@ export function serviceHostOf(host: Host, proc: Proc): ServiceHost {
       const missing = [...lacked, ...requires.filter((variable) => variable === postgres.urlVariable)];
       return { missing, envFile, envProblem, assignsPorts: false, diskAvailableBytes: diskFull ? 0 : 1e10 };
     },
+    ...(host.world.features.localCopies && {
+      localCopies: async (name) => {
+        const hasDatabase = host.instance(name).checker.committed !== emptyRelease;
+        return { kept: [], spareBytes: 1e10, ...(hasDatabase && { nextBytes: 1 }) };
+      },
+    }),
     job: (name, updateId, kind) =>
       host.instance(name).enqueue(proc, (guard) => jobStatus(guard, deploymentJob(updateId, kind))),
     run: (name, id) => host.instance(name).enqueue(proc, (guard) => runStatus(guard, id)),

@@ -38,16 +38,24 @@ export class SimSnapshots implements Snapshots {
     });
   }
 
+  /** In any story, a host that has not answered the plan's question is told to make a local copy. */
+  serves({ name }: Instance, command: string, request: object): boolean {
+    if (!/snapshot/i.test(command)) return false;
+    const { id, task } = request as { id?: string; task?: SnapshotTask };
+    const isLocal = task?.does === 'save-local' || this.tasks.has(`${name} ${id}`);
+    return this.world.features.snapshots || isLocal;
+  }
+
   serve({ name, host, service, checker }: Instance, command: string, request: object): unknown {
     const { random, sched } = this.world;
     const { id, task, keys } = request as { id: string; task: SnapshotTask; keys: SealedSecret };
     if (command === 'shareSnapshotKeys') return { key: Object.values(keys.keys)[0] };
     const known = this.tasks.get(`${name} ${id}`);
     if (command === 'startSnapshotTask' && known === undefined) {
-      const saves = task.does === 'save';
+      const saves = task.does === 'save' || (task.does === 'save-local' && this.world.features.localCopies);
       const endsMs = sched.now() + (saves ? random.pick([100, 900, 4_000]) : 0);
       const during = `${this.world.definition(service)?.running?.id} ${checker.committed}`;
-      const fails = saves && !this.world.hasNoFaults && random.chance(task.final ? 0.2 : 0.06);
+      const fails = saves && !this.world.hasNoFaults && random.chance('final' in task ? 0.2 : 0.06);
       if (fails) this.world.impact.hit(host, 'snapshot fails');
       this.tasks.set(`${name} ${id}`, { task, bootId: host.bootId, endsMs, fails, during });
     }
@@ -62,9 +70,9 @@ export class SimSnapshots implements Snapshots {
 
   migrates({ name, service, checker }: Instance, updateId: string): void {
     const { world } = this;
-    if (!this.services.has(service) || !world.definition(service)?.snapshots || checker.committed === emptyRelease)
-      return;
-    world.count('migration after a snapshot');
+    const hasSnapshots = this.services.has(service) && world.definition(service)?.snapshots !== undefined;
+    if (!(hasSnapshots || world.features.localCopies) || checker.committed === emptyRelease) return;
+    world.count(hasSnapshots ? 'migration after a snapshot' : 'migration after a local copy');
     if (!this.saved.has(`${name} ${updateId} ${checker.committed}`))
       world.violate('job order', `${name} migrates without a snapshot`);
   }
@@ -91,8 +99,11 @@ export class SimSnapshots implements Snapshots {
     if (this.world.sched.now() < endsMs) return { state: 'running' };
     if (fails) return { state: 'failed', why: 'the bucket is unreachable', next: '' };
     if (task.does === 'list') return { state: 'succeeded', result: { snapshots: [] } };
-    if (task.does !== 'save') return { state: 'succeeded', result: { created: true } };
-    const { cluster, nodeId, reason } = task;
+    if (task.does === 'save-local' && !this.world.features.localCopies)
+      return { state: 'succeeded', result: { snapshot: null, notes: [] } };
+    if (task.does !== 'save' && task.does !== 'save-local') return { state: 'succeeded', result: { created: true } };
+    const { cluster, nodeId } = task;
+    const reason = task.does === 'save' ? task.reason : 'migration';
     const snapshot = { id: 'a'.repeat(64), at: '2026-01-01T00:00:00Z', cluster, nodeId, reason, version: '', bytes: 1 };
     return { state: 'succeeded', result: { snapshot, notes: [] } };
   }

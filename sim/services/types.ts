@@ -477,6 +477,8 @@ export interface JobChecker extends DeploymentListener {
 
 export interface Snapshots {
   setUp(service: string): Promise<void>;
+  /** Whether `serve` must answer this command. */
+  serves(instance: Instance, command: string, request: object): boolean;
   /** Answers a command about snapshots in place of the host's daemon. */
   serve(instance: Instance, command: string, request: object): unknown;
   migrates(instance: Instance, updateId: string): void;

@@ -71,7 +71,10 @@ export function deployResultLines(record: UpdateRecord, options: ResultOptions =
 
 export function snapshotLines(record: UpdateRecord, job: JobKind, width: number): Line[] {
   const taken = record.deployment?.[jobRules[job].snapshots] ?? [];
-  return snapshotsBefore(record, job).flatMap(({ nodeId, id }) => {
+  const uncopied = taken.flatMap(({ nodeId, empty, note }) =>
+    empty && note ? [labelled(nodeId, width, noteLine(note))] : [],
+  );
+  const complete = snapshotsBefore(record, job).flatMap(({ nodeId, id }) => {
     const saved = labelled(nodeId, width, [
       span('✓ ', 'good'),
       span(`${snapshotNoun(record.deployment ?? {})} ${id.slice(0, 8)} saved`),
@@ -79,6 +82,7 @@ export function snapshotLines(record: UpdateRecord, job: JobKind, width: number)
     const note = taken.find((one) => one.id === id)?.note;
     return note === undefined ? [saved] : [saved, labelled('', width, noteLine(note))];
   });
+  return [...complete, ...uncopied];
 }
 
 function jobLines(record: UpdateRecord, job: RecordedJob, width: number): Line[] {

@@ -51,7 +51,7 @@ import type { DeployRequest } from '../service-api.ts';
 import type { createDueTimes } from '../snapshots/due.ts';
 import { openAttempts } from '../snapshots/first-attempt.ts';
 import { placementAfterMove } from '../snapshots/move/former-hosts.ts';
-import { wantsLocalCopies } from '../snapshots/plan-local-copies.ts';
+import { questionAboutCopies } from '../snapshots/plan-local-copies.ts';
 import { omittedStart, refuseDuringRestore } from '../snapshots/restore/state.ts';
 import type { HostRecord } from '../snapshots/stored.ts';
 import { placementAfter } from './data-hosts.ts';
@@ -336,7 +336,7 @@ async function askHosts(deps: GatherDeps, input: DeployInput): Promise<DeployInp
   const optional = {
     ...((input.domains ?? target.settings.uses) && { withProxy: true }),
     ...(packages && { packages }),
-    ...(wantsLocalCopies(input) && { localCopies: 'measure' as const }),
+    ...questionAboutCopies(input),
     ...(changesRelease(input) && { replacedBy: hash }),
     ...(changesRelease(input) && port !== null && !input.definition?.adopted && { ports: [port] }),
     ...(image && {

@@ -25,13 +25,16 @@ export const pinnedCopies = (attempts: FirstAttempt[], nodeId: string): string[]
 
 /** Leaves out those whose snapshots have expired, lie in another repository, or were restored. */
 export function openAttempts(definition: Definition | null, now: string): FirstAttempt[] {
-  const { firstAttempts = [], snapshots: on, snapshotsOff, restore } = definition ?? {};
+  const { firstAttempts = [], snapshots: on, snapshotsOff, restore, installedOn } = definition ?? {};
   const settings = on ?? snapshotsOff;
   const { latest } = restore ?? {};
   const isRestored =
     latest?.to === 'restored' && !['fetching', 'stopping', 'swapping', 'failed'].includes(latest.phase);
   const restored = isRestored && !latest.isReverting ? latest.snapshot.id : '';
   const isKept = (attempt: FirstAttempt): boolean => {
+    // Only the host that has made a local copy can restore it, so a move ends the attempt.
+    const isOnItsHosts = attempt.snapshots.some(({ nodeId }) => installedOn?.includes(nodeId) ?? true);
+    if (isLocalAttempt(attempt) && !isOnItsHosts) return false;
     // Without snapshots, the host keeps such a copy for as long as the attempt is open.
     if (isLocalAttempt(attempt) && on === undefined) return true;
     if (settings === undefined || ![localRepository, settings.repository].includes(attempt.repository)) return false;

@@ -139,6 +139,21 @@ describe('a local copy', () => {
     expect([world.runs(), tasksOf(world)]).toEqual(['2 2 2', ['h1 save-local', 'h3 save-local']]);
   });
 
+  it('from before a first attempt is forgotten when the service has left its host', async () => {
+    const { deploy } = await withDatabases();
+    await deploy('2', 'failed');
+    await deploy('3', 'succeeded', on('h3'));
+    expect(await deploy('4', 'failed', { ...migrates, ...on('h3') })).toContain('restore shop 00000002');
+  });
+
+  it('is named in the plan of a removal, unless that keeps the data', async () => {
+    const { world, deploy } = await withDatabases();
+    await deploy('2', 'succeeded');
+    const notesOf = async (options: DeployOptions) => (await world.plan({ action: 'remove', options })).notes.join();
+    expect(await notesOf({})).toContain('deletes the local copies of its databases on h2');
+    expect(await notesOf({ keepData: true })).not.toContain('local copies');
+  });
+
   it('is not made for a `quorum` or an adopted unit', () => {
     const wants = (settings: object, definition: object | null = null): boolean => {
       const target = { settings: { jobs: ['releaseCommand'], ...settings } };

@@ -10,6 +10,7 @@ import { bytesOfCopies, displacedCopies, lackOfRoomText } from '../../services/s
 import { type DeployInput, isUsersDeploy, jobsOf } from '../1-gather/input.ts';
 import { recordedEngines } from '../model/definition.ts';
 import { jobAt, migration } from '../model/jobs.ts';
+import { nameSome } from '../model/task-rules.ts';
 import type { DeployPlan, PlannedHost } from '../service-api.ts';
 import { pinnedCopies } from './first-attempt.ts';
 import { refuseOutdated } from './rules.ts';
@@ -20,6 +21,22 @@ export function wantsLocalCopies(input: DeployInput): boolean {
   const { jobs = [], quorum, unit } = target.settings;
   if (!isUsersDeploy(input) || jobs.length === 0 || request.options?.skipSnapshot) return false;
   return [definition?.snapshots, definition?.adopted, quorum, unit].every((one) => one === undefined);
+}
+
+/** What the hosts must tell about their local copies for this plan. */
+export function questionAboutCopies(input: DeployInput): { localCopies?: 'list' | 'measure' } {
+  if (input.request.action === 'remove' && input.stragglers === null) return { localCopies: 'list' };
+  return wantsLocalCopies(input) ? { localCopies: 'measure' } : {};
+}
+
+/** A removal deletes them with the `data`, which a host keeps if it cannot save it. */
+export function removedCopiesNotes({ facts, request }: DeployInput, { snapshotsAfter = [] }: DeployPlan): string[] {
+  const keeps = (nodeId: string): boolean => snapshotsAfter.some((one) => one.nodeId === nodeId && one.why);
+  const hosts = [...facts].flatMap(([nodeId, { localCopies }]) =>
+    localCopies?.kept.length && !keeps(nodeId) ? nodeId : [],
+  );
+  if (hosts.length === 0 || request.options?.keepData) return [];
+  return [`this also deletes the local copies of its databases on ${nameSome(hosts)}`];
 }
 
 /** A job runs on none of the others, and changes no data there. */

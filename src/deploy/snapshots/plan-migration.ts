@@ -17,7 +17,7 @@ import type { DeploymentRecord, DeploymentStep, HostFailure, ServiceObservation 
 import { commandOf, isDue, nameSome } from '../model/task-rules.ts';
 import type { DeployPlan, PlannedHost } from '../service-api.ts';
 import { attemptText, snapshotNoun } from './first-attempt.ts';
-import { plannedLocalCopies } from './plan-local-copies.ts';
+import { plannedLocalCopies, removedCopiesNotes } from './plan-local-copies.ts';
 import { finalSnapshots, removalNotes } from './removal.ts';
 import { isEntitled, whyUnsupported } from './rules.ts';
 
@@ -60,7 +60,8 @@ export function refuseWithSnapshots({ definition, request, target, stragglers }:
 
 export function snapshotNotes(input: DeployInput, plan: DeployPlan): string[] {
   const { action, jobs = [], firstAttempts = [] } = plan;
-  if (action === 'remove') return input.obstacles.length > 0 ? [] : removalNotes(input, plan);
+  if (action === 'remove')
+    return input.obstacles.length > 0 ? [] : [...removalNotes(input, plan), ...removedCopiesNotes(input, plan)];
   const skipped = input.definition?.snapshots && input.request.options?.skipSnapshot ? jobs : [];
   return [...skipped.map((job) => `no snapshot is taken before the ${job}`), ...firstAttempts.map(attemptText)];
 }
@@ -144,8 +145,8 @@ export function planSnapshots(
     if (problem) hosts.push({ nodeId, why: problem.why });
     else if (status?.state === 'succeeded') {
       const { snapshot, notes } = status.result;
-      if (snapshot === null) hosts.push({ nodeId, empty: true });
-      else hosts.push({ nodeId, id: snapshot.id, ...(notes[0] && { note: notes[0].slice(0, maxWhyLength) }) });
+      const saved = snapshot === null ? { empty: true as const } : { id: snapshot.id };
+      hosts.push({ nodeId, ...saved, ...(notes[0] && { note: notes[0].slice(0, maxWhyLength) }) });
     } else if (!begun || (status?.state === 'none' && isDue(waited(observation, 'last:snapshot:'))))
       hosts.push({ nodeId, begun: true });
   }

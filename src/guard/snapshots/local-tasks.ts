@@ -96,7 +96,7 @@ async function saveLocal(run: Conductor, task: Order<'save-local'>): Promise<Loc
   const dirs = { state, release: releasePath(base, release), dumps: workDir(run, 'copy/dumps') };
   const dumped = await step(run, 'dump', { spec, env: {}, follow, local: { hasPostgres } }, dirs);
   const dumps = checked('dump', dumped.dumps, isDumps);
-  if (isEmpty(dumps)) return { snapshot: null, notes: [] };
+  if (isEmpty(dumps)) return { snapshot: null, notes: notesOf(run, dumped) };
 
   const bytes = checked('dump', dumped.bytes, isCount);
   const displaced = displacedCopies(readCopies(run).map(summaryOfCopy), task.keep);
@@ -123,6 +123,18 @@ function requireOtherFiles(run: Conductor, dumps: Dumps): void {
   if (findMissingData(run, release)?.paths.every(isRestored) === false) requireData(run, release);
 }
 
+/** These dumps may be the only copy, so the error says where they are. Throws ClusterError 'disk'. */
+async function requireSwap(run: Conductor, paths: string[], dumps: string): Promise<void> {
+  try {
+    await rehearseSwap(run, workDir(run, 'rehearsal'));
+    requirePlainPaths(run.state, paths);
+  } catch (thrown) {
+    if (!(thrown instanceof ClusterError)) throw thrown;
+    const next = `${thrown.detail.next}. Or load the dumps in ${dumps} yourself (docs/guides/migrations.md)`;
+    throw new ClusterError(thrown.code, thrown.message, { ...thrown.detail, next }, thrown);
+  }
+}
+
 async function fetchLocal(run: Conductor, task: Order<'fetch-local'>): Promise<LocalCopyResults['fetch-local']> {
   const { service } = run;
   const stored = readCopies(run).find(({ snapshot }) => snapshot.id === task.snapshot);
@@ -135,8 +147,7 @@ async function fetchLocal(run: Conductor, task: Order<'fetch-local'>): Promise<L
   }
   const { dumps } = stored;
   const paths = databasePathsOf(dumps);
-  await rehearseSwap(run, workDir(run, 'rehearsal'));
-  requirePlainPaths(run.state, paths, `or load the dumps in ${source} yourself`);
+  await requireSwap(run, paths, source);
   requireOtherFiles(run, dumps);
   const [neededBytes, spareBytes] = [bytesToRestore(summaryOfCopy(stored)), await spareBytesOf(run)];
   if (neededBytes > spareBytes)

@@ -52,12 +52,12 @@ function databasesOf(given: string[]): Databases {
 }
 
 /** A database behind a link would return to the state directory, without the files beside it. Throws ClusterError 'disk'. */
-export function requirePlainPaths(state: string, paths: string[], otherwise = ''): void {
+export function requirePlainPaths(state: string, paths: string[]): void {
   const directories = new Set([...paths.flatMap(parentsOf), ...paths.filter((path) => path === postgresRoot(''))]);
   for (const path of directories) {
     if (lstatSync(join(state, path), { throwIfNoEntry: false })?.isDirectory() !== false) continue;
     const message = `${JSON.stringify(join(state, path))} is a link or a file, so no database can return there`;
-    throw new ClusterError('disk', message, { next: [volumeAdvice, otherwise].filter(Boolean).join(', ') });
+    throw new ClusterError('disk', message, { next: volumeAdvice });
   }
 }
 
