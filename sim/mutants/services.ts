@@ -343,8 +343,8 @@ const domainMutants: Mutant[] = [
 const errorMutants: Mutant[] = [
   mutant('a process is healthy before its smoke test has passed', 'smoke', [
     'agent/services/pages/smoke.ts',
-    'if (next === undefined || (!passed && test.running === undefined)) return null;',
-    'if (next === undefined || test.running !== undefined) return null;',
+    'if (!passed && test.running === undefined) return null;',
+    'if (test.running !== undefined) return null;',
   ]),
   mutant('an old process that the migration broke excuses the new one', 'smoke', [
     'agent/services/pages/smoke.ts',

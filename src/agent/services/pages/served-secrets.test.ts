@@ -67,8 +67,8 @@ async function setUp(
   const order = { updateId: 'd1', release, scope: undefined, checkPrivate: true, inPlace: true, ...ordered } as const;
   (await tests.prepare('shop', order))();
   /** Returns what a passed health check says 25 s after another one. */
-  const check = async (daemon = tests): Promise<string> => {
-    const once = () => daemon.afterCheck('shop', process, specOf(base, release) as ServiceSpec, true);
+  const check = async (daemon = tests, passed = true): Promise<string> => {
+    const once = () => daemon.afterCheck('shop', process, specOf(base, release) as ServiceSpec, passed);
     await Promise.all([once(), clock.pass(25_000)]);
     return (await Promise.all([once(), clock.pass(1_000)]))[0]?.seen ?? '';
   };
@@ -128,6 +128,13 @@ describe('a new process', () => {
       listener.owner = owner;
       expect(await check()).toBe(seen);
     }
+  });
+
+  it('on its own port fails before it is healthy, but does not pass then', async () => {
+    const leaking = await setUp(leaks, ownPort);
+    expect(await leaking.check(leaking.tests, false)).toBe(leaked);
+    const { check, tests } = await setUp(() => answer('starting', 404), ownPort);
+    expect([await check(tests, false), tests.report('shop')?.state]).toEqual(['', 'due']);
   });
 
   it('keeps visitors waiting until the next daemon has asked, which stores neither content nor digest', async () => {

@@ -8,7 +8,8 @@ import { loopbackAddressOf } from '../../../release/parts.ts';
 import type { InstanceCommands } from '../../../services/messages.ts';
 import { isFailure } from '../../../services/page-results.ts';
 import type { Handlers } from '../commands/commands.ts';
-import { askerOf, type SmokeDeps } from './smoke.ts';
+import { askerOf } from './ask-process.ts';
+import type { SmokeDeps } from './smoke.ts';
 import { type Ask, pageTargetOf, pageTimeoutMs, testPage } from './smoke-page.ts';
 
 type Command = InstanceCommands['pages'];

@@ -10,26 +10,21 @@ import { nodePaths } from '../../../base/paths.ts';
 import { readFields } from '../../../base/strict-fields.ts';
 import { within } from '../../../base/within.ts';
 import { specOf } from '../../../guard/service/files.ts';
-import type { Clock } from '../../../ports/clock.ts';
 import type { ServiceSpec } from '../../../ports/services.ts';
 import type { PageResult, SmokeScope } from '../../../ports/smoke.ts';
 import { pageResult, type SmokeReport, smokeReport } from '../../../services/messages/reports.ts';
 import { describeResponse, isAnswered, isBroken, isFailure } from '../../../services/page-results.ts';
-import type { CheckNote, ServiceHost, ServiceProcess } from '../../../services/service-host.ts';
+import type { CheckNote, ServiceProcess } from '../../../services/service-host.ts';
 import { hasPort } from '../../../services/spec.ts';
 import { openTrialOf } from '../commands/hold.ts';
-import { loopbackAddresses } from '../health/probe.ts';
-import type { PageRequest, PageResponse, RequestPage } from './page-request.ts';
-import { findServedSecret, readPrivateFiles } from './served-secrets.ts';
-import { type Ask, type PageTarget, pageTargetOf, pageTimeoutMs, requestAtAny, testPage } from './smoke-page.ts';
+import { type AskDeps, askerOf, askForPrivateFiles } from './ask-process.ts';
+import { readPrivateFiles } from './served-secrets.ts';
+import { type Ask, pageTargetOf, pageTimeoutMs, testPage } from './smoke-page.ts';
 
-export interface SmokeDeps {
+export interface SmokeDeps extends AskDeps {
   /** The daemon's own directory. */
   own: string;
   bootId: string;
-  clock: Clock;
-  host: ServiceHost;
-  requestPage: RequestPage;
   /** Whether the new release of this service has overloaded a database that it shares with the old one. Default: no. */
   isOverloading?(name: string): Promise<boolean> | undefined;
 }
@@ -84,6 +79,8 @@ type Test = z.infer<typeof stored> & {
   excerpt?: string[] | undefined;
   /** When an unhealthy process gets its next request. */
   sampleAtMs?: number;
+  /** An unhealthy process was asked for the private files, or is being asked. */
+  isSearched?: boolean;
 };
 
 interface TestDeps extends SmokeDeps {
@@ -160,6 +157,7 @@ export function createSmokeTests(deps: SmokeDeps): SmokeTests {
       }
       if (startedBy !== report.updateId) return null;
       if (!passed && report.state === 'due') void sampleUnhealthy({ ...deps, save }, name, test, process, spec);
+      if (!passed && test.mayLeak && !spec.domain) void searchUnhealthy({ ...deps, save }, name, test, process, spec);
       if (passed && report.state !== 'failed' && test.running === undefined) {
         const requests = start(name, test, () => run({ ...deps, save }, name, test, process, spec));
         await within(clock, checkWaitMs, requests);
@@ -222,59 +220,21 @@ async function choosePages(
   return pages;
 }
 
-/** The owner is confirmed for each request, so that a release cannot make the daemon ask another program. */
-async function requestFrom(
-  { host, requestPage }: SmokeDeps,
+/** Without the proxy, visitors reach a process before it is healthy. Only a finding counts, because it may serve more later. */
+async function searchUnhealthy(
+  deps: TestDeps,
   name: string,
-  process: ServiceProcess | null,
-  request: Omit<PageRequest, 'port'> & PageTarget,
-): Promise<PageResponse | null> {
-  const isSame = (now?: ServiceProcess | null): boolean =>
-    now?.state === 'running' && now.incarnation === process?.incarnation;
-  if (!process?.port || !(isSame(host.process(name)) || isSame(host.beside?.(name)))) return null;
-  const { owner } = await host.listener(name, process.port, process.slot);
-  return owner === 'service' ? requestAtAny(requestPage, { ...request, port: process.port }) : null;
-}
-
-export function askerOf(
-  deps: SmokeDeps,
-  name: string,
-  process: ServiceProcess | null,
-  page: string,
-  spec: ServiceSpec,
-  proto: PageRequest['proto'] = 'https',
-): Ask {
-  const ask: Ask = async (timeoutMs) => {
-    const target = pageTargetOf(spec, deps.host.proxy?.site(name)?.domains);
-    return target && requestFrom(deps, name, process, { ...target, page, timeoutMs, proto });
-  };
-  return (timeoutMs) => ask(timeoutMs).catch(() => null);
-}
-
-/** Like `findServedSecret`, for a process that has passed a health check. */
-async function askForPrivateFiles(
-  deps: SmokeDeps,
-  name: string,
+  test: Test,
   process: ServiceProcess,
   spec: ServiceSpec,
-): ReturnType<typeof findServedSecret> {
-  const { clock, host } = deps;
-  const known = pageTargetOf(spec, host.proxy?.site(name)?.domains);
-  const target = known ?? { domain: 'localhost', addresses: loopbackAddresses('localhost') };
-  const result = await findServedSecret({
-    clock,
-    spec,
-    files: readPrivateFiles(host.baseOf(name), process.release),
-    speaksHttp: known !== null,
-    ask: (request) => requestFrom(deps, name, process, { ...target, ...request, withDigest: true }).catch(() => null),
-  });
-  // Without a check of its port, a process may pass before it listens, and one for UDP never does.
-  if (result !== 'gone' || known !== null || clock.nowMs() - process.startedAtMs < spec.readyMs / 2) return result;
-  const listener = await host.listener(name, process.port ?? 0, process.slot).catch(() => null);
-  const now = host.process(name);
-  return listener?.owner === 'nobody' && now?.state === 'running' && now.incarnation === process.incarnation
-    ? 'none'
-    : 'gone';
+): Promise<void> {
+  if (test.isSearched) return;
+  test.isSearched = true;
+  const served = await askForPrivateFiles(deps, name, process, spec);
+  if (served === 'gone') test.isSearched = false;
+  if (typeof served === 'string' || test.report.state !== 'due') return;
+  Object.assign(test.report, { state: 'failed', served });
+  deps.save(name, test);
 }
 
 /** A migration may break the health check too. Late in `ready`, this finds out whether a page fails with it. */
