@@ -113,7 +113,7 @@ export const missingPathsMax = 3;
 export interface MissingData {
   /** Absolute. At most `missingPathsMax`. */
   paths: string[];
-  /** The mount point of /etc/fstab that would hold them. */
+  /** The mount point of the volume that would hold them. */
   mount?: string;
   /** A new, empty mount on a directory that had files. */
   cover?: string;

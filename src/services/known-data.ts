@@ -64,12 +64,12 @@ export function describeMissing({ paths, mount, cover, cause }: MissingData): st
   if (cause !== undefined) return `${paths.join(', ')}; ${causes[cause]}`;
   if (cover !== undefined)
     return `${paths.join(', ')}; an empty volume covers the files${paths.length > 1 ? ` of ${cover}` : ''}`;
-  return `${paths.join(', ')}${mount === undefined ? '' : `; ${mount} is in /etc/fstab, but not mounted`}`;
+  return `${paths.join(', ')}${mount === undefined ? '' : `; the volume of ${mount} is not mounted`}`;
 }
 
 /** The three ways out. */
 export function remedyOfMissing(service: string, { mount, cover }: MissingData): string {
-  const mounting = mount === undefined ? 'mount its volume' : `mount its volume (\`mount ${mount}\`)`;
+  const mounting = mount === undefined ? 'mount its volume' : `mount its volume on ${mount}`;
   const first = cover === undefined ? mounting : 'unmount it (and copy the files to it before you mount it again)';
   return `${first}, restore a snapshot (\`claudecluster snapshots restore ${service}\`), or accept empty data (\`claudecluster start ${service} --accept-empty-data\`)`;
 }

@@ -176,6 +176,19 @@ longer('`data` survives releases, a rollback and --keep-data, and `services remo
   expect(existsSync(file)).toBe(false);
 });
 
+it('`data` gets one host, and a deployment that leaves its files behind needs --accept-empty-data', async () => {
+  const writes = "fs.appendFileSync('var/uploads/starts', process.env.MAJOR);";
+  await client.deploy(release('kept', 1, { data: ['var/uploads', 'unused'] }, writes));
+  await client.deploy(release('kept', 2, { data: ['var'] }, writes));
+  expect((await client.show('kept')).nodes).toMatchObject([{ nodeId: 'n1' }]);
+  const renamed = release('kept', 3, { data: ['media'] });
+  expect((await client.deploy(renamed, 3)).refusals).toMatchObject([
+    { code: 'data', seen: 'kept no longer sees its files in var on n1' },
+  ]);
+  await client.run(['deploy', renamed.path, '--yes', '--accept-empty-data']);
+  await client.run(['services', 'remove', 'kept', '--yes']);
+});
+
 describe('the commands of a release', () => {
   const job = (label: string, rest = 'true'): string[] => [
     'sh',

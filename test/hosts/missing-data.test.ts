@@ -47,7 +47,7 @@ it('without its volume, nothing of a service runs or is saved, and a late mount 
     claudecluster snapshots setup shop --repository /var/backups/shop --restore-file /root/shop.restore --yes`);
 
   await at(0).reboot();
-  await eventually('claudecluster status --check').toContain(`${states} is in /etc/fstab, but not mounted`);
+  await eventually('claudecluster status --check').toContain(`the volume of ${states} is not mounted`);
   for (const command of ['run shop -- true', 'snapshots save shop', 'start shop --yes'])
     expect(await attempt(`claudecluster ${command}`)).toContain('the data of shop is missing');
   await isHealthy('plain');

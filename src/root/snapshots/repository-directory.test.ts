@@ -1,6 +1,6 @@
 import { chmodSync, chownSync, mkdirSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { admitRepository } from './repository-directory.ts';
 
@@ -10,16 +10,23 @@ describe('the directory of a repository', () => {
     mkdirSync(join(root, path), { recursive: true, mode: 0o755 });
     return join(root, path);
   };
-  const creating = (path: string) => (): void => admitRepository(path, true, root);
-  const using = (path: string) => (): void => admitRepository(path, false, root);
+  const place = () => ({ root, base: root, wallMs: Date.now() + 1 });
+  const mount = (...paths: string[]): void =>
+    writeFileSync(
+      join(make('proc/1'), 'mountinfo'),
+      paths.map((path) => `30 1 8:16 / ${path} rw - ext4 /dev/sdb rw\n`).join(''),
+    );
+  const creating = (path: string) => (): void => admitRepository(path, true, place());
+  const using = (path: string) => (): void => admitRepository(path, false, place());
   beforeEach(() => {
     root = tempDir('repository');
+    mount();
     return () => removeDir(root);
   });
 
   it('is created only by a setup', () => {
     expect(using('/mnt/disk/shop')).toThrow('there is no repository');
-    expect(readdirSync(root)).toEqual([]);
+    expect(readdirSync(root)).toEqual(['proc']);
     creating('/mnt/disk/shop')();
     expect(using('/mnt/disk/shop')).toThrow('there is no repository');
     for (const name of ['keys', 'snapshots']) make(`mnt/disk/shop/${name}`);
@@ -57,7 +64,29 @@ describe('the directory of a repository', () => {
   it('is not created in the place of a disk that is not mounted', () => {
     writeFileSync(join(make('etc'), 'fstab'), '#old /mnt ext4\nUUID=1\t/mnt/disk/\text4 nofail 0 2\n');
     expect(creating('/mnt/disk/shop')).toThrow('/mnt/disk is not mounted');
-    writeFileSync(join(make('proc/1'), 'mounts'), '/dev/sdb /mnt/disk ext4 rw 0 0\n');
+    mount('/mnt/disk');
     creating('/mnt/disk/shop')();
+  });
+
+  it('is not created in the place of a disk that an enabled unit mounts', () => {
+    symlinkSync('../unit', join(make('etc/systemd/system/multi-user.target.wants'), 'mnt-my\\x2ddisk.mount'));
+    expect(creating('/mnt/my-disk/shop')).toThrow('/mnt/my-disk is not mounted');
+    creating('/mnt/my/shop')();
+  });
+
+  it('is not the outdated copy below a volume that was mounted in any way, until that is copied back', async () => {
+    for (const name of ['keys', 'snapshots']) make(`mnt/disk/shop/${name}`);
+    const config = join(root, 'mnt/disk/shop/config');
+    writeFileSync(config, '');
+    mount('/mnt/disk');
+    using('/mnt/disk/shop')();
+    mount();
+    for (const attempt of [using, creating]) expect(attempt('/mnt/disk/shop/')).toThrow('/mnt/disk is not mounted');
+    creating('/mnt/disk/other')();
+    // The clock of a file system is coarse.
+    await vi.waitFor(() => {
+      writeFileSync(config, '');
+      using('/mnt/disk/shop')();
+    });
   });
 });

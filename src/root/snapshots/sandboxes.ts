@@ -69,7 +69,8 @@ const forRestic: Prepare<'restic'> = async (host, input, root) => {
   // A copy reads as the other service's restic. Another user would take the directory away from its running save.
   const owner = input.order.service;
   const local = repository.startsWith('s3:') ? [] : [repository];
-  for (const dir of local) admitRepository(dir, input.step === 'open' && input.order.create);
+  const place = { base: join(dirname(base), owner), wallMs: Date.now() };
+  for (const dir of local) admitRepository(dir, input.step === 'open' && input.order.create, place);
   // The service sees its base directory, and another unit may get restic's uid later, so the parent stays root's.
   const cache = join(base, 'snapshot-cache', owner === name ? 'restic' : 'copies');
   mkdirSync(cache, { recursive: true, mode: 0o700 });

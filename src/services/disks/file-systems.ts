@@ -1,6 +1,7 @@
 /** Finds file systems in the table of mounts, which also lists those in directories that the reader cannot enter. */
 import { readFileSync } from 'node:fs';
 import { statfs } from 'node:fs/promises';
+import { join } from 'node:path';
 import { orElse } from '../../base/files.ts';
 import type { Space } from '../../ports/disks.ts';
 
@@ -23,7 +24,7 @@ const ignoredTypes = ['squashfs', 'erofs', 'iso9660', 'autofs'];
 
 export const isWithin = (path: string, dir: string): boolean => dir === '/' || `${path}/`.startsWith(`${dir}/`);
 
-const unescaped = (path: string): string =>
+export const unescaped = (path: string): string =>
   path.replace(/\\([0-7]{3})/g, (_, octal) => String.fromCharCode(Number.parseInt(octal, 8)));
 
 /** Takes the text of a /proc/PID/mountinfo, and keeps its order. */
@@ -37,14 +38,30 @@ export function parseMountTable(text: string): MountRow[] {
   });
 }
 
-/** Shortest path first. With `hidepid`, only the reader's own table is there. Throws errno errors. */
-export function readMounts(table: string): Mount[] {
+/** With `hidepid`, only the reader's own table is there. Throws errno errors. */
+function readRows(table: string): MountRow[] {
   const text = orElse(() => readFileSync(table, 'utf8'), null) ?? readFileSync('/proc/self/mountinfo', 'utf8');
+  return parseMountTable(text).filter(({ type }) => !ignoredTypes.includes(type));
+}
+
+function mountsOf(rows: MountRow[]): Mount[] {
   // The table of a chroot lacks its root.
   const devices = new Map([['/', '']]);
-  for (const { path, device, type } of parseMountTable(text))
-    if (!ignoredTypes.includes(type)) devices.set(path, device);
+  for (const { path, device } of rows) devices.set(path, device);
   return [...devices].map(([path, device]) => ({ path, device })).sort((a, b) => a.path.length - b.path.length);
+}
+
+/** Shortest path first. Throws errno errors. */
+export const readMounts = (table: string): Mount[] => mountsOf(readRows(table));
+
+/** Like `readMounts`, without the directories that are mounted on themselves, as in a sandbox. Those cover no files. */
+export function readVolumes(table: string): Mount[] {
+  const rows = readRows(table).sort((a, b) => a.path.length - b.path.length);
+  const isOnItself = ({ path, device, root }: MountRow): boolean => {
+    const parent = rows.findLast((row) => row.path !== path && isWithin(path, row.path));
+    return parent?.device === device && join(parent.root, path.slice(parent.path.length)) === root;
+  };
+  return mountsOf(rows.filter((row) => !isOnItself(row)));
 }
 
 export const mountOf = (mounts: Mount[], path: string): Mount =>

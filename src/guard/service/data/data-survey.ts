@@ -3,12 +3,13 @@
  * so it relies on no inode, device or owner: all of them change when data is copied or the application replaces a directory.
  */
 import { existsSync, opendirSync, readdirSync, type Stats, statSync } from 'node:fs';
-import { dirname, join, resolve } from 'node:path';
-import { errno, orElse, readOrEmpty } from '../../../base/files.ts';
+import { dirname, join } from 'node:path';
+import { errno, orElse } from '../../../base/files.ts';
 import { resolveLinks } from '../../../base/resolve-links.ts';
 import type { MissingData } from '../../../ports/conditions.ts';
 import { engines, rootOf } from '../../../services/databases.ts';
-import { isWithin, type Mount, mountOf, readMounts } from '../../../services/disks/file-systems.ts';
+import { isWithin, type Mount, mountOf, readMounts, readVolumes } from '../../../services/disks/file-systems.ts';
+import { readWantedMounts } from '../../../services/disks/wanted-mounts.ts';
 import { type KnownDirectory, type KnownMount, ownFilesPath } from '../../../services/known-data.ts';
 import type { ServiceProcess } from '../../../services/service-host.ts';
 import { hasFile, isLasting } from './find-files.ts';
@@ -17,8 +18,8 @@ export interface DataPlace {
   state: string;
   /** The host's own table, because a sandbox adds mounts. Default: /proc/self/mountinfo. */
   mountTable?: string | undefined;
-  /** Default: /etc/fstab. */
-  fstab?: string | undefined;
+  /** The directory with `fstab` and systemd's units. Default: /etc. */
+  etc?: string | undefined;
   /** Whether this start of `web` still runs. Its record lags behind a `systemctl stop`. Default: no. */
   isRunning?: ((start: ServiceProcess) => boolean) | undefined;
   /** Blocks while an application replaces a directory. Default: it sleeps. */
@@ -29,7 +30,7 @@ export type Surveyed =
   | { is: 'present'; directory: KnownDirectory }
   /** The state directory is on the root file system, or has none of the application's own files. */
   | { is: 'unwatched'; directory: KnownDirectory }
-  /** `awaited` is a mount point of /etc/fstab that would hold it, and is not mounted. */
+  /** `awaited` is the mount point of the volume that would hold it, if that is known. */
   | ({ is: 'missing'; directory: KnownDirectory; awaited: string | undefined } & Pick<MissingData, 'cover' | 'cause'>);
 
 /** An application may take this long between deleting a directory and creating the next one. */
@@ -58,12 +59,14 @@ export function surveyData(
     const hasFiles = (afterMs?: number): boolean => hasFile(real, isOwnFiles ? isLasting : () => true, afterMs);
     return { directory, real, isOwnFiles, exists: isThere, hasFiles };
   });
-  const mounts = readMounts(place.mountTable ?? '/proc/self/mountinfo');
+  const table = place.mountTable ?? '/proc/self/mountinfo';
+  const mounts = readMounts(table);
+  const volumes = readVolumes(table);
   const isMounted = (path: string): boolean => mounts.some((mount) => mount.path === path);
   const hasLostMount = ({ directory: { mount }, real }: (typeof found)[number]): boolean =>
     mount !== undefined && isWithin(real, mount.path) && !isMounted(mount.path);
   const isSuspect = found.some((one) => (!one.exists && !one.isOwnFiles) || hasLostMount(one));
-  const unmounted = isSuspect ? readFstab(place.fstab ?? '/etc/fstab').filter((path) => !isMounted(path)) : [];
+  const unmounted = isSuspect ? readWantedMounts(place.etc ?? '/etc').filter((path) => !isMounted(path)) : [];
   const wasCopiedBack = ({ path, sinceMs }: KnownMount): boolean =>
     found.some(({ directory, hasFiles }) => directory.mount?.path === path && hasFiles(sinceMs));
 
@@ -79,13 +82,17 @@ export function surveyData(
       // An empty mount point looks like a directory that the application has emptied.
       if ((mount.path === real || isOwnFiles) && !hasFiles()) return missing;
       // The volume has covered the files from which it was filled, and they are out of date.
-      if (unmounted.includes(mount.path) && !wasCopiedBack(mount)) return missing;
+      const mayHaveData = unmounted.includes(mount.path) || directory.hadFiles === true || hasFiles();
+      if (mayHaveData && !wasCopiedBack(mount)) return { ...missing, awaited: mount.path };
     }
-    const present = withMount(directory, mountOf(mounts, real), wallMs);
+    const present = withMount(directory, mountOf(volumes, real), wallMs);
     const isEmptyVolume = (): boolean =>
       isOwnFiles ? !hasFiles() : directory.hadFiles === true && mount?.path === real && !exists(real, true);
-    if (mount !== undefined && present.mount?.path === mount.path && isAnotherDisk(mount) && isEmptyVolume())
-      return { ...missing, cause: 'blank' };
+    if (mount !== undefined && present.mount?.path === mount.path && isAnotherDisk(mount)) {
+      if (isEmptyVolume()) return { ...missing, cause: 'blank' };
+      // A bind mount from a volume that is not mounted shows the files below that volume's mount point.
+      if (hasFiles() && !wasCopiedBack(mount)) return { ...missing, awaited: mount.path };
+    }
     if (isOwnFiles && (present.mount === undefined || !hasFiles())) return { is: 'unwatched', directory };
     if (isOwnFiles || isDatabase(directory.path)) return { is: 'present', directory: present };
     if (hasFiles()) return { is: 'present', directory: { ...present, hadFiles: true } };
@@ -138,14 +145,4 @@ function exists(real: string, needsEntries: boolean): boolean {
 function isHiddenFromRoot(real: string): boolean {
   const [top] = /^\/(home|root)(?=\/)/.exec(real) ?? [];
   return top !== undefined && existsSync(top) && orElse(() => readdirSync(top).length === 0, false);
-}
-
-/** Returns the mount points, the shortest first. */
-function readFstab(file: string): string[] {
-  const rows = orElse(() => readOrEmpty(file) ?? '', '').split('\n');
-  return rows
-    .flatMap((row) => /^\s*[^#\s]\S*\s+(\/\S*)/.exec(row)?.[1] ?? [])
-    .map((path) => path.replace(/\\([0-7]{3})/g, (_, octal) => String.fromCharCode(Number.parseInt(octal, 8))))
-    .map((path) => resolveLinks(resolve(path)))
-    .sort((one, two) => one.length - two.length);
 }

@@ -38,7 +38,7 @@ async function withData<Host extends Awaited<ReturnType<typeof createHost>>>(hos
   const mount = (...paths: string[]): void =>
     writeFileSync(mountTable, paths.map((path) => `30 1 8:16 / ${path} rw - ext4 /dev/sdb rw\n`).join(''));
   mount();
-  Object.assign(host.deps, { state, mountTable, fstab, pause: () => {} });
+  Object.assign(host.deps, { state, mountTable, etc: dir, pause: () => {} });
   let deployments = 10;
   const stage = (fields: Partial<ServiceSpec>): string =>
     addServiceRelease(host.base, { v: 2, version: `3.0.${++deployments}`, ...fields });
@@ -78,6 +78,17 @@ function copyOver(path: string): void {
   renameSync(`${path}.new`, path);
 }
 
+/** The clock of a file system is coarse, so this waits until the copy is newer than the mount. */
+function copyBack({ base }: Host, path: string): Promise<void> {
+  const sinceMs = Math.max(...readKnownData(knownDataFile(base)).map(({ mount }) => mount?.sinceMs ?? 0));
+  return vi.waitFor(() => {
+    const probe = join(dirname(base), 'probe');
+    writeFileSync(probe, '');
+    expect(statSync(probe).ctimeMs).toBeGreaterThan(sinceMs);
+    copyOver(path);
+  });
+}
+
 describe('a service starts without an alarm', () => {
   it.each<[string, (host: Host) => unknown]>([
     ['the application has emptied its directory', ({ uploads }) => remove(join(uploads, 'a.png'))],
@@ -104,10 +115,32 @@ describe('a service starts without an alarm', () => {
       'the data was moved behind a link',
       ({ dir, uploads }) => [renameSync(uploads, join(dir, 'disk')), symlinkSync(join(dir, 'disk'), uploads)],
     ],
-    ['the data was copied back to its mount point', (host) => [host.mountForGood(host.uploads), host.mount()]],
+    [
+      'the data was copied back to its mount point',
+      async (host) => {
+        host.mountForGood(host.uploads);
+        host.mount();
+        await copyBack(host, host.uploads);
+      },
+    ],
     [
       'an empty directory was copied back with the state directory',
-      (host) => [remove(join(host.uploads, 'a.png')), host.mountForGood(host.state), host.mount()],
+      async (host) => {
+        remove(join(host.uploads, 'a.png'));
+        host.mountForGood(host.state);
+        host.mount();
+        await copyBack(host, host.state);
+      },
+    ],
+    [
+      'a directory was mounted on itself',
+      (host) => {
+        const system = '1 1 8:1 / / rw - ext4 /dev/sda rw\n';
+        writeFileSync(host.mountTable, `${system}2 1 8:1 ${host.state} ${host.state} rw - ext4 /dev/sda rw\n`);
+        Object.assign(host.deps, { clock: { ...host.deps.clock, wallIso: () => '2100-01-01T00:00:00.000Z' } });
+        host.start();
+        writeFileSync(host.mountTable, system);
+      },
     ],
     [
       'the data was copied back, and /etc/fstab still has the volume',
@@ -115,11 +148,7 @@ describe('a service starts without an alarm', () => {
         host.mountForGood(host.state);
         host.listInFstab(host.state);
         host.mount();
-        const { sinceMs = 0 } = readKnownData(knownDataFile(host.base))[0]?.mount ?? {};
-        await vi.waitFor(() => {
-          copyOver(host.database);
-          expect(statSync(join(host.database, 'PG_VERSION')).ctimeMs).toBeGreaterThan(sinceMs);
-        });
+        await copyBack(host, host.database);
       },
     ],
     [
@@ -166,6 +195,7 @@ describe('a volume that is unmounted under the running service', () => {
     host.mountForGood(host.uploads);
     host.deps.isRunning = () => isRunning;
     host.mount();
+    await copyBack(host, host.uploads);
     writeFiles(host.uploads, { 'on-the-mount-point.png': 'b' });
     return host;
   }
@@ -253,8 +283,25 @@ describe('another disk in the place of a volume', () => {
   it.each(['uploads', 'state'] as const)('is missing data if it is blank (%s), until it has files', async (volume) => {
     const host = await replaced(volume, ['lost+found']);
     expect([host.start().run, host.missing()]).toEqual([null, { paths: [host[volume]], cause: 'blank' }]);
-    writeFiles(host[volume], { 'a.png': 'a' });
-    expect(host.start().why).toBe('');
+    await vi.waitFor(() => {
+      writeFiles(host[volume], { 'a.png': 'a' });
+      expect(host.start().why).toBe('');
+    });
+  });
+
+  it('is missing data if its files are older than the volume, as below the source of a bind mount', async () => {
+    const host = await createDataHost();
+    const outdated = join(host.dir, 'outdated');
+    await vi.waitFor(() => {
+      rmSync(outdated, { recursive: true, force: true });
+      writeFiles(outdated, { 'a.png': 'old' });
+      expect(Math.floor(statSync(outdated).birthtimeMs)).toBeGreaterThan(statSync(host.uploads).birthtimeMs);
+    });
+    await age(host.uploads);
+    host.mountForGood(host.uploads);
+    remove(host.uploads);
+    renameSync(outdated, host.uploads);
+    expect([host.start().run, host.missing()]).toEqual([null, { paths: [host.uploads], mount: host.uploads }]);
   });
 
   it('is no alarm if it has the copy of emptied directories', async () => {
@@ -297,6 +344,12 @@ describe('a service does not start', () => {
       'uploads',
     ],
     [
+      'only the files are left from which a volume was filled that /etc/fstab does not list',
+      (host) => [host.mountForGood(host.uploads), host.mount()],
+      'uploads',
+    ],
+    ['only such a database is left', (host) => [host.mountForGood(host.database), host.mount()], 'database'],
+    [
       'its database was empty before the first record',
       ({ base, database }) => [remove(knownDataFile(base)), remove(join(database, 'PG_VERSION'))],
       'database',
@@ -337,28 +390,37 @@ describe('a service that has only files in its state directory', () => {
     expect(host.start().why).toBe('');
   });
 
-  it('does not start on the files from which a volume of /etc/fstab was filled', async () => {
+  it('does not start on the files from which its volume was filled, until they are copied back', async () => {
     const host = await onVolume(['shop.sqlite']);
-    host.listInFstab(host.dir);
     host.mount();
     expect([host.start().run, host.missing()]).toEqual([null, { paths: [host.state], mount: host.dir }]);
+    await copyBack(host, host.state);
+    expect([host.start().why, host.missing()]).toEqual(['', undefined]);
   });
 
   it.each<[string, (host: Host) => unknown]>([
     ['it has deleted its files', empty],
     ['its directory was deleted', ({ state }) => remove(state)],
     ['it had deleted its files before the volume went', (host) => [empty(host), host.start(), host.mount()]],
-    ['its files were copied back', (host) => [copyOver(host.state), host.mount()]],
-    ['its files were deleted on the root disk', (host) => [host.mount(), host.start(), empty(host)]],
+    [
+      'its files were deleted on the root disk',
+      async (host) => {
+        host.mount();
+        await copyBack(host, host.state);
+        host.start();
+        empty(host);
+      },
+    ],
   ])('starts if %s', async (_, change) => {
     const host = await onVolume(['shop.sqlite']);
-    change(host);
+    await change(host);
     expect([host.start().why, host.missing()]).toEqual(['', undefined]);
   });
 
   it('is not watched on the root disk', async () => {
     const host = await onVolume(['shop.sqlite']);
     host.mount();
+    await copyBack(host, host.state);
     host.start();
     expect(readKnownData(knownDataFile(host.base))).toEqual([]);
   });
@@ -391,7 +453,7 @@ it('without its volume, a service gets no start, job or deployment, and it start
   host.listInFstab(state);
   renameSync(state, join(dir, 'volume'));
   const { why } = host.start();
-  for (const words of [`mount ${state}`, 'snapshots restore shop', 'start shop --accept-empty-data'])
+  for (const words of [`mount its volume on ${state}`, 'snapshots restore shop', 'start shop --accept-empty-data'])
     expect(why).toContain(words);
   expect(host.missing()).toEqual({ paths: [host.database, host.uploads], mount: state });
   expect(() => prepareCommand(deps, release, '')).toThrow('the data of shop is missing');
