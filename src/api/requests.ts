@@ -99,11 +99,18 @@ export function parseDeployment(json: string, caller: Identity): DeployRequest {
   };
 }
 
+const clientSchema = z.object({ clientProtocol: z.int().optional() });
+
 /** A build needs the right to deploy. Also throws ClusterError 'denied'. */
 export function parseBuild(json: string, caller: Identity): AdmitRequest {
   const request = parseRequest(json, buildRequestSchema, 'build', maxLength);
+  const { clientProtocol = 0 } = parseRequest(json, clientSchema, 'build', maxLength);
   needAction(caller, { service: request.spec.name, action: 'deploy', by: '' });
-  return { ...request, isOperator: caller.role === 'operator' };
+  return {
+    ...request,
+    isOperator: caller.role === 'operator',
+    ...(!readsAllFields(clientProtocol) && { isOlderClient: true }),
+  };
 }
 
 /** The first message of RunBuild. */

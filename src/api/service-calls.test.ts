@@ -316,6 +316,7 @@ it("the leader's commands and their results lose no field, and the audit log get
         withData: false,
         withProxy: true,
         localCopies: 'measure',
+        withReachablePorts: true,
         withImage: { retryAfterMs: 0 },
         packages: ['libvips42'],
         nextData: { directories: [{ path: 'db', place: '/app/db' }], workdir: '/app', homes: { web: '/root' } },
@@ -323,6 +324,7 @@ it("the leader's commands and their results lose no field, and the audit log get
         reach: { host: '10.0.0.2', port: 7443 },
       },
       {
+        reachablePorts: [2222],
         takenPorts: [8123],
         unreachable: 'no answer',
         missing: [],

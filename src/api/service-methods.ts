@@ -1,4 +1,5 @@
 import { checkServiceName } from '../base/service-names.ts';
+import type { AdmitRequest } from '../deploy/builds/api.ts';
 import { finishedBuildSchema } from '../deploy/builds/api.ts';
 import { domainsChangeSchema } from '../deploy/domains/certificates/api.ts';
 import { maintenanceRequestSchema } from '../deploy/domains/maintenance-api.ts';
@@ -42,7 +43,7 @@ const buildCallMs = hourMs / 2;
 /** A host may have to read the repository twice. */
 const snapshotCallMs = hourMs / 6;
 
-const asDeployment = (request: DeployRequest): { json: string } =>
+const asDeployment = (request: DeployRequest | AdmitRequest): { json: string } =>
   asJson({ ...request, clientProtocol: Math.max(...laterProtocols) });
 
 export const serviceMethods = {
@@ -100,7 +101,7 @@ export const serviceMethods = {
     timeoutMs: buildCallMs,
     outlastsStall: true,
     needsServices: true,
-    send: asJson,
+    send: asDeployment,
     serve: ({ json }, { services, caller }) => services.admitBuild(requests.parseBuild(json, caller)),
     reply: documents.readBuildAdmission,
   },

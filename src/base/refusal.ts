@@ -26,6 +26,7 @@ export type RefusalCode =
   | 'update-running'
   | 'by-hand'
   | 'already-at-target'
+  | 'public-ports'
   | 'release-invalid'
   | 'protocol'
   | 'needs'

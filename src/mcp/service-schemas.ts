@@ -23,6 +23,7 @@ const image = z
 const parts = {
   internal: z.boolean().optional().describe('true: it has no public name, and `urls` works only on its hosts'),
   routes: z.record(z.string(), z.string()).optional().describe('the service that answers, by path prefix'),
+  publicPorts: z.array(z.number()).optional().describe('other machines reach only these TCP ports around the proxy'),
   access: z.looseObject({}).optional().describe('visitors need a password or an allowed address'),
 };
 

@@ -91,12 +91,15 @@ export interface OldProcess {
 /** The longest time that the end of a process can take: `stop` for its requests, `stop` for its signal, and a margin. */
 export const stopLimitMs = (stopMs: number): number => 2 * stopMs + 10_000;
 
-/** What our nftables table does for an assigned port. 'failed': it is turned on, but does not close the port. */
-export type FirewallState = 'closed' | 'off' | 'failed';
+/**
+ * What our nftables table does for a port of a service. 'public': `publicPorts` lists it. 'no-rule': the table works, but
+ * the service was last deployed with 0.9.0, or the package is that old. 'failed': it is on, but does not close the port.
+ */
+export type FirewallState = 'closed' | 'public' | 'no-rule' | 'off' | 'failed';
 
 /**
- * Why our table does not close a port: it is 'off' or has 'failed', a node without the package has 'no-firewall', the
- * manifest has 'fixed' the port, or the application has opened its 'own'.
+ * Why our table does not close a port: it is 'off' or has 'failed', a node without the package has 'no-firewall', or it
+ * has no rule for the service's 'own' ports. A host of 0.9.0 calls that 'fixed' for the manifest's `port`.
  */
 export const openPortCauses = ['off', 'failed', 'no-firewall', 'fixed', 'own'] as const;
 export const openPortsMax = 8;

@@ -79,6 +79,7 @@ export interface Deployment {
   /** Its `Gate` after this deployment. */
   routes?: Record<string, string>;
   access?: Access;
+  publicPorts?: number[];
   /** Those of its old and new releases that have `assets`, and the nodes that may get requests for them. */
   assets?: { releases: string[]; hosts: string[] };
   /** `web` starts beside the old process on all hosts, before the first one switches (design/traffic.md). */
@@ -231,6 +232,7 @@ export type ReleaseSettings = ReleaseTiming &
     access?: Access;
     /** Its manifest has `access: public`. */
     isPublic?: true;
+    publicPorts?: number[];
     compress?: true;
     watchMs?: number;
     /** Its `web` runs in a slot. */

@@ -39,10 +39,24 @@ export interface Gate {
   /** The service that answers, by path prefix. */
   routes?: Record<string, string>;
   access?: Access;
+  /**
+   * Protocol 9. Other machines reach only these TCP ports of the service's processes. Absent until a client of 0.10.0 or
+   * later has deployed the service, and then only its assigned ports are closed.
+   */
+  publicPorts?: number[];
+}
+
+/** What a host's firewall must know to close the ports of one service. */
+export interface PortRule {
+  public: number[];
+  /** The `port` of its releases. An adopted unit has no user of its own by which the firewall could know it. */
+  fixed: number[];
+  /** With `quorum`: the hosts that reach every port, as names or addresses. Root takes only addresses. */
+  members: string[];
 }
 
 /** Everything that one host's proxy must know about a service, except which instance gets its requests. */
-export interface Site extends Gate {
+export interface Site extends Omit<Gate, 'publicPorts'> {
   /** A leader without it knows neither the gate nor the next three fields, so the host keeps those that it has. */
   v?: 2;
   /** The revision of the secrets that has the password. */
@@ -67,6 +81,8 @@ export interface Site extends Gate {
   maintenance?: { message: string };
   /** Protocol 8. A move has paused the service, so requests wait although no instance is going to start here. */
   hold?: true;
+  /** Protocol 9. null opens the ports. An older leader sends neither, and the host then keeps its rule. */
+  portRule?: PortRule | null;
 }
 
 /** A node's certificate for the connections between proxies, and the CA that signs only these. Both are PEM. */

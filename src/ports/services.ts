@@ -210,6 +210,8 @@ export interface ServiceSpec {
   access?: { password?: string; allow?: string[]; except?: string[] };
   /** Protocol 9. Its manifest has `access: public`. */
   isPublic?: true;
+  /** Protocol 9, only with `domain`. See `Gate`. Absent if the manifest does not have the field. */
+  publicPorts?: number[];
   /** Protocol 5, only with `domain`. The proxy compresses the responses of `web`. */
   compress?: true;
   /** Protocol 7. The release is an image, and its commands run inside it. */

@@ -75,6 +75,7 @@ export const fieldTraits = {
   uses: { since: { uses: 6 }, inherited: 'as list', changedBy: 'anyone', withUnit: true },
   routes: { since: { routes: 6 }, inherited: 'with domain', changedBy: 'operator', withUnit: true },
   access: { since: { access: 6, isPublic: 9 }, inherited: 'with domain', changedBy: 'operator', withUnit: true },
+  publicPorts: { since: { publicPorts: 9 }, inherited: 'with domain', changedBy: 'operator', withUnit: true },
   image: { since: { image: 7, network: 8 }, inherited: 'always', changedBy: 'anyone', withUnit: false },
   install: { since: {}, inherited: 'always', changedBy: 'anyone', withUnit: false },
   installFiles: { since: {}, inherited: 'as list', changedBy: 'anyone', withUnit: true },

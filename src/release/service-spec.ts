@@ -141,6 +141,7 @@ export const targetsMax = 32;
 export const networksMax = 100;
 export const packagesMax = 100;
 export const hostPortsMax = 32;
+export const publicPortsMax = 100;
 /** Of a service with `quorum`. One request to root carries them all. */
 export const membersMax = 100;
 
@@ -310,6 +311,8 @@ export const isAccess = shaped({
   except: optional(atMostTwice(targetsMax, matches(specPatterns.pathPrefix))),
 });
 
+export const isPublicPorts = atMostTwice(publicPortsMax, inRange(specRanges.port));
+
 const isHostPorts: Check = (value) =>
   Array.isArray(value) &&
   inRange([1, hostPortsMax])(value.length) &&
@@ -374,6 +377,7 @@ const specFields: Record<keyof ServiceSpec, Check> = {
   routes: optional(isRoutes),
   access: optional(isAccess),
   isPublic: optional(oneOf(true)),
+  publicPorts: optional(isPublicPorts),
   compress: optional(oneOf(true)),
   image: optional(shaped({ entrypoint: optional(listOf(isText)), login: optional(isVariable) })),
   network: optional(shaped({ port: inRange(specRanges.port), hostPorts: optional(isHostPorts) })),

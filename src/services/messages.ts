@@ -152,6 +152,7 @@ export const instanceCommands = {
       requires: z.array(z.string().regex(specPatterns.variable)),
       withData: z.boolean().exactOptional(),
       withProxy: z.boolean().exactOptional(),
+      withReachablePorts: z.boolean().exactOptional(),
       /** The host may repeat the answer of a probe that has failed within this time. */
       withImage: z
         .object({ retryAfterMs: z.number().min(0), network: z.literal(true).exactOptional() })

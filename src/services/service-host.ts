@@ -346,8 +346,8 @@ export interface ServiceHost {
   proxy?: HostProxy;
   /** Default: this host is not probed. */
   images?: ImageSupport;
-  /** For an assigned port. Reads only a small file, and never throws. Default: this host manages no firewall. */
-  firewall?(port: number): FirewallState;
+  /** Reads only small files, and never throws. Default: this host manages no firewall. */
+  firewall?(name: string, port: number): FirewallState;
   /** Passes a health check on to the guard. Never throws. */
   note(name: string, note: CheckNote): void;
   /**

@@ -9,9 +9,11 @@ import {
   domainsMax,
   isAccess,
   isDomain,
+  isPublicPorts,
   isRoutes,
   isTargets,
   matches,
+  membersMax,
   optional,
   specPatterns,
 } from '../release/service-spec.ts';
@@ -54,6 +56,10 @@ export const isSealedCertificate = shaped({
 /** During a deployment, a site has the domains of before and after. */
 const perDomain = (check: Check): Check => listOf(2 * domainsMax, check);
 
+/** A deployment may replace all members, and each name may have several addresses. */
+export const memberAddressesMax = 4 * membersMax;
+const isPortRule = shaped({ public: isPublicPorts, fixed: isPublicPorts, members: listOf(memberAddressesMax, isHost) });
+
 const siteFields: Record<keyof Site, Check> = {
   v: optional((value) => value === 2),
   routes: optional(isRoutes),
@@ -74,6 +80,7 @@ const siteFields: Record<keyof Site, Check> = {
   ),
   acceptFrom: listOf(acceptFromMax, isNodeId),
   certificates: perDomain(isSealedCertificate),
+  portRule: optional((value) => value === null || isPortRule(value)),
   hold: optional((value) => value === true),
   challenges: perDomain(shaped({ domain: isDomain, thumbprint: isThumbprint })),
   maintenance: (value) => value === undefined || shaped({ message: isMaintenanceMessage })(value),

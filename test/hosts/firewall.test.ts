@@ -42,7 +42,7 @@ const eventually = <T>(read: () => Promise<T>) => expect.poll(read, { timeout: 3
 const claims = (): string => state(host, 'services/.ports');
 const assigned = (): string[] => readdirSync(claims()).sort();
 const closed = async (): Promise<string[]> =>
-  (await shell('nft list table inet claudecluster_ports')).match(/\d{5}/g) ?? [];
+  (await shell('nft list chain inet claudecluster_ports requests')).match(/\d{5}/g) ?? [];
 const listening = async (): Promise<string[]> => (await shell('ss -Hltn')).match(/(?<=\*:)1\d{4}/g) ?? [];
 
 /** An internal service that listens on all addresses. */
@@ -50,6 +50,12 @@ const api = (more = {}): AppOptions =>
   behindProxy('api', { manifest: { domain: undefined, internal: true, env: undefined, ...more } });
 const deploy = (app: AppOptions): Promise<string> =>
   host.ok(['claudecluster', ...deployWords(writeApp(host, app)), '--yes']);
+
+async function failedDeploy(app: AppOptions): Promise<string> {
+  const { code, text } = await change(host, ...deployWords(writeApp(host, app)));
+  expect(code, text).toBe(4);
+  return text;
+}
 
 async function setup(...words: string[]): Promise<string> {
   const { code, stdout, stderr } = await laptop.run(['claudecluster', 'setup', ...words, '--yes']);
@@ -91,7 +97,7 @@ const onBothAddresses = (port: string | undefined): string[] => addresses.map((a
 
 it("setup installs nftables and the table on a new host, and leaves ufw's rules alone", async () => {
   const before = await shell('iptables -S; ip6tables -S');
-  expect(await setup('root@host1')).toMatch(/Install nftables on host1.*Close the assigned ports/s);
+  expect(await setup('root@host1')).toMatch(/Install nftables on host1.*Close the ports of services/s);
   expect(await closed()).toEqual([]);
   expect(await shell('iptables -S; ip6tables -S')).toBe(before);
   expect(await property(host, 'nftables.service', 'UnitFileState')).toBe('disabled');
@@ -160,7 +166,8 @@ it('a failed table blocks no start, and is a warning until it is back', async ()
   await shell('mv /usr/sbin/nft /root/nft; /root/nft flush ruleset');
   try {
     await eventually(conditions).toEqual(['api warning']);
-    expect(await deploy(api())).toMatch(/Warning: .*journalctl -u claudecluster-firewall/s);
+    expectCommitted(await change(host, 'restart', 'api'));
+    expect(await failedDeploy(api())).toContain('journalctl -u claudecluster-firewall');
   } finally {
     await shell('mv /root/nft /usr/sbin/nft');
   }
@@ -168,10 +175,10 @@ it('a failed table blocks no start, and is a warning until it is back', async ()
   expect(await reached()).toEqual([]);
 });
 
-it('an existing host stays open until setup gets the flag that the warning names', async () => {
+it('an existing host stays open until setup gets the flag that a failed deployment names', async () => {
   await shell(`systemctl disable --now ${unit}`);
   expect(await setup()).toContain('Nothing was changed');
-  expect.soft(await deploy(api())).toMatch(/Warning: .*claudecluster setup --close-ports/s);
+  expect.soft(await failedDeploy(api())).toContain('claudecluster setup --close-ports');
   await eventually(conditions).toEqual(['api info']);
   await eventually(listening).toHaveLength(1);
   expect(await reached()).toEqual(onBothAddresses((await listening())[0]));
@@ -189,14 +196,19 @@ it('without the right to use nftables, setup names the reason and no unit fails'
   await shell(`rm -r ${dropIns}; ${restart}`);
 });
 
-it('a fixed port stays reachable, even if it was assigned to an idle slot', async () => {
+it('a public port stays reachable, even if it was assigned to an idle slot', async () => {
   const [serving] = await listening();
   const idle = assigned().find((port) => port !== serving) ?? '';
-  const manifest = { port: Number(idle), env: undefined, access: { allow: ['203.0.113.7'] } };
-  expect.soft(await deploy(behindProxy('site.test', { manifest }))).toMatch(new RegExp(`Warning: .*port ${idle}`));
+  const manifest = {
+    port: Number(idle),
+    publicPorts: [Number(idle)],
+    env: undefined,
+    access: { allow: ['203.0.113.7'] },
+  };
+  await deploy(behindProxy('site.test', { manifest }));
   await deploy(api());
   expect(await reached(idle)).toEqual(onBothAddresses(idle));
-  await eventually(conditions).toEqual(['site info']);
+  await eventually(conditions).toEqual([]);
 });
 
 it('the ports go with their service, and the table with the package', async () => {

@@ -314,9 +314,9 @@ it('an image that listens only on its own loopback cannot serve a public port', 
 });
 
 it('beside a public port, a POST to the domain waits for a slow start', async () => {
-  const fields = { domain: 'both.test', port: 8091, run: shell('sleep 2; exec httpd -f -p 80') };
+  const fields = { domain: 'both.test', port: 8091, publicPorts: [8091], run: shell('sleep 2; exec httpd -f -p 80') };
   const both = writeSmallApp(server(), 'both', '1', fields);
-  expect((await shown(both)).text).toMatch(/around the proxy.*port 8091 is public.*remove `port`/);
+  expectCommitted(await deploy(server(), both));
   const own = await localSite(server(), 'both.test');
   await waitForSite(server(), own, both);
   await server().ok(['systemctl', 'restart', 'claudecluster-service@both']);

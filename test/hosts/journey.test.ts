@@ -206,12 +206,14 @@ describe('the journey of a shop', { timeout: 600_000 * patience }, () => {
     await eventually(() => visit(host1, '/', 'notes.test'), 250).toBe('buy milk|127.0.0.1');
   });
 
-  step('that service listens on all addresses, but only its own host reaches its port', async () => {
-    const [port] = (await host1.ok(['ss', '-Hltn'])).match(/(?<=(\*|0\.0\.0\.0):)1\d{4}/) ?? [];
-    const request = ['curl', '-sS', '--max-time', '30', `http://${host1.address}:${port}/`];
-    expect(await host1.ok(request)).toContain('buy milk');
-    // The user's firewall admits host2, and curl's code 7 is a refused connection.
-    expect((await host2.run(request)).code).toBe(7);
+  step('that service listens on all addresses, but only its own host reaches its ports', async () => {
+    const [assigned] = (await host1.ok(['ss', '-Hltn'])).match(/(?<=(\*|0\.0\.0\.0):)1\d{4}/) ?? [];
+    for (const port of [assigned, 9464]) {
+      const request = ['curl', '-sS', '--max-time', '30', `http://${host1.address}:${port}/`];
+      expect(await host1.ok(request)).toContain('buy milk');
+      // The user's firewall admits host2, and curl's code 7 is a refused connection.
+      expect((await host2.run(request)).code).toBe(7);
+    }
   });
 
   step('an image serves its page, and its commands can create no namespace', async () => {
@@ -297,7 +299,8 @@ async function writeNotes(): Promise<void> {
   ];
   const server = `const args = [process.env.DATABASE_URL, '-Atc', 'SELECT note, inet_client_addr() FROM notes'];
     const page = () => require('child_process').execFileSync('psql', args);
-    require('http').createServer((_, response) => response.end(page())).listen(process.env.PORT);`;
+    for (const port of [process.env.PORT, { port: 9464, reusePort: true }])
+      require('http').createServer((_, response) => response.end(page())).listen(port);`;
   mkdirSync(dir);
   writeFileSync(join(dir, 'claudecluster.yaml'), manifest.join('\n'));
   writeFileSync(join(dir, 'server.js'), server);

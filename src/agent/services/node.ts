@@ -57,6 +57,7 @@ import { describeLeftData } from './commands/left-data-facts.ts';
 import { createHostReboot, type HostReboot, type RebootDeps } from './commands/reboot.ts';
 import { createUnheldCommands, type SnapshotSupport } from './commands/unheld-commands.ts';
 import { describeWritable } from './commands/writable-facts.ts';
+import { findReachablePorts } from './findings/open-ports.ts';
 import { createAnnouncer } from './health/announce.ts';
 import { type InstanceStatus, intervals } from './health/instance-status.ts';
 import { createMonitor, filesOf, type Monitor, type MonitorDeps } from './health/monitor.ts';
@@ -242,6 +243,7 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
           request.nextData && describeLeftData(host, service, request.nextData),
         ]);
       const takenPorts = facts.assignsPorts ? [] : ports.filter((_, at) => listeners[at]?.owner === 'other');
+      const reachablePorts = request.withReachablePorts ? await findReachablePorts(deps, service) : [];
       const lists = { ...(secrets.length > 0 && { secrets }), ...(missingPackages.length > 0 && { missingPackages }) };
       return {
         ...facts,
@@ -253,6 +255,7 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
         ...(unreachable && { unreachable }),
         ...(localCopies && { localCopies }),
         ...(takenPorts.length > 0 && { takenPorts }),
+        ...(reachablePorts.length > 0 && { reachablePorts }),
       };
     },
     requests: async (service, { release, forMs, watch }) => ({

@@ -185,7 +185,7 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
         await discard(of(name).inbox, of(name).inbox).then(() => void emptyTrash(of(name).inbox));
     },
     usesReplacedServer: (name) => usesReplacedServer(host, name),
-    firewall: (port) => readFirewall(host, port),
+    firewall: (name, port) => readFirewall(host, name, port),
     process: (name) => currentProcess(of(name), bootId, clock.nowMs()),
     replicas(name) {
       const paths = of(name);

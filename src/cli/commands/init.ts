@@ -45,11 +45,13 @@ async function init(ctx: Context, options: InitOptions): Promise<ExitCode> {
     import('../host/node-files.ts'),
     import('../host/wait-until-ready.ts'),
   ]);
-  const [{ undoInit }, { markInitRunning, undoInterruptedInit }, { checkOwnAddress }] = await Promise.all([
-    import('../host/archive-node.ts'),
-    import('../host/interrupted-init.ts'),
-    import('../host/own-address.ts'),
-  ]);
+  const [{ undoInit }, { markInitRunning, undoInterruptedInit }, { checkOwnAddress }, { turnOnFirewall }] =
+    await Promise.all([
+      import('../host/archive-node.ts'),
+      import('../host/interrupted-init.ts'),
+      import('../host/own-address.ts'),
+      import('../host/turn-on-firewall.ts'),
+    ]);
   const [{ daemonUser, hostPaths }, { systemctl }, { lookUpUser }] = await Promise.all([
     import('../../systemd/host-paths.ts'),
     import('../../systemd/systemctl.ts'),
@@ -120,5 +122,6 @@ async function init(ctx: Context, options: InitOptions): Promise<ExitCode> {
     undo: () => undoInit(paths, ctx.clock),
     next: () => 'run `apt purge claudecluster` and reinstall the package',
   });
+  await turnOnFirewall(paths, report);
   return exit.done;
 }

@@ -101,6 +101,9 @@ async function join(ctx: Context, host: string, options: JoinOptions): Promise<E
   const files = await requestJoin({ at, token, addresses, version, isWorker: isReadmission, etcd, untilNextTry });
   await report(`${nodeId} was admitted as a ${files.role}`);
   writeNodeFiles(paths, lookUpUser(daemonUser), { ...files, publicAddresses }, isReadmission);
+  // The node gets its services as soon as it runs.
+  const { turnOnFirewall } = await import('../host/turn-on-firewall.ts');
+  await turnOnFirewall(paths, report);
   // Restart, because a running daemon still uses the expired certificate.
   await startNode(ctx, 'restart', { config: paths.operatorConfig, nodeId, withinMs: startMs });
   const { clusterId } = files.trust;

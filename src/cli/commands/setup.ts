@@ -18,7 +18,10 @@ export const register: Register = (program) => {
       "name of the cluster on this computer; an unused name creates one (default: the hosts' cluster, the selected one, or the first hostname)",
     )
     .option('--cluster-id <id>', 'ID of a lost cluster, to restore its backup on this host (default: generated)')
-    .option('--close-ports', 'close the assigned ports of services with nftables on all hosts (default: on new hosts)')
+    .option(
+      '--close-ports',
+      'turn the firewall on for all hosts, and close the assigned ports of running services now (default: new and upgraded hosts get it, and a service closes its ports with its next deployment)',
+    )
     .option('--dry-run', 'check the hosts, and print the plan and its hash (default: apply the plan)')
     .option('--yes', 'apply the plan without confirmation (default: ask on a terminal, refuse without one)')
     .option('--plan <hash>', 'like --yes, but only if the plan still has this hash from --dry-run (default: any plan)')

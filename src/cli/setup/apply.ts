@@ -9,7 +9,8 @@ import { line } from '../../client/render/text.ts';
 import { listSavedClusters, saveCluster, selectCluster } from '../../client/saved-clusters.ts';
 import { secondsText } from '../../client/services/words.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { firewallUnit } from '../../systemd/service-paths.ts';
+import { firewallScript } from '../../systemd/firewall.ts';
+import { hostPaths } from '../../systemd/host-paths.ts';
 import { hostOf } from '../host/host-check.ts';
 import { installWithApt } from './apt.ts';
 import { revokeToken, runWithToken, underLock } from './host-commands.ts';
@@ -124,7 +125,7 @@ async function execute(run: Run, step: Step, host: PlannedHost, shell: RootShell
       return;
     case 'close-ports':
       await say('closing the assigned ports');
-      return closePorts(run, host, shell);
+      return closePorts(run, host, shell, step.spares ? 'spare' : 'close');
     case 'init':
       await say('creating the cluster');
       return outputOf(
@@ -162,14 +163,19 @@ async function execute(run: Run, step: Step, host: PlannedHost, shell: RootShell
 }
 
 /** A container may have no right to use nftables. That fails only the setup of a user who has asked for it. */
-async function closePorts(run: Run, { nodeId, isNode }: PlannedHost, shell: RootShell): Promise<void> {
-  const script = `systemctl enable --quiet --now ${firewallUnit} && /usr/lib/claudecluster/firewall sync`;
-  const { code, stderr } = await shell(['sh', '-c', script]);
+async function closePorts(
+  run: Run,
+  { nodeId, isNode }: PlannedHost,
+  shell: RootShell,
+  running: 'spare' | 'close',
+): Promise<void> {
+  const { code, stderr } = await shell(['sh', '-c', firewallScript(hostPaths(), running)]);
   if (code === 0) return;
   const seen = lastLines(stderr, 1);
-  const next = `close TCP ports ${run.plan.closePorts} in another firewall, and run on that host: systemctl disable --now ${firewallUnit}`;
-  if (isNode) throw new ClusterError('operator-needed', 'the assigned ports stay open', { seen, next });
-  await report(run, `${nodeId}: warning: the assigned ports stay open (${seen}). Next: ${next}`);
+  const next = 'let that host use nftables, or make its applications listen on 127.0.0.1';
+  if (isNode && running === 'close')
+    throw new ClusterError('operator-needed', 'the ports of services stay open', { seen, next });
+  await report(run, `${nodeId}: warning: the ports of services stay open (${seen}). Next: ${next}`);
 }
 
 const readStatus = (run: Run): Promise<StatusView> => askHost(shellOn(run, run.voter), ['status'], statusSchema);

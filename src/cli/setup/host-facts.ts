@@ -8,7 +8,7 @@ import { parseOrNull } from '../../base/parse-as.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { NodeRole } from '../../ports/membership.ts';
-import { closedPortsFile } from '../../systemd/firewall.ts';
+import { closedPortsFile, sparedDirectory } from '../../systemd/firewall.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
 import { firewallUnit } from '../../systemd/service-paths.ts';
 import { installedPackage } from './host-package.ts';
@@ -72,6 +72,8 @@ export interface HostFacts {
   isFromTarball: boolean;
   /** Our nftables table is in place, and returns at boot. */
   closesPorts: boolean;
+  /** The table leaves the assigned ports of some services open, because they ran before it. */
+  sparesPorts?: true;
   /** A command of another run of setup has not ended. */
   isBusy: boolean;
   /** It has a recovery key that the user may not have. */
@@ -107,6 +109,7 @@ show package cat /usr/lib/claudecluster/release/version.json
 has tarball /usr/lib/claudecluster/tarball/files
 [ ! -s ${keyFile} ] || show key true
 ! systemctl is-enabled --quiet ${firewallUnit} || has firewall ${closedPortsFile(hostPaths())}
+has spared ${sparedDirectory(hostPaths())}
 has founding /etc/claudecluster/operator/founding
 [ ! -e /etc/claudecluster/operator/promotion.json ] || show promoting echo yes
 [ ! -e /etc/claudecluster/operator/demotion.json ] || show demoting echo yes
@@ -168,6 +171,7 @@ function parseFacts(destination: string, output: string, nowMs: number): HostFac
     package: build && { ...build, id: '' },
     isFromTarball: sections.has('tarball'),
     closesPorts: sections.has('firewall'),
+    ...(sections.has('spared') && { sparesPorts: true }),
     isBusy: sections.has('busy'),
     hasKey: isNode && sections.has('key'),
     hasInterruptedInit: sections.has('founding'),

@@ -16,7 +16,7 @@ type Network = (probe: Probe) => string | null;
 /** Each host calls from its own address in the target's network. */
 const open: Network = ({ from, address }) => address.replace(/\d+$/, from.replace(/\D/g, ''));
 
-function planOf(change: Partial<Survey>, network = open): SetupPlan {
+function planOf(change: Partial<Survey>, network = open, closePorts?: boolean): SetupPlan {
   const survey: Survey = {
     ...{ name: 'prod', isAssumed: false, replacesSaved: false, saved: null, cluster: null },
     ...{ hosts: [], needs: [], problems: [], notes: [], ...change },
@@ -25,7 +25,7 @@ function planOf(change: Partial<Survey>, network = open): SetupPlan {
     const source = network(probe);
     return source === null ? [] : { ...probe, source };
   });
-  return planSetup({ survey, reached, own, nowMs });
+  return planSetup({ survey, reached, own, nowMs, closePorts });
 }
 
 const bare = (count: number): HostFacts[] => Array.from({ length: count }, (_, at) => bareHost(at + 1));
@@ -227,8 +227,21 @@ describe('the plan of setup for a running cluster', () => {
     const survey = running('voter');
     Object.assign(survey.hosts[0] ?? {}, { package: older });
     Object.assign(survey.cluster.nodes[0] ?? {}, { release: older });
-    expect(stepsOf(planOf(adding(survey, bareHost(2)))).slice(0, 6)).toEqual([
-      ...['install host1', 'install host2', 'close-ports host2', 'update host1', 'readvertise host1', 'join host2'],
+    expect(stepsOf(planOf(adding(survey, bareHost(2)))).slice(0, 7)).toEqual([
+      ...['install host1', 'install host2', 'close-ports host1', 'close-ports host2'],
+      ...['update host1', 'readvertise host1', 'join host2'],
+    ]);
+  });
+
+  it.each([
+    [undefined, { spares: true }],
+    [true, {}],
+  ])('turns the firewall on in an upgrade; with --close-ports %s, the step has %j', (closePorts, fields) => {
+    const survey = running('voter');
+    Object.assign(survey.hosts[0] ?? {}, { package: older });
+    const { steps } = planOf(survey, open, closePorts);
+    expect(steps.filter((step) => step.do === 'close-ports')).toEqual([
+      { do: 'close-ports', nodeId: 'host1', ...fields },
     ]);
   });
 
@@ -248,7 +261,7 @@ describe('the plan of setup for a running cluster', () => {
   it('follows its own running update, and refuses during another', () => {
     const survey = running('voter', 'worker');
     survey.cluster.update = { id: 'u-1', state: 'running', target: own };
-    expect(stepsOf(planOf(survey))).toEqual(['update host1']);
+    expect(stepsOf(planOf(survey))).toEqual(['close-ports host1', 'close-ports host2', 'update host1']);
     survey.cluster.update = { id: 'u-1', state: 'running', target: older };
     expect(problemsOf(planOf(survey))).toEqual([expect.stringContaining('the update u-1')]);
   });
@@ -360,7 +373,7 @@ describe('the plan of setup for a further host', () => {
   it('names the ports to close', () => {
     const plan = planOf(adding(running('voter'), bareHost(2)));
     expect(JSON.stringify(planLines(plan, false))).toContain(
-      'Close TCP ports 11000-19999 to other machines on host1, or add --close-ports',
+      'The firewall is off on host1. To turn it on, add --close-ports',
     );
     expect(plan.closePorts).toBe('11000-19999');
   });

@@ -23,7 +23,8 @@ export type Step = { nodeId: string } & (
   | { do: 'install'; arch: string; replaces: string | null }
   | { do: 'packages'; packages: string[]; forDatabase?: true; forRedis?: true }
   | { do: 'init' | 'show-key' | 'start' | 'leave' | 'promote' | 'readvertise' | 'public-address' | 'join' }
-  | { do: 'close-ports' }
+  /** `spares`: the services that run there keep their assigned ports open until their next deployment. */
+  | { do: 'close-ports'; spares?: true }
   | { do: 'update'; acceptsDowntime: boolean }
   | { do: 'save'; newCertificate: boolean }
 );
@@ -70,7 +71,7 @@ export interface PlanInput {
   own: Build & { id: string };
   /** Wall clock. */
   nowMs: number;
-  /** Also close the assigned ports on hosts that are nodes already. Default false. */
+  /** Turn the firewall on without an upgrade too, and close the assigned ports of running services. Default false. */
   closePorts?: boolean | undefined;
 }
 
@@ -225,7 +226,7 @@ function stepsOf(
   const [first] = members;
   if (first === undefined) return [];
   const each = (
-    verb: 'close-ports' | 'init' | 'show-key' | 'start' | 'readvertise' | 'public-address',
+    verb: 'init' | 'show-key' | 'start' | 'readvertise' | 'public-address',
     applies: (member: Member, planned?: PlannedHost) => unknown,
   ): Step[] => members.flatMap((member, at) => (applies(member, hosts[at]) ? { do: verb, nodeId: member.nodeId } : []));
   const stays = ({ change }: Member): boolean => change === 'none' || change === 'promote';
@@ -245,9 +246,17 @@ function stepsOf(
   const acceptsDowntime = records.filter(({ role }) => role === 'voter').length < 3;
   const update: Step[] =
     mayUpdate && (isOutdated || cluster?.update) ? [{ do: 'update', nodeId: first.nodeId, acceptsDowntime }] : [];
+  const closesPorts = (member: Member): boolean => {
+    const { closesPorts: isOn, sparesPorts, node } = member.host;
+    if (input.closePorts) return !isOn || sparesPorts === true;
+    return !isOn && (node === null || installs(member) || update.length > 0);
+  };
   // On an existing node, another machine may depend on an assigned port.
-  const closesPorts = ({ host }: Member): boolean =>
-    !host.closesPorts && (host.node === null || input.closePorts === true);
+  const firewallStep = ({ nodeId, host }: Member): Step => ({
+    do: 'close-ports',
+    nodeId,
+    ...(host.node !== null && !input.closePorts && { spares: true }),
+  });
   const ownPackages = (member: Member): string[] => [
     // The package's installation includes these.
     ...(installs(member) ? [] : ['restic', 'skopeo', 'passt']),
@@ -263,7 +272,7 @@ function stepsOf(
       }),
     ),
     ...members.flatMap((member) => packagesStep(survey, member, ownPackages(member))),
-    ...each('close-ports', closesPorts),
+    ...members.filter(closesPorts).map(firewallStep),
     ...each('init', ({ change }) => change === 'init'),
     ...each('show-key', ({ change, host }) => change === 'init' || host.hasKey),
     // During an update, a node is down because it restarts.

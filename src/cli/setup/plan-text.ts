@@ -20,7 +20,9 @@ function stepText(step: Step, names: string, plan: SetupPlan): string {
     case 'packages':
       return `Install ${step.packages.join(', ')} on ${names}`;
     case 'close-ports':
-      return `Close the assigned ports of services to other machines on ${names}, with nftables`;
+      return step.spares
+        ? `Turn the firewall on for ${names}; each service keeps its open ports until its next deployment`
+        : `Close the ports of services to other machines on ${names}, with nftables`;
     case 'init':
       return `Create the cluster on ${names}`;
     case 'show-key':
@@ -66,15 +68,14 @@ function hostsTable(plan: SetupPlan): Line[] {
   return rows.length === 0 ? [] : table(head, rows, '  ');
 }
 
-function portLines({ hosts, closePorts, portsOpenOn }: SetupPlan): Line[] {
+function portLines({ hosts, portsOpenOn }: SetupPlan): Line[] {
   const exposed = hosts.some(({ address }) => !isPrivate(address) && !isLoopback(address));
   const advice = exposed ? ' They use public addresses, so close these to everyone else.' : '';
   return [
     line('Open TCP ports 80 and 443 to the internet, and that of ssh to this computer.'),
     ...(portsOpenOn.length > 0
-      ? [line(`Close TCP ports ${closePorts} to other machines on ${listText(portsOpenOn)}, or add --close-ports.`)]
+      ? [line(`The firewall is off on ${listText(portsOpenOn)}. To turn it on, add --close-ports.`)]
       : []),
-    line('A fixed `port` stays open. If its service has a domain, close it in your own firewall.'),
     ...(hosts.length > 1
       ? [line(`Between the hosts, keep ${listText(portsOf.voter.map(String))} open.${advice}`)]
       : []),

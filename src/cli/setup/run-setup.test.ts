@@ -193,7 +193,7 @@ it('a new host that cannot close its ports is set up with a warning, and only --
   const first = await setup([1]);
   expect([first.result, first.err()]).toEqual([0, expect.stringContaining('stay open (this kernel has no nftables)')]);
   const flags = { yes: true, closePorts: true };
-  expect((await setup([], flags)).result).toMatchObject({ message: 'the assigned ports stay open' });
+  expect((await setup([], flags)).result).toMatchObject({ message: 'the ports of services stay open' });
   hosts.lacksNftables = false;
   const host = Object.assign(hosts.facts.get('root@host1') ?? {}, { debianPackages: ['restic', 'skopeo', 'passt'] });
   expect((await setup([])).out()).toContain('Nothing was changed');

@@ -5,7 +5,6 @@ import { shellWord } from '../../base/shell.ts';
 import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
 import { describePublicAgain } from '../../deploy/domains/access.ts';
 import { isUnfinished, type JobMoment, jobRules, recordedJobs, runsAt } from '../../deploy/model/jobs.ts';
-import { groupByRemedy, remedyOfOpenPorts } from '../../deploy/model/open-ports.ts';
 import { describeFailingPages, failingPages, hasHangingPage, redirectedCall } from '../../deploy/model/pages.ts';
 import type { HostFailure } from '../../deploy/model/record.ts';
 import { nameSome, releaseNamesOf } from '../../deploy/model/task-rules.ts';
@@ -23,17 +22,9 @@ import { databaseLines, lockWaitLines } from './database-text.ts';
 import { errorLine, isErrorLine, jobErrorLine, plainOutput } from './error-line.ts';
 import { jobStateLine, outputLines, restoreLines, schemaNote, snapshotsBefore } from './job-text.ts';
 import { noteLine } from './plan-text.ts';
-import { furtherPortNotes, sharedPortWarnings } from './port-text.ts';
+import { furtherPortNotes, openPortWarnings, sharedPortWarnings } from './port-text.ts';
 import { shareLines, trialLines } from './requests-text.ts';
-import {
-  adviceOf,
-  deployReportOf,
-  droppedHosts,
-  healthNotes,
-  openPortWarnings,
-  privateBy,
-  startStepNotes,
-} from './result.ts';
+import { adviceOf, deployReportOf, droppedHosts, healthNotes, startStepNotes } from './result.ts';
 import { actionText, hostsText, listText, realRelease, secondsText, shareOfHosts, versionText } from './words.ts';
 
 export interface ResultOptions {
@@ -288,19 +279,6 @@ function untouchedLines(record: UpdateRecord, width: number): Line[] {
   ];
 }
 
-/** An assigned port of a public service gets only a note. */
-function openPortLines(record: UpdateRecord): Line[] {
-  const warnings = openPortWarnings(record).map((text) => [span('Warning: ', 'bad'), span(text)]);
-  if (privateBy(record) !== null) return warnings;
-  const notes = groupByRemedy(record.tasks.filter((task) => task.exposed)).map((hosts) => {
-    const names = listText(hosts.map(({ nodeId }) => nodeId));
-    return noteLine(
-      `other machines can reach ${record.service} around the proxy on ${names}, in plain HTTP and during maintenance. Next: ${remedyOfOpenPorts(hosts[0])}.`,
-    );
-  });
-  return [...warnings, ...notes];
-}
-
 function summaryLines(record: UpdateRecord, now: ServiceView | null, commandMs: number, buildMs = 0): Line[] {
   const { service, outcome, operatorMust } = record;
   if (outcome === null) return [line(`The deployment of ${service} is still in progress.`, 'warn')];
@@ -321,7 +299,7 @@ function summaryLines(record: UpdateRecord, now: ServiceView | null, commandMs: 
         `${service} now listens on loopback only on ${cutOff}, so other machines can no longer reach it. If they should, listen on 0.0.0.0.`,
       ),
     );
-  if (outcome === 'committed') rows.push(...openPortLines(record));
+  rows.push(...openPortWarnings(record).map((text) => [span('Warning: ', 'bad'), span(text)]));
   rows.push(...[...startStepNotes(record), ...furtherPortNotes(record), ...healthNotes(record)].map(noteLine));
   rows.push(...sharedPortWarnings(record).map((text) => [span('Warning: ', 'bad'), span(text)]));
   const schema = schemaNote(record);

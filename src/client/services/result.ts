@@ -2,25 +2,17 @@
 
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import { publicAgain } from '../../deploy/domains/access.ts';
-import {
-  describeOpenPorts,
-  groupByRemedy,
-  isExposed,
-  remedyOfOpenPorts,
-  withFurtherPorts,
-} from '../../deploy/model/open-ports.ts';
 import { failingPages, findBreakage, redirectedCall } from '../../deploy/model/pages.ts';
 import type { Deployment } from '../../ports/deployment.ts';
 import type { FailingPage, PageResult } from '../../ports/smoke.ts';
 import type { Comparison } from '../../ports/traffic.ts';
-import { publicNames } from '../../release/parts.ts';
 import { adviseOnImagePort } from '../../services/image-advice.ts';
 import { refusedReport, reportOf, type UpdateReport } from '../report.ts';
 import { adviseOnIgnoredFailure, adviseOnOutput } from './output-advice.ts';
 import { problemsAfterRepair, type ShownPlan } from './plan-text.ts';
-import { furtherPortNotes, sharedPortWarnings } from './port-text.ts';
+import { furtherPortNotes, openPortWarnings, sharedPortWarnings } from './port-text.ts';
 import { findLostPages, hadTooFew, judgedRequests, lackedPrevious } from './requests-text.ts';
-import { listText, realRelease } from './words.ts';
+import { realRelease } from './words.ts';
 
 export interface BuildReport {
   state: 'built' | 'reused' | 'failed';
@@ -52,7 +44,7 @@ export interface DeployReport
   redirectedCall?: string;
   /** The names that are public again, because the deployment that adds `access` did not succeed. */
   publicAgain?: string[];
-  /** Other machines can reach a service with `access`, `internal` or `port` around the proxy, or further ports of an image. */
+  /** A host could not close a port of the service, or an image without a domain has further ports. */
   openPortWarnings?: string[];
   /** Why it has restarted in place, or which loopback ports its image has opened for the first time. */
   furtherPortNotes?: string[];
@@ -224,37 +216,4 @@ function withoutEmptyRelease(report: UpdateReport): UpdateReport {
     target: realRelease(report.target) ?? { buildHash: '', version: '', gitCommit: '' },
     nodes: report.nodes.map((node) => ({ ...node, before: realRelease(node.before), after: realRelease(node.after) })),
   };
-}
-
-/** Returns the field that keeps the public from the service, or null. */
-export function privateBy({ deployment }: UpdateRecord): 'internal' | 'access' | null {
-  if (deployment?.domains !== undefined && publicNames(deployment.domains).length === 0) return 'internal';
-  return deployment?.access ? 'access' : null;
-}
-
-/** Says where other machines can reach a private service around the proxy, a fixed `port`, or further ports of an image. */
-export function openPortWarnings(record: UpdateRecord): string[] {
-  const { service, deployment, tasks, outcome } = record;
-  const field = privateBy(record);
-  if (outcome !== 'committed') return [];
-  if (field === null) {
-    const fixed = groupByRemedy(tasks.filter(({ openPorts }) => openPorts?.cause === 'fixed')).map((hosts) => {
-      const seen = `other machines can reach ${service} around the proxy on ${listText(hosts.map(({ nodeId }) => nodeId))}`;
-      const why = deployment?.settings?.network
-        ? `port ${hosts[0].openPorts?.ports[0]} is public`
-        : describeOpenPorts(hosts[0]);
-      const remedy = deployment?.settings?.network ? 'remove `port`' : remedyOfOpenPorts(hosts[0]);
-      return `${seen}, in plain HTTP and during maintenance, because of its fixed \`port\`: ${why}. Next: ${remedy}.`;
-    });
-    const further = groupByRemedy(deployment?.settings?.image ? withFurtherPorts(tasks) : []).map((hosts) => {
-      const seen = `other machines can reach further ports of ${service} on ${listText(hosts.map(({ nodeId }) => nodeId))}`;
-      return `${seen}, because an image shares the host's network: ${describeOpenPorts(hosts[0])}. Next: ${remedyOfOpenPorts(hosts[0])}.`;
-    });
-    return [...fixed, ...further];
-  }
-  return groupByRemedy(tasks.filter(isExposed)).map((hosts) => {
-    const names = listText(hosts.map(({ nodeId }) => nodeId));
-    const seen = `other machines can reach ${service} around the proxy on ${names}, despite \`${field}\``;
-    return `${seen}: ${describeOpenPorts(hosts[0])}. Next: ${remedyOfOpenPorts(hosts[0])}.`;
-  });
 }

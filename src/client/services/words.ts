@@ -6,6 +6,7 @@ import type { Deployment } from '../../ports/deployment.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
 import { crashCounting } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
+import { describePorts } from '../../services/further-ports.ts';
 import { formatDuration } from '../duration.ts';
 import { short } from '../render/text.ts';
 
@@ -97,11 +98,19 @@ export const domainsOf = ({ internal, urls = [], redirects = [] }: ServiceView):
 export const moveText = ({ from, to, phase }: NonNullable<ServiceView['move']>): string =>
   phase === 'reverting' ? `staying on ${from}` : `moving to ${to}`;
 
-/** One phrase for each of `internal`, `access`, `routes`, `uses` and `forwardedBy` that the service has. */
-export function describeParts({ internal, access, routes = {}, uses = {}, forwardedBy }: ServiceView): string[] {
+/** One phrase for each of `internal`, `access`, `publicPorts`, `routes`, `uses` and `forwardedBy` that the service has. */
+export function describeParts({
+  internal,
+  access,
+  publicPorts = [],
+  routes = {},
+  uses = {},
+  forwardedBy,
+}: ServiceView): string[] {
   return [
     internal ? 'internal: this address works only on its hosts' : '',
     access ? `open only for ${describeAccess(access)}` : '',
+    publicPorts.length > 0 ? `public on ${describePorts(publicPorts)}` : '',
     listText(Object.entries(routes).map(([prefix, target]) => `${prefix} goes to ${target}`)),
     listText(Object.entries(uses).map(([variable, target]) => `${variable} leads to ${target}`)),
     forwardedBy && !internal ? `forwarded by ${listText(forwardedBy)}, where it ran before` : '',

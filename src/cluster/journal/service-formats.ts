@@ -23,6 +23,7 @@ const definitionSchema = z.object({
   redirects: z.array(z.string()).optional(),
   routes: z.object({}).optional(),
   access: z.object({}).optional(),
+  publicPorts: z.array(z.number()).optional(),
   snapshots: z.object({}).optional(),
   move: z
     .object({
@@ -45,6 +46,7 @@ export const keptFields = ({
   redirects,
   routes,
   access,
+  publicPorts,
 }: Pick<z.infer<typeof definitionSchema>, 'domains' | 'redirects'> & {
   [Key in keyof Gate]: Gate[Key] | undefined;
 }): Pick<ServiceSpec, 'redirect' | 'internal' | keyof Gate> => ({
@@ -52,6 +54,8 @@ export const keptFields = ({
   ...(isInternalName(domains?.[0]) && { internal: true }),
   ...(routes && { routes }),
   ...(access && { access }),
+  // Every new service has an empty list. Its hosts keep their ports closed under an older leader.
+  ...(publicPorts?.length && { publicPorts }),
 });
 
 /** An older leader would abandon a move in its middle, and take the site from a host that forwards visitors. */

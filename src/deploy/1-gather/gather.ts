@@ -18,6 +18,7 @@ import { checkOwnUpdate, type ServiceJournal } from '../5-record/service-journal
 import type { Assignments } from '../assignments/stored.ts';
 import { planMoves } from '../domains/move.ts';
 import type { Sites } from '../domains/ports.ts';
+import { mayClosePorts } from '../domains/public-ports.ts';
 import { namesAfter } from '../domains/rules.ts';
 import { placementWithTargets } from '../domains/targets.ts';
 import {
@@ -335,6 +336,7 @@ async function askHosts(deps: GatherDeps, input: DeployInput): Promise<DeployInp
   requires.push(...enginesOf(target.settings).map(({ urlVariable }) => urlVariable));
   const optional = {
     ...((input.domains ?? target.settings.uses) && { withProxy: true }),
+    ...(mayClosePorts(input) && { withReachablePorts: true }),
     ...(packages && { packages }),
     ...questionAboutCopies(input),
     ...(changesRelease(input) && { replacedBy: hash }),

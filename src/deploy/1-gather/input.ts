@@ -54,6 +54,7 @@ export interface DeployInput {
   redirects?: string[] | undefined;
   routes?: Gate['routes'];
   access?: Gate['access'];
+  publicPorts?: Gate['publicPorts'];
   /** With `--take-domain`. `others` then has the former owners as they are afterwards, and `formerOwners` as they are now. */
   moves?: DomainMove[];
   formerOwners?: Definition[];

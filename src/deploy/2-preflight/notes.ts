@@ -4,6 +4,7 @@ import { webProcess } from '../../ports/services.ts';
 import { type DeployInput, lacksSecrets, migratedByOf, scopeOfInput } from '../1-gather/input.ts';
 import { accessNotes } from '../domains/access.ts';
 import { moveNotes } from '../domains/move.ts';
+import { publicPortNotes } from '../domains/public-ports.ts';
 import { changesDomains } from '../domains/rules.ts';
 import { targetNotes } from '../domains/targets.ts';
 import { adoptionNotes } from '../model/adopted.ts';
@@ -70,6 +71,7 @@ export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
     ...lossNotes(input),
     ...moveNotes(input),
     ...accessNotes(input),
+    ...publicPortNotes(input),
     ...targetNotes(input),
     ...dataPlanNotes(input, plan),
     ...(plan.action === 'remove'

@@ -6,8 +6,8 @@ import { fieldsWith, keysOf } from '../../release/field-traits.ts';
 import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
 import { findRelease } from '../model/definition.ts';
 
-/** A rollback keeps these, so `refuseDomains` compares them with the service instead of its release. */
-const names = ['domain', 'redirect'];
+/** A rollback keeps these, so their own refusals compare them with the service instead of its release. */
+const names = ['domain', 'redirect', 'publicPorts'];
 
 export function refuseOperatorFields(input: DeployInput): Refusal[] {
   const { request, definition, target } = input;

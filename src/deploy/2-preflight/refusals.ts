@@ -11,6 +11,7 @@ import { matchesPlacement } from '../../services/spec.ts';
 import { changeOn, type DeployInput, isUsersDeploy, jobsOf, releaseFor, scopeOfInput } from '../1-gather/input.ts';
 import { refuseAccess } from '../domains/access.ts';
 import { refuseMoves } from '../domains/move.ts';
+import { refusePublicPorts } from '../domains/public-ports.ts';
 import { changesDomains, refuseDomains, refuseProxy } from '../domains/rules.ts';
 import { refuseTargets } from '../domains/targets.ts';
 import { hasInstance, summaryOf } from '../hosts.ts';
@@ -99,6 +100,7 @@ export function refuseDeployment(input: DeployInput, order: PlannedHost[]): Refu
     ...refuseOperatorFields(input),
     ...refuseTargets(input),
     ...refuseAccess(input),
+    ...refusePublicPorts(input),
     ...refuseWithSnapshots(input),
     ...refuseShare(input, order),
     ...refuseMove(input, order),

@@ -86,6 +86,7 @@ export function createInstanceObserver(
         asked: reports.has(nodeId) || errors.has(nodeId),
         healthError: errors.get(nodeId) ?? (isOnline(node) ? '' : 'offline'),
         ...(instance === undefined ? {} : { instance, installed: installedOf(node, service, instance) }),
+        ...(node.host !== undefined && { hasPackage: true }),
         ...(isOnline(node) && statesOf(instance, summaryOf(node, service))),
       };
     });

@@ -88,6 +88,7 @@ function judgeRollback(host: Host, last: ServiceRollback): HostFailure {
   }
   if (last.damage !== undefined) return causedByDamage(record, failure, last.damage);
   if (last.verifying && last === report.lastBeside) return causedByDamage(record, failure, undefined);
+  if (asked?.excused) return { ...failure, next: asked.next, excused: true };
   if (last.excuse !== null)
     return { ...failure, kind: 'unknown', seen: last.excuse.seen, next: last.excuse.next, excused: true };
   if (last.overload !== undefined) return causedByOverload(host, failure, last.overload);

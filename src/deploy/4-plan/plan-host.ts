@@ -41,6 +41,7 @@ import {
   reportedFailure,
   wait,
 } from './host-trial.ts';
+import { planOpenPorts } from './plan-open-ports.ts';
 import { planRollingBack } from './plan-rollback.ts';
 import { drainStep, needsLastResort, waitForDrain } from './plan-rotation.ts';
 import { describeSmokeFailure, smokeLimitMs, smokeOf } from './plan-smoke.ts';
@@ -75,7 +76,7 @@ export function planHost(observation: ServiceObservation, record: DeploymentReco
   if (reported?.kept && !host.report.lastRollback?.verifying) return failedStep(reported);
   if (reported !== null) return rollbackStep(task, reported);
   if (record.requested === 'abort' && !hasCommitted(host)) return giveUp(host, 'operator', 'aborted by an operator');
-  return task.phase === 'activating' ? planStarting(host) : planSoak(host);
+  return task.phase === 'activating' ? planStarting(host) : (planOpenPorts(host) ?? planSoak(host));
 }
 
 /** Ends a task that has not changed its host, because the deployment stops. */

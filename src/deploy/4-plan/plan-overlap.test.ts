@@ -28,7 +28,6 @@ async function shop(spec: Partial<ServiceSpec> = {}): Promise<World> {
 describe('a deployment that overlaps', () => {
   it('starts on all hosts, switches one, then the others together, and stops the old release', async () => {
     const world = await shop();
-    world.host('h2').findings.exposed = true;
     const record = await world.deploy('2', site);
     const order = world.calls
       .map((call) => call.split(' ')[0])
@@ -42,7 +41,6 @@ describe('a deployment that overlaps', () => {
       'h1           ✓ serves 2, stable for 1s',
       'h2, h3       ✓ serve 2, stable for 1s',
       expect.stringMatching(/^shop 2 runs on 3 of 3 hosts: https:\/\/shop\.test {2}Took/),
-      expect.stringMatching(/around the proxy on h2.*close TCP ports 11000-19999/),
     ]);
   });
 

@@ -225,7 +225,13 @@ function afterFailure(before: Definition, record: DeploymentRecord): Definition 
     if (isKept && names.domains === undefined) names = namesOf(record.deployment);
     // It may also rely on its protection.
     if (mayKeepTarget(record, task))
-      names = namesOf({ ...names, ...gateOf({ ...before, running: { id: '', port: null, ...record.deployment } }) });
+      names = namesOf({
+        ...names,
+        ...gateOf({
+          ...before,
+          running: { id: '', port: record.deployment.settings?.port ?? null, ...record.deployment },
+        }),
+      });
     if (before.stopped) missed.add(nodeId);
   }
   return { ...before, ...names, attempts: [...attempts], missed: [...missed] };

@@ -7,6 +7,7 @@ import { buildIdSchema, serviceNameSchema } from '../../services/messages.ts';
 export interface AdmitRequest extends BuildRequest {
   /** As in `DeployRequest`: the schema drops this field, and the server sets it from the certificate. Default false. */
   isOperator?: boolean;
+  isOlderClient?: true;
 }
 
 export const finishedBuildSchema = z.object({

@@ -25,14 +25,14 @@ const maxHolders = 8;
 
 /** Throws ClusterError 'refused' if a deployment of the release would be refused, or if no host takes the build. */
 export async function admitBuild(deps: GatherDeps, request: AdmitRequest): Promise<BuildAdmission> {
-  const { spec, source, takeDomain = false, isOperator = false } = request;
+  const { spec, source, takeDomain = false, isOperator = false, isOlderClient } = request;
   const service = spec.name;
   // Only the registry knows what a tag means now. An unchanged image gives the same release again, so its block holds.
   const rebuild = request.rebuild === true || request.recipe.image !== undefined;
   const epoch = await ownEpoch(deps);
   const unbuilt = { target: unbuiltRelease(request), hosts: spec.hosts, sources: [deps.selfNodeId] };
   const deploy = { service, action: 'deploy', release: source, by: '', isOperator, options: { takeDomain } } as const;
-  const input = await gather(deps, deploy, null, unbuilt);
+  const input = await gather(deps, { ...deploy, ...(isOlderClient && { isOlderClient }) }, null, unbuilt);
   input.hiddenChanges = await findHiddenChanges(deps, input, spec);
   const { results, tickets } = (await readBuilds(deps.store, service)).builds;
   const plan = planBuild(request, input, tickets[0]?.nodeId);

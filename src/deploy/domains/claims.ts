@@ -91,7 +91,9 @@ export async function followDomains(
   const older = before.releases.slice(1).map(({ version }) => version.buildHash);
   const isNewer = ![before.current, ...older].includes(after.current);
   const release = findRelease(after, after.current);
-  const { domain = [], redirect = [], ...gate } = release?.settings ?? {};
+  const { domain = [], redirect = [], ...settings } = release?.settings ?? {};
+  // A release without `publicPorts` has closed them all, or has left them as they were.
+  const gate = { ...(before.publicPorts && { publicPorts: [] }), ...settings };
   if (!isNewer || release?.fromWorkers || haveSameNames(namesOfRelease({ ...gate, domain, redirect }), before))
     return { ...noClaim, definition: after };
   const { others, ...claim } = await readOthers(store, after.name);

@@ -22,7 +22,8 @@ const idsOf = (nodes: NodeInfo[]): string[] => nodes.map(({ nodeId }) => nodeId)
 /** Without a name left, the service is internal. It has no visitors then, and `access` would keep routes from it. */
 function namesWithout(service: string, names: Names, moved: string[]): Names {
   const domains = names.domains?.filter((name) => !moved.includes(name));
-  if (domains?.length === 0) return namesOf({ domains: [internalName(service)], routes: names.routes });
+  if (domains?.length === 0)
+    return namesOf({ domains: [internalName(service)], routes: names.routes, publicPorts: names.publicPorts });
   // A name that only redirects must not become the target of the others while one remains that serves.
   return namesOf({ ...names, domains: domains && [...new Set([...servedNames({ ...names, domains }), ...domains])] });
 }

@@ -1,11 +1,13 @@
 /** Computes the site that each node should have for one service. Pure. */
 import { createHash } from 'node:crypto';
 import { hostAndPort } from '../../base/address.ts';
+import { outdatedPart } from '../../cluster/control/targets.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
-import type { Gate, Site } from '../../ports/proxy.ts';
+import type { Gate, PortRule, Site } from '../../ports/proxy.ts';
 import { type Placement, webProcess } from '../../ports/services.ts';
 import { isInternalName, publicNames } from '../../release/parts.ts';
-import { acceptFromMax, forwardToMax, isSite } from '../../services/site.ts';
+import { protocol9Needs } from '../../release/service-spec.ts';
+import { acceptFromMax, forwardToMax, isHost, isSite } from '../../services/site.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { hasInstance, summaryOf } from '../hosts.ts';
 import { type Definition, findRelease } from '../model/definition.ts';
@@ -13,6 +15,7 @@ import { selects } from '../model/processes.ts';
 import { forwardersOf, isPaused, upcomingHostOf } from '../snapshots/move/state.ts';
 import { proxyOf, servesHttps } from './addresses.ts';
 import type { CertificateLookup } from './ports.ts';
+import { publicPortsNow } from './public-ports.ts';
 import { domainsOf, gateOf, redirectsOf, releasesOf, usedBy } from './rules.ts';
 
 /**
@@ -20,6 +23,9 @@ import { domainsOf, gateOf, redirectsOf, releasesOf, usedBy } from './rules.ts';
  * reports (P9). It does not depend on which nodes are online.
  */
 export type Layout = Map<string, Pick<Site, 'forwardTo' | 'acceptFrom'> & { hasHttps: boolean; hash: number }>;
+
+/** An older host stores a site's digest without its rule, so it must get the site again after its upgrade. */
+export const readsPortRules = (node: NodeInfo): boolean => outdatedPart(node, protocol9Needs) === undefined;
 
 const sha256 = (text: string): string => createHash('sha256').update(text).digest('hex');
 const hashOf = (value: unknown): number => Number.parseInt(sha256(JSON.stringify(value)).slice(0, 8), 16);
@@ -106,7 +112,8 @@ export function layoutOf(definition: Definition, members: NodeInfo[]): Layout {
       hosts.get(nodeId)?.forwardTo.push(peer);
     }
   }
-  for (const host of hosts.values()) host.hash = hashOf(host);
+  const older = new Set(ring.filter((node) => !readsPortRules(node)).map(({ nodeId }) => nodeId));
+  for (const [nodeId, host] of hosts) host.hash = hashOf(older.has(nodeId) ? host : [host, 'port rules']);
   return hosts;
 }
 
@@ -120,13 +127,32 @@ export function layoutKeyOf(definition: Definition): string {
   return JSON.stringify([sides, definition.adopted, guestsOf(definition), upcomingHostOf(definition)]);
 }
 
+/** Returns null if the hosts close only the assigned ports of the service. */
+export function portRuleOf(definition: Definition, members: NodeInfo[]): PortRule | null {
+  const open = publicPortsNow(definition);
+  if (open === undefined) return null;
+  const releases = releasesOf(definition);
+  const placements = releases.some(({ quorum }) => quorum)
+    ? [definition.hosts, definition.running?.hosts ?? []].flat()
+    : [];
+  const addresses = members
+    .filter((node) => node.status !== 'pending_approval' && placements.some((hosts) => matchesPlacement(hosts, node)))
+    .map(({ address }) => hostAndPort(address).host);
+  return {
+    public: open,
+    fixed: [...new Set(releases.flatMap(({ port }) => port ?? []))],
+    // A node reports its own address. An invalid one must not make other hosts refuse their sites.
+    members: [...new Set(addresses.filter(isHost))].sort(),
+  };
+}
+
 /** The part of a service's sites that is the same on all hosts. */
 export interface Shared extends Omit<Site, 'digest' | 'forwardTo' | 'acceptFrom'> {
   prefix: string;
   hash: number;
 }
 
-export function sharedOf(definition: Definition, lookup: CertificateLookup): Shared {
+export function sharedOf(definition: Definition, lookup: CertificateLookup, members: NodeInfo[]): Shared {
   const domains = domainsOf(definition);
   const found = domains.map((domain) => lookup(definition.name, domain));
   const certificates = found.flatMap(({ certificate }) => certificate ?? []);
@@ -136,7 +162,8 @@ export function sharedOf(definition: Definition, lookup: CertificateLookup): Sha
   const page = definition.maintenance && { maintenance: { message: definition.maintenance.message } };
   const declared = redirectsOf(definition);
   const redirects = declared.filter((domain) => !definition.formerTargets?.includes(domain));
-  const parts = partsOf(definition);
+  const { publicPorts: _, ...parts } = partsOf(definition);
+  const portRule = portRuleOf(definition, members);
   const hash = hashOf([
     domains,
     versions,
@@ -145,6 +172,7 @@ export function sharedOf(definition: Definition, lookup: CertificateLookup): Sha
     ...declared,
     ...redirects,
     ...Object.entries(parts),
+    ...(portRule ? [portRule] : []),
   ]);
   const prefix = digestOfDomains(definition);
   return {
@@ -154,17 +182,18 @@ export function sharedOf(definition: Definition, lookup: CertificateLookup): Sha
     challenges,
     ...page,
     ...parts,
+    portRule,
     prefix,
     hash,
   };
 }
 
-function gateWithSecrets(definition: Definition): Pick<Site, keyof Gate | 'secrets'> {
+function gateWithSecrets(definition: Definition): Gate & Pick<Site, 'secrets'> {
   const gate = gateOf(definition);
   return { ...gate, ...(gate.access?.password && { secrets: definition.secrets?.revision ?? '' }) };
 }
 
-function partsOf(definition: Definition): Pick<Site, keyof Gate | 'secrets' | 'uses' | 'host' | 'hold'> {
+function partsOf(definition: Definition): Gate & Pick<Site, 'secrets' | 'uses' | 'host' | 'hold'> {
   const uses = usedBy(definition);
   const [host] = isInternalName(domainsOf(definition)[0])
     ? releasesOf(definition).flatMap(({ domain }) => publicNames(domain))

@@ -192,10 +192,7 @@ it('a service shows the problem of a proxy, and an instance that can be reached 
   const site = { digest: 'a'.repeat(16), problem: 'nginx has port 80' };
   world.host('h2').info = { services: shop && { shop: { ...shop, site, exposed: true } } } as object;
   const { notes, nodes } = await world.control.show('shop');
-  expect(notes).toEqual([
-    'the proxy on h2: nginx has port 80',
-    expect.stringMatching(/around the proxy on h2.*close TCP ports 11000-19999/),
-  ]);
+  expect(notes).toEqual(['the proxy on h2: nginx has port 80']);
   expect(nodes[1]).toMatchObject({ proxyProblem: site.problem, exposed: true });
 });
 

@@ -11,20 +11,28 @@ import type { Definition } from '../model/definition.ts';
 import { findRelease } from '../model/definition.ts';
 import { hasWeb } from '../model/processes.ts';
 import { strictestOf } from './access.ts';
+import { deployedPublicPorts, publicPortsNow } from './public-ports.ts';
 
 /** What a rollback keeps. `domains` has all names of a service, and `redirects` marks some of them. */
 export type Names = Pick<DeployInput, 'domains' | 'redirects' | keyof Gate>;
 
-/** Returns only these fields, and no empty list. The first name never redirects, whatever a snapshot says. */
+/** Returns only these fields, and no empty list but `publicPorts`. The first name never redirects, whatever a snapshot says. */
 export function namesOf({
   domains = [],
   redirects: marked = [],
   routes,
   access,
+  publicPorts,
 }: Names): Pick<Definition, keyof Names> {
   if (domains.length === 0) return {};
   const redirects = domains.slice(1).filter((domain) => marked.includes(domain));
-  return { domains, ...(redirects.length > 0 && { redirects }), ...(routes && { routes }), ...(access && { access }) };
+  return {
+    domains,
+    ...(redirects.length > 0 && { redirects }),
+    ...(routes && { routes }),
+    ...(access && { access }),
+    ...(publicPorts && { publicPorts }),
+  };
 }
 
 export const namesOfRelease = ({
@@ -42,7 +50,7 @@ export const servedNames = ({ domains = [], redirects = [] }: Names): string[] =
 export const haveSameNames = (one: Names, other: Names): boolean =>
   one.domains?.join() === other.domains?.join() &&
   one.redirects?.join() === other.redirects?.join() &&
-  isDeepStrictEqual([one.routes, one.access], [other.routes, other.access]);
+  isDeepStrictEqual([one.routes, one.access, one.publicPorts], [other.routes, other.access, other.publicPorts]);
 
 /** During a deployment, a service has the domains of before and after. */
 export function domainsOf({ domains = [], running }: Definition): string[] {
@@ -51,11 +59,14 @@ export function domainsOf({ domains = [], running }: Definition): string[] {
 }
 
 /** During a deployment, a new route and more protection apply at once. Everything else waits for its success. */
-export function gateOf({ routes, access: before, running }: Definition): Gate {
+export function gateOf(definition: Definition): Gate {
+  const { routes, access: before, running } = definition;
+  const publicPorts = publicPortsNow(definition);
   const access = strictestOf(before, running?.access);
   return {
     ...((routes ?? running?.routes) && { routes: { ...running?.routes, ...routes } }),
     ...(access && { access }),
+    ...(publicPorts && { publicPorts }),
   };
 }
 
@@ -79,7 +90,14 @@ export function redirectsOf(definition: Definition): string[] {
 }
 
 export function replaceNames<Holder extends Names>(holder: Holder, names: Names): Holder {
-  const { domains: _domains, redirects: _redirects, routes: _routes, access: _access, ...rest } = holder;
+  const {
+    domains: _domains,
+    redirects: _redirects,
+    routes: _routes,
+    access: _access,
+    publicPorts: _ports,
+    ...rest
+  } = holder;
   return { ...rest, ...namesOf(names) } as Holder;
 }
 
@@ -104,7 +122,8 @@ export function namesAfter(input: DeployInput): Names {
   if (request.action === 'remove') return {};
   const restored = definition?.restore?.latest;
   if (startsRestored(request)) return namesOf(restored?.domains ? restored : (definition ?? {}));
-  return isUsersDeploy(input) ? namesOfRelease(target.settings) : namesOf(definition ?? {});
+  if (!isUsersDeploy(input)) return namesOf(definition ?? {});
+  return namesOf({ ...namesOfRelease(target.settings), publicPorts: deployedPublicPorts(input) });
 }
 
 export const changesDomains = (input: DeployInput): boolean => !haveSameNames(input, input.definition ?? {});

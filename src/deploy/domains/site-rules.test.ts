@@ -64,7 +64,14 @@ describe('the leader', () => {
     ['waits for the trial of a retirement', elsewhere, nodeOf({ release: emptyRelease, onTrial: true }), 'leave-alone'],
     ['waits for a deployment that may give the node an instance', deploying, nodeOf(null), 'leave-alone'],
   ])('%s', (_, change, node, kind) => {
-    const service = { definition, sites: new Map([['n1', site]]), hasAccess: false, isPrivate: false, generation: 0 };
+    const service = {
+      definition,
+      sites: new Map([['n1', site]]),
+      portRule: null,
+      hasAccess: false,
+      isPrivate: false,
+      generation: 0,
+    };
     expect(chooseSite({ ...service, ...change }, node).kind).toBe(kind);
   });
 

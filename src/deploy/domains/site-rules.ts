@@ -1,7 +1,7 @@
 /** Decides whether a host gets a site, and which one. Pure. */
 import { outdatedPart } from '../../cluster/control/targets.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
-import type { SealedCertificate, Site } from '../../ports/proxy.ts';
+import type { PortRule, SealedCertificate, Site } from '../../ports/proxy.ts';
 import type { SiteSummary } from '../../ports/services.ts';
 import { protocol6Needs } from '../../release/service-spec.ts';
 import { hasInstance, isOnline, summaryOf } from '../hosts.ts';
@@ -13,6 +13,8 @@ export interface ServiceSites {
   definition: Definition;
   /** By nodeId. null if the service needs no site. */
   sites: Map<string, Site> | null;
+  /** A host that loses its site still needs it until its process has stopped. */
+  portRule: PortRule | null;
   hasAccess: boolean;
   /** A host that is too old would serve it to everybody. */
   isPrivate: boolean;
@@ -23,8 +25,8 @@ export interface ServiceSites {
 export type SiteChoice = { kind: 'leave-alone' } | { kind: 'serve' | 'remove'; site: Site };
 
 export function chooseSite(service: ServiceSites, node: NodeInfo): SiteChoice {
-  const { definition, sites, hasAccess, isPrivate, generation } = service;
-  const remove: SiteChoice = { kind: 'remove', site: noSite };
+  const { definition, sites, portRule, hasAccess, isPrivate, generation } = service;
+  const remove: SiteChoice = { kind: 'remove', site: portRule ? { ...noSite, portRule } : noSite };
   if (outdatedPart(node) !== undefined || knowsBetter(definition, node, generation)) return { kind: 'leave-alone' };
   if (isPrivate && outdatedPart(node, protocol6Needs) !== undefined) return remove;
   if (sites === null) return remove;

@@ -3,6 +3,7 @@
  * their digests with the heartbeats, and sends those that differ.
  * - rules.ts: which service has which domain (pure)
  * - access.ts, targets.ts: who may visit a service, and which other services it reaches (pure)
+ * - public-ports.ts: which of its ports other machines reach (pure)
  * - move.ts: names that one service takes from another (pure)
  * - plan-sites.ts: the site of each host (pure)
  * - wanted-sites.ts: the leader's view of the cluster, with those sites

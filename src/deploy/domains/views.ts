@@ -6,7 +6,6 @@ import type { NodeInfo } from '../../ports/membership.ts';
 import { publicNames } from '../../release/parts.ts';
 import { type DeploymentsDeps, isOnline, summaryOf } from '../hosts.ts';
 import type { Definition } from '../model/definition.ts';
-import { groupByRemedy, remedyOfOpenPorts } from '../model/open-ports.ts';
 import { nameSome } from '../model/task-rules.ts';
 import type { ServiceView } from '../service-api.ts';
 import { servesHttps } from './addresses.ts';
@@ -75,7 +74,7 @@ export async function keptDomainNotes(
 /** Hosts may report different problems, and a service may have a thousand hosts. */
 const problemsMax = 5;
 
-/** Tells the operator which proxies do not serve the service, and which instances can be reached around theirs. */
+/** Tells the operator which proxies do not serve the service. */
 export function proxyNotes({ name }: Definition, members: NodeInfo[]): string[] {
   const hostsWith = (has: (summary: NonNullable<ReturnType<typeof summaryOf>>) => boolean | undefined): string =>
     nameSome(
@@ -85,16 +84,7 @@ export function proxyNotes({ name }: Definition, members: NodeInfo[]): string[] 
       }),
     );
   const problems = [...new Set(members.flatMap((node) => summaryOf(node, name)?.site?.problem ?? []))];
-  const exposed = members
-    .map((node) => ({ ...summaryOf(node, name), nodeId: node.nodeId }))
-    .filter((one) => one.exposed);
-  return [
-    ...problems
-      .slice(0, problemsMax)
-      .map((problem) => `the proxy on ${hostsWith(({ site }) => site?.problem === problem)}: ${problem}`),
-    ...groupByRemedy(exposed).map((hosts) => {
-      const names = nameSome(hosts.map(({ nodeId }) => nodeId));
-      return `other machines can reach ${name} around the proxy on ${names}; ${remedyOfOpenPorts(hosts[0])}`;
-    }),
-  ];
+  return problems
+    .slice(0, problemsMax)
+    .map((problem) => `the proxy on ${hostsWith(({ site }) => site?.problem === problem)}: ${problem}`);
 }

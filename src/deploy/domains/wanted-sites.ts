@@ -8,7 +8,7 @@ import { isRestricted } from '../../services/site.ts';
 import { type DeploymentsDeps, readMembers } from '../hosts.ts';
 import { type Definition, newDefinition } from '../model/definition.ts';
 import { servesHttps } from './addresses.ts';
-import { type Layout, layoutKeyOf, layoutOf, sharedOf, sitesOf } from './plan-sites.ts';
+import { type Layout, layoutKeyOf, layoutOf, portRuleOf, readsPortRules, sharedOf, sitesOf } from './plan-sites.ts';
 import type { CertificateLookup, Certificates, WantedDomain } from './ports.ts';
 import { domainsOf, gateOf, needsSite } from './rules.ts';
 import { chooseSite, type ServiceSites, type SiteChoice } from './site-rules.ts';
@@ -40,7 +40,14 @@ interface Plan {
 const certificatesPollMs = 60_000;
 
 export function viewOf(definitions: Definition[], members: NodeInfo[], epoch: number): View {
-  const facts = members.map(({ nodeId, address, role, labels, proxy }) => [nodeId, address, role, labels, proxy]);
+  const facts = members.map((node) => [
+    node.nodeId,
+    node.address,
+    node.role,
+    node.labels,
+    node.proxy,
+    readsPortRules(node),
+  ]);
   const byName = new Map(definitions.map((one) => [one.name, one]));
   return {
     epoch,
@@ -82,7 +89,15 @@ export class WantedSites {
     const sites = needsSite(definition) ? this.planOf(definition, view).sites : null;
     const { access } = gateOf(definition);
     const isPrivate = isRestricted({ domains: domainsOf(definition), ...(access && { access }) });
-    return { definition, sites, hasAccess: access !== undefined, isPrivate, generation: generationOfEpoch(view.epoch) };
+    const portRule = portRuleOf(definition, view.members);
+    return {
+      definition,
+      sites,
+      portRule,
+      hasAccess: access !== undefined,
+      isPrivate,
+      generation: generationOfEpoch(view.epoch),
+    };
   }
 
   /** Chooses by the latest view. */
@@ -114,7 +129,7 @@ export class WantedSites {
 
   private planOf(definition: Definition, { members, topology }: View): Plan {
     const known = this.plans.get(definition.name);
-    const shared = sharedOf(definition, this.lookup);
+    const shared = sharedOf(definition, this.lookup, members);
     const layoutKey = layoutKeyOf(definition);
     const fits = (one: Plan): boolean => one.topology === topology && one.layoutKey === layoutKey;
     if (known !== undefined && fits(known) && known.sharedHash === shared.hash) return known;

@@ -278,6 +278,7 @@ export function asKnownRelease({ version, spec, sizeBytes, image }: ServiceRelea
     routes: spec.routes,
     access: spec.access,
     isPublic: spec.isPublic,
+    publicPorts: spec.publicPorts,
     assets: spec.assets && Object.keys(spec.assets),
     compress: spec.compress,
     atOnceGiven,

@@ -1,7 +1,6 @@
-/** The words for an instance that other machines can reach around the proxy. Pure. */
+/** The words for a host that does not close the ports of a service. Pure. */
 import type { OpenPorts } from '../../ports/conditions.ts';
 import { describePorts } from '../../services/further-ports.ts';
-import { assignedPorts } from '../../services/port-claims.ts';
 
 /** A host before protocol 7 reports only `exposed`. */
 interface Exposure {
@@ -11,14 +10,6 @@ interface Exposure {
 
 export const isExposed = ({ exposed, openPorts }: Exposure): boolean => exposed === true || openPorts !== undefined;
 
-/** Returns the hosts that have open ports apart from PORT, with only those. */
-export function withFurtherPorts<Host extends Exposure>(hosts: Host[]): Host[] {
-  return hosts.flatMap((host) => {
-    const ports = host.openPorts?.ports.slice(host.openPorts.cause === 'own' ? 0 : 1) ?? [];
-    return ports.length === 0 ? [] : [{ ...host, openPorts: { ports, cause: 'own' } }];
-  });
-}
-
 export function describeOpenPorts({ openPorts }: Exposure): string {
   if (openPorts === undefined) return 'it listens beyond loopback';
   const { ports, cause } = openPorts;
@@ -26,25 +17,25 @@ export function describeOpenPorts({ openPorts }: Exposure): string {
   return cause === 'failed' ? `${seen}, and the nftables table claudecluster_ports has failed` : seen;
 }
 
+const byApplication = 'listen on 127.0.0.1, or list a port that other machines may reach in `publicPorts`';
+const withoutRule = 'run `claudecluster setup`, so that the host has the current package';
+
 const remedies: Record<OpenPorts['cause'], string> = {
-  off: `run \`claudecluster setup --close-ports\`, listen on 127.0.0.1, or close TCP ports ${assignedPorts} in your own firewall`,
-  failed:
-    'on that host, read `journalctl -u claudecluster-firewall`, then run `systemctl restart claudecluster-firewall`',
-  'no-firewall': `listen on 127.0.0.1, or close TCP ports ${assignedPorts} in your own firewall`,
-  fixed:
-    'remove `port`, and listen on 127.0.0.1:$PORT or run `claudecluster setup --close-ports`; an image with `image.port` needs only the removal. To keep `port`, close it in your own firewall',
-  own: 'listen on 127.0.0.1, or use your own firewall; claudecluster closes only the ports that it assigns',
+  off: `run \`claudecluster setup --close-ports\`, ${byApplication}`,
+  failed: `on that host, read \`journalctl -u claudecluster-firewall\` and fix the cause, or ${byApplication}`,
+  'no-firewall': byApplication,
+  fixed: withoutRule,
+  own: withoutRule,
 };
 
+/** For a service whose ports the hosts should close. */
 export const remedyOfOpenPorts = ({ openPorts }: Exposure): string => remedies[openPorts?.cause ?? 'off'];
 
+/** For an image without a domain, which has no `publicPorts`. */
+export const remedyOfImagePorts =
+  'listen on 127.0.0.1, or set `image.port`, which gives the image a network of its own';
+
 /** Groups the hosts that have the same remedy. */
-export function groupByRemedy<Host extends Exposure>(hosts: Host[]): [Host, ...Host[]][] {
-  const groups = new Map<string, [Host, ...Host[]]>();
-  for (const host of hosts) {
-    const group = groups.get(remedyOfOpenPorts(host));
-    if (group === undefined) groups.set(remedyOfOpenPorts(host), [host]);
-    else group.push(host);
-  }
-  return [...groups.values()];
-}
+export const groupByRemedy = <Host extends Exposure>(hosts: Host[]): Host[][] => [
+  ...Map.groupBy(hosts, remedyOfOpenPorts).values(),
+];

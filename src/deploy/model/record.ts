@@ -96,6 +96,8 @@ export interface InstanceObservation extends HostObservation {
   oldProcess?: OldProcess;
   /** Its heartbeat or its proxy shows trouble that health checks miss. */
   failsVisitors?: true;
+  /** It is an installed host, and not a node of `dev up`. */
+  hasPackage?: true;
 }
 
 /** What the planner knows about one host that has reported. */

@@ -3,6 +3,7 @@
  * follows from the views alone, so it also works with those of an older leader. Pure.
  */
 
+import { deployCommand } from '../../base/service-names.ts';
 import { shareText } from '../../base/share-text.ts';
 import { type ConditionParts, clusterConditions, condition } from '../../cluster/control/conditions.ts';
 import type { ClusterStatus } from '../../cluster/control/status.ts';
@@ -20,7 +21,7 @@ import { byKind, type Engine, engines, tooManyConnections, unitOf } from '../../
 import { percentOf } from '../../services/errors.ts';
 import { describeMissing, remedyOfMissing } from '../../services/known-data.ts';
 import { connectionsAdvice } from '../model/database-trouble.ts';
-import { describeOpenPorts, isExposed, remedyOfOpenPorts, withFurtherPorts } from '../model/open-ports.ts';
+import { describeOpenPorts, isExposed, remedyOfImagePorts, remedyOfOpenPorts } from '../model/open-ports.ts';
 import { nameSome } from '../model/task-rules.ts';
 import type { InstanceView, ServiceView } from '../service-api.ts';
 import type { SnapshotsView } from '../snapshots/api.ts';
@@ -375,20 +376,30 @@ function* ofTargets({ missingTargets = [] }: ServiceView): Generator<Condition> 
 }
 
 /** Another firewall may cover the ports, so only a failure of our own table needs action. */
-function* ofOpenPorts({ access, internal, image, nodes: all }: ServiceView): Generator<Condition> {
-  const isPrivate = access || internal;
-  if (!isPrivate && !image) return;
-  const nodes = isPrivate ? all : withFurtherPorts(all);
-  const failed = nodes.filter(({ openPorts }) => openPorts?.cause === 'failed');
-  const hosts = failed.length > 0 ? failed : nodes.filter(isExposed);
+function* ofOpenPorts({ name, access, internal, image, urls, publicPorts, nodes }: ServiceView): Generator<Condition> {
+  const isProxied = urls !== undefined;
+  // The ports of a public service count only where a host was told to close them.
+  const counts = (node: (typeof nodes)[number]): boolean =>
+    Boolean(access || internal || (image && !isProxied) || (publicPorts && node.openPorts?.cause !== 'no-firewall'));
+  const exposed = nodes.filter((node) => isExposed(node) && counts(node));
+  const failed = exposed.filter(({ openPorts }) => openPorts?.cause === 'failed');
+  const hosts = failed.length > 0 ? failed : exposed;
   const [first] = hosts;
   if (first === undefined) return;
-  const summary = `${isPrivate ? 'reachable around the proxy' : 'further ports are open'} on ${namesOf(hosts)}`;
-  yield condition('service.exposed', failed.length > 0 ? 'warning' : 'info', summary, remedyOfOpenPorts(first), {
-    nodeIds: idsOf(hosts),
-    detail: describeOpenPorts(first),
-    values: { port: first.openPorts?.ports[0] ?? null, cause: first.openPorts?.cause ?? null },
-  });
+  const summary = `${isProxied ? 'reachable around the proxy' : 'further ports are open'} on ${namesOf(hosts)}`;
+  const ofProxied =
+    publicPorts || failed.length > 0 ? remedyOfOpenPorts(first) : `run ${deployCommand(name)}, which closes its ports`;
+  yield condition(
+    'service.exposed',
+    failed.length > 0 ? 'warning' : 'info',
+    summary,
+    isProxied ? ofProxied : remedyOfImagePorts,
+    {
+      nodeIds: idsOf(hosts),
+      detail: describeOpenPorts(first),
+      values: { port: first.openPorts?.ports[0] ?? null, cause: first.openPorts?.cause ?? null },
+    },
+  );
 }
 
 const lateText = (last: { at: string } | null): string =>

@@ -90,3 +90,32 @@ it('the address of a service never changes, and its port follows the proxy', () 
     ['', ':8080', ':7080'].map((port) => `http://127.148.194.83${port}`),
   );
 });
+
+it.each([
+  ['', undefined],
+  ['publicPorts: []', []],
+  ['publicPorts: 2222', [2222]],
+  ['publicPorts: [9000, 443, 9000]', [443, 9000]],
+])('a service with a domain and "%s" has the public ports %j', (line, ports) => {
+  expect(manifests(`domain: a.test\n${line}`)[0]?.publicPorts).toEqual(ports);
+});
+
+it.each([
+  ['port: 3000\npublicPorts: [3000]', '`domain` or `internal` as well'],
+  ['port: 3000\npublicPorts: []', '`domain` or `internal` as well'],
+  ['internal: true\npublicPorts: [0]', 'from 1 to 65535'],
+  ['internal: true\npublicPorts: [22/udp]', 'from 1 to 65535'],
+])('`publicPorts` is refused in %j', (text, problem) => {
+  expect(problemOf(text)).toContain(problem);
+});
+
+it('an environment inherits `publicPorts` only behind the proxy, and its own list replaces it', () => {
+  const all = manifests(`domain: a.test
+publicPorts: [2222]
+environments:
+  staging: {domain: b.test}
+  closed: {domain: c.test, publicPorts: []}
+  plain: {port: 3000}`);
+  const byName = Object.fromEntries(all.map(({ name, publicPorts }) => [name, publicPorts]));
+  expect(byName).toEqual({ site: [2222], 'site-staging': [2222], 'site-closed': [], 'site-plain': undefined });
+});

@@ -6,7 +6,7 @@ import { isRecord } from '../../base/strict-fields.ts';
 import type { Access } from '../../ports/proxy.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { internalName, isInternalName } from '../../release/parts.ts';
-import { networksMax, specPatterns, targetsMax } from '../../release/service-spec.ts';
+import { networksMax, publicPortsMax, specPatterns, specRanges, targetsMax } from '../../release/service-spec.ts';
 import {
   described,
   type Field,
@@ -17,6 +17,7 @@ import {
   type Place,
   refuse,
   type ValueOf,
+  wholeNumber,
   yesOrNo,
 } from './field-types.ts';
 import { normalPrefix } from './site-fields.ts';
@@ -103,11 +104,28 @@ const access: Field<Access | 'public'> = {
   },
 };
 
+const portList = listOf(wholeNumber(specRanges.port));
+
+/** `[]` differs from a missing field: it confirms that a port of the running service is closed. */
+const publicPorts: Field<number[]> = {
+  schema: portList.schema,
+  read(value, at) {
+    const ports = portList.read(value, at);
+    if (ports === undefined) return undefined;
+    if (ports.length > publicPortsMax) return refuse(value, at, `at most ${publicPortsMax} ports`);
+    return ports.sort((one, two) => one - two);
+  },
+};
+
 export const partFields = {
   internal: described('Instead of `domain`: behind the proxy, but without a public name. Default: false.', yesOrNo),
   uses: described('The services that this one calls. [api] sets API_URL.', sortedList(target, targetsMax)),
   routes: described('Other services by path prefix, such as {/api: api}. The prefix is not stripped.', orEmpty(routes)),
   access: described('With `domain`: who may visit, such as {password: STAGING_PASSWORD}, or `public`.', access),
+  publicPorts: described(
+    'With `domain` or `internal`: the TCP ports that other machines may reach, such as [2222]. Default: none.',
+    orEmpty(publicPorts),
+  ),
 };
 
 type PartFields = { [Name in keyof typeof partFields]?: ValueOf<(typeof partFields)[Name]> };
@@ -153,6 +171,12 @@ export function resolveParts(
   for (const field of ['routes', 'access'] as const)
     if (fields[field] && !written.domain)
       refuse(written[field], inside(at, field), '`domain` as well, because its proxy applies this field');
+  if (fields.publicPorts && !written.domain)
+    refuse(
+      written.publicPorts,
+      inside(at, 'publicPorts'),
+      '`domain` or `internal` as well; without them, every port is public',
+    );
   const routed = Object.entries(fields.routes ?? {}).map(([path, name]) => [path, serviceOf(name, 'routes')] as const);
   for (const [field, paths] of Object.entries({ smoke: fields.smoke || [], assets: Object.keys(fields.assets ?? {}) }))
     for (const path of paths)
@@ -168,5 +192,6 @@ export function resolveParts(
     ...(used.length > 0 && { uses: Object.fromEntries(used) }),
     ...(routed.length > 0 && { routes: Object.fromEntries(routed) }),
     ...(fields.access === 'public' ? { isPublic: true } : fields.access && { access: fields.access }),
+    ...(fields.publicPorts && { publicPorts: fields.publicPorts }),
   };
 }

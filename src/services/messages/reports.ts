@@ -4,7 +4,7 @@ import { z } from 'zod';
 import type { TrialView } from '../../ports/agent.ts';
 import { type Adoption, instanceStates } from '../../ports/services.ts';
 import { privateKinds, responseEnds, smokeStates } from '../../ports/smoke.ts';
-import { specPatterns } from '../../release/service-spec.ts';
+import { isPublicPorts, specPatterns } from '../../release/service-spec.ts';
 import { type DataLayout, isDataLayout } from '../data-layout.ts';
 import { parseJobDatabase } from '../job-database.ts';
 import { maxSecrets } from '../secrets/format.ts';
@@ -366,6 +366,8 @@ export const hostFacts = z.object({
   takenPorts: portsSchema.exactOptional(),
   /** With `nextData`, from 0.10.0 on. */
   leftData: leftData.exactOptional(),
+  /** With `withReachablePorts`, from 0.10.0 on: where other machines reach the service, apart from assigned ports. */
+  reachablePorts: z.custom<number[]>(isPublicPorts, 'ports').exactOptional(),
   /** With `replacedBy`: the `writable` of the committed release, unless that is the one named. From 0.9.0 on. */
   writable: z
     .object({

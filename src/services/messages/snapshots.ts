@@ -6,7 +6,7 @@ import { lossesMax, queryErrorsMax } from '../../ports/rehearsal.ts';
 import type { SealedSecret } from '../../ports/services.ts';
 import type { TaskResults, TaskStatus } from '../../ports/snapshots.ts';
 import { isFloor } from '../../release/floor.ts';
-import { domainsMax, isAccess, isDomain, isRoutes, specPatterns } from '../../release/service-spec.ts';
+import { domainsMax, isAccess, isDomain, isPublicPorts, isRoutes, specPatterns } from '../../release/service-spec.ts';
 import { isSealedSecret, maxSecrets } from '../secrets/format.ts';
 import { isSealedCertificate } from '../site.ts';
 import { listedSnapshotsMax, sqliteFilesMax } from '../snapshots/format.ts';
@@ -45,6 +45,7 @@ const contents = z.object({
     redirects: domains.exactOptional(),
     routes: z.custom<Record<string, string>>(isRoutes, 'routes').exactOptional(),
     access: z.custom<Access>(isAccess, 'rules of access').exactOptional(),
+    publicPorts: z.custom<number[]>(isPublicPorts, 'ports').exactOptional(),
     ownCertificates: domains,
     floor: z.string().refine(isFloor).exactOptional(),
     blocked: z.array(hash).max(10_000),

@@ -6,6 +6,7 @@ import type { SecretCommands, SiteCommands } from '../../../services/messages.ts
 import { filterPublished } from '../releases/published-files.ts';
 import type { HeldRequests } from '../traffic/held-requests.ts';
 import { type BuildOrders, type CommandDeps, type CommandParts, createFences, type Handlers } from './commands.ts';
+import { withMemberAddresses } from './member-addresses.ts';
 import type { MoveRelay } from './move-relay.ts';
 import { createRehearsalWatch, digestPaths } from './rehearsals.ts';
 
@@ -65,7 +66,7 @@ export function createUnheldCommands(
   };
   return {
     async site(service, { epoch, site }) {
-      const stored = await askProxy(service, 'site', epoch, { site });
+      const stored = await askProxy(service, 'site', epoch, { site: await withMemberAddresses(site) });
       heldRequests.noteSite(service, site.hold === true);
       return stored;
     },

@@ -1,29 +1,64 @@
 /** Finds the ports on which other machines can reach an instance around the proxy, and the further ones of an image. */
-import { type InstanceFindings, openPortsMax } from '../../../ports/conditions.ts';
+import { specOf } from '../../../guard/service/files.ts';
+import { type InstanceFindings, type OpenPorts, openPortsMax } from '../../../ports/conditions.ts';
+import { publicPortsMax } from '../../../release/service-spec.ts';
+import { hasAssignedPort } from '../../../services/network.ts';
 import type { ServiceHost } from '../../../services/service-host.ts';
 import type { reachOf } from '../../../services/sockets.ts';
 import type { Checks, DiskFacts } from '../health/instance-status.ts';
 
 interface Deps {
-  host: Pick<ServiceHost, 'listener' | 'furtherPorts' | 'firewall' | 'replicas'>;
+  host: Pick<ServiceHost, 'listener' | 'furtherPorts' | 'firewall' | 'replicas' | 'process' | 'beside' | 'baseOf'>;
   reachOf?: typeof reachOf;
 }
 
+/** Returns the ports beyond loopback on which these replicas listen. undefined is a `web` without a slot. */
+async function listeningPorts(
+  { host, reachOf }: Deps,
+  name: string,
+  asked: number,
+  replicas: (string | undefined)[],
+): Promise<number[]> {
+  const found = await Promise.all(replicas.map((replica) => host.listener(name, asked, replica)));
+  return [...new Set(found.flatMap((one) => one.ownPorts))].filter((port) => reachOf?.(port) === 'outside');
+}
+
+const firstWorkers = ({ host }: Deps, name: string): string[] =>
+  [...(host.replicas?.(name).keys() ?? [])].filter((one) => one.endsWith('.1'));
+
 /** Returns the ports beyond loopback that the service has opened in addition to PORT. Never rejects. */
-export async function findOtherPorts({ host, reachOf }: Deps, name: string, facts: DiskFacts): Promise<number[]> {
+export async function findOtherPorts(deps: Deps, name: string, facts: DiskFacts): Promise<number[]> {
   const { process, beside, spec } = facts;
-  if (process === null || reachOf === undefined) return [];
+  if (process === null || deps.reachOf === undefined) return [];
   try {
-    const workers = spec?.image ? [...(host.replicas?.(name).keys() ?? [])].filter((one) => one.endsWith('.1')) : [];
+    // An installed host lists the ports of all processes together, because they have one user.
+    const workers = spec?.image || process.idle === 'web' ? firstWorkers(deps, name) : [];
     // `dev up` stops searching once it has found the port's owner, and port 0 has none.
     const asked = spec?.image ? 0 : (process.port ?? 0);
-    const found = await Promise.all([process.slot, ...workers].map((replica) => host.listener(name, asked, replica)));
-    const ownPorts = [...new Set(found.flatMap((one) => one.ownPorts))];
     const ofSlots = [process.port, beside?.process.port];
-    return ownPorts.filter((port) => !ofSlots.includes(port) && reachOf(port) === 'outside');
+    const ports = await listeningPorts(deps, name, asked, [process.slot, ...workers]);
+    return ports.filter((port) => !ofSlots.includes(port));
   } catch {
     return [];
   }
+}
+
+/**
+ * Returns the ports on which other machines reach the service now, and which a manifest could list: assigned ports
+ * change. A host without a firewall would close none, and returns none. Rejects if it cannot tell.
+ */
+export async function findReachablePorts(deps: Deps, name: string): Promise<number[]> {
+  const { host } = deps;
+  const process = host.process(name);
+  if (process === null || host.firewall === undefined) return [];
+  const assigned = [process, host.beside?.(name)].flatMap((one) => {
+    const spec = one && specOf(host.baseOf(name), one.release);
+    return spec && hasAssignedPort(spec) ? one.port : [];
+  });
+  const ports = await listeningPorts(deps, name, 0, [process.slot, ...firstWorkers(deps, name)]);
+  return ports
+    .filter((port) => !assigned.includes(port) && host.firewall?.(name, port) !== 'closed')
+    .slice(0, publicPortsMax);
 }
 
 /** Returns the further ports that an image's `web` has in the host's network, on any address. Never rejects. */
@@ -33,25 +68,23 @@ export async function findImagePorts({ host }: Deps, name: string, { process, sp
   return ports.toSorted((one, two) => one - two).slice(0, openPortsMax);
 }
 
-/** An older leader reads only `exposed`, which is about the assigned port. Never throws. */
+/** Returns the open ports that `publicPorts` does not list. An older leader reads only `exposed`. Never throws. */
 export function findOpenPorts(
   { host }: Deps,
+  name: string,
   { spec, process, isPrevious }: DiskFacts,
   { reach, otherPorts = [] }: Checks,
 ): Pick<InstanceFindings, 'openPorts'> & { exposed?: true } {
   if (!spec || isPrevious || process === null || process.state === 'stopped') return {};
-  const proxied = spec.domain === undefined ? null : process.port;
-  if (!proxied && !spec.image) return {};
-  const stateOf = (port: number) => host.firewall?.(port) ?? 'no-firewall';
-  const others = otherPorts.filter((port) => stateOf(port) !== 'closed').slice(0, openPortsMax - 1);
-  // With `image.port`, the proxy has an assigned port beside the fixed one.
-  if (proxied && spec.port !== null && others.includes(spec.port))
-    return { openPorts: { ports: [spec.port, ...others.filter((port) => port !== spec.port)], cause: 'fixed' } };
-  if (proxied && reach === 'outside') {
-    const ports = [proxied, ...others];
-    if (spec.port !== null) return { openPorts: { ports, cause: 'fixed' } };
-    const state = stateOf(proxied);
-    if (state !== 'closed') return { exposed: true, openPorts: { ports, cause: state } };
-  }
-  return others.length === 0 ? {} : { openPorts: { ports: others, cause: 'own' } };
+  const proxied = spec.domain !== undefined && reach === 'outside' ? process.port : null;
+  const open = [proxied ?? [], otherPorts].flat().flatMap((port): { port: number; cause: OpenPorts['cause'] }[] => {
+    const state = host.firewall?.(name, port) ?? (spec.publicPorts?.includes(port) ? 'public' : 'no-firewall');
+    if (state === 'closed' || state === 'public') return [];
+    // Without a domain, the firewall has nothing to close.
+    return [{ port, cause: state === 'no-rule' || spec.domain === undefined ? 'own' : state }];
+  });
+  const [first] = open;
+  if (first === undefined) return {};
+  const openPorts = { ports: open.slice(0, openPortsMax).map(({ port }) => port), cause: first.cause };
+  return { openPorts, ...(first.port === proxied && spec.port === null && { exposed: true }) };
 }

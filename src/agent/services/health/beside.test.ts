@@ -396,8 +396,8 @@ describe('an instance with a domain', () => {
 
   it('reports the ports of a private service that the firewall does not close', async () => {
     const { report, reachOf, clock, host } = await setUp({ access: { allow: ['203.0.113.7/32'] } });
-    const openPortsWith = async (state: string): Promise<unknown> => {
-      Object.assign(host, { firewall: (port: number) => (port === 9464 ? 'failed' : state) });
+    const openPortsWith = async (state: string, further = 'no-rule'): Promise<unknown> => {
+      Object.assign(host, { firewall: (_: string, port: number) => (port === 9464 ? further : state) });
       await clock.pass(330_000);
       return (await report()).openPorts;
     };
@@ -407,6 +407,7 @@ describe('an instance with a domain', () => {
     expect(await openPortsWith('closed')).toBeUndefined();
     host.listener.mockResolvedValue({ owner: 'service', ownPorts: [4001, 4002, 9464] });
     expect(await openPortsWith('closed')).toEqual({ ports: [9464], cause: 'own' });
+    expect(await openPortsWith('closed', 'public')).toBeUndefined();
   });
 });
 

@@ -98,7 +98,7 @@ export interface Checks {
   ownerSeenMs: number;
   /** From where its port could be reached when the owner was last confirmed. */
   reach: ReturnType<typeof reachOf>;
-  /** With `access` or `internal`: see `findOtherPorts`. */
+  /** With a domain or an image: see `findOtherPorts`. */
   otherPorts?: number[];
   /** See `findImagePorts`. */
   imagePorts?: number[];

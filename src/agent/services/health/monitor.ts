@@ -301,7 +301,7 @@ function observe(instance: Monitored): Observation {
   const { imagePorts } = state.checks;
   const findings = {
     ...findingsOfChecks(state, facts, health.state, outageIn),
-    ...findOpenPorts(deps, facts, state.checks),
+    ...findOpenPorts(deps, name, facts, state.checks),
     ...(facts.process?.state === 'running' && imagePorts?.length && { furtherPorts: imagePorts }),
     ...(oldProcess && { oldProcess }),
     ...(ofBeside && { beside: ofBeside }),

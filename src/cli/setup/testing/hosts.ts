@@ -80,7 +80,8 @@ export function fakeHosts(): FakeHosts {
 
   /** Returns standard output, or its document. */
   function answer(host: HostFacts, argv: string[], options: RemoteOptions): unknown {
-    const command = argv.map((word) => (word.includes('\n') || word.includes(';') ? 'SCRIPT' : word)).join(' ');
+    const isScript = (word: string): boolean => /[\n;]/.test(word) && !word.includes('firewall sync');
+    const command = argv.map((word) => (isScript(word) ? 'SCRIPT' : word)).join(' ');
     const after = (flag: string): string => argv[argv.indexOf(flag) + 1] ?? '';
     const clusterId = host.node?.clusterId ?? (argv.includes('--cluster') ? after('--cluster') : `of-${host.hostname}`);
     const record = records.find(({ nodeId }) => nodeId === host.hostname) ?? {};

@@ -27,6 +27,7 @@ export interface Restore extends Omit<RestoreView, 'progress' | 'isUndo' | 'repl
   redirects?: string[];
   routes?: Gate['routes'];
   access?: Gate['access'];
+  publicPorts?: Gate['publicPorts'];
   /** The current attempt of the phase: how many came before, and the id of its task or of its deployment. */
   attempt: number;
   task: string;
