@@ -56,6 +56,7 @@ export type WarningKind =
   | 'trigger'
   | 'definition'
   | 'row-security'
+  | 'privilege'
   | 'partition'
   | 'sequence'
   | 'setting';
@@ -75,7 +76,7 @@ export interface RehearsedQueries {
   total: number;
   /** PostgreSQL did not accept them before the migration, so they are not judged. */
   unprepared: number;
-  /** It accepted them before the migration, and not afterwards. */
+  /** It accepted them before the migration. Afterwards it does not, or they fail with any constants. */
   failed: number;
   /** The distinct errors of those. They name objects, and quote no query. */
   errors: string[];

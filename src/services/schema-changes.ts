@@ -17,6 +17,7 @@ const phrases: Record<WarningKind, (object: string) => string> = {
   trigger: (object) => `the trigger or rule ${object} is added, changed or dropped`,
   definition: (object) => `${object} gets another definition`,
   'row-security': (object) => `the row security of ${object} changes`,
+  privilege: (object) => `a privilege on ${object} is revoked`,
   partition: (object) => `${object} loses a partition`,
   sequence: (object) => `the sequence ${object} is set back or restricted`,
   setting: (object) => `the setting ${object} changes for new connections`,

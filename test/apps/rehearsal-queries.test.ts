@@ -90,10 +90,10 @@ rehearse: true`,
     expect(await logIn()).toContain('Select user to change');
   });
 
-  it('warns about a default that only Django knows', async () => {
+  it('refuses a default that only Django knows', async () => {
     migrate('AddField("note", "pinned", models.BooleanField(default=False))');
-    const plan = await deploy(project, '2.0.1', 0, '--dry-run');
-    expect(plan).toContain('! notes_note.pinned becomes NOT NULL');
+    const plan = await deploy(project, '2.0.1', 3);
+    expect(plan).toContain('would fail: an INSERT gives no value for the required column notes_note.pinned');
     expect(plan).not.toContain('would fit');
   });
 

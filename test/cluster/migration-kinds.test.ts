@@ -6,6 +6,7 @@ import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { unmask } from '../../src/ports/rehearsal.ts';
 import { createClient } from '../../src/sandbox/postgres/load/client.ts';
 import type { Programs } from '../../src/sandbox/postgres/programs.ts';
+import { firstMergingMajor } from '../../src/sandbox/postgres/queries/merged.ts';
 import { takeBaseline } from '../../src/sandbox/postgres/queries/recorded.ts';
 import { type Server, startServer } from '../../src/sandbox/postgres/server.ts';
 import { beginQueryCheck, dumpQueries } from '../../src/sandbox/snapshots/data/queries.ts';
@@ -29,7 +30,10 @@ function programsOf(major: number): Programs {
 const { signal } = new AbortController();
 const titled = migrationKinds.map((one) => [[one.kind, one.when].filter(Boolean).join(': '), one] as const);
 
-describe.each(isShortRun ? ['of this machine'] : ['15', '17'])('PostgreSQL %s', (version) => {
+describe.each(isShortRun ? ['of this machine', '18'] : ['15', '17', '18'])('PostgreSQL %s', (version) => {
+  const major = Number(version);
+  // CI takes one case from a version that it must install.
+  const cases = isShortRun && major ? titled.filter(([, { merged }]) => merged).slice(0, 1) : titled;
   const state = tempDir('kinds');
   const dumps = join(state, 'dumps');
   let server: Server;
@@ -80,26 +84,27 @@ describe.each(isShortRun ? ['of this machine'] : ['15', '17'])('PostgreSQL %s', 
   }
 
   beforeAll(async () => {
-    chosen.installed = isShortRun ? undefined : [programsOf(Number(version))];
+    chosen.installed = major ? [programsOf(major)] : undefined;
     mkdirSync(dumps);
     server = await startServer(state, { settings: { fsync: 'off', full_page_writes: 'off' } });
-    if (!isShortRun) expect(psql('SHOW server_version')).toMatch(new RegExp(`^${version}\\.`));
+    if (major) expect(psql('SHOW server_version')).toMatch(new RegExp(`^${version}\\.`));
   }, 600_000);
   afterAll(() => server?.stop());
 
-  it.each(titled)('judges %s', async (_, kind) => {
+  it.each(cases)('judges %s', async (_, kind) => {
     const { queries, lines, before, after } = await rehearse(kind);
     const verdict = queries?.failed ? 'refusal' : queries?.warned ? 'warning' : 'tick';
     const breaks = after !== before;
+    const merged = server.major >= firstMergingMajor ? kind.merged : undefined;
     expect({ breaks, verdict }, [before, after, ...lines].join('\n')).toEqual({
       breaks: kind.breaks,
-      verdict: kind.verdict,
+      verdict: merged ?? kind.verdict,
     });
     expect(breaks && verdict === 'tick').toBe(false);
-    expect(queries).toMatchObject({ total: kind.queries.length, unprepared: 0 });
-    if (kind.names === undefined) return;
+    expect(queries).toMatchObject({ total: merged ? 1 : kind.queries.length, unprepared: 0 });
+    if (kind.names === undefined || verdict === 'refusal') return;
     expect(queries?.warnings).toContainEqual(expect.objectContaining({ object: kind.names }));
-    expect(lines.join('\n')).toMatch(/^(SELECT|INSERT|UPDATE|DELETE) .*\n {2}WARNING: /);
+    expect(lines.join('\n')).toMatch(/^(SELECT|INSERT|UPDATE|DELETE|MERGE) .*\n {2}WARNING: /);
   });
 
   it('gives a nullable column its tick although a prepared `SELECT *` must be prepared again, as the guide says', async () => {

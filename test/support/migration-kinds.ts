@@ -19,6 +19,8 @@ export interface MigrationKind {
   /** Whether one of the queries really fails or returns something else afterwards. */
   breaks: boolean;
   verdict: 'refusal' | 'warning' | 'tick';
+  /** The verdict of a PostgreSQL that merges the queries of several tables, if it differs. */
+  merged?: 'warning';
   /** The object that a warning names. */
   names?: string;
 }
@@ -156,11 +158,183 @@ const refusals = [
   refused('revoking a privilege', 'REVOKE INSERT ON users FROM app', addUser),
 ];
 
+const toUsers = 'ALTER TABLE orders ADD CONSTRAINT buyer FOREIGN KEY (user_id) REFERENCES users';
+const requireAge = 'ALTER TABLE users ADD age int NOT NULL DEFAULT 0; ALTER TABLE users ALTER age DROP DEFAULT';
+const requirePhone = 'ALTER TABLE users ALTER phone SET NOT NULL';
+const inStock = (language: string, body: string): string =>
+  `CREATE FUNCTION in_stock(wanted text) RETURNS int LANGUAGE ${language} AS $$ ${body} $$`;
+const audit = `CREATE TABLE audit (who text); ${trigger('INSERT INTO audit (who) VALUES (NEW.name)')}`;
+const secure = 'ALTER TABLE users ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY';
+const events = `CREATE TABLE events (day int) PARTITION BY RANGE (day);
+  CREATE TABLE early PARTITION OF events FOR VALUES FROM (0) TO (9)`;
+const required = 'requiring a column that an INSERT omits';
+const omittedValue = 'constraining a column that an INSERT omits';
+const usedInCode = 'dropping what a function or trigger always uses';
+
+/** Their texts still plan, but they fail with any constants. */
+const decided = [
+  refused(required, requireAge, addUser, { when: 'a new column' }),
+  refused(required, requirePhone, addUser, { when: 'an old column' }),
+  refused(required, 'ALTER TABLE users ALTER plan DROP DEFAULT', addUser, { when: 'it loses its default' }),
+  refused(required, requirePhone, "INSERT INTO users VALUES (DEFAULT, 'Ann', 'a', DEFAULT) RETURNING phone", {
+    when: 'it says DEFAULT',
+  }),
+  refused(required, requireAge, "INSERT INTO users (name) VALUES ('Ann'), ('Bob')", { when: 'several rows' }),
+  refused(
+    required,
+    requireAge,
+    'WITH added AS (INSERT INTO users (name) SELECT sku FROM stock RETURNING name) TABLE added',
+    { when: 'in a WITH' },
+  ),
+  refused(required, requireAge, "INSERT INTO users (name) VALUES (DATE '2020-01-01')", {
+    when: 'its text needs NULLs to plan',
+  }),
+  refused(required, requireAge, "INSERT INTO names VALUES ('Ann')", {
+    when: 'through a view',
+    setup: 'CREATE VIEW names AS SELECT name FROM users',
+  }),
+  refused(
+    required,
+    requireAge,
+    'MERGE INTO users USING stock ON sku = name WHEN NOT MATCHED THEN INSERT (name) VALUES (sku)',
+    { when: 'a MERGE' },
+  ),
+  refused(required, `ALTER TABLE users DROP phone; ${requireAge}`, addUser, {
+    when: 'a trigger sets another column',
+    setup: trigger('NEW.name := trim(NEW.name)'),
+  }),
+  refused(
+    required,
+    'ALTER TABLE stock ADD shop int NOT NULL DEFAULT 1; ALTER TABLE stock ALTER shop DROP DEFAULT',
+    upsert,
+    { when: 'an upsert' },
+  ),
+  refused(required, 'CREATE DOMAIN place AS text NOT NULL; ALTER TABLE audit ADD at place', addUser, {
+    when: 'the INSERT of a trigger',
+    setup: audit,
+  }),
+  refused(required, 'DROP TRIGGER guard ON users', addUser, {
+    when: 'the trigger that filled it is dropped',
+    setup: `${requirePhone}; ${trigger("NEW.phone := 'none'")}`,
+  }),
+  refused(
+    omittedValue,
+    'ALTER TABLE users ADD age int; UPDATE users SET age = 1; ALTER TABLE users ADD CHECK (age IS NOT NULL)',
+    addUser,
+    { when: 'a check refuses NULL' },
+  ),
+  refused(
+    omittedValue,
+    "UPDATE users SET plan = 'basic'; ALTER TABLE users ADD CHECK (plan IN ('basic', 'pro'))",
+    addUser,
+    { when: 'a check refuses the default' },
+  ),
+  refused(omittedValue, "ALTER TABLE stock ADD code text DEFAULT '' UNIQUE", "INSERT INTO stock (sku) VALUES ('b')", {
+    when: 'the default must be unique',
+  }),
+  refused(usedInCode, 'ALTER TABLE users DROP phone', addUser, {
+    when: "a trigger's column",
+    setup: trigger('NEW.phone := trim(NEW.phone)'),
+  }),
+  refused(usedInCode, 'ALTER TABLE audit RENAME who TO name', addUser, {
+    when: 'a column that a trigger writes',
+    setup: audit,
+  }),
+  refused(usedInCode, 'DROP TABLE stock', "SELECT in_stock('a')", {
+    when: "a function's table",
+    setup: inStock('plpgsql', 'BEGIN RETURN (SELECT sum(count) FROM stock); END'),
+  }),
+  refused(usedInCode, 'ALTER TABLE stock DROP count', "SELECT in_stock('a')", {
+    when: 'a function has variables',
+    setup: inStock('plpgsql', 'DECLARE n int; BEGIN SELECT count INTO n FROM stock WHERE sku = wanted; RETURN n; END'),
+  }),
+  refused(usedInCode, 'ALTER TABLE stock DROP count', "SELECT in_stock('a')", {
+    when: 'a function in SQL',
+    setup: inStock('sql', 'SELECT count FROM stock WHERE sku = $1'),
+  }),
+  refused('adding a trigger that always raises an error', trigger("RAISE 'closed'"), addUser),
+  refused('forcing row security without a policy', secure, addUser, { when: 'a write' }),
+  refused(
+    'forcing row security without a policy',
+    `${secure}; CREATE POLICY adds ON users FOR INSERT WITH CHECK (true)`,
+    readUser,
+    { when: 'a read' },
+  ),
+  refused('emptying a materialized view', 'REFRESH MATERIALIZED VIEW totals WITH NO DATA', 'SELECT sum FROM totals', {
+    setup: 'CREATE MATERIALIZED VIEW totals AS SELECT sum(total) FROM orders',
+  }),
+  refused(
+    'detaching the last partition',
+    'ALTER TABLE events DETACH PARTITION early',
+    'INSERT INTO events VALUES (1)',
+    { setup: events },
+  ),
+  refused('restarting a sequence below its rows', 'ALTER SEQUENCE users_id_seq RESTART', addUser, {
+    setup: 'INSERT INTO users (name) SELECT generate_series(1, 20)',
+  }),
+  refused("revoking the right to a column's sequence", 'REVOKE ALL ON users_id_seq FROM app', addUser),
+  refused('making the role read-only', 'ALTER ROLE app SET default_transaction_read_only = on', addUser),
+  refused(
+    'dropping a unique index',
+    'DROP INDEX free_name',
+    "INSERT INTO users (name) VALUES ('Ann') ON CONFLICT (name) WHERE plan = 'free' DO NOTHING",
+    {
+      when: 'an upsert needs a partial index',
+      setup: "CREATE UNIQUE INDEX free_name ON users (name) WHERE plan = 'free'",
+    },
+  ),
+];
+
+const blog = `CREATE TABLE plans (id int PRIMARY KEY, title text); CREATE TABLE posts (id int PRIMARY KEY, body text, seen int)`;
+const tenants = ['a', 'b']
+  .map((name) => `CREATE SCHEMA ${name}; CREATE TABLE ${name}.notes (id int, body text)`)
+  .join(';');
+const byAlias = [
+  'SELECT p0.id, p0.title FROM plans AS p0 WHERE p0.id = 1',
+  'SELECT p0.id, p0.body FROM posts AS p0 WHERE p0.id = 1',
+];
+
+/** PostgreSQL 18 keeps only the first of the two texts, and the migration breaks the second. */
+const hidden = (when: string, names: string, migration: string, setup: string, queries: string[]): MigrationKind => ({
+  ...refused('breaking the second of two similar queries', migration, '', { when, setup }),
+  queries,
+  merged: 'warning',
+  names,
+});
+const merges = [
+  hidden('one alias', 'posts.body', 'ALTER TABLE posts DROP body', blog, byAlias),
+  hidden('its table is dropped', 'posts', 'DROP TABLE posts', blog, byAlias),
+  hidden('its privilege is revoked', 'posts', 'REVOKE SELECT ON posts FROM app', blog, byAlias),
+  hidden(
+    'a column was dropped before',
+    'posts.seen',
+    'ALTER TABLE posts DROP seen',
+    `${blog}; ALTER TABLE posts DROP body; ALTER TABLE plans ADD price text`,
+    ['SELECT "P".price FROM plans "P"', 'SELECT "P".seen FROM posts "P"'],
+  ),
+  hidden('a write', 'posts.body', 'ALTER TABLE posts RENAME body TO content', blog, [
+    "UPDATE plans p SET title = 'a'",
+    "UPDATE posts p SET body = 'a'",
+  ]),
+  hidden('a subquery', 'posts.body', 'ALTER TABLE posts DROP body', blog, [
+    'SELECT id FROM users WHERE mail IN (SELECT U0.title FROM plans U0)',
+    'SELECT id FROM users WHERE mail IN (SELECT U0.body FROM posts U0)',
+  ]),
+  hidden('one name in two schemas', 'b.notes.body', 'ALTER TABLE b.notes DROP body', tenants, [
+    'SELECT body FROM a.notes',
+    'SELECT body FROM b.notes',
+  ]),
+  hidden('an INSERT in two schemas', 'b.notes.body', 'ALTER TABLE b.notes ALTER body SET NOT NULL', tenants, [
+    'INSERT INTO a.notes (id) VALUES (1)',
+    'INSERT INTO b.notes (id) VALUES (1)',
+  ]),
+];
+
 const dropUnderStar = 'dropping or renaming a column that a recorded `*` covers';
-const dropInCode = 'dropping a column or table that a function or trigger names';
+const dropInCode = 'dropping a column or table that a branch of a function or trigger names';
 const newType = "changing a column's type, length or collation";
 const longerText = 'allowing a longer text in a column that a query returns';
-const notNull = 'adding `NOT NULL`, or a required column';
+const notNull = 'adding `NOT NULL` to a column that a query or a trigger sets';
 const newConstraint = 'adding a check, unique, exclusion or foreign key constraint';
 const lostConstraint = 'dropping a unique constraint or a cascade';
 const redefinition = 'redefining a view, function, domain or composite type';
@@ -168,9 +342,11 @@ const lostValue = 'renaming or removing a value of an enum';
 const newValue = 'writing a new value of an enum into rows, or making it a default';
 const triggers = 'adding, changing or disabling a trigger or rule';
 const sequences = 'restarting, renaming or dropping a sequence';
-const toUsers = 'ALTER TABLE orders ADD CONSTRAINT buyer FOREIGN KEY (user_id) REFERENCES users';
 const addSent = "ALTER TYPE status ADD VALUE 'sent'";
 const paid = "SELECT id FROM orders WHERE status = 'paid'";
+
+/** The evidence is the same as for a query that breaks. */
+const survives = (kind: MigrationKind): MigrationKind => ({ ...kind, breaks: false });
 
 const warnings: MigrationKind[] = [
   warned(
@@ -207,13 +383,38 @@ const warnings: MigrationKind[] = [
   ),
   warned(dropInCode, 'users.phone', 'ALTER TABLE users DROP phone', addUser, {
     when: 'a trigger',
-    setup: trigger('NEW.phone := trim(NEW.phone)'),
+    setup: trigger("IF NEW.name = 'Ann' THEN NEW.phone := trim(NEW.phone); END IF"),
   }),
-  warned(dropInCode, 'stock', 'DROP TABLE stock', 'SELECT in_stock()', {
-    when: 'a function',
-    setup:
-      'CREATE FUNCTION in_stock() RETURNS int LANGUAGE plpgsql AS $$ BEGIN RETURN (SELECT sum(count) FROM stock); END $$',
-  }),
+  survives(
+    warned(dropInCode, 'stock', 'DROP TABLE stock', "SELECT in_stock('')", {
+      when: 'a function returns early',
+      setup: inStock(
+        'plpgsql',
+        "BEGIN IF wanted = '' THEN RETURN 0; END IF; RETURN (SELECT sum(count) FROM stock); END",
+      ),
+    }),
+  ),
+  survives(
+    warned(dropInCode, 'stock', 'DROP TABLE stock', "SELECT in_stock('')", {
+      when: 'a function catches the error',
+      setup: inStock(
+        'plpgsql',
+        'BEGIN PERFORM FROM stock; RETURN 0; EXCEPTION WHEN undefined_table THEN RETURN 0; END',
+      ),
+    }),
+  ),
+  survives(
+    warned(
+      dropInCode,
+      'users.phone',
+      `DROP FUNCTION guard CASCADE; ALTER TABLE users DROP phone; ${trigger('NEW.name := trim(NEW.name)')}`,
+      addUser,
+      {
+        when: 'the migration also corrects the trigger',
+        setup: trigger('NEW.phone := trim(NEW.phone)'),
+      },
+    ),
+  ),
   warned(newType, 'orders.ref', 'ALTER TABLE orders ALTER ref TYPE text', 'SELECT id FROM orders WHERE ref = 42', {
     when: 'integer to text',
   }),
@@ -277,7 +478,31 @@ const warnings: MigrationKind[] = [
     'INSERT INTO orders (total) VALUES (1) RETURNING status',
     { when: 'as a default' },
   ),
-  warned(notNull, 'users.phone', 'ALTER TABLE users ALTER phone SET NOT NULL', addUser, { when: 'an INSERT omits it' }),
+  warned(notNull, 'users.phone', requirePhone, 'INSERT INTO users (phone) VALUES (NULL)', {
+    when: 'an INSERT gives NULL',
+  }),
+  survives(
+    warned(notNull, 'users.phone', requirePhone, "INSERT INTO users (phone) VALUES ('3')", {
+      when: 'an INSERT gives a value',
+    }),
+  ),
+  survives(
+    warned(notNull, 'users.phone', requirePhone, "INSERT INTO users (phone) VALUES (DATE '2020-01-01')", {
+      when: 'its text needs NULLs to plan',
+    }),
+  ),
+  survives(
+    warned(
+      notNull,
+      'users.phone',
+      requirePhone,
+      'MERGE INTO users USING stock ON sku = name WHEN NOT MATCHED THEN INSERT (phone) VALUES (sku)',
+      { when: 'a MERGE gives a value' },
+    ),
+  ),
+  survives(
+    warned(notNull, 'users.age', `${requireAge}; ${trigger('NEW.age := 0')}`, addUser, { when: 'a trigger fills it' }),
+  ),
   warned(
     notNull,
     'users.phone',
@@ -287,20 +512,16 @@ const warnings: MigrationKind[] = [
       when: 'an UPDATE clears it',
     },
   ),
-  warned(
-    notNull,
-    'users.age',
-    'ALTER TABLE users ADD age int NOT NULL DEFAULT 0; ALTER TABLE users ALTER age DROP DEFAULT',
-    addUser,
-    {
-      when: 'a new column',
-    },
-  ),
   warned(notNull, 'orders.user_id', 'ALTER TABLE orders ALTER user_id SET NOT NULL', removeUser, {
     when: 'a foreign key clears it',
     setup: `${toUsers} ON DELETE SET NULL`,
   }),
-  warned("dropping a column's default", 'users.plan', 'ALTER TABLE users ALTER plan DROP DEFAULT', addUser),
+  warned(
+    "dropping a nullable column's default",
+    'users.plan',
+    'ALTER TABLE users ALTER plan DROP NOT NULL, ALTER plan DROP DEFAULT',
+    `${addUser} RETURNING plan`,
+  ),
   warned(
     'adding a generated column',
     'orders.unit',
@@ -323,12 +544,19 @@ const warnings: MigrationKind[] = [
     'UPDATE orders SET ref = 1',
     { when: 'a check that old rows fail' },
   ),
-  warned(
-    newConstraint,
-    'has_age on users',
-    'ALTER TABLE users ADD age int; UPDATE users SET age = 1; ALTER TABLE users ADD CONSTRAINT has_age CHECK (age IS NOT NULL)',
-    addUser,
-    { when: 'a check that requires a new column' },
+  survives(
+    warned(
+      newConstraint,
+      'known on users',
+      "ALTER TABLE users ADD CONSTRAINT known CHECK (plan IN ('free', 'pro'))",
+      addUser,
+      { when: 'a check that the default passes' },
+    ),
+  ),
+  survives(
+    warned(newConstraint, 'one_phone on users', 'CREATE UNIQUE INDEX one_phone ON users (phone)', addUser, {
+      when: 'a unique column stays NULL',
+    }),
   ),
   warned(
     newConstraint,
@@ -367,21 +595,30 @@ const warnings: MigrationKind[] = [
     "INSERT INTO stock VALUES ('a', 2) ON CONFLICT DO NOTHING RETURNING sku",
     { when: 'duplicates get in' },
   ),
-  warned(
-    lostConstraint,
-    'free_name on users',
-    'DROP INDEX free_name',
-    "INSERT INTO users (name) VALUES ('Ann') ON CONFLICT (name) WHERE plan = 'free' DO NOTHING",
-    {
-      when: 'an upsert needs a partial index',
-      setup: "CREATE UNIQUE INDEX free_name ON users (name) WHERE plan = 'free'",
-    },
-  ),
   warned(lostConstraint, 'buyer on orders', `ALTER TABLE orders DROP CONSTRAINT buyer; ${toUsers}`, removeUser, {
     when: 'a cascade',
     setup: `${toUsers} ON DELETE CASCADE`,
   }),
-  warned(triggers, 'guard on users', trigger("RAISE 'closed'"), addUser, { when: 'added' }),
+  warned(triggers, 'guard on users', trigger("IF NEW.name = 'Ann' THEN RAISE 'closed'; END IF"), addUser, {
+    when: 'added',
+  }),
+  survives(
+    warned(triggers, 'guard on users', trigger("RAISE 'closed'").replace('ROW', "ROW WHEN (NEW.name = '')"), addUser, {
+      when: 'it raises under a condition',
+    }),
+  ),
+  survives(
+    warned(
+      triggers,
+      'guard on users',
+      trigger('NEW.name := trim(NEW.name)'),
+      'INSERT INTO users (name) SELECT CASE WHEN count < 0 THEN fail() END FROM stock',
+      {
+        when: 'the query has always named a function that raises',
+        setup: "CREATE FUNCTION fail() RETURNS text LANGUAGE plpgsql AS $$ BEGIN RAISE 'negative'; END $$",
+      },
+    ),
+  ),
   warned(triggers, 'guard on users', 'ALTER TABLE users DISABLE TRIGGER guard', `${addUser} RETURNING phone`, {
     when: 'disabled',
     setup: trigger("NEW.phone := 'none'"),
@@ -396,10 +633,6 @@ const warnings: MigrationKind[] = [
       setup: 'CREATE VIEW names AS SELECT name FROM users',
     },
   ),
-  warned(redefinition, 'totals', 'REFRESH MATERIALIZED VIEW totals WITH NO DATA', 'SELECT sum FROM totals', {
-    when: 'a materialized view is emptied',
-    setup: 'CREATE MATERIALIZED VIEW totals AS SELECT sum(total) FROM orders',
-  }),
   warned(
     redefinition,
     'label()',
@@ -418,35 +651,31 @@ const warnings: MigrationKind[] = [
     when: 'a composite type',
     setup: 'CREATE TYPE place AS (city text); CREATE TABLE depots (at place)',
   }),
-  warned(
-    'changing row security',
-    'users',
-    'ALTER TABLE users ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY',
-    addUser,
-  ),
+  warned('changing row security', 'users', `${secure}; CREATE POLICY own ON users USING (name = 'Bob')`, addUser),
   warned(
     'detaching a partition',
     'events',
     'ALTER TABLE events DETACH PARTITION early',
     'INSERT INTO events VALUES (1)',
     {
-      setup: `CREATE TABLE events (day int) PARTITION BY RANGE (day);
-      CREATE TABLE early PARTITION OF events FOR VALUES FROM (0) TO (9)`,
+      setup: `${events}; CREATE TABLE late PARTITION OF events FOR VALUES FROM (9) TO (19)`,
     },
   ),
-  warned(sequences, 'users_id_seq', 'ALTER SEQUENCE users_id_seq RESTART', addUser, {
-    when: 'restarted',
-    setup: "SELECT setval('users_id_seq', 100)",
-  }),
+  survives(
+    warned(sequences, 'users_id_seq', 'ALTER SEQUENCE users_id_seq RESTART 3', addUser, {
+      when: 'restarted above its rows',
+      setup: "SELECT setval('users_id_seq', 100)",
+    }),
+  ),
   warned(sequences, 'invoices', 'ALTER SEQUENCE invoices RENAME TO bills', "SELECT nextval('invoices') > 0", {
     when: 'renamed',
     setup: 'CREATE SEQUENCE invoices',
   }),
   warned(
     'changing a setting of the role or the database',
-    'default_transaction_read_only',
-    'ALTER ROLE app SET default_transaction_read_only = on',
-    addUser,
+    'TimeZone',
+    "ALTER ROLE app SET timezone = 'Asia/Tokyo'",
+    'SELECT to_timestamp(0)',
   ),
 ];
 
@@ -512,7 +741,25 @@ const ticks = [
   harmless('constraining a table that is only read', 'ALTER TABLE users ADD UNIQUE (mail), ALTER mail SET NOT NULL', {
     queries: [readUser, addOrder],
   }),
+  harmless('requiring a column of a table that gets no rows', requireAge, {
+    queries: [readUser, removeUser, addOrder],
+  }),
+  harmless('dropping an unused column', 'ALTER TABLE posts DROP seen', {
+    when: 'no query with an alias has its position',
+    setup: blog,
+    queries: byAlias.slice(1),
+  }),
+  harmless('dropping an unused column', 'ALTER TABLE posts DROP body', {
+    when: 'a table without an alias has its position',
+    setup: blog,
+    queries: ['SELECT plans.title FROM plans WHERE plans.id = 1'],
+  }),
+  harmless('adding a nullable column', 'ALTER TABLE posts ADD age int', {
+    when: 'tables have aliases',
+    setup: blog,
+    queries: byAlias.slice(0, 1),
+  }),
   harmless('filling a new column', 'ALTER TABLE users ADD login text; UPDATE users SET login = lower(name)'),
 ];
 
-export const migrationKinds: MigrationKind[] = [...refusals, ...warnings, ...ticks];
+export const migrationKinds: MigrationKind[] = [...refusals, ...decided, ...merges, ...warnings, ...ticks];

@@ -118,8 +118,9 @@ function warningLines({ queries, requiredColumns = [] }: Rehearsed, service: str
   return [summary, ...changes].map(warningLine);
 }
 
-function requiredLines({ requiredColumns = [] }: Rehearsed, version: string): Line[] {
-  if (requiredColumns.length === 0) return [];
+/** For the columns that no recorded INSERT omits. A refusal names them itself. */
+function requiredLines({ requiredColumns = [], queries }: Rehearsed, version: string): Line[] {
+  if (requiredColumns.length === 0 || queries?.failed) return [];
   const effect = `an INSERT of ${version} that gives no value would fail. Set a default in the database, or allow NULL`;
   const verb = requiredColumns.length === 1 ? 'becomes' : 'become';
   return [warningLine(`${requiredColumns.join(', ')} ${verb} NOT NULL without a default: ${effect}`)];

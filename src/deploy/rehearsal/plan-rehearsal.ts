@@ -48,17 +48,22 @@ function planRehearsal(input: DeployInput, { isNew }: DeployPlan): Outcome {
   if (host === null) return impossible(input, null, 'no responding host in `hosts` has the data', 'start such a host');
   if (Array.isArray(rehearse) && areSame && missing.length === 0)
     return skipped(`nothing has changed in ${rehearse.map(withoutImageRoot).join(', ')}`);
-  const note = `the release has no files in ${missing.map(withoutImageRoot).join(', ')} of \`rehearse\`, so every deployment is rehearsed`;
-  return { ...readStatus(input, host), notes: [...(missing.length > 0 ? [note] : []), ...uncopiedNotes(input, host)] };
-}
-
-/** A migration may pass on an empty directory and fail on the real files, or the reverse. */
-function uncopiedNotes(input: DeployInput, { nodeId }: Host): string[] {
-  const paths = movedOn(input, nodeId).filter((path) => !isCache(path));
-  if (paths.length === 0) return [];
-  return [
-    `the rehearsal's copy lacks the files of ${namesText(paths)}, which are still under \`writable\`, so its result says nothing about them. To rehearse on them, first deploy only the change to \`data\`, with --skip-rehearsal`,
+  const uncopied = movedOn(input, host.nodeId).filter((path) => !isCache(path));
+  const lack = `the copy lacks the files of ${namesText(uncopied)}, which are still under \`writable\``;
+  // Without PostgreSQL, the migration would pass on an empty directory in place of the files that it changes.
+  if (uncopied.length > 0 && !database)
+    return impossible(
+      input,
+      host.nodeId,
+      lack,
+      'first deploy only the change to `data` without a rehearsal, and then the migration',
+    );
+  const notes = [
+    missing.length > 0 &&
+      `the release has no files in ${missing.map(withoutImageRoot).join(', ')} of \`rehearse\`, so every deployment is rehearsed`,
+    uncopied.length > 0 && `the rehearsal covers the database, but ${lack}`,
   ];
+  return { ...readStatus(input, host), notes: notes.flatMap((note) => note || []) };
 }
 
 function refuse({ request }: DeployInput, nodeId: string | null, seen: string, next: string): Refusal[] {
@@ -106,14 +111,16 @@ function judge(input: DeployInput, host: Host, { output: _, release: __, ...find
     const next = ofPort ? `${ofPort} Its output is in ${log}` : `fix it; its output is in ${log}`;
     return refused('the new release fails on the migrated copy', next);
   }
-  const { queries } = findings;
+  const { queries, requiredColumns = [] } = findings;
   if (!fails('running') && !queries?.failed) return { rehearsal: { ...rehearsal, state: 'passed' } };
 
   const isExcluded = [target.settings.oneWay?.below, floorOn(input, nodeId)].some((floor) => isBelowFloor(from, floor));
   if (isExcluded || request.options?.acceptBreaking)
     return { rehearsal: { ...rehearsal, state: 'passed', acceptedBy: isExcluded ? 'oneWay' : 'acceptBreaking' } };
   const accept = deployCommand(request.service, '--accept-breaking');
-  const next = `only add in releaseCommand, and remove in afterCommand or a later release. To accept the errors: ${accept}`;
+  const forRequired =
+    requiredColumns.length > 0 ? `give ${namesText(requiredColumns)} a default in the database, or allow NULL; ` : '';
+  const next = `${forRequired}only add in releaseCommand, and remove or restrict in afterCommand or a later release. To accept the errors: ${accept}`;
   const evidence = queries?.failed
     ? `, judged by its queries since ${queries.since.slice(0, 19).replace('T', ' ')} UTC. Manual queries as \`app\` count too; ${log} lists the failing ones`
     : '';

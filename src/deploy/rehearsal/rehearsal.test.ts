@@ -78,16 +78,19 @@ it('a rehearsal runs on one host, changes no hash, and gives the plan nothing of
   expect(JSON.stringify([planned.plan, await planned.start({})])).not.toContain('ann@');
 });
 
-it.each(['', 'exit code 1'])(
-  'a rehearsal names the files under `writable` that its copy lacks: %j',
-  async (failure) => {
-    const { host, plan } = await shopThatFinds({ migration: { failure, durationMs: 1 } }, { data: ['var', 'tmp'] });
-    const text = async (): Promise<string> => paintAll((await plan()).lines(false), false).replace(/\s+/g, ' ');
-    expect(await text()).not.toContain('copy lacks');
-    host.facts.writable = { paths: ['var', 'tmp'] };
-    expect(await text()).toContain("the rehearsal's copy lacks the files of var, which");
-  },
-);
+it('a migration is not rehearsed on an empty directory in place of the files under `writable`', async () => {
+  const { host, plan } = await shopThatFinds({}, { data: ['var', 'tmp'] });
+  host.facts.writable = { paths: ['tmp'] };
+  expect((await plan()).plan.refusals).toEqual([]);
+  host.facts.writable = { paths: ['var', 'tmp'] };
+  expect((await plan()).plan.refusals).toMatchObject([
+    {
+      seen: expect.stringContaining('lacks the files of var, which'),
+      next: expect.stringContaining('--skip-rehearsal'),
+    },
+  ]);
+  expect((await plan({ skipRehearsal: true })).plan.refusals).toEqual([]);
+});
 
 it.each<[string, Partial<RehearsalResult>, Partial<ServiceSpec>, DeployOptions, string | null]>([
   ['a failed migration', { migration: { failure: 'exit code 1', durationMs: 1 } }, {}, {}, 'fails on the copy'],
@@ -99,7 +102,8 @@ it.each<[string, Partial<RehearsalResult>, Partial<ServiceSpec>, DeployOptions, 
   ['an accepted failing query', queried(8), {}, { acceptBreaking: true }, null],
   ['queries that cannot be prepared', queried(0, 39), {}, {}, null],
   ['a warning', warned, {}, {}, null],
-  ['a required column', { requiredColumns: ['users.plan'] }, {}, {}, null],
+  ['a required column that no INSERT omits', { requiredColumns: ['users.plan'] }, {}, {}, null],
+  ['an omitted column', { ...queried(1), requiredColumns: ['users.plan'] }, {}, {}, 'give users.plan a default'],
   ['a check that is not judged', fails('new', 'not-judged'), {}, {}, null],
   ['the result for another release', { release: 'a'.repeat(64) }, {}, {}, 'deploy again'],
   ['the result for an earlier running release', { from: 'a'.repeat(64) }, {}, {}, 'deploy again'],

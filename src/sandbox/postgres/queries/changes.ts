@@ -1,7 +1,17 @@
 /** Compares two schemas for the changes that can break a query although its recorded text still plans. Pure. */
 import type { WarningKind } from '../../../ports/rehearsal.ts';
 import { identifier, literal } from '../load/client.ts';
-import type { Column, Constraint, Relation, Schema, Sequence, Type } from './schema.ts';
+import {
+  type Column,
+  type Constraint,
+  find,
+  lacking,
+  type Relation,
+  type Schema,
+  type Sequence,
+  sqlNameOf,
+  type Type,
+} from './schema.ts';
 import { firesOn, type Usage } from './usage.ts';
 
 export interface Change {
@@ -11,11 +21,6 @@ export interface Change {
   /** The change is harmless if this query returns false on the migrated database. */
   probe?: string | null;
 }
-
-const find = <Item extends { name: string }>(items: Item[], name: string): Item | undefined =>
-  items.find((one) => one.name === name);
-const lacking = <Item extends { definition: string }>(items: Item[], others: Item[]): Item[] =>
-  items.filter(({ definition }) => !others.some((other) => other.definition === definition));
 
 const fills = (usage: Usage, relation: string, columns: string[]): boolean =>
   usage.writes(relation, 'insert') || columns.some((name) => usage.updates(relation, name));
@@ -154,9 +159,8 @@ function newValueChanges(old: Type, before: Schema, after: Schema): Change[] {
 
   const changeOf = (table: Relation, column: Column): Change => {
     const object = `${table.name}.${column.name}`;
-    const schema = table.name.slice(0, -table.bareName.length - 1) || 'public';
     const values = column.declaration.endsWith('[]') ? identifier(column.name) : `ARRAY[${identifier(column.name)}]`;
-    const hasRows = `SELECT EXISTS (SELECT FROM ${identifier(schema)}.${identifier(table.bareName)}
+    const hasRows = `SELECT EXISTS (SELECT FROM ${sqlNameOf(table)}
       WHERE ${values}::text[] && ARRAY[${added.map(literal).join(', ')}])`;
     const isDefault = added.some((label) => column.default?.includes(`'${label.replaceAll("'", "''")}'`));
     const affects = (usage: Usage): boolean => usage.uses('column', object) && usage.mayReturn(column.name);

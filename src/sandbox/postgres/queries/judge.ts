@@ -7,24 +7,36 @@
  *   schema.ts    reads the schema before and after
  *   changes.ts   finds the changes that a text cannot show
  *   usage.ts     says which queries such a change affects; they get a *warning*
+ *   merged.ts    adds the queries on other tables that PostgreSQL 18 records under the same text
+ *   decide.ts    lets an affected query fail if it must with any constants, by proofs.ts and function-code.ts
  */
 import type { WarningKind } from '../../../ports/rehearsal.ts';
 import { applicationName } from '../../../services/postgres.ts';
 import type { Client } from '../load/client.ts';
-import { findChanges } from './changes.ts';
+import { type Change, findChanges } from './changes.ts';
+import { decide } from './decide.ts';
+import { type ColumnNumbers, createMergedFinder, findLostPrivileges } from './merged.ts';
 import { type Attempt, planEach, resolveEach } from './prepare.ts';
 import type { Recorded } from './recorded.ts';
 import { followRename, type NamedObject } from './renames.ts';
 import { readSchema, type Schema } from './schema.ts';
 import { replaceParameters } from './sql-text.ts';
-import { createUsageFinder, type Usage } from './usage.ts';
+import { createUsageFinder, type Evidence, type Usage } from './usage.ts';
 
 export interface Judgement {
   total: number;
   unprepared: number;
   failures: { text: string; error: string }[];
-  /** `texts` are the affected queries that do not fail anyway. */
-  warnings: { kind: WarningKind; object: string; texts: string[] }[];
+  warnings: Warning[];
+}
+
+interface Warning {
+  kind: WarningKind;
+  object: string;
+  /** The affected queries that do not fail anyway. */
+  texts: string[];
+  /** Those of them that are affected only through a query on another table, which may share their record. */
+  merged: string[];
 }
 
 /** A query before the migration. */
@@ -39,7 +51,8 @@ interface Query {
 interface Examined {
   database: Client;
   schema: Schema;
-  queries: (Query & { usage: Usage })[];
+  queries: (Query & { evidence: Evidence; usage: Usage })[];
+  findUsage(evidence: Evidence): Usage;
 }
 
 const comments = String.raw`(?:\s|--[^\n]*\n|/\*(?:[^*]|\*(?!/))*\*/)*`;
@@ -105,13 +118,13 @@ async function examine(database: Client, texts: string[], renamed: NamedObject[]
   const resolved = await resolveEach(database, prepared);
   const dependenciesOf = new Map(prepared.map(({ text }, at) => [text, resolved[at]]));
   const findUsage = createUsageFinder(schema, renamed);
-  const usageOf = ({ text, tried, attempt }: Query): Usage =>
-    findUsage({
-      text,
-      dependencies: dependenciesOf.get(tried) ?? null,
-      writes: attempt.reached === 'planned' ? attempt.writes : null,
-    });
-  return { database, schema, queries: queries.map((one) => ({ ...one, usage: usageOf(one) })) };
+  const withUsage = (query: Query): Examined['queries'][number] => {
+    const { text, tried, attempt } = query;
+    const writes = attempt.reached === 'planned' ? attempt.writes : null;
+    const evidence = { text, dependencies: dependenciesOf.get(tried) ?? null, writes };
+    return { ...query, evidence, usage: findUsage(evidence) };
+  };
+  return { database, schema, queries: queries.map(withUsage), findUsage };
 }
 
 /** A text may not plan even before the migration, if ON CONFLICT needs a constant to match a partial index. */
@@ -119,29 +132,80 @@ function errorOf(before: Attempt, now: Attempt): string | null {
   return now.reached === 'planned' || now.reached === before.reached ? null : now.error;
 }
 
-async function compare({ database, schema, queries }: Examined): Promise<Pick<Judgement, 'failures' | 'warnings'>> {
+/** Returns the changes that affect each query only through the queries that may share its record, by its text. */
+function findMerged(
+  examined: Examined,
+  after: Schema,
+  changes: Change[],
+  numbers: ColumnNumbers,
+): Map<string, Change[]> {
+  const { schema, queries, findUsage } = examined;
+  const possible = [...changes, ...findLostPrivileges(schema, after)];
+  const findOthers = createMergedFinder(schema, numbers, possible, findUsage);
+  return new Map(
+    queries.map(({ text, evidence, usage }) => {
+      const others = findOthers(evidence);
+      return [text, possible.filter(({ affects }) => !affects(usage) && others.some(affects))];
+    }),
+  );
+}
+
+/** `queries` are those that do not fail. */
+async function findWarnings(
+  database: Client,
+  queries: Examined['queries'],
+  changes: Change[],
+  mergedChanges: Map<string, Change[]>,
+): Promise<Warning[]> {
+  const prefix = database.database === applicationName ? '' : `${database.database}:`;
+  const warnings = new Map<string, Warning>();
+  for (const change of new Set([...changes, ...[...mergedChanges.values()].flat()])) {
+    const { kind, object, affects, probe } = change;
+    const own = queries.filter(({ usage }) => changes.includes(change) && affects(usage)).map(({ text }) => text);
+    const merged = queries.map(({ text }) => text).filter((text) => mergedChanges.get(text)?.includes(change));
+    // A probe that fails proves nothing.
+    if (own.length + merged.length === 0 || (probe && (await database.sql(probe).catch(() => '')) === 'f')) continue;
+    const known = warnings.get(`${kind} ${object}`) ?? { texts: [], merged: [] };
+    const texts = [...new Set([...known.texts, ...own, ...merged])];
+    warnings.set(`${kind} ${object}`, { kind, object: prefix + object, texts, merged: [...known.merged, ...merged] });
+  }
+  return [...warnings.values()];
+}
+
+async function compare(
+  examined: Examined,
+  numbers: ColumnNumbers | undefined,
+): Promise<Pick<Judgement, 'failures' | 'warnings'>> {
+  const { database, schema, queries } = examined;
+  const after = await readSchema(database);
+  const changes = findChanges(schema, after);
   const prepared = queries.filter(isPrepared);
   const attempts = await planEach(
     database,
     prepared.map(({ tried }) => tried),
   );
-  const failures = prepared.flatMap(({ text, attempt }, at) => {
-    const error = errorOf(attempt, attempts[at] as Attempt);
-    return error === null ? [] : { text, error };
+  const planned = prepared.map((query, at) => {
+    const now = attempts[at] as Attempt;
+    return { ...query, now, error: errorOf(query.attempt, now) };
   });
+  const suspects = planned
+    .filter(({ error, usage }) => error === null && changes.some(({ affects }) => affects(usage)))
+    .map(({ text, tried, evidence, now }) => ({
+      text,
+      dependencies: evidence.dependencies ?? [],
+      attempt: now,
+      hasNulls: tried !== text,
+    }));
+  const decided = await decide(database, schema, after, suspects);
+  const failures = planned.flatMap((query) => {
+    const error = query.error ?? decided.get(query.text);
+    return error === undefined ? [] : { text: query.text, error };
+  });
+
   const failing = new Set(failures.map(({ text }) => text));
   const others = queries.filter(({ text }) => !failing.has(text));
-
-  const prefix = database.database === applicationName ? '' : `${database.database}:`;
-  const warnings = new Map<string, Judgement['warnings'][number]>();
-  for (const { kind, object, affects, probe } of findChanges(schema, await readSchema(database))) {
-    const texts = others.filter(({ usage }) => affects(usage)).map(({ text }) => text);
-    // A probe that fails proves nothing.
-    if (texts.length === 0 || (probe && (await database.sql(probe).catch(() => '')) === 'f')) continue;
-    const known = warnings.get(`${kind} ${object}`)?.texts ?? [];
-    warnings.set(`${kind} ${object}`, { kind, object: prefix + object, texts: [...new Set([...known, ...texts])] });
-  }
-  return { failures, warnings: [...warnings.values()] };
+  const merged = numbers ? findMerged(examined, after, changes, numbers) : new Map();
+  return { failures, warnings: await findWarnings(database, others, changes, merged) };
 }
 
 const openDatabases = async (server: Client): Promise<string[]> =>
@@ -173,7 +237,7 @@ export async function beginJudging(server: Client, recorded: Recorded): Promise<
     for (const one of examined) {
       const name = one.database.database;
       if (open.includes(name)) {
-        const { failures, warnings } = await compare(one);
+        const { failures, warnings } = await compare(one, recorded.columnNumbers[name]);
         judgement.failures.push(...failures);
         judgement.warnings.push(...warnings);
       } else {

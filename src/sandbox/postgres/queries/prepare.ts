@@ -1,14 +1,18 @@
 /** Lets PostgreSQL resolve and plan recorded texts as the application's role. It executes none of them. */
 import { applicationName } from '../../../services/postgres.ts';
 import { type Client, literal } from '../load/client.ts';
-import { type Dependency, dependenciesOf } from './schema.ts';
+import { type Dependency, dependenciesOf, type Operation } from './schema.ts';
 import { replaceParameters } from './sql-text.ts';
-
-export type Operation = 'insert' | 'update' | 'delete';
 
 export interface Write {
   relation: string;
   operation: Operation;
+  /** Of an INSERT: the expression of each column in the order of their numbers, with the defaults filled in. */
+  values?: string[];
+  /** It has ON CONFLICT. */
+  handlesConflicts?: boolean;
+  /** A MERGE counts as each operation. */
+  isMerge?: boolean;
 }
 
 /** How far PostgreSQL got with a text. `parameters` are types. */
@@ -59,7 +63,9 @@ const planOne = `EXECUTE 'DEALLOCATE ALL';
     FROM pg_prepared_statements, unnest(parameter_types) WITH ORDINALITY given (type, at) JOIN pg_type ON oid = type;
   EXECUTE concat('EXPLAIN (VERBOSE, COSTS OFF, FORMAT JSON) EXECUTE rehearsed ', arguments) INTO plan;
   result := result || jsonb_build_object('modified', ARRAY(
-    SELECT node - 'Plans' - 'Output' FROM jsonb_path_query(plan, 'strict $.** ? (@."Node Type" == "ModifyTable")') node));`;
+    SELECT node - 'Plans' - 'Output' || jsonb_build_object('Values',
+      jsonb_path_query_first(node, '$ ? (@.Operation == "Insert").Plans[*] ? (@."Parent Relationship" == "Outer").Output'))
+    FROM jsonb_path_query(plan, 'strict $.** ? (@."Node Type" == "ModifyTable")') node));`;
 
 /** PostgreSQL stores what the body of such a function uses, with every `*` expanded. Nothing calls the function. */
 const resolveOne = `EXECUTE E'CREATE FUNCTION pg_temp.rehearsed() RETURNS void BEGIN ATOMIC\\n' || one || E'\\n; END';
@@ -79,6 +85,7 @@ interface ModifyNode {
   Schema: string;
   'Relation Name': string;
   'Conflict Resolution'?: string;
+  Values: string[] | null;
 }
 
 function writesOf(node: ModifyNode): Write[] {
@@ -86,7 +93,13 @@ function writesOf(node: ModifyNode): Write[] {
   const done = [node.Operation.toLowerCase(), node['Conflict Resolution']?.toLowerCase()];
   return (['insert', 'update', 'delete'] as const)
     .filter((operation) => done.includes(operation) || done.includes('merge'))
-    .map((operation) => ({ relation, operation }));
+    .map((operation) => ({
+      relation,
+      operation,
+      ...(operation === 'insert' && node.Values && { values: node.Values }),
+      handlesConflicts: node['Conflict Resolution'] !== undefined,
+      isMerge: done.includes('merge'),
+    }));
 }
 
 /** Returns one attempt for each text. The session is read-only, because a planner may call functions. Throws ClusterError. */
@@ -99,6 +112,13 @@ export async function planEach(database: Client, texts: string[]): Promise<Attem
     if (modified === undefined) return { reached: 'prepared', error, parameters };
     return { reached: 'planned', parameters, writes: modified.flatMap(writesOf) };
   });
+}
+
+/** Runs each of our own scripts and undoes it. Returns whether a constraint has refused it. Throws ClusterError. */
+export async function violatesConstraint(database: Client, scripts: string[]): Promise<boolean[]> {
+  if (scripts.length === 0) return [];
+  const results = await runAsApplication<{ error: string }>(database, forEachText(scripts, 'EXECUTE one;'), 'off');
+  return results.map(({ error }) => error.startsWith('SQLSTATE 23'));
 }
 
 /** Returns what each query uses, or null if PostgreSQL does not say. Throws ClusterError. */

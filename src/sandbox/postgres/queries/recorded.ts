@@ -10,7 +10,9 @@ import { applicationName, postgresRoot } from '../../../services/postgres.ts';
 import { canRecordQueries, hasDefaults, writeDefaults } from '../defaults.ts';
 import { type Client, createClient } from '../load/client.ts';
 import { programsFor } from '../programs.ts';
+import { type ColumnNumbers, firstMergingMajor } from './merged.ts';
 import { type NamedObject, noteNames } from './renames.ts';
+import { readColumnNumbers } from './schema.ts';
 
 export interface RecordedQuery {
   database: string;
@@ -22,6 +24,8 @@ export interface Recorded {
   queries: RecordedQuery[];
   /** By database. */
   renamed: Record<string, NamedObject[]>;
+  /** By database. Empty unless PostgreSQL merges the queries of several tables. */
+  columnNumbers: Record<string, ColumnNumbers>;
   /** On the wall clock. */
   sinceMs: number;
   untilMs: number;
@@ -130,5 +134,9 @@ export async function readRecording(state: string, release: string | null, signa
   const used = statistics.entries.filter(({ id, calls }) => known.has(id) || !unchanged.has(`${id} ${calls}`));
   const sinceMs = Math.max(statistics.resetAtMs, isCount(earlier.sinceMs) ? earlier.sinceMs : baselineMs);
   quietly(() => writeJsonAtomic(rehearsedFile(state), { v: 1, release, sinceMs, ids: used.map(({ id }) => id) }));
-  return { queries: used.map(({ database, text }) => ({ database, text })), renamed, sinceMs, untilMs: Date.now() };
+  const columnNumbers: Recorded['columnNumbers'] = {};
+  if (server.major >= firstMergingMajor)
+    for (const name of Object.keys(renamed)) columnNumbers[name] = await readColumnNumbers(server.on(name));
+  const queries = used.map(({ database, text }) => ({ database, text }));
+  return { queries, renamed, columnNumbers, sinceMs, untilMs: Date.now() };
 }

@@ -134,8 +134,10 @@ interface Missing {
   name: string;
 }
 
-function missingIn(error: string): Missing | null {
-  const [, kind, quoted, plain] = /^(\w+) (?:"(.+?)"|([^\s(]+)).* does not exist/.exec(error) ?? [];
+/** Reads the object that an error of PostgreSQL misses. */
+export function missingIn(error: string): Missing | null {
+  const [, kind, quoted, plain] =
+    /^(\w+) (?:"(.+?)"|([^\s(]+)).* (?:does not exist|not found in data type)/.exec(error) ?? [];
   const [name, qualifier] = (quoted ?? plain ?? '').replace(/\[\]$/, '').split('.').reverse();
   return kind && name ? { kind, qualifier, name } : null;
 }

@@ -1,6 +1,8 @@
 /** Reads what a database's schema demands of queries. Names of the schema `public` are unqualified. */
 import { applicationName } from '../../../services/postgres.ts';
-import type { Client } from '../load/client.ts';
+import { type Client, identifier } from '../load/client.ts';
+
+export type Operation = 'insert' | 'update' | 'delete';
 
 /** What PostgreSQL has resolved in a query or a view. A column is `RELATION.COLUMN`. */
 export interface Dependency {
@@ -10,6 +12,8 @@ export interface Dependency {
 
 export interface Column {
   name: string;
+  /** From 1. A dropped column leaves a gap. */
+  number: number;
   /** With its length and collation. */
   declaration: string;
   /** The name of its type, or of an array's elements. */
@@ -45,6 +49,11 @@ export interface Relation {
   triggers: { name: string; definition: string }[];
   /** '' without row security. */
   policies: string;
+  /** What row security allows the application for no row at all. */
+  withoutPolicy: (Operation | 'select')[];
+  privileges: (Operation | 'select')[];
+  isPopulated: boolean;
+  isPartitioned: boolean;
   /** The bounds of partitions, and the names of other children. */
   children: string[];
 }
@@ -65,10 +74,15 @@ export interface Routine {
   bareName: string;
   signature: string;
   body: string;
+  /** It is one function, in SQL or PL/pgSQL. */
+  isReadable: boolean;
+  argumentNames: string[];
+  runsAsOwner: boolean;
 }
 
 export interface Sequence {
   name: string;
+  sqlName: string;
   /** The column that it belongs to. */
   owner: string | null;
   /** The columns that it fills. */
@@ -87,6 +101,13 @@ export interface Schema {
   /** `NAME=VALUE`, for the application's new sessions. */
   settings: string[];
 }
+
+export const find = <Item extends { name: string }>(items: Item[], name: string): Item | undefined =>
+  items.find((one) => one.name === name);
+export const lacking = <Item extends { definition: string }>(items: Item[], others: Item[]): Item[] =>
+  items.filter(({ definition }) => !others.some((other) => other.definition === definition));
+export const sqlNameOf = ({ name, bareName }: Relation): string =>
+  `${identifier(name.slice(0, -bareName.length - 1) || 'public')}.${identifier(bareName)}`;
 
 export const isUserSchema = "nspname !~ '^(pg_|information_schema$)'";
 
@@ -119,7 +140,7 @@ export const dependenciesOf = (catalog: string, oid: string): string =>
 
 const family = 'ARRAY(SELECT c.oid UNION SELECT relid FROM pg_partition_tree(c.oid))';
 
-const columns = `SELECT attname AS name, ${typeName('atttypid')} AS type,
+const columns = `SELECT attname AS name, attnum AS number, ${typeName('atttypid')} AS type,
     concat_ws(' COLLATE ', format_type(atttypid, atttypmod), nullif(attcollation, typcollation)::regcollation) AS declaration,
     attnotnull OR typnotnull AS "notNull", attgenerated <> '' AS "isGenerated",
     CASE WHEN attidentity <> '' THEN 'identity' ELSE coalesce(pg_get_expr(adbin, adrelid), typdefault) END AS default
@@ -150,6 +171,15 @@ const triggers = `SELECT tgname AS name, substring(pg_get_triggerdef(oid) FROM '
   UNION ALL SELECT rulename, substring(pg_get_ruledef(oid) FROM ' ON .*') FROM pg_rewrite
   WHERE ev_class = c.oid AND ev_type <> '1' AND ev_enabled IN ('O', 'A')`;
 
+const commands = `(VALUES ('select', 'r'), ('insert', 'a'), ('update', 'w'), ('delete', 'd')) commands (command, letter)`;
+const hasRole = (oid: string): string => `pg_has_role('${applicationName}', ${oid}, 'USAGE')`;
+const withoutPolicy = `SELECT command FROM ${commands}, pg_roles
+  WHERE relrowsecurity AND (relforcerowsecurity OR NOT ${hasRole('relowner')})
+    AND rolname = '${applicationName}' AND NOT rolbypassrls AND NOT rolsuper
+    AND NOT EXISTS (SELECT FROM pg_policy, unnest(polroles) role WHERE polrelid = c.oid AND polpermissive
+      AND polcmd::text IN ('*', letter) AND (role = 0 OR ${hasRole('role')}))`;
+const privileges = `SELECT command FROM ${commands} WHERE has_table_privilege('${applicationName}', c.oid, command)`;
+
 const relations = `SELECT ${relationName('c.oid')} AS name, relname AS "bareName",
     concat_ws(' ', relkind, relispopulated, pg_get_partkeydef(c.oid),
       CASE WHEN relkind IN ('v', 'm') THEN concat(pg_get_viewdef(c.oid), reloptions) END) AS definition,
@@ -158,6 +188,8 @@ const relations = `SELECT ${relationName('c.oid')} AS name, relname AS "bareName
     CASE WHEN relrowsecurity THEN concat(relforcerowsecurity, relowner::regrole, ARRAY(
       SELECT concat_ws(' ', polcmd, polpermissive, polroles, pg_get_expr(polqual, polrelid), pg_get_expr(polwithcheck, polrelid))
       FROM pg_policy WHERE polrelid = c.oid ORDER BY 1)) ELSE '' END AS policies,
+    ARRAY(${withoutPolicy}) AS "withoutPolicy", ARRAY(${privileges}) AS privileges,
+    relispopulated AS "isPopulated", relkind = 'p' AS "isPartitioned",
     ARRAY(SELECT coalesce(pg_get_expr(relpartbound, child.oid), child.oid::regclass::text)
       FROM pg_inherits JOIN pg_class child ON child.oid = inhrelid WHERE inhparent = ANY (${family})) AS children
   FROM pg_class c WHERE relkind IN ('r', 'p', 'v', 'm', 'f') AND ${isOwn('pg_class', 'c.oid', 'relnamespace')}`;
@@ -176,13 +208,15 @@ const types = `SELECT ${typeName('t.oid')} AS name, typname AS "bareName",
 const functions = `SELECT ${qualified('pronamespace', 'proname')} AS name, proname AS "bareName",
     string_agg(concat_ws(' ', arguments, pg_get_function_result(p.oid), proisstrict, prosecdef, provolatile, proconfig),
       ';' ORDER BY arguments) AS signature,
-    string_agg(coalesce(pg_get_function_sqlbody(p.oid), prosrc), E'\\n' ORDER BY arguments) AS body
+    string_agg(coalesce(pg_get_function_sqlbody(p.oid), prosrc), E'\\n' ORDER BY arguments) AS body,
+    count(*) = 1 AND bool_and(prolang IN (SELECT oid FROM pg_language WHERE lanname IN ('sql', 'plpgsql'))) AS "isReadable",
+    coalesce(max(proargnames), '{}') AS "argumentNames", bool_or(prosecdef) AS "runsAsOwner"
   FROM pg_proc p, pg_get_function_arguments(p.oid) arguments
   WHERE ${isOwn('pg_proc', 'p.oid', 'pronamespace')} GROUP BY pronamespace, proname`;
 
 const owner = `SELECT ${columnName('refobjid', 'refobjsubid')} FROM pg_depend
   WHERE classid = 'pg_class'::regclass AND objid = seqrelid AND refclassid = classid AND deptype IN ('a', 'i')`;
-const sequences = `SELECT ${relationName('seqrelid')} AS name, (${owner}) AS owner,
+const sequences = `SELECT ${relationName('seqrelid')} AS name, seqrelid::regclass AS "sqlName", (${owner}) AS owner,
     ARRAY(${owner} UNION SELECT ${columnName('adrelid', 'adnum')} FROM pg_depend JOIN pg_attrdef d ON d.oid = objid
       WHERE classid = 'pg_attrdef'::regclass AND refclassid = 'pg_class'::regclass AND refobjid = seqrelid) AS columns,
     has_sequence_privilege('${applicationName}', seqrelid, 'USAGE, UPDATE') AS "isUsable",
@@ -191,6 +225,14 @@ const sequences = `SELECT ${relationName('seqrelid')} AS name, (${owner}) AS own
 
 const settings = `SELECT unnest(setconfig) FROM pg_db_role_setting WHERE setrole IN (0, '${applicationName}'::regrole)
   AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))`;
+
+/** Returns the number of each column, by relation and name. Throws ClusterError. */
+export const readColumnNumbers = async (database: Client): Promise<Record<string, Record<string, number>>> =>
+  JSON.parse(
+    await database.sql(`SELECT coalesce(json_object_agg(${relationName('c.oid')}, (SELECT json_object_agg(attname, attnum)
+        FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped)), '{}')
+      FROM pg_class c WHERE relkind IN ('r', 'p', 'v', 'm', 'f') AND ${isOwn('pg_class', 'c.oid', 'relnamespace')}`),
+  );
 
 /** Throws ClusterError. */
 export const readSchema = async (database: Client): Promise<Schema> =>

@@ -1,7 +1,7 @@
 /** Works out what a query touches, also through views, functions, triggers and cascades. Pure. */
-import type { Operation, Write } from './prepare.ts';
+import type { Write } from './prepare.ts';
 import type { NamedObject } from './renames.ts';
-import type { Dependency, Relation, Schema } from './schema.ts';
+import type { Dependency, Operation, Relation, Schema } from './schema.ts';
 import { assignedNames, hasStar, mayReturn, namesIn } from './sql-text.ts';
 
 export interface Usage {
@@ -24,10 +24,10 @@ export interface Evidence {
   writes: Write[] | null;
 }
 
-const operations = ['insert', 'update', 'delete'] as const;
+export const operations = ['insert', 'update', 'delete'] as const;
 const insertWithoutColumns = /\binsert\s+into\s+[^\s(]+\s+(values|select|table|with|\(\s*select)\b/i;
 /** As in `to_json(users.*)`. PostgreSQL records no column for it. */
-const wholeRow = /(?<!\bcount\s*)\(\s*[^\s(),]+\.\*\s*\)/i;
+export const takesWholeRow = (sql: string): boolean => /(?<!\bcount\s*)\(\s*[^\s(),]+\.\*\s*\)/i.test(sql);
 
 /** For a trigger or a rule. The part before its action names the events. */
 export const firesOn = (definition: string, operation: Operation): boolean =>
@@ -123,7 +123,7 @@ export function createUsageFinder(schema: Schema, renamed: NamedObject[]): (evid
       if (functions.size > 0) useFunctions(namesIn(expressions.join(' ')));
     }
 
-    if (dependencies === null || wholeRow.test(text)) useNames(text);
+    if (dependencies === null || takesWholeRow(text)) useNames(text);
     for (const { kind, name } of dependencies ?? []) use(kind, name);
     if (writes === null) writeNames(text);
     for (const { relation, operation } of writes ?? []) write(relation, operation);

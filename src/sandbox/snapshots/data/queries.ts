@@ -17,6 +17,8 @@ export interface QueryVerdict {
 const fileIn = (dumps: string): string => join(dumps, 'queries.json');
 /** Each takes two of a command's 30 lines of output. */
 const shownMax = 15;
+const mergedRemark =
+  '. PostgreSQL records the same query on that table under this text, if both have one alias or name';
 
 /** `release` is as for `readRecording`. Throws errno errors. */
 export async function dumpQueries(
@@ -38,10 +40,11 @@ function shorten(text: string): string {
 function quoteQueries({ failures, warnings }: Judgement): string[] {
   const errors = failures.map(({ text, error }) => ({ text, remark: `ERROR: ${error.slice(0, 400)}` }));
   const warned = warnings
-    .flatMap(({ kind, object, texts }) =>
-      texts
-        .slice(0, shownMax)
-        .map((text, at) => ({ text, at, remark: `WARNING: ${describeChange({ kind, object })}` })),
+    .flatMap(({ kind, object, texts, merged }) =>
+      texts.slice(0, shownMax).map((text, at) => {
+        const remark = `WARNING: ${describeChange({ kind, object })}${merged.includes(text) ? mergedRemark : ''}`;
+        return { text, at, remark };
+      }),
     )
     .sort((a, b) => a.at - b.at);
   return [...errors, ...warned].slice(0, shownMax).flatMap(({ text, remark }) => [shorten(text), `  ${remark}`]);
@@ -73,7 +76,9 @@ export async function beginQueryCheck(
       since: new Date(recording.sinceMs).toISOString(),
       periodMs: Math.max(0, recording.untilMs - recording.sinceMs),
       warned: new Set(warnings.flatMap(({ texts }) => texts)).size,
-      warnings: warnings.slice(0, queryErrorsMax).map(({ texts, ...change }) => ({ ...change, queries: texts.length })),
+      warnings: warnings
+        .slice(0, queryErrorsMax)
+        .map(({ kind, object, texts }) => ({ kind, object, queries: texts.length })),
     };
     return { findings: maskForOlderReaders({ queries, unrecorded }), lines: quoteQueries(judgement) };
   };
