@@ -99,7 +99,7 @@ it.each(['-Fc', '-Fp'])(
       `CREATE ROLE u123; CREATE ROLE anon; CREATE ROLE authenticated; ALTER DATABASE hosted OWNER TO u123;
     CREATE SCHEMA heroku_ext; CREATE EXTENSION pg_stat_statements SCHEMA heroku_ext; CREATE EXTENSION postgres_fdw;
     CREATE SERVER remote FOREIGN DATA WRAPPER postgres_fdw;
-    CREATE SCHEMA vault; CREATE EXTENSION ltree SCHEMA vault; CREATE TABLE vault.secrets AS SELECT 1;
+    CREATE SCHEMA vault; CREATE EXTENSION ltree SCHEMA vault; CREATE TABLE vault.secrets (id int);
     ALTER EXTENSION ltree ADD TABLE vault.secrets; CREATE VIEW vault.decrypted AS TABLE vault.secrets;
     UPDATE pg_extension SET extconfig = ARRAY['vault.secrets'::regclass], extcondition = '{""}' WHERE extname = 'ltree';
     SET ROLE u123; ${unqualifiedNames('DATABASE hosted')} SELECT lo_from_bytea(77, 'large'); RESET ROLE;
@@ -107,6 +107,7 @@ it.each(['-Fc', '-Fp'])(
     CREATE FUNCTION in_c(text) RETURNS text LANGUAGE c STRICT AS '$libdir/unaccent', 'unaccent_dict';
     CREATE FUNCTION quiet() RETURNS int LANGUAGE sql SET log_min_messages = fatal AS 'SELECT 1';
     CREATE PUBLICATION realtime FOR TABLE products; ALTER DATABASE hosted SET default_transaction_read_only = on;
+    ALTER DATABASE hosted SET datestyle = 'ISO, DMY'; ALTER DATABASE hosted SET app.region = 'eu';
     CREATE FUNCTION deny() RETURNS event_trigger LANGUAGE plpgsql AS $$BEGIN RAISE 'denied'; END$$;
     CREATE EVENT TRIGGER validate ON ddl_command_end EXECUTE FUNCTION deny()`,
       format,
@@ -122,6 +123,7 @@ it.each(['-Fc', '-Fp'])(
       SELECT encode(lo_get(77), 'escape'), count(*) FROM pg_policy; ALTER TABLE products ADD price int;
       CREATE TABLE public.added (); DROP FUNCTION in_c, quiet; DROP EXTENSION pg_stat_statements, earthdistance`),
     ).toBe('4|the\n2\n7MB\nlarge|2');
+    expect(sql("SELECT '01/02/2020'::date, current_setting('app.region')")).toBe('2020-02-01|eu');
     expect([sql(`\\c ${replaced}\nTABLE old`), leftovers()]).toEqual(['42', '']);
     await client.run(['run', 'shop', '--', 'dropdb', replaced]);
     sql('DROP POLICY visitors ON products');
@@ -131,6 +133,14 @@ it.each(['-Fc', '-Fp'])(
     );
   },
 );
+
+it('the rows of a missing extension are left out only with --skip-failed', async () => {
+  const dump = dumpOf(`CREATE TABLE notes (); CREATE SCHEMA vault; CREATE EXTENSION ltree SCHEMA vault;
+    CREATE TABLE vault.secrets AS SELECT 1; ALTER EXTENSION ltree ADD TABLE vault.secrets;
+    UPDATE pg_extension SET extconfig = ARRAY['vault.secrets'::regclass], extcondition = '{""}' WHERE extname = 'ltree'`);
+  expect(await importDump(dump, 4)).toMatch(/DATA vault secrets.*--skip-failed/s);
+  expect(await importDump(dump, 0, '--skip-failed')).toContain('Not imported: TABLE DATA vault secrets');
+});
 
 it('--skip-failed imports the rest, and doubles no row', async () => {
   const refusesOne = `CREATE FUNCTION f(int) RETURNS int IMMUTABLE RETURN 1 / ($1 = 1 OR current_user <> 'app')::int;

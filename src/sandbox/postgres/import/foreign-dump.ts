@@ -2,7 +2,15 @@
 import { ClusterError } from '../../../errors.ts';
 import type { ImportResult } from '../../../services/database-import.ts';
 import { applicationName as app } from '../../../services/postgres.ts';
-import { type Archive, describeEntry, type Entry, type Failure, listEntries, restoreEntries } from '../load/archive.ts';
+import {
+  type Archive,
+  describeEntry,
+  type Entry,
+  type Failure,
+  hasRows,
+  listEntries,
+  restoreEntries,
+} from '../load/archive.ts';
 import { identifier } from '../load/client.ts';
 import { applyOwners, assumeOwners } from '../load/extensions.ts';
 import { loadArchive } from '../load/load.ts';
@@ -62,6 +70,7 @@ export async function loadForeignDump(archive: Archive, skipFailed: boolean): Pr
   await client.sql(`CREATE ROLE ${client.database} SUPERUSER; ${handOver}`);
   const notes = await copySettings(archive);
   const leftOut = [...entries.filter(ofProvider), ...missing];
+  const failed: Failure[] = [];
   const roles: string[] = [];
 
   const restoreAs = async (role: string, chosen: Entry[], options: string[]): Promise<Failure[]> => {
@@ -95,9 +104,14 @@ export async function loadForeignDump(archive: Archive, skipFailed: boolean): Pr
     onFailures(failures) {
       const causes = failures.filter((one) => missing.length === 0 || !isPartOfExtension(one));
       if (causes.length > 0 && !skipFailed) throw cannotImport(causes, missing);
-      leftOut.push(...failures);
+      failed.push(...failures);
     },
   });
+
+  // The tables of a missing extension are no loss only while they are empty.
+  for (const failure of skipFailed ? [] : failed.filter(({ name }) => name.startsWith('TABLE DATA ')))
+    if (await hasRows(archive, failure)) throw cannotImport([failure], missing);
+  leftOut.push(...failed);
 
   const forced = await client.sql(`DROP ROLE ${client.database};
     SELECT string_agg(oid::regclass::text, ', ') FROM pg_class WHERE relrowsecurity AND relforcerowsecurity`);

@@ -120,7 +120,21 @@ it.each([
 ])('the import of a database with "%s" sorts %s', { timeout }, async (options, order, note) => {
   const name = `sorted${count++}`;
   const script = options && `CREATE DATABASE old WITH TEMPLATE = template0 ENCODING = 'UTF8' ${options};`;
-  expect((await createSortedDatabase(client, name, script)).notes.join()).toMatch(note);
+  expect((await createSortedDatabase(client, name, script, true)).notes.join()).toMatch(note);
   const query = "SELECT string_agg(n, ',' ORDER BY n) FROM unnest('{Zoe,de la Cruz,Åsa,Dean}'::text[]) n";
   expect(await client.on(name).sql(query)).toBe(order);
+});
+
+it('the import of a database whose sort order this host lacks needs --skip-failed', { timeout }, async () => {
+  const create = (locale: string) =>
+    createSortedDatabase(
+      client,
+      `sorted${count++}`,
+      `CREATE DATABASE old WITH TEMPLATE = template0 LOCALE = '${locale}';`,
+      false,
+    );
+  await expect(create('xx_XX.UTF-8')).rejects.toMatchObject({
+    detail: { next: expect.stringContaining('--skip-failed') },
+  });
+  await expect(create('sv_SE.UTF-8')).resolves.toMatchObject({ sortOrder: expect.stringMatching(/^sv-SE/) });
 });

@@ -36,7 +36,8 @@ export async function importDump(state: string, skipFailed: boolean, signal: Abo
     await server.sql(dropStaging(stagingPrefix));
     const file = await receiveDump(process.stdin, join(state, staging), signal);
     const archive = { client: createClient(state, signal).on(staging), file };
-    const { sortOrder, notes } = await createSortedDatabase(server, staging, await databaseScript(archive));
+    const script = await databaseScript(archive);
+    const { sortOrder, notes } = await createSortedDatabase(server, staging, script, skipFailed);
     const result = await loadForeignDump(archive, skipFailed);
     signal.throwIfAborted();
     return { ...result, sortOrder, notes: [...notes, ...result.notes], replaced: await swap(server, staging) };

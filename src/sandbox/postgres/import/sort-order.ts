@@ -2,6 +2,7 @@
  * Creates a database that sorts text like the one of a dump. It uses ICU, which comes with PostgreSQL. A locale of the C
  * library would have to exist on every host that restores a snapshot.
  */
+import { ClusterError } from '../../../errors.ts';
 import { applicationName } from '../../../services/postgres.ts';
 import { type Client, literal } from '../load/client.ts';
 
@@ -15,6 +16,11 @@ export interface SortOrder {
 const likeGlibc = '-u-ka-shifted-kv-symbol';
 const byCodePoint = 'Text now sorts by code point, so "Zoe" precedes "adam"';
 const scripts: Record<string, string> = { latin: 'Latn', cyrillic: 'Cyrl' };
+
+const otherOrder = (locale: string, why: string, instead: string): ClusterError =>
+  new ClusterError('verify-failed', `this host cannot keep the sort order ${locale} (${why})`, {
+    next: `--skip-failed imports the dump, and ${instead}`,
+  });
 
 /** Returns the options of the script's CREATE DATABASE, such as LC_COLLATE, by name. */
 function optionsIn(script: string): Record<string, string> {
@@ -35,8 +41,14 @@ async function icuLocaleFor(server: Client, locale: string): Promise<string> {
 /**
  * Throws ClusterError.
  * @param script creates the dumped database, if the dump describes it
+ * @param skipFailed accepts another order if this host cannot provide that one
  */
-export async function createSortedDatabase(server: Client, name: string, script: string): Promise<SortOrder> {
+export async function createSortedDatabase(
+  server: Client,
+  name: string,
+  script: string,
+  skipFailed: boolean,
+): Promise<SortOrder> {
   const create = `CREATE DATABASE ${name} OWNER ${applicationName} TEMPLATE template0`;
   const createWithoutIcu = async (...notes: string[]): Promise<SortOrder> => {
     await server.sql(create);
@@ -53,9 +65,12 @@ export async function createSortedDatabase(server: Client, name: string, script:
   const isIcu = options.LOCALE_PROVIDER === 'icu';
   const sortOrder = isIcu ? locale : await icuLocaleFor(server, locale);
   const rules = options.ICU_RULES && server.major >= 16 ? `ICU_RULES ${literal(options.ICU_RULES)}` : '';
+  if (options.ICU_RULES && !rules && !skipFailed)
+    throw otherOrder(locale, 'its ICU_RULES need PostgreSQL 16', 'sorts without those rules');
   const [error] = sortOrder
     ? await server.attempt(`${create} LOCALE_PROVIDER icu ICU_LOCALE ${literal(sortOrder)} ${rules}`)
     : ['ICU has no such language'];
+  if (error !== undefined && !skipFailed) throw otherOrder(locale, error, 'sorts text by code point');
   if (error !== undefined)
     return createWithoutIcu(
       `This host cannot keep the sort order ${locale} (${error}). ${byCodePoint}, unless you give its column a collation.`,

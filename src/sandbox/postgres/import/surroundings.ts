@@ -12,9 +12,18 @@ export async function copyExtensions(client: Client): Promise<void> {
   await client.attempt(statements);
 }
 
+/** These change what queries return or store. So may a name with a dot, which belongs to the application or an extension. */
+const meaningful = new Set([
+  ...['search_path', 'timezone', 'datestyle', 'intervalstyle', 'bytea_output', 'extra_float_digits'],
+  ...['default_text_search_config', 'default_transaction_isolation', 'array_nulls', 'transform_null_equals'],
+  ...['xmlbinary', 'xmloption'],
+]);
+const changesResults = (name: string): boolean =>
+  meaningful.has(name) || (name.includes('.') && !/^(pg_stat_statements|auto_explain|pgaudit)\./.test(name));
+
 /**
- * Keeps the settings of the replaced database, and takes the search path and the time zone from the dump. Its other
- * settings may suit only the old server. Returns notes. Throws ClusterError.
+ * Keeps the settings of the replaced database, and takes those from the dump that change the results of queries. Its
+ * other settings may suit only the old server. Returns notes. Throws ClusterError.
  */
 export async function copySettings({ client, file }: Archive): Promise<string[]> {
   const { database } = client;
@@ -22,7 +31,7 @@ export async function copySettings({ client, file }: Archive): Promise<string[]>
   const script = await databaseScript({ client, file });
   const settings = [...script.matchAll(/^ALTER (?:ROLE .*? IN )?DATABASE .*? (SET "?([\w.]+)"? TO .*;)$/gm)];
   const taken = settings.filter(
-    ([line, , name = '']) => line.startsWith('ALTER DATABASE') && /^(search_path|timezone)$/i.test(name),
+    ([line, , name = '']) => line.startsWith('ALTER DATABASE') && changesResults(name.toLowerCase()),
   );
   // Heroku and Supabase put the schema of their extensions on the path of a role, which no dump has.
   await client.sql(`INSERT INTO pg_db_role_setting

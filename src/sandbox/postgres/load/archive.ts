@@ -75,6 +75,18 @@ export async function restoreEntries(
   return [...failures.values()];
 }
 
+/** Whether an entry with a table's data has a row. Throws ClusterError. */
+export async function hasRows({ client, file }: Archive, entry: Entry): Promise<boolean> {
+  let previous = '';
+  let found = false;
+  const onOutput = (line: string): void => {
+    found ||= line.startsWith('INSERT INTO ') || (previous.startsWith('COPY ') && line !== '\\.');
+    previous = line;
+  };
+  await withList([entry], (list) => client.run(['pg_restore', '--file=-', list, file], { onOutput }));
+  return found;
+}
+
 /** Such as "INDEX public by_name (function f(text) does not exist)". */
 export const describeEntry = ({ name, error }: { name: string; error?: string }): string =>
   `${name.replace(' - ', ' ')}${error ? ` (${error})` : ''}`;

@@ -10,6 +10,8 @@ import { programsFor } from '../programs.ts';
 
 interface RunOptions {
   input?: string;
+  /** Receives each line of standard output, which is then not returned. */
+  onOutput?(line: string): void;
   /** Receives each line of standard error. */
   onLine?(line: string): void;
 }
@@ -49,7 +51,7 @@ export function createClient(state: string, signal: AbortSignal): Client {
   const { major, bin } = programsFor(state);
   const on = (database: string): Client => {
     const env = { ...clientVariables(state, superuser), PGDATABASE: database, PGOPTIONS: sessionOptions };
-    const run: Client['run'] = async ([program = '', ...args], { input, onLine } = {}) => {
+    const run: Client['run'] = async ([program = '', ...args], { input, onOutput, onLine } = {}) => {
       const child = spawn(join(bin, program), ['--no-password', ...args], { signal, cwd: '/', env });
       child.stdin.on('error', () => {}).end(input);
       let [last, error, fatal] = ['', '', ''];
@@ -62,7 +64,10 @@ export function createClient(state: string, signal: AbortSignal): Client {
           if (error === '' || program === 'pg_restore') error = last;
         }
       });
-      const [output, [code]] = await Promise.all([text(child.stdout), once(child, 'close'), read]);
+      const printed = onOutput
+        ? readLines(child.stdout, (lines) => lines.forEach(onOutput)).then(() => '')
+        : text(child.stdout);
+      const [output, [code]] = await Promise.all([printed, once(child, 'close'), read]);
       if (!fatal && (code === 0 || (code === 1 && /^pg_restore: warning: errors ignored/.test(last)))) return output;
       const why = fatal || child.signalCode || error || last;
       const message = `${program} failed: ${why.replace(/^\w+: +(error: )?/, '').slice(0, 500)}`;
