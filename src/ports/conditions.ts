@@ -63,7 +63,7 @@ export interface InstanceFindings {
   redisDown?: string;
   /** With either, on a host without systemd: the file with the database's output. */
   databaseLog?: string;
-  /** Its PostgreSQL has recorded another version of a collation than the host has. */
+  /** A collation of its PostgreSQL has a new version, and the host cannot rebuild the indexes. */
   collationChanged?: true;
   databaseOutdated?: OutdatedDatabase;
   missingData?: MissingData;

@@ -1,10 +1,9 @@
 /** A database moves from PostgreSQL 18 with glibc's en_US into `dev up`. Each test continues from the one before. */
-import { execFile, execFileSync, spawn } from 'node:child_process';
+import { execFile, execFileSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
-import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
-import { clientVariables } from '../../src/services/postgres.ts';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 import { application, type Client, clientOf, deployArgs, eventually } from '../support/applications.ts';
 import { condaProgram } from '../support/conda.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
@@ -94,13 +93,15 @@ it('a rehearsal, a restore and a copy keep the sort order', { timeout: 400_000 }
 
 const status = async (): Promise<string> => (await cluster.cli(['status'])).stdout;
 
-it('a changed collation is a condition until its repair has rebuilt every index', { timeout: 400_000 }, async () => {
+it('the host repairs a changed collation, and has a condition only while it cannot', { timeout: 400_000 }, async () => {
   expect(await status()).not.toContain('collation');
   // Another locale in the catalog breaks the indexes as a new ICU can.
   const locale = sql("SELECT attname FROM pg_attribute WHERE attname IN ('daticulocale', 'datlocale')");
   sql(
     `CREATE EXTENSION amcheck; UPDATE pg_database SET ${locale} = 'en', datcollversion = '1' WHERE datname = 'app';
-    CREATE DATABASE "an=other";\n\\c "dbname='an=other'"\nCREATE TABLE t (name text COLLATE "de-x-icu" UNIQUE, id int UNIQUE);
+    CREATE DATABASE "an=other";\n\\c "dbname='an=other'"\nCREATE TABLE t (name text COLLATE "de-x-icu" UNIQUE, id int UNIQUE, twin text COLLATE "de-x-icu");
+    INSERT INTO t VALUES ('a', 1, 'x'), ('b', 2, 'x'); CREATE INDEX twins ON t (twin);
+    UPDATE pg_index SET indisunique = true WHERE indexrelid = 'twins'::regclass;
     UPDATE pg_collation SET collversion = '1' WHERE collprovider = 'i'`,
     'postgres',
   );
@@ -112,15 +113,11 @@ it('a changed collation is a condition until its repair has rebuilt every index'
   );
   const args = [...String(repair).split(' '), '--yes'];
 
-  const report = spawn('psql', { env: { ...process.env, ...clientVariables(stateOf('shop')) } });
-  onTestFinished(() => void report.kill());
-  report.stdin.write('BEGIN; LOCK people;\n');
-  await eventually('the lock', () => sql("SELECT 1 FROM pg_locks WHERE relation = 'people'::regclass") !== '');
-  expect((await client.run(args, 4)).stderr).toMatch(/people_name_key.*long query/s);
-  report.stdin.end();
-
-  expect((await client.run(args)).stdout).toMatch(/^Rebuilt 3 indexes in the database app/m);
   expect(checkIndex()).toBe('');
+  expect((await client.run(args, 4)).stderr).toMatch(/twins.*duplicate rows/s);
+
+  sql(`\\c "dbname='an=other'"\nDELETE FROM t WHERE id = 2`, 'postgres');
+  expect((await client.run(args)).stdout).toContain('The indexes of shop match the collations');
   expect(sql(`\\c "dbname='an=other'"\nSELECT collversion = '1' FROM pg_collation WHERE collname = 'de-x-icu'`)).toBe(
     'f',
   );

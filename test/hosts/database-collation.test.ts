@@ -7,7 +7,7 @@ import { startFleet } from './support/fleet.ts';
 import type { Host } from './support/host.ts';
 import { deployGood } from './support/services.ts';
 
-it('a database that starts with a changed collation has a condition until its repair', {
+it('a database that starts with a changed collation repairs itself, and has a condition only while it cannot', {
   timeout: 900_000 * patience,
 }, async () => {
   const fleet = await startFleet(1, { packages: inject('packages'), also: ['postgresql'] });
@@ -34,9 +34,24 @@ it('a database that starts with a changed collation has a condition until its re
   expect.soft(await sql('TABLE people ORDER BY name')).toBe('Dean\nde la Cruz\nZoe\n');
   expect(await namesRepair()).toBe(false);
 
-  await sql("UPDATE pg_database SET datcollversion = '1' WHERE datname = 'app'");
-  await sh('systemctl restart claudecluster-postgres@shop');
+  const changeVersion = async (): Promise<void> => {
+    await sql("UPDATE pg_database SET datcollversion = '1' WHERE datname = 'app'");
+    await sh('systemctl restart claudecluster-postgres@shop');
+  };
+  const indexFile = (): Promise<string> => sql("SELECT pg_relation_filenode('people_name_key')");
+  const version = "SELECT datcollversion FROM pg_database WHERE datname = 'app'";
+  const outdated = await indexFile();
+  await changeVersion();
+  await waitFor('the repair', async () => (await sql(version)) !== '1\n', slowly);
+  expect.soft(await indexFile()).not.toBe(outdated);
+  expect.soft(await namesRepair()).toBe(false);
+
+  await sql(`CREATE TABLE tags (name text); CREATE INDEX by_name ON tags (name); INSERT INTO tags VALUES ('a'), ('a');
+    UPDATE pg_index SET indisunique = true WHERE indexrelid = 'by_name'::regclass`);
+  await changeVersion();
   await waitFor('the condition', namesRepair, slowly);
-  expect.soft(await sh(`${repair} --yes`)).toContain('Rebuilt 1 index in the database app');
+  expect.soft((await host.run(['sh', '-c', `${repair} --yes`])).stderr).toMatch(/by_name.*duplicate rows/s);
+  await sql('DELETE FROM tags');
+  expect.soft(await sh(`${repair} --yes`)).toContain('The indexes of shop match the collations');
   await waitFor('its end', async () => !(await namesRepair()), slowly);
 });

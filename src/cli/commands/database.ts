@@ -53,7 +53,10 @@ export const register: Register = (program) => {
   withNamedService(withVia(withGlobals(database.command('import'))))
     .description('replace the database of a stopped service with a dump, and keep the old one beside it')
     .argument('<FILE>', 'the output of `pg_dump -Fc` or `pg_dump --create`, or - for standard input')
-    .option('--skip-failed', 'leave out the objects that fail, and name them (default: change nothing)')
+    .option(
+      '--skip-failed',
+      'leave out the objects and the sort order that fail, and name them (default: change nothing)',
+    )
     .option('--yes', 'do not ask for confirmation (default: ask on a terminal, refuse without one)')
     .examples(example, 'pg_dump -Fc "$OLD_URL" | claudecluster database import shop - --yes')
     .runs(
@@ -63,7 +66,7 @@ export const register: Register = (program) => {
       '\nExit codes: 0 done · 1 unexpected error or interrupted · 2 usage · 3 refused · 4 failed, the database is unchanged',
     );
   withNamedService(withVia(withGlobals(database.command('reindex'))))
-    .description("rebuild the indexes whose collation has changed with the host's libraries")
+    .description('rebuild the indexes of a changed collation that the host could not rebuild by itself')
     .option('--yes', 'do not ask for confirmation (default: ask on a terminal, refuse without one)')
     .examples('claudecluster database reindex shop')
     .runs(
@@ -127,7 +130,10 @@ async function importDump(scope: Scope, file: string, { skipFailed }: ImportOpti
 async function reindex(scope: Scope): Promise<ExitCode> {
   const { ctx, session, service, options } = scope;
   const node = await chooseHost(ctx, session, service, {});
-  await printRemark(ctx, `Queries of ${service} wait while an index of their table is rebuilt.`);
+  await printRemark(
+    ctx,
+    `Queries of ${service} wait while the index of an exclusion constraint on their table is rebuilt.`,
+  );
   if (!(await confirm(scope, 'Rebuild the indexes?'))) return exit.done;
   const rebuilding = runOnHost<ReindexResult>(scope, node, {
     verb: 'reindex',

@@ -14,7 +14,7 @@ export interface ServerOptions {
   settings?: Record<string, string>;
   /** Added to the environment of its processes. */
   env?: Record<string, string>;
-  /** The file that exists while a collation of PostgreSQL has changed. Default: nothing checks that. */
+  /** The file that exists while the indexes of a changed collation cannot be rebuilt. Default: nothing rebuilds them. */
   collationMark?: string | undefined;
   /** Gives up the start. */
   signal?: AbortSignal;

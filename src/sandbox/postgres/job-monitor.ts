@@ -7,6 +7,8 @@ import type { DatabaseSession, InvalidIndex, JobDatabase, LockWait } from '../..
 import { maxListed } from '../../services/job-database.ts';
 import { socketDirectory } from '../../services/postgres.ts';
 import type { Launch } from '../launch.ts';
+import { copyName, isRebuilding } from './collations/affected.ts';
+import { rebuildSessions } from './collations/give-way.ts';
 import { createClient } from './load/client.ts';
 
 export interface JobMonitor {
@@ -44,7 +46,7 @@ const activityQuery = `
     CASE WHEN wait_event_type = 'Lock' THEN pg_blocking_pids(pid) ELSE '{}' END AS "blockedBy",
     index_relid::text || phase AS builds
   FROM pg_stat_activity LEFT JOIN pg_stat_progress_create_index USING (pid)
-  WHERE pid <> pg_backend_pid() ORDER BY "ageMs" DESC`;
+  WHERE pid <> pg_backend_pid() AND application_name !~ '^${rebuildSessions}' ORDER BY "ageMs" DESC`;
 
 /** No job changes the databases that an import has replaced. */
 const databasesQuery = `
@@ -65,11 +67,13 @@ function selectIn(state: string): Select {
     JSON.parse(await client.on(database).sql(`SELECT coalesce(json_agg(found), '[]') FROM (${query}) found`));
 }
 
-/** The newest indexes of each database come first. */
-async function listIndexes(select: Select, query: string): Promise<InvalidIndex[]> {
+/** The newest indexes of each database come first. The host drops the copies of its own rebuild. */
+async function listIndexes(state: string, query: string): Promise<InvalidIndex[]> {
+  const select = selectIn(state);
+  const ofJob = isRebuilding(state) ? `${query} AND relname !~ ${copyName}` : query;
   const found: InvalidIndex[] = [];
   for (const { datname } of await select<{ datname: string }>(databasesQuery))
-    found.push(...(await select<InvalidIndex>(`${query} ORDER BY oid DESC LIMIT ${maxListed}`, datname)));
+    found.push(...(await select<InvalidIndex>(`${ofJob} ORDER BY oid DESC LIMIT ${maxListed}`, datname)));
   return found.slice(0, maxListed);
 }
 
@@ -133,14 +137,13 @@ export function monitorJob(
     report(found);
   };
   const observe = async (): Promise<void> => {
-    const select = selectIn(state);
-    const sessions = await select<Activity>(activityQuery);
+    const sessions = await selectIn(state)<Activity>(activityQuery);
     const lockWait = findLockWait(sessions, performance.now() - startedMs);
     if (lockWait !== found.lockWait)
       note({ lockWait, mostWaiting: Math.max(found.mostWaiting, lockWait?.queries ?? 0) });
     // A job that ignores SIGTERM or runs out of memory is killed with this process, before the last check.
     const builds = sessions.flatMap((one) => one.builds ?? []).join();
-    if (builds !== knownBuilds) note({ invalidIndexes: await listIndexes(select, indexesQuery) });
+    if (builds !== knownBuilds) note({ invalidIndexes: await listIndexes(state, indexesQuery) });
     knownBuilds = builds;
   };
   const poll = async (): Promise<void> => {
@@ -159,7 +162,7 @@ export function monitorJob(
       await polling;
       try {
         const stillRunning = hasFailed ? await awaitStatements(state, startedMs) : [];
-        note({ stillRunning, invalidIndexes: await listIndexes(selectIn(state), abandonedIndexesQuery) });
+        note({ stillRunning, invalidIndexes: await listIndexes(state, abandonedIndexesQuery) });
       } catch {
         // `stillRunning` stays null, so the report says that the check is missing.
       }

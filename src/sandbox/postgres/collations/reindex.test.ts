@@ -8,7 +8,7 @@ import { startServer } from '../server.ts';
 import { reindex } from './reindex.ts';
 import { startWatchedServer } from './watch.ts';
 
-it('a start notices a changed collation, which stays changed while its index has duplicates', {
+it('a start rebuilds the indexes of a changed collation, and marks only one that has duplicates', {
   timeout: 120_000,
 }, async () => {
   const state = tempDir('collation');
@@ -22,14 +22,19 @@ it('a start notices a changed collation, which stays changed while its index has
   psql(
     state,
     `CREATE TABLE people (id int UNIQUE, name text COLLATE "de-x-icu"); CREATE INDEX by_name ON people (name);
+    CREATE INDEX lowered ON people (lower(name));
     INSERT INTO people VALUES (1, 'Ann'), (2, 'Ann');
     UPDATE pg_index SET indisunique = true WHERE indexrelid = 'by_name'::regclass`,
     'postgres',
   );
+  const fileOf = (index: string): string => psql(state, `SELECT pg_relation_filenode('${index}')`);
+  const outdated = fileOf('lowered');
   await before.stop();
 
   onTestFinished((await startWatchedServer(state, options)).stop);
   await waitFor('the mark', () => existsSync(options.collationMark), { timeoutMs: 30_000 });
+  expect(fileOf('lowered')).not.toBe(outdated);
+  expect(psql(state, 'SELECT count(*) FROM pg_index WHERE NOT indisvalid')).toBe('0');
   await expect(reindex(state, signal)).rejects.toMatchObject({
     message: expect.stringContaining('public.by_name'),
     detail: { next: expect.stringContaining('duplicate rows') },

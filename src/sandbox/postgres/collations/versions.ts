@@ -1,5 +1,6 @@
 /** Compares the versions of collations that PostgreSQL has recorded with those of the host's ICU and C library. */
 import { stagingPrefix } from '../../../services/database-import.ts';
+import { applicationName } from '../../../services/postgres.ts';
 import type { Client } from '../load/client.ts';
 
 /** Older versions record none for a database. */
@@ -20,7 +21,8 @@ export async function* changedDatabases(server: Client): AsyncGenerator<Client> 
   // A connection limit of -2 marks a database that is half dropped.
   const names: string[] = JSON.parse(
     await server.sql(`SELECT to_json(ARRAY(SELECT datname FROM pg_database
-      WHERE datallowconn AND datconnlimit <> -2 AND datname !~ '^(template1$|${stagingPrefix})' ORDER BY datname))`),
+      WHERE datallowconn AND datconnlimit <> -2 AND datname !~ '^(template1$|${stagingPrefix})'
+      ORDER BY datname <> '${applicationName}', datname))`),
   );
   for (const client of names.map(server.on)) if (await client.sql(changedCollations)) yield client;
 }
