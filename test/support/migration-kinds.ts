@@ -240,6 +240,11 @@ const decided = [
     when: 'a column that a trigger writes',
     setup: audit,
   }),
+  refused(usedInCode, 'DROP TABLE audit', addUser, {
+    when: "a trigger's branch for this operation",
+    setup: `CREATE TABLE audit (who text);
+      ${trigger("IF TG_OP = 'DELETE' THEN RETURN OLD; ELSIF (TG_OP = 'INSERT') THEN INSERT INTO audit VALUES (NEW.name); END IF")}`,
+  }),
   refused(usedInCode, 'DROP TABLE stock', "SELECT in_stock('a')", {
     when: "a function's table",
     setup: inStock('plpgsql', 'BEGIN RETURN (SELECT sum(count) FROM stock); END'),

@@ -1,6 +1,6 @@
 /** Decides which of the queries that a change affects must fail, whatever their constants are. */
 import type { Client } from '../load/client.ts';
-import { findCertainCode } from './function-code.ts';
+import { type Firing, findCertainCode } from './function-code.ts';
 import { type Attempt, planEach, violatesConstraint, type Write } from './prepare.ts';
 import { findProofs, type Proof } from './proofs.ts';
 import { missingIn } from './renames.ts';
@@ -20,8 +20,8 @@ export interface Suspect {
 /** A function that a query surely calls. */
 interface Call {
   routine: Routine;
-  /** The table of a trigger, in SQL. */
-  rowType: string | null;
+  /** null unless a trigger calls it. */
+  firing: Firing | null;
   isNewTrigger: boolean;
 }
 
@@ -58,14 +58,15 @@ function findCalls(dependencies: Dependency[], writes: Write[], before: Schema, 
       const routine = find(after.functions, (called ?? '').replaceAll('"', '').replace(/^public\./, ''));
       const isOwn = table !== undefined && namesIn(on ?? '').has(table.bareName);
       const isNewTrigger = !find(before.relations, relation)?.triggers.some((one) => one.definition === definition);
-      return routine && isOwn && isCertain ? { routine, rowType: sqlNameOf(table), isNewTrigger } : [];
+      if (routine === undefined || !isOwn || !isCertain) return [];
+      return { routine, firing: { rowType: sqlNameOf(table), operation }, isNewTrigger };
     });
   });
-  return [...named.map((routine) => ({ routine, rowType: null, isNewTrigger: false })), ...ofTriggers];
+  return [...named.map((routine) => ({ routine, firing: null, isNewTrigger: false })), ...ofTriggers];
 }
 
-/** Our reading of a function may be wrong, so its error counts only if it names what the migration has removed. */
-function missesDropped(error: string, before: Schema, after: Schema): boolean {
+/** The error of a text that never planned counts only if it names what the migration has removed. */
+export function missesDropped(error: string, before: Schema, after: Schema): boolean {
   const { kind, name } = missingIn(error) ?? {};
   const isGone = (objects: (schema: Schema) => { name: string; bareName: string }[]): boolean =>
     objects(before).some((one) => one.bareName === name && !find(objects(after), one.name));
@@ -83,20 +84,20 @@ async function proveCall(
   database: Client,
   before: Schema,
   after: Schema,
-  { routine, rowType, isNewTrigger }: Call,
+  { routine, firing, isNewTrigger }: Call,
 ): Promise<Proof[]> {
-  const { statements, raises } = findCertainCode(routine, rowType);
+  const { statements, raises } = findCertainCode(routine, firing);
   const attempts = await planEach(database, statements);
   const proofs = attempts.flatMap((attempt, at): Proof[] => {
     if (attempt.reached !== 'planned') return missesDropped(attempt.error, before, after) ? [attempt] : [];
-    // Other policies and rights apply to a function that runs as its owner.
-    if (routine.runsAsOwner) return [];
+    // Other policies and rights apply to a function that runs as another role.
+    if (routine.runsAsOther) return [];
     const writes = attempt.writes.filter(({ isMerge }) => !isMerge);
     return findProofs(before, after, { text: statements[at] ?? '', relations: [], writes });
   });
   // A query that has succeeded beside such a function does not reach it.
   const old = find(before.functions, routine.name);
-  const raisedBefore = !isNewTrigger && old !== undefined && findCertainCode(old, rowType).raises;
+  const raisedBefore = !isNewTrigger && old !== undefined && findCertainCode(old, firing).raises;
   if (raises && !raisedBefore) proofs.push({ error: 'every call raises an error' });
   return proofs.map(({ error, trial }) => ({ error: `in ${routine.name}(), ${error}`, ...(trial && { trial }) }));
 }
@@ -115,7 +116,7 @@ export async function decide(
     const writes = writesOf(suspect, after);
     const proofs = findProofs(before, after, { text, relations: namesOf(dependencies, 'relation'), writes });
     for (const call of findCalls(dependencies, writes, before, after)) {
-      const key = `${call.routine.name} ${call.rowType} ${call.isNewTrigger}`;
+      const key = JSON.stringify([call.routine.name, call.firing, call.isNewTrigger]);
       const ofCall = proofsOfCalls.get(key) ?? (await proveCall(database, before, after, call));
       proofsOfCalls.set(key, ofCall);
       proofs.push(...ofCall);

@@ -14,11 +14,11 @@ import type { WarningKind } from '../../../ports/rehearsal.ts';
 import { applicationName } from '../../../services/postgres.ts';
 import type { Client } from '../load/client.ts';
 import { type Change, findChanges } from './changes.ts';
-import { decide } from './decide.ts';
+import { decide, missesDropped } from './decide.ts';
 import { type ColumnNumbers, createMergedFinder, findLostPrivileges } from './merged.ts';
 import { type Attempt, planEach, resolveEach } from './prepare.ts';
 import type { Recorded } from './recorded.ts';
-import { followRename, type NamedObject } from './renames.ts';
+import { followRename, missingIn, type NamedObject } from './renames.ts';
 import { readSchema, type Schema } from './schema.ts';
 import { replaceParameters } from './sql-text.ts';
 import { createUsageFinder, type Evidence, type Usage } from './usage.ts';
@@ -127,9 +127,12 @@ async function examine(database: Client, texts: string[], renamed: NamedObject[]
   return { database, schema, queries: queries.map(withUsage), findUsage };
 }
 
-/** A text may not plan even before the migration, if ON CONFLICT needs a constant to match a partial index. */
-function errorOf(before: Attempt, now: Attempt): string | null {
-  return now.reached === 'planned' || now.reached === before.reached ? null : now.error;
+function errorOf(before: Attempt, now: Attempt, isDropped: (error: string) => boolean): string | null {
+  if (now.reached === 'planned') return null;
+  // A text that already missed an object may be meant for another search path.
+  if (before.reached === 'nothing') return missingIn(before.error) === null && isDropped(now.error) ? now.error : null;
+  // A text may not plan even before the migration, if ON CONFLICT needs a constant to match a partial index.
+  return now.reached === before.reached ? null : now.error;
 }
 
 /** Returns the changes that affect each query only through the queries that may share its record, by its text. */
@@ -179,16 +182,16 @@ async function compare(
   const { database, schema, queries } = examined;
   const after = await readSchema(database);
   const changes = findChanges(schema, after);
-  const prepared = queries.filter(isPrepared);
   const attempts = await planEach(
     database,
-    prepared.map(({ tried }) => tried),
+    queries.map(({ tried }) => tried),
   );
-  const planned = prepared.map((query, at) => {
+  const planned = queries.map((query, at) => {
     const now = attempts[at] as Attempt;
-    return { ...query, now, error: errorOf(query.attempt, now) };
+    return { ...query, now, error: errorOf(query.attempt, now, (error) => missesDropped(error, schema, after)) };
   });
   const suspects = planned
+    .filter(isPrepared)
     .filter(({ error, usage }) => error === null && changes.some(({ affects }) => affects(usage)))
     .map(({ text, tried, evidence, now }) => ({
       text,
@@ -238,6 +241,8 @@ export async function beginJudging(server: Client, recorded: Recorded): Promise<
       const name = one.database.database;
       if (open.includes(name)) {
         const { failures, warnings } = await compare(one, recorded.columnNumbers[name]);
+        const failing = new Set(failures.map(({ text }) => text));
+        judgement.unprepared -= one.queries.filter((query) => !isPrepared(query) && failing.has(query.text)).length;
         judgement.failures.push(...failures);
         judgement.warnings.push(...warnings);
       } else {

@@ -4,7 +4,7 @@
  * Nothing shows whether the release has sent such a query. Pure.
  */
 import type { Change } from './changes.ts';
-import { find, type Relation, type Schema } from './schema.ts';
+import { type Column, find, type Operation, type Relation, type Schema } from './schema.ts';
 import { isBlank, tokenize } from './sql-text.ts';
 import { type Evidence, operations, takesWholeRow, type Usage } from './usage.ts';
 
@@ -30,28 +30,34 @@ function aliasesOf(sql: string, { bareName }: Relation): string[] {
   });
 }
 
-/** Returns the evidence of the same query on `other` in place of `table`, or null if it would have its own record. */
-function onOtherTable(evidence: Evidence, table: Relation, other: Relation, numbers: ColumnNumbers): Evidence | null {
+/** Without a text, because that has the names of another table. */
+const evidenceOf = ({ name }: Relation, columns: Column[], written: readonly Operation[]): Evidence => ({
+  text: '',
+  dependencies: [
+    { kind: 'relation', name },
+    ...columns.map((one) => ({ kind: 'column', name: `${name}.${one.name}` }) as const),
+  ],
+  writes: written.map((operation) => ({ relation: name, operation })),
+});
+
+/** Returns the evidence of the same query with each of `others` in place of `table`, if it would share the record. */
+function onOtherTables(evidence: Evidence, table: Relation, others: Relation[], numbers: ColumnNumbers): Evidence[] {
   const { text, dependencies, writes } = evidence;
   const aliases = aliasesOf(text, table);
-  if (other.bareName !== table.bareName && aliases.every((alias) => alias === table.bareName)) return null;
+  const hasAlias = aliases.some((alias) => alias !== table.bareName);
+  const takesAll = takesWholeRow(text);
   const used = table.columns
     .filter(({ name }) => dependencies?.some((one) => one.kind === 'column' && one.name === `${table.name}.${name}`))
     .map(({ name }) => numbers[table.name]?.[name]);
-  const matching = other.columns.filter(({ name }) => used.includes(numbers[other.name]?.[name]));
-  // With several references, we do not know which of them uses a column.
-  if (aliases.length === 1 && matching.length < used.length) return null;
-  const columns = takesWholeRow(text) ? other.columns : matching;
-  return {
-    text,
-    dependencies: [
-      { kind: 'relation', name: other.name },
-      ...columns.map(({ name }) => ({ kind: 'column', name: `${other.name}.${name}` }) as const),
-    ],
-    writes: (writes ?? [])
-      .filter(({ relation }) => relation === table.name)
-      .map(({ operation }) => ({ relation: other.name, operation })),
-  };
+  const written = (writes ?? []).filter(({ relation }) => relation === table.name).map(({ operation }) => operation);
+
+  return others.flatMap((other) => {
+    if (other === table || !(hasAlias || other.bareName === table.bareName)) return [];
+    const matching = other.columns.filter(({ name }) => used.includes(numbers[other.name]?.[name]));
+    // With several references, we do not know which of them uses a column.
+    if (aliases.length === 1 && matching.length < used.length) return [];
+    return evidenceOf(other, takesAll ? other.columns : matching, written);
+  });
 }
 
 /** The plan of a recorded text shows these, but a merged query has no text. */
@@ -71,15 +77,8 @@ export function createMergedFinder(
   changes: Change[],
   findUsage: (evidence: Evidence) => Usage,
 ): (evidence: Evidence) => Usage[] {
-  const isConcerned = ({ name, columns }: Relation): boolean => {
-    const everything = findUsage({
-      text: '',
-      dependencies: [
-        { kind: 'relation', name },
-        ...columns.map((one) => ({ kind: 'column', name: `${name}.${one.name}` }) as const),
-      ],
-      writes: operations.map((operation) => ({ relation: name, operation })),
-    });
+  const isConcerned = (table: Relation): boolean => {
+    const everything = findUsage(evidenceOf(table, table.columns, operations));
     // A setting affects the recorded text too.
     return changes.some(({ kind, affects }) => kind !== 'setting' && affects(everything));
   };
@@ -88,10 +87,6 @@ export function createMergedFinder(
   return (evidence) => {
     const named = (evidence.dependencies ?? []).filter(({ kind }) => kind === 'relation');
     const tables = concerned.length > 0 ? named.flatMap(({ name }) => find(schema.relations, name) ?? []) : [];
-    return tables
-      .flatMap((table) =>
-        concerned.flatMap((other) => (other !== table && onOtherTable(evidence, table, other, numbers)) || []),
-      )
-      .map(findUsage);
+    return tables.flatMap((table) => onOtherTables(evidence, table, concerned, numbers)).map(findUsage);
   };
 }

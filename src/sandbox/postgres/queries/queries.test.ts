@@ -96,10 +96,20 @@ it('calls no volatile function, and lets none write that the planner calls', slo
 });
 
 it('warns by the names in a text that cannot be prepared', slowly, async () => {
-  psql('SELECT name, 1 + 2 FROM users');
+  psql('SELECT 1 + 2, name FROM users');
   expect(await rehearse('ALTER TABLE users DROP name, DROP seen')).toMatchObject({
     prepared: 0,
     warnings: ['dropped users.name'],
+  });
+});
+
+it('fails a text that cannot be prepared, if it now misses a dropped column', slowly, async () => {
+  psql('SELECT name, 1 + 2 FROM users');
+  expect(await rehearse('ALTER TABLE users DROP name')).toEqual({
+    total: 1,
+    prepared: 1,
+    errors: ['column "name" does not exist'],
+    warnings: [],
   });
 });
 

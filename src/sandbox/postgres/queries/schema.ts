@@ -77,7 +77,7 @@ export interface Routine {
   /** It is one function, in SQL or PL/pgSQL. */
   isReadable: boolean;
   argumentNames: string[];
-  runsAsOwner: boolean;
+  runsAsOther: boolean;
 }
 
 export interface Sequence {
@@ -210,7 +210,8 @@ const functions = `SELECT ${qualified('pronamespace', 'proname')} AS name, prona
       ';' ORDER BY arguments) AS signature,
     string_agg(coalesce(pg_get_function_sqlbody(p.oid), prosrc), E'\\n' ORDER BY arguments) AS body,
     count(*) = 1 AND bool_and(prolang IN (SELECT oid FROM pg_language WHERE lanname IN ('sql', 'plpgsql'))) AS "isReadable",
-    coalesce(max(proargnames), '{}') AS "argumentNames", bool_or(prosecdef) AS "runsAsOwner"
+    coalesce(max(proargnames), '{}') AS "argumentNames",
+    bool_or(prosecdef AND proowner <> '${applicationName}'::regrole) AS "runsAsOther"
   FROM pg_proc p, pg_get_function_arguments(p.oid) arguments
   WHERE ${isOwn('pg_proc', 'p.oid', 'pronamespace')} GROUP BY pronamespace, proname`;
 
