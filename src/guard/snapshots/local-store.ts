@@ -92,7 +92,7 @@ export async function measureDatabases({ base, state }: Place): Promise<Measured
     const links = findNamedLinks(state, spec).map(({ path }) => join(state, path));
     if (!links.includes(postgresRoot(state))) measured.bytes += measurePostgres(state);
     measured.mayHaveAny = hasDatabase(state) || links.length > 0;
-    const leftOut = new Set([...engines.map((engine) => rootOf(engine, '')), ...excludedBy(spec)]);
+    const leftOut = new Set([...engines.map((engine) => rootOf(engine, '')), ...excludedBy(state, spec)]);
     const search = { leftOut, follow: [], signal: AbortSignal.timeout(searchMs) };
     for await (const { path } of findDatabases(state, search)) {
       measured.bytes += sizeOf(join(state, path));
