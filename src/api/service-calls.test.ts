@@ -344,7 +344,11 @@ it("the leader's commands and their results lose no field, and the audit log get
         hasOldPasta: true,
         missingPackages: ['libvips42'],
         leftData: { paths: ['db'], home: '/root', unchecked: true },
-        writable: { paths: ['var'], workdir: '/app', written: { files: ['var/a.db'], unsearched: ['var'] } },
+        writable: {
+          paths: ['var'],
+          workdir: '/app',
+          written: { files: ['var/a.db'], databases: ['var/*'], unsearched: ['var'] },
+        },
       },
     ],
     stage: [

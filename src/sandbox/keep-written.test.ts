@@ -269,8 +269,15 @@ it('a start fails if it cannot reach the files of the previous release', async (
 
 it('the search for written files leaves out shipped files and caches, and follows no link', async () => {
   const { base, old, written } = await createHost();
-  expect(findWrittenFiles(base, old)).toEqual({ files: [], counts: [], unsearched: [] });
+  expect(findWrittenFiles(base, old)).toEqual({ files: [], counts: [], databases: [], unsearched: [] });
   write(written, { settings: 'changed!', 'db/a.db': '', 'db/b.db': '', 'cache/page': '', 'server.pid': '' });
   symlinkSync(join(base, 'releases'), join(written, 'link'));
-  expect(findWrittenFiles(base, old)).toEqual({ files: ['var/*', 'var/db/*'], counts: [1, 2], unsearched: [] });
+  expect(findWrittenFiles(base, old)).toEqual({
+    files: ['var/*', 'var/db/*'],
+    counts: [1, 2],
+    databases: ['var/db/*'],
+    unsearched: [],
+  });
+  write(written, { '.pki/cert9.db': '', '.n8n/database.sqlite': '', 'production_cache.sqlite3': '' });
+  expect(findWrittenFiles(base, old).databases).toEqual(['var/.n8n/*', 'var/db/*']);
 });

@@ -75,6 +75,21 @@ it('a change of HOME that leaves files behind names the line that keeps them', a
   expect(await refusalsOf(world, { action: 'restart' })).toBe('');
 });
 
+it('a database under `writable` stops a deployment until `data` has it, and other files do not', async () => {
+  const spec = { v: 2, writable: ['var'], hosts: { names: ['h1'], roles: [] } } satisfies Partial<ServiceSpec>;
+  const world = await runningShop(spec);
+  const written = { files: ['var/db/*', 'var/log/*'], counts: [1, 3], unsearched: [] };
+  world.host('h1').facts.writable = { paths: ['var'], written };
+  expect(await refusalsOf(world, world.upload('2', spec))).toBe('');
+  world.host('h1').facts.writable = { paths: ['var'], written: { ...written, databases: ['var/db/*'] } };
+  expect(await refusalsOf(world, world.upload('3', spec))).toMatch(
+    /database files in var .* from `writable` to `data`/,
+  );
+  expect(await refusalsOf(world, accepting(world.upload('4', spec)))).toBe('');
+  expect(await refusalsOf(world, world.upload('5', { ...spec, writable: ['var/log'], data: ['var/db'] }))).toBe('');
+  expect(await refusalsOf(world, { action: 'restart' })).toBe('');
+});
+
 describe('a deployment that takes a service off the host with its files', () => {
   it.each([
     [/`hosts` takes shop away from its data on h1; set `hosts: \[h1\]`.*services move shop --to h2/, on('h2')],

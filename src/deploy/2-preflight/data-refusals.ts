@@ -14,6 +14,7 @@ import { nameSome } from '../model/task-rules.ts';
 import { oldCopyAdvice } from '../snapshots/move/state.ts';
 import { restoredHostOf } from '../snapshots/restore/state.ts';
 import { hostsLine, lostText, moveAdvice } from './data-notes.ts';
+import { leftDatabases } from './writable.ts';
 
 /** A way in which a deployment separates a service from its files. */
 interface Loss {
@@ -47,6 +48,7 @@ function findLosses(input: DeployInput): Loss[] {
     left.filter((one) => one.departure === departure);
   return [
     ...lostHosts(input),
+    ...leftDatabases(input),
     ...leftHosts(input, departing('service')),
     ...leftByWeb(input, departing('web')),
     ...leftDirectories(

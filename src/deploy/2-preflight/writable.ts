@@ -87,6 +87,7 @@ interface LeftFiles {
   count: number;
   /** False if the host has not counted all of them. */
   isExact: boolean;
+  hasDatabase: boolean;
 }
 
 /** Names only the manifest's directories, because the application chooses all names below them. */
@@ -100,15 +101,31 @@ function leftOn(input: DeployInput, nodeId: string): LeftFiles[] {
   return writable.paths.flatMap((dir) => {
     const count = sum(files.map((file, at) => (file.startsWith(`${dir}/`) && isLeft(file) ? (counts?.[at] ?? 1) : 0)));
     const isUnsearched = unsearched.includes(dir) && isLeft(dir);
-    return count > 0 || isUnsearched ? { nodeId, dir, count, isExact: counts !== undefined && !isUnsearched } : [];
+    const isExact = counts !== undefined && !isUnsearched;
+    const hasDatabase =
+      writable.written?.databases?.some((file) => file.startsWith(`${dir}/`) && isLeft(file)) === true;
+    return count > 0 || isUnsearched ? { nodeId, dir, count, isExact, hasDatabase } : [];
   });
+}
+
+const remedyOn = ({ facts }: DeployInput, nodeIds: string[]): string =>
+  nodeIds.some((nodeId) => holdsCode(facts.get(nodeId)?.writable))
+    ? 'let it write them to a directory without code, and list that under `data`'
+    : 'move their directory from `writable` to `data`';
+
+/** `writable` declares its files disposable, but a database there is a mistake. data-refusals.ts refuses its loss. */
+export function leftDatabases(input: DeployInput): { seen: string; next: string }[] {
+  const left = [...input.facts.keys()].flatMap((nodeId) => leftOn(input, nodeId)).filter((one) => one.hasDatabase);
+  if (left.length === 0) return [];
+  const nodeIds = [...new Set(left.map(({ nodeId }) => nodeId))];
+  const dirs = namesText([...new Set(left.map(({ dir }) => visible(dir)))]);
+  const seen = `${input.request.service} has written database files in ${dirs} of \`writable\` on ${nameSome(nodeIds)}, and the new release does not get them`;
+  return [{ seen, next: remedyOn(input, nodeIds) }];
 }
 
 function leftNotes(input: DeployInput, service: string, changed: string[]): string[] {
   const left = changed.flatMap((nodeId) => leftOn(input, nodeId));
-  const remedy = changed.some((nodeId) => holdsCode(input.facts.get(nodeId)?.writable))
-    ? 'To keep them, let it write them to a directory without code, and list that under `data`'
-    : 'To keep them, move their directory from `writable` to `data`';
+  const remedy = `To keep them, ${remedyOn(input, changed)}`;
   const found = left.filter(({ count }) => count > 0);
   const counted = Map.groupBy(found, ({ dir }) => dir);
   const amounts = [...counted].map(([dir, parts]) => {

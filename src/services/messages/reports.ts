@@ -378,6 +378,7 @@ export const hostFacts = z.object({
         .object({
           files: z.array(sentence).max(1000),
           counts: z.array(z.int().nonnegative()).max(1000).exactOptional(),
+          databases: z.array(sentence).max(1000).exactOptional(),
           unsearched: z.array(sentence).max(64),
         })
         .exactOptional(),
