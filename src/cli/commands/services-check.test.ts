@@ -27,6 +27,15 @@ it('services check takes a manifest from elsewhere, and the limit of a cluster',
   expect((await check(cwd, ...args, '--push-bytes-max', '5000')).err()).toContain('too large');
 });
 
+it.each([
+  ['', true],
+  ['access: public', false],
+])('services check announces the refusal of a name under .internal with %j: %s', async (access, isRefused) => {
+  const manifest = `name: wiki\nrun: node a.js\ndomain: wiki.internal\n${access}`;
+  const { code, out } = await check(writeProject(root, { 'claudecluster.yaml': manifest, 'a.js': '' }));
+  expect([code, out().includes('could visit wiki.internal')]).toEqual([0, isRefused]);
+});
+
 const withParts = `name: shop
 run: node a.js
 processes:

@@ -15,6 +15,7 @@ import { type ImageSource, imageCommand } from '../../ports/images.ts';
 import { type ProcessSpec, type ServiceSpec, webProcess } from '../../ports/services.ts';
 import { announceRefusal } from '../../project/manifest/inherited-addresses.ts';
 import type { PackedService } from '../../project/pack.ts';
+import { describeOpenNames } from '../../release/parts.ts';
 import type { CliCommand } from '../register.ts';
 import { withGlobals, withVia } from '../register.ts';
 import { manifestHelp, versionHelp } from '../services/flags.ts';
@@ -105,12 +106,17 @@ interface Report extends Pick<PackedService, 'sizeBytes' | 'spec' | 'notes'> {
 async function reportOf({ clock }: Context, packed: PackedService): Promise<Report> {
   const { spec, sizeBytes, notes, inherited, recipe, image } = packed;
   const { version, buildHash, gitCommit } = packed.version;
+  const open = describeOpenNames(spec);
+  const refusals = [
+    ...(inherited ? [announceRefusal(inherited)] : []),
+    ...(open ? [`\`deploy\` is refused, because ${open.seen}: ${open.next}`] : []),
+  ];
   const report = {
     service: spec.name,
     target: { version, buildHash, gitCommit },
     sizeBytes,
     spec,
-    notes: inherited ? [announceRefusal(inherited), ...notes] : notes,
+    notes: [...refusals, ...notes],
     ...(recipe && { build: recipe }),
     ...(image && { image }),
   };
