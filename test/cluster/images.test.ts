@@ -24,10 +24,13 @@ async function output(args: string[], code = 0): Promise<string> {
   const { stdout, stderr } = await client.run(args, code);
   return (stdout + stderr).trim();
 }
-function deploy(options: ShopOptions, { code = 0, write = writeImageShop } = {}): Promise<string> {
+function deploy(
+  options: ShopOptions,
+  { code = 0, write = writeImageShop, flags = [] as string[] } = {},
+): Promise<string> {
   const dir = tempDir('shop');
   write(dir, options);
-  return output(['deploy', dir, '--yes', '--version', options.version], code);
+  return output(['deploy', dir, '--yes', '--version', options.version, ...flags], code);
 }
 const run = async (script: string, ...flags: string[]): Promise<string> =>
   (await client.run(['run', 'shop', ...flags, '--', 'sh', '-ec', script])).stdout.trim();
@@ -90,9 +93,11 @@ longer("runs the host's programs with --outside, without the image's variables",
 });
 
 longer('rehearses the change from an image to a directory, and keeps the data through a rollback', async () => {
-  const deployed = await deploy({ version: '3.0.0', migration: 'ls files/photo' }, { write: writeDirectoryShop });
+  const options = { version: '3.0.0', migration: 'ls files/photo' };
+  const write = writeDirectoryShop;
+  expect(await deploy(options, { write, code: 3 })).toContain('no longer sees its files in /var/lib/shop');
+  const deployed = await deploy(options, { write, flags: ['--accept-empty-data'] });
   expect(deployed).toMatch(/✓ 3.0.0 answers.*✓ 2.0.2 answers/s);
-  expect(deployed).toContain('leaves the data directory /var/lib/shop behind');
   await client.run(['rollback', 'shop', '--yes']);
   expect(await run('echo files/* /var/lib/shop/*')).toBe('files/photo /var/lib/shop/notes.db');
 });

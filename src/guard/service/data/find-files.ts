@@ -1,5 +1,5 @@
 /** Tells whether a service has files in a directory, without reading all of it. Never throws. */
-import { type Dirent, lstatSync, opendirSync } from 'node:fs';
+import { type Dirent, lstatSync, opendirSync, type Stats } from 'node:fs';
 import { join } from 'node:path';
 import { orElse } from '../../../base/files.ts';
 import { isCache } from '../../../services/writable-paths.ts';
@@ -24,6 +24,12 @@ function* entriesOf(dir: string): Generator<Dirent> {
   }
 }
 
+/** A copy may keep a file's time of modification. A change of its owner, as systemd makes, is no write. */
+function isWrittenAfter({ birthtimeMs, mtimeMs, ctimeMs }: Stats, afterMs: number): boolean {
+  // Without a time of creation, Node.js reports 0, or the time of the latest change.
+  return ctimeMs > afterMs && (birthtimeMs === 0 || Math.max(birthtimeMs, mtimeMs) > afterMs);
+}
+
 /**
  * Whether a tree has anything but directories, which was written after `afterMs` if that is given. It follows no link,
  * and goes deep first, because a store of uploads may have files only below several levels of directories.
@@ -38,7 +44,7 @@ export function hasFile(top: string, counts: (entry: Dirent, path: string) => bo
       const path = join(dir, entry.name);
       if (!counts(entry, path)) continue;
       if (entry.isDirectory()) pending.push(path);
-      else if (afterMs === undefined || orElse(() => lstatSync(path).ctimeMs, 0) > afterMs) return true;
+      else if (afterMs === undefined || orElse(() => isWrittenAfter(lstatSync(path), afterMs), false)) return true;
     }
   }
   return false;

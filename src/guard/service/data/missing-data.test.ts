@@ -1,4 +1,5 @@
 import {
+  chmodSync,
   cpSync,
   existsSync,
   mkdirSync,
@@ -188,6 +189,19 @@ it('an empty volume that covers the files holds the service, until they are copi
   expect(host.missing()).toEqual({ paths: [host.uploads], cover: host.uploads });
   writeFiles(host.uploads, { 'a.png': 'a' });
   expect(checkData(host.deps, host.release)).toBeNull();
+});
+
+it('outdated files below a mount point stay outdated when their mode or owner changes', async () => {
+  const host = await createDataHost();
+  const file = join(host.uploads, 'a.png');
+  host.mountForGood(host.uploads);
+  host.mount();
+  const sinceMs = Math.ceil(statSync(host.mountTable).ctimeMs);
+  await vi.waitFor(() => {
+    chmodSync(file, 0o600);
+    expect(statSync(file).ctimeMs).toBeGreaterThan(sinceMs);
+  });
+  expect(checkData(host.deps, host.release)).toEqual({ paths: [host.uploads], mount: host.uploads });
 });
 
 describe('a volume that is unmounted under the running service', () => {
