@@ -69,8 +69,11 @@ function releaseOn(input: DeployInput, node: NodeInfo): KnownRelease | undefined
   return report === undefined ? findRelease(definition, definition?.current) : undefined;
 }
 
-function leftOn(input: DeployInput, node: NodeInfo, next: DataLayout): LeftData {
+function leftOn(input: DeployInput, node: NodeInfo, next: DataLayout, departure: Departure): LeftData {
   const { definition, facts, request } = input;
+  // A restore or a removal has left the files there without a release, so the target's paths stand for them.
+  if (definition?.current === null && departure === 'service')
+    return { paths: input.target.settings.data ?? [], unchecked: true };
   const answer = facts.get(node.nodeId)?.leftData;
   const release = releaseOn(input, node);
   const before = release === undefined ? noData : layoutOfKnown(release);
@@ -89,7 +92,7 @@ export function findLeftData(input: DeployInput): LeftOnHost[] {
     const next = nextLayoutOn(input, node);
     const departure = next && departureFrom(input, node);
     if (next === undefined || departure === undefined) return [];
-    const left = leftOn(input, node, next);
+    const left = leftOn(input, node, next, departure);
     return left.paths.length > 0 || left.home !== undefined ? { ...left, nodeId: node.nodeId, departure } : [];
   });
 }

@@ -107,6 +107,15 @@ describe('a deployment that takes a service off the host with its files', () => 
     expect((await world.run(accepting(request))).outcome).toBe('committed');
   });
 
+  it('is refused while that host has the files, but no release', async () => {
+    const world = await runningShop(uploads);
+    await world.run({ action: 'remove', options: { keepData: true } });
+    world.host('h1').broken.add('2');
+    await world.deploy('2', uploads);
+    expect(await refusalsOf(world, world.upload('3', on('h2')))).toContain('set `hosts: [h1]`');
+    expect(await refusalsOf(world, world.upload('4', on('h1')))).toBe('');
+  });
+
   it('may add a host', async () => {
     const world = await runningShop(uploads);
     fill(world, 'h1');
