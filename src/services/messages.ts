@@ -150,6 +150,8 @@ export const instanceCommands = {
   facts: {
     request: z.object({
       requires: z.array(z.string().regex(specPatterns.variable)),
+      /** The names under `env` in the next release. A node before 0.10.0 ignores them. */
+      envNames: z.array(z.string().regex(specPatterns.variable)).exactOptional(),
       withData: z.boolean().exactOptional(),
       withProxy: z.boolean().exactOptional(),
       withReachablePorts: z.boolean().exactOptional(),

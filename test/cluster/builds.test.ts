@@ -256,10 +256,10 @@ it('without `build`, changed code gets the release and notes of --rebuild withou
     return { report, stderr, notes: stderr.match(/^Note: .*/gm) };
   };
   await deploy({ page: 'one' });
-  const derived = await deploy({ page: 'two', 'new/file': '' });
+  const derived = await deploy({ page: 'two', 'new/file': '' }, '--verbose');
   expect(derived.stderr).toContain('needs no sandbox');
   expect(derived.report).toMatchObject({ outcome: 'committed', build: { state: 'built', nodeId: expect.any(String) } });
-  const rebuilt = await deploy({ page: 'two', 'new/file': '' }, '--rebuild');
+  const rebuilt = await deploy({ page: 'two', 'new/file': '' }, '--rebuild', '--verbose');
   expect(rebuilt.report).toMatchObject({ unchanged: true, target: derived.report.target });
   expect(rebuilt.notes).toEqual(derived.notes ?? expect.unreachable());
   expect((await deploy({ page: 'two', 'a.patch': '' })).stderr).toContain('running `install`: a.patch changed');

@@ -56,6 +56,7 @@ import { createImageProbe } from './commands/image-probe.ts';
 import { describeLeftData } from './commands/left-data-facts.ts';
 import { createHostReboot, type HostReboot, type RebootDeps } from './commands/reboot.ts';
 import { createUnheldCommands, type SnapshotSupport } from './commands/unheld-commands.ts';
+import { readHostFacts } from './commands/variable-facts.ts';
 import { describeWritable } from './commands/writable-facts.ts';
 import { findReachablePorts } from './findings/open-ports.ts';
 import { createAnnouncer } from './health/announce.ts';
@@ -232,7 +233,7 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
       const noProxy = { proxyProblem: { seen: `${nodeId} has no proxy`, next: 'run `claudecluster setup`' } };
       const [facts, ofProxy, ofImage, missingPackages, writable, unreachable, listeners, localCopies, leftData] =
         await Promise.all([
-          host.facts(service, requires, withData),
+          readHostFacts(host, service, requires, request.envNames ?? [], withData),
           withProxy && (host.proxy?.facts(service) ?? noProxy),
           withImage && probeImage(service, withImage.retryAfterMs, withImage.network),
           findMissingPackages(packages),

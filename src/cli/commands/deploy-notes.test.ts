@@ -57,6 +57,17 @@ it('a second deployment repeats no note of the manifest, the plan or the result,
   expect(setShownNotes).toHaveBeenCalledOnce();
 });
 
+it('a second deployment does not repeat the note of its snapshot', async () => {
+  const { deploy } = pipeline();
+  const record = structuredClone(committed);
+  Object.assign(record.deployment ?? {}, {
+    snapshots: [{ nodeId: 'n1', id: 'a'.repeat(64), note: 'A link is not saved.' }],
+    jobs: { releaseCommand: { nodeId: 'n1', state: 'succeeded', why: '', lines: [], lineCount: 0 } },
+  });
+  expect(await deploy({ record })).toContain('Note: A link');
+  expect(await deploy({ record })).not.toContain('Note');
+});
+
 it('a second deployment has no notes in its JSON', async () => {
   const { deploy } = pipeline();
   expect(await deploy({ flags: ['--yes', '--json'] })).toContain('furtherPortNotes');

@@ -54,8 +54,8 @@ const noteLabel = span('Note: ', 'warn');
 
 export const noteLine = (text: string): Line => [noteLabel, span(text)];
 
-/** Returns the text of a line that `noteLine` has made, or null for any other line. */
-export const noteIn = ([label, text]: Line): string | null => (label === noteLabel ? (text?.text ?? '') : null);
+/** Returns the text of a line that ends with a `noteLine`, or null for any other line. */
+export const noteIn = (row: Line): string | null => (row.at(-2) === noteLabel ? (row.at(-1)?.text ?? '') : null);
 
 export const procedureLines = ({ procedure = [] }: DeployPlan): Line[] => procedure.map((text) => line(`${text}.`));
 

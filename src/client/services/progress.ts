@@ -28,10 +28,12 @@ import {
   startLines,
   taskLines,
 } from './result-text.ts';
+import { allNotes, type NoteFilter, unseenLines } from './shown-notes.ts';
 import { withStaging } from './staging.ts';
 import { hostsText, secondsText } from './words.ts';
 
 interface ViewRequest {
+  noteFilter?: NoteFilter | undefined;
   record: UpdateRecord;
   /** The number of the last event that the user has seen. */
   after: number;
@@ -147,7 +149,7 @@ async function showHosts(
       // The result of the last host belongs above it.
       if (runsAt('after-hosts', job.kind)) await readRecord().then(printResults);
       else if (record.deployment?.snapshots) await readRecord();
-      rows.unshift(...snapshotLines(record, job.kind, width));
+      rows.unshift(...unseenLines(request.noteFilter ?? allNotes, null, snapshotLines(record, job.kind, width)));
     }
     if (job.lockWait !== undefined)
       rows.push(...lockWaitLines(record, job.lockWait).map((text) => labelled('', width, text)));

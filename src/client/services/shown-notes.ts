@@ -49,9 +49,9 @@ export async function withUnseenNotes(packed: PackedService, recalled: Promise<N
   return { ...packed, notes, secretNotes: packed.secretNotes.filter((note) => notes.includes(note)) };
 }
 
-/** The notes of a failure explain it, so they always appear. */
+/** The notes of a failure explain it, so they always appear. A running deployment has no outcome. */
 const filterFor = (filter: NoteFilter, outcome: DeployReport['outcome']): NoteFilter =>
-  outcome === 'committed' ? filter : allNotes;
+  outcome === 'committed' || outcome === null ? filter : allNotes;
 
 /** Leaves the known notes out of the lines of a result. */
 export function unseenLines(filter: NoteFilter, outcome: DeployReport['outcome'], lines: Line[]): Line[] {

@@ -9,6 +9,7 @@ import type { NodeInfo } from '../../ports/membership.ts';
 import type { Labels } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { enginesOf } from '../../services/databases.ts';
+import { manifestVariables } from '../../services/manifest-variables.ts';
 import { type HostFacts, type JobStatus, maxCompared } from '../../services/messages.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { protocolNeededBy } from '../2-preflight/format.ts';
@@ -339,6 +340,9 @@ async function askHosts(deps: GatherDeps, input: DeployInput): Promise<DeployInp
     ...(mayClosePorts(input) && { withReachablePorts: true }),
     ...(packages && { packages }),
     ...questionAboutCopies(input),
+    ...(input.comparison && {
+      envNames: [...new Set(manifestVariables(input.comparison.spec).map(({ name }) => name))],
+    }),
     ...(changesRelease(input) && { replacedBy: hash }),
     ...(changesRelease(input) && port !== null && !input.definition?.adopted && { ports: [port] }),
     ...(image && {

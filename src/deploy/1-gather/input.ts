@@ -64,7 +64,7 @@ export interface DeployInput {
   secrets: SecretSet | null;
   /** After a recovery: the revisions that may be newer than the stored one, by nodeId. */
   newerSecrets?: Map<string, string>;
-  /** For a user's deployment: the changed variables of `env` that a secret hides. */
+  /** For a user's deployment: the changed variables of `env` that a secret or the environment files hide. */
   hiddenChanges?: ManifestVariable[];
   /** What its host now reports about the unanswered `releaseCommand`, if it responds. */
   unansweredJob: JobStatus | null;

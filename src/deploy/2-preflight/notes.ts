@@ -118,7 +118,7 @@ function watchNotes({ target, definition }: DeployInput, { service, action }: De
   const notes =
     definition?.maintenance && action !== 'remove' ? [`${service} stays in maintenance, so its clients get 503`] : [];
   if ((action === 'secrets' || action === 'stop') && definition !== null && watchedUntil(definition) !== undefined)
-    notes.push(`this ends the watch, so a later failure does not roll ${target.version.version} back`);
+    notes.push(`This ends the watch, so a later failure does not roll ${target.version.version} back`);
   return notes;
 }
 
@@ -135,7 +135,7 @@ function readinessNotes({ reports }: DeployInput, { service, action, order, rota
   return [
     ...(off.length > 0 ? [`\`services.listen\` is not set on ${nameSome(off)}, ${risk}`] : []),
     ...(ignored.length > 0
-      ? [`nothing has asked ${nameSome(ignored)} for /ready/${service} in the last minute, ${risk}`]
+      ? [`Nothing has asked ${nameSome(ignored)} for /ready/${service} in the last minute, ${risk}`]
       : []),
   ];
 }

@@ -69,7 +69,9 @@ export function overlapNotes(input: DeployInput, { service, action, order, overl
       return memory !== undefined && memory.availableBytes < memory.webBytes ? nodeId : [];
     });
     const remedy = 'add memory, or set `overlap: false` to restart in place';
-    return tight.length === 0 ? [] : [`too little free memory for a second instance on ${nameSome(tight)}: ${remedy}`];
+    return tight.length === 0
+      ? []
+      : [`There is too little free memory for a second instance on ${nameSome(tight)}: ${remedy}`];
   }
   if (!isBehindProxy(input)) return [];
   const alone = order.filter(({ state, web = state }) => web === 'healthy').length < 2;

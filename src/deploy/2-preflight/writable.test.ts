@@ -17,7 +17,7 @@ const written = { paths: ['var', 'tmp'], written: { files: ['var/db/*', 'var/*']
 
 it('the plan counts the written files that the new release will not see', async () => {
   const world = await shopWith(written);
-  expect(await notesOf(world, { writable: ['var'] })).toMatch(/^on h2, .*will not see: 8 files in var\./);
+  expect(await notesOf(world, { writable: ['var'] })).toMatch(/^On h2, .*will not see: 8 files in var\./);
   expect(await notesOf(world, { data: ['var/db'] })).toContain('will not see: 7 files in var.');
   expect(await notesOf(world, { data: ['var'] })).not.toContain('will not see');
 });

@@ -137,11 +137,11 @@ function leftNotes(input: DeployInput, service: string, changed: string[]): stri
   const notes: string[] = [];
   if (amounts.length > 0)
     notes.push(
-      `on ${hosts}, ${service} has written files under \`writable\` that the new release will not see: ${amounts.join(', ')}. ${remedy}`,
+      `On ${hosts}, ${service} has written files under \`writable\` that the new release will not see: ${amounts.join(', ')}. ${remedy}`,
     );
   if (unknown.length > 0)
     notes.push(
-      `the new release will not see any files that ${service} has written in ${namesText(unknown.map((dir) => visible(dir)))}. ${remedy}`,
+      `The new release will not see any files that ${service} has written in ${namesText(unknown.map((dir) => visible(dir)))}. ${remedy}`,
     );
   return notes;
 }

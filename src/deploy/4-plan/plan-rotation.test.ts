@@ -192,7 +192,7 @@ it('the plan warns if readiness is offered or needed, but nothing asks for it', 
   const world = await runningShop();
   expect((await world.plan(world.upload('2'))).notes).toEqual([]);
   world.host('h1').readiness.listens = true;
-  const unasked = expect.stringContaining('nothing has asked h1 for /ready/shop');
+  const unasked = expect.stringContaining('Nothing has asked h1 for /ready/shop');
   const plan = await world.plan(world.upload('2'));
   expect([plan.notes, plan.rotation]).toEqual([[unasked], undefined]);
   expect((await world.plan(world.upload('2', short))).notes).toEqual([

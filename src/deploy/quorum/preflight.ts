@@ -196,9 +196,8 @@ export function quorumNotes(input: DeployInput, { service, order, quorum }: Depl
     notes.push(`${nameSome(assumed)} cannot run \`status\` yet, so roles and quorum are checked after staging`);
   const down = order.filter((host) => host.member === 'down' && changes(host)).map(({ nodeId }) => nodeId);
   if (down.length > 0 && quorum.together.length === 0)
-    notes.push(`down, and changed first: ${nameSome(down)}. No other member stops unless ${service} keeps its quorum`);
+    notes.push(`Down, and changed first: ${nameSome(down)}. No other member stops unless ${service} keeps its quorum`);
   if (quorum.members === 1 && down.length === 0)
     notes.push(`${service} has one member, so it has no quorum while that restarts`);
-  if (input.request.options?.acceptDowntime) notes.push(`members stop even if ${service} loses its quorum`);
   return notes;
 }

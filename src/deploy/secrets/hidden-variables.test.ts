@@ -86,6 +86,17 @@ describe('a secret that hides a variable refuses nothing else', () => {
   });
 });
 
+it('a changed value is refused if the environment files of all hosts override it', async () => {
+  const world = await runningShop({ env: { MAIL_HOST: 'old' } });
+  for (const nodeId of ['h1', 'h2']) world.host(nodeId).facts.overridden = ['MAIL_HOST'];
+  expect(await refusalsOf(world, { env: { MAIL_HOST: 'new' } })).toEqual([]);
+  world.host('h3').facts.overridden = ['MAIL_HOST'];
+  expect(await refusalsOf(world, { env: { MAIL_HOST: 'old' } })).toEqual([]);
+  expect(await refusalsOf(world, { env: { MAIL_HOST: 'new' } })).toMatchObject([
+    { code: 'hidden-variable', next: expect.stringContaining('remove MAIL_HOST from shop.env') },
+  ]);
+});
+
 it('the cluster lists the names under `env` of the committed release', async () => {
   expect(await (await shopWithConflict()).control.envNames('shop')).toEqual(['MAIL_HOST', 'TITLE']);
 });

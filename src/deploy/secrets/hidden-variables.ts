@@ -1,10 +1,11 @@
-/** A secret wins over the manifest's `env`. This finds the variables whose new value would therefore have no effect. */
+/** Secrets and environment files win over the manifest's `env`. This finds the new values that would have no effect. */
 
 import { type Refusal, refusal } from '../../base/refusal.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { namesText } from '../../project/manifest/field-types.ts';
 import { envNamesOf, type ManifestVariable, manifestVariables } from '../../services/manifest-variables.ts';
+import { matchesPlacement } from '../../services/spec.ts';
 import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
 import { type DeploymentsDeps, isOnline, readNodes, summaryOf } from '../hosts.ts';
 import type { Definition } from '../model/definition.ts';
@@ -41,17 +42,29 @@ function isChanged({ name, value, expands }: ManifestVariable, running: Manifest
   return !before.some((one) => one.value === value && one.expands === expands);
 }
 
-/** Asks a host only if a secret and a variable of the target's `spec` share a name. Never rejects. */
+const isSecret = ({ secrets }: DeployInput, name: string): boolean =>
+  secrets?.secrets.some((one) => one.name === name) ?? false;
+
+/** `env` may have the default for hosts without a value of their own. */
+function isOverriddenEverywhere({ members, hosts, facts }: DeployInput, name: string): boolean {
+  const placed = members.filter((node) => matchesPlacement(hosts, node));
+  return placed.length > 0 && placed.every(({ nodeId }) => facts.get(nodeId)?.overridden?.includes(name));
+}
+
+/** Asks a host for the running release only if a variable of the target's `spec` is hidden. Never rejects. */
 export async function findHiddenChanges(
   deps: DeploymentsDeps,
   input: DeployInput,
   spec: ServiceSpec | undefined,
 ): Promise<ManifestVariable[]> {
-  const { definition, secrets, members, reports, target } = input;
+  const { definition, members, reports, target } = input;
   if (spec === undefined || !isUsersDeploy(input) || definition?.current === target.version.buildHash) return [];
-  const hidden = manifestVariables(spec).filter(({ name }) => secrets?.secrets.some((one) => one.name === name));
+  const hidden = manifestVariables(spec).filter(
+    ({ name }) => isSecret(input, name) || isOverriddenEverywhere(input, name),
+  );
   if (hidden.length === 0) return [];
-  if (definition?.current == null) return hidden.filter((one) => isChanged(one, []));
+  // A new service may bring a default that its first hosts do not need.
+  if (definition?.current == null) return hidden.filter((one) => isSecret(input, one.name) && isChanged(one, []));
   const { current } = definition;
   const holders = members.filter(({ nodeId }) => reports.get(nodeId)?.staged.includes(current));
   const running = await readCurrentSpec(deps, definition, holders);
@@ -59,10 +72,30 @@ export async function findHiddenChanges(
   return running === null ? [] : hidden.filter((one) => isChanged(one, manifestVariables(running)));
 }
 
-export function refuseHiddenChanges({ request: { service }, hiddenChanges = [] }: DeployInput): Refusal[] {
-  const names = [...new Set(hiddenChanges.map(({ name }) => name))];
+export function refuseHiddenChanges(input: DeployInput): Refusal[] {
+  const { hiddenChanges = [] } = input;
+  const bySecrets = hiddenChanges.filter(({ name }) => isSecret(input, name));
+  const byFiles = hiddenChanges.filter(({ name }) => isOverriddenEverywhere(input, name));
+  return [...refuseForSecrets(input, bySecrets), ...refuseForFiles(input, byFiles)];
+}
+
+const namesOf = (variables: ManifestVariable[]): string[] => [...new Set(variables.map(({ name }) => name))];
+const fieldsOf = (variables: ManifestVariable[]): string =>
+  namesText([...new Set(variables.map(({ field }) => `\`${field}\``))]);
+
+function refuseForFiles({ facts }: DeployInput, hidden: ManifestVariable[]): Refusal[] {
+  const [nodeId, found] = [...facts].find(([, { overridden }]) => overridden !== undefined) ?? [];
+  if (hidden.length === 0 || nodeId === undefined) return [];
+  const names = namesText(namesOf(hidden));
+  const seen = `the change of ${names} in ${fieldsOf(hidden)} would have no effect, because the environment file of every host overrides it`;
+  const next = `remove ${names} from ${found?.envFile} on the hosts, or from ${fieldsOf(hidden)} in claudecluster.yaml`;
+  return [refusal('hidden-variable', nodeId, seen, 'a host that uses the value', next)];
+}
+
+function refuseForSecrets({ request: { service } }: DeployInput, hidden: ManifestVariable[]): Refusal[] {
+  const names = namesOf(hidden);
   if (names.length === 0) return [];
-  const fields = namesText([...new Set(hiddenChanges.map(({ field }) => `\`${field}\``))]);
+  const fields = fieldsOf(hidden);
   const [value, secret, it] = names.length === 1 ? ['value', 'secret', 'it'] : ['values', 'secrets', 'them'];
   const seen = `the new ${value} of ${namesText(names)} in ${fields} would have no effect, because the ${secret} of the same name would hide ${it}`;
   const remove = `claudecluster secrets remove ${service} ${names.join(' ')}`;

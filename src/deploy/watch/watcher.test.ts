@@ -284,8 +284,8 @@ describe('a watched release', () => {
     const secrets = { set: [await secretFor(world)], remove: [] };
     const notesOf = async (change: Pick<DeployRequest, 'action' | 'secrets'>): Promise<string> =>
       (await world.control.plan({ service: 'shop', by: '', isOperator: true, ...change })).notes.join();
-    expect(await notesOf({ action: 'secrets', secrets })).toContain('this ends the watch');
-    expect(await notesOf({ action: 'stop' })).toContain('this ends the watch');
+    expect(await notesOf({ action: 'secrets', secrets })).toContain('This ends the watch');
+    expect(await notesOf({ action: 'stop' })).toContain('This ends the watch');
     expect(await notesOf({ action: 'restart' })).not.toContain('watch');
   });
 

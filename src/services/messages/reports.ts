@@ -360,6 +360,8 @@ export const hostFacts = z.object({
   hasOldPasta: z.literal(true).exactOptional(),
   /** With `reach`: why the host cannot connect. */
   unreachable: sentence.exactOptional(),
+  /** Those of `envNames` that the environment file or an adopted unit sets too. */
+  overridden: z.array(sentence).max(1000).exactOptional(),
   /** Those of the requested Debian packages that the host lacks. */
   missingPackages: packageNames.exactOptional(),
   /** Those of the requested ports on which another program listens. */
