@@ -313,6 +313,7 @@ it("the leader's commands and their results lose no field, and the audit log get
       {
         ports: [8123],
         requires: ['A'],
+        envNames: ['B'],
         withData: false,
         withProxy: true,
         localCopies: 'measure',
@@ -327,6 +328,7 @@ it("the leader's commands and their results lose no field, and the audit log get
         reachablePorts: [2222],
         takenPorts: [8123],
         unreachable: 'no answer',
+        overridden: ['B'],
         missing: [],
         envFile: '',
         envProblem: '',
@@ -349,6 +351,7 @@ it("the leader's commands and their results lose no field, and the audit log get
           workdir: '/app',
           written: { files: ['var/a.db'], databases: ['var/*'], unsearched: ['var'] },
         },
+        writable: { paths: ['var'], workdir: '/app', written: { files: ['var/*'], counts: [2], unsearched: ['var'] } },
       },
     ],
     stage: [

@@ -120,7 +120,7 @@ describe('WordPress', () => {
 
   it('serves posts and attachments to everybody once it is published, but no installer and no dump', async () => {
     const health = /`(health: .*?)`/.exec(readSection('Publish WordPress').text)?.[1] ?? '';
-    project.replace('claudecluster.yaml', /^access: .*/m, health);
+    project.replace('claudecluster.yaml', /^access: .*/m, `access: public\n${health}`);
     await follow('Publish WordPress', async (line) => {
       if (!line.includes(' deploy')) return;
       await post('Grüße 🌍');

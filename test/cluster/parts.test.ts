@@ -182,9 +182,10 @@ longer('a failed deployment that adds `access` warns that the site is public aga
 });
 
 longer('only a successful deployment removes `access`, and a rollback keeps it', async () => {
-  await run(site('2.0.0', { access: undefined, env: { BROKEN: '/' } }), 4);
+  expect(await run(site('2.0.0', { access: undefined }), 3)).toContain('write `access: public`');
+  await run(site('2.0.0', { access: 'public', env: { BROKEN: '/' } }), 4);
   expect(await visit('/')).toBe(401);
-  expect(await run(site('3.0.0', { access: undefined, routes: undefined }))).toContain('this removes `access`');
+  await run(site('3.0.0', { access: 'public', routes: undefined }));
   expect(await visit('/api')).toBe('site 3.0.0 /api');
   await run(site('4.0.0'));
   await run('rollback site --yes');

@@ -171,7 +171,7 @@ it('the old host asks for the password of `access` too', limits, async () => {
 
 it('starts on the old copy after the loss of the new host, only with consent', limits, async () => {
   const { one, two } = ledger;
-  await ledger.writeProject();
+  await ledger.writeProject({ access: 'public' });
   await ledger.type('claudecluster deploy --yes --version 1.0.3');
   await two.cutPower();
   await waitFor('its removal', () => ledger.type('claudecluster nodes remove host2 --dead --yes'), slowly);

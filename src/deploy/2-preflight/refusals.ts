@@ -10,6 +10,7 @@ import { emptyRelease } from '../../services/base-directory.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { changeOn, type DeployInput, isUsersDeploy, jobsOf, releaseFor, scopeOfInput } from '../1-gather/input.ts';
 import { refuseAccess } from '../domains/access.ts';
+import { refuseLostAccess } from '../domains/lost-access.ts';
 import { refuseMoves } from '../domains/move.ts';
 import { refusePublicPorts } from '../domains/public-ports.ts';
 import { changesDomains, refuseDomains, refuseProxy } from '../domains/rules.ts';
@@ -101,6 +102,7 @@ export function refuseDeployment(input: DeployInput, order: PlannedHost[]): Refu
     ...refuseTargets(input),
     ...refuseAccess(input),
     ...refusePublicPorts(input),
+    ...refuseLostAccess(input),
     ...refuseWithSnapshots(input),
     ...refuseShare(input, order),
     ...refuseMove(input, order),

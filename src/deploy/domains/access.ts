@@ -83,12 +83,8 @@ export function accessNotes(input: DeployInput): string[] {
   const { access, definition, routes = {} } = input;
   const names = publicNames(input.domains);
   const notes: string[] = [];
-  if (names.length > 0 && !isDeepStrictEqual(access, definition?.access))
-    notes.push(
-      access
-        ? `${nameSome(names)} will be open only for ${describeAccess(access)}`
-        : `this removes \`access\`: ${nameSome(names)} will be public once it has succeeded, also after a rollback`,
-    );
+  if (access && names.length > 0 && !isDeepStrictEqual(access, definition?.access))
+    notes.push(`${nameSome(names)} will be open only for ${describeAccess(access)}`);
   const during = strictestOf(definition?.access, access);
   if (during && !during.password && !during.allow)
     notes.push('the old and the new `access` have nothing in common, so no visitor gets in during this deployment');

@@ -109,10 +109,8 @@ describe('--take-domain', () => {
 
   it('leaves the old service its other names, and says what does not move', async () => {
     const { world, take } = await shopWith({ domain: [apex, 'b.test'], redirect: [www], access: { allow: ['::1'] } });
-    expect((await world.plan(take())).notes.join()).toMatch(
-      /keeps b.test.*www.a.test will lead to shop.*will be public/,
-    );
-    await world.run(take());
+    expect((await world.plan(take())).notes.join()).toMatch(/keeps b.test.*www.a.test will lead to shop/);
+    await world.run(take({ isPublic: true }));
     expect(await world.control.show('shop')).toMatchObject({ urls: ['https://b.test'], redirects: [www], access: {} });
   });
 

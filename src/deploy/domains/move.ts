@@ -117,7 +117,7 @@ export function refuseMoves(input: DeployInput): Refusal[] {
   return found;
 }
 
-export function moveNotes({ request: { service }, moves = [], formerOwners = [], access }: DeployInput): string[] {
+export function moveNotes({ request: { service }, moves = [], formerOwners = [] }: DeployInput): string[] {
   return formerOwners.flatMap((before) => {
     const { name, redirects = [] } = before;
     const moved = nameSome(moves.find(({ from }) => from === name)?.domains ?? []);
@@ -132,7 +132,6 @@ export function moveNotes({ request: { service }, moves = [], formerOwners = [],
       `${name} ${fate}. Its data stays with it, and ${work}`,
       stranded.length > 0 &&
         `${nameSome(stranded)} will lead to ${name} instead of redirecting to ${before.domains?.[0]}. To avoid that, add \`redirect: [${stranded.join(', ')}]\` to ${service}`,
-      before.access && !access && `${moved} will be public: the \`access\` of ${name} does not move`,
       before.routes && `the \`routes\` of ${name} do not move`,
       before.maintenance && `the maintenance of ${name} will no longer cover ${moved}`,
       `to move back, run ${deployCommand(name, '--take-domain')} with the manifest of ${name}; a rollback moves no name`,

@@ -72,13 +72,13 @@ describe('access', () => {
     await world.deploy('2', { ...site, overlap: false, routes, access });
     await act(world, 'rollback');
     world.host('h3').broken.add('3');
-    expect((await world.deploy('3', site)).outcome).not.toBe('committed');
+    expect((await world.deploy('3', { ...site, isPublic: true })).outcome).not.toBe('committed');
     expect(await world.control.show('shop')).toMatchObject({ release: { version: '1' }, routes, access });
     expect(await refusalsOf(world, site, false)).toEqual(
       ['routes', 'access'].map((field) => `this release changes \`${field}\`, which only operators do`),
     );
     expect(await refusalsOf(world, { ...site, routes, access }, false)).toEqual([]);
-    await world.deploy('4', site);
+    await world.deploy('4', { ...site, isPublic: true });
     expect(new Set(calls)).toEqual(new Set(['stage private', 'commit private']));
     expect((await world.control.show('shop')).access).toBeUndefined();
   });
@@ -89,7 +89,7 @@ describe('access', () => {
     intercept(world, 'h2', 'site', (request) => {
       if (!(request as { site: Site }).site.access) throw new ClusterError('disk', 'full');
     });
-    await world.deploy('2', site);
+    await world.deploy('2', { ...site, isPublic: true });
     await world.clock.pass(10_000);
     expect((await world.control.domains()).domains).toMatchObject([{ outdatedOn: ['h2'] }]);
   });

@@ -90,8 +90,8 @@ it('a changed value is refused if the environment files of all hosts override it
   const world = await runningShop({ env: { MAIL_HOST: 'old' } });
   for (const nodeId of ['h1', 'h2']) world.host(nodeId).facts.overridden = ['MAIL_HOST'];
   expect(await refusalsOf(world, { env: { MAIL_HOST: 'new' } })).toEqual([]);
-  world.host('h3').facts.overridden = ['MAIL_HOST'];
-  expect(await refusalsOf(world, { env: { MAIL_HOST: 'old' } })).toEqual([]);
+  for (const nodeId of ['h1', 'h2', 'h3']) world.host(nodeId).facts.overridden = ['MAIL_HOST', 'ADDED'];
+  expect(await refusalsOf(world, { env: { MAIL_HOST: 'old', ADDED: 'default' } })).toEqual([]);
   expect(await refusalsOf(world, { env: { MAIL_HOST: 'new' } })).toMatchObject([
     { code: 'hidden-variable', next: expect.stringContaining('remove MAIL_HOST from shop.env') },
   ]);

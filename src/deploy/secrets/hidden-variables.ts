@@ -35,13 +35,6 @@ export async function readEnvNames(deps: DeploymentsDeps, definition: Definition
   return spec === null ? [] : envNamesOf(spec);
 }
 
-/** Moving a value to another process is no change, and an empty new variable only holds the place of its secret. */
-function isChanged({ name, value, expands }: ManifestVariable, running: ManifestVariable[]): boolean {
-  const before = running.filter((one) => one.name === name);
-  if (before.length === 0) return value !== '';
-  return !before.some((one) => one.value === value && one.expands === expands);
-}
-
 const isSecret = ({ secrets }: DeployInput, name: string): boolean =>
   secrets?.secrets.some((one) => one.name === name) ?? false;
 
@@ -49,6 +42,20 @@ const isSecret = ({ secrets }: DeployInput, name: string): boolean =>
 function isOverriddenEverywhere({ members, hosts, facts }: DeployInput, name: string): boolean {
   const placed = members.filter((node) => matchesPlacement(hosts, node));
   return placed.length > 0 && placed.every(({ nodeId }) => facts.get(nodeId)?.overridden?.includes(name));
+}
+
+/**
+ * Moving a value to another process is no change. A new variable is one only beside a secret, and not if it is empty:
+ * it may be a default for further hosts, or hold the place of its secret.
+ */
+function isChanged(
+  input: DeployInput,
+  { name, value, expands }: ManifestVariable,
+  running: ManifestVariable[],
+): boolean {
+  const before = running.filter((one) => one.name === name);
+  if (before.length === 0) return value !== '' && isSecret(input, name);
+  return !before.some((one) => one.value === value && one.expands === expands);
 }
 
 /** Asks a host for the running release only if a variable of the target's `spec` is hidden. Never rejects. */
@@ -63,13 +70,12 @@ export async function findHiddenChanges(
     ({ name }) => isSecret(input, name) || isOverriddenEverywhere(input, name),
   );
   if (hidden.length === 0) return [];
-  // A new service may bring a default that its first hosts do not need.
-  if (definition?.current == null) return hidden.filter((one) => isSecret(input, one.name) && isChanged(one, []));
+  if (definition?.current == null) return hidden.filter((one) => isChanged(input, one, []));
   const { current } = definition;
   const holders = members.filter(({ nodeId }) => reports.get(nodeId)?.staged.includes(current));
   const running = await readCurrentSpec(deps, definition, holders);
   // Without the running release, nothing shows that a value has changed.
-  return running === null ? [] : hidden.filter((one) => isChanged(one, manifestVariables(running)));
+  return running === null ? [] : hidden.filter((one) => isChanged(input, one, manifestVariables(running)));
 }
 
 export function refuseHiddenChanges(input: DeployInput): Refusal[] {
