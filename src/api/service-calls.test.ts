@@ -349,9 +349,8 @@ it("the leader's commands and their results lose no field, and the audit log get
         writable: {
           paths: ['var'],
           workdir: '/app',
-          written: { files: ['var/a.db'], databases: ['var/*'], unsearched: ['var'] },
+          written: { files: ['var/*'], counts: [2], databases: ['var/*'], unsearched: ['var'] },
         },
-        writable: { paths: ['var'], workdir: '/app', written: { files: ['var/*'], counts: [2], unsearched: ['var'] } },
       },
     ],
     stage: [
