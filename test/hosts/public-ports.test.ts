@@ -131,6 +131,10 @@ it('the ports of an adopted unit are closed, and those of its user’s other pro
   expectCommitted(await deployVersion(server(), legacy, '2', { domain: 'legacy.test', access, publicPorts: [] }));
   await untilListening(3501, 3502);
   await eventually(() => reached(3500, 3501, 3502)).toEqual(both(3502));
+  const wrongPort = deployVersion(server(), legacy, '3', { domain: 'legacy.test', access, port: 3502, ready: '3s' });
+  await eventually(() => server().ok(['cat', `${stateDir}/.closed/legacy`])).toContain('3502');
+  expect(await reached(3502)).toEqual(both(3502));
+  expect((await wrongPort).code).toBe(4);
 });
 
 it('the members of a quorum reach each other, also while a stranger tries', async () => {

@@ -116,6 +116,16 @@ describe('a running service with open ports', () => {
     expect((await world.plan(world.upload('1', site))).refusals).toMatchObject([{ code: 'public-ports' }]);
   });
 
+  it.for([
+    [{ openPorts: { ports: [3000], cause: 'fixed' } }, /^public-ports: .*port 3000 of h2/],
+    [{ openPorts: { ports: [12_000], cause: 'off' }, exposed: true }, /^$/],
+  ] as const)('is judged by the report %j of a host of 0.9.0', async ([findings, expected]) => {
+    const world = await olderShop([]);
+    world.host('h2').info = { protocol: { min: 1, max: 8 }, host: { package: '0.9.0', contract: 7 } } as object;
+    Object.assign(world.host('h2').findings, findings);
+    expect(await refusalsOf(world, site)).toMatch(expected);
+  });
+
   it('tells a client of 0.9.0 to upgrade', async () => {
     expect(await refusalsOf(await olderShop([3000]), site, older)).toContain('upgrade this client to 0.10.0');
   });

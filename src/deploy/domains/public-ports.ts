@@ -3,10 +3,12 @@
 import { isDeepStrictEqual } from 'node:util';
 import { type Refusal, refusal } from '../../base/refusal.ts';
 import { deployCommand } from '../../base/service-names.ts';
+import type { NodeInfo } from '../../ports/membership.ts';
 import { protocol9Needs } from '../../release/service-spec.ts';
 import { describePorts } from '../../services/further-ports.ts';
 import { isRestricted } from '../../services/site.ts';
 import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
+import { summaryOf } from '../hosts.ts';
 import { type Definition, findRelease } from '../model/definition.ts';
 import { nameSome } from '../model/task-rules.ts';
 
@@ -40,15 +42,27 @@ export function mayClosePorts(input: DeployInput): boolean {
   return definition.publicPorts?.some((port) => !publicPorts.includes(port)) ?? true;
 }
 
+/** A host of 0.9.0, or one that has not answered, is judged by its latest report. That may lack a further port. */
+function reachablePortsOn({ request, facts, reports }: DeployInput, node: NodeInfo): number[] {
+  const known = facts.get(node.nodeId);
+  if (known !== undefined && node.protocol.max >= protocol9Needs.protocol) return known.reachablePorts ?? [];
+  // `dev up` closes no port.
+  if (node.host === undefined) return [];
+  const { openPorts, exposed } = reports.get(node.nodeId) ?? summaryOf(node, request.service) ?? {};
+  // With `exposed`, the first one is an assigned port.
+  return openPorts?.ports.slice(exposed ? 1 : 0) ?? [];
+}
+
 /** Returns the ports on which other machines reach the running service, and the hosts that have one. */
-function findReachedPorts({ definition, target, facts }: DeployInput): { ports: number[]; hosts: string[] } {
+function findReachedPorts(input: DeployInput): { ports: number[]; hosts: string[] } {
+  const { definition, target, members } = input;
   const fixed = currentPortOf(definition);
   // The user has given up a `port` that the manifest no longer has.
   const isKept = (port: number): boolean => port !== fixed || port === target.settings.port;
   const isReached = (port: number): boolean => isKept(port) && (definition?.publicPorts?.includes(port) ?? true);
-  const byHost = [...facts].map(([nodeId, { reachablePorts = [] }]) => ({
-    nodeId,
-    ports: reachablePorts.filter(isReached),
+  const byHost = members.map((node) => ({
+    nodeId: node.nodeId,
+    ports: reachablePortsOn(input, node).filter(isReached),
   }));
   return {
     ports: ascending(byHost.flatMap(({ ports }) => ports)),
