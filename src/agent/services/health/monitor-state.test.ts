@@ -113,6 +113,7 @@ describe('the socket table', () => {
       passed,
       [3000, true, false],
     ],
+    ['a first check behind the proxy', { ...onTrial, spec: proxied }, {}, false, passed, [3000, true, false]],
     ['a check of an idle image', image, {}, true, passed, [null, false, false]],
     ['a check of a young image', young, {}, true, passed, [null, true, true]],
     ['a check of an image with other ports', image, { otherPorts: [9000] }, true, passed, [null, true, false]],

@@ -154,13 +154,16 @@ export function planPortReads(started: StartedCheck, answer: CheckOutcome, nowMs
   const { process, spec, onTrial } = started.before;
   // Behind the proxy, the address does not decide a trial.
   const knowsReach = ownsSocket || (onTrial && spec?.domain !== undefined && checks.reach !== null);
+  const isPrivate = spec?.access !== undefined || Boolean(spec?.internal);
   const isImage = spec?.image !== undefined;
   const mayChange = !ownsSocket || nowMs - (process?.startedAtMs ?? never) < youngMs;
+  // An open port of a public service decides no trial either.
+  const mayHaveOthers = isPrivate || isImage ? mayChange : spec?.domain !== undefined && !knowsReach;
   // A port that was found may belong to the previous release, so each check confirms it.
   const hasOtherPorts = (checks.otherPorts?.length ?? 0) > 0;
   return {
     reachOfPort: knowsReach ? null : (process?.port ?? null),
-    otherPorts: (spec?.domain !== undefined || isImage) && (mayChange || hasOtherPorts),
+    otherPorts: mayHaveOthers || hasOtherPorts,
     imagePorts: isImage && mayChange,
   };
 }
