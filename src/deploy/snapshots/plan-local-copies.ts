@@ -59,8 +59,11 @@ export function plannedLocalCopies(
   // A host that has not answered in time finds out itself.
   const mayHaveOne = ({ nodeId }: NodeInfo): boolean =>
     !facts.has(nodeId) || facts.get(nodeId)?.localCopies?.nextBytes !== undefined;
+  // The release may create its first database before the afterCommand.
+  const isNew = new Set(order.flatMap(({ nodeId, from }) => (from ? [] : nodeId)));
+  const keepsData = target.settings.database !== undefined || target.settings.hasData === true;
   const getsOne = ({ nodeId }: NodeInfo): boolean =>
-    facts.get(nodeId)?.localCopies !== undefined && Boolean(target.settings.database ?? target.settings.hasData);
+    facts.get(nodeId)?.localCopies !== undefined && (keepsData || isNew.has(nodeId));
   const before = jobs.includes(migration) ? hosts.filter(mayHaveOne) : [];
   const after = jobAt('after-hosts', jobs) ? hosts.filter((node) => mayHaveOne(node) || getsOne(node)) : [];
   return {
