@@ -2,10 +2,11 @@
  * Reads the local copies of a service, and estimates the next one. Each lies in `<store>/local-copies/<id>/`, with the
  * `dumps/` of a snapshot and root's own `copy.json`. It changes nothing.
  */
+import { ClusterError } from '../../errors.ts';
 import { existsSync, lstatSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
-import { namesIn, orElse } from '../../base/files.ts';
+import { errno, namesIn, orElse } from '../../base/files.ts';
 import { isCount, readFields } from '../../base/strict-fields.ts';
 import type { LocalCopy, LocalCopyFacts } from '../../ports/local-copies.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
@@ -43,8 +44,8 @@ export interface Measured {
   mayHaveAny: boolean;
 }
 
-/** A plan waits for the search, and `data` may have millions of files, ms. */
-const searchMs = 500;
+/** A plan waits for the search, and `data` may have millions of files. */
+const searchedMax = 5_000;
 /** PostgreSQL's own databases have lower numbers. */
 const firstUserOid = 16_384;
 
@@ -84,7 +85,7 @@ function measurePostgres(state: string): number {
   return files.reduce((sum, file) => sum + sizeOf(file), 0);
 }
 
-/** Only the service's own user follows its links, so the databases behind one are not counted. Never rejects. */
+/** Only the service's own user follows its links, so the databases behind one are not counted. */
 export async function measureDatabases({ base, state }: Place): Promise<Measured> {
   const measured = { bytes: 0, mayHaveAny: false };
   try {
@@ -93,13 +94,18 @@ export async function measureDatabases({ base, state }: Place): Promise<Measured
     if (!links.includes(postgresRoot(state))) measured.bytes += measurePostgres(state);
     measured.mayHaveAny = hasDatabase(state) || links.length > 0;
     const leftOut = new Set([...engines.map((engine) => rootOf(engine, '')), ...excludedBy(state, spec)]);
-    const search = { leftOut, follow: [], signal: AbortSignal.timeout(searchMs) };
-    for await (const { path } of findDatabases(state, search)) {
+    let searched = 0;
+    const onEntry = (): void => {
+      searched += 1;
+      if (searched > searchedMax) throw new RangeError('too many files');
+    };
+    for await (const { path } of findDatabases(state, { leftOut, follow: [], onEntry })) {
       measured.bytes += sizeOf(join(state, path));
       measured.mayHaveAny = true;
     }
     return measured;
-  } catch {
+  } catch (thrown) {
+    if (!(thrown instanceof RangeError || thrown instanceof ClusterError || errno(thrown).startsWith('E'))) throw thrown;
     return { ...measured, mayHaveAny: true };
   }
 }

@@ -69,6 +69,15 @@ it('a service without a database gets no copy, and runs no step for it', async (
   expect([await host.save(), host.step.mock.calls]).toEqual(['none', []]);
 });
 
+it('among more files than a plan searches, the task finds out whether there is a database', async () => {
+  const host = await withDatabase();
+  writeFiles(join(host.state, 'uploads'), Object.fromEntries(Array.from({ length: 5_001 }, (_, name) => [name, ''])));
+  expect(await host.save()).not.toBe('none');
+  rmSync(join(host.state, 'db/app'));
+  expect(await describeLocalCopies(host.conductor, true)).toHaveProperty('nextBytes', 0);
+  expect([await host.save(), host.ids().length]).toEqual(['none', 1]);
+});
+
 it('a copy that does not fit above the reserve fails, and deletes no other', async () => {
   const host = await withDatabase();
   const ids = [await host.save(), await host.save(), await host.save()].reverse();

@@ -10,7 +10,8 @@ export interface Selection {
   leftOut: ReadonlySet<string>;
   /** The only links that are followed. */
   follow: string[];
-  signal?: AbortSignal;
+  /** Precedes each entry, and may end a search by throwing. */
+  onEntry?(): void;
 }
 
 /** The endings of the files that belong to a database. */
@@ -53,10 +54,10 @@ export interface Found {
   isOpaque: boolean;
 }
 
-/** Throws errno errors, and the reason of the signal. */
+/** Throws errno errors. */
 export async function* findDatabases(state: string, selection: Selection, dir = ''): AsyncGenerator<Found> {
   for await (const entry of await opendir(join(state, dir), { bufferSize: 256 }).catch(skip)) {
-    selection.signal?.throwIfAborted();
+    selection.onEntry?.();
     const path = join(dir, entry.name);
     if (selection.leftOut.has(path)) continue;
     if (entry.isDirectory() || selection.follow.includes(path)) yield* findDatabases(state, selection, path);
