@@ -2,12 +2,13 @@
  * Reads the local copies of a service, and estimates the next one. Each lies in `<store>/local-copies/<id>/`, with the
  * `dumps/` of a snapshot and root's own `copy.json`. It changes nothing.
  */
-import { ClusterError } from '../../errors.ts';
+
 import { existsSync, lstatSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { errno, namesIn, orElse } from '../../base/files.ts';
 import { isCount, readFields } from '../../base/strict-fields.ts';
+import { ClusterError } from '../../errors.ts';
 import type { LocalCopy, LocalCopyFacts } from '../../ports/local-copies.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import type { Dumps, SnapshotInfo } from '../../ports/snapshots.ts';
@@ -105,7 +106,8 @@ export async function measureDatabases({ base, state }: Place): Promise<Measured
     }
     return measured;
   } catch (thrown) {
-    if (!(thrown instanceof RangeError || thrown instanceof ClusterError || errno(thrown).startsWith('E'))) throw thrown;
+    if (!(thrown instanceof RangeError || thrown instanceof ClusterError || errno(thrown).startsWith('E')))
+      throw thrown;
     return { ...measured, mayHaveAny: true };
   }
 }

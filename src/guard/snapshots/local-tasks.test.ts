@@ -181,13 +181,26 @@ it('root links no file while a program of the service runs', async () => {
   await expect(host.swap('restored')).rejects.toThrow('claudecluster-job@shop.service still runs');
 });
 
-it('a database whose directory has become a link is not restored, and the error says where its dump is', async () => {
+it('a database whose directory has become a link to another disk is not restored, and the error says where its dump is', async () => {
   const host = await withDatabase();
   const id = await host.save();
   const volume = join(tempDir('volume'), 'db');
   renameSync(join(host.state, 'db'), volume);
   symlinkSync(volume, join(host.state, 'db'));
   await expect(host.fetch(id)).rejects.toThrow(new RegExp(`is a link or a file.*local-copies/${id}/dumps`));
+});
+
+it('a database whose directory has moved within the state directory returns to its new place', async () => {
+  const host = await withDatabase();
+  const id = await host.save();
+  host.sql("update orders set item = 'damaged'");
+  mkdirSync(join(host.state, 'parent'));
+  renameSync(join(host.state, 'db'), join(host.state, 'parent/db'));
+  symlinkSync('parent/db', join(host.state, 'db'));
+  await host.fetch(id);
+  await host.stopService();
+  await host.swap('restored');
+  expect([host.sql('select * from orders'), readlinkSync(join(host.state, 'db'))]).toEqual(['old', 'parent/db']);
 });
 
 it('a database that was deleted with its directory comes back', async () => {

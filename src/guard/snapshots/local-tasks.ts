@@ -1,8 +1,10 @@
 /** The tasks that make a local copy and prepare its restore. They use the steps of a snapshot, without restic. */
 import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync } from 'node:fs';
-import { join } from 'node:path';
+import { basename, dirname, join, relative } from 'node:path';
 import { renameDurable, writeJsonAtomic } from '../../base/files.ts';
+import { isWithin } from '../../base/paths.ts';
+import { resolveLinks } from '../../base/resolve-links.ts';
 import { isCount } from '../../base/strict-fields.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Dumps, LocalCopyOrder, LocalCopyResults, Retention, SnapshotInfo } from '../../ports/snapshots.ts';
@@ -123,6 +125,13 @@ function requireOtherFiles(run: Conductor, dumps: Dumps): void {
   if (findMissingData(run, release)?.paths.every(isRestored) === false) requireData(run, release);
 }
 
+/** A later release may have moved a `data` directory within the state directory, and left a link in its place. */
+function presentPlace(state: string, path: string): string {
+  const top = resolveLinks(state);
+  const dir = resolveLinks(join(state, dirname(path)));
+  return isWithin(dir, top) ? join(relative(top, dir), basename(path)) : path;
+}
+
 /** These dumps may be the only copy, so the error says where they are. Throws ClusterError 'disk'. */
 async function requireSwap(run: Conductor, paths: string[], dumps: string): Promise<void> {
   try {
@@ -146,7 +155,8 @@ async function fetchLocal(run: Conductor, task: Order<'fetch-local'>): Promise<L
     });
   }
   const { dumps } = stored;
-  const paths = databasePathsOf(dumps);
+  const places = dumps.sqlite.map((path) => presentPlace(run.state, path));
+  const paths = databasePathsOf({ ...dumps, sqlite: places });
   await requireSwap(run, paths, source);
   requireOtherFiles(run, dumps);
   const [neededBytes, spareBytes] = [bytesToRestore(summaryOfCopy(stored)), await spareBytesOf(run)];
@@ -156,7 +166,7 @@ async function fetchLocal(run: Conductor, task: Order<'fetch-local'>): Promise<L
   // The step uses its dumps up. The service's user has written them, so `cp` follows no link.
   const copy = workDir(run, 'copy');
   await runProgram('cp', '-RP', '--preserve=mode,timestamps', '--reflink=auto', '--', source, copy);
-  const order = { service, dumps, ...(task.skipFailed && { skipFailed: true }) };
+  const order = { service, dumps, places, ...(task.skipFailed && { skipFailed: true }) };
   const notes = notesOf(run, await step(run, 'unpack', order, { copy }));
   const state = partOf(run, copy, 'state');
   run.signal.throwIfAborted();

@@ -98,7 +98,13 @@ export interface Steps {
   /** Checks the dumps and puts them into `state/` of the copy, which then is a complete state directory on the disk. */
   unpack: {
     /** With `skipFailed`, an object that PostgreSQL cannot restore is left out, and named in a note. */
-    order: { service: string; dumps: Dumps; skipFailed?: boolean };
+    order: {
+      service: string;
+      dumps: Dumps;
+      skipFailed?: boolean;
+      /** Where each of `dumps.sqlite` goes. Default: to its own path. */
+      places?: string[];
+    };
     dirs: 'copy';
     /** `damage` fails a test. It does not stop a restore, which may be all that the user has. */
     result: { notes: string[]; damage?: string };

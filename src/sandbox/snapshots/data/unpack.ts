@@ -39,9 +39,9 @@ function fileIn(copy: string, path: string): string {
 }
 
 /** Returns the database's new place. */
-export function placeSqlite(copy: string, path: string): string {
-  const [from, to] = [fileIn(copy, `dumps/sqlite/${path}`), join(copy, 'state', path)];
-  const dir = directoryIn(copy, dirname(`state/${path}`));
+export function placeSqlite(copy: string, path: string, place = path): string {
+  const [from, to] = [fileIn(copy, `dumps/sqlite/${path}`), join(copy, 'state', place)];
+  const dir = directoryIn(copy, dirname(`state/${place}`));
   const { mode } = lstatSync(dir);
   const isReadOnly = (mode & 0o200) === 0;
   if (isReadOnly) chmodSync(dir, 0o700);
@@ -53,14 +53,14 @@ export function placeSqlite(copy: string, path: string): string {
 }
 
 export const unpack: Step<'unpack'> = async (
-  { order: { dumps, skipFailed = false }, dirs: { copy } },
+  { order: { dumps, skipFailed = false, places }, dirs: { copy } },
   { signal, onProgress },
 ) => {
   const state = directoryIn(copy, 'state');
   const [notes, damaged]: [string[], string[]] = [[], []];
-  for (const path of dumps.sqlite) {
+  for (const [index, path] of dumps.sqlite.entries()) {
     signal.throwIfAborted();
-    const found = await checkDatabase(placeSqlite(copy, path));
+    const found = await checkDatabase(placeSqlite(copy, path, places?.[index]));
     const name = describeSqlite(path);
     if (found?.kind === 'unchecked') notes.push(`Only the application can fully check a ${name} (${found.seen}).`);
     else if (found) damaged.push(`${name} is damaged (${found.seen})`);
