@@ -40,7 +40,7 @@ export function fateOf(cluster: Cluster, service: ServiceView, from: string, to:
   if (others.length === 0) return { kind: 'move' };
   if (data?.hosts.includes(from)) {
     const seen = `${name} has separate data on each of ${listText(hosts)}, which no move can merge`;
-    const next = `to keep the data of ${from}, set ${hostsLine([from])} in claudecluster.yaml; to keep that of ${listText(others)}, set ${hostsLine(others)}. Deploy, and run this command again`;
+    const next = `to keep the data of ${from}, set ${hostsLine([from])} in claudecluster.yaml; to keep that of ${listText(others)}, set ${hostsLine(others)}. Deploy with --accept-empty-data, and run this command again`;
     return refused('move', from, seen, 'data on one side', next);
   }
   return refuseCaller(cluster, service, from) ?? refuseShared(service, from, others) ?? { kind: 'shared', others };

@@ -137,7 +137,7 @@ function refuseService(definition: Definition): Refusal[] {
 
 function refuseSeveralHosts(service: string, hosts: string[], to: string): Refusal {
   const seen = `${service} runs on ${nameSome(hosts) || 'no host'}, and each host has its own data`;
-  const next = `to run it on ${to} without copying any, set ${hostsLine([to])} in claudecluster.yaml and deploy. To move one host's data, first deploy it with only that host in \`hosts\``;
+  const next = `to run it on ${to} without copying any, set ${hostsLine([to])} in claudecluster.yaml and deploy. To move one host's data, first deploy it with only that host in \`hosts\`. Both need --accept-empty-data if \`data\` stays behind`;
   return refuse(seen, 'a service on one host', next);
 }
 
