@@ -182,7 +182,8 @@ describe('the restore of a local copy', () => {
     const { world, deploy } = await withDatabases();
     await deploy('2', 'succeeded');
     expect(await planOf(world)).toMatchObject({ nodeId: 'h2', release: { version: '1' }, notes: [], refusals: [] });
-    expect(await restore(world, '00000001')).toMatchObject({ phase: 'restored', replaced: '/aside' });
+    const replacedData = [{ path: '/aside', version: '2', excluded: [] }];
+    expect(await restore(world, '00000001')).toMatchObject({ phase: 'restored', replacedData });
     expect([world.runs(), tasksOf(world).slice(1)]).toEqual(['absent 1 absent', ['h2 fetch-local', 'h2 swap']]);
   });
 

@@ -176,6 +176,7 @@ async function beginLocalRestore(
     why: release === null ? why : '',
     // The files stay, and may be another service's.
     copied: definition.restore?.copied,
+    excluded: [],
     localSource: { skipFailed: request.skipFailed === true },
     ...(coverage && { coverage }),
   });
