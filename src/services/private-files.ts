@@ -22,12 +22,16 @@ export const adviseOnBuildSecret = (name = ''): string =>
   `keep ${name} out of the files for browsers; if its value is public, move it from \`buildSecrets\` to \`env\``;
 
 /** Says how to stop serving a file. */
-export function adviseOnServed({ page, path, kind, secret }: ServedSecret, isImage: boolean): string {
+export function adviseOnServed(
+  { page, path, kind, secret }: ServedSecret,
+  { isImage, hasDomain }: { isImage: boolean; hasDomain: boolean },
+): string {
   if (kind === 'build-secret') return adviseOnBuildSecret(secret);
   const name = kind === 'git' ? '.git' : path.slice(path.lastIndexOf('/') + 1);
   const line = isImage ? `\`**/${name}\` to .dockerignore and build again` : `\`${name}\` to .claudeclusterignore`;
   const remedy = `add the line ${line}, or serve a directory that has only public files`;
-  return mayBePublic(kind) ? `${remedy}. If the file is meant for visitors, list ${page} in \`smoke\`` : remedy;
+  const allow = hasDomain ? `list ${page} in \`smoke\`` : `write \`health: ${page}\``;
+  return mayBePublic(kind) ? `${remedy}. If the file is meant for visitors, ${allow}` : remedy;
 }
 
 /** Some applications load their public settings from such a file. */

@@ -83,7 +83,8 @@ function judgeRollback(host: Host, last: ServiceRollback): HostFailure {
   const { served } = smokeOf(host) ?? {};
   // No fault of the host explains this. The output stays on the host, because it may quote the file.
   if (served !== undefined) {
-    const next = adviseOnServed(served, Boolean(record.deployment.settings?.image));
+    const { image, domain } = record.deployment.settings ?? {};
+    const next = adviseOnServed(served, { isImage: Boolean(image), hasDomain: Boolean(domain) });
     return { ...failure, kind: 'health', seen: describeServed(served), next, evidence: [], served };
   }
   if (last.damage !== undefined) return causedByDamage(record, failure, last.damage);

@@ -79,8 +79,7 @@ function findPlainSite(dir: string, preview: string | undefined): Site | null {
     ['js', 'mjs', 'cjs', 'ts'].map((ending) => `${name}.${ending}`),
   );
   if (mainFiles.some((file) => serverCode.test(readProjectFile(dir, file)))) return null;
-  const notes =
-    found === '.' ? ['Every file that is not hidden becomes public. List exceptions in .claudeclusterignore.'] : [];
+  const notes: string[] = [];
   if (outputDirectories.includes(found) || buildScriptOf(dir))
     notes.push(
       `The proposal does not know which tool builds this site. Check that ${found}/ is its build for production.`,

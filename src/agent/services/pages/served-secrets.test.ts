@@ -104,6 +104,10 @@ describe('a new process', () => {
     ['always asks for a later attempt', [() => answer('later', 429)]],
     ['closes the connection', [() => closed]],
     ['never answers', [() => ({ status: null, end: 'stalled' })]],
+    [
+      'serves variables as its `health`',
+      [leaks, { port: 80, health: { kind: 'http', host: '127.0.0.1', port: null, path: '/.env' } }],
+    ],
     ['serves variables that `smoke` lists', [leaks, { ...proxied, smoke: ['/.env'] }]],
   ])('passes if it %s', async (_, given) => {
     const { check, tests } = await setUp(...given);

@@ -39,7 +39,7 @@ export type AskFor = (request: Pick<PageRequest, 'page' | 'timeoutMs' | 'tls'>) 
 
 export interface Search {
   clock: Pick<Clock, 'nowMs' | 'sleep'>;
-  spec: Pick<ServiceSpec, 'smoke'>;
+  spec: Pick<ServiceSpec, 'smoke' | 'health'>;
   files: PrivateFile[];
   /** The proxy or the health check speaks HTTP to the port. */
   speaksHttp: boolean;
@@ -56,8 +56,8 @@ export async function findServedSecret(search: Search): Promise<ServedSecret | '
   const scheme = search.speaksHttp ? 'http' : await findScheme(ask);
   if (scheme === 'gone' || scheme === 'none') return scheme;
   const untilMs = clock.nowMs() + limits.searchMs;
-  const isMeant = (page: string, { kind }: PrivateFile): boolean =>
-    mayBePublic(kind) && (spec.smoke || []).includes(page);
+  const wanted = [...(spec.smoke || []), ...(spec.health.kind === 'http' ? [spec.health.path] : [])];
+  const isMeant = (page: string, { kind }: PrivateFile): boolean => mayBePublic(kind) && wanted.includes(page);
   let result: ServedSecret | 'none' | 'gone' = 'none';
 
   const askFor = async (page: string): Promise<void> => {
