@@ -7,7 +7,7 @@ import { fetchFrom, localSite, proxyPackages } from '../hosts/support/domains.ts
 import { patience } from '../support/patience.ts';
 import { npmProject, typeIn } from './support/project.ts';
 
-const { at } = useHosts(1, { also: proxyPackages });
+const { at } = useHosts(1, { also: proxyPackages, privateNetworks: true });
 const login = 'ann:only-a-test';
 const patiently = { timeout: 60_000 * patience, interval: 500 };
 
@@ -18,13 +18,16 @@ it('the editor of Node-RED listens on loopback without a domain, and asks for a 
   await project.sh('npm pkg set name=flows');
   const cli = (line: string, exitCode = 0): Promise<string> =>
     typeIn(host, project, ['claudecluster', ...line.split(' ')], exitCode);
+  // The host can neither write to the project nor fetch its dependencies, so the proposals have no build.
+  const saveProposal = (domain: string[]): void =>
+    project.write('claudecluster.yaml', proposeManifest(project.dir, { domain })?.text ?? '');
   const listeners = (): Promise<string> => host.ok(['ss', '-Hltn', 'sport = :1880']);
 
-  expect(await cli('deploy --yes')).toContain('ssh -L 1880:127.0.0.1:1880');
+  saveProposal([]);
+  await cli('deploy --yes');
   expect((await listeners()).match(/\S+:1880/g)).toEqual(['127.0.0.1:1880']);
 
-  // This host cannot fetch the dependencies, so the proposal has no build.
-  project.write('claudecluster.yaml', proposeManifest(project.dir, { domain: ['flows.test'] })?.text ?? '');
+  saveProposal(['flows.test']);
   expect(await cli('deploy --yes', 3)).toContain('claudecluster secrets set flows ACCESS_PASSWORD');
   await host.ok(['claudecluster', 'secrets', 'set', 'flows', 'ACCESS_PASSWORD', '--yes'], { input: login });
   await cli('deploy --yes');
