@@ -80,7 +80,9 @@ export async function hasRows({ client, file }: Archive, entry: Entry): Promise<
   let previous = '';
   let found = false;
   const onOutput = (line: string): void => {
-    found ||= line.startsWith('INSERT INTO ') || (previous.startsWith('COPY ') && line !== '\\.');
+    // The rows of converted plain SQL have no end marker, so a comment follows them.
+    const isEnd = line === '\\.' || line === '--';
+    found ||= line.startsWith('INSERT INTO ') || (previous.startsWith('COPY ') && !isEnd);
     previous = line;
   };
   await withList([entry], (list) => client.run(['pg_restore', '--file=-', list, file], { onOutput }));
