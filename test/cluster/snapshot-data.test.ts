@@ -187,8 +187,8 @@ describe.each(['this', "the package's"])('SQLite with %s Node.js', (which) => {
       execFileSync('sh', ['-c', 'sha256sum *; stat -c "%a %Y" whole'], { cwd, encoding: 'utf8' });
     const before = sums(state);
     const dumped = await dump();
-    expect(dumped.notes).toEqual([expect.stringContaining('"cut" is damaged')]);
-    expect((await unpack(dumped)).damage).toContain('"cut" is damaged');
+    expect(dumped.notes).toEqual([expect.stringContaining('in "." is damaged')]);
+    expect((await unpack(dumped)).damage).toContain('in "." is damaged');
     expect([sums(state), sums(restored)]).toEqual([before, before]);
   });
 

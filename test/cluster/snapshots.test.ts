@@ -121,8 +121,8 @@ it('a damaged upload is saved with a note and fails the test, and a failed dump 
     const { code, stdout, stderr } = await cluster.cli(['snapshots', verb, 'shop']);
     return [code, stdout + stderr];
   };
-  expect(await outcome('save')).toEqual([0, expect.stringContaining('"db/upload" is damaged')]);
-  expect(await outcome('test')).toEqual([4, expect.stringContaining('"db/upload" is damaged')]);
+  expect(await outcome('save')).toEqual([0, expect.stringContaining('in "db" is damaged')]);
+  expect(await outcome('test')).toEqual([4, expect.stringContaining('in "db" is damaged')]);
   await client.deploy(shop('4.0.0', { snapshots: { dump: ['sh', '-c', 'echo rejected $TOKEN; exit 3'] } }));
   const failed = await outcome('save');
   expect(failed).toEqual([4, expect.stringMatching(/exit code 3.*claudecluster logs shop/s)]);
