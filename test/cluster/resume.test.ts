@@ -50,7 +50,7 @@ it("a copy's workers and schedules wait for `resume`, also without `web`", { tim
   await type(old, 'jobs run staging bill', 3);
   expect(await type(old, 'status --check')).toContain('staging has the data of shop');
   expect(startsOf('staging')).toEqual(['0']);
-  expect(await type(old, 'snapshots resume staging')).toContain('workers, schedules');
+  expect(await type(old, 'snapshots resume staging')).toContain('workers and schedules');
   await eventually('the worker to start', () => startsOf('staging').length === 2);
 });
 
@@ -88,6 +88,8 @@ it('a rename needs a stopped source, brings its jobs, and needs no `resume`', { 
   expect(await type(old, `${rename} --yes`, 3)).toContain('claudecluster stop shop');
   await old.run(['run', 'shop', '--', 'sh', '-c', `${redis} RPUSH jobs three`]);
   await type(old, 'stop shop --yes');
+  // A dry run plans with the newest snapshot, which must not be the other cluster's.
+  await type(old, 'snapshots save shop');
   await type(old, `${rename} --dry-run`);
   expect(await type(old, `${rename} --yes`)).not.toContain('snapshots resume');
   await old.deploy(project('store'));

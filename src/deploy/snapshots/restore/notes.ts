@@ -103,7 +103,6 @@ function copyNotes(input: RestoreInput): Notes {
   return [
     withheld.length > 0 &&
       `${service} does not get ${withheld.join(', ')}, because it must not use the servers of ${copyOf}`,
-    other?.stopped === false && `${copyOf} keeps running, and its writes after this snapshot are not copied`,
     other && !isEntitled(other, node) && `${node.nodeId} reads the repository of ${copyOf}, and so learns its keys`,
     current?.settings.jobs?.includes('releaseCommand') &&
       `if ${service} needs a newer schema than ${copyOf}, run its migration afterwards: \`claudecluster run ${service} -- COMMAND\``,
