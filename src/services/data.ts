@@ -3,8 +3,8 @@
  * The service controls that directory, so only its own user may create or delete anything there.
  */
 
-import { existsSync, lstatSync, mkdirSync, readdirSync } from 'node:fs';
-import { join } from 'node:path';
+import { existsSync, lstatSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { quietly, switchLink } from '../base/files.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import { removeTree } from '../release/tree.ts';
@@ -37,10 +37,12 @@ export function vanishedData(base: string, state: string, { data = [] }: Pick<Se
 }
 
 export interface EarlierData {
-  /** The directories of the releases that may have written the data. */
-  releases: string[];
+  /** Of the releases that may have written the data, the newest first. */
+  layouts: DataLayout[];
   /** Whether the starting release may run already. Its processes would lose an empty directory that a link replaces. */
   mayRun: boolean;
+  /** Names the latest change of the paths. No process has them before the first start that follows it. */
+  change?: string;
 }
 
 /**
@@ -53,7 +55,7 @@ export function createData(
   spec: Pick<ServiceSpec, 'data' | 'dataDirectories' | 'image'>,
   release: string,
   vanished: string[] = [],
-  earlier: EarlierData = { releases: [], mayRun: true },
+  earlier: EarlierData = { layouts: [], mayRun: true },
 ): void {
   const root = dataRoot(state);
   const mayCreate = (path: string): boolean => !vanished.some((dir) => isWithin(join(root, path), dir));
@@ -62,8 +64,15 @@ export function createData(
   const layout = readDataLayout(release);
   const overlapsWith = (before: DataLayout): Overlap[] =>
     findOverlaps(before, layout).filter(({ after }) => mayCreate(after));
-  const overlaps = earlier.releases.map(readDataLayout).flatMap(overlapsWith);
-  carryData(root, overlaps, { replacesEmpty: !earlier.mayRun });
+  const overlaps = earlier.layouts.flatMap(overlapsWith);
+  const mark = earlier.change && join(root, initialMarksDir, `carried-${earlier.change}`);
+  const isFirstStart = mark !== undefined && !existsSync(mark);
+  carryData(root, overlaps, { replacesEmpty: isFirstStart || !earlier.mayRun });
+  if (isFirstStart)
+    quietly(() => {
+      mkdirSync(dirname(mark), { recursive: true });
+      writeFileSync(mark, '');
+    });
   carryData(root, overlapsWith(respelled(layout)), { replacesEmpty: false });
   for (const path of paths) {
     const inner = overlaps.flatMap(({ after, belowAfter }) => (after === path && belowAfter) || []);

@@ -11,6 +11,8 @@ import {
 import { dirname, join, posix } from 'node:path';
 import { describe, expect, it, vi } from 'vitest';
 import { tempDir } from '../../../../test/support/temp.ts';
+import { createDisk, switchLink } from '../../../base/files.ts';
+import { nodePaths } from '../../../base/paths.ts';
 import { imageSettingsFile, withoutImageRoot } from '../../../ports/images.ts';
 import type { ServiceSpec } from '../../../ports/services.ts';
 import { releasePath } from '../../../release/store.ts';
@@ -18,6 +20,7 @@ import { createData, dataRoot, excludedBy } from '../../../services/data.ts';
 import { initialDataDir } from '../../../services/initial-data.ts';
 import { readDataLayout } from '../../../services/read-data-layout.ts';
 import { addServiceRelease, imageSettings } from '../../../services/testing/service-tree.ts';
+import { earlierDataOf, recordPathChange } from './earlier-data.ts';
 import { findLeftData } from './left-data.ts';
 
 interface Manifest extends Partial<Pick<ServiceSpec, 'env' | 'expand'>> {
@@ -52,12 +55,22 @@ function createService() {
   type Release = ReturnType<typeof stage>;
   let running: Release | undefined;
   const start = (release: Release, mayRun = false): Release => {
-    createData(state, release.spec, release.dir, [], { releases: running ? [running.dir] : [], mayRun });
+    createData(state, release.spec, release.dir, [], { layouts: running ? [readDataLayout(running.dir)] : [], mayRun });
     running = release;
     return release;
   };
   const stored = (path: string): string => join(dataRoot(state), inSpec(path));
+  /** Commits a release as the guard does, without starting it. */
+  const commit = (manifest: Manifest): Release => {
+    const release = stage(manifest);
+    recordPathChange({ base, disk: createDisk(), clock: { randomId: () => String(count) } }, release.hash);
+    switchLink(nodePaths(base).dist, join('releases', release.hash));
+    return release;
+  };
+  mkdirSync(nodePaths(base).data);
   return {
+    commit,
+    launch: ({ spec, dir, hash }: Release): void => createData(state, spec, dir, [], earlierDataOf(base, hash)),
     state,
     stage,
     start,
@@ -137,6 +150,19 @@ describe('a directory keeps its files', () => {
     expect(existsSync(join(stored(parent), 'db/rows-wal'))).toBe(false);
   });
 
+  it('if the first process starts after the commit, or only in a later release', () => {
+    const { commit, launch, stored, write, read } = createService();
+    launch(commit({ data: ['var/db'] }));
+    write(join(stored('var/db'), 'rows'));
+    launch(commit({ data: ['/app/var/db'] }));
+    launch(commit({ data: ['/app/var'] }));
+    expect(read('/app/var', 'db/rows')).toBe('order-1');
+    commit({ data: ['var'] });
+    commit({ data: ['/app'] });
+    launch(commit({ data: ['/app'] }));
+    expect(read('/app', 'var/db/rows')).toBe('order-1');
+  });
+
   it('from the snapshot of a release that the host no longer has', () => {
     const { stage, start, stored, write, read } = createService();
     write(join(stored('db'), 'rows'));
@@ -163,6 +189,17 @@ it('an empty directory gives way to a link only if no process has mounted it', (
   start(first, true);
   start(second);
   expect(realpathSync(stored('/app/db'))).toBe(realpathSync(stored('db')));
+});
+
+it('a directory that the running release has emptied stays its own', () => {
+  const { commit, launch, stored, write } = createService();
+  launch(commit({ data: ['db'] }));
+  for (const path of ['db', '/app/db']) write(join(stored(path), 'rows'));
+  const second = commit({ data: ['/app/db'] });
+  launch(second);
+  rmSync(join(stored('/app/db'), 'rows'));
+  launch(second);
+  expect(lstatSync(stored('/app/db')).isDirectory()).toBe(true);
 });
 
 it('a link whose directory was given up gets a new one', () => {

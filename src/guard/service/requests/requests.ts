@@ -37,6 +37,7 @@ import {
 } from '../../snapshots/requests.ts';
 import { unmarkDamaged } from '../../trial/release-integrity.ts';
 import { openTrial, readInstalled } from '../../trial/trial-view.ts';
+import { recordPathChange } from '../data/earlier-data.ts';
 import { acceptEmptyData, checkData, isHeld, rememberData, requireData } from '../data/missing-data.ts';
 import { outdateBaseline, renewBaseline } from '../data/query-baseline.ts';
 import { forgetUnstarted, readUnstarted } from '../data/unstarted.ts';
@@ -292,6 +293,7 @@ async function activateRelease(
       to: release,
       isBeside: beside !== undefined,
     });
+    recordPathChange(deps, release);
     if (beside === undefined) await prepareWithoutBeside(deps, updateId, version);
     else chooseBeside(deps, updateId, version, beside);
     if (readInstalled(base) === release) {

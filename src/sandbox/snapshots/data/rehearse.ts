@@ -1,4 +1,5 @@
 /** The step 'rehearse': the running release, the migration, the new release, and the running one again, all on one copy. */
+
 import { statSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -10,6 +11,7 @@ import { type Findings, healthCheck, type RehearsedCheck } from '../../../ports/
 import type { ServiceSpec } from '../../../ports/services.ts';
 import { smokeVariable } from '../../../ports/smoke.ts';
 import { describeResponse } from '../../../services/page-results.ts';
+import { readDataLayout } from '../../../services/read-data-layout.ts';
 import { notIsolated, type RehearsedRelease, type Step, type Steps } from '../../../services/snapshots/steps.ts';
 import { hasPort, hasWeb } from '../../../services/spec.ts';
 import { createClient } from '../../postgres/load/client.ts';
@@ -129,7 +131,7 @@ export const rehearse: Step<'rehearse'> = async ({ order, dirs: { copy } }, { si
   const logs: Steps['rehearse']['result']['logs'] = [];
   const hasImage = [running, next].some(({ spec }) => spec.image !== undefined);
   const enter: Enter = (release) => ({
-    ...enterRelease(copy, release, { releases: [running.dir], mayRun: release === running }),
+    ...enterRelease(copy, release, { layouts: [readDataLayout(running.dir)], mayRun: release === running }),
     isBesideImage: hasImage && release.spec.image === undefined,
   });
   const start = (release: RehearsedRelease, pages: string[], givesUp: WebTrial['givesUp']): Promise<Round> => {
