@@ -79,7 +79,7 @@ describe('a page session', () => {
       ...['StartUpdate', 'SetQuarantine', 'OpenSession'],
       ...['CheckCertificate', 'Tunnel', 'AdmitBuild', 'FinishBuild'],
       ...['PlanDeployment', 'StartRehearsal', 'GetRehearsal', 'StartDeployment', 'GetStaging', 'ListSecrets'],
-      ...['ListEnvNames', 'GetShownNotes', 'SetShownNotes', 'FindPublishedFiles'],
+      ...['ListEnvNames', 'GetShownNotes', 'SetShownNotes', 'ListPublishedFiles'],
       ...['ListLabels', 'ListSchedules', 'ChangeSchedule', 'ChangeMaintenance', 'AskMembers'],
       ...['ListTargets', 'SurveyHosts'],
       // These methods are for monitoring tools, not for the page.
@@ -247,7 +247,7 @@ describe('authorise', () => {
         'ListEnvNames',
         'GetShownNotes',
         'SetShownNotes',
-        'FindPublishedFiles',
+        'ListPublishedFiles',
         'ListRecipients',
         'ListLabels',
         'ChangeLabels',

@@ -224,7 +224,7 @@ export const serviceMethods = {
     },
     reply: ignore,
   },
-  FindPublishedFiles: {
+  ListPublishedFiles: {
     port: 'services.publishedFiles',
     roles: serviceDeployers,
     audit: 'read-only',

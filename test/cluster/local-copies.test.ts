@@ -5,6 +5,7 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { SnapshotInfo } from '../../src/ports/snapshots.ts';
 import { type Application, application, type Client, clientOf } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
+import { guideBlock } from '../support/manual.ts';
 
 let cluster: DevCluster;
 let client: Client;
@@ -36,7 +37,8 @@ it('a restore takes back an afterCommand in both databases, and keeps the other 
   const listed = (await snapshots('list', ['--json'])).json.at(-1) as { snapshots: SnapshotInfo[] };
   expect(listed.snapshots).toMatchObject([{ id: failed.snapshotsAfter?.[0]?.id, version: '2.0.0', local: true }]);
 
-  await snapshots('restore');
+  const block = guideBlock('migrations.md', 'Undoing a migration').replace('0d9a0d65', listed.snapshots[0]?.id ?? '');
+  for (const line of block.trim().split('\n')) await client.run([...line.split(' ').slice(1), '--yes']);
   expect([await rows(), await shell('cat db/upload; echo last > db/other')]).toEqual(['1|555\ntea\n', 'later\n']);
   await snapshots('restore', ['--undo']);
   expect([await rows(), await shell('cat db/upload db/other')]).toEqual(['1\n\n', 'later\nlast\n']);

@@ -42,7 +42,7 @@ describe('database.md and run.md', () => {
   it('changes settings, reindexes, and reaches Redis', async () => {
     await sh(guideBlock('database.md', 'Settings'));
     expect(await sql('SHOW max_connections')).toBe('300');
-    await sh(guideBlock('database.md', 'Sort order'));
+    await sh('claudecluster database reindex shop');
     expect(await sh(`echo 'INCR visits' | ${guideBlock('database.md', 'Redis')}`)).toMatch(/^1$/m);
   });
 

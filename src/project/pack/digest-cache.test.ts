@@ -49,9 +49,10 @@ it('packing an unchanged project reads only its keys again, gives the same notes
   });
   const options = { manifestText: 'name: a\nrun: bin/run' };
   const first = await pack(options);
-  expect([first.read.length, first.notes.length]).toEqual([5, 2]);
+  expect([first.read.length, first.notes.length]).toEqual([6, 2]);
   const { ino } = fs.statSync(cacheFile());
-  expect(await pack(options)).toEqual({ ...first, read: ['key'] });
+  // Once for the note, and once for the list of private files.
+  expect(await pack(options)).toEqual({ ...first, read: ['key', 'key'] });
   expect(fs.statSync(cacheFile()).ino).toBe(ino);
 });
 

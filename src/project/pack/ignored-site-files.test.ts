@@ -87,11 +87,11 @@ describe('a static site', () => {
   });
 
   it('keeps tracked files, new files, included ones and an ignored directory of `assets`', async () => {
-    const ignored = { 'a.csv': '', 'b.csv': '', 'img/c': '', 'docs/d': '', 'docs/private': '', 'out/e': '' };
-    const rules = { '.gitignore': '*.csv\nimg\ndocs\nout', '.claudeclusterignore': '!b.csv\n!/img/\n!/docs/d' };
+    const ignored = { 'a.csv': '', 'b.csv': '', 'img/c': '', 'help/d': '', 'help/private': '', 'out/e': '' };
+    const rules = { '.gitignore': '*.csv\nimg\nhelp\nout', '.claudeclusterignore': '!b.csv\n!/img/\n!/help/d' };
     const dir = checkout({ ...manifest('static: .\nassets: {/out: out}'), ...home, ...ignored, ...rules }, ['a.csv']);
     writeFileSync(join(dir, 'new.html'), '');
-    expect(await outcomeOf(dir)).toBe('a.csv b.csv docs/d img/c index.html new.html out/e');
+    expect(await outcomeOf(dir)).toBe('a.csv b.csv help/d img/c index.html new.html out/e');
   });
 
   it('has the same hash with and without the ignored files', async () => {
