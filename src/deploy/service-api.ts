@@ -86,6 +86,8 @@ const optionsSchema = z.strictObject({
   acceptOld: z.boolean().exactOptional(),
   /** For 'start': hosts forget the data that they miss, and create it empty. For 'deploy': data may stay behind. Default false. */
   acceptEmptyData: z.boolean().exactOptional(),
+  /** For 'deploy': a secret may hide a changed value of `env`, until the user removes it. Default false. */
+  acceptHidden: z.boolean().exactOptional(),
 });
 export type DeployOptions = z.infer<typeof optionsSchema>;
 

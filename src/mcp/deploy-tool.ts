@@ -62,6 +62,7 @@ export function runDeployment(call: DeployCall, action: Action, input: Input): P
       skipRehearsal,
       acceptBreaking,
       acceptEmptyData: input.acceptEmptyData,
+      acceptHidden: input.acceptHidden,
       takeDomain,
       plan: planHash,
     };
@@ -91,6 +92,7 @@ function optionsOf(input: Input): DeployOptions {
     ...(input.skipRehearsal ? { skipRehearsal: true } : {}),
     ...(input.acceptBreaking ? { acceptBreaking: true } : {}),
     ...(input.acceptEmptyData ? { acceptEmptyData: true } : {}),
+    ...(input.acceptHidden ? { acceptHidden: true } : {}),
     ...(onFailure ? { onFailure } : {}),
     ...(again ? { again } : {}),
     ...(answer ? { answer } : {}),

@@ -96,6 +96,10 @@ export const deployInput = z.strictObject({
     .describe(
       'true: deploy although the rehearsal breaks the running release; `watch` then only notifies. Only if the user accepts the errors',
     ),
+  acceptHidden: z
+    .boolean()
+    .optional()
+    .describe('true: deploy a value of `env` that a secret hides. It applies once the user removes that secret'),
   acceptEmptyData: z
     .boolean()
     .optional()

@@ -72,6 +72,7 @@ export const register: Register = (program) => {
     .option('--skip-rehearsal', skipRehearsalHelp)
     .option('--accept-breaking', acceptBreakingHelp)
     .option('--accept-empty-data', 'deploy although files in `data` or HOME stay behind (default: refuse)')
+    .option('--accept-hidden', 'deploy a value of `env` that a secret still hides (default: refuse)')
     .option('--members-changed', membersChangedHelp)
     .option('--answer <done|again>', `after a releaseCommand with an unknown result: ${answerHelp} (default: refuse)`);
   withChangeFlags(

@@ -23,6 +23,7 @@ export interface ChangeOptions extends RolloutOptions {
   keepData?: boolean;
   acceptOld?: boolean;
   acceptEmptyData?: boolean;
+  acceptHidden?: boolean;
   summary?: string;
   process?: string;
 }
@@ -112,6 +113,7 @@ export function deployOptionsOf(given: ChangeOptions): DeployOptions {
     ...(keepData ? { keepData } : {}),
     ...(acceptOld ? { acceptOld } : {}),
     ...(given.acceptEmptyData ? { acceptEmptyData: true } : {}),
+    ...(given.acceptHidden ? { acceptHidden: true } : {}),
     ...(process ? { process } : {}),
   };
 }

@@ -38,12 +38,15 @@ describe('a deployment that changes a value which a secret hides', () => {
     expect(refusals).toMatchObject([{ code: 'hidden-variable', seen: expect.stringContaining(seen) }]);
   });
 
-  it('works after the command that its refusal names', async () => {
+  it('works with the commands that its refusal names, which remove the secret last', async () => {
     const world = await shopWithConflict();
     const spec = { env: { MAIL_HOST: 'new', TOKEN: 'new' } };
-    expect((await refusalsOf(world, spec))[0]?.next).toContain('`claudecluster secrets remove shop MAIL_HOST TOKEN`');
-    await world.run({ action: 'secrets', secrets: { set: [], remove: ['MAIL_HOST', 'TOKEN'] } });
-    expect((await world.deploy('2', spec)).outcome).toBe('committed');
+    expect((await refusalsOf(world, spec))[0]?.next).toContain(
+      '--accept-hidden`, and then `claudecluster secrets remove shop MAIL_HOST TOKEN`',
+    );
+    const deployed = await world.run({ ...world.upload('2', spec), options: { acceptHidden: true } });
+    const removed = await world.run({ action: 'secrets', secrets: { set: [], remove: ['MAIL_HOST', 'TOKEN'] } });
+    expect([deployed.outcome, removed.outcome]).toEqual(['committed', 'committed']);
   });
 
   it('is refused if it is the first one', async () => {

@@ -1,6 +1,7 @@
 /** Secrets and environment files win over the manifest's `env`. This finds the new values that would have no effect. */
 
 import { type Refusal, refusal } from '../../base/refusal.ts';
+import { deployCommand } from '../../base/service-names.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { namesText } from '../../project/manifest/field-types.ts';
@@ -98,13 +99,20 @@ function refuseForFiles({ facts }: DeployInput, hidden: ManifestVariable[]): Ref
   return [refusal('hidden-variable', nodeId, seen, 'a host that uses the value', next)];
 }
 
-function refuseForSecrets({ request: { service } }: DeployInput, hidden: ManifestVariable[]): Refusal[] {
+/** The secret goes last, because the running release may require it, or would get its own outdated value. */
+function refuseForSecrets({ request, definition }: DeployInput, hidden: ManifestVariable[]): Refusal[] {
+  const { service, options, isOlderClient } = request;
   const names = namesOf(hidden);
-  if (names.length === 0) return [];
+  if (names.length === 0 || options?.acceptHidden) return [];
   const fields = fieldsOf(hidden);
   const [value, secret, it] = names.length === 1 ? ['value', 'secret', 'it'] : ['values', 'secrets', 'them'];
   const seen = `the new ${value} of ${namesText(names)} in ${fields} would have no effect, because the ${secret} of the same name would hide ${it}`;
-  const remove = `claudecluster secrets remove ${service} ${names.join(' ')}`;
-  const next = `to use the manifest's ${value}, run \`${remove}\`. To keep the ${secret}, remove ${it} from ${fields} in claudecluster.yaml`;
+  const remove = `\`claudecluster secrets remove ${service} ${names.join(' ')}\``;
+  const upgrade = isOlderClient ? 'upgrade this client, ' : '';
+  const steps =
+    definition?.current == null
+      ? `run ${remove}`
+      : `${upgrade}run ${deployCommand(service, '--accept-hidden')}, and then ${remove}`;
+  const next = `to use the manifest's ${value}, ${steps}. To keep the ${secret}, remove ${it} from ${fields} in claudecluster.yaml`;
   return [refusal('hidden-variable', null, seen, 'each variable either in `env` or as a secret', next)];
 }

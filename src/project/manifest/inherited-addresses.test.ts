@@ -51,6 +51,7 @@ it.each(
     DSN: { expand: 'postgres://$DB_USER:$DB_PASSWORD@$DB_HOST:5432/$DB_NAME?sslmode=require' },
     HOST: '127.0.0.1',
     ADDR: '0.0.0.0',
+    ASPNETCORE_URLS: 'http://+:80;https://0.0.0.0:443',
     LISTEN_ADDR: '127.0.0.1:8080',
     TRUSTED_PROXIES: '127.0.0.1',
     AUTH_TRUST_HOST: '1',

@@ -30,6 +30,7 @@ const harmlessVariables = [
   /^(\w+_)?(USE|TRUST|ENABLE|DISABLE|SKIP|FORCE)_\w+=[01]$/i,
   // The address that the service itself listens on, and the proxies that it trusts.
   /^\w+=(0\.0\.0\.0|::|\[::\])?(:\d+)?$/,
+  /^\w+=((https?|tcp):\/\/(0\.0\.0\.0|\[::\]|[+*])(:\d+)?\/?(;|$))+$/,
   /^(HOST(NAME)?|ADDR(ESS)?|(\w+_)?HTTP_(HOST|ADDR(ESS)?)|\w*(BIND|LISTEN)\w*)=(127\.0\.0\.1|localhost|::1|\[::1\])(:\d+)?$/i,
   /^\w*(TRUST(ED)?_PROX(Y|IES)|FORWARDED_ALLOW_IPS)=/i,
   // A path of its own site, and a file in its own release.
