@@ -4,7 +4,7 @@
  */
 import { appendFileSync, copyFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { busyboxImage, type TestLayer, writeImage } from '../support/images.ts';
 import { patience } from '../support/patience.ts';
 import { clientOf } from '../versions/support/build.ts';
@@ -16,7 +16,6 @@ import type { Host, Ran } from './support/host.ts';
 import { cacheRuntime, type Laptop, startWithLaptop } from './support/laptop.ts';
 
 const timeoutMs = 600_000 * patience;
-const eventually = <T>(read: () => Promise<T>) => expect.poll(read, { timeout: 120_000 * patience, interval: 1_000 });
 
 let fleet: Fleet;
 let laptop: Laptop;
@@ -104,8 +103,10 @@ function writeProjects(): void {
 
 /** What visitors get from the releases of 0.9.0, including what the new defaults would withhold. */
 async function expectAsDeployed(): Promise<void> {
-  for (const name of [...Object.keys(projects), 'staging'])
-    await eventually(() => visit(name)).toBe(name === 'mailer' ? 'secret' : 'hello');
+  for (const name of [...Object.keys(projects), 'staging']) {
+    const answers = async (): Promise<void> => expect(await visit(name)).toBe(name === 'mailer' ? 'secret' : 'hello');
+    await vi.waitFor(answers, { timeout: 120_000 * patience, interval: 1_000 });
+  }
   expect(await visit('site', '/customers.csv')).toBe('ann');
   expect(await visit('notes', '/kept')).toBe('rose');
   expect(await visit('wiki', '/store/kept')).toBe('rose');
