@@ -142,8 +142,9 @@ it('runs, schedules, jobs, rehearsals and workers name their remedies', slowly, 
   const processes = { worker: ['sh', '-ec', 'touch /srv/reports/worker; exec httpd -f -p 9100'] };
   const failed = await deploy('shop', shopImage, { ...shop, processes, soak: '10s' });
   const fixed = await deploy('shop', shopImage, { ...rehearsed, processes, soak: '5s', ...advised(failed, 'data') });
-  expect.soft(fixed).toMatch(/Warning: other machines can reach further ports of shop .* on port 9100\..*exit 0/s);
-  await expect.poll(() => cli('services show shop'), { timeout: 30_000 }).toContain('further ports are open');
+  // The host closes the worker's port, so nothing warns of it.
+  expect.soft(fixed).toMatch(/exit 0\n$/);
+  expect.soft(fixed).not.toContain('other machines');
 });
 
 it("the remedies lead Debian's nginx to a working deployment", slowly, async () => {
