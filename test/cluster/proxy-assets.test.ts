@@ -69,6 +69,8 @@ describe('a request for an asset', () => {
     await counted(proxy).toEqual(noRequests);
     const others = ['/', '/assets/other.js', '/assets/fatal'];
     for (const path of others) expect(await bodyOf(proxy, path, asked)).toBe('shop 1');
+    // The proxy logs a request after its response, so the line of a later one could come first.
+    await logged(entries).toHaveLength(5);
     stopFiles();
     expect(await bodyOf(proxy, kept, asked)).toBe('shop 1');
     expect(first.requests.filter(({ headers }) => assetsHeader in headers)).toEqual([]);
