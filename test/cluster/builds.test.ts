@@ -23,12 +23,15 @@ let cluster: DevCluster;
 let client: Client;
 let [voter, worker] = ['', ''];
 
-/** Like most builds, it is not reproducible: the page has the number of the build. */
+/**
+ * Like most builds, it is not reproducible: the page has the number of the build. It has only the first word of TOKEN,
+ * because a release that serves a build's secret fails.
+ */
 const script = `echo >> ${counter}
 test ! -e ignored
 mkdir dist
 cp server.js dist/
-echo "$(wc -l < ${counter}) \${TOKEN:-none} \${OTHER:-none}" > dist/page
+echo "$(wc -l < ${counter}) \${TOKEN:-none} \${OTHER:-none}" | sed s/-token// > dist/page
 echo compiled`;
 
 const server = `require('node:http')
@@ -77,7 +80,7 @@ it('a host builds the source with live output, and another copy of the same sour
   const { stdout, stderr } = await client.run(['deploy', path, '--version', '1', '--yes']);
   expect(stderr).toContain('| compiled\n');
   expect(stdout).toContain('for the build');
-  expect(await pages('1')).toEqual(['1 first-token none']);
+  expect(await pages('1')).toEqual(['1 first none']);
   const again = await client.deploy(shop('1', {}, { ignored: 'changed' }));
   expect(again).toMatchObject({ unchanged: true, build: { state: 'reused' } });
   expect(takeBuilds()).toBe(1);
@@ -86,7 +89,7 @@ it('a host builds the source with live output, and another copy of the same sour
 it('--rebuild makes a new release, which is reused from then on', async () => {
   const rebuilt = await client.deploy(shop('1'), 0, ['--rebuild']);
   expect(rebuilt).toMatchObject({ outcome: 'committed', build: { state: 'built', nodeId: voter } });
-  expect(await pages('1')).toEqual(['2 first-token none']);
+  expect(await pages('1')).toEqual(['2 first none']);
   expect(await client.deploy(shop('1'))).toMatchObject({ unchanged: true, target: rebuilt.target });
   expect(takeBuilds()).toBe(1);
 });
@@ -97,16 +100,16 @@ it('a changed build secret causes a build, and another secret neither does nor r
   await setSecret('TOKEN', 'second-token');
   expect(takeBuilds()).toBe(0);
   await client.deploy(shop('1'));
-  expect([await pages('1'), takeBuilds()]).toEqual([['3 second-token none'], 1]);
+  expect([await pages('1'), takeBuilds()]).toEqual([['3 second none'], 1]);
 });
 
 it('--dry-run builds, and --plan deploys that release', async () => {
   const args = ['deploy', shop('2').path, '--version', '2', '--json'];
   const plan = (await client.run([...args, '--dry-run'])).json.at(-1) as DeployPlan;
-  expect([await pages('1'), takeBuilds()]).toEqual([['3 second-token none'], 1]);
+  expect([await pages('1'), takeBuilds()]).toEqual([['3 second none'], 1]);
   const report = (await client.run([...args, '--plan', plan.planHash])).json.at(-1) as DeployReport;
   expect(report.target?.buildHash).toBe(plan.target.buildHash);
-  expect([await pages('2'), takeBuilds()]).toEqual([['4 second-token none'], 0]);
+  expect([await pages('2'), takeBuilds()]).toEqual([['4 second none'], 0]);
 });
 
 it.each([
@@ -142,14 +145,14 @@ it('a built release that fails on trial stays blocked for the same source', asyn
   const broken = shop('4', {}, { 'server.js': 'process.exit(1);' });
   const { target } = await client.deploy(broken, 4);
   expect(await client.deploy(broken, 3)).toMatchObject({ outcome: 'refused', target });
-  expect([await pages('2'), takeBuilds()]).toEqual([['4 second-token none'], 1]);
+  expect([await pages('2'), takeBuilds()]).toEqual([['4 second none'], 1]);
 });
 
 it('a new host and a rollback never build', async () => {
   await client.run(['nodes', 'label', worker, 'tier=web']);
-  expect(await pages('2', [voter, worker])).toEqual(Array(2).fill('4 second-token none'));
+  expect(await pages('2', [voter, worker])).toEqual(Array(2).fill('4 second none'));
   await client.run(['rollback', 'shop', '--yes']);
-  expect([await pages('1', [voter, worker]), takeBuilds()]).toEqual([Array(2).fill('3 second-token none'), 0]);
+  expect([await pages('1', [voter, worker]), takeBuilds()]).toEqual([Array(2).fill('3 second none'), 0]);
 });
 
 it("MCP's deploy tool builds once, and reports a failed build with its last lines", async () => {
@@ -171,7 +174,7 @@ it("MCP's deploy tool builds once, and reports a failed build with its last line
   expect([planned.build?.state, progress]).toEqual(['built', expect.arrayContaining(['building | compiled'])]);
   expect(JSON.stringify(planned)).toContain('`VITE_API: VALUE`');
   await deploy(JSON.parse(planned.next.replace('deploy ', '')));
-  expect([await pages('5', [voter, worker]), takeBuilds()]).toEqual([Array(2).fill('6 second-token none'), 1]);
+  expect([await pages('5', [voter, worker]), takeBuilds()]).toEqual([Array(2).fill('6 second none'), 1]);
 });
 
 it("a workspace's package runs in its directory with the commit of its build, and an empty commit unblocks nothing", async () => {
