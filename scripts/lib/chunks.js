@@ -15,7 +15,7 @@ export const chunksFile = 'chunks.txt';
  * this one (docs/internals/design/hosts.md).
  */
 export const oldestNode = 24;
-export const nodeTarget = `node${oldestNode}`;
+export const nodeTarget = 'node26';
 
 /** Costly builtins that most commands never use. Our imports and commander's read their exports only at a call. */
 const lazyBuiltins =
