@@ -1,12 +1,14 @@
 /** Releases that serve their secrets on an installed host, where the daemon, the guard and the build have different users. */
+import { execFile } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
 import { expect, it } from 'vitest';
 import { busyboxImage, writeImage } from '../support/images.ts';
 import { useHosts } from './support/cluster.ts';
 import { networkPackages } from './support/network-images.ts';
 
-const { at } = useHosts(1, { also: networkPackages, privateNetworks: true });
+const { at, fleet } = useHosts(1, { also: networkPackages, privateNetworks: true });
 const secret = 'swordfish-0123';
 
 function write(name: string, manifest: object, files: Record<string, string> = {}): string {
@@ -46,6 +48,46 @@ it.each<[string, object]>([
   expect(stdout).toContain('404');
   expect(text + stdout + (await at(0).ok(['journalctl', '--no-pager', '-q']))).not.toContain(secret);
 });
+
+/** Requests /.env.production from another machine without a pause, until `stop` returns all different responses. */
+function visitFromOutside(port: number): { stop(): Promise<string[]> } {
+  const script = `
+    const seen = new Set();
+    process.stdin.on('end', () => { console.log(JSON.stringify([...seen])); process.exit(); }).resume();
+    const request = () => fetch('http://10.77.0.1:${port}/.env.production', { signal: AbortSignal.timeout(20_000) })
+      .then(async (response) => seen.add(response.status + ' ' + (await response.text())), () => {});
+    setInterval(request, 20);`;
+  const visitor = promisify(execFile)(fleet().nodeInLan, ['-e', script], { timeout: 280_000 });
+  return {
+    async stop() {
+      visitor.child.stdin?.end();
+      return JSON.parse((await visitor).stdout);
+    },
+  };
+}
+
+const fileServer = `require('http').createServer((request, response) => {
+  require('fs').readFile('public' + request.url, (error, text) => response.writeHead(error ? 404 : 200, { connection: 'close' }).end(text));
+}).listen(process.env.LISTEN_FDS ? { fd: 3 } : process.env.PORT);`;
+
+it.each<[string, number, object]>([
+  ['direct', 3001, {}],
+  ['socket', 3002, { socket: true }],
+])(
+  'a release that serves its key gets no visitor on its fixed port: %s',
+  { timeout: 300_000 },
+  async (name, port, fields) => {
+    const manifest = { domain: undefined, run: 'node server.cjs', port, ...fields };
+    const dir = write(name, manifest, { 'server.cjs': fileServer, '.env.production': `TOKEN=${secret}` });
+    mkdirSync(join(dir, 'public'));
+    await deploy(name, 0);
+    const visitor = visitFromOutside(port);
+    write(name, manifest, { 'public/.env.production': `TOKEN=${secret}` });
+    expect(await deploy(name, 4)).toContain('it serves secrets');
+    expect(await visitor.stop()).toEqual(['404 ']);
+    expect(await at(0).ok(['nft', 'list', 'ruleset'])).not.toContain('drop');
+  },
+);
 
 it("a site with a build's secret is refused", { timeout: 200_000 }, async () => {
   await at(0).ok(['claudecluster', 'secrets', 'set', 'built', 'TOKEN', '--yes'], { input: secret });

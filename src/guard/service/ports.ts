@@ -218,6 +218,8 @@ export interface ServiceUnit {
   lockedFiles?(locks: string[], release?: string): string[];
   /** The value of PORT for `web`, or for a slot. It stays the same, and throws if none is free. Default: the manifest's. */
   portOf?(spec: ServiceSpec, slot?: Slot): number | null;
+  /** New connections from other machines to this port wait, until a call with null. Never throws. Default: no firewall. */
+  withhold?(port: number | null): void;
   /** Default: the host has no proxy. */
   proxy?: ServiceProxy;
   /** Default: jobs are refused. */

@@ -1,4 +1,4 @@
-/** Passes the rule for a service's ports from its site on to the firewall. */
+/** Tells the firewall which ports of a service other machines may reach. */
 
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
@@ -25,9 +25,14 @@ export function followPortRule(host: HostPaths, service: string, { portRule, dom
 }
 
 /** Returns when the firewall has the rule, or has failed; the daemon reports that. Throws errno errors. */
-export function setPortRule(host: HostPaths, service: string, rule: PortRule | null, disk: Disk): void {
-  const file = portRuleFile(host, service);
-  const text = rule && formatPortRule(rule);
+export const setPortRule = (host: HostPaths, service: string, rule: PortRule | null, disk: Disk): void =>
+  tellFirewall(host, portRuleFile(host, service), rule && formatPortRule(rule), disk);
+
+/** See `ServiceUnit.withhold`. Throws errno errors. */
+export const withholdPort = (host: HostPaths, events: string, port: number | null, disk: Disk): void =>
+  tellFirewall(host, join(events, 'withheld'), port === null ? null : `${port}\n`, disk);
+
+function tellFirewall(host: HostPaths, file: string, text: string | null, disk: Disk): void {
   if (text === readOrEmpty(file)) return;
   if (text === null) removeDurable(file, disk);
   else {

@@ -64,6 +64,7 @@ import { assignPort, yieldToFixedPort } from './assigned-ports.ts';
 import { requestDatabase } from './database.ts';
 import { readJobOutput, recordEndedJob, startJobUnit, stopJobUnit } from './jobs.ts';
 import { prepareMounts } from './mounts.ts';
+import { withholdPort } from './port-rule.ts';
 import { readUnitState, unitOf } from './unit-state.ts';
 import { admitMounts, findVolumeProblem } from './volumes.ts';
 
@@ -153,6 +154,7 @@ export function createSystemdGuard(
         if (spec.port !== null) yieldToFixedPort(claims, spec.port);
         return hasAssignedPort(spec) ? assignPort(claims, ownerOf(slot), rootClock) : spec.port;
       },
+      withhold: (port) => quietly(() => withholdPort(host, events, port, disk)),
       proxy: createServiceProxy(installedProxy(host), service),
       jobs: {
         start: (job) => startJobUnit(guard, job),

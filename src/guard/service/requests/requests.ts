@@ -348,7 +348,10 @@ async function commitRelease(
   };
   // The request itself says that this incarnation is healthy.
   const healthy = checked();
-  if (healthy !== null) markHealthy(deps, healthy);
+  if (healthy !== null) {
+    markHealthy(deps, healthy);
+    deps.unit.withhold?.(null);
+  }
   // A trial whose requests never reached the new process has proved nothing.
   if (isSwitched(deps) || hasExecTrial(deps) || readSmokeState(deps) !== null) await routeTraffic(deps);
   try {

@@ -12,7 +12,7 @@ import { overlaps } from '../../../services/spec.ts';
 import { readHealthyMarker } from '../../trial/trial-view.ts';
 import { addMarks, type ProcessRecord, readProcess, readRecord, specOf } from '../files.ts';
 import type { Listener, Route, ServedRelease, ServiceGuardDeps } from '../ports.ts';
-import { awaitsSmoke } from '../verdict/smoke.ts';
+import { awaitsSmoke, withholdVisitors } from '../verdict/smoke.ts';
 import { placeOf } from './slot-states.ts';
 import {
   chooseSlot,
@@ -191,6 +191,8 @@ export async function restartInstance(deps: ServiceGuardDeps, waitMs: number, is
   // The record is read first, so that a start in between is not marked as outgoing.
   const web = readProcess(deps);
   if (isDone?.()) return tryRouting(deps);
+  // With `socket: true`, a connection from before the start would reach the new process.
+  withholdVisitors(deps, 'on-trial');
   if (deps.unit.proxy === undefined || !isBehindProxy(deps)) return deps.unit.restart(isDone);
   if (web?.state === 'running' && web.slot === undefined) markOutgoing(deps, web.incarnation);
   await tryRouting(deps);

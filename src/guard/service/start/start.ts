@@ -48,6 +48,7 @@ import {
 } from '../slots/slots.ts';
 import { environmentCause } from '../verdict/external-cause.ts';
 import { factsOf, isSwitched, markHealthy, runServiceGuard } from '../verdict/run.ts';
+import { withholdVisitors } from '../verdict/smoke.ts';
 import { decrypt, markTakenPort, runsNothing, type Secrets, type StartPlan, whyForbidden } from './start-plan.ts';
 import { type GuardRun, gatherHistory, type InstanceStart, recordOfStart } from './start-record.ts';
 
@@ -72,6 +73,7 @@ export function beforeStart(deps: ServiceGuardDeps): StartPlan {
     const waitingAfterGuard = waitForSlots(deps, target);
     if (waitingAfterGuard !== null) return { ...waitingAfterGuard, notes };
 
+    withholdVisitors(deps, 'before-start');
     const facts = gatherFacts(deps, target, guard.result);
     const decision = decideStart(facts);
     const record = recordStart(deps, guard, facts, decision);

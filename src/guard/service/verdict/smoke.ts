@@ -2,7 +2,7 @@
 import { orElse } from '../../../base/files.ts';
 import type { SmokeState } from '../../../ports/smoke.ts';
 import { openTrial } from '../../trial/trial-view.ts';
-import { parseNote } from '../files.ts';
+import { parseNote, specOf } from '../files.ts';
 import type { ServiceGuardDeps } from '../ports.ts';
 
 /** Visitors must not wait for a daemon that is away. Their requests then judge the release, ms. */
@@ -21,3 +21,25 @@ export function readSmokeState({ base, bootId, clock, unit }: ServiceGuardDeps):
 }
 
 export const awaitsSmoke = (deps: ServiceGuardDeps): boolean => (readSmokeState(deps) ?? 'passed') !== 'passed';
+
+/**
+ * Returns the fixed port that other machines must not reach yet, because the release on trial may serve a private file
+ * there. Returns undefined without an open trial. The members of a `quorum` need each other to become healthy.
+ */
+function portToWithhold({ base, unit }: ServiceGuardDeps): number | null | undefined {
+  const trial = openTrial(base);
+  if (trial === null) return undefined;
+  const smoke = orElse(() => parseNote(unit.readNote()), null)?.smoke;
+  const spec = smoke?.updateId === trial.updateId && smoke.mayLeak ? specOf(base, trial.release) : null;
+  return spec === null || spec.quorum !== undefined ? null : spec.port;
+}
+
+/**
+ * No proxy holds back the visitors of a fixed port, so the firewall does. After a rollback the port stays closed until
+ * the next start, because the process that has failed may still run. Never throws.
+ */
+export function withholdVisitors(deps: ServiceGuardDeps, moment: 'on-trial' | 'before-start'): void {
+  if (deps.unit.withhold === undefined) return;
+  const port = portToWithhold(deps);
+  if (port !== undefined || moment === 'before-start') deps.unit.withhold(port ?? null);
+}

@@ -22,7 +22,7 @@ import { drain, hasExecTrial, routeTraffic } from '../slots/traffic.ts';
 import { createCounter } from './counting.ts';
 import { createProxyVerdict } from './proxy-verdict.ts';
 import { acceptNote, findFailure, isSwitched, moveTrafficBack, runServiceGuard } from './run.ts';
-import { awaitsSmoke, readSmokeState } from './smoke.ts';
+import { awaitsSmoke, readSmokeState, withholdVisitors } from './smoke.ts';
 
 export interface WatchOptions {
   signal?: AbortSignal;
@@ -102,6 +102,7 @@ export async function watchTrial(
     },
     async restartIfNeeded(dueInMs, check) {
       await restartIfNeeded(dueInMs, check);
+      withholdVisitors(deps, 'on-trial');
       await routeHealthy().catch(retry);
       // A proxy that fails must not delay the hash of the failed release.
       isEnding = await endRejected().catch(retry);
