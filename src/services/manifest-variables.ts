@@ -35,3 +35,13 @@ export function manifestVariables(spec: Spec): ManifestVariable[] {
 export const envNamesOf = (spec: Spec): string[] => [
   ...new Set(manifestVariables(spec).flatMap(({ name, value }) => (value === '' ? [] : name))),
 ];
+
+const stateVariable = /\$\{?(STATE_DIRECTORY|HOME)\b/;
+
+/** Whether its command or a variable points the application to the state directory, other than to search there. */
+export function namesStateDirectory(run: string[] = [], expand: Record<string, string> = {}): boolean {
+  const values = Object.entries(expand).flatMap(([name, value]) =>
+    /^(\w+_)?PATH$/.test(name) && value.includes(':') ? [] : value,
+  );
+  return [...run, ...values].some((text) => stateVariable.test(text));
+}

@@ -13,6 +13,7 @@ const manifest = `name: flows
 run: node_modules/.bin/node-red --userDir $STATE_DIRECTORY --port $PORT --no-telemetry flows.json
 health: /healthz
 domain: flows.test
+overlap: true
 stopSignal: SIGINT
 soak: 15s
 `;

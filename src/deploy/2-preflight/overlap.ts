@@ -5,6 +5,7 @@ import type { InstanceNotes } from '../../ports/deployment.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import { webProcess } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
+import { namesStateDirectory } from '../../services/manifest-variables.ts';
 import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
 import { findRelease } from '../model/definition.ts';
 import { selects } from '../model/processes.ts';
@@ -87,7 +88,10 @@ function whyInPlace(input: DeployInput): string {
   if (settings.overlaps && !inheritsInPlace(input)) return 'files may have to move from `writable` to `data`';
   if (settings.overlaps) return 'its latest deployment has `overlap: false`';
   if (settings.port !== null) return 'it has a fixed `port`';
-  return settings.hasData && !settings.database ? 'it has `data` without `overlap: true`' : 'it has `overlap: false`';
+  if (settings.hasData && !settings.database) return 'it has `data` without `overlap: true`';
+  const { run, expand, web } = input.comparison?.spec ?? {};
+  const usesState = !settings.database && namesStateDirectory(run, { ...expand, ...web?.expand });
+  return usesState ? 'it uses its state directory without `overlap: true`' : 'it has `overlap: false`';
 }
 
 /** A canary share needs both releases behind the proxy at the same time. */

@@ -26,6 +26,14 @@ it.each([
   [`${site}data: []\nwritable: [tmp]`, undefined],
   [`${site}data: [var]\nport: 3000`, undefined],
   [`${least}data: [var]`, undefined],
+  ['name: shop\nrun: node-red --userDir $STATE_DIRECTORY\ndomain: shop.test', false],
+  ['name: shop\nprocesses: {web: app --db $HOME/db}\ndomain: shop.test', false],
+  [`${site}env: {DB_PATH: {expand: $STATE_DIRECTORY/db.json}}`, false],
+  [`${site}env: {DB_PATH: {expand: $STATE_DIRECTORY/db.json}}\noverlap: true`, undefined],
+  [`${site}env: {DB_PATH: {expand: $STATE_DIRECTORY/db.json}}\ndatabase: postgres`, undefined],
+  [`${site}env: {PATH: {expand: "$HOME/bin:$PATH"}}`, undefined],
+  [`${site}env: {URL: {expand: $HOMEPAGE}}`, undefined],
+  [`${site}processes: {beat: celery beat -s $STATE_DIRECTORY/beat}`, undefined],
 ])('the release of %j has overlap: %s', (text, overlap) => {
   expect(parseManifest(text).overlap).toBe(overlap);
 });

@@ -175,7 +175,7 @@ const settings = {
   unit: described('Instead of `run`: the systemd unit of `services adopt`.', unit),
   domain: described('A name or a list of names. The hosts serve them over HTTPS.', orEmpty(domain)),
   overlap: described(
-    'With `domain` and without `port`: the new release starts beside the old one. Default: true, but false with `data` and without `database`.',
+    'With `domain` and without `port`: the new release starts beside the old one. Default: true, but false with `data` or $STATE_DIRECTORY, and without `database`.',
     yesOrNo,
   ),
   port: described(

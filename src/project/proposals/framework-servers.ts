@@ -115,9 +115,11 @@ export const flaskOrFastApi: Detect = (dir, line, isSource) => {
 export const nodeRed: Detect = (dir, line) => {
   if (!/\bnode-red\b/.test(line) && !uses(dir, 'node-red')) return null;
   const settings = has(dir, 'settings.js') ? ' --settings settings.js' : '';
-  const start = `node-red${settings} --userDir $STATE_DIRECTORY --port $PORT`;
-  const notes = ['Every host runs every flow. To use one host, set `hosts`.'];
-  return { name: 'Node-RED', port: 1880, start, isSingleProcess: true, fields: { stopSignal: 'SIGINT' }, notes };
+  // With `data` it gets one host. Otherwise every host would run every flow.
+  const userDir = 'node-red-data';
+  const start = `node-red${settings} --userDir ${userDir} --port $PORT`;
+  const fields = { stopSignal: 'SIGINT', data: [userDir] };
+  return { name: 'Node-RED', port: 1880, start, isSingleProcess: true, fields };
 };
 
 /** Gradle also builds a jar without dependencies, whose name ends with -plain. */

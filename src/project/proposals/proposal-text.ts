@@ -39,7 +39,10 @@ export interface Proposal {
 
 export function writeProposal(plan: Plan): Proposal {
   const { dir, guess, web, site, build, procfile, release, framework } = plan;
-  const extras = offerExtras(plan, { couldOverlap: couldOverlap(plan) });
+  const ownData = [framework?.fields?.data ?? []].flat();
+  const otherFields = ownData.length > 0 ? ['data'] : [];
+  const extras = offerExtras(plan, { couldOverlap: couldOverlap(plan), otherFields });
+  const data = [ownData, extras.fields.data ?? []].flat();
   const others = extras.worker ? [...plan.others, extras.worker] : plan.others;
   const packages = packagesSection(plan);
   const server = serverSection(plan, others.length > 0);
@@ -50,6 +53,7 @@ export function writeProposal(plan: Plan): Proposal {
     ...server.fields,
     releaseCommand: release?.run,
     ...extras.fields,
+    ...(data.length > 0 && { data }),
     processes: { ...server.processes, ...processFields(others) },
   });
   const parts = [build, procfile, site ? null : web, ...others, release, framework, server, extras, plan, packages];

@@ -50,6 +50,7 @@ it('an offer of `data` that stays a comment has `overlap` as a comment too', () 
   expect(propose(sqlite, { accepted: [] })).toMatch(/^# data: \[data]\n# overlap: true # two releases/m);
 });
 
-it('Node-RED restarts in place, although it has no `data`', () => {
-  expect(parse(propose(node(['node-red'])))).toMatchObject({ overlap: false });
+it('Node-RED restarts in place, and has `data`, so that one host runs its flows', () => {
+  const run = expect.stringContaining('--userDir node-red-data');
+  expect(parse(propose(node(['node-red'])))).toMatchObject({ overlap: false, data: ['node-red-data'], run });
 });

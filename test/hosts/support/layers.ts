@@ -33,6 +33,7 @@ export function writeFlows(project: Project, version: string, fields: object = {
     name: 'flows',
     run: 'node_modules/.bin/node-red --settings settings.js --userDir $STATE_DIRECTORY --no-telemetry',
     domain: 'flows.test',
+    overlap: true,
     health: '/',
     stopSignal: 'SIGINT',
     soak: '1s',
