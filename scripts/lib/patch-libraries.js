@@ -1,7 +1,7 @@
 /** esbuild plugins that adapt libraries to the bundle. */
 import { readFile } from 'node:fs/promises';
+import { createRequire } from 'node:module';
 import { dirname, resolve } from 'node:path';
-import protobuf from 'protobufjs';
 
 /**
  * Replaces a text in the source of a library. Throws if the library no longer contains it, which fails the build.
@@ -18,14 +18,14 @@ async function patched(path, seen, wanted) {
 }
 
 /**
- * Returns etcd's API as protobufjs parses it, without etcd's user management. The gRPC libraries read the result with
- * protobufjs 7, so ours keeps that major version.
+ * Returns etcd's API as JSON, without etcd's user management. It is parsed by the protobufjs that will read the result,
+ * which is that of etcd3's proto-loader.
  * @param {string} protoFile
  */
 function parseEtcdProto(protoFile) {
-  const { nested = {} } = new protobuf.Root().loadSync(protoFile, { keepCase: true }).toJSON();
-  const { nested: api = {} } = /** @type {protobuf.INamespace} */ (nested.etcdserverpb);
-  const used = Object.entries(api).filter(([name]) => !name.startsWith('Auth'));
+  const protobuf = createRequire(createRequire(protoFile).resolve('@grpc/proto-loader'))('protobufjs');
+  const { nested } = new protobuf.Root().loadSync(protoFile, { keepCase: true }).toJSON();
+  const used = Object.entries(nested.etcdserverpb.nested).filter(([name]) => !name.startsWith('Auth'));
   return { nested: { mvccpb: nested.mvccpb, etcdserverpb: { nested: Object.fromEntries(used) } } };
 }
 

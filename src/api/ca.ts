@@ -161,25 +161,10 @@ export const signingAlgorithm = { name: 'ECDSA', hash: 'SHA-256' } as const;
 
 /**
  * Loads the X.509 library on first use, which saves the daemon 0.2 s and several MB. The library's dependency container
- * needs three functions of the Reflect metadata proposal, so they are polyfilled here.
+ * needs the Reflect metadata proposal.
  */
 export async function loadX509(): Promise<X509> {
-  const reflect = Reflect as unknown as Record<string, unknown>;
-  if (reflect.getMetadata === undefined) {
-    const tables = new WeakMap<object, Map<unknown, unknown>>();
-    const own = (key: unknown, target: object): unknown => tables.get(target)?.get(key);
-    reflect.getOwnMetadata = own;
-    reflect.getMetadata = (key: unknown, target: object): unknown => {
-      for (let at: object | null = target; at !== null; at = Reflect.getPrototypeOf(at)) {
-        if (tables.get(at)?.has(key)) return own(key, at);
-      }
-      return undefined;
-    };
-    reflect.defineMetadata = (key: unknown, value: unknown, target: object): void => {
-      const table = tables.get(target) ?? new Map<unknown, unknown>();
-      tables.set(target, table.set(key, value));
-    };
-  }
+  await import('reflect-metadata/lite');
   const x509 = await import('@peculiar/x509');
   x509.cryptoProvider.set(crypto);
   return x509;
