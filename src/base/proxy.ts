@@ -1,4 +1,7 @@
-/** HTTP proxies, as the environment names them. */
+/**
+ * HTTP proxies, as the environment names them. undici's `EnvHttpProxyAgent` cannot replace this file: it ignores networks
+ * in `no_proxy`, and opens no tunnel for gRPC.
+ */
 import { request } from 'node:http';
 import { BlockList, isIP, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';

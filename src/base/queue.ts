@@ -1,4 +1,4 @@
-/** Runs asynchronous work one piece at a time, in the order of its arrival. */
+/** Runs asynchronous work in the order of its arrival. Root's programs load this file, so it cannot use p-limit. */
 
 export interface Queue {
   /** Starts `work` when all earlier work has ended, also with a failure, and returns its result. */
@@ -37,8 +37,7 @@ export function createKeyedQueue(): KeyedQueue {
   const queues = new Map<string, Queue>();
   return {
     run(key, work) {
-      const queue = queues.get(key) ?? createQueue();
-      queues.set(key, queue);
+      const queue = queues.getOrInsertComputed(key, createQueue);
       return queue.run(work).finally(() => {
         if (queue.size() === 0 && queues.get(key) === queue) queues.delete(key);
       });

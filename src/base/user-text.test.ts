@@ -18,6 +18,7 @@ describe('text from any editor', () => {
     ['UTF-16 as Windows saves it', Buffer.concat([Buffer.from([0xff, 0xfe]), little])],
     ['UTF-16 in the other order', Buffer.concat([Buffer.from([0xfe, 0xff]), big])],
     ['UTF-16 without a mark', little],
+    ['UTF-16 with an odd last byte', Buffer.concat([little, Buffer.from('\n')])],
     ['UTF-16 in the other order without a mark', big],
   ])('is read: %s', (_, bytes) => expect(decodeText(bytes)).toBe(text));
 

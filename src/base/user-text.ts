@@ -15,12 +15,8 @@ export function encodingOf(bytes: Uint8Array): 'UTF-8' | 'UTF-16LE' | 'UTF-16BE'
 /** Decodes the text and strips a byte-order mark. Invalid UTF-8 becomes U+FFFD. */
 export function decodeText(bytes: Uint8Array): string {
   const encoding = encodingOf(bytes);
-  const even = Buffer.from(bytes.subarray(0, bytes.length & ~1));
-  const text =
-    encoding === 'UTF-8'
-      ? Buffer.from(bytes).toString('utf8')
-      : (encoding === 'UTF-16LE' ? even : even.swap16()).toString('utf16le');
-  return text.replace(/^\ufeff/, '');
+  // As a stream, UTF-16 loses an odd last byte, such as a newline that a shell has appended.
+  return new TextDecoder(encoding).decode(bytes, { stream: encoding !== 'UTF-8' });
 }
 
 /** Throws errno errors. */

@@ -1,17 +1,15 @@
-import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { expect, it } from 'vitest';
 import { realTimers, within } from './within.ts';
 
-beforeEach(() => void vi.useFakeTimers());
-afterEach(() => void vi.useRealTimers());
+const countTimers = (): number => process.getActiveResourcesInfo().filter((kind) => kind === 'Timeout').length;
 
 it('within returns the result or the failure of timely work, and leaves no timer', async () => {
+  const before = countTimers();
   expect(await within(realTimers, 1_000, Promise.resolve(7))).toBe(7);
   await expect(within(realTimers, 1_000, Promise.reject(new Error('failed')))).rejects.toThrow('failed');
-  expect(vi.getTimerCount()).toBe(0);
+  expect(countTimers()).toBe(before);
 });
 
 it('within returns null for work that takes too long', async () => {
-  const result = within(realTimers, 1_000, new Promise(() => {}));
-  await vi.advanceTimersByTimeAsync(1_000);
-  expect(await result).toBeNull();
+  expect(await within(realTimers, 1, new Promise(() => {}))).toBeNull();
 });

@@ -1,4 +1,5 @@
 /** Limits how long a caller waits for a promise. */
+import { setTimeout as delay } from 'node:timers/promises';
 import type { Clock } from '../ports/clock.ts';
 
 /** Returns the result of `work`, or null after `ms`. Rejects if `work` rejects in time. `work` is not cancelled. */
@@ -9,15 +10,5 @@ export function within<T>(clock: Pick<Clock, 'sleep'>, ms: number, work: Promise
 
 /** The timers of Node.js, for code that supervises real processes and has no ports. */
 export const realTimers: Pick<Clock, 'sleep'> = {
-  sleep: (ms, signal) =>
-    new Promise((done) => {
-      const finish = (): void => {
-        clearTimeout(timer);
-        signal?.removeEventListener('abort', finish);
-        done();
-      };
-      const timer = setTimeout(finish, ms);
-      if (signal?.aborted) finish();
-      else signal?.addEventListener('abort', finish);
-    }),
+  sleep: (ms, signal) => delay(ms, undefined, { signal }).catch(() => {}),
 };

@@ -3,8 +3,10 @@
  * P7). Each partial has a lock, because two transfers into one tree would undo each other's work. Unlocking is retried:
  * a lock that the long-lived daemon failed to remove would block that release until the daemon exits.
  */
+
 import { chmod, mkdir, readdir, rename } from 'node:fs/promises';
 import { dirname, join, relative } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { type LockAttempt, tryLock, unlockInBackground } from '../base/lock.ts';
 import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
@@ -221,8 +223,6 @@ export async function removingBadPartial<T>(base: string, hash: string, work: ()
 
 const pollMs = 50;
 
-const pause = (ms: number): Promise<void> => new Promise((done) => setTimeout(done, ms));
-
 function tryPartialLock(path: string, what: string): LockAttempt {
   try {
     return tryLock(path, what);
@@ -272,6 +272,6 @@ export async function withPartialLock<T>(
         next: 'wait for it to finish, then try again',
       });
     }
-    await pause(pollMs);
+    await sleep(pollMs);
   }
 }

@@ -1,5 +1,7 @@
 /** Collects the log of a service from its hosts and merges it by time, once or continuously. */
+
 import { isBuildHash, isHashPrefix } from '../../base/build-hash.ts';
+import { createLimiter } from '../../base/queue.ts';
 import { checkServiceName, isPartName } from '../../base/service-names.ts';
 import type { ServiceDetail } from '../../deploy/service-api.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
@@ -323,21 +325,4 @@ function failureOf(
 /** The sort is stable, so lines of the same millisecond keep their order. */
 function byTime(lines: HostLogLine[]): HostLogLine[] {
   return lines.sort((one, other) => Date.parse(one.at) - Date.parse(other.at) || 0);
-}
-
-/** Returns a function that runs jobs in order, at most `max` at once. */
-function createLimiter(max: number): (job: () => Promise<void>) => Promise<void> {
-  const queue: (() => void)[] = [];
-  let running = 0;
-  return async (job) => {
-    if (running < max) running++;
-    else await new Promise<void>((start) => queue.push(start));
-    try {
-      await job();
-    } finally {
-      const next = queue.shift();
-      if (next) next();
-      else running--;
-    }
-  };
 }
