@@ -54,7 +54,6 @@ const rootFolders = ['root', 'systemd', 'guard', 'services', 'release', 'base', 
  */
 const rootLibraries = {
   'database-restart.ts': ['yaml'],
-  'flatten-releases.ts': ['semver'],
   'helper.ts': ['yaml', 'semver', 'zod'],
   'host-reboot.ts': ['yaml'],
   'service-helper.ts': ['yaml', 'semver'],

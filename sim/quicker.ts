@@ -174,6 +174,7 @@ function hashUncached(target: string): string | null {`,
   },
   // Cached until the disk changes.
   ofDisk('src/guard/trial/release-integrity.ts', 'completeReleases', 'string[]'),
+  ofDisk('src/guard/trial/unsupported-releases.ts', 'unsupportedReleases', 'string[]'),
   ofDisk('src/release/committed.ts', 'committedHere', 'string[]'),
   ofDisk('src/guard/trial/release-integrity.ts', 'readDamage', 'Damage[]'),
   // Cached by the content of the tree.

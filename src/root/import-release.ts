@@ -18,6 +18,7 @@ import { rename, utimes } from 'node:fs/promises';
 import { join } from 'node:path';
 import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
+import { requireSupportedRelease } from '../guard/trial/unsupported-releases.ts';
 import { inodesOfTree, requireDiskSpace } from '../release/disk-space.ts';
 import { findIntactRelease, type Installed, installPartial } from '../release/install.ts';
 import { removeDirectory } from '../release/prune.ts';
@@ -62,6 +63,7 @@ export async function importHostRelease(options: HostImportOptions): Promise<Ins
   const isService = kindOfBase(base) === 'service';
   const existing = await findIntactRelease(base, hash, admit);
   if (existing !== null) {
+    requireSupportedRelease(base, existing.path);
     if (!isService) await requireRuntime(base, existing.path, options.hasRuntime);
     return { release: existing, alreadyThere: true };
   }
@@ -77,6 +79,7 @@ export async function importHostRelease(options: HostImportOptions): Promise<Ins
     // Verify first, because a symlink in the tree could make root read another file.
     await verifyTree(partial, hash);
     await admit?.(partial, hash);
+    requireSupportedRelease(base, partial);
     requireHostContract(partial);
     await requireRuntime(base, partial, options.hasRuntime);
     await requireAllowedUnit(partial);

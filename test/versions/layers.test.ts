@@ -1,8 +1,8 @@
 /**
  * The code of a release from 0.8.0 on stores services with layers, and this build reads them, and the reverse (P11).
- * Only installed hosts make layers, so both sides run from their sources. test/hosts/upgrade-images.test.ts mounts them.
+ * Only installed hosts make layers, so both sides run from their sources. test/hosts/last-release.test.ts mounts them.
  */
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { describe, expect, it, onTestFinished } from 'vitest';
@@ -12,7 +12,6 @@ import { imageCommand } from '../../src/ports/images.ts';
 import { layerEntriesMin } from '../../src/release/choose-layers.ts';
 import { layersDir } from '../../src/release/layers.ts';
 import { pathIn, type ReleaseSource } from '../../src/release/list.ts';
-import { releasePath } from '../../src/release/store.ts';
 import { deleteTrees } from '../../src/release/trash.ts';
 import { repoRoot } from '../support/cli.ts';
 import { busyboxImage, writeImage } from '../support/images.ts';
@@ -110,16 +109,12 @@ describe.each(isShortRun ? [lastRelease()] : releasesFrom('0.8.0-5ce70289'))('la
       await expect(reader.verifyRelease(base, hash)).rejects.toMatchObject({ code: 'verify-failed' });
     });
 
-    it.each(kinds)('$kind shares its layer with the next release, and is flattened', async ({ pack, file }) => {
+    it.each(kinds)('$kind shares its layer with the next release', async ({ pack }) => {
       const { base, hash, store } = await storeFirst(pack);
       const layers = namesIn(layersDir(base));
       // The same client packs both, because 0.8.0 gives an image's files no write bit.
       const next = await store(reader, await pack(writer, '2.0.0'), writer);
       expect(reader.readLayers(base, next)).toEqual(writer.readLayers(base, hash));
-
-      await reader.flattenRelease(base, hash);
-      expect(readFileSync(join(releasePath(base, hash), file), 'utf8')).toBe('file 7');
-      await writer.verifyRelease(base, hash);
 
       expect(await reader.prune(base, 0)).toEqual([hash]);
       expect(namesIn(layersDir(base))).toEqual(layers);

@@ -50,8 +50,6 @@ async function serve(): Promise<string[]> {
     owner,
     limits: { bytesMax: 1 },
     hasRuntime,
-    systemctl: async () => '',
-    log() {},
   };
   await serveRequests({
     ...commandDeps,

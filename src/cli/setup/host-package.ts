@@ -109,8 +109,8 @@ const describeInstalled = `state=$(dpkg-query --show --showformat='\${db:Status-
 [ "$state" = installed ] || [ -e /usr/lib/claudecluster/tarball/files ] || exit 0
 cat /usr/lib/claudecluster/host.json 2>/dev/null || echo '{}'`;
 
-/** Returns null if the host has no complete package. Older packages have no id, and the oldest no version: ''. */
-export async function installedPackage(shell: RootShell): Promise<{ version: string; id: string } | null> {
+/** Returns null if the host has no complete package. The id is '' for one that is too old to upgrade. */
+export async function installedPackage(shell: RootShell): Promise<{ id: string } | null> {
   const { stdout } = await shell(['sh', '-c', describeInstalled]);
-  return parseOrNull(stdout, z.object({ version: z.string().catch(''), id: z.string().catch('') }));
+  return parseOrNull(stdout, z.object({ id: z.string().catch('') }));
 }

@@ -3,6 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
+import { upgradeThroughAdvice } from '../../base/previous-release.ts';
 import { refusal } from '../../base/refusal.ts';
 import type { Context } from '../../client/context.ts';
 import { refusedReport } from '../../client/report.ts';
@@ -59,6 +60,53 @@ it('setup creates a cluster, saves it, shows the key once, and leaves no token',
   expect(out()).toContain(named);
   expect((await setup([])).out()).toContain(`${named}host1 is up to date. Nothing was changed`);
   expect(hosts.commands.filter((one) => !/ (status|list) /.test(one))).toEqual([]);
+});
+
+describe('a cluster before the previous release', () => {
+  const old = { ...older, version: '0.8.0' };
+  const factsOf = (number: number): HostFacts => hosts.facts.get(`root@host${number}`) as HostFacts;
+
+  /** Runs setup again. `editStatus` changes what the hosts print for `status`. */
+  async function setupAgain(editStatus = (text: string): string => text) {
+    const { shell } = hosts.deps.hosts;
+    hosts.deps.hosts.shell = (destination) => async (argv, given) => {
+      const ran = await shell(destination)(argv, given);
+      return argv.includes('status') ? { ...ran, stdout: editStatus(ran.stdout) } : ran;
+    };
+    hosts.commands.length = 0;
+    const { result } = await setup([]);
+    expect(hosts.commands.filter((one) => !/ (status|list) /.test(one))).toEqual([]);
+    return result;
+  }
+
+  const refusalOf = (seen: string) => ({ code: 'refused', detail: { seen, next: upgradeThroughAdvice } });
+
+  it('is refused in one message that names each old package and release, and nothing changes', async () => {
+    await setup([1, 2, 3]);
+    factsOf(1).package = old;
+    (factsOf(3).node as NodeFacts).release = old;
+    expect(await setupAgain()).toMatchObject(refusalOf('root@host1 has the package 0.8.0; root@host3 runs 0.8.0'));
+  });
+
+  it('is refused although its status cannot be read', async () => {
+    await setup([1]);
+    factsOf(1).package = old;
+    expect(await setupAgain(() => '{}')).toMatchObject(refusalOf('root@host1 has the package 0.8.0'));
+  });
+
+  it.each([
+    ['active', refusalOf('host2 runs 0.8.0')],
+    ['offline', 0],
+  ])('counts an old node that ssh does not reach, unless it is offline (%s)', async (status, expected) => {
+    await setup([1, 2]);
+    hosts.down.add('root@host2');
+    const result = await setupAgain((text) => {
+      const view = JSON.parse(text);
+      Object.assign(view.nodes[1], { status, release: { ...own, version: old.version } });
+      return JSON.stringify(view);
+    });
+    expect({ result }).toMatchObject({ result: expected });
+  });
 });
 
 /** Sets up these hosts, and runs setup again as if they had an older release. `update` stands in for that command. */

@@ -4,6 +4,7 @@ import { basename } from 'node:path';
 import pMap from 'p-map';
 import { z } from 'zod';
 import { loadTls } from '../../api/tls.ts';
+import { isUnsupportedVersion, upgradeThroughError } from '../../base/previous-release.ts';
 import { savedClusterNames } from '../../client/cluster-directory.ts';
 import { type Context, withSession } from '../../client/context.ts';
 import { listSavedClusters, type SavedCluster } from '../../client/saved-clusters.ts';
@@ -111,7 +112,10 @@ export interface Hosts {
   shell(destination: string): RootShell;
 }
 
-/** Throws ClusterError 'usage' without any host, and 'config' for an invalid manifest. The rest are `problems`. */
+/**
+ * Throws ClusterError 'usage' without any host, 'config' for an invalid manifest, and 'refused' for hosts that are too
+ * old to upgrade. The rest are `problems`.
+ */
 export async function survey(
   ctx: Context,
   access: Hosts,
@@ -164,6 +168,10 @@ export async function survey(
     cluster?.cluster.nodes.some((one) => one.nodeId === node?.nodeId) === true;
   const isRetired = (host: HostFacts): boolean =>
     host.retirement !== null && host.retirement.clusterId === clusterId && !isMember(host);
+  const included = own.filter((host) => isMember(host) || !(more.includes(host) || isRetired(host)));
+  const savedView = current === undefined ? null : { ...current, isRejected: await isRejected };
+  // An old release may be the reason why the cluster cannot be read.
+  refuseUnsupported(cluster === null ? own : included, cluster?.cluster.nodes ?? []);
   const ofServices = (cluster?.services ?? []).map((one) => ({ ...one, ofDatabases: packagesOf(enginesOf(one.data)) }));
   const needs = variants
     .filter((one) => (one.cluster ?? name) === name)
@@ -177,17 +185,32 @@ export async function survey(
     isAssumed: current !== undefined && namedId === undefined && named.length > 0 && givenName === undefined,
     clusterId: lostId,
     replacesSaved,
-    saved: current === undefined ? null : { ...current, isRejected: await isRejected },
+    saved: savedView,
     cluster: cluster?.cluster ?? null,
-    hosts:
-      found !== null && cluster === null
-        ? []
-        : own.filter((host) => isMember(host) || !(more.includes(host) || isRetired(host))),
+    hosts: found !== null && cluster === null ? [] : included,
     needs: [...needs, ...(variants.length === 0 ? proposedNeeds(ctx.cwd) : []), ...ofServices],
     services: cluster?.services ?? [],
     problems,
     notes: [...notes, ...(cluster === null ? [] : [...cluster.notes, ...hosts.filter(isRetired).map(retiredNote)])],
   };
+}
+
+/** An offline node that ssh does not reach may be lost, as after the recovery from an old backup. */
+function refuseUnsupported(hosts: HostFacts[], nodes: NodeView[]): void {
+  const unreached = nodes.filter(
+    ({ nodeId, status }) =>
+      !['offline', 'pending_approval'].includes(status) && !hosts.some(({ node }) => node?.nodeId === nodeId),
+  );
+  const versions = [
+    ...hosts.flatMap(({ destination, package: installed, node }) => [
+      { what: `${destination} has the package`, version: installed?.version },
+      { what: `${destination} runs`, version: node?.release?.version },
+    ]),
+    ...unreached.map(({ nodeId, release }) => ({ what: `${nodeId} runs`, version: release?.version })),
+  ];
+  const unsupported = versions.filter(({ version = '' }) => isUnsupportedVersion(version));
+  if (unsupported.length > 0)
+    throw upgradeThroughError(unsupported.map(({ what, version }) => `${what} ${version}`).join('; '));
 }
 
 const retiredNote = ({ destination }: HostFacts): string =>
@@ -322,9 +345,8 @@ async function readCluster(
     return {
       cluster: { ...status.value, labels: Object.fromEntries(byNode.map((one) => [one.nodeId, one.labels ?? {}])) },
       services: listed.status === 'fulfilled' ? listed.value.services : [],
-      // An older release has no such command, and no services.
       notes:
-        failure === null || failure.code === 'usage'
+        failure === null
           ? []
           : [
               `The running services are unknown. They may need packages, and start on a new host without data: ${failure.message}`,

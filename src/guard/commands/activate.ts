@@ -10,6 +10,7 @@ import { endProbation } from '../trial/probation-lifecycle.ts';
 import { completeReleases } from '../trial/release-integrity.ts';
 import type { Trial } from '../trial/trial-file.ts';
 import { readInstalled, readLastRollback, readTrial, readTrialView } from '../trial/trial-view.ts';
+import { requireSupportedRelease } from '../trial/unsupported-releases.ts';
 import {
   acceptEpoch,
   exclusively,
@@ -31,7 +32,7 @@ export interface TrialRequest extends Partial<TrialOptions> {
  * Puts a staged release on trial: verify (P7), epoch (P6), arm, switch, request the restart. A repeated call for the
  * same trial requests the restart again if the release has not started yet.
  * Throws ClusterError 'usage' | 'not-found' | 'verify-failed' | 'stale-epoch' | 'trial-busy' | 'quarantined' |
- * 'refused' (signature or unknown epoch) | 'operator-needed' | 'service-manager' | 'disk'. After an error nothing is
+ * 'refused' (signature, version or unknown epoch) | 'operator-needed' | 'service-manager' | 'disk'. After an error nothing is
  * switched, unless only the restart request failed: then the trial stays open, with its limits.
  * @param aroundStop surrounds the steps that stop the running release, and may refuse them
  */
@@ -54,7 +55,9 @@ export async function beginTrial(
       return result(deps, 'activate', updateId, false, `releases/${release} is already installed and committed`);
     }
     refuseFailedBefore(deps, request);
-    await deps.admit?.(join(nodePaths(deps.base).releases, release), release);
+    const dir = join(nodePaths(deps.base).releases, release);
+    requireSupportedRelease(deps.base, dir);
+    await deps.admit?.(dir, release);
     const knownGood = requireRollbackTarget(deps);
     const { nodeId, service, clock } = deps;
     await aroundStop(() => {
@@ -73,7 +76,7 @@ export async function beginTrial(
 
 async function putOnTrial(deps: TrialCommandDeps, trial: Trial): Promise<void> {
   const disk = deps.disk ?? createDisk();
-  // The running release was committed here, possibly by an older build that keeps no list.
+  // The list may lack the running release, because a commit records it only if the disk allows.
   quietly(() => noteCommitted(deps.base, trial.knownGood, trial.armedAt, disk));
   armTrial(deps.base, trial, disk);
   try {

@@ -33,6 +33,7 @@ import {
   rollBackUnreadableTrial,
   trialRollbackTarget,
   unverifiedKnownGood,
+  whyUnsupported,
   withTargetNotes,
 } from './rollback.ts';
 import {
@@ -105,6 +106,8 @@ function repairDist(input: TrialInput): Decision {
 }
 
 function whyRepaired(input: TrialInput, hash: string): string {
+  const tooOld = whyUnsupported(input, distHash(input));
+  if (tooOld !== null) return tooOld;
   if (hash === input.distBak?.hash) return 'dist was missing or broken';
   if (hash === probationOf(input)?.previous) return 'the committed release is not complete any more';
   if (hash === input.convertingTo) return 'completing the interrupted conversion of dist';
@@ -204,7 +207,8 @@ function rollbackReason(input: TrialInput, trial: Trial, progress: TrialProgress
 /** The limit that the trial has exceeded, or null. */
 function exceededLimit(input: TrialInput, trial: Trial, progress: TrialProgress, spared: boolean): Reason {
   if (!isComplete(input, trial.release)) {
-    return { cause: 'boots', why: `releases/${trial.release} is not complete and cannot start` };
+    const why = whyUnsupported(input, trial.release) ?? `releases/${trial.release} is not complete and cannot start`;
+    return { cause: 'boots', why };
   }
   if (spared) return null;
   if (input.reason === 'start' && progress.bootsUsed >= trial.bootsMax) {
@@ -274,7 +278,7 @@ function keepWithoutTarget(input: TrialInput, why: string): Decision {
   };
 }
 
-/** Counts the starts of a release since it was last healthy. 0.1.0 ignores this file. */
+/** Counts the starts of a release since it was last healthy. */
 export const startsFile = join('data', 'starts.json');
 
 interface StartCount {

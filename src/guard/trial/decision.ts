@@ -23,9 +23,11 @@ export interface TrialInput {
   dist: DistState;
   /** Null if the link is missing. `hash` is null if it does not point to a release. */
   distBak: { hash: string | null } | null;
-  /** Releases with index.js, guard.js and version.json, newest first. */
+  /** Releases with index.js, guard.js and version.json, newest first. It leaves out those in `unsupported`. */
   complete: string[];
-  /** Releases committed on this node, latest first. Empty if only 0.1.0 has committed here. */
+  /** Releases of claudecluster that are too old to start. Default: none. */
+  unsupported?: string[];
+  /** Releases committed on this node, latest first. */
   committed: string[];
   /** Releases verified in this run: '' if intact, otherwise a description of the damage. */
   verified: Record<string, string>;

@@ -41,6 +41,7 @@ import {
   type RollbackCause,
   readHashField,
 } from './trial-file.ts';
+import { unsupportedReleases } from './unsupported-releases.ts';
 
 export interface GuardDeps {
   base: string;
@@ -75,8 +76,8 @@ export interface GuardResult {
   release: string | null;
   trial: GuardTrial | null;
   rolledBack: { updateId: string; release: string; cause: RollbackCause; why: string } | null;
-  /** Set if `run` is damaged and no better release exists. The guard of 0.1.0 omits this field. */
-  damaged?: { release: string; why: string } | null;
+  /** Set if `run` is damaged and no better release exists. */
+  damaged: { release: string; why: string } | null;
   notes: string[];
 }
 
@@ -273,6 +274,7 @@ type GatherOptions = Pick<TrialInput, 'reason' | 'bootId' | 'nowMs'> & { base: s
 export function gather(deps: GatherOptions, commandRunning: boolean, verified: TrialInput['verified']): TrialInput {
   const paths = nodePaths(deps.base);
   const markerText = readOrEmpty(paths.healthy);
+  const unsupported = unsupportedReleases(deps.base);
   return {
     reason: deps.reason,
     trialText: readOrEmpty(paths.trial),
@@ -284,7 +286,8 @@ export function gather(deps: GatherOptions, commandRunning: boolean, verified: T
     startsText: readOrEmpty(join(deps.base, startsFile)),
     dist: distState(paths.dist),
     distBak: isLink(paths.distBak) ? { hash: readLinkHash(paths.distBak) } : null,
-    complete: completeReleases(deps.base),
+    complete: completeReleases(deps.base).filter((hash) => !unsupported.includes(hash)),
+    unsupported,
     committed: committedHere(deps.base),
     verified,
     holders: readHolders(deps.base),

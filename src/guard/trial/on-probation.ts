@@ -33,6 +33,7 @@ import {
   type RollbackTarget,
   requestVerification,
   type TargetChoice,
+  whyUnsupported,
   withTargetNotes,
 } from './rollback.ts';
 import { endedTrialFile, type RollbackCause } from './trial-file.ts';
@@ -101,12 +102,8 @@ function counted(input: TrialInput, probation: Probation): Decision {
   const why = rollbackReason(probation, starts, runs);
   const target = probationRollbackTarget(input, probation, damage);
   if (target === null) {
-    return {
-      ...noEffects,
-      kind: 'keep',
-      why: `${why}; cannot roll back: releases/${previous} is not complete any more`,
-      ...run,
-    };
+    const obstacle = whyUnsupported(input, previous) ?? `releases/${previous} is not complete any more`;
+    return { ...noEffects, kind: 'keep', why: `${why}; cannot roll back: ${obstacle}`, ...run };
   }
   if ('verify' in target) return requestVerification(target.verify);
   // A running node command, such as an activation, may end this probation. Otherwise the next start does.

@@ -1,5 +1,6 @@
 /** Plans a rollback: chooses a verified rollback target, and lists the disk effects that switch to it. Pure. */
 import { isBuildHash } from '../../base/build-hash.ts';
+import { previousRelease } from '../../base/previous-release.ts';
 import { type Decision, distHash, type Effect, noEffects, type TrialInput } from './decision.ts';
 import {
   endedTrialFile,
@@ -29,6 +30,12 @@ export type TargetChoice = RollbackTarget | { verify: string } | null;
 /** Whether the release has all files needed to start. */
 export function isComplete(input: TrialInput, hash: string | null | undefined): hash is string {
   return isBuildHash(hash) && input.complete.includes(hash);
+}
+
+/** Says that a release is too old to start, or returns null if it is not. */
+export function whyUnsupported({ unsupported = [] }: TrialInput, hash: string | null): string | null {
+  if (hash === null || !unsupported.includes(hash)) return null;
+  return `releases/${hash} is older than ${previousRelease.version}`;
 }
 
 const isBarred = (input: TrialInput, hash: string | null | undefined): boolean =>
@@ -116,7 +123,7 @@ export function describeTarget(target: RollbackTarget | null, input: Pick<TrialI
   if (target === null) return '';
   const { hash, damage, passedOver, neverCommitted } = target;
   const words = passedOver.map((one) => `releases/${one.release} is damaged (${one.why})`);
-  // The simulation detects a substitute by "takes its place", in this build and in 0.4.0.
+  // The simulation detects a substitute by "takes its place", in this build and in the previous release.
   if (passedOver.length > 0) words.push(`releases/${hash} takes its place`);
   if (neverCommitted) words.push(`releases/${hash} was never committed here`);
   if (damage !== '')

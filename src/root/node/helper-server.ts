@@ -18,11 +18,9 @@ import { readTrial } from '../../guard/trial/trial-view.ts';
 import { type hasRuntime, runtimeProgram } from '../../release/runtime.ts';
 import { partialPath } from '../../release/store.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
-import type { RootLog } from '../../systemd/program-ports.ts';
-import { runUnitProgram, type Systemctl } from '../../systemd/systemctl.ts';
+import { runUnitProgram } from '../../systemd/systemctl.ts';
 import type { Owner } from '../as-owner.ts';
 import { importHostRelease, importHostRuntime } from '../import-release.ts';
-import { flattenBefore } from '../layers/older-daemon.ts';
 import type { ImportLimits } from '../release-rules.ts';
 import { type QueueDeps, serveQueue } from '../request-queue.ts';
 import { type LingerDeps, serveAndLinger } from '../service/linger.ts';
@@ -37,8 +35,6 @@ export interface HelperDeps {
   /** See HostImportOptions. */
   selfTest?: (dir: string) => Promise<void>;
   hasRuntime: typeof hasRuntime;
-  systemctl: Systemctl;
-  log: RootLog;
 }
 
 export interface HelperQueue extends Pick<QueueDeps<RootRequest>, 'dir' | 'run' | 'owner' | 'disk' | 'log' | 'work'> {
@@ -100,10 +96,7 @@ export async function runRequest(deps: HelperDeps, request: RootRequest): Promis
       return { release, alreadyThere };
     }
     case 'activate':
-      requireBuildHash(release);
-      return flattenBefore({ ...deps, base }, release, () =>
-        beginTrial(commands, { ...request, release, updateId, epoch }),
-      );
+      return beginTrial(commands, { ...request, release, updateId, epoch });
     case 'commit':
       return commitTrial(commands, { ...request, updateId, epoch });
     case 'rollback':

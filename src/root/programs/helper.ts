@@ -38,7 +38,7 @@ import { readVersion } from '../../release/version.ts';
 import { daemonUser, hostPaths, requestsOf } from '../../systemd/host-paths.ts';
 import { createHostDisk, createRootLog, exitWith, rootClock } from '../../systemd/program-ports.ts';
 import { runSandboxedSelfTest } from '../../systemd/sandboxed-jobs.ts';
-import { createSystemdManager, systemctl } from '../../systemd/systemctl.ts';
+import { createSystemdManager } from '../../systemd/systemctl.ts';
 import { lookUpUser, type Owner } from '../as-owner.ts';
 import { type HostImportOptions, importHostRelease, importHostRuntime } from '../import-release.ts';
 import { type HelperDeps, runRequest, serveRequests } from '../node/helper-server.ts';
@@ -93,8 +93,7 @@ function readHelperDeps(owner: Owner, hasRuntime: HelperDeps['hasRuntime']): Hel
   const runs = readInstalled(base);
   const known = runs === null ? null : async () => void (await testInSandbox(releasePath(base, runs)));
   const selfTest = (dir: string): Promise<void> => selfTestWithControl(() => testAndCompile(dir), known);
-  const log = createRootLog(nodeConfig, rootClock.wallIso);
-  return { commands, own, run, owner, limits: importLimits(rules), systemctl, log, selfTest, hasRuntime };
+  return { commands, own, run, owner, limits: importLimits(rules), selfTest, hasRuntime };
 }
 
 async function serve(): Promise<number> {

@@ -10,7 +10,6 @@ import { daemonUser, hostPaths } from '../../systemd/host-paths.ts';
 import { createHostDisk, createRootLog, exitWith, rootClock } from '../../systemd/program-ports.ts';
 import { createSystemdManager, hastenRestart, stopWasRequested, systemctl } from '../../systemd/systemctl.ts';
 import { lookUpUser } from '../as-owner.ts';
-import { flattenBesideStart } from '../layers/older-daemon.ts';
 import { lastExitFailed } from '../node/daemon-state.ts';
 import {
   afterExit,
@@ -48,10 +47,9 @@ async function main(args: string[]): Promise<number> {
     restart: () => manager.requestRestart('the guard rolled back the node'),
   };
   if (command === 'start') {
-    const { run: dir, release } = beforeStart(deps);
+    const { run: dir } = beforeStart(deps);
     const withUpdateLog = { ...deps, log: (msg: string) => log(msg, openUpdate(base)) };
     await setDropIn({ ...withUpdateLog, dropIns, reload: () => systemctl(['daemon-reload']) }, dir);
-    if (release !== null) await flattenBesideStart({ base, run, systemctl, log }, release);
     return dir === null ? 1 : 0;
   }
   if (command === 'ended') {

@@ -53,12 +53,12 @@ import { admitRequest, prepareAdoptedChecks, withAdoption } from '../adopted/gua
 import { asOwner, lookUpUser, openRegularFile } from '../as-owner.ts';
 import { cachedUntilChanged } from '../cached-read.ts';
 import { importHostRelease } from '../import-release.ts';
-import { withImportLock, withLayerGate } from '../layers/gate.ts';
 import { importLimits, readReleaseRules } from '../release-rules.ts';
 import { type QueueDeps, serveQueue } from '../request-queue.ts';
 import { findSpool, withBuilds } from '../service/builds.ts';
 import { probeImageUnit } from '../service/image-probe.ts';
 import { recordEndedJob } from '../service/jobs.ts';
+import { withLayerGate } from '../service/layer-gate.ts';
 import { createExpectation, serveAndLinger } from '../service/linger.ts';
 import { applySiteRequest, endSite, withAssetsServer } from '../service/proxy-requests.ts';
 import { finishStops, withQueueGuard } from '../service/queue-guard.ts';
@@ -87,14 +87,14 @@ function createReleases(paths: ServicePaths, ahead: WorkAhead, isSwitch: boolean
       const from = releasePath(inbox, hash);
       // Older daemons, nodes and clients deliver a whole tree.
       if (asOwner(owner, () => existsSync(from) || !existsSync(incomingFiles(inbox, hash).list))) {
-        await withImportLock(paths, () => importHostRelease({ base, from, hash, owner, ...limits }));
+        await withLayerGate(paths, () => importHostRelease({ base, from, hash, owner, ...limits }));
       } else {
         const open = (path: string): number => openRegularFile(path, owner, limits.receiver);
         const spool = asOwner(owner, () => existsSync(incomingFiles(inbox, hash).contents))
           ? undefined
           : findSpool(paths, hash);
         const options = { base, inbox, hash, share: isReadOnly(base), open, spool, ...limits };
-        await withLayerGate(host, paths, (layered) => importList({ ...options, layered }, createHostDisk()));
+        await withLayerGate(paths, (layered) => importList({ ...options, layered }, createHostDisk()));
       }
       await ensureCopy(base, hash, 'writable');
     },

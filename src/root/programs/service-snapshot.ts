@@ -22,10 +22,10 @@ import { createHostDisk, createRootLog, exitWith, rootClock } from '../../system
 import { installedProxy } from '../../systemd/proxy.ts';
 import { hostKeyFile, servicePaths, serviceUnit } from '../../systemd/service-paths.ts';
 import { systemctl } from '../../systemd/systemctl.ts';
-import { withLayerGate } from '../layers/gate.ts';
 import { readReleaseRules } from '../release-rules.ts';
 import { createSystemdDatabase } from '../service/database.ts';
 import { isUntouched } from '../service/derived-unit.ts';
+import { withLayerGate } from '../service/layer-gate.ts';
 import { unitOf } from '../service/unit-state.ts';
 import { createStepRunner } from '../snapshots/run-step.ts';
 import { findLastingDropIns, findRunningUnits } from '../snapshots/service-units.ts';
@@ -65,7 +65,7 @@ async function main([service = '', id = '']: string[]): Promise<number> {
     variables: { ...nodeVariables(host.nodeConfig), PATH: installedPath(host.package) },
     reserveBytes: rules.diskReserveBytes,
     imports: { bytesMax: Math.max(rules.pushBytesMax, defaultPushBytesMax), share: true, copies: 'writable' },
-    withLayerGate: (work) => withLayerGate(host, paths, work),
+    withLayerGate: (work) => withLayerGate(paths, work),
     keeper: () => packagedKeeper(host.package),
     hostNetwork: read('network'),
     keepOutput(lines) {

@@ -15,6 +15,7 @@ import { askGuard, type GuardAnswer, guardLimitMs } from '../../guard/trial/guar
 import { completeReleases } from '../../guard/trial/release-integrity.ts';
 import { parseTrial } from '../../guard/trial/trial-file.ts';
 import { hasTrialOrProbation, openProbation, openTrialText } from '../../guard/trial/trial-view.ts';
+import { unsupportedReleases } from '../../guard/trial/unsupported-releases.ts';
 import type { Logger } from '../../ports/logger.ts';
 import { committedHere } from '../../release/committed.ts';
 import { readManifest } from '../../release/hash.ts';
@@ -59,7 +60,7 @@ export interface GuardFile {
   hash: string | null;
 }
 
-/** Lists guards, most trusted first. Excludes the trial release and releases that were never committed here. */
+/** Lists guards, most trusted first. Excludes the trial release, and releases that are too old or were never committed here. */
 export function guardCandidates(base: string): GuardFile[] {
   const paths = nodePaths(base);
   const text = openTrialText(base);
@@ -68,7 +69,8 @@ export function guardCandidates(base: string): GuardFile[] {
   const bak = readLinkHash(paths.distBak);
   // If the trial file is unreadable, dist may point to the trial release.
   const suspect = text === null ? null : (trial?.release ?? (bak === dist ? null : dist));
-  const complete = completeReleases(base);
+  const unsupported = unsupportedReleases(base);
+  const complete = completeReleases(base).filter((hash) => !unsupported.includes(hash));
   // During probation, as during a trial, the previous release's guard decides.
   const named = text === null ? [openProbation(base)?.previous ?? null, dist, bak] : [bak, trial?.knownGood ?? null];
   const trusted = [...named, ...committedHere(base)].filter(

@@ -7,7 +7,6 @@ export type Storage = typeof import('../../../src/guard/service/releases/import.
   typeof import('../../../src/project/image/pack-image.ts') &
   typeof import('../../../src/project/manifest/manifest.ts') &
   typeof import('../../../src/release/exchange.ts') &
-  typeof import('../../../src/release/flatten.ts') &
   typeof import('../../../src/release/hash.ts') &
   typeof import('../../../src/release/incoming.ts') &
   typeof import('../../../src/release/layers.ts') &
@@ -26,7 +25,6 @@ const files = [
   'project/image/pack-image.ts',
   'project/manifest/manifest.ts',
   'release/exchange.ts',
-  'release/flatten.ts',
   'release/hash.ts',
   'release/incoming.ts',
   'release/layers.ts',

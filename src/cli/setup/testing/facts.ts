@@ -2,8 +2,8 @@
 import type { NodeRole } from '../../../ports/membership.ts';
 import type { HostFacts } from '../host-facts.ts';
 
-export const own = { version: '0.5.0', buildHash: 'a'.repeat(64), builtAt: '2026-02-01T00:00:00.000Z', id: 'own' };
-export const older = { version: '0.4.0', buildHash: 'b'.repeat(64), builtAt: '2026-01-01T00:00:00.000Z', id: 'older' };
+export const own = { version: '0.9.1', buildHash: 'a'.repeat(64), builtAt: '2026-02-01T00:00:00.000Z', id: 'own' };
+export const older = { version: '0.9.0', buildHash: 'b'.repeat(64), builtAt: '2026-01-01T00:00:00.000Z', id: 'older' };
 
 export const bareHost = (number: number, change: Partial<HostFacts> = {}): HostFacts => ({
   destination: `root@host${number}`,
