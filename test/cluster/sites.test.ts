@@ -55,7 +55,8 @@ describe('the sites of a service', () => {
     await client.deploy(application('node', '1.0.0', { manifest: { ...manifest, hosts: 'tier=wiki' } }));
     await servedOn('wiki.localhost', 'n2');
     const expiresAt = (await client.show('wiki')).certificates?.[0]?.expiresAt;
-    expect(await output('nodes label n2 tier-')).toContain('takes wiki off n2, which has its data');
+    expect((await client.run(['nodes', 'label', 'n2', 'tier-'], 3)).stderr).toContain('takes wiki off n2');
+    await output('nodes label n2 tier- --accept-empty-data');
     await eventually('the expiry in `services`', async () =>
       (await output('services')).includes(`expires at ${expiresAt}.`),
     );

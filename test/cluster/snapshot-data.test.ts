@@ -65,8 +65,9 @@ function createService(fields: Partial<ServiceSpec> = {}, node = process.execPat
     fs.existsSync(postgresRoot(restored)) ? { postgres: { port: 20_001, password: 'secret' } } : {};
   return {
     ...{ dir, state, dumps, release, restored },
-    async dump() {
-      const result = await step({ step: 'dump', order: { spec, env: envOf(state) }, dirs: { state, dumps, release } });
+    async dump(local?: { hasPostgres: boolean }) {
+      const order = { spec, env: envOf(state), ...(local && { local }) };
+      const result = await step({ step: 'dump', order, dirs: { state, dumps, release } });
       const filter = (path: string): boolean => !result.leaveOut.includes(path.slice(state.length + 1));
       fs.cpSync(state, restored, { recursive: true, verbatimSymlinks: true, filter });
       return result;
@@ -239,11 +240,12 @@ longer('a database that changes under an exclusive lock is not copied in a torn 
   else expect([why, fs.readdirSync(dumps)]).toEqual(['database is locked', []]);
 });
 
-longer('a database that has a log and no header is reported', async () => {
+longer('a database that has a log and no header is reported, and prevents a local copy', async () => {
   const { state, dump } = createService();
   inSqlite(join(state, 'db'), `${accounts('PRAGMA journal_mode=WAL')}os._exit(0)`);
   overwrite(join(state, 'db'), 0);
   expect((await dump()).notes).toEqual([expect.stringContaining('in "." is encrypted or damaged')]);
+  await expect(dump({ hasPostgres: false })).rejects.toThrow('the local copy would lack it');
 });
 
 longer('a dump runs the command in the release, leaves out the excluded paths, and follows no link', async () => {

@@ -25,12 +25,12 @@ describe('certs revoke', () => {
     return { code, revoked, err: err() };
   };
 
-  it('begins with a warning for an unknown name, and lists the known ones', async () => {
+  it('begins with a warning for an unknown name, lists the known ones, and fails if one is similar', async () => {
     const known = [...Array.from({ length: 60 }, (_, at) => `root@w${at}`), 'zoe', 'ann@laptop'];
     const world = fakeWorld(fakeSession({ changeMembers: async () => ({ noted: 0, known }) }));
     world.ctx.stdout.write = world.ctx.stderr.write;
     const { code, err } = await run(['certs', 'revoke', 'ann'], world);
-    expect(code).toBe(0);
+    expect([code, (await run(['certs', 'revoke', 'bob'], world)).code]).toEqual([2, 0]);
     expect(err()).toMatch(/^warning: .*\n.*: ann@laptop, zoe, root@w0.* 12 more.*\n.*certs revoke ann@laptop\nevery/);
   });
 

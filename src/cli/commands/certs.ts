@@ -61,16 +61,19 @@ async function revoke(ctx: Context, who: string, options: GlobalOptions & { why?
           `the cluster's release does not check whether a person is called ${who} as well; if so, run this command again to revoke that person's certificates\n`,
         );
     }
-    return exit.done;
+    // The certificate that was probably meant is still valid.
+    return isUnknown && similarNames(who, known).length > 0 ? exit.usage : exit.done;
   });
 }
 
 /** Root on each host has a name too, so there may be 1,000. */
 const maxNames = 50;
 
+const user = (name: string): string => name.replace(/^person\/|@.*/g, '').toLowerCase();
+const similarNames = (who: string, known: string[] = []): string[] => known.filter((name) => user(name) === user(who));
+
 function unknownLines(who: string, known: string[] = []): Line[] {
-  const user = (name: string): string => name.replace(/^person\/|@.*/g, '').toLowerCase();
-  const similar = known.filter((name) => user(name) === user(who));
+  const similar = similarNames(who, known);
   const names = [...new Set([...similar, ...known.filter((name) => user(name) !== 'root'), ...known])];
   const more = names.length > maxNames ? `, and ${names.length - maxNames} more (see --json)` : '';
   const next =

@@ -31,26 +31,35 @@ it.each(['zone', 'zone=', '=b', 'a=1,b=2', 'a=1 a-', '__proto__=x'])('nodes labe
 
 const inZone = { names: [], roles: [], labels: [{ zone: 'b' }] };
 
+function labelWith(words: string, change: object) {
+  const shop = { name: 'shop', hosts: inZone, nodes: [], data: { hosts: ['n2'] }, ...change };
+  const label = vi.fn(async () => ({}));
+  const services = { list: async () => [shop as never], labels: async () => ({ n2: { zone: 'b' } }), label };
+  return nodes(['label', ...words.split(' ')], services).then((ran) => ({ ...ran, label }));
+}
+
 it.each([
-  ['n2 zone-', {}, ['takes shop off n2, which has its data']],
-  ['n2 zone=c', {}, ['takes shop off n2, which has its data']],
-  ['n2 disk=ssd', {}, []],
-  ['n2 zone-', { data: undefined }, []],
-  ['n2 zone-', { hosts: { ...inZone, roles: ['voter'] } }, []],
+  ['n2 zone-', {}, 'takes shop off n2, which has its data'],
+  ['n2 zone=c', {}, 'takes shop off n2, which has its data'],
   [
     'n2 zone-',
     { hosts: { names: ['n2'], roles: [] }, data: { hosts: ['n2'], webHosts: inZone } },
-    ['takes the web process of shop off n2'],
+    'takes the web process of shop off n2',
   ],
+  ['n3 zone=b', { nodes: [{ nodeId: 'n2', unplaced: {} }] }, 'takes shop off n2'],
+])('nodes label %s for a service with %j needs --accept-empty-data', async (words, change, text) => {
+  const { code, err, label } = await labelWith(words, change);
+  expect([code, err(), label.mock.calls]).toEqual([3, expect.stringContaining(text), []]);
+  expect((await labelWith(`${words} --accept-empty-data`, change)).label).toHaveBeenCalledOnce();
+});
+
+it.each([
+  ['n2 disk=ssd', {}, []],
+  ['n2 zone=b', {}, []],
+  ['n2 zone-', { data: undefined }, []],
+  ['n2 zone-', { hosts: { ...inZone, roles: ['voter'] } }, []],
   ['n3 zone=b', {}, ['starts on n3 without the data on n2']],
-  ['n3 zone=b', { nodes: [{ nodeId: 'n2', unplaced: {} }] }, ['starts on n3', 'takes shop off n2']],
 ])('nodes label %s for a service with %j says %j', async (words, change, texts) => {
-  const shop = { name: 'shop', hosts: inZone, nodes: [], data: { hosts: ['n2'] }, ...change };
-  const services: Partial<ServiceControl> = {
-    list: async () => [shop as never],
-    labels: async () => ({ n2: { zone: 'b' } }),
-    label: async (_, { zone = 'b' }) => (zone === null ? {} : { zone }),
-  };
-  const { out } = await nodes(['label', ...words.split(' ')], services);
-  expect(out().split('\n').slice(1, -1)).toEqual(texts.map((text) => expect.stringContaining(text)));
+  const { code, out } = await labelWith(words, change);
+  expect([code, out().split('\n').slice(1, -1)]).toEqual([0, texts.map((text) => expect.stringContaining(text))]);
 });

@@ -4,11 +4,12 @@ import { type Context, type GlobalOptions, printRemark, printResult, withSession
 import type { ExitCode } from '../../client/exit-codes.ts';
 import { line, table } from '../../client/render/text.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
+import type { Session } from '../../client/session.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Labels } from '../../ports/services.ts';
 import { specPatterns } from '../../release/service-spec.ts';
 import { formatLabels, labelRule, parseLabel } from '../../services/labels.ts';
-import { labelNotes } from '../services/label-notes.ts';
+import { type LabelEffects, labelEffects } from '../services/label-effects.ts';
 
 export async function listNodes(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
   // An older cluster, or one without a quorum, still has nodes to list.
@@ -41,23 +42,41 @@ export async function labelNode(
   ctx: Context,
   nodeId: string,
   words: string[],
-  options: GlobalOptions,
+  options: GlobalOptions & { acceptEmptyData?: boolean },
 ): Promise<ExitCode> {
   const changes = parseChanges(words);
-  const { labels, notes } = await withSession(ctx, options, async ({ control, services }) => {
-    const withData = (await services.list()).filter(({ data }) => data);
-    const [before, status] = withData.length === 0 ? [] : await Promise.all([services.labels(), control.status()]);
-    const labels = await services.label(nodeId, changes);
-    const node = status?.nodes.find((one) => one.nodeId === nodeId);
-    const notes =
-      node &&
-      withData.flatMap((one) => labelNotes(one, { ...node, labels: before?.[nodeId] ?? {} }, { ...node, labels }));
-    return { labels, notes: notes ?? [] };
+  const { labels, notes } = await withSession(ctx, options, async (session) => {
+    const effects = await predictEffects(session, nodeId, changes);
+    const losses = effects.flatMap((one) => one.losses);
+    if (losses.length > 0 && !options.acceptEmptyData) {
+      throw new ClusterError('refused', `the labels of ${nodeId} would separate a service from its data`, {
+        seen: losses.join('; '),
+        next: 'take the data along with `claudecluster services move`, or repeat this with --accept-empty-data',
+      });
+    }
+    return { labels: await session.services.label(nodeId, changes), notes: effects.flatMap((one) => one.notes) };
   });
   return printResult(ctx, options, { nodeId, labels, ...(notes.length > 0 && { notes }) }, [
     line(`${nodeId}: ${formatLabels(labels).join(' ') || 'no labels'}`),
     ...notes.map(noteLine),
   ]);
+}
+
+async function predictEffects(
+  { control, services }: Session,
+  nodeId: string,
+  changes: Record<string, string | null>,
+): Promise<LabelEffects[]> {
+  const withData = (await services.list()).filter(({ data }) => data);
+  if (withData.length === 0) return [];
+  const [{ [nodeId]: before = {} }, { nodes }] = await Promise.all([services.labels(), control.status()]);
+  const node = nodes.find((one) => one.nodeId === nodeId);
+  if (node === undefined) return [];
+  const kept = Object.entries({ ...before, ...changes }).filter(
+    (label): label is [string, string] => label[1] !== null,
+  );
+  const after = Object.fromEntries(kept);
+  return withData.map((one) => labelEffects(one, { ...node, labels: before }, { ...node, labels: after }));
 }
 
 function parseChanges(words: string[]): Record<string, string | null> {

@@ -25,6 +25,7 @@ export const register: Register = (program) => {
     .description('set or remove labels; services whose `hosts` name them then start or stop on the node')
     .argument('<NODE>', 'node name, as shown by `status`')
     .argument('<LABEL...>', 'KEY=VALUE sets a label, and KEY- removes it')
+    .option('--accept-empty-data', 'change them although a service leaves its data behind (default: refuse)')
     .examples('claudecluster nodes label host4 zone=b tier=web', 'claudecluster nodes label host4 zone-')
     .runs(labelNode);
   registerReboot(nodes);

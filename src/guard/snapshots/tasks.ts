@@ -114,18 +114,17 @@ export function lackOfSpace({ service }: ConductorDeps, seen: string): ClusterEr
 
 /**
  * Throws ClusterError 'refused' if data is missing, or if the running service writes to another copy than the one that a
- * snapshot would read. For the latter, the snapshot before a migration gets only a note, so that deployments go on.
+ * snapshot would read.
  */
-function requireCurrentData(run: Conductor, release: string, reason: Task<'save'>['reason']): string[] {
+function requireCurrentData(run: Conductor, release: string): void {
   requireData(run, release);
   const web = runningWeb(run);
   const tables = run.mountTables?.();
-  if (web === null || !tables?.host) return [];
+  if (web === null || !tables?.host) return;
   const atStart = readStartMounts(run, web.incarnation) ?? tables.host;
   const fault = findDataFault(tables, readKnownData(knownDataFile(run.base)), atStart);
-  if (fault?.kind !== 'replaced') return [];
+  if (fault?.kind !== 'replaced') return;
   const seen = `${fault.path} was mounted, unmounted or renamed`;
-  if (reason === 'migration') return [`${seen} under the running service. The snapshot may lack its latest writes.`];
   const next = remedyOfReplaced(run.service);
   throw new ClusterError('refused', `the data of ${run.service} was replaced while it runs`, { seen, next });
 }
@@ -150,7 +149,7 @@ async function save(run: Conductor, task: Task<'save'>): Promise<TaskResults['sa
   const stored = readStoredSpec(dir);
   const release = stored && { version: readServiceVersion(dir), spec: stored, ...(virtualenv && { virtualenv }) };
 
-  requireCurrentData(run, hash, reason);
+  requireCurrentData(run, hash);
   createState(run);
   for (const { kind } of enginesIn(state)) await run.databases[kind].start();
   const access = accessesOf(run.databases);
@@ -179,7 +178,7 @@ async function save(run: Conductor, task: Task<'save'>): Promise<TaskResults['sa
     ...(task.final && { final: true as const }),
   };
   // A dump can take long enough for a volume to fail.
-  notes.push(...requireCurrentData(run, hash, reason));
+  requireCurrentData(run, hash);
   const uploaded = await step(run, 'upload', { ...repository, info, leaveOut }, { ...dirs, meta: run.metaDir });
   const snapshot = checked('upload', uploaded.snapshot, isSnapshotInfo);
   recordRepository(run, repository.keys.repository);

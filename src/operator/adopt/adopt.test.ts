@@ -156,6 +156,20 @@ const wasInterrupted = (work: Promise<unknown>): Promise<boolean> =>
     (thrown: Error) => (thrown.message === 'interrupted' ? true : Promise.reject(thrown)),
   );
 
+it.each([
+  ['git pull --ff-only', '', true],
+  ['git pull', 'ignore-failure', false],
+  ['git --version', '', false],
+])('a unit with the start step `%s` and the flags "%s" is refused: %s', async (argv, flags, isRefused) => {
+  const host = createHost();
+  host.unit.ExecStartPreEx = `{ path=/usr/bin/git ; argv[]=${argv} ; flags=${flags} ; pid=6 ; code=exited ; status=0/0 }`;
+  const seen = await host.plan().then(
+    () => '',
+    ({ detail }) => detail.seen,
+  );
+  expect(seen).toEqual(isRefused ? expect.stringContaining('needs .git') : '');
+});
+
 it('an adoption and a return that are interrupted at any step complete when they are repeated', async () => {
   for (let left = 0, interrupted = true; interrupted; left += 1) {
     const host = createHost();

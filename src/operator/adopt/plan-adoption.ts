@@ -81,6 +81,7 @@ export async function planAdoption(
   }
   const name = chooseName(host, unit.Id, options.name);
   const place = locateCode(host, unit, options.code);
+  if (place.program === '') refuseGitSteps(unit);
   const { entries, kept } =
     place.program === '' ? scanDirectory(unit, place.code, options) : scanProgram(place, options);
   // systemd mounts the release inside the root directory itself, which hides the sources of later mounts.
@@ -127,6 +128,23 @@ async function readAdoptable(systemctl: Systemctl, given: string): Promise<UnitS
   ];
   for (const [applies, seen, remedy] of problems) if (applies) throw refusal(id, seen, remedy);
   return unit;
+}
+
+/** A release has no .git, so such a step would keep the unit from its next start, perhaps only at a reboot. */
+function refuseGitSteps({ Id, commands }: UnitSettings): void {
+  const step = commands.find(
+    ({ setting, path, args, flags }) =>
+      /^Exec(Condition|Start)/.test(setting) &&
+      basename(path) === 'git' &&
+      ['pull', 'fetch', 'checkout'].includes(args[0] ?? '') &&
+      !flags.includes('ignore-failure'),
+  );
+  if (step === undefined) return;
+  throw refusal(
+    Id,
+    `${step.setting}=${step.path} needs .git, which a release lacks`,
+    'remove that step, and deploy instead',
+  );
 }
 
 function checkRepeat(name: string, record: AdoptionRecord, options: AdoptOptions): void {

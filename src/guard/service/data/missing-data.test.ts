@@ -259,7 +259,7 @@ describe('a volume that is unmounted under the running service', () => {
   });
 });
 
-it('no save starts while the running service has other data than its path, except before a migration', async () => {
+it('no save starts while the running service has other data than its path', async () => {
   const runStep = vi.fn().mockRejectedValue(new Error('the dump has begun'));
   const host = await withData(await createSnapshotHost({ repository: '/backups', password: 'secret' }, runStep));
   const { state, mountTable } = host;
@@ -267,7 +267,7 @@ it('no save starts while the running service has other data than its path, excep
   Object.assign(host.conductor, { mountTable, mountTables, isRunning: () => true });
   host.mount(host.uploads);
   await expect(host.perform(host.save)).rejects.toThrow('was replaced while it runs');
-  await expect(host.perform({ ...host.save, reason: 'migration' })).rejects.toThrow('the dump has begun');
+  await expect(host.perform({ ...host.save, reason: 'migration' })).rejects.toThrow('was replaced while it runs');
   host.start();
   await expect(host.perform(host.save)).rejects.toThrow('the dump has begun');
 });

@@ -145,10 +145,12 @@ export const dump: Step<'dump'> = async (input, { signal, onProgress }) => {
   for await (const { path, isOpaque } of findDatabases(state, { leftOut, follow })) {
     signal.throwIfAborted();
     if (isOpaque) {
-      const result = local
-        ? 'the local copy lacks it'
-        : `its copy may be unusable. If it is encrypted, ${ownCopyAdvice}`;
-      notes.push(`A ${describeSqlite(path)} is encrypted or damaged, so ${result}.`);
+      const seen = `${describeSqlite(path)} is encrypted or damaged`;
+      if (local) {
+        const next = 'list it under `snapshots.exclude`, if migrations may run without its copy';
+        throw new ClusterError('refused', `a ${seen}, so the local copy would lack it`, { next });
+      }
+      notes.push(`A ${seen}, so its copy may be unusable. If it is encrypted, ${ownCopyAdvice}.`);
       continue;
     }
     if (sqlite.length === sqliteFilesMax) {
