@@ -22,11 +22,14 @@ let laptop: Laptop;
 let host: Host;
 let ca: string;
 
-/** Answers with the variable MAIL, and on /kept with a file of its data. */
+const sessionId = 'sess_9f8e7d6c5b4a';
+
+/** Answers with the variable MAIL, and on /kept with a file of its data. /login stores a session. */
 const server = `
   const fs = require('node:fs');
   const server = require('node:http').createServer((request, response) =>
     response.end(request.url === '/kept' ? fs.readFileSync('var/kept') : (process.env.MAIL ?? 'hello') + '\\n'));
+  server.on('request', ({ url }) => url === '/login' && fs.writeFileSync('sessions/${sessionId}', 'ann'));
   server.keepAliveTimeout = 125_000;
   server.listen(process.env.PORT, process.env.BIND ?? '127.0.0.1');`;
 
@@ -34,6 +37,8 @@ const migration = (sql: string): string => `releaseCommand: [psql, -v, ON_ERROR_
 const createUsers = migration('CREATE TABLE IF NOT EXISTS users (id int, phone text)');
 const staging = 'environments: {staging: {domain: staging.test}}';
 const run = 'run: node server.js';
+const sendsMail = ['sh', '-c', 'while sleep 1; do [ ! -e var/outbox ] || echo mail sent; done'];
+const photosData = '/var/lib/private/claudecluster-services/photos/.claudecluster-data/var';
 
 /** The lines of each manifest, besides its name and a domain that is named after it. */
 const projects = {
@@ -46,6 +51,14 @@ const projects = {
   mailer: [run, 'env: {MAIL: old}'],
   api: [run, 'env: {MAIL_HOST: mail.example.com}', staging],
   admin: [run],
+  cms: [run, 'writable: [sessions]'],
+  photos: [run, 'data: [var]'],
+  crm: [
+    run,
+    'data: [var]',
+    `processes: {mail: ${JSON.stringify(sendsMail)}}`,
+    'environments: {copy: {domain: copy.test}}',
+  ],
 };
 type Name = keyof typeof projects;
 
@@ -110,6 +123,7 @@ async function expectAsDeployed(): Promise<void> {
   expect(await visit('site', '/customers.csv')).toBe('ann');
   expect(await visit('notes', '/kept')).toBe('rose');
   expect(await visit('wiki', '/store/kept')).toBe('rose');
+  expect(await visit('photos', '/kept')).toBe('newer');
   expect(await reachesPort()).toBe(true);
 }
 
@@ -118,6 +132,17 @@ async function reachesPort(): Promise<boolean> {
   const get = `fetch('http://host1:3000', { signal: AbortSignal.timeout(5_000) })`;
   return (await laptop.run(['node', '--eval', get])).code === 0;
 }
+
+const asRoot = (script: string): Promise<string> => host.ok(['sh', '-ec', script], { timeoutMs });
+const inShop = (sql: string): Promise<string> => asRoot(`claudecluster run shop -- psql -U postgres -qAtc "${sql}"`);
+
+/** The files from which the volume was filled stay below its mount point. */
+const putPhotosOnVolume = (): Promise<string> =>
+  asRoot(`claudecluster run photos -- sh -c 'echo older > var/kept'
+    claudecluster stop photos --yes
+    cp -a ${photosData} /srv/volume; mount --bind /srv/volume ${photosData}
+    claudecluster start photos --yes
+    claudecluster run photos -- sh -c 'echo newer > var/kept'`);
 
 const phones = (): Promise<string> => type('shop', "claudecluster run shop -- psql -qAtc 'SELECT phone FROM users'");
 
@@ -143,6 +168,12 @@ describe('a server of 0.9.0 with a service for each changed default', { timeout:
     await type('notes', "claudecluster run notes -- sh -c 'echo rose > var/kept'");
     await type('wiki', "claudecluster run wiki -- sh -c 'echo rose > store/kept'");
     await type('shop', `claudecluster run shop -- psql -c "INSERT INTO users VALUES (1, '555')"`);
+    await inShop(`CREATE COLLATION names (provider = icu, locale = 'en', version = '1');
+      CREATE TABLE people (name text COLLATE names UNIQUE)`);
+    await putPhotosOnVolume();
+    await type('crm', deployment('--env copy'));
+    await asRoot(`claudecluster run crm -- touch var/outbox
+      claudecluster snapshots setup crm --repository /srv/crm --restore-file /root/crm.restore --yes`);
     ({ ca } = await localSite(host, 'shop.test'));
     await expectAsDeployed();
   }, 2 * timeoutMs);
@@ -232,6 +263,37 @@ describe('a server of 0.9.0 with a service for each changed default', { timeout:
     expect([await visit('notes', '/kept'), await visit('wiki', '/store/kept')]).toEqual(['rose', 'rose']);
     await type('wiki', 'claudecluster rollback --yes');
     expect(await visit('wiki', '/store/kept')).toBe('rose');
+  });
+
+  it('counts the sessions that a deployment leaves behind, and names none', async () => {
+    await visit('cms', '/login');
+    const output = await type('cms', deployment());
+    expect(output).toMatch(/1 file\s+in\s+sessions/);
+    expect(output).not.toContain(sessionId);
+  });
+
+  it('deploys on a volume, and does not start on the outdated files below it', async () => {
+    await type('photos', deployment());
+    await asRoot(`claudecluster stop photos --yes; umount ${photosData}`);
+    expect((await attempt('photos', 'claudecluster start --yes')).stdout).toContain('is not mounted');
+    await asRoot(`mount --bind /srv/volume ${photosData}; claudecluster start photos --yes`);
+    expect(await visit('photos', '/kept')).toBe('newer');
+  });
+
+  it("keeps the worker of a copy from production's data until `snapshots resume`", async () => {
+    await type('crm', deployment());
+    await type('.', 'claudecluster snapshots restore crm-copy --copy-of crm --yes');
+    await type('crm', deployment('--env copy'));
+    const log = (): Promise<string> => asRoot('claudecluster logs crm-copy');
+    expect(await log()).not.toContain('mail sent');
+    await type('.', 'claudecluster snapshots resume crm-copy --yes');
+    await expect.poll(log, { timeout: 60_000 * patience, interval: 2_000 }).toContain('mail sent');
+  });
+
+  it('rebuilds the indexes of a changed collation at the next start of the database', async () => {
+    await asRoot('systemctl restart claudecluster-postgres@shop');
+    const version = (): Promise<string> => inShop("SELECT collversion FROM pg_collation WHERE collname = 'names'");
+    await expect.poll(version, { timeout: 120_000 * patience, interval: 3_000 }).toMatch(/^\d+\.\d+/);
   });
 
   it('brings back a column that the migration of a failed release has dropped', async () => {
