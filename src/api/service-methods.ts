@@ -13,7 +13,7 @@ import {
   shownNotesSchema,
 } from '../deploy/service-api.ts';
 import { describeSnapshotRequest, snapshotRequestSchema } from '../deploy/snapshots/requests.ts';
-import { laterProtocols } from '../release/field-traits.ts';
+import { protocol9Needs } from '../release/service-spec.ts';
 import * as describe from './audit-texts.ts';
 import * as documents from './documents.ts';
 import { userRoles } from './identity.ts';
@@ -44,7 +44,7 @@ const buildCallMs = hourMs / 2;
 const snapshotCallMs = hourMs / 6;
 
 const asDeployment = (request: DeployRequest | AdmitRequest): { json: string } =>
-  asJson({ ...request, clientProtocol: Math.max(...laterProtocols) });
+  asJson({ ...request, clientProtocol: protocol9Needs.protocol });
 
 export const serviceMethods = {
   ListServices: {

@@ -8,10 +8,10 @@ import type { UpdateRecord } from '../cluster/update/record.ts';
 import type { UpdatePlan } from '../cluster/update/request.ts';
 import type { DeployPlan, DeployRequest } from '../deploy/service-api.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
+import { protocol9Needs } from '../release/service-spec.ts';
 import { type Meter, noMeter } from './meter.ts';
 import type { Line } from './render/text.ts';
 import { planLines } from './render/update-plan.ts';
-import { refuseMoveForOlderLeader } from './services/older-leader-move.ts';
 import { deployPlanLines, type ShownPlan } from './services/plan-text.ts';
 import { type RehearsalView, rehearse, withWarnings } from './services/rehearsal.ts';
 import { settleSameRelease } from './services/same-release.ts';
@@ -94,11 +94,11 @@ export async function planDeployment(
       ? await rehearse(session, given, first.rehearsal.nodeId, { ...view, meter }, first.image)
       : { request: given, notes: [] };
   const last = request === given ? first : await ask(request);
-  const refusals = [...last.refusals, ...(await refuseMoveForOlderLeader(session, last))];
-  const settled = await settleSameRelease(
-    { ...withWarnings(last), refusals },
-    { clock: view.clock, meter, ask: () => services.plan(request) },
-  );
+  const settled = await settleSameRelease(withWarnings(last), {
+    clock: view.clock,
+    meter,
+    ask: () => services.plan(request),
+  });
   const ofLeader = settled.notes.filter((note) => !settled.procedure?.includes(note));
   const fromLeader = { ...settled, notes: noteFilter.unseen(ofLeader) };
   const plan = { ...fromLeader, notes: [...notes, ...fromLeader.notes, ...advice] };
@@ -109,45 +109,12 @@ export async function planDeployment(
   };
 }
 
-/** Reads the answer of a released leader. It refuses an option that it does not know only in the text of a usage error. */
-function explainOlderLeader({ service, options }: DeployRequest, thrown: unknown): never {
+/** A leader of 0.9.0 refuses an option that it does not know only in the text of a usage error. */
+function explainOlderLeader({ options }: DeployRequest, thrown: unknown): never {
   const { code, detail } = asClusterError(thrown);
-  if (code !== 'usage' || !detail.seen?.startsWith('options: ')) throw thrown;
-  if (options?.takeDomain) {
-    const message = "the leader's release has no --take-domain; nothing was changed";
-    throw new ClusterError('refused', message, { wanted: '0.7.0 or newer', next: 'run `claudecluster setup`' }, thrown);
-  }
-  if (options?.skipRehearsal || options?.acceptBreaking) {
-    const flag = options.skipRehearsal ? '--skip-rehearsal' : '--accept-breaking';
-    const message = `the leader's release does not rehearse, so it has no ${flag}; nothing was changed`;
-    throw new ClusterError('refused', message, { wanted: '0.7.0 or newer', next: `leave out ${flag}` }, thrown);
-  }
-  if (options?.acceptEmptyData) {
-    const message = "the leader's release has no --accept-empty-data for this command; nothing was changed";
-    throw new ClusterError(
-      'refused',
-      message,
-      { wanted: '0.10.0 or newer', next: 'run `claudecluster setup`' },
-      thrown,
-    );
-  }
-  if (options?.skipSnapshot) {
-    const message = "the leader's release takes no snapshots, so it has no --skip-snapshot; nothing was changed";
-    throw new ClusterError('refused', message, { wanted: '0.6.0 or newer', next: 'leave out --skip-snapshot' }, thrown);
-  }
-  if (options?.canaryShare || options?.ignoreErrors) {
-    const flag = options.canaryShare ? '--canary-share' : '--ignore-errors';
-    const message = `the leader's release does not count requests, so it has no ${flag}; nothing was changed`;
-    const next = `run \`claudecluster update\`, or leave out ${flag}`;
-    throw new ClusterError('refused', message, { wanted: '0.5.0 or newer', next }, thrown);
-  }
-  if (options?.acceptDowntime || options?.membersChanged) {
-    const flag = options.acceptDowntime ? '--accept-downtime' : '--members-changed';
-    const message = `the leader's release does not know \`quorum\`, so it has no ${flag}; nothing was changed`;
-    throw new ClusterError('refused', message, { wanted: '0.5.0 or newer', next: `leave out ${flag}` }, thrown);
-  }
-  if (options?.process === undefined) throw thrown;
-  const next = `run \`claudecluster update\`, or restart all of it: \`claudecluster restart ${service}\``;
-  const message = "the leader's release cannot restart a single process; nothing was restarted";
-  throw new ClusterError('refused', message, { wanted: '0.5.0 or newer', next }, thrown);
+  const flag = options?.acceptHidden ? '--accept-hidden' : options?.acceptEmptyData && '--accept-empty-data';
+  if (!flag || code !== 'usage' || !detail.seen?.startsWith('options')) throw thrown;
+  const message = `the leader's release has no ${flag} for this command; nothing was changed`;
+  const next = `run \`claudecluster setup\`, or leave out ${flag}`;
+  throw new ClusterError('refused', message, { wanted: `${protocol9Needs.version} or newer`, next }, thrown);
 }

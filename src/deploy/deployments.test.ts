@@ -1,7 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { record as anUpdate, observation } from '../../test/scenarios/sample-record.ts';
 import { fakeServices, processSpec, runningShop } from '../../test/support/fake-services.ts';
-import { createJournal } from '../cluster/journal/journal.ts';
 import { plan } from '../cluster/update/plan-update.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import { currentTask, type TaskPhase } from '../rollout/record.ts';
@@ -244,32 +243,16 @@ describe('a deployment', () => {
     world.host('h1').facts.missing = ['DATABASE_URL'];
     world.host('h2').facts.envProblem = 'line 1';
     world.host('h3').facts.diskAvailableBytes = 1;
-    world.host('h3').info = { host: { package: '0.4.0', helper: '', guard: '', contract: 1 } };
     expect(await codes({ ...world.upload('2'), planHash: 'other' })).toEqual([
-      'package',
       'requires',
       'env-file',
       'disk',
       'plan-changed',
     ]);
-    world.host('h3').info = { protocol: { min: 1, max: 2 } };
-    expect(await codes(world.upload('2'))).toEqual(['protocol']);
   });
 });
 
 describe('an update of claudecluster', () => {
-  it('to a build without services and a deployment exclude each other', async () => {
-    const world = fakeServices();
-    const journal = createJournal(world.memory.store, world.clock, 'h1', world.logger);
-    const update = anUpdate({ n2: 'pending' });
-    const older = { ...update, protocol: 2, target: { ...update.target, protocol: { min: 1, max: 2 } } };
-    const record = await world.control.start(world.upload('1'));
-    await expect(journal.create(older, '')).rejects.toThrow(record.id);
-    await world.until(record);
-    await journal.create(older, '');
-    await expect(world.deploy('2')).rejects.toMatchObject({ code: 'update-running' });
-  });
-
   it('waits without a limit while a deployment holds the host', () => {
     const seen = observation();
     for (const { health } of seen.nodes)

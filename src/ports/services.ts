@@ -188,7 +188,7 @@ export interface ServiceSpec {
   workspace?: string;
   database?: 'postgres';
   redis?: true;
-  /** The manifest names one of the `connectionVariables` of a database, which older hosts do not set. */
+  /** Has no effect. Clients up to 0.9.0 set it if the manifest names one of the `connectionVariables` of a database. */
   connectionVariables?: true;
   /** `dump` runs before each snapshot. A path of `exclude` lies in a `data` directory, or else in the state directory. */
   snapshots?: { dump?: string[]; exclude?: string[] };

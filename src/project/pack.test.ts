@@ -305,38 +305,19 @@ it.each([
   await expect(pack(dir)).rejects.toMatchObject({ detail: { seen } });
 });
 
-const mixedNodes: TargetNode[] = [
-  { nodeId: 'n1', role: 'voter' },
-  { nodeId: 'n2', role: 'voter', outdated: 'release' },
-  { nodeId: 'n3', role: 'worker', outdated: 'package' },
-];
-
-it('a release has format 1 while any node is outdated, even one outside `hosts`', async () => {
-  const path = project({ 'claudecluster.yaml': 'name: a\nrun: a\nhosts: n1\ndata: var', 'var/log/.keep': '' });
-  const { spec, notes } = await packService({ path, nodes: mixedNodes, env: { TMPDIR: root } });
-  expect([spec.v, spec.dataDirectories]).toEqual([1, undefined]);
-  expect(notes).toEqual([expect.stringMatching(/ on n2, .*package .* on n3.*no subdirectories/)]);
-  expect((await packService({ path, nodes: mixedNodes.slice(0, 1), env: { TMPDIR: root } })).spec.v).toBe(2);
-});
-
-it.each([
-  ['writable: tmp', 'writable'],
-  ['stopSignal: INT', 'stopSignal'],
-  ['env: {A: {expand: $B}}', 'expand in env'],
-  ['port: 80\nhealth: {path: /, host: a}', 'health.host'],
-])('a manifest with %j is refused while a node is outdated', async (lines, field) => {
-  const path = project({ 'claudecluster.yaml': `name: a\nrun: a\n${lines}` });
-  await expect(packService({ path, nodes: mixedNodes })).rejects.toMatchObject({
+it('a new field is refused while any node is outdated, even one outside `hosts`', async () => {
+  const nodes: TargetNode[] = [
+    { nodeId: 'n1', role: 'voter', outdatedFor9: null },
+    { nodeId: 'n2', role: 'voter', outdatedFor9: 'release' },
+    { nodeId: 'n3', role: 'worker', outdatedFor9: 'package' },
+  ];
+  const path = project({ 'claudecluster.yaml': 'name: a\nrun: a\nhosts: n1\ndomain: a.test\npublicPorts: [25]' });
+  await expect(packService({ path, nodes })).rejects.toMatchObject({
     code: 'refused',
-    message: expect.stringContaining(field),
-    detail: { seen: expect.stringMatching(/n2.*n3/), next: expect.stringMatching(/update.*package on n3/) },
+    message: 'not all nodes support `publicPorts`',
+    detail: { seen: expect.stringMatching(/n2.*n3/), next: expect.stringMatching(/setup.*package on n3/) },
   });
-});
-
-it('--format 1 packs the older format for current nodes too, and refuses a field of the newer one', async () => {
-  const packOld = (path: string) => packService({ path, format: 1, env: { TMPDIR: root } });
-  expect((await packOld(project())).spec.v).toBe(1);
-  await expect(packOld(project({ 'claudecluster.yaml': 'name: a\nrun: a\nwritable: b' }))).rejects.toThrow('writable');
+  expect((await packService({ path, nodes: nodes.slice(0, 1), env: { TMPDIR: root } })).spec.publicPorts).toEqual([25]);
 });
 
 it('the files that macOS adds change no release', async () => {

@@ -21,7 +21,7 @@ import type { ServiceSpec } from '../ports/services.ts';
 import type { Progress } from '../ports/transfer.ts';
 import type { UnpackedArchive } from '../release/archive.ts';
 import { specPatterns } from '../release/service-spec.ts';
-import { wholeScript, withOneScript } from '../services/build-script.ts';
+import { wholeScript } from '../services/build-script.ts';
 import { servesOnlyFiles } from '../services/spec.ts';
 import type { DockerfileBuild } from './image/image-source.ts';
 import { checkEnvironment } from './manifest/environments.ts';
@@ -51,11 +51,10 @@ import { checkNetlifyFile, findNetlifyFilesAbove, netlifyFile } from './pack/net
 import { chooseNode } from './pack/node-version.ts';
 import { forOlderNodes } from './pack/older-nodes.ts';
 import type { Tree } from './pack/read-tree.ts';
-import { notesOnOlderHosts } from './pack/rule-files.ts';
 import { notesOnEngines, notesOnNativeModules } from './pack/runtime-notes.ts';
 import { refuseHome } from './pack/secrets.ts';
 import { type Stamped, stampDraft } from './pack/stamp.ts';
-import { chooseFormat, hasOlderVoter, hostsOf, pushBytesMaxOf, type TargetNode } from './pack/target-nodes.ts';
+import { hostsOf, pushBytesMaxOf, type TargetNode } from './pack/target-nodes.ts';
 import { notesOnGit, notesOnNodeEnv, notesOnPublicVariables } from './pack/variable-notes.ts';
 import { notesOnDependencies } from './pack/workspace.ts';
 import { chooseWorkspace } from './pack/workspace-package.ts';
@@ -88,10 +87,8 @@ export interface PackOptions {
   manifestText?: string | undefined;
   /** The absolute path of a file that the command itself writes. It is left out. */
   outputFile?: string | undefined;
-  /** The nodes of the cluster that the release is for. Default: unknown Linux hosts that read format 2. */
+  /** The nodes of the cluster that the release is for. Default: unknown Linux hosts of this version. */
   nodes?: TargetNode[] | undefined;
-  /** Default: the newest format that all `nodes` read. */
-  format?: 1 | undefined;
   /** The largest size of the release. Default: the limit of `nodes`, or 2 GiB without any. */
   pushBytesMax?: number | undefined;
   /** Returns the names of a service's secrets, for notes. Default: it has none. */
@@ -245,7 +242,6 @@ async function packProject(project: string, options: FullOptions): Promise<Packe
   const { root, path: home } = workspace ?? { root: own, path: '' };
   if (workspace) refuseHome(root, env);
   const manifest = workspace ? inWorkspace(loaded, home) : loaded.manifest;
-  const format = chooseFormat({ ...manifest, ...(build && { built: { arch: '' } }) }, nodes, options.format);
 
   const { repository, git } = openRepository(root, options);
   // git works while the files are listed.
@@ -274,7 +270,6 @@ async function packProject(project: string, options: FullOptions): Promise<Packe
   };
   const listSecrets = async (): Promise<string[]> => options.listSecrets?.(manifest.name) ?? [];
   const notes = [
-    ...format.notes,
     ...workspaceNotes,
     ...(await notesOnNodeEnv(project, manifest, listSecrets)),
     ...notesOnManifest(manifest),
@@ -283,10 +278,10 @@ async function packProject(project: string, options: FullOptions): Promise<Packe
   ];
   const netlifyFiles = [netlifyFile, ...(manifest.static && archive === null ? findNetlifyFilesAbove(own) : [])];
   notes.push(...netlifyFiles.flatMap((path) => checkNetlifyFile(own, path, manifest)));
-  if (manifest.domain && !('assets' in loaded.written) && nodes.every(({ outdatedFor5 }) => outdatedFor5 === null))
+  if (manifest.domain && !('assets' in loaded.written))
     notes.push(...notesOnAssets(project, { build, site: manifest.static?.dir }));
   const specOf = async (draft: Draft, dataDirectories: string[] = []): Promise<ServiceSpec> => ({
-    v: format.v,
+    v: 2,
     ...manifest,
     ...(dataDirectories.length > 0 ? { dataDirectories } : {}),
     version: (await version) ?? `0.0.0+${hashDraft(draft).slice(0, 8)}`,
@@ -308,11 +303,11 @@ async function packProject(project: string, options: FullOptions): Promise<Packe
     found.notes.push(...(await notesOnPublicVariables(draft, home, manifest, build, listSecrets)));
     return {
       ...stampDraft(draft, await specOf(draft), await commit),
-      recipe: hasOlderVoter(nodes) ? withOneScript(recipe) : recipe,
+      recipe,
       adviseOnMissed: (complaints) => adviseOnMissedFile(found.leftOut, complaints),
       environments,
       inherited,
-      notes: [...notes, ...nodeNotes, ...found.notes, ...notesOnOlderHosts(draft, manifest, nodes)],
+      notes: [...notes, ...nodeNotes, ...found.notes],
       secretNotes: found.secretNotes,
     };
   }
@@ -325,9 +320,9 @@ async function packProject(project: string, options: FullOptions): Promise<Packe
     findPublished: options.findPublished,
   };
   const rules = { isIgnored: readIgnoreRules(project), isIncluded: readInclusions(project) };
-  const target = { manifest: { v: format.v, ...manifest }, hosts, ...rules, site };
+  const target = { manifest, hosts, ...rules, site };
   const { draft, dataDirectories, ...found } = await draftRelease(tree, target);
-  notes.push(...found.notes, ...notesOnOlderHosts(draft, manifest, nodes));
+  notes.push(...found.notes);
   const usesPackage = !servesOnlyFiles(manifest) && follow(draft, 'package.json') !== null;
   const { dependencies = {}, engines } = (usesPackage && readPackageJson(root)) || {};
   notes.push(...notesOnDependencies(archive === null ? project : null, draft, Object.keys(dependencies)));
@@ -352,8 +347,6 @@ async function packWithImage(
   options: FullOptions,
 ): Promise<PackedProject> {
   const { manifest, image, environments, inherited } = loaded;
-  // Only format 2 has images, so this only refuses older nodes.
-  chooseFormat(manifest, options.nodes, options.format);
   const { repository, git } = openRepository(dir, options);
   const [{ packImageSource }, gitCommit, version] = await Promise.all([
     import('./image/image-source.ts'),

@@ -15,15 +15,7 @@ import {
   type StopSignal,
   staticCommand,
 } from '../ports/services.ts';
-import {
-  fieldsAbove,
-  fieldsWith,
-  keysOf,
-  type LaterProtocol,
-  laterProtocols,
-  type SpecKey,
-  type WithKeys,
-} from './field-traits.ts';
+import { fieldsWith, keysOf, type SpecKey } from './field-traits.ts';
 import { isBelow, isFloor, numbersOf } from './floor.ts';
 import { internalName, isInternalName } from './parts.ts';
 
@@ -85,42 +77,11 @@ export const stopSignals: readonly StopSignal[] = [
   'SIGWINCH',
 ];
 
-/** A protocol for all nodes, a contract for their packages, and the first version of claudecluster that has both. */
-export interface NodeNeeds {
-  protocol: number;
-  contract: number;
-  version: string;
-}
-
-/** Readers of format 1 refuse format 2. */
-export const format2Needs: NodeNeeds = { protocol: 4, contract: 3, version: '0.5.0' };
-/** The first readers of format 2 refuse the fields that it has got since. */
-export const protocol5Needs: NodeNeeds = { protocol: 5, contract: 4, version: '0.6.0' };
-export const protocol6Needs: NodeNeeds = { protocol: 6, contract: 5, version: '0.7.0' };
-const protocol7Needs: NodeNeeds = { protocol: 7, contract: 6, version: '0.8.0' };
-export const protocol8Needs: NodeNeeds = { protocol: 8, contract: 7, version: '0.9.0' };
-export const protocol9Needs: NodeNeeds = { protocol: 9, contract: 8, version: '0.10.0' };
-
-export const laterNeeds: Record<LaterProtocol, NodeNeeds> = {
-  5: protocol5Needs,
-  6: protocol6Needs,
-  7: protocol7Needs,
-  8: protocol8Needs,
-  9: protocol9Needs,
-};
+/** What 0.9.0 lacks: the protocol of a node, the contract of its package, and the first version that has both. */
+export const protocol9Needs = { protocol: 9, contract: 8, version: '0.10.0' } as const;
 
 /** Whether a node with this protocol reads every release of this build. */
-export const readsAllFields = (protocol: number): boolean => laterProtocols.every((later) => later <= protocol);
-
-/** Returns what a node needs for a release of format 2. */
-export const needsOf = (release: WithKeys): NodeNeeds =>
-  Object.values(laterNeeds).findLast(({ protocol }) => fieldsAbove(protocol - 1, release).length > 0) ?? format2Needs;
-
-/** The fields of the manifest that format 1 cannot express. */
-export const fieldsOfFormat2 = (spec: Omit<ServiceSpec, 'v' | 'version'>): string[] => [
-  ...(spec.health.kind === 'http' && spec.health.headers ? ['health.host or health.headers'] : []),
-  ...fieldsAbove(format2Needs.protocol - 1, spec),
-];
+export const readsAllFields = (protocol: number): boolean => protocol >= protocol9Needs.protocol;
 
 export const specBytesMax = 64 * 1024;
 /** Of one node, and of one entry of `hosts`. */
@@ -384,6 +345,36 @@ const specFields: Record<keyof ServiceSpec, Check> = {
   built: optional(shaped({ arch: matches(/^\w{1,16}$/), output: optional(isDataPath), node: optional(oneOf(true)) })),
 } satisfies Record<SpecKey | 'v' | 'version', Check>;
 
+/** Hosts keep stored releases of format 1, and 0.9.0 still packs it on request. */
+const keysOfFormat1: string[] = [
+  'v',
+  'version',
+  'name',
+  'run',
+  'unit',
+  'port',
+  'health',
+  'hosts',
+  'env',
+  'requires',
+  'readyMs',
+  'soakMs',
+  'stopMs',
+  'drainMs',
+  'settleMs',
+  'atOnce',
+  'atOncePercent',
+  'limits',
+  'socket',
+  'data',
+  'releaseCommand',
+  'afterCommand',
+] satisfies (keyof ServiceSpec)[];
+
+const suitsFormat1 = (spec: ServiceSpec): boolean =>
+  !(spec.health.kind === 'http' && spec.health.headers) &&
+  Object.entries(spec).every(([key, value]) => value === undefined || keysOfFormat1.includes(key));
+
 const usesOwnPort = (health: ServiceSpec['health']): boolean =>
   health.kind === 'tcp' || (health.kind === 'http' && health.port === null);
 
@@ -430,7 +421,7 @@ export function invalidSpecField(value: unknown): string | null {
   if (field !== null) return field;
   const spec = value as ServiceSpec;
   const { health, port, data = [], writable = [], dataDirectories, processes = {}, schedule = {} } = spec;
-  if (spec.v === 1 && fieldsOfFormat2(spec).length > 0) return 'v';
+  if (spec.v === 1 && !suitsFormat1(spec)) return 'v';
   if (findNestedPath([...data, ...writable]) !== undefined) return 'writable';
   if (dataDirectories?.some((path) => !data.some((top) => path.startsWith(`${top}/`)))) return 'dataDirectories';
   if (spec.domain === undefined && onlyWithDomain.some((name) => spec[name] !== undefined)) return 'domain';

@@ -4,9 +4,3 @@ import type { BuildRecipe } from '../ports/builds.ts';
 /** All commands of a build. The subshell keeps the variables and the directory of `install` from `script`. */
 export const wholeScript = ({ install, script = '' }: Pick<BuildRecipe, 'install' | 'script'>): string =>
   install === undefined ? script : `(\n${install.script}\n)\n${script}`;
-
-/** 0.5.0 knows no `install`. It runs the same commands on the whole source, in every build. */
-export function withOneScript(recipe: BuildRecipe): BuildRecipe {
-  const { install: _joined, ...settings } = recipe;
-  return { ...settings, script: wholeScript(recipe) };
-}

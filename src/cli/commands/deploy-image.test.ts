@@ -37,16 +37,8 @@ beforeEach(() => {
 });
 afterEach(() => removeDir(root));
 
-const node = (arch: string, outdatedFor7: 'package' | null = null): TargetNode =>
-  ({
-    nodeId: `on-${arch}`,
-    role: 'voter',
-    platform: { arch },
-    outdatedFor5: null,
-    outdatedFor6: null,
-    outdatedFor7,
-    outdatedFor8: outdatedFor7,
-  }) as TargetNode;
+const node = (arch: string, outdatedFor9: 'package' | null = null): TargetNode =>
+  ({ nodeId: `on-${arch}`, role: 'voter', platform: { arch }, outdatedFor9 }) as TargetNode;
 
 async function cli(args: string[], nodes = [node('arm64')], change: Partial<Context> = {}) {
   const upload = vi.fn(async () => ({ bytesTransferred: 1 }));
@@ -89,7 +81,6 @@ it('a failed build of a Dockerfile reports its last output, and uploads nothing'
 });
 
 it.each([
-  ['{dockerfile: Dockerfile}', [node('x64', 'package')], 'not all nodes support `image`'],
   ['{dockerfile: Dockerfile}', [node('x64'), node('arm64')], 'x64 on on-x64; arm64 on on-arm64'],
   ['{dockerfile: Dockerfile, context: ..}', [], 'is outside the project'],
   ['{dockerfile: Dockerfile, context: link}', [], 'is outside the project'],
@@ -156,10 +147,10 @@ it.each([
   expect(result.out().includes("To deploy the project's Dockerfile")).toBe(flags.length > 0);
 });
 
-it('`image.port` is refused before any build while a host has the package of 0.8.0', async () => {
-  manifest('image: {dockerfile: Dockerfile, port: 80}');
-  const result = await cli(dryRun, [{ ...node('arm64'), outdatedFor8: 'package' }]);
-  expect(result.err()).toMatch(/not all nodes support `image.port`.*older than 0.9.0 on on-arm64/s);
+it('a new field is refused before any build while a host has the package of 0.9.0', async () => {
+  manifest('image: {dockerfile: Dockerfile, port: 80}\ndomain: shop.test\npublicPorts: [25]');
+  const result = await cli(dryRun, [node('arm64', 'package')]);
+  expect(result.err()).toMatch(/not all nodes support `publicPorts`.*older than 0.10.0 on on-arm64/s);
   expect(calls()).toBe('');
 });
 

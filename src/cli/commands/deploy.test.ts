@@ -134,11 +134,13 @@ describe('deploy', () => {
     expect(world.start.mock.calls[0]?.[0].options).toEqual({ acceptDowntime: true, ...others });
   });
 
-  it('explains that an older leader has no canary share', async () => {
-    const seen = 'options: Unrecognized key: "canaryShare"';
+  it.each([
+    ['--accept-hidden', 'options: Unrecognized key: "acceptHidden"'],
+    ['--accept-empty-data', "options.acceptEmptyData: allowed only for the action 'start'"],
+  ])('explains that a leader of 0.9.0 has no %s', async (flag, seen) => {
     const plan = () => Promise.reject(new ClusterError('usage', 'invalid deployment request', { seen }));
-    const { code, err } = await run(['deploy', '--canary-share', '10%', '--yes'], cluster(committed, { plan }));
-    expect([code, err()]).toEqual([3, expect.stringContaining('has no --canary-share')]);
+    const { code, err } = await run(['deploy', flag, '--yes'], cluster(committed, { plan }));
+    expect([code, err()]).toEqual([3, expect.stringContaining(`has no ${flag}`)]);
   });
 
   it('uploads nothing if it cannot ask for confirmation', async () => {

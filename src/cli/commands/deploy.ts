@@ -39,12 +39,9 @@ interface DeployCommandOptions extends ChangeOptions, EnvOption {
   version?: string;
   manifest?: string;
   image?: string;
-  format?: '1';
   rebuild?: boolean;
   domain?: string;
 }
-
-const formatHelp = 'pack the older format, which claudecluster 0.4.0 reads (default: the newest that all nodes read)';
 
 const rebuildHelp =
   'build again, a Dockerfile without its cache (default: reuse the release of the same source, manifest and build secrets)';
@@ -64,7 +61,6 @@ export const register: Register = (program) => {
     .option('--version <version>', versionHelp)
     .option('--manifest <file>', manifestHelp)
     .option('--image <ref>', "fetch this image from its registry (default: the manifest's `image`)")
-    .addOption(new Option('--format <number>', formatHelp).choices(['1']))
     .addOption(new Option('--rebuild', rebuildHelp).conflicts('plan'))
     .option('--domain <names>', 'the domain for a proposed manifest (default: ask on a terminal, or none)')
     .option('--take-domain', "for operators: move the manifest's names here from other services (default: refuse)")
@@ -106,23 +102,17 @@ async function upload(
 ): Promise<DeployTarget | null> {
   const { checkDomainFlag, offerManifest } = await import('../services/offer-manifest.ts');
   const nodes = await session.control.targets();
-  const canBuild = options.format === undefined && nodes.every(({ outdated }) => outdated === undefined);
-  const hasOlderHosts = nodes.some(({ outdatedFor5 }) => outdatedFor5 !== null);
-  const canRehearse = nodes.every(({ outdatedFor6 }) => outdatedFor6 === null);
-  const runsImages = canBuild && nodes.every(({ outdatedFor7 }) => outdatedFor7 === null);
-  const proposed = await offerManifest(ctx, path, { ...options, canBuild, hasOlderHosts, canRehearse, runsImages });
+  const proposed = await offerManifest(ctx, path, options);
   if (proposed === null) return null;
   const report = async (text: string): Promise<void> => (options.verbose ? ctx.stderr.write(`${text}\n`) : undefined);
   await report(`packing ${clean(path)}`);
   const { version, manifest, env: environment } = options;
-  const format = options.format === undefined ? undefined : 1;
   const request = {
     path,
     version,
     manifest,
     environment,
     image: options.image,
-    format,
     ...proposed,
     outputFile: attempt.summaryFile,
   } as const;

@@ -1,6 +1,5 @@
 import { expect, it } from 'vitest';
 import type { NotificationRequest, NotificationResponse } from '../../cluster/notifications/request.ts';
-import { ClusterError } from '../../errors.ts';
 import { fakeSession, fakeWorld, run } from '../testing/fakes.ts';
 
 function clusterAnswering(answer: NotificationResponse) {
@@ -97,15 +96,6 @@ it('notify add reads a URL from standard input', async () => {
   world.ctx.readInput = async () => Buffer.from('https://monitor.example/x\n');
   expect((await run(addPing.with(3, '-'), world)).out()).toContain('every minute');
   expect(asked).toEqual([{ do: 'add-ping', name: 'alive', url: 'https://monitor.example/x' }]);
-});
-
-it.each([
-  ['do', 3, 'pings need claudecluster 0.7.0'],
-  ['url', 2, 'url: Invalid'],
-])('notify add --ping explains a voter that rejects the field %s', async (field, exitCode, text) => {
-  const changeNotices = () => Promise.reject(new ClusterError('usage', 'invalid', { seen: `${field}: Invalid input` }));
-  const { code, err } = await run(addPing, fakeWorld(fakeSession({ changeNotices })));
-  expect([code, err()]).toEqual([exitCode, expect.stringContaining(text)]);
 });
 
 it.each([

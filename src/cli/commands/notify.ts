@@ -7,7 +7,6 @@ import { parseCount, parseDuration } from '../../client/duration.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { minuteOf } from '../../client/render/report.ts';
 import { fit, jsonForTerminal, type Line, span, table } from '../../client/render/text.ts';
-import { pingsUnsupported } from '../../cluster/notifications/change-pings.ts';
 import {
   type ChatFormat,
   chatFormats,
@@ -20,7 +19,7 @@ import {
   notificationFilters,
   type ReceiverRow,
 } from '../../cluster/notifications/request.ts';
-import { asClusterError, ClusterError } from '../../errors.ts';
+import { ClusterError } from '../../errors.ts';
 import { type CliCommand, type Register, withGlobals } from '../register.ts';
 import { readSecretInput } from '../secret-input.ts';
 
@@ -110,7 +109,7 @@ async function add(ctx: Context, name: string, given: string, options: AddOption
     throw new ClusterError('usage', 'standard input cannot have both the URL and the secret', { next });
   }
   const url = given === '-' ? await readSecretInput(ctx, { what: 'URL', flag: 'notify add NAME', file: '-' }) : given;
-  if (options.ping) return change(ctx, options, { do: 'add-ping', name, url }).catch(explainOlderVoter);
+  if (options.ping) return change(ctx, options, { do: 'add-ping', name, url });
   // A 0.4.0 leader rejects the aliases of types.
   const types = only.map(storedTypeName);
   const waitMs =
@@ -121,12 +120,6 @@ async function add(ctx: Context, name: string, given: string, options: AddOption
   const format = options.format ?? formatFor(url);
   const request: NotificationRequest = { do: 'add', name, url, types, waitMinutes, ...secret };
   return change(ctx, options, format === undefined ? request : { ...request, format });
-}
-
-/** Releases up to 0.6.0 report an unknown request as an invalid field `do`. */
-function explainOlderVoter(thrown: unknown): never {
-  const { code, detail } = asClusterError(thrown);
-  throw code === 'usage' && detail.seen?.startsWith('do:') ? pingsUnsupported('an older release') : thrown;
 }
 
 function pingText(action: NotificationRequest['do'], name: string): string {

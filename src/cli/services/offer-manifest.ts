@@ -17,18 +17,12 @@ import { type Proposal, type ProposalOptions, proposeManifest } from '../../proj
 import { type ExtraName, fieldOf } from '../../project/proposals/propose-extras.ts';
 import type { ConsentOptions } from '../consent.ts';
 
-interface ProposalFlags extends Pick<ProposalOptions, 'accepted' | 'canRehearse'> {
+interface ProposalFlags extends Pick<ProposalOptions, 'accepted'> {
   json?: boolean;
   manifest?: string;
   env?: string;
   domain?: string;
-  /** Whether the release gets format 2, which builds and `watch` need. Default true. */
-  canBuild?: boolean;
-  /** As in `BuildChoice`. */
-  hasOlderHosts?: boolean;
   image?: string;
-  /** Whether all nodes know `image`. Default false. */
-  runsImages?: boolean;
   /** The Dockerfile that the user has chosen, or false after a no. Default: the user was not asked. */
   dockerfile?: string | false;
 }
@@ -85,7 +79,7 @@ async function askAbout(
 /** Returns the flags with the user's answer, or null if the user cancels. */
 async function askAboutDockerfile(ctx: Context, dir: string, flags: ProposalFlags): Promise<ProposalFlags | null> {
   const name = findDockerfile(dir);
-  if (name === undefined || !flags.runsImages) return flags;
+  if (name === undefined) return flags;
   const { findBuilder } = await import('../../client/services/build-dockerfile.ts');
   const builder = await findBuilder(ctx.env).catch(() => null);
   const answer = await ctx.askLine(
@@ -111,9 +105,9 @@ function directoryWithoutManifest(ctx: Context, path: string, options: ProposalF
 async function propose(
   ctx: Context,
   dir: string,
-  { domain, canBuild = true, hasOlderHosts, accepted, canRehearse, dockerfile }: ProposalFlags,
+  { domain, accepted, dockerfile }: ProposalFlags,
 ): Promise<Proposal | null> {
-  const options = { domain: parseDomains(domain ?? ''), accepted, canRehearse };
+  const options = { domain: parseDomains(domain ?? ''), accepted };
   if (dockerfile) {
     const { proposeImage } = await import('../../project/proposals/image/propose-image.ts');
     const { inspectBase } = await import('../../client/services/base-image.ts');
@@ -123,8 +117,8 @@ async function propose(
       inspectBase: (image) => inspectBase(image, ctx.env),
     });
   }
-  const build = canBuild ? { isUnattended: !ctx.canAsk && domain === undefined, hasOlderHosts } : undefined;
-  const proposal = proposeManifest(dir, { ...options, build, canWatch: canBuild });
+  const build = { isUnattended: !ctx.canAsk && domain === undefined };
+  const proposal = proposeManifest(dir, { ...options, build });
   if (dockerfile === undefined) proposal?.notes.push(...notesOnDockerfile(dir));
   return proposal;
 }

@@ -21,14 +21,6 @@ describe('restart --process', () => {
     const { code, err } = await restart('worker.2', async () => fakeDeployPlan());
     expect([code, err()]).toEqual([2, expect.stringContaining('all its replicas restart')]);
   });
-
-  it('explains the refusal of an older leader', async () => {
-    const older = new ClusterError('usage', 'invalid deployment request', {
-      seen: 'options: Unrecognized key: "process"',
-    });
-    const { code, err } = await restart('web', () => Promise.reject(older));
-    expect([code, err()]).toEqual([3, expect.stringContaining('cannot restart a single process')]);
-  });
 });
 
 it('the removal of a node names the services whose data it has', async () => {

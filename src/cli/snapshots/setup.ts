@@ -182,7 +182,6 @@ function report(scope: Scope, view: Setup['result'], restoreFile: string | null)
   const expiry = expiryText(view);
   const notes = [
     expiry && `${expiry}. To keep them, raise it again before then`,
-    ...view.hosts.slice(0, 5).flatMap(({ pruneProblem }) => pruneProblem ?? []),
     !isBucket(view.repository) && 'this directory is lost with the server, unless it is on storage elsewhere',
   ].filter((note) => note !== false);
   const advice = `Copy ${restoreFile} to a password manager. If the server is lost, only this file opens the snapshots.`;

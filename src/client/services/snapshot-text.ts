@@ -68,10 +68,9 @@ export function snapshotsDetail(service: ServiceView, now: string): Line[] {
     line(`  Snapshots go to ${snapshots.repository}`),
     line(`  ${policyText(snapshots)}`, 'dim'),
     ...table(['HOST', 'LAST SNAPSHOT', 'LAST TEST'], rows, '  '),
-    ...snapshots.hosts.flatMap(({ nodeId, problem, testProblem, pruneProblem }) => [
+    ...snapshots.hosts.flatMap(({ nodeId, problem, testProblem }) => [
       ...(problem ? [line(`  The latest snapshot on ${nodeId} failed: ${problem}`, 'bad')] : []),
       ...(testProblem ? [line(`  The latest test on ${nodeId} failed: ${testProblem}`, 'bad')] : []),
-      ...(pruneProblem ? [line(`  Note: ${pruneProblem}`, 'warn')] : []),
     ]),
   ];
 }

@@ -2,23 +2,24 @@
 import { keys } from '../../base/store-keys.ts';
 import type { Membership, NodeInfo } from '../../ports/membership.ts';
 import type { Store } from '../../ports/store.ts';
-import type { TargetNode } from '../../project/pack.ts';
-import { format2Needs, laterNeeds, type NodeNeeds } from '../../release/service-spec.ts';
+import type { NodePart, TargetNode } from '../../project/pack/target-nodes.ts';
+import { protocol9Needs, readsAllFields } from '../../release/service-spec.ts';
 import { parseRunningRecord } from '../../rollout/journal/stored-record.ts';
 import { createLabelReader, withLabels } from '../members/labels.ts';
 import { protocolLimitOf } from '../update/features.ts';
 
-/** Returns what the node must update before it meets `needs`. An offline node counts with what it last reported. */
-export function outdatedPart(
-  { protocol, host, lastContract, olderSupervisor, supervisorContract }: NodeInfo,
-  needs: NodeNeeds = format2Needs,
-): TargetNode['outdated'] {
+/** Returns what the node still has of 0.9.0. An offline node counts with what it last reported. */
+export function outdatedPart({ protocol, host, lastContract, supervisorContract }: NodeInfo): NodePart | undefined {
+  const isOlder = (contract: number | undefined): boolean =>
+    contract !== undefined && contract < protocol9Needs.contract;
   // A node that has never started has reported no protocol.
-  if (protocol.max > 0 && protocol.max < needs.protocol) return 'release';
-  if (olderSupervisor === true || (supervisorContract ?? needs.contract) < needs.contract) return 'supervisor';
-  const contract = host?.contract ?? lastContract;
-  return contract !== undefined && contract < needs.contract ? 'package' : undefined;
+  if (protocol.max > 0 && !readsAllFields(protocol.max)) return 'release';
+  if (isOlder(supervisorContract)) return 'supervisor';
+  return isOlder(host?.contract ?? lastContract) ? 'package' : undefined;
 }
+
+/** A client of 0.9.0 takes a node without these fields for too old. */
+const forPreviousClient = { outdatedFor5: null, outdatedFor6: null, outdatedFor7: null, outdatedFor8: null };
 
 /** Returns all approved nodes. It reads the store and asks no node. Throws ClusterError 'unavailable'. */
 export async function readTargets({
@@ -33,24 +34,19 @@ export async function readTargets({
     createLabelReader(store)(),
     store.get(keys.update),
   ]);
-  // Until an update from or to an older release has ended, any node may end up on that release.
+  // Until an update from or to 0.9.0 has ended, any node may end up on that release.
   const agreed = update === null ? Number.POSITIVE_INFINITY : protocolLimitOf(parseRunningRecord(update.value));
-  const lackOf = (node: NodeInfo, needs: NodeNeeds): TargetNode['outdated'] =>
-    agreed < needs.protocol ? 'release' : outdatedPart(node, needs);
   const approved = nodes.filter(({ status }) => status !== 'pending_approval');
   return withLabels(approved, labels).map((node) => {
     const { nodeId, role, labels, platform, pushBytesMax } = node;
-    const outdated = lackOf(node, format2Needs);
     return {
       nodeId,
       role,
       ...(labels && { labels }),
       ...(platform && { platform }),
       ...(pushBytesMax && { pushBytesMax }),
-      ...(outdated && { outdated }),
-      ...Object.fromEntries(
-        Object.values(laterNeeds).map((needs) => [`outdatedFor${needs.protocol}`, lackOf(node, needs) ?? null]),
-      ),
+      ...forPreviousClient,
+      outdatedFor9: readsAllFields(agreed) ? (outdatedPart(node) ?? null) : 'release',
     };
   });
 }

@@ -30,7 +30,7 @@ export interface Journal extends RolloutJournal<UpdateRecord, UpdateEvent> {
   caStep(): Promise<string | null>;
   /** Returns the ids of the running deployments, or null if the cluster has never deployed a service. */
   deployments(): Promise<string[] | null>;
-  /** For an update to a release that reads only format 1 of services (service-formats.ts). */
+  /** For an update to a release that cannot read the new fields of services (service-formats.ts). */
   refuseFormats(target: VersionInfo, nodes: NodeInfo[]): Promise<Refusal[]>;
   /** Raises the agreed protocol as the leader of `epoch`, unless an update is running (agreed-protocol.ts). */
   agree(protocol: number, epoch: number): Promise<boolean>;

@@ -3,50 +3,30 @@ import { withoutSecrets } from '../../base/address.ts';
 import { keys } from '../../base/store-keys.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
-import type { NodeInfo } from '../../ports/membership.ts';
 import type { Store } from '../../ports/store.ts';
-import { protocol6Needs } from '../../release/service-spec.ts';
 import type { Ping, Pinger, PingResult } from './pings.ts';
 import type { NotificationRequest, NotificationResponse, ReceiverRow } from './request.ts';
 
 export interface ChangePingsDeps {
   store: Pick<Store, 'put' | 'txn'>;
   clock: Clock;
-  nodes(): Promise<Pick<NodeInfo, 'nodeId' | 'role' | 'protocol'>[]>;
   /** Throws ClusterError 'no-leader', or 'not-leader', which sends the client to the leader. */
   leadersPinger(): Promise<Pick<Pinger, 'send' | 'resultOf'>>;
 }
 
-async function olderVoters(deps: ChangePingsDeps): Promise<string[]> {
-  return (await deps.nodes())
-    .filter(({ role, protocol }) => role === 'voter' && protocol.max < protocol6Needs.protocol)
-    .map(({ nodeId }) => nodeId);
-}
-
-/** An older voter sends no pings once it is the leader, which would raise a false alarm. */
-export const pingsUnsupported = (seen: string): ClusterError =>
-  new ClusterError('refused', `pings need claudecluster ${protocol6Needs.version} on all voters`, {
-    seen,
-    next: 'upgrade with `claudecluster setup` or `claudecluster update`',
-  });
-
-/** Throws ClusterError 'refused', 'unavailable'. */
+/** Throws ClusterError 'unavailable'. */
 export async function addPing(deps: ChangePingsDeps, { name, ...ping }: Ping): Promise<NotificationResponse> {
-  const older = await olderVoters(deps);
-  if (older.length > 0) throw pingsUnsupported(`an older release on ${older.join(', ')}`);
   await deps.store.put(keys.notices.ping(name), JSON.stringify(ping));
   return { ping: true };
 }
 
-/** Without a leader that pings, returns a pinger that only gives the reason. */
+/** Without a leader, returns a pinger that only gives the reason. */
 async function findPinger(deps: ChangePingsDeps): ReturnType<ChangePingsDeps['leadersPinger']> {
   try {
     return await deps.leadersPinger();
   } catch (thrown) {
-    if (!(thrown instanceof ClusterError)) throw thrown;
-    const isOlder = (await olderVoters(deps)).includes(thrown.detail.leader?.nodeId ?? '');
-    if (!isOlder && thrown.code !== 'no-leader') throw thrown;
-    const seen = `paused: ${isOlder ? `the leader is older than ${protocol6Needs.version}` : thrown.message}`;
+    if (!(thrown instanceof ClusterError) || thrown.code !== 'no-leader') throw thrown;
+    const seen = `paused: ${thrown.message}`;
     const result: PingResult = { heardAt: '', problem: { at: deps.clock.wallIso(), seen, tries: 0 } };
     return { send: async () => result, resultOf: () => result };
   }

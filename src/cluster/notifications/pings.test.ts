@@ -14,10 +14,10 @@ const url = 'https://ann:s3cret@monitor.example/s3cret?s3cret';
 const ping = { do: 'add-ping', name: 'alive', url } as const;
 const webhook = (name: string): NotificationRequest => ({ do: 'add', name, url, types: [], waitMinutes: 10 });
 
-/** The voter n1, whose heartbeat does not divide a minute. `protocol` is that of n2. */
+/** The voter n1, whose heartbeat does not divide a minute. */
 function voter() {
   const clock = steppedClock();
-  const now = { leader: 'n1', heartbeatMsAgo: 0, reads: true, failure: null as string | null, protocol: 6, writes: 0 };
+  const now = { leader: 'n1', heartbeatMsAgo: 0, reads: true, failure: null as string | null, writes: 0 };
   const { store, put } = memoryStore({}, (call) => {
     if (call === 'txn') now.writes += 1;
     if (!now.reads) throw new ClusterError('unavailable', 'no quorum');
@@ -41,10 +41,6 @@ function voter() {
   const deps: ChangeReceiversDeps = {
     ...{ store, clock },
     send: async () => ({ kind: 'delivered' }),
-    nodes: async () => [
-      { nodeId: 'n2', role: 'voter', protocol: { min: 1, max: now.protocol } },
-      { nodeId: 'w1', role: 'worker', protocol: { min: 1, max: 5 } },
-    ],
     async leadersPinger() {
       if (now.leader === 'n1') return pinger;
       if (now.leader === '') throw new ClusterError('no-leader', 'no leader');
@@ -103,7 +99,6 @@ it('a failed ping is not retried, and is logged once and listed without its URL'
 it.each([
   ['accepts no writes', { heartbeatMsAgo: 14_001 }],
   ['no leader', { leader: '' }],
-  ['older than 0.7.0', { leader: 'n2', protocol: 5 }],
 ])('the list and a test say why pings are paused: %s', async (why, fault) => {
   const { now, sentMs, ask, row } = voter();
   Object.assign(now, await ask(ping).then(() => fault));
@@ -120,15 +115,13 @@ it('another voter refers the list to the leader only if there are pings', async 
   await expect(row()).rejects.toMatchObject({ code: 'not-leader' });
 });
 
-it('a ping shares its names with webhooks, has no secret, and needs current voters', async () => {
-  const { now, ask } = voter();
+it('a ping shares its names with webhooks, and has no secret', async () => {
+  const { ask } = voter();
   await ask(ping);
   await ask(webhook('chat'));
   for (const again of [ping, webhook('alive'), { ...ping, name: 'chat' }])
     await expect(ask(again)).rejects.toThrow('already exists');
   await expect(ask({ do: 'rotate', name: 'alive', finish: false })).rejects.toThrow('is a ping');
-  now.protocol = 5;
-  await expect(ask({ ...ping, name: 'other' })).rejects.toMatchObject({ detail: { seen: 'an older release on n2' } });
 });
 
 it('nobody is notified without a working webhook or a hook on the leader', async () => {

@@ -2,7 +2,6 @@
 import { createHash } from 'node:crypto';
 import { type Refusal, refusal } from '../../base/refusal.ts';
 import { type Downtime, downtimeKey, type RebootFacts, type RebootPorts } from '../../ports/reboots.ts';
-import { protocol6Needs } from '../../release/service-spec.ts';
 import { healthProblemOf, type NodeObservation, type Observation, quorumWithout } from '../update/observation.ts';
 import { updateOrder } from '../update/preflight.ts';
 import {
@@ -62,7 +61,7 @@ export function preflightReboot(input: RebootInput): RebootPlan {
   const { at, ifNeeded, bootTimeoutMs } = request;
   const hashed = [order.map(({ nodeId }) => nodeId).sort(), downtime.map(downtimeKey), at, ifNeeded, bootTimeoutMs];
   const planHash = createHash('sha256').update(JSON.stringify(hashed)).digest('hex');
-  const refusals = [...refuseUnknown(update), ...refuseUnable(input, hosts)];
+  const refusals = [...refuseUnknown(update), ...refuseForbidden(input, hosts)];
   if (refusals.length === 0 && hosts.length > 0)
     refusals.push(...(at === undefined ? refuseNow(input, hosts) : []), ...refuseDowntime(input, downtime));
   if (!planHash.startsWith(request.planHash ?? ''))
@@ -78,19 +77,8 @@ export function preflightReboot(input: RebootInput): RebootPlan {
   return { planHash, order, downtime, refusals };
 }
 
-/** Any voter may have to continue the reboot. */
-function refuseUnable({ update, facts }: RebootInput, hosts: NodeObservation[]): Refusal[] {
-  return update.observation.nodes.flatMap((node) => {
-    const { nodeId, protocol, role } = node;
-    if (role !== 'voter' && !hosts.includes(node)) return [];
-    if (protocol.max > 0 && protocol.max < protocol6Needs.protocol)
-      return refusal(
-        'protocol',
-        nodeId,
-        `claudecluster ${node.release?.version}`,
-        `${protocol6Needs.version} or newer`,
-        'run `claudecluster setup`',
-      );
+function refuseForbidden({ facts }: RebootInput, hosts: NodeObservation[]): Refusal[] {
+  return hosts.flatMap(({ nodeId }) => {
     const own = facts.get(nodeId);
     const forbidden = typeof own === 'object' && own.forbidden;
     return forbidden

@@ -8,13 +8,13 @@
  */
 import pMap from 'p-map';
 import { parseOrNull } from '../../base/parse-as.ts';
+import { previousRelease } from '../../base/previous-release.ts';
 import { refusedBy } from '../../base/refusal.ts';
 import { keys } from '../../base/store-keys.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Logger } from '../../ports/logger.ts';
 import { downtimeKey, type RebootPorts } from '../../ports/reboots.ts';
 import type { Store } from '../../ports/store.ts';
-import { protocol6Needs } from '../../release/service-spec.ts';
 import { findNode } from '../../rollout/observation.ts';
 import { cronProblem, dueTimes } from '../../services/cron.ts';
 import type { Journal } from '../journal/journal.ts';
@@ -144,7 +144,7 @@ async function start(
   const { clock, service, selfNodeId: leader } = deps;
   const { observation, options } = input.update;
   const releaseOf = (nodeId: string) => findNode(observation, nodeId)?.health?.release ?? null;
-  const { protocol } = protocol6Needs;
+  const { protocol } = previousRelease;
   const target = { ...unknownVersion, ...releaseOf(leader), protocol: { min: protocol, max: protocol } };
   const order = plan.order.map((host) => ({ ...host, from: releaseOf(host.nodeId), skip: false, left: '' }));
   const { tasks, ...head } = newRecord(

@@ -227,7 +227,7 @@ function composeControl(
       const own = async (): Promise<Pinger> => pinger;
       const leadersPinger = () =>
         atLeader({ ...parts, selfNodeId: config.nodeId, membership, controlAt: null }, own, own);
-      return changeReceivers({ store, clock, send, leadersPinger, nodes: () => membership.getAllNodes() }, request, by);
+      return changeReceivers({ store, clock, send, leadersPinger }, request, by);
     },
     openSession: (request, opener) => {
       const issue = request.renews === true ? renewClientCertificate : openPageSession;

@@ -12,8 +12,7 @@ import { enginesOf } from '../../services/databases.ts';
 import { manifestVariables } from '../../services/manifest-variables.ts';
 import { type HostFacts, type JobStatus, maxCompared } from '../../services/messages.ts';
 import { matchesPlacement } from '../../services/spec.ts';
-import { protocolNeededBy } from '../2-preflight/format.ts';
-import { refuseOlderNodes } from '../2-preflight/refusals.ts';
+import { bringsNewFields } from '../2-preflight/format.ts';
 import { findBusyHosts } from '../3-observe/observe-requests.ts';
 import { checkOwnUpdate, type ServiceJournal } from '../5-record/service-journal.ts';
 import type { Assignments } from '../assignments/stored.ts';
@@ -95,11 +94,10 @@ export async function gather(
   const journal = deps.journalOf(service);
   // The record is read first: if it has ended, the definition already has its result.
   const running = await journal.current();
-  const [members, stored, all, update] = await Promise.all([
+  const [members, stored, all] = await Promise.all([
     readMembers(deps),
     readDefinition(deps.store, service),
     deps.definitions(),
-    checkOwnUpdate(deps.store),
   ]);
   const definition = stragglers === null ? unlessRemoved(stored.definition) : stored.definition;
   const isUsersStart = request.action === 'start' && stragglers === null && request.restore === undefined;
@@ -122,19 +120,14 @@ export async function gather(
     reports: new Map(),
     facts: new Map(),
     sources: [],
-    obstacles: [
-      ...update.refusals,
-      ...refuseDuringRestore(definition, request.restore),
-      ...refuseOlderNodes(members, deps.selfNodeId),
-      ...refuseCaller(request, definition),
-    ],
+    obstacles: [...refuseDuringRestore(definition, request.restore), ...refuseCaller(request, definition)],
   };
   if (input.obstacles.length > 0) return input;
   const repeats = request.options?.answer !== undefined && !request.release;
   const found = unbuilt ?? (isUsersDeploy(input) && !repeats ? await inspectUpload(deps, input) : chooseRelease(input));
   if ('code' in found) return { ...input, obstacles: [found] };
-  if (found.target.settings.format !== undefined) {
-    const { refusals } = await checkOwnUpdate(deps.store, protocolNeededBy(request.action, found.target.settings));
+  if (bringsNewFields(request.action, found.target.settings)) {
+    const { refusals } = await checkOwnUpdate(deps.store, true);
     if (refusals.length > 0) return { ...input, obstacles: refusals };
   }
   input.secrets = await chooseSecrets(deps, input, stored.definition, unbuilt ? 'build' : 'hosts');

@@ -3,7 +3,6 @@
 import { outdatedPart } from '../../cluster/control/targets.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import { webProcess } from '../../ports/services.ts';
-import { protocol9Needs } from '../../release/service-spec.ts';
 import { type DataLayout, findOverlaps, noData, respelled, unlistedPaths } from '../../services/data-layout.ts';
 import type { LeftData } from '../../services/messages.ts';
 import { matchesPlacement } from '../../services/spec.ts';
@@ -78,8 +77,7 @@ function leftOn(input: DeployInput, node: NodeInfo, next: DataLayout, departure:
   const release = releaseOn(input, node);
   const before = release === undefined ? noData : layoutOfKnown(release);
   // An older host would start a respelled directory empty. One whose data is missing cannot tell what that contains.
-  const isAble =
-    outdatedPart(node, protocol9Needs) === undefined && summaryOf(node, request.service)?.missingData === undefined;
+  const isAble = outdatedPart(node) === undefined && summaryOf(node, request.service)?.missingData === undefined;
   if (!isAble) return { ...answer, paths: unlistedPaths(before, next), unchecked: true };
   if (definition !== null) return answer ?? { paths: droppedPaths(before, next), unchecked: true };
   // After a removal, the host has no release that tells it where the files were mounted.

@@ -126,10 +126,10 @@ describe('a service with a database', () => {
 });
 
 describe('the port of a database', () => {
-  async function reporting(more: Partial<InstanceSummary>, info = {}): Promise<World> {
+  async function reporting(more: Partial<InstanceSummary>): Promise<World> {
     const world = await grown();
     const release = (await world.control.list())[0]?.release?.buildHash ?? '';
-    world.host('h1').info = { services: { shop: { release, version: '1', state: 'healthy', ...more } }, ...info };
+    world.host('h1').info = { services: { shop: { release, version: '1', state: 'healthy', ...more } } };
     return world;
   }
 
@@ -138,14 +138,12 @@ describe('the port of a database', () => {
     expect(await refusals(world, world.upload('2', { ...shop, port: 12345 }))).toContain('of shop uses port 12345');
   });
 
-  it.each<[Partial<InstanceSummary>, object, RegExp]>([
-    [{}, { lastContract: 4 }, /claudecluster setup.*systemctl restart.*claudecluster restart shop/],
-    [{}, { supervisorContract: 4 }, /supervise --services-of/],
-    [{ urlAwaits: 'database' }, {}, /; run `systemctl restart claudecluster-postgres@shop` on h1, and then/],
-    [{ urlAwaits: 'processes' }, {}, /; run `claudecluster restart shop`/],
-    [{ databasePort: 12345 }, {}, /^$/],
-  ])('has a note with the restarts that are left after %j on a host with %j', async (summary, info, note) => {
-    const [view] = await (await reporting(summary, info)).control.list();
+  it.each<[Partial<InstanceSummary>, RegExp]>([
+    [{ urlAwaits: 'database' }, /; run `systemctl restart claudecluster-postgres@shop` on h1, and then/],
+    [{ urlAwaits: 'processes' }, /; run `claudecluster restart shop`/],
+    [{ databasePort: 12345 }, /^$/],
+  ])('has a note with the restarts that are left after %j', async (summary, note) => {
+    const [view] = await (await reporting(summary)).control.list();
     expect((view?.notes ?? []).filter((one) => one.includes('DATABASE_URL')).join()).toMatch(note);
   });
 });

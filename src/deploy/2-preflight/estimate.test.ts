@@ -56,13 +56,12 @@ describe('the estimate of a deployment', () => {
   });
 });
 
-const installed = (contract: number) => ({ host: { contract, package: '' } }) as Partial<NodeInfo>;
+const installed = { host: { contract: 8, package: '' } } as Partial<NodeInfo>;
 
 it.each([
-  ['a host that shares files', installed(3), 1_000, {}, 5_001_000],
-  ['such a host with `writable`', installed(3), 1_000, { writableBytes: 1e6 }, 6_001_000],
-  ['such a host if the leader cannot compare', installed(3), null, { writableBytes: 1 }, 1],
-  ['a host with an older package', installed(2), 1_000, {}, 220e6],
+  ['a host that shares files', installed, 1_000, {}, 5_001_000],
+  ['such a host with `writable`', installed, 1_000, { writableBytes: 1e6 }, 6_001_000],
+  ['such a host if the leader cannot compare', installed, null, { writableBytes: 1 }, 1],
   ['a node of dev up', {}, 1_000, {}, 120e6],
 ])('a small change of a large application needs the right disk space on %s', async (_, info, missing, more, needed) => {
   const world = await runningShop();

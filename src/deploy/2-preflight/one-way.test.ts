@@ -194,18 +194,6 @@ describe('the floor', () => {
     expect(await world.run(again)).toMatchObject({ outcome: 'committed' });
   });
 
-  it('keeps every release away from a host that is too old to enforce it, and `services` names that host', async () => {
-    const world = await upgraded();
-    await world.deploy('2.0.1');
-    world.host('h2').info = { protocol: { min: 1, max: 3 } };
-    world.host('h4').info = { protocol: { min: 1, max: 3 } };
-    const { refusals } = await world.plan(world.upload('2.0.2'));
-    expect(refusals.map(({ code, nodeId }) => `${code} ${nodeId}`)).toEqual(['protocol h2', 'protocol h4']);
-    expect((await world.control.show('shop')).notes).toEqual([
-      'claudecluster on h2, h4 is too old for shop 2.0.1, which has a minimum version; run `claudecluster update`',
-    ]);
-  });
-
   it.each(['floor', 'activate'] as const)(
     'is completed by a leader that takes over at the command %s',
     async (command) => {

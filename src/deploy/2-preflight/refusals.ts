@@ -2,8 +2,6 @@
 
 import { type Refusal, refusal } from '../../base/refusal.ts';
 import { deployCommand } from '../../base/service-names.ts';
-import { outdatedPart } from '../../cluster/control/targets.ts';
-import { servicesProtocol } from '../../cluster/update/features.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import { webProcess } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
@@ -32,51 +30,15 @@ import { mayRollBack } from '../watch/state.ts';
 import { hostsLine } from './data-notes.ts';
 import { refuseData } from './data-refusals.ts';
 import { missingVariables, refuseDatabase } from './database.ts';
-import { packageAdvice, refuseFormat } from './format.ts';
+import { refuseFormat } from './format.ts';
 import { refuseSystem } from './host-system.ts';
 import { refuseBelowFloor } from './one-way.ts';
 import { refuseOperatorFields } from './operator-fields.ts';
 import { refuseShare } from './overlap.ts';
 import { refuseProcessHosts, refuseRestart } from './plan-processes.ts';
-import { refuseMove } from './writable.ts';
 
-/** The first contract of the host package that runs services. */
-const servicesContract = 2;
 /** Files take this multiple of their size on a disk. */
 const diskFactor = 1.2;
-
-/** Any voter may become the leader and any node may have to run the service, so all members count (P11). */
-export function refuseOlderNodes(members: NodeInfo[], leader: string): Refusal[] {
-  return members.flatMap((node) => {
-    const { nodeId, protocol } = node;
-    // A node that has never started has reported no protocol.
-    if (protocol.max >= servicesProtocol || protocol.max === 0) return nodeId === leader ? refusePackage(node) : [];
-    const seen = `${nodeId} runs claudecluster ${node.release?.version ?? 'of an unknown version'} with protocol ${protocol.max}`;
-    return [
-      refusal(
-        'protocol',
-        nodeId,
-        seen,
-        `protocol ${servicesProtocol} on all nodes`,
-        'update the cluster first: `claudecluster update`',
-      ),
-    ];
-  });
-}
-
-function refusePackage({ nodeId, host }: NodeInfo): Refusal[] {
-  if (host === undefined || host.contract >= servicesContract) return [];
-  const next = packageAdvice(nodeId);
-  return [
-    refusal(
-      'package',
-      nodeId,
-      `package ${host.package} with contract ${host.contract}`,
-      `contract ${servicesContract}`,
-      next,
-    ),
-  ];
-}
 
 export function refuseDeployment(input: DeployInput, order: PlannedHost[]): Refusal[] {
   const { request, running, members } = input;
@@ -105,7 +67,6 @@ export function refuseDeployment(input: DeployInput, order: PlannedHost[]): Refu
     ...refuseLostAccess(input),
     ...refuseWithSnapshots(input),
     ...refuseShare(input, order),
-    ...refuseMove(input, order),
   ];
   if (first.length > 0) return first;
   if (request.action === 'remove') return refuseMountedData(input);
@@ -121,7 +82,6 @@ export function refuseDeployment(input: DeployInput, order: PlannedHost[]): Refu
   const found = [
     ...refuseRelease(input),
     ...refuseWorkersRelease(input, order),
-    ...members.filter(({ nodeId }) => does.has(nodeId)).flatMap(refusePackage),
     ...(ofPlacement.length > 0 ? ofPlacement : refuseProcessHosts(input, order)),
     ...(input.definition?.stopped === true ? [] : refuseRestart(input, order)),
     ...(ofPlacement.length > 0 ? [] : refuseData(input)),
@@ -346,7 +306,7 @@ function diskNeeded(input: DeployInput, node: NodeInfo): number {
   // In `dev up`, a release with `writable` runs from a second copy.
   if (node.host === undefined) return diskFactor * sizeBytes * (writableBytes > 0 ? 2 : 1);
   // Root copies what has arrived in the inbox, and removes it only then.
-  const sharesFiles = outdatedPart(node) === undefined && report?.staged.some((hash) => hash !== emptyRelease);
+  const sharesFiles = report?.staged.some((hash) => hash !== emptyRelease);
   if (!sharesFiles) return (1 + diskFactor) * sizeBytes + writableBytes;
   const { missingBytes = 0, addedBytes = 0 } = changeOn(input, report) ?? {};
   return missingBytes + (report?.adopted?.asRoot ? diskFactor * sizeBytes : addedBytes) + writableBytes;

@@ -53,28 +53,3 @@ it('a change from `writable` to `data` restarts in place, and other new data doe
   expect(await planOf(world, { data: ['var'] })).toMatchObject({ overlap: false });
   expect(await notesOf(world, { data: ['var'] })).toContain('h2 did not list the `writable` directories');
 });
-
-it('a host whose package would not copy the files is refused', async () => {
-  const world = await shopWith(written);
-  world.host('h2').info.lastContract = 6;
-  expect((await planOf(world, { data: ['var'] })).refusals).toMatchObject([{ code: 'package', nodeId: 'h2' }]);
-  expect((await planOf(world, { data: ['uploads', 'tmp'] })).refusals).toEqual([]);
-});
-
-it('a host of 0.8.0, which does not list `writable`, is refused by the name of the path', async () => {
-  const world = await shopWith(written);
-  delete world.host('h2').facts.writable;
-  world.host('h2').info.lastContract = 6;
-  const seen = expect.stringContaining('too old to keep the files of var');
-  expect((await planOf(world, { data: ['var'] })).refusals).toMatchObject([{ nodeId: 'h2', seen }]);
-  expect(await planOf(world, { data: ['uploads'] })).toMatchObject({ refusals: [], overlap: true });
-});
-
-it('a rollback to `data` is not refused for an older host, and its plan counts the files', async () => {
-  const world = await runningShop({ ...site, data: ['var'] });
-  await world.deploy('2', { ...site, writable: ['var'] });
-  world.host('h2').facts.writable = written;
-  world.host('h2').info.lastContract = 6;
-  const { refusals, notes } = await world.plan({ action: 'rollback' });
-  expect([refusals, notes.join()]).toEqual([[], expect.stringContaining('will not see: 8 files in var')]);
-});

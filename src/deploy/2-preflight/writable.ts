@@ -2,21 +2,17 @@
 
 import { posix } from 'node:path';
 import { isWithin } from '../../base/paths.ts';
-import { type Refusal, refusal } from '../../base/refusal.ts';
-import { outdatedPart } from '../../cluster/control/targets.ts';
 import { withoutImageRoot } from '../../ports/images.ts';
 import { namesText, visible } from '../../project/manifest/field-types.ts';
-import { protocol8Needs } from '../../release/service-spec.ts';
 import { dataRoot } from '../../services/data.ts';
 import { asideDir, findSharedPaths, isCache, nameOfShared, type WrittenPaths } from '../../services/writable-paths.ts';
 import { filesText } from '../../services/written-names.ts';
-import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
+import type { DeployInput } from '../1-gather/input.ts';
 import { uncheckedHosts } from '../1-gather/older-writable.ts';
 import { findRelease } from '../model/definition.ts';
 import { sum } from '../model/pace.ts';
 import { nameSome } from '../model/task-rules.ts';
-import type { DeployPlan, PlannedHost } from '../service-api.ts';
-import { packageAdvice } from './format.ts';
+import type { DeployPlan } from '../service-api.ts';
 
 const dataOf = ({ target: { settings } }: DeployInput): WrittenPaths => ({
   paths: (settings.data ?? []).map(withoutImageRoot),
@@ -38,25 +34,10 @@ const movedPaths = (input: DeployInput): string[] => [
 export const mayMoveFiles = (input: DeployInput): boolean =>
   movedPaths(input).length > 0 || uncheckedHosts(input).length > 0;
 
-const isOutdated = ({ members }: DeployInput, nodeId: string): boolean =>
-  members.some((node) => node.nodeId === nodeId && outdatedPart(node, protocol8Needs) !== undefined);
-
-/** An older host would start with an empty directory, which only a cache can afford. A rollback is never refused, and gets a note instead. */
-export function refuseMove(input: DeployInput, order: PlannedHost[]): Refusal[] {
-  return order.flatMap(({ nodeId, does }) => {
-    const moved =
-      does === 'change' && isUsersDeploy(input) ? movedOn(input, nodeId).filter((path) => !isCache(path)) : [];
-    if (moved.length === 0 || !isOutdated(input, nodeId)) return [];
-    const seen = `${nodeId} is too old to keep the files of ${namesText(moved)}, which changes from \`writable\` to \`data\``;
-    return refusal('package', nodeId, seen, `${protocol8Needs.version} or newer`, packageAdvice(nodeId));
-  });
-}
-
 export function writableNotes(input: DeployInput, { service, order }: DeployPlan): string[] {
   const changed = order.filter(({ does, from }) => does === 'change' && from !== null).map(({ nodeId }) => nodeId);
   const unchecked = uncheckedHosts(input).filter((nodeId) => changed.includes(nodeId));
-  const copying = changed.filter((nodeId) => !isOutdated(input, nodeId));
-  const moved = [...new Set(copying.flatMap((nodeId) => movedOn(input, nodeId)))];
+  const moved = [...new Set(changed.flatMap((nodeId) => movedOn(input, nodeId)))];
   const notes = leftNotes(input, service, changed);
   if (moved.length > 0)
     notes.push(
@@ -70,7 +51,7 @@ export function writableNotes(input: DeployInput, { service, order }: DeployPlan
     );
   if (unchecked.length > 0)
     notes.push(
-      `${nameSome(unchecked)} did not list the \`writable\` directories of ${service}. A host before ${protocol8Needs.version} does not copy their files to a new path of \`data\``,
+      `${nameSome(unchecked)} did not list the \`writable\` directories of ${service}. A host before 0.9.0 does not copy their files to a new path of \`data\``,
     );
   return notes;
 }
@@ -95,7 +76,6 @@ function leftOn(input: DeployInput, nodeId: string): LeftFiles[] {
   const writable = input.facts.get(nodeId)?.writable;
   if (writable === undefined) return [];
   const isLeft = (path: string): boolean =>
-    isOutdated(input, nodeId) ||
     !findSharedPaths({ ...writable, paths: [path] }, dataOf(input)).some(({ belowWritable }) => belowWritable === '');
   const { files = [], counts, unsearched = writable.paths.filter((path) => !isCache(path)) } = writable.written ?? {};
   return writable.paths.flatMap((dir) => {

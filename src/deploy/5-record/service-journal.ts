@@ -2,15 +2,15 @@
 
 import { type Refusal, refusal } from '../../base/refusal.ts';
 import { keys } from '../../base/store-keys.ts';
-import { assertSupported, protocolLimitOf, servicesProtocol } from '../../cluster/update/features.ts';
+import { assertSupported, protocolLimitOf } from '../../cluster/update/features.ts';
 import type { UpdateEvent } from '../../cluster/update/record.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Compare, Store } from '../../ports/store.ts';
-import { protocol6Needs } from '../../release/service-spec.ts';
+import { protocol9Needs, readsAllFields } from '../../release/service-spec.ts';
 import { createRolloutJournal, type RolloutJournal } from '../../rollout/journal/journal.ts';
 import { parseRunningRecord } from '../../rollout/journal/stored-record.ts';
 import type { Companion } from '../../rollout/journal/write-queue.ts';
-import { protocolNeededBy } from '../2-preflight/format.ts';
+import { bringsNewFields } from '../2-preflight/format.ts';
 import { keepBuilds } from '../builds/stored.ts';
 import { claimDomains, moveDomains } from '../domains/claims.ts';
 import type { DeploymentsDeps } from '../hosts.ts';
@@ -29,23 +29,22 @@ const kept = { records: 20, events: 15_000 };
 const keptBlocked = 100;
 
 /**
- * Refuses during an update from or to a build below `needed`. `unchanged` holds until another update can have begun.
- * `rebootId` names a running reboot.
+ * With `hasNewFields`, refuses during an update from or to 0.9.0, because any node may end up on that release.
+ * `unchanged` holds until another update can have begun. `rebootId` names a running reboot.
  */
 export async function checkOwnUpdate(
   store: Store,
-  needed = servicesProtocol,
+  hasNewFields = false,
 ): Promise<{ refusals: Refusal[]; unchanged: Compare; rebootId?: string }> {
   const kv = await store.get(keys.update);
   if (kv === null) return { refusals: [], unchanged: { key: keys.update, modRevision: 0 } };
   const running = parseRunningRecord(kv.value);
   const { id, kind } = running;
-  const protocol = protocolLimitOf(running);
-  const lack = protocol < servicesProtocol ? 'manage services' : 'read the settings of this release';
-  const seen = `update ${id} involves a build of claudecluster that cannot ${lack}`;
-  const refused = refusal('update-running', null, seen, `protocol ${needed}`, `\`claudecluster updates watch ${id}\``);
+  const seen = `update ${id} involves a build of claudecluster that cannot read the settings of this release`;
+  const wanted = `protocol ${protocol9Needs.protocol}`;
+  const refused = refusal('update-running', null, seen, wanted, `\`claudecluster updates watch ${id}\``);
   return {
-    refusals: protocol < needed ? [refused] : [],
+    refusals: hasNewFields && !readsAllFields(protocolLimitOf(running)) ? [refused] : [],
     unchanged: { key: keys.updateRecord(id), modRevision: 0 },
     ...(kind === 'reboot' && { rebootId: id }),
   };
@@ -57,10 +56,10 @@ export function createServiceJournal(
 ): ServiceJournal {
   const own = keys.journalOf(name);
   const atBegin: Companion<DeploymentRecord> = async (record) => {
-    const { action, settings, moves } = record.deployment;
+    const { action, settings } = record.deployment;
     const [{ definition, unchanged }, update] = await Promise.all([
       readDefinition(store, name),
-      checkOwnUpdate(store, moves ? protocol6Needs.protocol : protocolNeededBy(action, settings)),
+      checkOwnUpdate(store, bringsNewFields(action, settings)),
     ]);
     const [refused] = update.refusals;
     if (refused !== undefined) throw new ClusterError('update-running', refused.seen, { next: refused.next });

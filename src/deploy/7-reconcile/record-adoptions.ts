@@ -1,6 +1,5 @@
 /** Records in the definition which hosts have adopted a service, so that the leader also knows those that are offline. */
 
-import { servicesProtocol } from '../../cluster/update/features.ts';
 import { asClusterError, isTransient } from '../../errors.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import { createFence } from '../../rollout/journal/fence.ts';
@@ -25,10 +24,7 @@ export function changedAdoptions(definition: Definition, members: NodeInfo[]): N
   if (!isAdoptable(definition) || definition.running !== null) return null;
   const known = adoptedHostsOf(definition);
   const changed = members.filter(
-    (node) =>
-      isOnline(node) &&
-      node.protocol.max >= servicesProtocol &&
-      !isSameAdoption(known.get(node.nodeId), summaryOf(node, definition.name)?.adopted),
+    (node) => isOnline(node) && !isSameAdoption(known.get(node.nodeId), summaryOf(node, definition.name)?.adopted),
   );
   const hasLeft = members.filter(({ nodeId }) => known.has(nodeId)).length < known.size;
   return changed.length > 0 || hasLeft ? changed : null;

@@ -4,7 +4,6 @@ import pMap from 'p-map';
 import { parseOrNull } from '../../base/parse-as.ts';
 import { createQueue } from '../../base/queue.ts';
 import { keys } from '../../base/store-keys.ts';
-import { outdatedPart } from '../../cluster/control/targets.ts';
 import { withLabels } from '../../cluster/members/labels.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { webProcess } from '../../ports/services.ts';
@@ -131,8 +130,7 @@ export function createAssigner(deps: GatherDeps, service: string): Assigner {
       const last = sent.get(node.nodeId);
       // A heartbeat also shows an assignment that the host has stored, but failed to apply.
       const due = needs ?? (last?.hasFailed ? 'update' : null);
-      // A node that is too old for assignments runs no release that needs one.
-      if (due === null || outdatedPart(node) !== undefined) return false;
+      if (due === null) return false;
       return last?.sequence !== assignment.sequence || clock.nowMs() - last.atMs >= repeatMs[due];
     });
 

@@ -1,7 +1,6 @@
 /** Combines the stored assignments with the hosts' answers and heartbeats into what each host may be running. Pure. */
 
 import { generationOfEpoch } from '../../cluster/complete-recovery.ts';
-import { outdatedPart } from '../../cluster/control/targets.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import { type InstanceSummary, webProcess } from '../../ports/services.ts';
 import { matchesPlacement } from '../../services/spec.ts';
@@ -81,7 +80,7 @@ export function readHosts(input: AssignmentInput): Host[] {
     };
     // Asking would create the service there. Its own hosts are asked, because a first heartbeat may lack an instance.
     const isStranger = !isOwn && summary === undefined && node.status !== 'pending_approval';
-    if (isOnline(node) && (isStranger || outdatedPart(node) !== undefined)) host.unconfirmed = false;
+    if (isOnline(node) && isStranger) host.unconfirmed = false;
     return [withAnswer(host, answers.get(nodeId))];
   });
   adoptClaims(hosts);

@@ -7,16 +7,14 @@
 import { crc32 } from 'node:zlib';
 import { hostAndPort } from '../../base/address.ts';
 import { generationOfEpoch } from '../../cluster/complete-recovery.ts';
-import { outdatedPart } from '../../cluster/control/targets.ts';
 import type { ReleaseSettings } from '../../ports/deployment.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { Assignment, Placement } from '../../ports/services.ts';
-import { protocol5Needs } from '../../release/service-spec.ts';
 import { isOpen } from '../../rollout/record.ts';
 import { isMemberList } from '../../services/assignment.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { hasInstance, isOnline } from '../hosts.ts';
-import { type Definition, findRelease } from '../model/definition.ts';
+import { findRelease } from '../model/definition.ts';
 import { selects, singletonsOf } from '../model/processes.ts';
 import { isDown } from '../model/record.ts';
 import { workersWait } from '../snapshots/restore/state.ts';
@@ -165,10 +163,6 @@ function chooseHost(
 
 const describe = ({ nodeId, role, labels = {} }: NodeInfo): Assignment['node'] => ({ nodeId, role, labels });
 
-/** An older package would refuse the field. A restore never chooses such a host. */
-const waitOf = (definition: Definition, node: NodeInfo): Pick<Assignment, 'onlyWeb'> =>
-  workersWait(definition) && outdatedPart(node, protocol5Needs) === undefined ? { onlyWeb: true } : {};
-
 type Members = Assignment['members'];
 
 /** Returns undefined unless a host may run a release with `quorum`. */
@@ -188,7 +182,9 @@ function entryOf(
   { node, before, singletons, stopping, unconfirmed }: Host,
   members: Members,
 ): AssignedHost {
-  const digest = crc32(JSON.stringify({ ...describe(node), members, ...waitOf(input.definition, node) }));
+  const digest = crc32(
+    JSON.stringify({ ...describe(node), members, ...(workersWait(input.definition) && { onlyWeb: true as const }) }),
+  );
   const isSame = before?.digest === digest && before.singletons.join() === singletons.join();
   const { epoch, sequence } = isSame ? before : input;
   return { nodeId: node.nodeId, epoch, sequence, digest, singletons, stopping, unconfirmed };
@@ -212,7 +208,7 @@ function deliveryOf(
       node: describe(node),
       singletons,
       ...(members && { members }),
-      ...waitOf(definition, node),
+      ...(workersWait(definition) && { onlyWeb: true as const }),
     },
     needs: owesAnswer(host) ? 'answer' : isOutdated ? 'update' : null,
   };

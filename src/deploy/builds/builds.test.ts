@@ -3,7 +3,6 @@ import { fakeServices, intercept, runningShop, shopSpec, type World } from '../.
 import { keys } from '../../base/store-keys.ts';
 import { ClusterError } from '../../errors.ts';
 import type { BuildRecipe, BuildTicket } from '../../ports/builds.ts';
-import type { NodeInfo } from '../../ports/membership.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { buildOrderSchema } from '../../services/messages.ts';
 import type { AdmitRequest } from './api.ts';
@@ -88,23 +87,17 @@ it('a built release is deployed like an upload, and nothing changes before that'
 });
 
 const install = { script: 'npm ci', inputs: [] };
-const joined = { script: '(\nnpm ci\n)\nmake' };
 
-it.each<[Partial<NodeInfo>, object]>([
-  [{}, { install, script: 'make' }],
-  [{ protocol: { min: 1, max: 4 } }, joined],
-  [{ supervisorContract: 3 }, joined],
-])('a build host with %j gets --rebuild, and the scripts %j', async (info, scripts) => {
+it('a build host gets --rebuild and both scripts', async () => {
   const world = fakeServices();
-  world.host('h2').info = info;
   const { id } = await ticketFor(world, { spec: on('h2'), recipe: { install }, rebuild: true });
   const { recipe, rebuild } = buildOrderSchema.parse(world.host('h2').builds.get(id)?.order);
-  expect([recipe, rebuild]).toEqual([{ ...scripts, secrets: [], timeoutMs: 60_000 }, true]);
+  expect([recipe, rebuild]).toEqual([{ install, script: 'make', secrets: [], timeoutMs: 60_000 }, true]);
 });
 
-it('a release of joined scripts is reused for the same `install`, and for no other', async () => {
+it('a built release is reused for the same `install`, and for no other', async () => {
   const world = await runningShop();
-  const release = await build(world, { recipe: joined });
+  const release = await build(world, { recipe: { install } });
   expect(await admit(world, { recipe: { install } })).toMatchObject({ reuse: { release } });
   for (const other of [{ script: 'npm i' }, { inputs: ['a'] }])
     expect(await admit(world, { recipe: { install: { ...install, ...other } } })).toHaveProperty('ticket');
@@ -140,18 +133,10 @@ describe('a build is refused before it begins', () => {
     expect(await refusalOf(world, { ...deployer, spec })).toContain('its code runs as root');
   });
 
-  it.each<[string, Partial<NodeInfo>, RegExp]>([
-    ['another architecture', { platform: { arch: 'arm64' } }, /architectures: x64 on h1, h2; arm64 on h3 => limit/],
-    ['an old release', { protocol: { min: 1, max: 3 } }, /h3: protocol.*`build` => run `claudecluster setup`$/],
-    [
-      'an old package',
-      { host: { package: '0.4.9', helper: '', guard: '', contract: 2 } },
-      /h3: package.*=> run `claudecluster setup`/,
-    ],
-  ])('if a host has %s', async (_, info, expected) => {
+  it('if a host has another architecture', async () => {
     const world = await runningShop();
-    world.host('h3').info = info;
-    expect(await refusalOf(world)).toMatch(expected);
+    world.host('h3').info = { platform: { arch: 'arm64' } };
+    expect(await refusalOf(world)).toMatch(/architectures: x64 on h1, h2; arm64 on h3 => limit/);
   });
 
   it('if a host lacks a package or a variable, or `hosts` is wrong', async () => {

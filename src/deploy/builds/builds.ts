@@ -16,7 +16,7 @@ import { isOnline, pollReports, readNodes, summaryOf } from '../hosts.ts';
 import { findHiddenChanges } from '../secrets/hidden-variables.ts';
 import { deliverSecrets } from '../secrets/hosts.ts';
 import type { AdmitRequest, FinishedBuild } from './api.ts';
-import { type BuildPlan, noBuildHost, orderFor, planBuild, specDigest, unbuiltRelease } from './plan-build.ts';
+import { type BuildPlan, noBuildHost, planBuild, specDigest, unbuiltRelease } from './plan-build.ts';
 import { type Builds, changeBuilds, notesToKeep, readBuilds, type StoredResult, type StoredTicket } from './stored.ts';
 
 /** How many hosts are asked to build, and how many whether they have a release (P12). */
@@ -133,9 +133,7 @@ async function prepareOnHost(
     const [id, node] = [deps.clock.randomId(8), { nodeId, address }];
     try {
       // The order comes first: it keeps the host from deleting the secrets as the remains of a removed service.
-      await deps
-        .agents(node)
-        .call(service, 'prepareBuild', { epoch, order: orderFor(host, { ...order, id }), secrets });
+      await deps.agents(node).call(service, 'prepareBuild', { epoch, order: { ...order, id }, secrets });
       const delivery = { service, revision: secrets, epoch, node, entitled: true };
       await deliverSecrets(deps, { ...delivery, members: async () => members });
       return { id, node };

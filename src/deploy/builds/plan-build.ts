@@ -2,14 +2,12 @@
 
 import { createHash } from 'node:crypto';
 import { type Refusal, refusal } from '../../base/refusal.ts';
-import { outdatedPart } from '../../cluster/control/targets.ts';
 import type { BuildOrder, BuildRequest } from '../../ports/builds.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { defaultPushBytesMax } from '../../release/disk-space.ts';
-import { protocol5Needs } from '../../release/service-spec.ts';
 import { outputPath } from '../../services/build-protocol.ts';
-import { wholeScript, withOneScript } from '../../services/build-script.ts';
+import { wholeScript } from '../../services/build-script.ts';
 import { platformsMax } from '../../services/messages/builds.ts';
 import { secretDigest } from '../../services/secrets/revisions.ts';
 import { matchesPlacement, servesOnlyFiles } from '../../services/spec.ts';
@@ -56,7 +54,6 @@ export function planBuild(request: BuildRequest, input: DeployInput, lastHost?: 
   if (lacking.length > 0) return [...lacking, ...refusals.filter(({ code }) => code !== 'architecture')];
 
   const { install, node, image } = recipe;
-  // A client joins the scripts for a leader of 0.5.0. The release of that build, and any block, outlast the upgrade.
   const script = wholeScript(recipe);
   const inputs = install?.inputs.length ? install.inputs : undefined;
   const output = outputPath(request);
@@ -91,10 +88,6 @@ export function planBuild(request: BuildRequest, input: DeployInput, lastHost?: 
     refusals,
   };
 }
-
-/** A daemon of 0.5.0 would refuse `install`, and a sandbox of 0.5.0 would skip it. */
-export const orderFor = (host: NodeInfo, order: BuildOrder): BuildOrder =>
-  outdatedPart(host, protocol5Needs) === undefined ? order : { ...order, recipe: withOneScript(order.recipe) };
 
 /**
  * A running deployment may end during the build, and the answer about a `releaseCommand` comes with the deployment. Both

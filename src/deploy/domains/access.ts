@@ -47,7 +47,7 @@ export const refuseAccess = (input: DeployInput): Refusal[] => [
 
 /** While a node cannot read `access: public`, a current client checks that line itself, and leaves it out. */
 export const canStatePublic = ({ members }: DeployInput): boolean =>
-  members.every((node) => outdatedPart(node, protocol9Needs) === undefined);
+  members.every((node) => outdatedPart(node) === undefined);
 
 function refuseOpenNames(input: DeployInput): Refusal[] {
   const { request, target } = input;

@@ -121,7 +121,7 @@ describe('--take-domain', () => {
     expect((await world.plan(take({ name: 'shop' }, {}, '1'))).refusals[0]?.seen).toContain('healthy on no host');
   });
 
-  it('is refused for other hosts, other roles, an offline host and an old package', async () => {
+  it('is refused for other hosts, other roles and an offline host', async () => {
     const { world, take } = await shopWith();
     const seen = async (request = take()) => (await world.plan(request)).refusals.map((one) => one.seen).join();
     expect(await seen(take({ hosts: { names: ['h1'], roles: [] } }))).toBe(
@@ -129,8 +129,7 @@ describe('--take-domain', () => {
     );
     expect(await seen({ ...take(), isOperator: false })).toBe('only operators move domains');
     world.host('h2').online = false;
-    world.host('h3').info = { host: { package: '0.6.0', helper: '', guard: '', contract: 4 } };
-    expect(await seen()).toMatch(/cannot commit on h2.*package is too old/);
+    expect(await seen()).toMatch(/cannot commit on h2/);
   });
 
   it.each([

@@ -4,11 +4,10 @@
  */
 import { type Refusal, refusal } from '../../base/refusal.ts';
 import { deployCommand } from '../../base/service-names.ts';
-import { outdatedPart } from '../../cluster/control/targets.ts';
 import type { Deployment, DomainMove } from '../../ports/deployment.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import { internalName, isInternalName, publicNames } from '../../release/parts.ts';
-import { domainsMax, protocol6Needs } from '../../release/service-spec.ts';
+import { domainsMax } from '../../release/service-spec.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
 import type { Definition } from '../model/definition.ts';
@@ -105,14 +104,6 @@ export function refuseMoves(input: DeployInput): Refusal[] {
     const seen = `${request.service} cannot commit on ${nameSome(offline)}: no response`;
     const next = 'start the daemon there, or run `claudecluster nodes remove`';
     found.push(refusal('domain', null, seen, 'all hosts online before a domain moves', next));
-  }
-  for (const node of members) {
-    const part = outdatedPart(node, protocol6Needs);
-    if (part === undefined) continue;
-    const [seen, wanted] = [`its ${part} is too old for --take-domain`, `${protocol6Needs.version} or newer`];
-    found.push(
-      refusal(part === 'release' ? 'protocol' : 'package', node.nodeId, seen, wanted, 'run `claudecluster setup`'),
-    );
   }
   return found;
 }

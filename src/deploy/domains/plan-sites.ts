@@ -6,7 +6,6 @@ import type { NodeInfo } from '../../ports/membership.ts';
 import type { Gate, PortRule, Site } from '../../ports/proxy.ts';
 import { type Placement, webProcess } from '../../ports/services.ts';
 import { isInternalName, publicNames } from '../../release/parts.ts';
-import { protocol9Needs } from '../../release/service-spec.ts';
 import { acceptFromMax, forwardToMax, isHost, isSite } from '../../services/site.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { hasInstance, summaryOf } from '../hosts.ts';
@@ -25,7 +24,7 @@ import { domainsOf, gateOf, redirectsOf, releasesOf, usedBy } from './rules.ts';
 export type Layout = Map<string, Pick<Site, 'forwardTo' | 'acceptFrom'> & { hasHttps: boolean; hash: number }>;
 
 /** An older host stores a site's digest without its rule, so it must get the site again after its upgrade. */
-export const readsPortRules = (node: NodeInfo): boolean => outdatedPart(node, protocol9Needs) === undefined;
+export const readsPortRules = (node: NodeInfo): boolean => outdatedPart(node) === undefined;
 
 const sha256 = (text: string): string => createHash('sha256').update(text).digest('hex');
 const hashOf = (value: unknown): number => Number.parseInt(sha256(JSON.stringify(value)).slice(0, 8), 16);

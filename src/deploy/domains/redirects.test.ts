@@ -3,7 +3,6 @@ import { fakeServices, intercept, runningShop } from '../../../test/support/fake
 import { keys } from '../../base/store-keys.ts';
 import { domainsLines } from '../../client/domain-text.ts';
 import { paint } from '../../client/render/text.ts';
-import { refuseServiceFormats } from '../../cluster/journal/service-formats.ts';
 import type { Site } from '../../ports/proxy.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { newDefinition, noRelease } from '../model/definition.ts';
@@ -13,7 +12,6 @@ const [apex, www] = ['a.test', 'www.a.test'];
 const plain: Partial<ServiceSpec> = { v: 2, domain: [apex] };
 const toApex = { ...plain, redirect: [www] };
 const toWww = { ...plain, domain: [www], redirect: [apex] };
-const oldPackage = { host: { package: '0.5.0', helper: '', guard: '', contract: 3 } };
 
 /** Follows the name that each host redirects. `loops` gets every state in which the hosts contradict each other. */
 async function redirectingShop() {
@@ -84,18 +82,6 @@ describe('a name in `redirect`', () => {
     expect([await settled(), loops]).toEqual([[apex, apex, apex], []]);
   });
 
-  it('needs 0.6.0 even after a rollback to a release without it', async () => {
-    const world = await runningShop(plain);
-    await world.deploy('2', toApex);
-    await world.run({ action: 'rollback' });
-    const older = { ...noRelease.version, version: '0.5.0', protocol: { min: 1, max: 4 } };
-    expect(await refuseServiceFormats(world.memory.store, older, [])).toMatchObject([
-      { seen: 'the service shop redirects www.a.test, which claudecluster 0.5.0 cannot do' },
-    ]);
-    world.host('h3').info = oldPackage;
-    expect((await world.control.show('shop')).notes?.join()).toMatch(/h3 is too old .*`redirect`/);
-  });
-
   it('comes from a newer release after a recovery, unless its target belongs to another service', async () => {
     const { memory } = fakeServices();
     const before = { ...newDefinition('shop', '', null), domains: ['old.test'] };
@@ -111,17 +97,3 @@ describe('a name in `redirect`', () => {
     expect(await follow()).not.toHaveProperty('domains');
   });
 });
-
-it.each(Object.entries({ static: { dir: '.' }, assets: { '/a': 'a' }, redirect: [www], compress: true }))(
-  '`%s` is refused while a node or a package has 0.5.0',
-  async (field, value) => {
-    const world = fakeServices();
-    world.host('h2').info = { protocol: { min: 1, max: 4 } };
-    world.host('h3').info = oldPackage;
-    const why = { seen: expect.stringContaining(`has \`${field}\``), wanted: '0.6.0 or newer' };
-    expect((await world.plan(world.upload('1', { ...plain, [field]: value }))).refusals).toMatchObject([
-      { ...why, code: 'protocol', nodeId: 'h2' },
-      { ...why, code: 'package', nodeId: 'h3' },
-    ]);
-  },
-);

@@ -162,14 +162,6 @@ describe('the plan of a service with a domain', () => {
     expect(world.runs()).toBe('2 2 2');
   });
 
-  it('refuses an old package, and does not offer format 1', async () => {
-    const world = fakeServices();
-    world.host('h3').info = { host: { package: '0.4.0', helper: '', guard: '', contract: 2 } };
-    expect((await world.plan(world.upload('1', at('a.test')))).refusals).toMatchObject([
-      { code: 'package', nodeId: 'h3', next: 'run `claudecluster setup` to install the current package on h3' },
-    ]);
-  });
-
   it('says where the certificate comes from', async () => {
     const world = fakeServices();
     expect((await world.plan(world.upload('1', at('a.test')))).notes.join()).toContain("the cluster's local CA");

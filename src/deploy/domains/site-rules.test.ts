@@ -50,13 +50,10 @@ describe('the leader', () => {
   const definition = { ...newDefinition('shop', '', null), domains: [domain] };
   const elsewhere = { sites: new Map<string, Site>() };
   const deploying = { ...elsewhere, definition: { ...definition, running: { id: 'd1' } } as Definition };
-  const withProtocol = (max: number): NodeInfo => nodeOf({}, { protocol: { min: 1, max } });
 
   it.each<[string, Partial<ServiceSites>, NodeInfo, string]>([
     ['gives a host its site', {}, nodeOf({}), 'serve'],
-    ['leaves a node alone that is too old for sites', {}, withProtocol(1), 'leave-alone'],
     ['leaves a host alone that has the site of an unknown release', {}, nodeOf({ site: { digest } }), 'leave-alone'],
-    ['removes a private site from a host that cannot enforce it', { isPrivate: true }, withProtocol(5), 'remove'],
     ['removes the site of a service that needs none', { sites: null }, nodeOf({}), 'remove'],
     ['lets a former host serve while it has an instance', elsewhere, nodeOf({}), 'leave-alone'],
     ['removes a site with `access` from a former host', { ...elsewhere, hasAccess: true }, nodeOf({}), 'remove'],
@@ -69,7 +66,6 @@ describe('the leader', () => {
       sites: new Map([['n1', site]]),
       portRule: null,
       hasAccess: false,
-      isPrivate: false,
       generation: 0,
     };
     expect(chooseSite({ ...service, ...change }, node).kind).toBe(kind);

@@ -1,9 +1,6 @@
-/** Decides whether a host gets a site, and which one. Pure. */
-import { outdatedPart } from '../../cluster/control/targets.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { PortRule, SealedCertificate, Site } from '../../ports/proxy.ts';
 import type { SiteSummary } from '../../ports/services.ts';
-import { protocol6Needs } from '../../release/service-spec.ts';
 import { hasInstance, isOnline, summaryOf } from '../hosts.ts';
 import type { Definition } from '../model/definition.ts';
 import { knowsBetter, noSite } from './plan-sites.ts';
@@ -16,8 +13,6 @@ export interface ServiceSites {
   /** A host that loses its site still needs it until its process has stopped. */
   portRule: PortRule | null;
   hasAccess: boolean;
-  /** A host that is too old would serve it to everybody. */
-  isPrivate: boolean;
   /** That of the leader's epoch. */
   generation: number;
 }
@@ -25,10 +20,9 @@ export interface ServiceSites {
 export type SiteChoice = { kind: 'leave-alone' } | { kind: 'serve' | 'remove'; site: Site };
 
 export function chooseSite(service: ServiceSites, node: NodeInfo): SiteChoice {
-  const { definition, sites, portRule, hasAccess, isPrivate, generation } = service;
+  const { definition, sites, portRule, hasAccess, generation } = service;
   const remove: SiteChoice = { kind: 'remove', site: portRule ? { ...noSite, portRule } : noSite };
-  if (outdatedPart(node) !== undefined || knowsBetter(definition, node, generation)) return { kind: 'leave-alone' };
-  if (isPrivate && outdatedPart(node, protocol6Needs) !== undefined) return remove;
+  if (knowsBetter(definition, node, generation)) return { kind: 'leave-alone' };
   if (sites === null) return remove;
   const site = sites.get(node.nodeId);
   if (site !== undefined) return { kind: 'serve', site };

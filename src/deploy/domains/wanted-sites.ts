@@ -4,7 +4,6 @@ import { generationOfEpoch } from '../../cluster/complete-recovery.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { Site } from '../../ports/proxy.ts';
 import { publicNames } from '../../release/parts.ts';
-import { isRestricted } from '../../services/site.ts';
 import { type DeploymentsDeps, readMembers } from '../hosts.ts';
 import { type Definition, newDefinition } from '../model/definition.ts';
 import { servesHttps } from './addresses.ts';
@@ -88,14 +87,12 @@ export class WantedSites {
     const definition = view.definitions.get(service) ?? newDefinition(service, '', null);
     const sites = needsSite(definition) ? this.planOf(definition, view).sites : null;
     const { access } = gateOf(definition);
-    const isPrivate = isRestricted({ domains: domainsOf(definition), ...(access && { access }) });
     const portRule = portRuleOf(definition, view.members);
     return {
       definition,
       sites,
       portRule,
       hasAccess: access !== undefined,
-      isPrivate,
       generation: generationOfEpoch(view.epoch),
     };
   }

@@ -17,8 +17,7 @@ import type { Adoption, Placement, ServiceSpec } from '../../ports/services.ts';
 import { jobKinds } from '../../ports/services.ts';
 import { smokeVariable } from '../../ports/smoke.ts';
 import type { Compare, Op, Store } from '../../ports/store.ts';
-import { fieldsWith, keysAbove, keysOf } from '../../release/field-traits.ts';
-import { format2Needs } from '../../release/service-spec.ts';
+import { fieldsWith, keysOf, newKeysOf } from '../../release/field-traits.ts';
 import { summarise } from '../../rollout/journal/history.ts';
 import { emptyReleaseRef } from '../../services/base-directory.ts';
 import { type Engine, engines, enginesOf } from '../../services/databases.ts';
@@ -327,8 +326,7 @@ export function asKnownRelease({ version, spec, sizeBytes, image }: ServiceRelea
 
 /** The refusals for older nodes and for other roles need these keys. A digest will do, and shows no command. */
 function digestsOf(spec: ServiceSpec): Record<string, string> {
-  const newer = keysAbove(format2Needs.protocol, spec).map(({ key }) => key);
-  const needed = [...newer, ...fieldsWith('changedBy', 'operator').flatMap(keysOf)];
+  const needed = [...newKeysOf(spec), ...fieldsWith('changedBy', 'operator').flatMap(keysOf)];
   return Object.fromEntries(needed.filter((key) => spec[key] !== undefined).map((key) => [key, digestOf(spec[key])]));
 }
 

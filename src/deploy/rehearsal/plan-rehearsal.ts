@@ -2,11 +2,9 @@
 
 import { type Refusal, refusal } from '../../base/refusal.ts';
 import { deployCommand } from '../../base/service-names.ts';
-import { outdatedPart } from '../../cluster/control/targets.ts';
 import { withoutImageRoot } from '../../ports/images.ts';
 import type { RehearsalResult } from '../../ports/rehearsal.ts';
 import { namesText } from '../../project/manifest/field-types.ts';
-import { protocol6Needs } from '../../release/service-spec.ts';
 import { adviseOnImagePort } from '../../services/image-advice.ts';
 import { isCache } from '../../services/writable-paths.ts';
 import type { DeployInput, RehearsalInput } from '../1-gather/input.ts';
@@ -38,7 +36,7 @@ const skipped = (why: string): Outcome => ({
 
 function planRehearsal(input: DeployInput, { isNew }: DeployPlan): Outcome {
   const { rehearse, database } = input.target.settings;
-  if (rehearse === undefined && database && !input.members.some((node) => outdatedPart(node, protocol6Needs))) {
+  if (rehearse === undefined && database) {
     const hint = 'with `rehearse: true`, each releaseCommand first runs on a copy of the data';
     return { notes: [`${hint}; \`rehearse: false\` ends this note`] };
   }
@@ -85,7 +83,7 @@ function readStatus(input: DeployInput, host: Host): Outcome {
     return judge(input, host, result);
   const [seen, next] = input.request.rehearsal
     ? ['the rehearsal was interrupted, or the running release has changed since', 'deploy again']
-    : ['the releaseCommand has not been rehearsed', `deploy with claudecluster ${protocol6Needs.version} or newer`];
+    : ['the releaseCommand has not been rehearsed', 'deploy with `claudecluster deploy`, which rehearses first'];
   return { rehearsal: { state: 'due', nodeId }, refusals: refuse(input, nodeId, seen, next) };
 }
 

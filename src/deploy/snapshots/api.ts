@@ -170,7 +170,5 @@ export interface SnapshotsView {
     testProblem: string;
     isLate: boolean;
     isTestLate: boolean;
-    /** Why the host deletes no old snapshots, and what to do. */
-    pruneProblem?: string;
   }[];
 }

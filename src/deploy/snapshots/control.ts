@@ -4,7 +4,7 @@
  * - round.ts does that for the scheduler, at the times of due.ts
  * - plan-migration.ts and migration.ts do it as a step of a deployment, with removal.ts and first-attempt.ts
  * - plan-local-copies.ts and local-copies.ts put a local copy of the databases in its place while snapshots are off
- * - pruning.ts keeps a setup or an older host from deleting snapshots unannounced
+ * - pruning.ts keeps a setup from deleting snapshots unannounced
  * - views.ts describes the results, and expected-coverage.ts the next snapshot
  */
 
@@ -14,12 +14,10 @@ import { keys } from '../../base/store-keys.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import { defaultRetention, type SnapshotInfo, type TaskStatus } from '../../ports/snapshots.ts';
-import { protocol5Needs } from '../../release/service-spec.ts';
 import { bestEffort } from '../../rollout/attempt.ts';
 import { cronProblem } from '../../services/cron.ts';
 import type { GatherDeps } from '../1-gather/gather.ts';
 import { amendDefinition } from '../5-record/amend-definition.ts';
-import { checkOwnUpdate } from '../5-record/service-journal.ts';
 import { ownEpoch } from '../builds/builds.ts';
 import { concurrency, isOnline, readMembers } from '../hosts.ts';
 import { type Definition, readDefinition, unlessRemoved } from '../model/definition.ts';
@@ -33,7 +31,7 @@ import { infosOf, newestFirst, readLocalCopies } from './local-copies.ts';
 import { expiringOf, knownSettings, longerOf, type Policy, policyBefore } from './pruning.ts';
 import { recordNewSave } from './restore/other-clusters.ts';
 import { awaitedStart, pruningScope, refuseDuringRestore } from './restore/state.ts';
-import { refuseOutdated, snapshotHostsOf, throwFirst, whyUnsupported } from './rules.ts';
+import { snapshotHostsOf, throwFirst, whyUnsupported } from './rules.ts';
 import type { TaskKind } from './stored.ts';
 import { beginTask, recordStatus, snapshotsOf } from './take.ts';
 import { gatheredSnapshotsMax, listOnHost, orderFor, pollTask, readClusterId, runTask } from './tasks.ts';
@@ -105,12 +103,6 @@ async function setUp(
     return { repository, keys, at, keep, since };
   };
   settingsFor(definition);
-  // An older voter could become the leader, and would take no snapshots.
-  throwFirst(
-    refuseOutdated(members.filter(({ role, protocol }) => role === 'voter' && protocol.max < protocol5Needs.protocol)),
-  );
-  throwFirst(refuseOutdated(snapshotHostsOf(definition, members)));
-  throwFirst((await checkOwnUpdate(deps.store, protocol5Needs.protocol)).refusals);
 
   // A host that has joined since lacks its directory. But a bucket that has lost its repository must be noticed.
   const create = !request.dryRun && (request.access !== undefined || isDirectory(access));
@@ -189,9 +181,7 @@ async function findReaders(
     const recipients = await ownersOf(deps.store, Object.keys(access.keys.keys));
     nodes = members.filter((node) => isOnline(node) && recipients.has(node.nodeId));
   }
-  const able = nodes.filter((node) => refuseOutdated([node]).length === 0);
-  if (able.length > 0) return isDirectory(access) ? able : able.slice(0, 1);
-  throwFirst(refuseOutdated(nodes));
+  if (nodes.length > 0) return isDirectory(access) ? nodes : nodes.slice(0, 1);
   const next = 'start one of its hosts, or name its restore file';
   throw new ClusterError('refused', `no online host can open the repository of ${service}`, { next });
 }

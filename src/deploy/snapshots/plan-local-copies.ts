@@ -2,18 +2,18 @@
 
 import { type Refusal, refusal } from '../../base/refusal.ts';
 import { deployCommand } from '../../base/service-names.ts';
+import { outdatedPart } from '../../cluster/control/targets.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { JobKind } from '../../ports/services.ts';
-import { protocol9Needs } from '../../release/service-spec.ts';
 import { postgres } from '../../services/databases.ts';
 import { bytesOfCopies, displacedCopies, lackOfRoomText } from '../../services/snapshots/local-copies.ts';
 import { type DeployInput, isUsersDeploy, jobsOf } from '../1-gather/input.ts';
+import { refuseOutdated } from '../2-preflight/format.ts';
 import { recordedEngines } from '../model/definition.ts';
 import { jobAt, migration } from '../model/jobs.ts';
 import { nameSome } from '../model/task-rules.ts';
 import type { DeployPlan, PlannedHost } from '../service-api.ts';
 import { pinnedCopies } from './first-attempt.ts';
-import { refuseOutdated } from './rules.ts';
 
 /** A restored member of a `quorum` would contradict the others, and an adopted unit may keep its data anywhere. */
 export function wantsLocalCopies(input: DeployInput): boolean {
@@ -55,7 +55,7 @@ export function plannedLocalCopies(
 ): Pick<DeployPlan, 'snapshotHosts' | 'snapshotsAfter' | 'localCopies'> {
   if (!wantsLocalCopies(input)) return {};
   const { facts, target } = input;
-  const hosts = hostsOfJobs(input, order).filter((node) => refuseOutdated([node], protocol9Needs).length === 0);
+  const hosts = hostsOfJobs(input, order).filter((node) => outdatedPart(node) === undefined);
   // A host that has not answered in time finds out itself.
   const mayHaveOne = ({ nodeId }: NodeInfo): boolean =>
     !facts.has(nodeId) || facts.get(nodeId)?.localCopies?.nextBytes !== undefined;
@@ -81,7 +81,7 @@ export function refuseWithoutLocalCopy(input: DeployInput, order: PlannedHost[])
   const postgresOn = recordedEngines(definition).includes(postgres) ? definition?.databaseOn : undefined;
   return hostsOfJobs(input, order).flatMap((node) => {
     const { nodeId } = node;
-    const [outdated] = refuseOutdated([node], protocol9Needs, 'a local copy of the database before a migration');
+    const [outdated] = refuseOutdated([node], 'a local copy of the database before a migration');
     if (outdated) return nodeId === postgresOn ? { ...outdated, next: `${outdated.next}, or ${skip}` } : [];
     const { kept = [], spareBytes: freeBytes = 0, nextBytes = 0 } = facts.get(nodeId)?.localCopies ?? {};
     const spareBytes = freeBytes + bytesOfCopies(displacedCopies(kept, pinnedCopies(firstAttempts, nodeId)));

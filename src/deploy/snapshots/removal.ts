@@ -1,12 +1,11 @@
 /** With snapshots on, a removal deletes only the data that it has saved after the stop. Pure. */
 import type { Deployment, HostSnapshot } from '../../ports/deployment.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
-import { protocol6Needs } from '../../release/service-spec.ts';
 import type { DeployInput } from '../1-gather/input.ts';
 import { type Definition, findRelease } from '../model/definition.ts';
 import { nameSome } from '../model/task-rules.ts';
 import type { DeployPlan, PlannedHost } from '../service-api.ts';
-import { isEntitled, refuseOutdated } from './rules.ts';
+import { isEntitled } from './rules.ts';
 
 /** Returns every host that may have data. One that cannot save it has the reason. */
 export function finalSnapshots(input: DeployInput, definition: Definition, order: PlannedHost[]): HostSnapshot[] {
@@ -21,10 +20,7 @@ export function finalSnapshots(input: DeployInput, definition: Definition, order
   const whyNot = (node: NodeInfo): string | undefined => {
     if (!reports.has(node.nodeId)) return 'it is offline';
     if (!isEntitled(definition, node)) return '`hosts` no longer matches it';
-    if (current === null && !retiring.has(node.nodeId)) return 'it has no release';
-    // An older host would save no release, and its snapshot would expire.
-    const [outdated] = refuseOutdated([node], protocol6Needs);
-    return outdated && `that needs claudecluster ${outdated.wanted}`;
+    return current === null && !retiring.has(node.nodeId) ? 'it has no release' : undefined;
   };
   return members.filter(mayHaveData).map((node) => {
     const why = whyNot(node);

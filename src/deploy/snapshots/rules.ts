@@ -1,10 +1,8 @@
 /** Which services and hosts can have snapshots. Pure. */
 import { type Refusal, refusal } from '../../base/refusal.ts';
-import { outdatedPart } from '../../cluster/control/targets.ts';
 import { ClusterError } from '../../errors.ts';
 import type { ReleaseSettings } from '../../ports/deployment.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
-import { type NodeNeeds, protocol5Needs } from '../../release/service-spec.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { hasInstance, isOnline } from '../hosts.ts';
 import { type Definition, findRelease } from '../model/definition.ts';
@@ -23,21 +21,6 @@ export function whyUnsupported(definition: Definition | null, settings?: Release
   if (adopted === undefined) return null;
   const seen = `${name} cannot have snapshots under an adopted unit, which may keep its data anywhere on the host`;
   return refuse(seen, "use the host's own backups");
-}
-
-export function refuseOutdated(nodes: NodeInfo[], needs: NodeNeeds = protocol5Needs, feature = 'snapshots'): Refusal[] {
-  return nodes.flatMap((node) => {
-    const { nodeId } = node;
-    const part = outdatedPart(node, needs);
-    if (part === undefined) return [];
-    const what = { release: 'claudecluster', package: 'the package', supervisor: 'the service supervisor' }[part];
-    const next =
-      part === 'supervisor'
-        ? `end \`supervise --services-of\` on ${nodeId}, which restarts the services there`
-        : 'run `claudecluster setup`';
-    const seen = `${what} on ${nodeId} is too old for ${feature}`;
-    return refusal(part === 'release' ? 'protocol' : 'package', nodeId, seen, `${needs.version} or newer`, next);
-  });
 }
 
 /** Throws ClusterError 'refused' for the first refusal, if there is one. */

@@ -4,12 +4,11 @@ import { keys } from '../../base/store-keys.ts';
 import { paint } from '../../client/render/text.ts';
 import { deployPlanLines } from '../../client/services/plan-text.ts';
 import { deployResultLines } from '../../client/services/result-text.ts';
-import { refuseServiceFormats } from '../../cluster/journal/service-formats.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import { ClusterError } from '../../errors.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import type { SnapshotContents, SnapshotInfo, SnapshotTask, TaskStatus } from '../../ports/snapshots.ts';
-import { noRelease, readDefinition } from '../model/definition.ts';
+import { readDefinition } from '../model/definition.ts';
 import { readSnapshots } from '../notifications/snapshots.ts';
 import type { DeployRequest } from '../service-api.ts';
 import { serviceConditions } from '../views/conditions.ts';
@@ -97,14 +96,10 @@ describe('the setup of snapshots', () => {
     expect(JSON.stringify(await world.control.list())).not.toMatch(/bbbbbbbb|kkkk|lacksSnapshots/);
   });
 
-  it('refuses a wrong time, an empty retention, and an older voter or package', async () => {
+  it('refuses a wrong time and an empty retention', async () => {
     const world = await shopOn(on('h1'));
     await expect(setUp(world, { at: '61 * * * *' })).rejects.toThrow('invalid time');
     await expect(setUp(world, { keep: { daily: 0, weekly: 0, monthly: 0 } })).rejects.toThrow('keep no');
-    world.host('h1').info = { lastContract: 3 };
-    await expect(setUp(world)).rejects.toThrow('the package on h1 is too old for snapshots');
-    world.host('h2').info = { protocol: { min: 1, max: 4 } };
-    await expect(setUp(world)).rejects.toThrow('claudecluster on h2 is too old for snapshots');
     expect(tasksOf(world)).toBe('');
   });
 
@@ -116,14 +111,6 @@ describe('the setup of snapshots', () => {
     const adopted = [{ nodeId: 'h1', unit: 'shop.service', original: '', asRoot: false }];
     world.memory.put(keys.definition('shop'), JSON.stringify({ ...definition, adopted }));
     await expect(world.control.snapshots({ action: 'setup', ...shop })).rejects.toThrow('adopted unit');
-  });
-
-  it('keeps the cluster from returning to a release that takes none', async () => {
-    const { memory } = await withSnapshots();
-    const older = { ...noRelease.version, protocol: { min: 1, max: 4 } };
-    expect(await refuseServiceFormats(memory.store, older, [])).toMatchObject([
-      { wanted: 'no service with snapshots' },
-    ]);
   });
 
   it('creates and lists a directory on every host', async () => {
@@ -471,7 +458,6 @@ describe('a removal with snapshots', () => {
   it.each<(typeof failures)[number]>([
     ...failures,
     ['it is offline', (world) => Object.assign(world.host('h1'), { online: false })],
-    ['that needs claudecluster 0.7.0', (world) => Object.assign(world.host('h1'), { info: { lastContract: 4 } })],
     [
       'the host has not confirmed the stop',
       (world) => intercept(world, 'h1', 'hold', () => Object.assign(world.host('h1'), { online: false })),
@@ -564,17 +550,5 @@ describe('the retention of a service', () => {
     const keep = { daily: 1, weekly: 0, monthly: 0 };
     expect((await again(world, { keep, dryRun: true })).expiring).toEqual(all.slice(-1));
     expect(await again(world)).toMatchObject({ keep: { daily: 7 }, expiring: [] });
-  });
-
-  it.each([
-    [[23, 47, 71, 72], 'own'],
-    [[22, 23], 'none'],
-  ])('on an older package, with snapshots of %j hours, prunes %s', async (hours, prune) => {
-    const world = await withSnapshots(on('h1'));
-    world.host('h1').info = { lastContract: 4 };
-    fill(world, hours);
-    await later(world, 1);
-    expect([...world.host('h1').tasks.values()].at(-1)?.task).toMatchObject({ prune });
-    expect((await hostsOf(world))?.[0]?.pruneProblem).toContain('claudecluster setup');
   });
 });

@@ -1,9 +1,7 @@
 /** Begins a snapshot or a test on one host and records its result, for a schedule, a user or a migration. */
 import { asClusterError, ClusterError, isTransient } from '../../errors.ts';
 import type { ServiceSettings, SnapshotOrder, SnapshotReason, TaskStatus } from '../../ports/snapshots.ts';
-import { protocol6Needs } from '../../release/service-spec.ts';
 import { statusOfTask } from '../../services/messages/snapshots.ts';
-import { hostOf } from '../../services/snapshots/retention.ts';
 import type { GatherDeps } from '../1-gather/gather.ts';
 import { readRecord as readCertificate } from '../domains/certificates/stored.ts';
 import { namesOf } from '../domains/rules.ts';
@@ -12,15 +10,13 @@ import type { Definition } from '../model/definition.ts';
 import { schedulesOf } from '../schedules/views.ts';
 import type { SnapshotSettings } from './api.ts';
 import type { TaskHost } from './keys.ts';
-import { oldRulesSuffice, pruneProblemOf } from './pruning.ts';
 import { pruningScope } from './restore/state.ts';
-import { refuseOutdated, throwFirst, whyUnsupported } from './rules.ts';
+import { throwFirst, whyUnsupported } from './rules.ts';
 import { changeRecord, recordFor, rememberSave, withResult } from './stored.ts';
-import { listOnHost, orderFor, startTask } from './tasks.ts';
+import { orderFor, startTask } from './tasks.ts';
 
 /** The tasks that may wait on one host. */
 const maxRunning = 8;
-const listTimeoutMs = 60_000;
 
 /** Throws ClusterError 'refused' while they are off. */
 export function snapshotsOf({ name, snapshots }: Pick<Definition, 'name' | 'snapshots'>): SnapshotSettings {
@@ -52,7 +48,6 @@ export async function beginTask(
   try {
     throwFirst([whyUnsupported(definition)]);
     if (!isOnline(host.node)) throw new ClusterError('refused', `${nodeId} is offline`, { next: 'start that host' });
-    if (final) throwFirst(refuseOutdated([host.node], protocol6Needs, 'the snapshot of a removal'));
     const order = await composeOrder(deps, definition, host, purpose);
     await startTask(deps, host, id, { ...order, ...(final && { final }) });
   } catch (thrown) {
@@ -88,13 +83,7 @@ async function composeOrder(
   const order = await orderFor(deps, host, snapshotsOf(definition).keys);
   if (reason === 'test') return { ...order, does: 'test' };
   // Pruning locks the repository and takes long, so nobody waits for it. A pipeline must not cause it either.
-  let prune: 'none' | 'own' | 'all' = reason === 'schedule' ? pruningScope(definition) : 'none';
-  if (prune !== 'none' && pruneProblemOf(host.node) !== undefined) {
-    // Such a host would also delete the snapshot of a removal, which only other hosts can have taken.
-    const all = await listOnHost(deps, host, order, { timeoutMs: listTimeoutMs }).catch(() => null);
-    const own = all?.filter((one) => hostOf(one) === hostOf(order));
-    prune = own && oldRulesSuffice(own, snapshotsOf(definition).keep, deps.clock.wallIso()) ? 'own' : 'none';
-  }
+  const prune = reason === 'schedule' ? pruningScope(definition) : 'none';
   const { platform = { arch: '' } } = host.node;
   return { ...order, does: 'save', reason, prune, platform, settings: await readSettings(deps, definition) };
 }

@@ -19,7 +19,6 @@ import { instanceCommands } from '../../services/messages.ts';
 import { listedSnapshotsMax } from '../../services/snapshots/format.ts';
 import type { GatherDeps } from '../1-gather/gather.ts';
 import { obtainKey, sealedFor, type TaskHost } from './keys.ts';
-import { refuseOutdated, throwFirst } from './rules.ts';
 
 const limits = { timeoutMs: instanceCommands.startSnapshotTask.timeoutMs };
 const pollTimeoutMs = 10_000;
@@ -35,7 +34,6 @@ export async function orderFor(
   host: TaskHost,
   keys: SealedSecret,
 ): Promise<Pick<SnapshotOrder, 'keys' | 'cluster' | 'nodeId'>> {
-  throwFirst(refuseOutdated([host.node]));
   const [key, cluster] = await Promise.all([obtainKey(deps, host, keys), readClusterId(deps)]);
   return { keys: sealedFor(keys, key), cluster, nodeId: host.node.nodeId };
 }
@@ -109,10 +107,8 @@ export async function listOnHost(
   for (let after: string | undefined; found.size < gatheredSnapshotsMax;) {
     const task = { ...order, does: 'list', ...(after && { after }) } as const;
     const { snapshots } = await runTask(deps, host, deps.clock.randomId(8), task, options);
-    const before = found.size;
     for (const one of snapshots) found.set(one.id, one);
-    // An older host repeats its first page.
-    if (found.size - before < listedSnapshotsMax) break;
+    if (snapshots.length < listedSnapshotsMax) break;
     after = snapshots.at(-1)?.id;
   }
   return [...found.values()];

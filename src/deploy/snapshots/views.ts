@@ -4,7 +4,6 @@ import type { GatherDeps } from '../1-gather/gather.ts';
 import { type Definition, findRelease } from '../model/definition.ts';
 import type { ServiceView } from '../service-api.ts';
 import { isLate } from './due.ts';
-import { pruneProblemOf } from './pruning.ts';
 import { snapshotHostsOf, whyUnsupported } from './rules.ts';
 import { type HostRecord, recordFor } from './stored.ts';
 
@@ -23,8 +22,7 @@ export async function viewSnapshots(
       return (hasData || database || redis) && whyUnsupported(definition) === null ? { lacksSnapshots: true } : {};
     }
     const { repository, at, keep, since } = settings;
-    const hosts = snapshotHostsOf(definition, members).map((node) => {
-      const [{ nodeId }, pruneProblem] = [node, pruneProblemOf(node)];
+    const hosts = snapshotHostsOf(definition, members).map(({ nodeId }) => {
       const record = recordFor(settings, records?.get(`${name}/${nodeId}`), nowMs);
       const times = deps.snapshotTimes(at, record);
       return {
@@ -35,7 +33,6 @@ export async function viewSnapshots(
         testProblem: problemOf(record.test),
         isLate: isLate(times, 'save', nowMs),
         isTestLate: isLate(times, 'test', nowMs),
-        ...(pruneProblem && { pruneProblem }),
       };
     });
     return { snapshots: { repository, at, keep, since, hosts } };

@@ -1,34 +1,19 @@
 import { expect, it } from 'vitest';
-import { chooseFormat, type TargetNode } from '../pack/target-nodes.ts';
 import { findInheritedAddresses } from './inherited-addresses.ts';
 import { parseManifest, parseVariants } from './manifest.ts';
 import { notesOnManifest } from './manifest-notes.ts';
 
 const least = 'name: shop\nrun: node server.js\ndatabase: postgres\n';
 const host = 'env: {DB_HOST: {expand: $CLAUDECLUSTER_DATABASE_HOST}}';
-const older: TargetNode = {
-  nodeId: 'n1',
-  role: 'voter',
-  labels: {},
-  outdatedFor5: null,
-  outdatedFor6: null,
-  outdatedFor7: 'package',
-};
 
 it.each([
   host,
   `processes: {mail: {run: mail, ${host}}}`,
   'releaseCommand: migrate --port $CLAUDECLUSTER_DATABASE_PORT',
   'redis: true\nrequires: [CLAUDECLUSTER_REDIS_PASSWORD]',
-])('a host with an older package is refused for %s', (line) => {
-  const manifest = parseManifest(least + line);
-  expect(() => chooseFormat(manifest, [older])).toThrow('not all nodes support `CLAUDECLUSTER_DATABASE_*');
-  expect(chooseFormat(manifest, [{ ...older, outdatedFor7: null }]).v).toBe(2);
-  expect(notesOnManifest(manifest)).toEqual([]);
-});
-
-it('a database without these variables still deploys to an older package', () =>
-  expect(chooseFormat(parseManifest(least), [older]).v).toBe(2));
+])('a reference to a variable of its database gets no note: %s', (line) =>
+  expect(notesOnManifest(parseManifest(least + line))).toEqual([]),
+);
 
 it.each([
   ['CLAUDECLUSTER_DB_HOST', 'provides CLAUDECLUSTER_DATABASE_HOST'],

@@ -11,14 +11,6 @@ const candidate = /\bCLAUDECLUSTER_(?:DATABASE|DB|PG|POSTGRES|REDIS)\w*/g;
 /** Any command, value or entry of `requires` may name one. */
 const mentionedIn = (manifest: Manifest): string[] => [...new Set(JSON.stringify(manifest).match(candidate))];
 
-/** An older host would pass a reference on as written, so the release gets a key that such a host refuses. */
-export function markConnectionVariables(manifest: Manifest): Manifest {
-  const known = engines.flatMap((engine) => engine.connectionVariables);
-  return mentionedIn(manifest).some((name) => known.includes(name))
-    ? { ...manifest, connectionVariables: true }
-    : manifest;
-}
-
 export function notesOnConnectionVariables(manifest: Manifest): string[] {
   const mentioned = mentionedIn(manifest);
   return engines.flatMap((engine) => {

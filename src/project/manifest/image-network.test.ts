@@ -3,7 +3,7 @@ import { imageLines } from '../../client/services/plan-text.ts';
 import { asKnownRelease } from '../../deploy/model/definition.ts';
 import { asClusterError } from '../../errors.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
-import { invalidSpecField, needsOf } from '../../release/service-spec.ts';
+import { invalidSpecField } from '../../release/service-spec.ts';
 import type { ServiceRelease } from '../../services/messages.ts';
 import { overlaps } from '../../services/spec.ts';
 import { parseVariants } from './manifest.ts';
@@ -32,15 +32,15 @@ it.each([
   [`${on80}\nport: 8080\nsocket: true\nhealth: /up`, { socket: true, health: { port: null, path: '/up' } }],
   [`${on80}\ninternal: true\nhealth: {path: /up, host: a.test}`, { port: null, health: { port: null } }],
   [`${on80}\nprocesses: {worker: work}\nrequires: PORT`, { run: [], requires: [] }],
-])('%j gives a spec that hosts of 0.9.0 accept', (lines, expected) => {
+])('%j gives a spec that hosts accept', (lines, expected) => {
   const spec = specOf(lines);
   expect(spec).toMatchObject(expected);
-  expect([invalidSpecField(spec), needsOf(spec).version]).toEqual([null, '0.9.0']);
+  expect(invalidSpecField(spec)).toBeNull();
 });
 
-it('an image without `image.port` has no key for it, and needs no newer host', () => {
+it('an image without `image.port` has no key for it', () => {
   const spec = specOf('image: {ref: shop, hostPorts: []}\nport: 8080');
-  expect([Object.keys(spec).at(-1), spec.image, needsOf(spec).version]).toEqual(['image', {}, '0.8.0']);
+  expect([Object.keys(spec).at(-1), spec.image]).toEqual(['image', {}]);
 });
 
 it('releases with `image.port` and a domain start side by side', () => {

@@ -15,7 +15,6 @@ import { findNestedPath, specBytesMax } from '../../release/service-spec.ts';
 import { enginesOf, fieldsFor, packagesOf, providedVariablesOf } from '../../services/databases.ts';
 import { hasPort } from '../../services/spec.ts';
 import { type BuildLimits, type BuildSettings, buildLimitsOf, resolveBuild } from './build-fields.ts';
-import { markConnectionVariables } from './connection-variables.ts';
 import { withDomainDefaults } from './domain-defaults.ts';
 import { applyEnvironment, checkEnvironment, locateProblem, serviceIn } from './environments.ts';
 import { inside, type Place, type Problem, refuse, visible } from './field-types.ts';
@@ -292,7 +291,7 @@ function toManifest(
   ];
   // The order of the keys is part of the release's hash.
   const { run, health, stopMs, limits, stopSignal, ...others } = processes;
-  return markConnectionVariables({
+  return {
     name,
     run,
     port,
@@ -328,7 +327,7 @@ function toManifest(
     ...(initialData.length > 0 && { initialData }),
     ...parts,
     ...(fields.rehearse !== undefined && { rehearse: fields.rehearse }),
-  });
+  };
 }
 
 function resolveDomain(

@@ -149,8 +149,3 @@ it("packing judges a process's command with its own variables", async () => {
     expect.stringContaining("`processes.a.run` starts the host's celery"),
   ]);
 });
-
-it('the older format has neither processes nor schedules', async () => {
-  const text = 'run: a\nprocesses: {web: {hosts: n1}}\nschedule: {a: {at: "@daily", run: a}}';
-  await expect(pack(text, { format: 1 })).rejects.toThrow('does not support processes and schedule');
-});

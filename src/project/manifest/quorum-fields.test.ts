@@ -97,7 +97,6 @@ it.each<[Partial<PackOptions>, RegExp]>([
   [{ version: 'abc1234' }, /^`oneWay` needs a semantic version \| abc1234/],
   [{ version: '3.9.0' }, /^the version of this release is below `oneWay.below`/],
   [{ version: 'v3.10.0-rc1' }, /^packed/],
-  [{ version: '3.10.0', format: 1 }, /^the older format of releases does not support oneWay/],
 ])('packing a one-way release with %j gives %s', async (options, answer) => {
   expect(await pack(plain + oneWay, options)).toMatch(answer);
 });

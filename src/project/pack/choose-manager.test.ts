@@ -47,9 +47,9 @@ it('a package of a workspace has the manager of its root', () => {
   expect(chooseManager(join(top, 'apps/a')).lockFile).toBeUndefined();
 });
 
-const propose = (fields: object, files: Files, hasOlderHosts = false) =>
+const propose = (fields: object, files: Files) =>
   proposeManifest(project({ scripts: { start: 'node a.js' }, ...fields }, { 'a.js': '', 'a.ts': '', ...files }), {
-    build: { isUnattended: false, hasOlderHosts },
+    build: { isUnattended: false },
   });
 
 it.each<[string, object, Files]>([
@@ -62,10 +62,6 @@ it.each<[string, object, Files]>([
   ],
 ])('a proposal has the note "%s"', (note, fields, files) => {
   expect(propose(fields, files)?.notes).toEqual([expect.stringContaining(note)]);
-});
-
-it('a proposal for hosts with the package of 0.5.0 installs the manager itself', () => {
-  expect(propose({}, pnpm(), true)?.text).toMatch(/npm install -g "pnpm@10"[\s&]+pnpm install/);
 });
 
 it.each([{ scripts: { start: 'bun run serve', serve: 'bun a.ts' } }, { scripts: {}, module: 'a.ts' }])(

@@ -17,7 +17,7 @@ import { checkVirtualenv, relocateVirtualenv, virtualenvsIn } from './virtualenv
 import { linkHoistedPrograms } from './workspace-files.ts';
 
 interface ReleaseTarget {
-  manifest: Omit<ServiceSpec, 'version'>;
+  manifest: Omit<ServiceSpec, 'v' | 'version'>;
   hosts: Host[];
   isIgnored: IsIgnored;
   /** Whether a line with `!` names a path, from the directory in which commands start. */
@@ -37,7 +37,7 @@ export async function draftRelease(
   { manifest, hosts, isIgnored, isIncluded, buildSecrets = new Map(), site }: ReleaseTarget,
 ): Promise<{ draft: Draft; dataDirectories: string[]; notes: string[]; secretNotes: string[] }> {
   const { project, home, archive } = tree;
-  const { v, writable = [], unit } = manifest;
+  const { writable = [], unit } = manifest;
   const paths = dataPathsOf(manifest, home);
   const { data } = paths;
   const isBuilt = manifest.built !== undefined;
@@ -53,7 +53,7 @@ export async function draftRelease(
   const privateFiles = await findPrivateFiles(draft, buildSecrets);
   notes.push(...rules.notes(draft));
   notes.push(...moveInitialData(draft, paths, home));
-  const subdirectories = findDataSubdirectories(project, v === 2 && !unit ? data : [], isIgnored);
+  const subdirectories = findDataSubdirectories(project, unit ? [] : data, isIgnored);
   notes.push(...leftOutNotes, ...subdirectories.notes);
   // The client has looked at the checkout that a build starts from.
   if (!isBuilt) refuseIncompleteCheckout(project, [...draft.entries.values()], archive !== null);

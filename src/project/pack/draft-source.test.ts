@@ -5,7 +5,7 @@ import * as fc from 'fast-check';
 import { afterAll, expect, it } from 'vitest';
 import { writeProject } from '../../../test/support/project.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
-import { type PackedService, type PackOptions, packService, type TargetNode } from '../pack.ts';
+import { type PackedService, type PackOptions, packService } from '../pack.ts';
 
 const root = tempDir('source');
 afterAll(() => removeDir(root));
@@ -196,20 +196,6 @@ it.each(['twenty', '20\n22', 'lts/-1'])('an .nvmrc with %j is refused', async (t
   await expect(pack(project({ '.nvmrc': text }))).rejects.toThrow('.nvmrc names no version of Node.js');
 });
 
-it.each<[Partial<PackOptions>, string]>([
-  [{ nodes: [{ nodeId: 'n1', role: 'voter', outdated: 'release' } satisfies TargetNode] }, '`claudecluster setup`'],
-  [{ nodes: [{ nodeId: 'n1', role: 'worker', outdated: 'package' }] }, '`claudecluster setup`'],
-  [{ format: 1 }, 'omit --format'],
-])('the older format is refused for `build` and `packages`, but not for `cluster`: %j', async (options, next) => {
-  for (const field of ['build: make', 'packages: make']) {
-    const path = writeProject(root, { 'claudecluster.yaml': `name: shop\nrun: a\n${field}` });
-    const refusal = { code: 'refused', detail: { next: expect.stringContaining(next) } };
-    await expect(pack(path, options)).rejects.toMatchObject(refusal);
-  }
-  const path = writeProject(root, { 'claudecluster.yaml': 'name: shop\nrun: a\ncluster: prod' });
-  expect((await pack(path, options)).spec.v).toBe(1);
-});
-
 it('a lock file that git ignores gets a note', async () => {
   const { notes } = await pack(project({ '.gitignore': 'yarn.lock', ...empty('yarn.lock', 'uv.lock') }));
   expect(notes).toEqual([expect.stringContaining('yarn.lock is ignored')]);
@@ -232,16 +218,4 @@ it.each([
 ])('%j gets the notes %s', async (fields, note) => {
   const dir = withInstall(fields, { 'package.json': '{"scripts": {"prepare": "tsc"}}', 'binding.gyp': '' });
   expect((await pack(dir)).notes.join()).toMatch(note);
-});
-
-it('a leader that may be 0.5.0 gets one script, which behaves like the two', async () => {
-  const dir = withInstall('install: test -z "$FAIL" && cd / && A=1 && exit 0\nbuild: echo "$A$PWD"');
-  const recipeFor = async (node: Partial<TargetNode>) =>
-    (await pack(dir, { nodes: [{ nodeId: 'n1', role: 'voter', ...node }] })).recipe;
-  expect(await recipeFor({ outdatedFor5: null })).toHaveProperty('install');
-  expect(await recipeFor({ outdatedFor5: 'release' })).not.toHaveProperty('install');
-  const { script = '' } = (await recipeFor({})) ?? {};
-  const run = (FAIL: string) => execFileSync('/bin/sh', ['-ec', script], { cwd: dir, env: { FAIL }, encoding: 'utf8' });
-  expect(run('')).toBe(`${dir}\n`);
-  expect(() => run('yes')).toThrow();
 });

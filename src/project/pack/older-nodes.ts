@@ -1,15 +1,17 @@
-/** Fits a manifest to a cluster that still has nodes before 0.10.0, so that no default does harm there. */
+/** Fits a manifest to a cluster that still has nodes of 0.9.0, so that no default does harm there. */
 import { ClusterError } from '../../errors.ts';
 import { describeOpenNames } from '../../release/parts.ts';
 import type { Manifest, Variant } from '../manifest/manifest.ts';
-import type { TargetNode } from './target-nodes.ts';
+import { refuseNewFields, type TargetNode } from './target-nodes.ts';
 
-/** Throws ClusterError 'refused' for a name under .internal without `access`. */
+/** Throws ClusterError 'refused' for a name under .internal without `access`, and for a field that 0.9.0 cannot read. */
 export function forOlderNodes<Loaded extends Variant>(variant: Loaded, nodes: TargetNode[]): Loaded {
   const older = nodes.filter(({ outdatedFor9 }) => outdatedFor9 !== null);
   if (older.length === 0) return variant;
   const mayLead = older.some(({ role, outdatedFor9 = 'release' }) => role === 'voter' && outdatedFor9 === 'release');
-  return { ...variant, manifest: withoutPublic(mayLead ? withSafeWatch(variant) : variant.manifest) };
+  const manifest = withoutPublic(mayLead ? withSafeWatch(variant) : variant.manifest);
+  refuseNewFields(manifest, nodes);
+  return { ...variant, manifest };
 }
 
 /**

@@ -79,12 +79,6 @@ it('a note names rule files in the wrong directory', async () => {
   );
 });
 
-it('a note names the hosts that would ignore the rules', async () => {
-  const node: TargetNode = { nodeId: 'n1', role: 'voter', labels: {}, outdatedFor5: null, outdatedFor6: 'package' };
-  expect((await pack({ 'dist/_headers': '' }, [node])).notes.join()).toContain('upgrade n1');
-  expect((await pack({}, [node])).notes).toEqual([]);
-});
-
 it('a note names the redirects that an existing page hides', async () => {
   const { notes } = await pack({ 'dist/_redirects': '/ /en/ 302\n/index.html /en/ 302!\n/old /\n/* / 200' });
   expect(notes).toEqual([expect.stringContaining('wins over the rule for /. ')]);

@@ -1,4 +1,4 @@
-/** Replaces a site's `_headers` and `_redirects` with their rules, so that not even an older host can serve them. */
+/** Replaces a site's `_headers` and `_redirects` with their rules, so that no host can serve them. */
 import { existsSync } from 'node:fs';
 import { join, posix } from 'node:path';
 import { readUserText } from '../../base/user-text.ts';
@@ -18,7 +18,6 @@ import { servedDirectories } from '../manifest/site-fields.ts';
 import { addEntry, type Draft, fileInMemory, follow, isFile } from './draft.ts';
 import { checkNetlifyFile, netlifyFile } from './netlify-config.ts';
 import { type Line, linesOf, parseHeaders, parseRedirects, protectionIn, type Skip } from './rule-syntax.ts';
-import type { TargetNode } from './target-nodes.ts';
 
 /** A build cuts off a note with more. */
 const rangesPerNote = 60;
@@ -142,15 +141,5 @@ export function convertRuleFiles(draft: Draft, manifest: Manifest): string[] {
     ...removeNetlifyFiles(draft, manifest, isServed),
     ...(top && sources.length > 0 ? addRules(draft, top, sources) : []),
     ...(names ? [`Skipped ${names}: rules apply only at the top of the directory that \`static\` names.`] : []),
-  ];
-}
-
-/** @param draft a release, or the source of its build */
-export function notesOnOlderHosts({ entries }: Draft, manifest: Manifest, nodes: TargetNode[]): string[] {
-  const older = nodes.filter(({ outdatedFor6 }) => outdatedFor6 !== null).map(({ nodeId }) => nodeId);
-  if (!manifest.static || older.length === 0) return [];
-  if (![...entries.keys()].some((path) => isRuleSource(path) || path.endsWith(rulesFile))) return [];
-  return [
-    `Hosts older than 0.7.0 ignore _headers and _redirects, and publish these files after a build. Run \`claudecluster setup\` to upgrade ${namesText(older)}.`,
   ];
 }

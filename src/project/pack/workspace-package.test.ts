@@ -102,13 +102,6 @@ it("the secrets, manifests and data of a workspace's other packages are not uplo
   expect(packed.secretNotes).toHaveLength(2);
 });
 
-it('a workspace is refused while a host would run its package in the wrong directory', async () => {
-  await expect(pack({}, { nodes: [{ nodeId: 'n1', role: 'voter', outdatedFor5: 'package' }] })).rejects.toMatchObject({
-    code: 'refused',
-    detail: { next: expect.stringMatching(/claudecluster setup.*, or deploy the workspace's root$/) },
-  });
-});
-
 it("`data` with a path that the workspace's root has too is refused before the build", async () => {
   const files = { ...manifest('build: npm ci\nrun: a\ndata: [db]'), ...empty('db/schema.sql') };
   await expect(pack(files)).rejects.toThrow("the workspace's root has db too");
@@ -127,7 +120,6 @@ it.each<[string[], BuildChoice, string | undefined]>([
   [[], { isUnattended: true }, npmScript],
   [['node_modules/a'], { isUnattended: false }, npmScript],
   [['node_modules/a'], { isUnattended: true }, undefined],
-  [[], { isUnattended: false, hasOlderHosts: true }, undefined],
   [['pnpm-lock.yaml', 'apps/api/node_modules/a'], { isUnattended: true }, pnpmScript],
 ])('a package of a workspace with %j and %j gets the proposed build %j', (paths, choice, script) => {
   const steps = proposeBuild(workspace({ ...withBuilds, ...empty(...paths) }), choice);

@@ -28,10 +28,6 @@ export interface ProposalOptions {
   domain?: string[] | undefined;
   /** Default: none. */
   accepted?: ExtraName[] | undefined;
-  /** Whether all hosts know `rehearse` and `redis`. Default true. */
-  canRehearse?: boolean | undefined;
-  /** Whether the release gets format 2, which `watch` needs. Default true. */
-  canWatch?: boolean | undefined;
 }
 
 interface Facts {
@@ -87,8 +83,8 @@ function planOf(facts: Facts, start: Start): Plan | null {
   const web = guess.line === undefined ? null : splitLine(dir, guess.line, build, framework);
   const steps = build && stepsOf(build, framework);
   const isSettled = {
-    database: !servesFiles(options),
-    redis: !servesFiles(options) || options.canRehearse === false,
+    database: options.build === undefined,
+    redis: options.build === undefined,
     data: false,
     uploads: false,
     releaseCommand: release !== null,
@@ -101,9 +97,6 @@ function planOf(facts: Facts, start: Start): Plan | null {
   );
   return { ...facts, ...start, guess, web, steps, extras };
 }
-
-/** Whether all hosts know `static`, `assets` and `database`. */
-export const servesFiles = ({ build }: ProposalOptions): boolean => build !== undefined && !build.hasOlderHosts;
 
 interface Start {
   guess: Guess | null;
@@ -121,13 +114,6 @@ function chooseStart({ dir, declared, build, isBuilt, options }: Facts): Start {
   const framework = detectFramework(dir, line, build !== null, options.domain?.[0]);
   const preview = findDevelopmentServer(dir, line, framework);
   const unreplaced = findDevelopmentServer(dir, forProduction(dir, line, framework).line, framework);
-  // Scripts deploy previews to hosts that cannot serve files. Everyone else gets a site, and `deploy` asks for the upgrade.
-  if (unreplaced && !servesFiles(options) && options.build?.isUnattended)
-    return {
-      guess: declared,
-      framework,
-      notes: [`\`${unreplaced}\` is for development. Upgrade the hosts, and use \`static\`.`],
-    };
   const hasOwnServer = /\b(node|nodemon|tsx) (?![^;&|\n]*&&)/.test(withCalledScripts(dir, line));
   // These servers cannot start if their framework builds a site.
   const isOfFramework = /^(cross-env |\w+=\S* )*(next start|(react-router|remix)-serve)\b/.test(line);

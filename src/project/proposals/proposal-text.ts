@@ -10,7 +10,7 @@ import { findExposure } from './exposures.ts';
 import { notesOnDjango } from './framework-servers.ts';
 import { proposeJava } from './jar.ts';
 import { readScripts } from './package-scripts.ts';
-import { type Plan, type ProposedProcess, proposeProcess, servesFiles, splitLine } from './proposal-plan.ts';
+import { type Plan, type ProposedProcess, proposeProcess, splitLine } from './proposal-plan.ts';
 import { commented, type Fields, present, type Section, toYaml } from './proposal-yaml.ts';
 import { accessSection } from './propose-access.ts';
 import { proposeAssets } from './propose-assets.ts';
@@ -58,7 +58,7 @@ export function writeProposal(plan: Plan): Proposal {
   });
   const parts = [build, procfile, site ? null : web, ...others, release, framework, server, extras, plan, packages];
   const notes = [...parts.flatMap((part) => part?.notes ?? []), ...notesOnProject(plan)];
-  const needsWatch = plan.options.canWatch !== false && (fields.domain ?? fields.internal) === undefined;
+  const needsWatch = (fields.domain ?? fields.internal) === undefined;
   return {
     source: guess.source,
     hasWeb: web !== null,
@@ -130,7 +130,7 @@ function addressSection({ dir, options, guess, web, site, framework, steps }: Pl
     build: steps ? { script: steps.build.join('\n'), output: framework?.buildOutput } : undefined,
     site: site?.static.dir,
   };
-  const assets = servesFiles(options) ? proposeAssets(dir, built, site?.bundle) : null;
+  const assets = options.build ? proposeAssets(dir, built, site?.bundle) : null;
   const notes: string[] = [];
   if (isGuessed)
     notes.push(
@@ -226,7 +226,7 @@ export function offerExtras(
   { dir, options, build, release, extras }: Pick<Plan, 'dir' | 'options' | 'build' | 'release' | 'extras'>,
   { toCommand, otherFields = [], couldOverlap }: OfferOptions,
 ): Offer {
-  const { accepted = [], canRehearse = true } = options;
+  const { accepted = [] } = options;
   const describe = (chosen: Extra[]): Pick<Offer, 'fields' | 'worker'> => {
     const values = Object.fromEntries(chosen.map(({ name, value }) => [name, value]));
     const { database, data, releaseCommand: line } = values;
@@ -244,7 +244,7 @@ export function offerExtras(
       data: outermost.length > 0 ? outermost : undefined,
       overlap: overlaps ? commented(true, 'two releases can share SQLite and uploads') : undefined,
       releaseCommand: line && (toCommand?.(line) ?? commandOf(dir, resolveScripts(dir, line, build).line, build)),
-      rehearse: canRehearse && isLocal && (line || release) ? true : undefined,
+      rehearse: isLocal && (line || release) ? true : undefined,
       processes: worker && processFields([worker]),
     });
     return { fields, worker };

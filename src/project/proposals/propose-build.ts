@@ -20,8 +20,6 @@ export interface BuildChoice {
    * that it is a source: by a lock file, and by having nothing installed.
    */
   isUnattended: boolean;
-  /** Whether a host may build with the package of 0.5.0, which has only npm and no `install`. Default false. */
-  hasOlderHosts?: boolean | undefined;
 }
 
 const has = (dir: string, path: string): boolean => existsSync(join(dir, path));
@@ -56,15 +54,13 @@ export function proposeBuild(dir: string, choice: BuildChoice): ProposedBuild | 
     ...first,
     install: both('install'),
     build: both('build'),
-    ...(choice.hasOlderHosts && allInBuild([...both('install'), ...both('build')])),
     packages: both('packages'),
     toolchain,
   };
 }
 
 function nodeAndPython(dir: string, choice: BuildChoice): ProposedBuild | null {
-  // Older hosts would refuse the workspace, but may run the package as it is.
-  const workspace = choice.hasOlderHosts ? null : proposeInWorkspace(dir, choice.isUnattended);
+  const workspace = proposeInWorkspace(dir, choice.isUnattended);
   if (choice.isUnattended && ((workspace === null && hasNodeModules(dir)) || hasVirtualenv(dir))) return null;
   const use = chooseManager(dir);
   const [node, python] = [withPrebuild(dir, workspace ?? nodeSteps(dir, use, choice)), pythonSteps(dir, choice)];
@@ -93,10 +89,10 @@ const withPrebuild = (dir: string, steps: Steps | null): Steps | null =>
 
 const hasVirtualenv = (dir: string): boolean => ['.venv', 'venv'].some((name) => has(dir, `${name}/pyvenv.cfg`));
 
-function nodeSteps(dir: string, use: ManagerUse, { isUnattended, hasOlderHosts }: BuildChoice): Steps | null {
+function nodeSteps(dir: string, use: ManagerUse, { isUnattended }: BuildChoice): Steps | null {
   const project = readPackageJson(dir);
   if (project === null) return null;
-  const { manager, major, range, lockFile } = use;
+  const { manager, major, lockFile } = use;
   const needsPackages = Object.keys({ ...project.dependencies, ...project.devDependencies }).length > 0;
   const hasHerokuScript = Object.keys(project.scripts ?? {}).some((name) => name.startsWith('heroku-'));
   const isSource =
@@ -104,7 +100,5 @@ function nodeSteps(dir: string, use: ManagerUse, { isUnattended, hasOlderHosts }
   if (lockFile === undefined && !isSource) return null;
   const install = manager.install(major, lockFile !== undefined);
   const build = buildScriptsOf(dir).map((name) => `${manager.name} run ${name}`);
-  if (!hasOlderHosts) return divideNodeSteps(dir, { name: manager.name, major }, { install, build });
-  const fetch = manager.name === 'npm' ? [] : [`npm install -g "${manager.packageOf(major)}@${range}"`];
-  return allInBuild([...fetch, ...install, ...build]);
+  return divideNodeSteps(dir, { name: manager.name, major }, { install, build });
 }

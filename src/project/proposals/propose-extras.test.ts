@@ -106,18 +106,14 @@ it.each<[string, Files, object]>([
   expect(notes.join()).toContain('uncomment');
 });
 
-it('a queue gets Redis if its user accepts that, and no offer with hosts of 0.6.0', () => {
+it('a queue gets Redis if its user accepts that', () => {
   const files = node(['bullmq']);
   expect(parseManifest(propose(files, { accepted: ['redis'] }).text).redis).toBe(true);
   expect(propose(files).text).toContain('# redis: true');
-  expect(propose(files, { canRehearse: false }).text).not.toContain('redis');
 });
 
-it.each<[string, ProposalOptions]>([
-  ['an external database', { accepted: ['releaseCommand'] }],
-  ['hosts of 0.6.0', { ...all, canRehearse: false }],
-])('a proposal has no rehearsal for %s', (_, options) => {
-  expect(extrasIn(propose(hono, options).text)).toMatchObject({
+it('a proposal has no rehearsal for an external database', () => {
+  expect(extrasIn(propose(hono, { accepted: ['releaseCommand'] }).text)).toMatchObject({
     releaseCommand: expect.any(String),
     rehearse: undefined,
   });
@@ -132,7 +128,6 @@ it('a note says where an SQLite file at the top of the project must move', () =>
   expect(propose(node(['sqlite3'], {}, 'open("a.db")'), all).notes.join()).toContain('must open a.db in data/');
 });
 
-it('a proposal has `watch`, unless its release gets the older format', () => {
+it('a proposal has `watch`', () => {
   expect(parseManifest(propose(hono).text).watchMs).toBe(600_000);
-  expect(propose(hono, { canWatch: false }).text).not.toContain('watch');
 });

@@ -28,10 +28,7 @@ function toolOf(dir: string): 'uv' | 'poetry' | 'pip' | null {
 export const pipIn = (dir: string): string =>
   toolOf(dir) === 'uv' ? '.venv/bin/python -m ensurepip\n.venv/bin/python -m pip' : '.venv/bin/pip';
 
-export function pythonSteps(
-  dir: string,
-  { isUnattended, hasOlderHosts }: { isUnattended: boolean; hasOlderHosts?: boolean | undefined },
-): Steps | null {
+export function pythonSteps(dir: string, { isUnattended }: { isUnattended: boolean }): Steps | null {
   const tool = toolOf(dir);
   const isLocked = has(dir, `${tool}.lock`);
   // A directory that a script has built has a list of dependencies too.
@@ -40,7 +37,7 @@ export function pythonSteps(
   if (tool === 'pip') {
     const install = [create, '.venv/bin/pip install -r requirements.txt'];
     const { files, obstacles } = findPipNeeds(dir);
-    return hasOlderHosts || obstacles.length > 0 ? allInBuild(install) : { install, installFiles: files, build: [] };
+    return obstacles.length > 0 ? allInBuild(install) : { install, installFiles: files, build: [] };
   }
   const { table, hasLocalPackage } = readPyproject(dir);
   const hasBackend = 'build-system' in table;
@@ -62,8 +59,7 @@ export function pythonSteps(
   // Only uv with a lock file does without the project's metadata, which may come from any file.
   const namesFiles = ['dynamic', 'license.file', 'license-files'].some((key) => valueAt(table, `project.${key}`));
   const readsMetadata = !(tool === 'uv' && isLocked) && namesFiles;
-  if (hasOlderHosts || readsMetadata || hasLocalPackage)
-    return allInBuild(once(isPackage || tool === 'uv' ? all : dependencies));
+  if (readsMetadata || hasLocalPackage) return allInBuild(once(isPackage || tool === 'uv' ? all : dependencies));
   if (!isPackage) return { install: once(dependencies), installFiles: [], build: [] };
   // `build` needs the tool too, and the release does not. `--inexact` keeps a server that the proposal adds.
   const [home, project] = tool === 'uv' ? ['~/.uv', `${all} --inexact`] : ['~/.pypoetry', 'install --only-root'];

@@ -161,8 +161,3 @@ it.each([
   });
   expect(notes.join().includes('add `assets: {/assets: dist/assets}`')).toBe(isNoted);
 });
-
-it('older hosts get no `assets`, and a script keeps its preview server there', () => {
-  const options = { ...attended, build: { isUnattended: true, hasOlderHosts: true } };
-  expect(textOf(next(), options) + textOf(astro, options)).not.toMatch(/assets|static/);
-});

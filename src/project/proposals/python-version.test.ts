@@ -13,7 +13,7 @@ async function notesOf(files: Record<string, string>, build?: string): Promise<s
   const proposed = proposeManifest(path, { build: { isUnattended: false } })?.text;
   const manifestText = build === undefined ? proposed : `name: shop\nrun: a\nbuild: ${build}`;
   const platform = { arch: 'x64', python: '3.11.2' };
-  const nodes = [{ nodeId: 'n1', role: 'voter' as const, labels: {}, platform, outdatedFor5: null }];
+  const nodes = [{ nodeId: 'n1', role: 'voter' as const, labels: {}, platform, outdatedFor9: null }];
   return (await packService({ path, manifestText, nodes, env: { XDG_CACHE_HOME: root } })).notes.join();
 }
 const uv = (range: string) => ({ 'uv.lock': '', 'pyproject.toml': `[project]\r\nrequires-python = "${range}"\r\n` });

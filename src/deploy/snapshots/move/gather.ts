@@ -2,7 +2,6 @@
 import { hostAndPort } from '../../../base/address.ts';
 import { type Refusal, refusal } from '../../../base/refusal.ts';
 import type { NodeInfo } from '../../../ports/membership.ts';
-import { laterNeeds } from '../../../release/service-spec.ts';
 import { emptyRelease } from '../../../services/base-directory.ts';
 import { engines, packagesOf } from '../../../services/databases.ts';
 import { type GatherDeps, gather } from '../../1-gather/gather.ts';
@@ -13,7 +12,6 @@ import { checkOwnUpdate } from '../../5-record/service-journal.ts';
 import { isOnline, readMembers } from '../../hosts.ts';
 import { type Definition, findRelease, noRelease } from '../../model/definition.ts';
 import { existing } from '../restore/gather.ts';
-import { refuseOutdated } from '../rules.ts';
 import { runTask } from '../tasks.ts';
 import type { MoveChoice, MovePlan } from './api.ts';
 import { setAside } from './copies.ts';
@@ -55,7 +53,6 @@ export async function gatherPlan(
   return { plan: planMove({ service, from: group.from, target, parts }), parts };
 }
 
-/** Any voter may have to continue the move as the leader. */
 async function refuseNodes({ store }: GatherDeps, members: NodeInfo[], nodeIds: string[]): Promise<Refusal[]> {
   const hosts = members.filter(({ nodeId }) => nodeIds.includes(nodeId));
   const offline = hosts
@@ -63,10 +60,9 @@ async function refuseNodes({ store }: GatherDeps, members: NodeInfo[], nodeIds: 
     .map(({ nodeId }) =>
       refusal('node-offline', nodeId, `${nodeId} is offline`, 'both hosts online', `start the daemon of ${nodeId}`),
     );
-  const involved = members.filter((node) => node.role === 'voter' || hosts.includes(node));
-  const { refusals, rebootId } = await checkOwnUpdate(store, laterNeeds[8].protocol);
+  const { rebootId } = await checkOwnUpdate(store);
   const ofReboot = rebootId === undefined ? [] : [refuseDuringReboot(rebootId)];
-  return [...offline, ...refuseOutdated(involved, laterNeeds[8], 'a move'), ...refusals, ...ofReboot];
+  return [...offline, ...ofReboot];
 }
 
 /** A host that goes down during the pause would turn it into an outage. */

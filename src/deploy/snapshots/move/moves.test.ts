@@ -3,13 +3,12 @@ import { describe, expect, it } from 'vitest';
 import { rebootRecord } from '../../../../test/scenarios/sample-record.ts';
 import { fakeServices, intercept, processSpec } from '../../../../test/support/fake-services.ts';
 import { createJournal } from '../../../cluster/journal/journal.ts';
-import { refuseServiceFormats } from '../../../cluster/journal/service-formats.ts';
 import { ClusterError } from '../../../errors.ts';
 import { type DataSurvey, partialCopyId } from '../../../ports/moves.ts';
 import type { ServiceSpec } from '../../../ports/services.ts';
 import type { SnapshotTask } from '../../../ports/snapshots.ts';
 import { emptyRelease } from '../../../services/base-directory.ts';
-import { noRelease, readDefinition } from '../../model/definition.ts';
+import { readDefinition } from '../../model/definition.ts';
 import { finalPhases, type MoveChoice, type MovePhase, type MovePlan, type MoveView } from './api.ts';
 
 const on = (...names: string[]): Pick<ServiceSpec, 'hosts'> => ({ hosts: { names, roles: [] } });
@@ -234,19 +233,6 @@ describe('a move', () => {
 
     const ends = events.filter((one) => /^(stop|start)/.test(one));
     expect(ends).toEqual(['stop shop h2', 'stop api h2', 'start api h3', 'start shop h3']);
-  });
-
-  it('keeps the cluster from returning to a release that cannot continue it', async () => {
-    const { world, behaviour, ask, begin, until } = await setUp();
-    const refusals = () =>
-      refuseServiceFormats(world.memory.store, { ...noRelease.version, protocol: { min: 1, max: 7 } }, []);
-    behaviour.hangsIn = 'receive hot';
-    await begin();
-    expect(await refusals()).toMatchObject([{ wanted: 'no running move' }]);
-
-    await ask({ action: 'abortMove' });
-    await until('failed');
-    expect(await refusals()).toEqual([]);
   });
 
   it('is refused during a reboot, which could take a host away in the pause', async () => {
@@ -512,7 +498,6 @@ describe('the plan of a move', () => {
 
   it.each<[string, (rig: Rig) => unknown, string]>([
     ['an offline target', (rig) => (rig.world.host('h3').online = false), 'start the daemon of h3'],
-    ['an old voter', (rig) => (rig.world.host('h1').info = { protocol: { min: 1, max: 7 } }), 'claudecluster setup'],
     ['several hosts', deployed(on('h1', 'h2')), 'only that host in `hosts`'],
     ['another architecture', platforms({}, { arch: 'arm64' }), 'with a snapshot'],
     ['an older libc', platforms({ libc: '2.41' }, { libc: '2.9' }), 'with a snapshot'],

@@ -3,13 +3,13 @@ import { generationOfEpoch } from '../../../cluster/complete-recovery.ts';
 import { ClusterError } from '../../../errors.ts';
 import type { NodeInfo } from '../../../ports/membership.ts';
 import type { SnapshotInfo, TaskResults } from '../../../ports/snapshots.ts';
-import { laterNeeds, protocol6Needs } from '../../../release/service-spec.ts';
 import { enginesOf, providedVariablesOf } from '../../../services/databases.ts';
+import { refuseOutdated } from '../../2-preflight/format.ts';
 import { readMembers } from '../../hosts.ts';
 import { type Definition, readDefinition, unlessRemoved } from '../../model/definition.ts';
 import { readSecrets } from '../../secrets/sets.ts';
 import type { RepositoryAccess, RestoreChoice, RestorePlan } from '../api.ts';
-import { refuseOutdated, snapshotHostsOf, throwFirst, whyUnsupported } from '../rules.ts';
+import { snapshotHostsOf, throwFirst, whyUnsupported } from '../rules.ts';
 import { readLastSaves } from '../stored.ts';
 import { snapshotsOf } from '../take.ts';
 import { listOnHost, runTask } from '../tasks.ts';
@@ -67,13 +67,9 @@ export async function gatherPlan(
   const cluster = { service, definition, members };
   const { node, access } = await findSource(deps, cluster, request);
   await onlineNode(deps, node.nodeId);
-  const involved = participants(members, node.nodeId);
-  if (request.noStart) throwFirst(refuseOutdated(involved, laterNeeds[7], '--no-start'));
-  if (request.isRename) throwFirst(refuseOutdated(involved, laterNeeds[9], '--rename'));
+  if (request.isRename) throwFirst(refuseOutdated(participants(members, node.nodeId), '--rename'));
   const renamed = await findRenamed(deps, request);
   if (renamed) requireStopped(renamed, members);
-  const flag = copyOf ? '--copy-of' : request.skipFailed && '--skip-failed';
-  throwFirst(flag ? refuseOutdated(involved, protocol6Needs, flag) : refuseOutdated(involved));
 
   const isKnown =
     known?.service === service &&
@@ -105,13 +101,7 @@ export async function gatherPlan(
   const choice = chooseRelease(input);
 
   const { contents } = described;
-  const { secrets, variables, withheld } = additionsOf(input);
-  if (withheld.some((name) => contents.variables.includes(name)))
-    throwFirst(refuseOutdated(involved, protocol6Needs, `restoring an environment file without its ${withheld[0]}`));
-  if (contents.dumps.redis) throwFirst(refuseOutdated(involved, protocol6Needs, 'restoring a snapshot with Redis'));
-  if (choice.release?.settings.image) throwFirst(refuseOutdated(involved, laterNeeds[7], 'restoring an image'));
-  if (choice.release?.settings.network)
-    throwFirst(refuseOutdated(involved, laterNeeds[8], 'restoring a release with `image.port`'));
+  const { secrets, variables } = additionsOf(input);
   const provided = providedVariablesOf([...restoredEngines(input), ...enginesOf(choice.release?.settings)]);
   const given = new Set([...input.secrets, ...secrets, ...variables, ...provided]);
   const facts = await deps.agents(node).call(service, 'facts', {

@@ -3,8 +3,8 @@ import { type Refusal, refusal } from '../../../base/refusal.ts';
 import { deployCommand } from '../../../base/service-names.ts';
 import { ClusterError } from '../../../errors.ts';
 import type { LocalCopy } from '../../../ports/local-copies.ts';
-import { protocol9Needs } from '../../../release/service-spec.ts';
 import { bytesToRestore } from '../../../services/snapshots/local-copies.ts';
+import { refuseOutdated } from '../../2-preflight/format.ts';
 import { readMembers } from '../../hosts.ts';
 import {
   type Definition,
@@ -17,7 +17,7 @@ import { nameSome } from '../../model/task-rules.ts';
 import type { RestoreChoice, RestorePlan } from '../api.ts';
 import { openAttempts, pinnedCopies } from '../first-attempt.ts';
 import { type CopiesOnHost, readLocalCopies } from '../local-copies.ts';
-import { refuseOutdated, throwFirst, whyUnsupported } from '../rules.ts';
+import { throwFirst, whyUnsupported } from '../rules.ts';
 import { type Cluster, candidatesOf, chooseHost, idsOf } from './choose.ts';
 import { participants, readBlocked } from './gather.ts';
 import { refuseBusy, refuseWithoutRoom, whyBarred, whyNotForHosts } from './plan-restore.ts';
@@ -69,7 +69,7 @@ export async function gatherLocalPlan(deps: RestoreDeps, request: Request): Prom
     const message = `that local copy is on ${node.nodeId}, and no other host can restore it`;
     throw new ClusterError('refused', message, { next: 'leave out --host' });
   }
-  throwFirst(refuseOutdated(participants(cluster.members, node.nodeId), protocol9Needs, 'restoring a local copy'));
+  throwFirst(refuseOutdated(participants(cluster.members, node.nodeId), 'restoring a local copy'));
   const { staged } = await deps.agents(node).call(service, 'report', {});
   const pinned = pinnedCopies(openAttempts(definition, deps.clock.wallIso()), node.nodeId);
   return planLocalRestore({

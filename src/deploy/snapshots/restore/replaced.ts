@@ -1,15 +1,14 @@
 /** The sets of data that restores have replaced: their list, the plan of the return to one, and their deletion. */
 import { ClusterError } from '../../../errors.ts';
-import { laterNeeds, protocol6Needs } from '../../../release/service-spec.ts';
 import { amendDefinition } from '../../5-record/amend-definition.ts';
 import { isOnline, readMembers, readNodes } from '../../hosts.ts';
 import { type Definition, findRelease } from '../../model/definition.ts';
 import type { ReplacedData, SnapshotRequest, UndoPlan } from '../api.ts';
 import { moveCommand } from '../move/state.ts';
-import { refuseOutdated, throwFirst, whyUnsupported } from '../rules.ts';
+import { throwFirst, whyUnsupported } from '../rules.ts';
 import { runTask } from '../tasks.ts';
 import { candidatesOf, idsOf } from './choose.ts';
-import { existing, participants, readBlocked } from './gather.ts';
+import { existing, readBlocked } from './gather.ts';
 import { refuseBusy, whyBarred } from './plan-restore.ts';
 import { onlineNode, type RestoreDeps } from './restorer.ts';
 import { type Aside, hasReplacedData, refuseDuringRestore } from './state.ts';
@@ -56,8 +55,6 @@ export async function planUndo(
     const next = `return there with ${moveCommand(service, `--to ${nodeId}`)}, or copy the files from ${aside.path ?? 'that host'}`;
     throw new ClusterError('refused', `that data is on ${nodeId}, which no longer runs ${service}`, { next });
   }
-  if (aside !== last) throwFirst(refuseOutdated(participants(members, nodeId), protocol6Needs, '--undo with an ID'));
-  if (noStart) throwFirst(refuseOutdated(participants(members, nodeId), laterNeeds[7], '--no-start'));
   const { staged } = await deps.agents(node).call(service, 'report', {});
   // 0.6.0 forgot the release of data that it could not swap back.
   const { release: hash = current } = aside.undo ?? aside.held ?? {};

@@ -477,15 +477,6 @@ describe("a copy of another service's data", () => {
     expect(secrets.map(({ name }) => name)).toEqual(['KEY']);
     expect(rig.orders.find(({ does }) => does === 'fetch')).toMatchObject({ without: ['SMTP_HOST'] });
   });
-
-  it.each([
-    ['h2', { lastContract: 4 }],
-    ['h3', { protocol: { min: 1, max: 5 } }],
-  ])('is refused while %s has 0.6.0', async (nodeId, older) => {
-    const rig = await setUp();
-    rig.world.host(nodeId).info = older;
-    await expect(copy(rig)).rejects.toThrow(`on ${nodeId} is too old for --copy-of`);
-  });
 });
 
 type Rig = Awaited<ReturnType<typeof setUp>>;
@@ -861,15 +852,6 @@ describe('a restore with --no-start', () => {
     await start(rig);
     expect(rig.starts).toEqual(['1 on saved']);
   });
-
-  it.each([
-    ['h2', { lastContract: 5 }],
-    ['h3', { protocol: { min: 1, max: 6 } }],
-  ])('is refused if %s is too old', async (nodeId, info) => {
-    const rig = await setUp({ runs: '2' });
-    rig.world.host(nodeId).info = info;
-    await expect(begin(rig)).rejects.toThrow(`on ${nodeId} is too old for --no-start`);
-  });
 });
 
 describe('the plan of a restore', () => {
@@ -911,12 +893,6 @@ describe('the plan of a restore', () => {
       expect.stringContaining('h2 has an old pasta'),
       expect.stringContaining('port 2525'),
     ]);
-  });
-
-  it('refuses an image while a voter is too old to continue its restore', async () => {
-    const { world, plan } = await setUp({ spec: { v: 2, image: {} } });
-    world.host('h3').info = { protocol: { min: 1, max: 6 } };
-    await expect(plan()).rejects.toThrow('on h3 is too old for restoring an image');
   });
 
   it('never names a blocked release', async () => {
