@@ -5,6 +5,7 @@
  */
 import {
   closeSync,
+  type Dirent,
   fsyncSync,
   linkSync,
   lstatSync,
@@ -253,6 +254,11 @@ export function orElse<T>(read: () => T, fallback: T): T {
 /** An unreadable directory has no entries. */
 export function namesIn(dir: string): string[] {
   return orElse(() => readdirSync(dir), []);
+}
+
+/** Like `namesIn`, with the type of each entry. */
+export function entriesIn(dir: string): Dirent[] {
+  return orElse(() => readdirSync(dir, { withFileTypes: true }), []);
 }
 
 /** Returns a text that changes when the file is written or replaced, or null if it cannot be read. */

@@ -1,10 +1,10 @@
 /** Reads what a project says about itself, in its files or in git. A missing or malformed source says nothing. */
 
 import { execFile } from 'node:child_process';
-import { closeSync, existsSync, openSync, readdirSync, readSync, statSync } from 'node:fs';
+import { closeSync, existsSync, openSync, readSync, statSync } from 'node:fs';
 import nativePath, { dirname, join } from 'node:path';
 import { z } from 'zod';
-import { orElse } from '../../base/files.ts';
+import { namesIn } from '../../base/files.ts';
 import { parseAs } from '../../base/parse-as.ts';
 import { programLimitMs } from '../../base/program-limit.ts';
 import { readUserText } from '../../base/user-text.ts';
@@ -78,8 +78,7 @@ export function readPackageJson(dir: string): z.infer<typeof packageSchema> | nu
 export const isLeftover = (name: string): boolean =>
   /^\.(cache|vite(-temp)?|tmp|(git)?keep|gitignore|DS_Store)$/.test(name);
 
-export const hasNodeModules = (dir: string): boolean =>
-  !orElse(() => readdirSync(join(dir, 'node_modules')), []).every(isLeftover);
+export const hasNodeModules = (dir: string): boolean => !namesIn(join(dir, 'node_modules')).every(isLeftover);
 
 /** The project may be a subdirectory of its repository. */
 export function findRepository(dir: string): string | null {

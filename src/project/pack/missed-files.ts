@@ -1,7 +1,6 @@
 /** Finds the files that a failed build has missed among those that the upload left out. The build's output is untrusted. */
-import { existsSync, readdirSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { join, posix } from 'node:path';
-import { orElse } from '../../base/files.ts';
 import { visible } from '../manifest/field-types.ts';
 import { ignoreFile } from './ignore-rules.ts';
 
@@ -54,7 +53,7 @@ function locate(root: string, leftOut: string, wanted: string[]): string | null 
   if (at === -1 || !endAlike(wanted.slice(0, at), parents)) return null;
   if (at === wanted.length - 1 || last.includes('*')) return leftOut;
   const dir = posix.join(leftOut, ...wanted.slice(at + 1, -1));
-  const file = orElse(() => readdirSync(join(root, dir)), []).find((one) => namesFile(last, one));
+  const file = namesIn(join(root, dir)).find((one) => namesFile(last, one));
   return file === undefined ? null : posix.join(dir, file);
 }
 

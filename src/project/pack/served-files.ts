@@ -1,7 +1,7 @@
 /** Checks the directories of a release that `static` and `assets` publish, after an upload's listing or a build. */
-import { existsSync, readdirSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { join, posix } from 'node:path';
-import { orElse } from '../../base/files.ts';
+import { entriesIn, namesIn } from '../../base/files.ts';
 import { nearest } from '../../base/nearest.ts';
 import { ClusterError } from '../../errors.ts';
 import { inSlices } from '../../release/tree-hash.js';
@@ -91,7 +91,7 @@ function refuseLink(served: Served): void {
 /** Lists directories on disk, the shallow ones first, because the draft may have only the served ones. */
 function directoriesIn(root: string, level = [''], depth = 4): string[] {
   const below = level.slice(0, 200).flatMap((dir) =>
-    orElse(() => readdirSync(join(root, dir), { withFileTypes: true }), [])
+    entriesIn(join(root, dir))
       .filter((one) => one.isDirectory() && !/^(node_modules|src|\.git|\.?venv|\.claudecluster.*)$/.test(one.name))
       .map(({ name }) => posix.join(dir, name)),
   );
@@ -115,10 +115,10 @@ function nothingToServe(served: Served): ClusterError {
   const { draft, manifest, dir, top } = served;
   if (draft.entries.has(top) && draft.entries.get(top)?.kind !== 'directory')
     return invalid(served, `${dir} is a file`, { next: 'name the directory that has it' });
-  const namesIn = (path: string): string[] => orElse(() => readdirSync(join(draft.root, path)), []);
   // macOS and Windows find `Dist` for `dist`, but hosts do not.
-  const exists = (path: string): boolean => path === '.' || namesIn(posix.dirname(path)).includes(posix.basename(path));
-  const names = [...parentsOf(top), top].every(exists) ? namesIn(top) : null;
+  const exists = (path: string): boolean =>
+    path === '.' || namesIn(join(draft.root, posix.dirname(path))).includes(posix.basename(path));
+  const names = [...parentsOf(top), top].every(exists) ? namesIn(join(draft.root, top)) : null;
   if (names?.some((name) => isPublic(name) && !draft.entries.has(posix.join(top, name))))
     return invalid(served, `the files of ${dir} are ignored`, { next: `remove their pattern from ${ignoreFile}` });
   const { built } = manifest;

@@ -1,8 +1,8 @@
 /** Decides whether a project is built with the workspace that it is a package of. */
-import { existsSync, readdirSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { join, posix } from 'node:path';
 import { parse } from 'yaml';
-import { orElse } from '../../base/files.ts';
+import { entriesIn, orElse } from '../../base/files.ts';
 import { isRecord } from '../../base/strict-fields.ts';
 import { ClusterError } from '../../errors.ts';
 import { isDataPath } from '../../release/service-spec.ts';
@@ -35,7 +35,7 @@ function matchDirectories(root: string, at: string, parts: string[]): string[] {
     return text === '?' ? '.' : text.startsWith('*') ? '.*' : `\\${text}`;
   });
   const pattern = new RegExp(`^(?!\\.|node_modules$)${source}$`);
-  const below = orElse(() => readdirSync(join(root, at), { withFileTypes: true }), [])
+  const below = entriesIn(join(root, at))
     .filter((entry) => entry.isDirectory() && pattern.test(entry.name))
     .flatMap(({ name }) => matchDirectories(root, posix.join(at, name), part === '**' ? parts : rest));
   return part === '**' ? [...matchDirectories(root, at, rest), ...below] : below;

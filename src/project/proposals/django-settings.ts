@@ -1,7 +1,7 @@
 /** Reads a Django project's settings as text. A proposal runs no code, so it counts what it cannot judge as unsafe. */
-import { existsSync, readdirSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { join, posix } from 'node:path';
-import { orElse } from '../../base/files.ts';
+import { namesIn } from '../../base/files.ts';
 import { readProjectFile } from '../manifest/project.ts';
 import { readSources } from './propose-extras.ts';
 
@@ -13,7 +13,7 @@ const starImport = /^([ \t]*)from (\.*)([\w.]*) import \*.*/gm;
 
 /** Returns the file of a module such as shop/settings. The code may lie in a subdirectory, such as src. */
 function findModule(dir: string, path: string): string | undefined {
-  return ['.', ...orElse(() => readdirSync(dir), [])]
+  return ['.', ...namesIn(dir)]
     .flatMap((root) => [`${path}.py`, `${path}/__init__.py`].map((file) => posix.join(root, file)))
     .find((file) => existsSync(join(dir, file)));
 }

@@ -1,7 +1,7 @@
 /** Tells the user of a project that gets no proposal how to write its manifest, in the project's own language. */
-import { existsSync, readdirSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { orElse } from '../../base/files.ts';
+import { namesIn } from '../../base/files.ts';
 import { isDataPath } from '../../release/service-spec.ts';
 import { lastOf, readLastStage } from '../image/dockerfile.ts';
 import { namesText, visible } from '../manifest/field-types.ts';
@@ -70,7 +70,7 @@ function adviseOnProject(dir: string): string {
   const jars = findJars(dir).map(({ path }) => visible(path));
   const forJar = create(`java -jar ${jars[0]}`);
   if (jars.length > 0) return jars.length === 1 ? forJar : `keep only one of ${namesText(jars)}, or ${forJar}`;
-  const names = orElse(() => readdirSync(dir), []);
+  const names = namesIn(dir);
   const known = languages.find(([file]) => names.some((name) => file.test(name)));
   if (known === undefined)
     return `create it with \`name: shop\`, and \`run\` with the command that starts the application${orStatic}`;

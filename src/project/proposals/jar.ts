@@ -1,8 +1,8 @@
 /** Finds a project's executable jars, and the Java that they need. */
-import { readdirSync, readFileSync, statSync } from 'node:fs';
+import { readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { inflateRawSync } from 'node:zlib';
-import { orElse } from '../../base/files.ts';
+import { namesIn, orElse } from '../../base/files.ts';
 
 export interface Jar {
   /** Relative to the project. */
@@ -20,7 +20,7 @@ const withDependencies = /-(all|jar-with-dependencies|shaded|standalone)\.jar$/;
 /** Returns the jars that name a main class. Never throws. */
 export function findJars(dir: string): Jar[] {
   const jars = directories.flatMap((prefix) =>
-    orElse(() => readdirSync(join(dir, prefix)), [])
+    namesIn(join(dir, prefix))
       .filter((name) => name.endsWith('.jar') && !byProduct.test(name))
       .flatMap((name) => orElse(() => readJar(dir, prefix + name), null) ?? []),
   );

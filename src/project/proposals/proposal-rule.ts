@@ -2,9 +2,9 @@
  * The rule for every command of a proposal: its files exist or the proposed build makes them, and a lone script needs
  * evidence that it serves. A wrong proposal is worse than none, because `deploy --yes` runs it.
  */
-import { lstatSync, readdirSync } from 'node:fs';
+import { lstatSync } from 'node:fs';
 import { join, posix } from 'node:path';
-import { orElse } from '../../base/files.ts';
+import { namesIn, orElse } from '../../base/files.ts';
 import { visible } from '../manifest/field-types.ts';
 import { readProjectFile, readStart } from '../manifest/project.ts';
 import { commandsIn, filesOfCommand, filesOfScript, type StartedFile } from '../pack/command-files.ts';
@@ -33,7 +33,7 @@ function exists(dir: string, path: string): boolean {
   if (!path.includes('*')) return orElse(() => lstatSync(join(dir, path)), null) !== null;
   const [first = '', ...rest] = path.split('/');
   const pattern = new RegExp(`^${first.split(/\*+/).map(RegExp.escape).join('.*')}$`);
-  const names = orElse(() => readdirSync(dir), []).filter((name) => pattern.test(name));
+  const names = namesIn(dir).filter((name) => pattern.test(name));
   return names.some((name) => exists(join(dir, name), rest.join('/')));
 }
 

@@ -1,7 +1,6 @@
 /** Proposes `assets`. A release that lacks the directory is refused, so any doubt means no proposal. */
-import { readdirSync } from 'node:fs';
 import { join, posix } from 'node:path';
-import { orElse } from '../../base/files.ts';
+import { namesIn } from '../../base/files.ts';
 import { isDataPath, specPatterns } from '../../release/service-spec.ts';
 import { readIgnoreRules } from '../pack/ignore-rules.ts';
 import { buildCommandOf, detectBundle } from './frameworks.ts';
@@ -30,7 +29,7 @@ export function proposeAssets(
   if (!specPatterns.assetPrefix.test(prefix) || !isDataPath(path) || (!bundle.needsServer && bundle.hashed === ''))
     return null;
   if (site !== undefined && site !== '.' && !path.startsWith(`${site}/`)) return null;
-  const hasFiles = orElse(() => readdirSync(join(dir, inProject)), []).some((name) => !name.startsWith('.'));
+  const hasFiles = namesIn(join(dir, inProject)).some((name) => !name.startsWith('.'));
   const isBuilt = buildCommandOf(bundle.row).test(withCalledScripts(dir, script));
   // Inside a static site, the directory may be missing.
   const isSafe = build ? isBuilt && (site || !bundle.mayLackHashed || hasFiles) : hasFiles;

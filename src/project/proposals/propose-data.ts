@@ -2,7 +2,7 @@
  * Finds the directories in which an application seems to keep its users' files: git keeps them empty or ignores them.
  * `data` hides a directory's own files, so one with code is never among them.
  */
-import { type Dirent, lstatSync, readdirSync } from 'node:fs';
+import { lstatSync } from 'node:fs';
 import { join, posix, resolve } from 'node:path';
 import { orElse } from '../../base/files.ts';
 import { isWithin } from '../../base/paths.ts';
@@ -10,6 +10,7 @@ import { findNestedPath, isDataPath } from '../../release/service-spec.ts';
 import { findRepository, pathBelow, readProjectFile } from '../manifest/project.ts';
 import { createGitRules } from '../pack/git-ignore.ts';
 import type { IsIgnored } from '../pack/ignore-rules.ts';
+import { walkDirectories, walkFiles } from '../walk.ts';
 import type { Extra } from './propose-extras.ts';
 
 const uploadsName = /^(\w+[-_])?upload(s|ed)?([-_]?(files|images))?$/i;
@@ -22,29 +23,14 @@ const codeFile =
   /\.([cm]?[jt]sx?|vue|svelte|astro|py|rb|erb|go|rs|php|java|kt|scala|cs|exs?|c|cpp|h|sh|s?css|ejs|hbs|pug|prisma)$/;
 const placeholder = /^\.|^(readme|placeholder|empty)(\.(md|txt))?$/i;
 
-/** Searches go level by level, so they miss only deep paths of a large project. */
 const directoriesMax = 500;
 const offeredMax = 8;
-
-const entriesOf = (dir: string, path: string): Dirent[] =>
-  orElse(() => readdirSync(join(dir, path), { withFileTypes: true }), []);
 
 const hasDataName = (path: string): boolean =>
   uploadsName.test(posix.basename(path)) || (storageName.test(posix.basename(path)) && !sourceDirectory.test(path));
 
-function listFiles(dir: string, top: string): string[] {
-  const queue = [top];
-  const files: string[] = [];
-  for (const at of queue)
-    for (const entry of entriesOf(dir, at)) {
-      if (!entry.isDirectory()) files.push(`${at}/${entry.name}`);
-      else if (queue.length < directoriesMax) queue.push(`${at}/${entry.name}`);
-    }
-  return files;
-}
-
 function holdsData(dir: string, path: string, isIgnored: IsIgnored): boolean {
-  const files = listFiles(dir, path);
+  const files = Array.from(walkFiles(dir, { top: path, directoriesMax }), (file) => file.path);
   // A broad pattern also matches code that git tracks. Only a directory's own .gitignore shows that code is generated.
   const isGenerated = (file: string): boolean =>
     isIgnored(file) && readProjectFile(dir, `${posix.dirname(file)}/.gitignore`) !== '';
@@ -79,22 +65,24 @@ function search(dir: string): string[] {
   // The project may only lie in an ignored directory of some other repository.
   const isOwn = prefix === '' || !inRepository(prefix);
   const isIgnored: IsIgnored = isOwn ? (path) => inRepository(prefix + path) : createGitRules(dir);
-  const queue = ['.'];
+  const searched: string[] = [];
   const present: string[] = [];
-  for (const at of queue)
-    for (const entry of entriesOf(dir, at)) {
-      const path = posix.join(at, entry.name);
-      if (!entry.isDirectory() || notSearched.test(entry.name)) continue;
+  const enters = (name: string, path: string): boolean =>
+    !notSearched.test(name) && !present.includes(path) && !isIgnored(`${path}/`);
+  for (const { path: at, entries } of walkDirectories(dir, { enters, directoriesMax })) {
+    searched.push(at);
+    for (const { name } of entries.filter((entry) => entry.isDirectory() && !notSearched.test(entry.name))) {
+      const path = posix.join(at, name);
       if (hasDataName(path) && holdsData(dir, path, isIgnored)) present.push(path);
-      else if (!isIgnored(`${path}/`) && queue.length < directoriesMax) queue.push(path);
     }
+  }
   const above = isOwn ? (prefix.match(/\//g) ?? []).map((_, depth) => '../'.repeat(depth + 1)) : [];
   const isMissing = (path: string): boolean => orElse(() => lstatSync(join(dir, path)), null) === null;
   // The pattern `uploads` is meant for public/uploads if that exists, and public/storage is a link into storage.
   const hasNamesake = (path: string): boolean => present.some((one) => posix.basename(one) === posix.basename(path));
-  const missing = [...above, ...queue]
+  const missing = [...above, ...searched]
     .flatMap((at) => namedInGitIgnore(dir, at))
-    .filter((path) => queue.includes(posix.dirname(path)) && hasDataName(path) && isMissing(path))
+    .filter((path) => searched.includes(posix.dirname(path)) && hasDataName(path) && isMissing(path))
     .filter((path) => isIgnored(`${path}/new-file`) && !hasNamesake(path));
   return [...new Set([...present, ...missing])].filter(isDataPath).slice(0, offeredMax).sort();
 }

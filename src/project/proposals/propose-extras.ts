@@ -1,10 +1,11 @@
 /** Finds what an application seems to need beside its server. Only its user knows, so each finding is a question. */
-import { existsSync, readdirSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { join, posix } from 'node:path';
-import { orElse } from '../../base/files.ts';
+import { namesIn } from '../../base/files.ts';
 import { isDataPath } from '../../release/service-spec.ts';
 import { readPackageJson, readProjectFile } from '../manifest/project.ts';
 import { keysAt, readToml } from '../manifest/toml.ts';
+import { walkFiles } from '../walk.ts';
 import { readScripts } from './package-scripts.ts';
 import type { Framework } from './proposal-parts.ts';
 import { readPyproject } from './pyproject.ts';
@@ -92,14 +93,10 @@ const notSource = /^\.|^(node_modules|vendor|venv|dist|build|public|static|tests
 
 /** Returns texts by their paths. It reads the top levels first, and stops early in a large project. */
 export function readSources(dir: string): [string, string][] {
-  const [queue, files]: [string[], string[]] = [['.'], []];
-  for (const at of queue)
-    for (const entry of orElse(() => readdirSync(join(dir, at), { withFileTypes: true }), [])) {
-      const path = posix.join(at, entry.name);
-      if (entry.isDirectory() && !notSource.test(entry.name) && queue.length < 100) queue.push(path);
-      else if (sourceFile.test(entry.name) && !/[._](test|spec)\./.test(path)) files.push(path);
-    }
-  return files.slice(0, 300).map((path) => [path, readProjectFile(dir, path)]);
+  const files = walkFiles(dir, { enters: (name) => !notSource.test(name), directoriesMax: 100 })
+    .filter(({ name, path }) => sourceFile.test(name) && !/[._](test|spec)\./.test(path))
+    .take(300);
+  return Array.from(files, ({ path }) => [path, readProjectFile(dir, path)]);
 }
 
 /** `data` hides the project's own files, so a directory with migrations or code cannot be one. */
@@ -107,7 +104,7 @@ function placeSqlite(dir: string, sources: [string, string][]): Pick<Extra, 'val
   const isFree = (path: string): boolean =>
     isDataPath(path) &&
     !/^(tmp|public|static|dist|build)\b/.test(path) &&
-    orElse(() => readdirSync(join(dir, path)), []).every((name) => /^(\.|\w\w$)|\.(db|sqlite3?)(-\w+)?$/.test(name));
+    namesIn(join(dir, path)).every((name) => /^(\.|\w\w$)|\.(db|sqlite3?)(-\w+)?$/.test(name));
   const named =
     /(?:["'`]|database: |_(?:URL|PATH|FILE|NAME)=)(?:file:|sqlite:\/\/\/?)?(?!django\.)([\w./-]+\.(?:db|sqlite3?))(?![\w.])/g;
   const files = sources.flatMap(([, text]) => [...text.matchAll(named)].map(([, path = '']) => posix.normalize(path)));

@@ -1,9 +1,10 @@
 /** Proposes a Go module, which Debian's compiler builds into bin/, as Heroku does. */
-import { existsSync, readdirSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { join, posix } from 'node:path';
-import { orElse } from '../../base/files.ts';
+import { entriesIn, orElse } from '../../base/files.ts';
 import { readProjectFile, readStart } from '../manifest/project.ts';
 import { findTraits } from '../pack/traits.ts';
+import { walkDirectories } from '../walk.ts';
 import type { Framework, Toolchain } from './proposal-parts.ts';
 
 interface GoPackage {
@@ -20,20 +21,15 @@ const has = (dir: string, path: string): boolean => existsSync(join(dir, path));
 function readPackages(dir: string): GoPackage[] {
   const module = /^module\s+"?([\w./~-]+)/m.exec(readProjectFile(dir, 'go.mod'))?.[1];
   if (module === undefined) return [];
-  const [paths, packages]: [string[], GoPackage[]] = [['.'], []];
-  for (const path of paths) {
-    const texts: string[] = [];
-    for (const entry of orElse(() => readdirSync(join(dir, path), { withFileTypes: true }), [])) {
-      const inner = `${path}/${entry.name}`;
-      if (notApplication.test(entry.name)) continue;
-      if (/(?<!_test)\.go$/.test(inner)) texts.push(readProjectFile(dir, inner));
-      else if (entry.isDirectory() && !has(dir, `${inner}/go.mod`) && paths.length < directoriesMax) paths.push(inner);
-    }
+  const enters = (name: string, path: string): boolean => !notApplication.test(name) && !has(dir, `${path}/go.mod`);
+  return Array.from(walkDirectories(dir, { enters, directoriesMax }), ({ path, entries }) => {
+    const texts = entries
+      .filter(({ name }) => !notApplication.test(name) && /(?<!_test)\.go$/.test(name))
+      .map(({ name }) => readProjectFile(dir, `${path}/${name}`));
     const code = texts.filter((text) => !/^\/\/(go:| \+)build (ignore|tools|mage)\b/m.test(text)).join('\n');
     const name = posix.basename(posix.join(module, path).replace(/\/v([2-9]|[1-9]\d+)$/, ''));
-    packages.push({ path, name, code: code.replace(/^[ \t]*\/\/.*/gm, '') });
-  }
-  return packages;
+    return { path: path === '.' ? path : `./${path}`, name, code: code.replace(/^[ \t]*\/\/.*/gm, '') };
+  });
 }
 
 const listens = /\.(ListenAndServe|Listen)\(|"github\.com\/(gin-gonic\/gin|labstack\/echo|gofiber\/fiber)\b/;
@@ -50,9 +46,7 @@ function programsOf(packages: GoPackage[]): GoPackage[] {
 function isCompiled(dir: string): boolean {
   const named = readProjectFile(dir, 'Procfile').split(/[\s:]+/);
   const files = ['.', 'bin', 'build', 'dist'].flatMap((at) =>
-    orElse(() => readdirSync(join(dir, at), { withFileTypes: true }), []).flatMap((entry) =>
-      entry.isFile() ? `${at}/${entry.name}` : [],
-    ),
+    entriesIn(join(dir, at)).flatMap((entry) => (entry.isFile() ? `${at}/${entry.name}` : [])),
   );
   return [...files, ...named].some((path) =>
     orElse(() => findTraits(path, readStart(join(dir, path), 1024))?.target, undefined),

@@ -1,10 +1,10 @@
 /** Proposes `static`. Everyone can read that directory, so the source of a server never becomes a site. */
-import { existsSync, readdirSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { join, posix } from 'node:path';
-import { orElse } from '../../base/files.ts';
 import { isDataPath, specPatterns } from '../../release/service-spec.ts';
 import { readProjectFile } from '../manifest/project.ts';
 import { chooseManager } from '../pack/choose-manager.ts';
+import { walkFiles } from '../walk.ts';
 import { dependsOn } from './framework-config.ts';
 import { type Bundle, detectBundle, detectFramework } from './frameworks.ts';
 import { buildScriptOf, readScripts, withCalledScripts } from './package-scripts.ts';
@@ -27,13 +27,9 @@ const serverFile =
 const serverCode = /\.listen\(|\bcreateServer\b|\b(Bun|Deno)\.serve\b|\bprocess\.env\.PORT\b/;
 
 /** It reads three levels, which bounds the time in a large site. */
-function hasServerFile(dir: string, depth = 3, except: string[] = []): boolean {
-  return orElse(() => readdirSync(dir, { withFileTypes: true }), []).some((entry) => {
-    if (/^(\.|node_modules$)/.test(entry.name) || except.includes(entry.name)) return false;
-    return entry.isDirectory()
-      ? depth > 1 && hasServerFile(join(dir, entry.name), depth - 1)
-      : serverFile.test(entry.name);
-  });
+function hasServerFile(dir: string, levelsMax = 3, except: string[] = []): boolean {
+  const counts = (name: string): boolean => !/^(\.|node_modules$)/.test(name) && !except.includes(name);
+  return walkFiles(dir, { enters: counts, levelsMax }).some(({ name }) => counts(name) && serverFile.test(name));
 }
 
 /** Whether a file such as index.js belongs to the index.html beside it. */

@@ -1,7 +1,7 @@
 /** Finds a driver of SQLite in the package lists and lock files of any language. */
-import { readdirSync, statSync } from 'node:fs';
+import { statSync } from 'node:fs';
 import { join } from 'node:path';
-import { orElse } from '../../base/files.ts';
+import { namesIn, orElse } from '../../base/files.ts';
 import { visible } from '../manifest/field-types.ts';
 import { readPackageJson, readProjectFile, readStart } from '../manifest/project.ts';
 
@@ -39,7 +39,7 @@ export const withoutTestGems = (gemfile: string): string =>
 
 /** Returns the driver with its file. */
 function findDriver(dir: string): string | undefined {
-  const names = orElse(() => readdirSync(dir), []);
+  const names = namesIn(dir);
   const forDevelopment = Object.keys(readPackageJson(dir)?.devDependencies ?? {});
   const gemfile = readProjectFile(dir, 'Gemfile');
   const isTestGem = (name: string): boolean => gemfile.includes(name) && !withoutTestGems(gemfile).includes(name);

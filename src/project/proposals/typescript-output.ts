@@ -1,11 +1,10 @@
 /** Predicts where TypeScript's compiler writes a project's files. */
-import { readdirSync } from 'node:fs';
-import { join, posix } from 'node:path';
+import { posix } from 'node:path';
 import ignore from 'ignore';
 import { z } from 'zod';
-import { orElse } from '../../base/files.ts';
 import { parseAs } from '../../base/parse-as.ts';
 import { readProjectFile } from '../manifest/project.ts';
+import { walkFiles } from '../walk.ts';
 import { readConfig } from './framework-config.ts';
 
 const paths = z.array(z.string());
@@ -57,16 +56,11 @@ export function compilerOf(dir: string, command: string): TsConfig | null {
 }
 
 function listCode(dir: string): string[] {
-  const queue = ['.'];
-  const files: string[] = [];
-  for (const at of queue)
-    for (const entry of orElse(() => readdirSync(join(dir, at), { withFileTypes: true }), [])) {
-      if (/^(\.|node_modules$)/.test(entry.name)) continue;
-      const path = posix.join(at, entry.name);
-      if (entry.isDirectory() && queue.length < directoriesMax) queue.push(path);
-      else if (/(?<!\.d)\.[cm]?[jt]sx?$/.test(path)) files.push(path);
-    }
-  return files;
+  const counts = (name: string): boolean => !/^(\.|node_modules$)/.test(name);
+  return walkFiles(dir, { enters: counts, directoriesMax })
+    .filter(({ name }) => counts(name) && /(?<!\.d)\.[cm]?[jt]sx?$/.test(name))
+    .map(({ path }) => path)
+    .toArray();
 }
 
 export const stemOf = (path: string): string => path.replace(/\.[cm]?[jt]sx?$/, '');

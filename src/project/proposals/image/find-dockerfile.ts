@@ -1,7 +1,7 @@
 /** Finds the Dockerfile of a project's application, and how the project builds it. */
-import { existsSync, readdirSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { join, posix } from 'node:path';
-import { orElse } from '../../../base/files.ts';
+import { namesIn } from '../../../base/files.ts';
 import { baseImageOf, copiedPathsOf, hasStage, readLastStage } from '../../image/dockerfile.ts';
 import { readProjectFile } from '../../manifest/project.ts';
 import { readComposeFiles } from './compose-file.ts';
@@ -61,7 +61,7 @@ function guessContext(dir: string, dockerfile: string): string {
     sources.filter((source) => existsSync(join(dir, context, source.replaceAll('*', '')))).length;
   const lead = countIn(own) - countIn('.');
   if (lead !== 0) return lead > 0 ? own : '.';
-  return orElse(() => readdirSync(join(dir, own)), []).some((name) => projectFile.test(name)) ? own : '.';
+  return namesIn(join(dir, own)).some((name) => projectFile.test(name)) ? own : '.';
 }
 
 /** Returns what fly.toml and the Compose files say about this Dockerfile. The first statement has priority. */

@@ -1,7 +1,7 @@
 /** Chooses the directories of an image that `data` keeps: its VOLUMEs, and the mounts that the project states. */
-import { readdirSync, realpathSync, statSync } from 'node:fs';
+import { realpathSync, statSync } from 'node:fs';
 import { join, posix } from 'node:path';
-import { orElse } from '../../../base/files.ts';
+import { entriesIn, namesIn, orElse } from '../../../base/files.ts';
 import { findNestedPath, isDataPath } from '../../../release/service-spec.ts';
 import {
   type BaseImage,
@@ -43,7 +43,7 @@ async function readIgnored(dir: string, env: NodeJS.ProcessEnv): Promise<IsIgnor
 /** Whether a fresh checkout has at most placeholders in this directory. */
 function isEmptyInGit(dir: string, path: string, isIgnored: IsIgnored): boolean {
   if (isIgnored(`${path}/`)) return true;
-  return orElse(() => readdirSync(join(dir, path), { withFileTypes: true }), []).every((entry) => {
+  return entriesIn(join(dir, path)).every((entry) => {
     const child = posix.join(path, entry.name);
     if (entry.isDirectory()) return isEmptyInGit(dir, child, isIgnored);
     return /^\.(gitkeep|keep|gitignore|DS_Store)$/.test(entry.name) || isIgnored(child);
@@ -72,8 +72,7 @@ function holdsData(mount: Mount, { dir, context, stage }: DataInput, isIgnored: 
     const copied = roots.filter((root) => root !== '/' && contains(root, target));
     const originals = copied.map((root) => posix.join(context, posix.relative(root, target)));
     const hasCode = (path: string): boolean =>
-      orElse(() => readdirSync(join(dir, path)), []).some((name) => sourceFile.test(name)) &&
-      !isEmptyInGit(dir, path, isIgnored);
+      namesIn(join(dir, path)).some((name) => sourceFile.test(name)) && !isEmptyInGit(dir, path, isIgnored);
     return !target.endsWith('.sock') && !originals.some(hasCode);
   }
   if (mount.source === '.') return false;
