@@ -65,7 +65,7 @@ async function request(
   env: NodeJS.ProcessEnv,
 ): Promise<Delivery> {
   const over = new AbortController();
-  const timer = setTimeout(() => over.abort(), timeoutMs);
+  using _timer = setTimeout(() => over.abort(), timeoutMs);
   let through = '';
   try {
     const proxy = proxyFor(new URL(url), env);
@@ -89,8 +89,6 @@ async function request(
     if (over.signal.aborted) return { kind: 'failed', seen: `no answer within ${timeoutMs / 1_000} s${through}` };
     const { cause, message } = thrown as Error;
     return { kind: 'failed', seen: `${cause instanceof Error ? cause.message || String(cause) : message}${through}` };
-  } finally {
-    clearTimeout(timer);
   }
 }
 

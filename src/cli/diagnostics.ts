@@ -3,12 +3,13 @@
  * and does not affect the others, because the bundle is needed most when something is broken.
  */
 import { execFile } from 'node:child_process';
-import { closeSync, existsSync, fstatSync, readSync } from 'node:fs';
+import { existsSync, fstatSync, readSync } from 'node:fs';
 import { statfs } from 'node:fs/promises';
 import { arch, cpus, loadavg, release, totalmem, uptime } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { withoutSecrets as hideSecrets } from '../agent/audit/secrets.ts';
+import { ownDescriptor } from '../base/open-file.ts';
 import { nodePaths } from '../base/paths.ts';
 import { type Context, configFile, type GlobalOptions, withSession } from '../client/context.ts';
 import { ownVersion } from '../client/own-version.ts';
@@ -123,15 +124,11 @@ function tailLog(path: string, config: NodeConfig): string {
     ? lookUpUser(daemonUser)
     : { uid: process.getuid?.() ?? 0, gid: process.getgid?.() ?? 0 };
   if (!existsSync(path)) return 'no such file\n';
-  const fd = openRegularFile(path, owner);
-  try {
-    const from = Math.max(0, fstatSync(fd).size - logBytesMax);
-    const buffer = Buffer.alloc(logBytesMax);
-    const text = buffer.toString('utf8', 0, readSync(fd, buffer, 0, logBytesMax, from));
-    return from === 0 ? text : text.slice(text.indexOf('\n') + 1);
-  } finally {
-    closeSync(fd);
-  }
+  using file = ownDescriptor(openRegularFile(path, owner));
+  const from = Math.max(0, fstatSync(file.fd).size - logBytesMax);
+  const buffer = Buffer.alloc(logBytesMax);
+  const text = buffer.toString('utf8', 0, readSync(file.fd, buffer, 0, logBytesMax, from));
+  return from === 0 ? text : text.slice(text.indexOf('\n') + 1);
 }
 
 const removed = '(removed)';

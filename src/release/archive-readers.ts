@@ -136,14 +136,10 @@ async function contentOf(zip: yauzl.ZipFile, entry: yauzl.Entry): Promise<AsyncI
 
 /** Throws an Error for a damaged or encrypted file, and the errors of `onEntry`. */
 export async function readZip(file: string, onEntry: OnEntry): Promise<void> {
-  const handle = await open(file);
-  try {
-    const { size } = await handle.stat();
-    const zip = await yauzl.fromRandomAccessReaderPromise(new DirectReader(handle.fd), size, { decodeStrings: false });
-    for await (const entry of zip.eachEntry()) await readZipEntry(zip, entry, onEntry);
-  } finally {
-    await handle.close();
-  }
+  await using handle = await open(file);
+  const { size } = await handle.stat();
+  const zip = await yauzl.fromRandomAccessReaderPromise(new DirectReader(handle.fd), size, { decodeStrings: false });
+  for await (const entry of zip.eachEntry()) await readZipEntry(zip, entry, onEntry);
 }
 
 async function readZipEntry(zip: yauzl.ZipFile, entry: yauzl.Entry, onEntry: OnEntry): Promise<void> {

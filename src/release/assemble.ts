@@ -25,6 +25,7 @@ import {
 } from 'node:fs';
 import { join, posix } from 'node:path';
 import { errno, orElse, quietly } from '../base/files.ts';
+import { openFile, ownDescriptor } from '../base/open-file.ts';
 import { ClusterError } from '../errors.ts';
 import { type ImageSettings, imageSettingsFile } from '../ports/images.ts';
 import type { ServiceSpec } from '../ports/services.ts';
@@ -166,12 +167,9 @@ const hasSealedMode = (base: string, layer: Layer): boolean =>
 
 /** Closes the file. A longer one is cut, which its parser refuses. */
 function readAtMost(fd: number, bytesMax: number): Buffer {
-  try {
-    const bytes = Buffer.alloc(Math.min(fstatSync(fd).size, bytesMax + 1));
-    return bytes.subarray(0, readSync(fd, bytes, 0, bytes.length, 0));
-  } finally {
-    closeSync(fd);
-  }
+  using file = ownDescriptor(fd);
+  const bytes = Buffer.alloc(Math.min(fstatSync(file.fd).size, bytesMax + 1));
+  return bytes.subarray(0, readSync(file.fd, bytes, 0, bytes.length, 0));
 }
 
 type Received = Pick<Build, 'base' | 'list' | 'contents' | 'offsets' | 'buffer'>;
@@ -320,19 +318,15 @@ function* writeReceived(build: Build, entries: ListEntry[]): Generator<unknown, 
   const { dir, pending, contents, offsets, buffer } = build;
   for (const entry of entries) {
     const file = pathIn(dir, entry.path);
-    const fd = openSync(file, 'wx', 0o600);
-    try {
-      // The receiver can still write to its file, so the bytes that are hashed must be those that are written.
-      const pieces = readListed(contents, entry, buffer, offsets.get(entry.content));
-      let piece = pieces.next();
-      for (; !piece.done; piece = pieces.next()) yield writeFileSync(fd, piece.value);
-      fchmodSync(fd, entry.mode);
-      futimesSync(fd, entry.mtimeS, entry.mtimeS);
-      if (piece.value) pending.delete(entry.path);
-      else rmSync(file);
-    } finally {
-      closeSync(fd);
-    }
+    using opened = openFile(file, 'wx', 0o600);
+    // The receiver can still write to its file, so the bytes that are hashed must be those that are written.
+    const pieces = readListed(contents, entry, buffer, offsets.get(entry.content));
+    let piece = pieces.next();
+    for (; !piece.done; piece = pieces.next()) yield writeFileSync(opened.fd, piece.value);
+    fchmodSync(opened.fd, entry.mode);
+    futimesSync(opened.fd, entry.mtimeS, entry.mtimeS);
+    if (piece.value) pending.delete(entry.path);
+    else rmSync(file);
   }
 }
 

@@ -3,11 +3,12 @@
  * contents that it lacks, and the sender sends them. This file has the messages and the sender; receive.ts has the
  * receiver. Both run in the sandboxes of an installed host, so they use only Node.js builtins.
  */
-import { closeSync, openSync, readSync } from 'node:fs';
+import { readSync } from 'node:fs';
 import type { Readable, Writable } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import zlib from 'node:zlib';
 import { errno } from '../base/files.ts';
+import { openFile } from '../base/open-file.ts';
 import { errorIn } from '../base/process-output.ts';
 import { ClusterError } from '../errors.ts';
 import type { BytePipe, Direction, OpenPipe, Progress } from '../ports/transfer.ts';
@@ -161,16 +162,13 @@ export function* contentOf(
     yield place.content;
     return;
   }
-  let fd: number | undefined;
   let why = 'it has other content';
   try {
-    fd = openSync(place.file, toRead);
-    const isListed = yield* readListed(fd, entry, buffer, place.start);
-    if (isListed && (place.start !== undefined || readSync(fd, buffer, 0, 1, entry.size) === 0)) return;
+    using file = openFile(place.file, toRead);
+    const isListed = yield* readListed(file.fd, entry, buffer, place.start);
+    if (isListed && (place.start !== undefined || readSync(file.fd, buffer, 0, 1, entry.size) === 0)) return;
   } catch (thrown) {
     why = `it cannot be read (${errno(thrown)})`;
-  } finally {
-    if (fd !== undefined) closeSync(fd);
   }
   throw differs(entry, why);
 }

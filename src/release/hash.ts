@@ -4,7 +4,7 @@
  * can name the changed files. A service's release keeps its entries in a list beside it. A release is valid without them.
  */
 import { readFileSync } from 'node:fs';
-import { mkdir, open, readFile, rename, rm } from 'node:fs/promises';
+import { mkdir, open, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join, posix } from 'node:path';
 import { nodePaths } from '../base/paths.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
@@ -132,7 +132,7 @@ export async function readManifest(base: string, hash: string): Promise<Manifest
 
 /** Reads only the install order, from the first bytes of the file. Returns 0 if there is no manifest. */
 export async function readOrder(base: string, hash: string): Promise<number> {
-  const handle = await open(manifestFile(base, hash)).catch(() => null);
+  await using handle = await open(manifestFile(base, hash)).catch(() => null);
   if (handle === null) return 0;
   try {
     const { buffer, bytesRead } = await handle.read(Buffer.alloc(40), 0, 40, 0);
@@ -140,8 +140,6 @@ export async function readOrder(base: string, hash: string): Promise<number> {
     return order === undefined ? 0 : Number(order);
   } catch {
     return 0;
-  } finally {
-    await handle.close();
   }
 }
 
@@ -163,13 +161,7 @@ export async function writeList(base: string, order: number, list: ReleaseList):
 async function replaceFile(file: string, content: string | Buffer, mode: number): Promise<void> {
   await mkdir(join(file, '..'), { recursive: true });
   const temporary = `${file}.tmp`;
-  const handle = await open(temporary, 'w', mode);
-  try {
-    await handle.writeFile(content);
-    await handle.sync();
-  } finally {
-    await handle.close();
-  }
+  await writeFile(temporary, content, { mode, flush: true });
   await rename(temporary, file);
 }
 

@@ -3,7 +3,6 @@
  * P7). Each partial has a lock, because two transfers into one tree would undo each other's work. Unlocking is retried:
  * a lock that the long-lived daemon failed to remove would block that release until the daemon exits.
  */
-
 import { chmod, mkdir, readdir, rename } from 'node:fs/promises';
 import { dirname, join, relative } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';

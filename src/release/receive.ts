@@ -2,17 +2,8 @@
  * The receiver of a service's release (exchange.ts). It writes three files into `releases/<hash>.incoming`, from which
  * assemble.ts builds the release: the list, the positions of the files that this node lacked, and their contents.
  */
-import {
-  closeSync,
-  existsSync,
-  fstatSync,
-  ftruncateSync,
-  openSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
+import { existsSync, fstatSync, ftruncateSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { openFile } from '../base/open-file.ts';
 import { diskError, requireDiskSpace } from './disk-space.ts';
 import {
   encodeWanted,
@@ -69,9 +60,9 @@ export async function receiveRelease(options: ReceiveOptions, io: TransferIo): P
   const { inbox, store, hash, bytesMax, reserveBytes, upload, isSpooled } = options;
   const paths = incomingFiles(inbox, hash);
   const sent = admitList(await receiveMessage(io, listBytesMax(bytesMax)), hash, bytesMax);
-  let fd: number | undefined;
   try {
-    fd = openSync(paths.contents, 'a+', 0o644);
+    using contents = openFile(paths.contents, 'a+', 0o644);
+    const { fd } = contents;
     // A spool continues no earlier attempt. Root looks for it because the inbox has no contents.
     if (isSpooled) for (const path of [paths.contents, paths.wanted]) rmSync(path, { force: true });
     const earlier = await inSlices(checkEarlierAttempt(paths.wanted, fd, sent.entries));
@@ -109,8 +100,6 @@ export async function receiveRelease(options: ReceiveOptions, io: TransferIo): P
     io.output.end();
   } catch (thrown) {
     throw diskError(thrown, 'receiving the release');
-  } finally {
-    if (fd !== undefined) closeSync(fd);
   }
 }
 

@@ -6,12 +6,13 @@
  * on the Node.js that started them.
  */
 
-import { closeSync, fstatSync, openSync, writeFileSync } from 'node:fs';
+import { fstatSync, writeFileSync } from 'node:fs';
 import { lstat, readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { crc32 } from 'node:zlib';
 import { checkBuildHash, isBuildHash } from '../base/build-hash.ts';
 import { changeStampOf, orElse, quietly, readOrEmpty, readTextOrNull } from '../base/files.ts';
+import { openFile } from '../base/open-file.ts';
 import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
 import { isDirectory, releaseHashes, releasePath } from './store.ts';
@@ -74,18 +75,14 @@ export async function hasRuntime(base: string, hash: string): Promise<boolean> {
 
 /** Changes with any write to the file, and with the bits that a disk loses. Throws errno errors. */
 function* fingerprintOf(program: string): Generator<unknown, string> {
-  const fd = openSync(program, toRead);
-  try {
-    let checksum = 0;
-    for (const piece of hashPieces(fd, null, Buffer.allocUnsafe(chunkBytes))) {
-      checksum = crc32(piece, checksum);
-      yield;
-    }
-    const { ino, size, ctimeNs } = fstatSync(fd, { bigint: true });
-    return `${ino} ${size} ${ctimeNs} ${checksum}`;
-  } finally {
-    closeSync(fd);
+  using file = openFile(program, toRead);
+  let checksum = 0;
+  for (const piece of hashPieces(file.fd, null, Buffer.allocUnsafe(chunkBytes))) {
+    checksum = crc32(piece, checksum);
+    yield;
   }
+  const { ino, size, ctimeNs } = fstatSync(file.fd, { bigint: true });
+  return `${ino} ${size} ${ctimeNs} ${checksum}`;
 }
 
 /**

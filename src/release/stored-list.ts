@@ -1,7 +1,8 @@
 /** Uses the lists of the releases on this disk: to send one, to find its contents, and to notice changes by lstat. */
-import { closeSync, fstatSync, lstatSync, openSync, readdirSync, readFileSync, readlinkSync } from 'node:fs';
+import { fstatSync, lstatSync, readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { orElse, readLinkHash } from '../base/files.ts';
+import { openFile } from '../base/open-file.ts';
 import { nodePaths } from '../base/paths.ts';
 import { readList } from './hash.ts';
 import { createTreeFinder, hasLayer, readLayers } from './layers.ts';
@@ -88,14 +89,11 @@ export const looksIntact = (file: string | Buffer, entry: ListEntry): boolean =>
 export function* isIntact(file: string | Buffer, entry: ListEntry, buffer: Buffer): Generator<unknown, boolean> {
   // An empty file has no piece.
   yield;
-  let fd: number | undefined;
   try {
-    fd = openSync(file, toRead);
-    return matchesEntry(fstatSync(fd), entry) && (yield* readListed(fd, entry, buffer));
+    using opened = openFile(file, toRead);
+    return matchesEntry(fstatSync(opened.fd), entry) && (yield* readListed(opened.fd, entry, buffer));
   } catch {
     return false;
-  } finally {
-    if (fd !== undefined) closeSync(fd);
   }
 }
 

@@ -74,12 +74,8 @@ export async function unshareTree(dir: string | Buffer): Promise<void> {
 }
 
 async function syncPath(path: string | Buffer): Promise<void> {
-  const handle = await open(path, constants.O_RDONLY | constants.O_NOFOLLOW);
-  try {
-    await handle.sync();
-  } finally {
-    await handle.close();
-  }
+  await using handle = await open(path, constants.O_RDONLY | constants.O_NOFOLLOW);
+  await handle.sync();
 }
 
 /** Makes the names in a directory durable. */

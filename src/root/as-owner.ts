@@ -8,6 +8,7 @@ import { execFileSync } from 'node:child_process';
 import { closeSync, constants, fstatSync, opendirSync, openSync, readdirSync, readSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { readTextOrNull } from '../base/files.ts';
+import { ownDescriptor } from '../base/open-file.ts';
 import { programLimitMs } from '../base/program-limit.ts';
 import { ClusterError } from '../errors.ts';
 
@@ -74,16 +75,12 @@ export function requireFileOf(uids: number[], path: string, fd: number): number 
 
 /** Reads a small file of `owner`. Throws like `openRegularFile`, and if the file is too large or has other hard links. */
 export function readSmall(path: string, owner: Owner, bytesMax: number, otherUid = owner.uid): string {
-  const fd = openRegularFile(path, owner, otherUid);
-  try {
-    if (fstatSync(fd).nlink !== 1) throw new Error(`${path} has more than one hard link`);
-    const buffer = Buffer.alloc(bytesMax + 1);
-    const length = readSync(fd, buffer, 0, buffer.length, 0);
-    if (length > bytesMax) throw new Error(`${path} is larger than ${bytesMax} bytes`);
-    return buffer.toString('utf8', 0, length);
-  } finally {
-    closeSync(fd);
-  }
+  using file = ownDescriptor(openRegularFile(path, owner, otherUid));
+  if (fstatSync(file.fd).nlink !== 1) throw new Error(`${path} has more than one hard link`);
+  const buffer = Buffer.alloc(bytesMax + 1);
+  const length = readSync(file.fd, buffer, 0, buffer.length, 0);
+  if (length > bytesMax) throw new Error(`${path} is larger than ${bytesMax} bytes`);
+  return buffer.toString('utf8', 0, length);
 }
 
 /** Lists a directory as `owner`, without the names that begin with a dot. Returns [] if it is unreadable. */

@@ -7,7 +7,6 @@ import {
   closeSync,
   fstatSync,
   mkdirSync,
-  openSync,
   readdirSync,
   readlinkSync,
   readSync,
@@ -16,6 +15,7 @@ import {
 } from 'node:fs';
 import { rename, utimes } from 'node:fs/promises';
 import { join } from 'node:path';
+import { openFile, ownDescriptor } from '../base/open-file.ts';
 import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
 import { requireSupportedRelease } from '../guard/trial/unsupported-releases.ts';
@@ -159,26 +159,18 @@ function copyTree(copy: Copy, levels: number): void {
  * `openRegularFile`.
  */
 export function copyFile({ from, to, owner, receiver, left }: Copy): void {
-  const source = openRegularFile(from, owner, receiver);
-  try {
-    copyContent(source, to, left);
-  } finally {
-    closeSync(source);
-  }
+  using source = ownDescriptor(openRegularFile(from, owner, receiver));
+  copyContent(source.fd, to, left);
 }
 
 function copyContent(source: number, to: string, left: Copy['left']): void {
   const { mode, size } = fstatSync(source);
-  const target = openSync(to, 'wx', mode & 0o777);
-  try {
-    const buffer = Buffer.allocUnsafe(Math.min(size + 1024, 1 << 20));
-    for (let length = -1; length !== 0 && left.bytes >= 0;) {
-      length = readSync(source, buffer, 0, buffer.length, null);
-      for (let at = 0; at < length;) at += writeSync(target, buffer, at, length - at);
-      left.bytes -= length;
-    }
-  } finally {
-    closeSync(target);
+  using target = openFile(to, 'wx', mode & 0o777);
+  const buffer = Buffer.allocUnsafe(Math.min(size + 1024, 1 << 20));
+  for (let length = -1; length !== 0 && left.bytes >= 0;) {
+    length = readSync(source, buffer, 0, buffer.length, null);
+    for (let at = 0; at < length;) at += writeSync(target.fd, buffer, at, length - at);
+    left.bytes -= length;
   }
 }
 

@@ -1,7 +1,8 @@
 /** Prepares a command of a release. It runs as the service's user, inside the service's sandbox. */
 
-import { accessSync, closeSync, constants, openSync, readSync, statSync } from 'node:fs';
+import { accessSync, constants, readSync, statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
+import { openFile } from '../base/open-file.ts';
 import { nodePaths } from '../base/paths.ts';
 import { asClusterError } from '../errors.ts';
 import { earlierDataOf } from '../guard/service/data/earlier-data.ts';
@@ -222,10 +223,6 @@ function isFile(path: string, access = constants.F_OK): boolean {
 function interpreterOf(file: string): string {
   if (!isFile(file, constants.R_OK)) return '';
   const head = Buffer.alloc(256);
-  const fd = openSync(file, 'r');
-  try {
-    return /^#![ \t]*([^ \t\n]+)/.exec(head.toString('utf8', 0, readSync(fd, head)))?.[1] ?? '';
-  } finally {
-    closeSync(fd);
-  }
+  using opened = openFile(file, 'r');
+  return /^#![ \t]*([^ \t\n]+)/.exec(head.toString('utf8', 0, readSync(opened.fd, head)))?.[1] ?? '';
 }

@@ -6,7 +6,6 @@
 import { randomUUID } from 'node:crypto';
 import {
   chmodSync,
-  closeSync,
   copyFileSync,
   existsSync,
   fsyncSync,
@@ -14,7 +13,6 @@ import {
   lstatSync,
   mkdirSync,
   mkdtempSync,
-  openSync,
   readdirSync,
   readlinkSync,
   renameSync,
@@ -26,6 +24,7 @@ import {
 } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { errno, namesIn, orElse, quietly, removeDurable } from '../base/files.ts';
+import { openFile } from '../base/open-file.ts';
 import { metadataDir } from '../release/service-tree.ts';
 
 /** In a release. */
@@ -224,12 +223,8 @@ function copyDurably(from: string, to: string): void {
 }
 
 export function syncPath(path: string): void {
-  const fd = openSync(path, 'r');
-  try {
-    fsyncSync(fd);
-  } finally {
-    closeSync(fd);
-  }
+  using file = openFile(path, 'r');
+  fsyncSync(file.fd);
 }
 
 const abandonedAfterMs = 3_600_000;

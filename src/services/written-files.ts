@@ -1,7 +1,8 @@
 /** Counts the files that a release has written under `writable`, for the plan. It uses only Node.js builtins. */
-import { closeSync, constants, lstatSync, opendirSync, openSync, type Stats } from 'node:fs';
+import { constants, lstatSync, opendirSync, type Stats } from 'node:fs';
 import { join, parse } from 'node:path';
 import { orElse } from '../base/files.ts';
+import { openFile } from '../base/open-file.ts';
 import { createTreeFinder } from '../release/layers.ts';
 import { copyOf } from './writable.ts';
 import { readListed } from './writable-move.ts';
@@ -46,34 +47,26 @@ function isDatabase(dir: string, name: string): boolean {
 
 /** Root reads a tree that the service can change meanwhile. So it opens each directory through its parent, and no link. */
 function search(found: Search, dir: string, original: string, shown: string, depth: number): void {
-  const fd = openSync(dir, constants.O_RDONLY | constants.O_DIRECTORY | constants.O_NOFOLLOW);
-  const opened = `/proc/self/fd/${fd}`;
-  try {
-    const names = readNames(opened, found).filter((name) => !ofOneProcess.test(name));
-    const entries = names.sort().map((name) => ({ name, stats: lstatOf(join(opened, name)) }));
-    const written = entries.filter(({ name, stats }) => stats && isWritten(stats, lstatOf(join(original, name))));
-    const hasDatabase = written.some(({ name }) => isDatabase(shown, name));
-    if (written.length > 0)
-      found.directories.push({ path: `${shown.slice(0, 290)}/*`, count: written.length, hasDatabase });
-    for (const { name, stats } of entries) {
-      if (!stats?.isDirectory() || isCache(name) || depth >= depthMax || found.entriesLeft <= 0) continue;
-      orElse(() => search(found, join(opened, name), join(original, name), `${shown}/${name}`, depth + 1), undefined);
-    }
-  } finally {
-    closeSync(fd);
+  using file = openFile(dir, constants.O_RDONLY | constants.O_DIRECTORY | constants.O_NOFOLLOW);
+  const opened = `/proc/self/fd/${file.fd}`;
+  const names = readNames(opened, found).filter((name) => !ofOneProcess.test(name));
+  const entries = names.sort().map((name) => ({ name, stats: lstatOf(join(opened, name)) }));
+  const written = entries.filter(({ name, stats }) => stats && isWritten(stats, lstatOf(join(original, name))));
+  const hasDatabase = written.some(({ name }) => isDatabase(shown, name));
+  if (written.length > 0)
+    found.directories.push({ path: `${shown.slice(0, 290)}/*`, count: written.length, hasDatabase });
+  for (const { name, stats } of entries) {
+    if (!stats?.isDirectory() || isCache(name) || depth >= depthMax || found.entriesLeft <= 0) continue;
+    orElse(() => search(found, join(opened, name), join(original, name), `${shown}/${name}`, depth + 1), undefined);
   }
 }
 
 function readNames(dir: string, found: Search): string[] {
   const names: string[] = [];
-  const stream = opendirSync(dir);
-  try {
-    for (let entry = stream.readSync(); entry !== null && found.entriesLeft > 0; entry = stream.readSync()) {
-      names.push(entry.name);
-      found.entriesLeft -= 1;
-    }
-  } finally {
-    stream.closeSync();
+  using stream = opendirSync(dir);
+  for (let entry = stream.readSync(); entry !== null && found.entriesLeft > 0; entry = stream.readSync()) {
+    names.push(entry.name);
+    found.entriesLeft -= 1;
   }
   return names;
 }

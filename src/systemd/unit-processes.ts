@@ -28,15 +28,11 @@ export function processesOf(controlGroup: string): string[] {
 function forEachDescriptor(controlGroup: string, visit: (link: string) => void): void {
   for (const pid of processesOf(controlGroup)) {
     quietly(() => {
-      const dir = opendirSync(`/proc/${pid}/fd`);
-      try {
-        for (let count = 0; count < descriptorsMax; count += 1) {
-          const entry = dir.readSync();
-          if (entry === null) break;
-          quietly(() => visit(join(dir.path, entry.name)));
-        }
-      } finally {
-        dir.closeSync();
+      using dir = opendirSync(`/proc/${pid}/fd`);
+      for (let count = 0; count < descriptorsMax; count += 1) {
+        const entry = dir.readSync();
+        if (entry === null) break;
+        quietly(() => visit(join(dir.path, entry.name)));
       }
     });
   }

@@ -56,19 +56,15 @@ const endBytes = 65_536;
 
 /** Returns a file's size and last lines. Reads the entire file if its end has no complete line. */
 async function readLast(path: string): Promise<{ lines: string[]; bytes: number }> {
-  const file = await open(path, 'r');
-  try {
-    const { size: bytes } = await file.stat();
-    const linesFrom = async (from: number): Promise<string[]> => {
-      const { buffer, bytesRead } = await file.read(Buffer.alloc(bytes - from), 0, bytes - from, from);
-      const lines = buffer.toString('utf8', 0, bytesRead).split('\n');
-      return from === 0 ? lines : lines.slice(1); // The first line may be partial.
-    };
-    const last = await linesFrom(Math.max(0, bytes - endBytes));
-    return { bytes, lines: last.some((line) => parseLine(line) !== null) ? last : await linesFrom(0) };
-  } finally {
-    await file.close();
-  }
+  await using file = await open(path, 'r');
+  const { size: bytes } = await file.stat();
+  const linesFrom = async (from: number): Promise<string[]> => {
+    const { buffer, bytesRead } = await file.read(Buffer.alloc(bytes - from), 0, bytes - from, from);
+    const lines = buffer.toString('utf8', 0, bytesRead).split('\n');
+    return from === 0 ? lines : lines.slice(1); // The first line may be partial.
+  };
+  const last = await linesFrom(Math.max(0, bytes - endBytes));
+  return { bytes, lines: last.some((line) => parseLine(line) !== null) ? last : await linesFrom(0) };
 }
 
 async function readEnd(dir: string): Promise<LogEnd> {
@@ -95,13 +91,9 @@ export async function headOf(dir: string): Promise<AuditHead | null> {
 
 export const appendDurably: Append = async (path, text) => {
   // O_APPEND never truncates or overwrites, even with concurrent writers.
-  const file = await open(path, constants.O_WRONLY | constants.O_APPEND | constants.O_CREAT, 0o600);
-  try {
-    await file.appendFile(text);
-    await file.datasync();
-  } finally {
-    await file.close();
-  }
+  await using file = await open(path, constants.O_WRONLY | constants.O_APPEND | constants.O_CREAT, 0o600);
+  await file.appendFile(text);
+  await file.datasync();
 };
 
 /** Writes one line durably. The caller must hold the lock (audit.ts). Throws errno errors. */

@@ -2,7 +2,8 @@
  * Reads and repairs the bbolt database of a stopped etcd member, where etcd's own tools cannot: its applied log index,
  * its members, and the cluster that it belongs to.
  */
-import { closeSync, createReadStream, fsyncSync, openSync, readSync, writeSync } from 'node:fs';
+import { createReadStream, fsyncSync, readSync, writeSync } from 'node:fs';
+import { openFile } from '../../base/open-file.ts';
 
 /** The size of a page header, and of the header of an inline bucket. */
 const headerBytes = 16;
@@ -60,12 +61,8 @@ export function clearMembers(file: string): boolean {
 }
 
 function withDatabase<T>(file: string, flags: 'r' | 'r+', work: (db: OpenDatabase) => T): T {
-  const fd = openSync(file, flags);
-  try {
-    return work(openDatabase(fd, file));
-  } finally {
-    closeSync(fd);
-  }
+  using opened = openFile(file, flags);
+  return work(openDatabase(opened.fd, file));
 }
 
 /** bbolt alternates between two meta pages. The newer intact one is valid. */

@@ -155,15 +155,11 @@ export async function runInProcess(
 ): Promise<TaskStatus> {
   checkTaskRequest(request);
   const timeUp = new AbortController();
-  const timer = setTimeout(() => timeUp.abort(), request.timeoutMs || defaultTaskTimeoutMs);
-  try {
-    const exitCode = await withSignals([io.signal, timeUp.signal], async (signal) =>
-      signal.aborted ? null : Promise.race([whenAborted(signal).then(() => null), command(signal)]),
-    );
-    return { exitCode, signal: exitCode === null ? 'SIGTERM' : null, timedOut: timeUp.signal.aborted, spawnError: '' };
-  } finally {
-    clearTimeout(timer);
-  }
+  using _timer = setTimeout(() => timeUp.abort(), request.timeoutMs || defaultTaskTimeoutMs);
+  const exitCode = await withSignals([io.signal, timeUp.signal], async (signal) =>
+    signal.aborted ? null : Promise.race([whenAborted(signal).then(() => null), command(signal)]),
+  );
+  return { exitCode, signal: exitCode === null ? 'SIGTERM' : null, timedOut: timeUp.signal.aborted, spawnError: '' };
 }
 
 function feed(child: ChildProcess, stdin: Readable | Uint8Array | undefined): void {

@@ -1,6 +1,6 @@
 /** `claudecluster support-bundle`: writes diagnostics to one archive. */
 import { execFile } from 'node:child_process';
-import { chmodSync, existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { chmodSync, existsSync, mkdirSync, mkdtempDisposableSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { promisify } from 'node:util';
@@ -34,19 +34,17 @@ async function supportBundle(ctx: Context, options: BundleOptions): Promise<Exit
   if (existsSync(to))
     throw new ClusterError('refused', `${to} already exists`, { next: 'choose another file with --to FILE' });
   const files = await collect(ctx, options);
-  const work = mkdtempSync(join(tmpdir(), 'claudecluster-support-'));
+  using work = mkdtempDisposableSync(join(tmpdir(), 'claudecluster-support-'));
   try {
-    mkdirSync(join(work, name));
-    for (const [file, text] of files) writeFileSync(join(work, name, file), text, { mode: 0o600 });
+    mkdirSync(join(work.path, name));
+    for (const [file, text] of files) writeFileSync(join(work.path, name, file), text, { mode: 0o600 });
     // Create the file first, so that only its owner can ever read it.
     writeFileSync(to, '', { mode: 0o600, flag: 'wx' });
-    await promisify(execFile)('tar', ['--create', '--gzip', '--file', to, '--directory', work, name]);
+    await promisify(execFile)('tar', ['--create', '--gzip', '--file', to, '--directory', work.path, name]);
     chmodSync(to, 0o600);
   } catch (cause) {
     if (errno(cause) !== 'EEXIST') rmSync(to, { force: true });
     throw new ClusterError('disk', `cannot write ${to}`, { seen: asClusterError(cause).message }, cause);
-  } finally {
-    rmSync(work, { recursive: true, force: true });
   }
   const contents = [...files].map(([file, text]) => ({ file, bytes: Buffer.byteLength(text) }));
   const rows = contents.map(({ file, bytes }) => `  ${file.padEnd(16)} ${formatBytes(bytes)}\n`).join('');

@@ -188,17 +188,13 @@ async function rawTerminal({ stdin, stdout }: NodeJS.Process, onResize: () => vo
 }
 
 async function askLine(process: NodeJS.Process, question: string): Promise<string | null> {
-  const lines = createInterface({ input: process.stdin, output: process.stdout });
-  try {
-    const answer = await new Promise<string | null>((done) => {
-      lines.once('close', () => done(null));
-      lines.once('SIGINT', () => lines.close());
-      lines.question(question).then(done, () => done(null));
-    });
-    return answer?.trim() ?? null;
-  } finally {
-    lines.close();
-  }
+  using lines = createInterface({ input: process.stdin, output: process.stdout });
+  const answer = await new Promise<string | null>((done) => {
+    lines.once('close', () => done(null));
+    lines.once('SIGINT', () => lines.close());
+    lines.question(question).then(done, () => done(null));
+  });
+  return answer?.trim() ?? null;
 }
 
 function whoAmI(process: NodeJS.Process): string {

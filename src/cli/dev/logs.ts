@@ -1,7 +1,9 @@
 /** Reads the node logs of a local cluster: the last lines after an error, or continuously for a terminal. */
-import { closeSync, cpSync, existsSync, fstatSync, mkdtempSync, openSync, readdirSync, readSync } from 'node:fs';
+import { cpSync, existsSync, fstatSync, mkdtempSync, readdirSync, readSync } from 'node:fs';
 import { join } from 'node:path';
 import { StringDecoder } from 'node:string_decoder';
+import { orElse } from '../../base/files.ts';
+import { openFile } from '../../base/open-file.ts';
 import { nodePaths } from '../../base/paths.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { DevNode } from './layout.ts';
@@ -69,19 +71,11 @@ function endOf(file: string): number {
 
 /** Reads at most one chunk from offset `at` (negative: from the end). A missing file counts as empty. */
 function readFrom(file: string, at: number, most = chunkBytes): { bytes: Buffer; text: string; end: number } {
-  let fd: number;
-  try {
-    fd = openSync(file, 'r');
-  } catch {
-    return { bytes: Buffer.alloc(0), text: '', end: 0 };
-  }
-  try {
-    const end = fstatSync(fd).size;
-    const from = at < 0 ? Math.max(0, end + at) : Math.min(at, end);
-    const bytes = Buffer.alloc(Math.min(most, end - from));
-    const read = readSync(fd, bytes, 0, bytes.length, from);
-    return { bytes: bytes.subarray(0, read), text: bytes.subarray(0, read).toString('utf8'), end };
-  } finally {
-    closeSync(fd);
-  }
+  using opened = orElse(() => openFile(file, 'r'), null);
+  if (opened === null) return { bytes: Buffer.alloc(0), text: '', end: 0 };
+  const end = fstatSync(opened.fd).size;
+  const from = at < 0 ? Math.max(0, end + at) : Math.min(at, end);
+  const bytes = Buffer.alloc(Math.min(most, end - from));
+  const read = readSync(opened.fd, bytes, 0, bytes.length, from);
+  return { bytes: bytes.subarray(0, read), text: bytes.subarray(0, read).toString('utf8'), end };
 }

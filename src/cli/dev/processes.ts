@@ -1,7 +1,8 @@
 /** Starts, finds and stops the processes of a local cluster. Uses sockets and /proc, never a pid file. */
 import { type ChildProcess, spawn } from 'node:child_process';
-import { closeSync, existsSync, mkdirSync, openSync, readdirSync, readFileSync, realpathSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, readFileSync, realpathSync } from 'node:fs';
 import { basename, dirname, join, sep } from 'node:path';
+import { openFile } from '../../base/open-file.ts';
 import { nodePaths } from '../../base/paths.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { createSupervisorClient } from '../../supervisor/node/control-socket.ts';
@@ -31,22 +32,18 @@ export function startSupervisor(node: DevNode, execPath: string, env: Record<str
   const paths = nodePaths(node.base);
   mkdirSync(paths.log, { recursive: true });
   const release = existsSync(join(paths.distBak, 'index.js')) ? paths.distBak : paths.dist;
-  const log = openSync(supervisorLog(node), 'a');
-  try {
-    const argv = [join(release, 'index.js'), 'supervise', '--config', join(node.base, 'config.yaml')];
-    const child = spawn(execPath, argv, { cwd: node.base, env, detached: true, stdio: ['ignore', log, log] });
-    const supervised: Supervised = { nodeId: node.nodeId, child, ended: null };
-    child.once('error', (error) => {
-      supervised.ended = error.message;
-    });
-    child.once('exit', (code, signal) => {
-      supervised.ended = signal ?? `exit code ${code}`;
-    });
-    child.unref();
-    return supervised;
-  } finally {
-    closeSync(log);
-  }
+  using log = openFile(supervisorLog(node), 'a');
+  const argv = [join(release, 'index.js'), 'supervise', '--config', join(node.base, 'config.yaml')];
+  const child = spawn(execPath, argv, { cwd: node.base, env, detached: true, stdio: ['ignore', log.fd, log.fd] });
+  const supervised: Supervised = { nodeId: node.nodeId, child, ended: null };
+  child.once('error', (error) => {
+    supervised.ended = error.message;
+  });
+  child.once('exit', (code, signal) => {
+    supervised.ended = signal ?? `exit code ${code}`;
+  });
+  child.unref();
+  return supervised;
 }
 
 /** Checks whether the node's supervisor responds. */

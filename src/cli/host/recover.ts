@@ -4,7 +4,6 @@
  * resumes.
  */
 import {
-  closeSync,
   createReadStream,
   existsSync,
   fsyncSync,
@@ -23,6 +22,7 @@ import type { SnapshotTool } from '../../agent/backup/snapshot-tool.ts';
 import { readSnapshot } from '../../agent/backup/verify.ts';
 import { readIssuingCas } from '../../api/trust.ts';
 import { writeJsonAtomic, writeTextAtomic } from '../../base/files.ts';
+import { openFile } from '../../base/open-file.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { unsealChunks } from '../../base/sealed.ts';
 import { readPemFile, readUserText } from '../../base/user-text.ts';
@@ -315,10 +315,10 @@ function openSource({ file, key }: { file: string; key?: string | undefined }): 
 }
 
 async function writeChunks(file: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
-  const fd = openSync(file, 'w', 0o600);
+  using opened = openFile(file, 'w', 0o600);
   try {
-    for await (const chunk of chunks) for (let at = 0; at < chunk.length;) at += writeSync(fd, chunk, at);
-    fsyncSync(fd);
+    for await (const chunk of chunks) for (let at = 0; at < chunk.length;) at += writeSync(opened.fd, chunk, at);
+    fsyncSync(opened.fd);
   } catch (cause) {
     const seen = asClusterError(cause).message;
     throw new ClusterError(
@@ -327,8 +327,6 @@ async function writeChunks(file: string, chunks: AsyncIterable<Uint8Array>): Pro
       { seen, next: 'check the disk and the decryption key' },
       cause,
     );
-  } finally {
-    closeSync(fd);
   }
 }
 

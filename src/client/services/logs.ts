@@ -1,5 +1,4 @@
 /** Collects the log of a service from its hosts and merges it by time, once or continuously. */
-
 import { isBuildHash, isHashPrefix } from '../../base/build-hash.ts';
 import { createLimiter } from '../../base/queue.ts';
 import { checkServiceName, isPartName } from '../../base/service-names.ts';

@@ -4,9 +4,7 @@
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import {
-  closeSync,
   copyFileSync,
-  openSync,
   readdirSync,
   readFileSync,
   readlinkSync,
@@ -18,6 +16,7 @@ import {
 import { z } from 'zod';
 import { identify, isSameProcess, type ProcessIdentity } from '../../base/boot.ts';
 import { orElse } from '../../base/files.ts';
+import { openFile } from '../../base/open-file.ts';
 import { parseAs } from '../../base/parse-as.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -50,15 +49,11 @@ const isStray = (name: string): boolean =>
  * @param version of the binary, which decides how the corruption check is enabled
  */
 export function spawnEtcd(options: EtcdProgram, version: string | null = null): ChildProcess {
-  const log = openSync(options.logFile, 'a', 0o600);
-  try {
-    const kept = Object.entries(process.env).filter(([name]) => !isStray(name));
-    const compares = options.comparesData?.() ? corruptionCheckVariables(version) : {};
-    const env = { ...Object.fromEntries(kept), ...etcdVariables, ...compares };
-    return spawn(options.binary, options.argv(), { stdio: ['ignore', log, log], env });
-  } finally {
-    closeSync(log);
-  }
+  using log = openFile(options.logFile, 'a', 0o600);
+  const kept = Object.entries(process.env).filter(([name]) => !isStray(name));
+  const compares = options.comparesData?.() ? corruptionCheckVariables(version) : {};
+  const env = { ...Object.fromEntries(kept), ...etcdVariables, ...compares };
+  return spawn(options.binary, options.argv(), { stdio: ['ignore', log.fd, log.fd], env });
 }
 
 /** Resolves with the exit reason and etcd's own error, because its log may be deleted, as after a failed `init`. */

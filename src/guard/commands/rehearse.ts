@@ -3,19 +3,15 @@
  * guard of the known-good release runs on a copy in a separate directory.
  */
 import {
-  closeSync,
   copyFileSync,
   existsSync,
-  fsyncSync,
   mkdirSync,
-  openSync,
   readdirSync,
   renameSync,
   rmSync,
   symlinkSync,
   unlinkSync,
   writeFileSync,
-  writeSync,
 } from 'node:fs';
 import { join } from 'node:path';
 import { identify, readBootId } from '../../base/boot.ts';
@@ -147,13 +143,7 @@ function canWrite(dirs: string[]): CheckOutcome {
   const refused = dirs.flatMap((dir) => {
     const path = join(dir, `.rehearsal-${process.pid}`);
     try {
-      const fd = openSync(path, 'w', 0o600);
-      try {
-        writeSync(fd, 'rehearsal\n');
-        fsyncSync(fd);
-      } finally {
-        closeSync(fd);
-      }
+      writeFileSync(path, 'rehearsal\n', { mode: 0o600, flush: true });
       renameSync(path, `${path}.renamed`);
       unlinkSync(`${path}.renamed`);
       return [];

@@ -2,6 +2,7 @@
 
 import { closeSync, lstatSync, mkdirSync, openSync, writeFileSync } from 'node:fs';
 import { orElse, quietly } from '../../base/files.ts';
+import { openFile } from '../../base/open-file.ts';
 import { encodeWanted } from '../../release/exchange.ts';
 import { findHardLinks } from '../../release/hard-links.ts';
 import { admitList, blockBytes, incomingFiles, incomingPath } from '../../release/incoming.ts';
@@ -43,15 +44,11 @@ function* readFiles(
     const inode = sharedInodeOf(stats);
     if (!wanted.has(entry) && contentByInode.get(inode) === entry.content) continue;
     if (inode !== null) contentByInode.set(inode, entry.content);
-    const fd = openSync(path, toRead);
-    try {
-      const pieces = readListed(fd, entry, buffer);
-      let piece = pieces.next();
-      for (; !piece.done; piece = pieces.next()) yield wanted.has(entry) && onPiece(piece.value);
-      if (!piece.value) throw refusal();
-    } finally {
-      closeSync(fd);
-    }
+    using file = openFile(path, toRead);
+    const pieces = readListed(file.fd, entry, buffer);
+    let piece = pieces.next();
+    for (; !piece.done; piece = pieces.next()) yield wanted.has(entry) && onPiece(piece.value);
+    if (!piece.value) throw refusal();
   }
 }
 

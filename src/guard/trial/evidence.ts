@@ -1,9 +1,10 @@
 /**
  * Collects the evidence of a failed trial: the reason, the last exit status and the last log lines. Reads are bounded.
  */
-import { closeSync, fstatSync, openSync, readSync } from 'node:fs';
+import { fstatSync, readSync } from 'node:fs';
 import { join } from 'node:path';
 import { readOrEmpty } from '../../base/files.ts';
+import { openFile } from '../../base/open-file.ts';
 import { nodePaths } from '../../base/paths.ts';
 import type { RollbackView } from '../../ports/agent.ts';
 import type { EndedTrial } from './decision.ts';
@@ -62,17 +63,13 @@ function ownLines(lines: string[], release: string | null): string[] {
 }
 
 function readTail(file: string): string {
-  const fd = openSync(file, 'r');
-  try {
-    const size = fstatSync(fd).size;
-    const length = Math.min(size, tailBytes);
-    const buffer = Buffer.alloc(length);
-    const read = readSync(fd, buffer, 0, length, size - length);
-    const text = buffer.toString('utf8', 0, read);
-    return size > length ? text.slice(text.indexOf('\n') + 1) : text;
-  } finally {
-    closeSync(fd);
-  }
+  using opened = openFile(file, 'r');
+  const size = fstatSync(opened.fd).size;
+  const length = Math.min(size, tailBytes);
+  const buffer = Buffer.alloc(length);
+  const read = readSync(opened.fd, buffer, 0, length, size - length);
+  const text = buffer.toString('utf8', 0, read);
+  return size > length ? text.slice(text.indexOf('\n') + 1) : text;
 }
 
 /** Builds the record of a rollback. Unreadable parts stay empty. Never throws. */

@@ -3,8 +3,9 @@
  * only entries that it knows to be committed, yet the last writes before an outage may have been acknowledged. They are
  * appended to the log of the recovered cluster, which applies them.
  */
-import { closeSync, fsyncSync, openSync, readdirSync, readFileSync, writeSync } from 'node:fs';
+import { fsyncSync, readdirSync, readFileSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
+import { openFile } from '../../base/open-file.ts';
 
 const records = { entry: 2, state: 3, crc: 4 };
 /** The entry type of a request, as opposed to a membership change. */
@@ -67,14 +68,10 @@ export function appendWrites(dir: string, entries: readonly LogEntry[]): void {
       ]),
     );
   });
-  const fd = openSync(log.file, 'r+');
-  try {
-    let at = log.end;
-    for (const frame of frames) at += writeSync(fd, frame, 0, frame.length, at);
-    fsyncSync(fd);
-  } finally {
-    closeSync(fd);
-  }
+  using file = openFile(log.file, 'r+');
+  let at = log.end;
+  for (const frame of frames) at += writeSync(file.fd, frame, 0, frame.length, at);
+  fsyncSync(file.fd);
 }
 
 /** Reads from the last file that begins at or before `from`. Like etcd, it stops at a torn record. */

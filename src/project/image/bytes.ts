@@ -1,8 +1,9 @@
 /** Reads a part of a file from its start to its end, and decompresses it on the way. */
-import { closeSync, openSync, readSync } from 'node:fs';
+import { readSync } from 'node:fs';
 import { pipeline, Readable, type Transform } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import zlib from 'node:zlib';
+import { openFile } from '../../base/open-file.ts';
 import { ClusterError } from '../../errors.ts';
 import { chunkBytes } from '../../release/tree-hash.js';
 import { damagedImage } from './limits.ts';
@@ -28,12 +29,8 @@ export interface ByteReader {
 /** Returns fewer bytes at the end of the extent. Throws errno errors. */
 export function readPart({ file, start, size }: Extent, from = 0, length = size): Buffer {
   const bytes = Buffer.allocUnsafe(Math.max(0, Math.min(length, size - from)));
-  const fd = openSync(file, 'r');
-  try {
-    return bytes.subarray(0, readSync(fd, bytes, 0, bytes.length, start + from));
-  } finally {
-    closeSync(fd);
-  }
+  using opened = openFile(file, 'r');
+  return bytes.subarray(0, readSync(opened.fd, bytes, 0, bytes.length, start + from));
 }
 
 const magics = { gzip: /^1f8b08/, zstd: /^(28b52ffd|5.2a4d18)/, xz: /^fd377a585a00/, bzip2: /^425a683.314159/ };

@@ -1,10 +1,11 @@
 /** Reads what a project says about itself, in its files or in git. A missing or malformed source says nothing. */
 
 import { execFile } from 'node:child_process';
-import { closeSync, existsSync, openSync, readSync, statSync } from 'node:fs';
+import { existsSync, readSync, statSync } from 'node:fs';
 import nativePath, { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { namesIn } from '../../base/files.ts';
+import { openFile } from '../../base/open-file.ts';
 import { parseAs } from '../../base/parse-as.ts';
 import { programLimitMs } from '../../base/program-limit.ts';
 import { readUserText } from '../../base/user-text.ts';
@@ -34,15 +35,11 @@ export function readProjectFile(dir: string, name: string): string {
 /** Reads at most `bytesMax` bytes, also from a pipe. Throws errno errors. */
 export function readStart(file: string, bytesMax: number): Buffer {
   const buffer = Buffer.alloc(bytesMax);
-  const fd = openSync(file, 'r');
-  try {
-    let length = 0;
-    for (let count = 1; count > 0 && length < bytesMax; length += count)
-      count = readSync(fd, buffer, length, bytesMax - length, null);
-    return buffer.subarray(0, length);
-  } finally {
-    closeSync(fd);
-  }
+  using opened = openFile(file, 'r');
+  let length = 0;
+  for (let count = 1; count > 0 && length < bytesMax; length += count)
+    count = readSync(opened.fd, buffer, length, bytesMax - length, null);
+  return buffer.subarray(0, length);
 }
 
 const text = z.string().optional().catch(undefined);

@@ -1,7 +1,8 @@
 /** Gives each file of a draft its digest and its traits. It reads only the files that the cache does not know. */
 import { createHash } from 'node:crypto';
-import { closeSync, fstatSync, openSync } from 'node:fs';
+import { fstatSync, openSync } from 'node:fs';
 import { errno } from '../../base/files.ts';
+import { ownDescriptor } from '../../base/open-file.ts';
 import type { Progress } from '../../ports/transfer.ts';
 import { chunkBytes, hashPieces, inSlices, toRead } from '../../release/tree-hash.js';
 import type { DigestCache } from './digest-cache.ts';
@@ -53,24 +54,20 @@ function openListed(root: string, path: string): number {
 /** Sets the digest and the traits. Yields the size of each piece. */
 function* hashFile(root: string, file: ListedFile, buffer: Buffer): Generator<number, void> {
   const { path, sizeBytes } = file;
-  const fd = openListed(root, path);
-  try {
-    const before = fstatSync(fd);
-    if (!before.isFile()) throw changedMeanwhile(path);
-    const hash = createHash('sha256');
-    let readBytes = 0;
-    for (const piece of hashPieces(fd, hash, buffer, sizeBytes)) {
-      if (readBytes === 0) file.traits = findTraits(path, piece);
-      readBytes += piece.length;
-      yield piece.length;
-    }
-    if (readBytes < sizeBytes) throw changedMeanwhile(path);
-    // A new ctime between listing and reading is harmless: a hard link or an extended attribute causes one too.
-    const { size, mtimeMs, ctimeMs, ino } = fstatSync(fd);
-    if (size !== sizeBytes || mtimeMs !== file.mtimeMs || ctimeMs !== before.ctimeMs) throw changedMeanwhile(path);
-    // The cache must describe the file that was read.
-    Object.assign(file, { digest: hash.digest('hex'), ctimeMs, ino });
-  } finally {
-    closeSync(fd);
+  using opened = ownDescriptor(openListed(root, path));
+  const before = fstatSync(opened.fd);
+  if (!before.isFile()) throw changedMeanwhile(path);
+  const hash = createHash('sha256');
+  let readBytes = 0;
+  for (const piece of hashPieces(opened.fd, hash, buffer, sizeBytes)) {
+    if (readBytes === 0) file.traits = findTraits(path, piece);
+    readBytes += piece.length;
+    yield piece.length;
   }
+  if (readBytes < sizeBytes) throw changedMeanwhile(path);
+  // A new ctime between listing and reading is harmless: a hard link or an extended attribute causes one too.
+  const { size, mtimeMs, ctimeMs, ino } = fstatSync(opened.fd);
+  if (size !== sizeBytes || mtimeMs !== file.mtimeMs || ctimeMs !== before.ctimeMs) throw changedMeanwhile(path);
+  // The cache must describe the file that was read.
+  Object.assign(file, { digest: hash.digest('hex'), ctimeMs, ino });
 }

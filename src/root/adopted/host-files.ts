@@ -1,17 +1,8 @@
 /** Lets root work in a directory that another user can change, without being led elsewhere by a link. */
-import {
-  closeSync,
-  constants,
-  copyFileSync,
-  type Dirent,
-  fstatSync,
-  openSync,
-  readlinkSync,
-  readSync,
-  type Stats,
-} from 'node:fs';
+import { constants, copyFileSync, type Dirent, fstatSync, readlinkSync, readSync, type Stats } from 'node:fs';
 import { basename, dirname } from 'node:path';
 import { orElse } from '../../base/files.ts';
+import { openFile } from '../../base/open-file.ts';
 import { ClusterError } from '../../errors.ts';
 
 const { O_RDONLY, O_DIRECTORY, O_NOFOLLOW, O_NONBLOCK, COPYFILE_EXCL, COPYFILE_FICLONE } = constants;
@@ -20,12 +11,8 @@ export const kindOf = (entry: Stats | Dirent): 'directory' | 'link' | 'file' =>
   entry.isDirectory() ? 'directory' : entry.isSymbolicLink() ? 'link' : 'file';
 
 function withOpen<T>(path: string, flags: number, work: (pinned: string, fd: number) => T): T {
-  const fd = openSync(path, O_RDONLY | flags);
-  try {
-    return work(`/proc/self/fd/${fd}`, fd);
-  } finally {
-    closeSync(fd);
-  }
+  using file = openFile(path, O_RDONLY | flags);
+  return work(`/proc/self/fd/${file.fd}`, file.fd);
 }
 
 /**

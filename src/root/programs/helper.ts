@@ -6,7 +6,7 @@
  * - `helper rehearse` tests the guard on a copy of this host's state.
  * - `helper may-purge` reads the output of "claudecluster status --json" and refuses to purge a voter's data.
  */
-import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, mkdtempDisposableSync, readFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { changeStampOf, switchLink } from '../../base/files.ts';
@@ -155,18 +155,14 @@ async function importPackagedRelease(
 async function rehearse(guardFile: string): Promise<number> {
   const knownGood = readInstalled(base);
   if (knownGood === null) return 0;
-  const scratch = mkdtempSync(join(tmpdir(), 'claudecluster-rehearsal-'));
-  try {
-    const { ok, seen } = await rehearseRollback(
-      { base, own: scratch, guardFile, clock: rootClock },
-      knownGood,
-      knownGood,
-    );
-    process.stdout.write(`rehearsal of the guard: ${seen}\n`);
-    return ok ? 0 : 1;
-  } finally {
-    rmSync(scratch, { recursive: true, force: true });
-  }
+  using scratch = mkdtempDisposableSync(join(tmpdir(), 'claudecluster-rehearsal-'));
+  const { ok, seen } = await rehearseRollback(
+    { base, own: scratch.path, guardFile, clock: rootClock },
+    knownGood,
+    knownGood,
+  );
+  process.stdout.write(`rehearsal of the guard: ${seen}\n`);
+  return ok ? 0 : 1;
 }
 
 async function mayPurge(): Promise<number> {

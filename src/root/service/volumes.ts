@@ -114,13 +114,9 @@ function findBareMount({ state }: ServicePaths, spec: Pick<ServiceSpec, 'databas
 }
 
 function firstNames(dir: string, count: number): string[] {
-  const stream = opendirSync(dir);
-  try {
-    const names = Array.from({ length: count }, () => stream.readSync()?.name ?? []).flat();
-    return names.filter((name) => name !== 'lost+found');
-  } finally {
-    stream.closeSync();
-  }
+  using stream = opendirSync(dir);
+  const names = Array.from({ length: count }, () => stream.readSync()?.name ?? []).flat();
+  return names.filter((name) => name !== 'lost+found');
 }
 
 const isBare = (dir: string): boolean => firstNames(dir, 2).length === 0;

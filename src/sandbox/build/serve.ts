@@ -7,11 +7,12 @@
  * no sandbox. For a reference, image/ takes the place of the scripts.
  */
 
-import { closeSync, openSync, realpathSync, writeFileSync } from 'node:fs';
+import { realpathSync, writeFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import { PassThrough, Writable } from 'node:stream';
 import { orElse, quietly } from '../../base/files.ts';
+import { openFile } from '../../base/open-file.ts';
 import { errorLine } from '../../base/process-output.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { BuildBasis, BuildOrder, BuildResult } from '../../ports/builds.ts';
@@ -98,28 +99,21 @@ export async function serveBuild(socket: Socket, host: BuildHost): Promise<numbe
 
 /** It hashes nothing, because root does. */
 function* writeSpool(path: string, source: ReleaseSource, files: ListEntry[]): Generator<unknown, void> {
-  const [spool, buffer] = [openSync(path, 'wx', 0o600), Buffer.allocUnsafe(chunkBytes)];
-  try {
-    for (const entry of files) {
-      const place = source.locate(entry);
-      if ('content' in place) writeFileSync(spool, place.content);
-      else for (const piece of readWhole(place, entry, buffer)) yield writeFileSync(spool, piece);
-    }
-  } finally {
-    closeSync(spool);
+  using spool = openFile(path, 'wx', 0o600);
+  const buffer = Buffer.allocUnsafe(chunkBytes);
+  for (const entry of files) {
+    const place = source.locate(entry);
+    if ('content' in place) writeFileSync(spool.fd, place.content);
+    else for (const piece of readWhole(place, entry, buffer)) yield writeFileSync(spool.fd, piece);
   }
 }
 
 function* readWhole({ file, start }: FilePlace, entry: ListEntry, buffer: Buffer): Generator<Buffer, void> {
-  const fd = orElse(() => openSync(file, toRead), null);
-  if (fd === null) throw changedAfterBuild(entry, 'it cannot be read');
-  try {
-    const bytesMax = start === undefined ? entry.size + 1 : entry.size;
-    if ((yield* hashPieces(fd, null, buffer, bytesMax, start)) !== entry.size)
-      throw changedAfterBuild(entry, 'it has another size');
-  } finally {
-    closeSync(fd);
-  }
+  using opened = orElse(() => openFile(file, toRead), null);
+  if (opened === null) throw changedAfterBuild(entry, 'it cannot be read');
+  const bytesMax = start === undefined ? entry.size + 1 : entry.size;
+  if ((yield* hashPieces(opened.fd, null, buffer, bytesMax, start)) !== entry.size)
+    throw changedAfterBuild(entry, 'it has another size');
 }
 
 interface Channels {

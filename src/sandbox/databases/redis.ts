@@ -1,8 +1,9 @@
 /** Starts the Redis in a state directory, as the user who owns that directory. */
-import { closeSync, existsSync, fstatSync, ftruncateSync, mkdirSync, openSync, readSync } from 'node:fs';
+import { existsSync, fstatSync, ftruncateSync, mkdirSync, readSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createDisk, namesIn, renameDurable } from '../../base/files.ts';
+import { openFile } from '../../base/open-file.ts';
 import { ClusterError } from '../../errors.ts';
 import { redis, rootOf } from '../../services/databases.ts';
 import { programExists } from '../launch.ts';
@@ -39,17 +40,13 @@ export function requireRedis(): void {
  * command by itself. A whole command ends with a line break, so this loses none. Returns whether it has cut any.
  */
 function cutTrailingZeros(file: string): boolean {
-  const fd = openSync(file, 'r+');
-  try {
-    const { size } = fstatSync(fd);
-    const tail = Buffer.alloc(Math.min(size, 16 * 1024 ** 2));
-    const start = size - tail.length;
-    if (readSync(fd, tail, 0, tail.length, start) !== tail.length || tail.at(-1) !== 0) return false;
-    ftruncateSync(fd, start + tail.findLastIndex((byte) => byte !== 0) + 1);
-    return true;
-  } finally {
-    closeSync(fd);
-  }
+  using opened = openFile(file, 'r+');
+  const { size } = fstatSync(opened.fd);
+  const tail = Buffer.alloc(Math.min(size, 16 * 1024 ** 2));
+  const start = size - tail.length;
+  if (readSync(opened.fd, tail, 0, tail.length, start) !== tail.length || tail.at(-1) !== 0) return false;
+  ftruncateSync(opened.fd, start + tail.findLastIndex((byte) => byte !== 0) + 1);
+  return true;
 }
 
 function repairLogs(root: string): boolean {

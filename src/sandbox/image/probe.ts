@@ -1,6 +1,6 @@
 /** Finds out whether this process could run an image, by entering an empty one. */
 import { execFile } from 'node:child_process';
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempDisposableSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { programLimitMs } from '../../base/program-limit.ts';
@@ -28,19 +28,15 @@ const settings: ImageSettings = {
  * @param keeper with it, the image gets its own network
  */
 export async function probeImage(parent: string, keeper?: string[]): Promise<string> {
-  const dir = mkdtempSync(join(parent, 'image-probe-'));
-  try {
-    const state = join(dir, 'state');
-    mkdirSync(state);
-    for (const path of directories) mkdirSync(join(dir, imageRoot, path), { recursive: true });
-    for (const path of imageMounts.hostFiles) writeFileSync(join(dir, imageRoot, path), '');
-    return await enter({ settings, dir, state, network: ownNetwork(keeper && planOf(keeper)) }).then(
-      () => '',
-      reasonOf,
-    );
-  } finally {
-    rmSync(dir, { recursive: true, force: true });
-  }
+  using dir = mkdtempDisposableSync(join(parent, 'image-probe-'));
+  const state = join(dir.path, 'state');
+  mkdirSync(state);
+  for (const path of directories) mkdirSync(join(dir.path, imageRoot, path), { recursive: true });
+  for (const path of imageMounts.hostFiles) writeFileSync(join(dir.path, imageRoot, path), '');
+  return await enter({ settings, dir: dir.path, state, network: ownNetwork(keeper && planOf(keeper)) }).then(
+    () => '',
+    reasonOf,
+  );
 }
 
 const planOf = (keeper: string[]): NetworkPlan => ({

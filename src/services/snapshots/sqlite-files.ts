@@ -1,9 +1,10 @@
 /** Recognises SQLite's files by their contents. */
 
-import { closeSync, constants, fstatSync, openSync, readSync } from 'node:fs';
+import { constants, fstatSync, readSync } from 'node:fs';
 import { opendir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { errno } from '../../base/files.ts';
+import { openFile } from '../../base/open-file.ts';
 
 /** Paths from the state directory. */
 export interface Selection {
@@ -27,12 +28,8 @@ function skip(thrown: unknown): [] {
 function bytesOf(file: string, count: number): Buffer {
   const bytes = Buffer.alloc(Math.abs(count));
   try {
-    const fd = openSync(file, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
-    try {
-      readSync(fd, bytes, 0, bytes.length, count > 0 ? 0 : Math.max(0, fstatSync(fd).size + count));
-    } finally {
-      closeSync(fd);
-    }
+    using opened = openFile(file, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
+    readSync(opened.fd, bytes, 0, bytes.length, count > 0 ? 0 : Math.max(0, fstatSync(opened.fd).size + count));
   } catch (thrown) {
     skip(thrown);
   }

@@ -15,13 +15,9 @@ export function isLasting(entry: Dirent): boolean {
 
 /** It reads no further than its caller, because a directory may have millions of entries. Never throws. */
 function* entriesOf(dir: string): Generator<Dirent> {
-  const stream = orElse(() => opendirSync(dir), null);
+  using stream = orElse(() => opendirSync(dir), null);
   const next = (): Dirent | null => orElse(() => stream?.readSync() ?? null, null);
-  try {
-    for (let entry = next(); entry !== null; entry = next()) yield entry;
-  } finally {
-    stream?.closeSync();
-  }
+  for (let entry = next(); entry !== null; entry = next()) yield entry;
 }
 
 /** A copy may keep a file's time of modification. A change of its owner, as systemd makes, is no write. */

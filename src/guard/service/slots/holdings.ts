@@ -51,15 +51,11 @@ export function findLockedFiles(
   const found: string[] = [];
   const queue = copy === undefined ? [state] : [state, copy];
   const search = (path: string): void => {
-    const dir = opendirSync(path);
-    try {
-      for (let entry = dir.readSync(); entry !== null && goesOn(); entry = dir.readSync()) {
-        const file = join(path, entry.name);
-        if (entry.isDirectory()) queue.push(file);
-        if (wanted.delete(String(lstatSync(file, { bigint: true, throwIfNoEntry: false })?.ino))) found.push(file);
-      }
-    } finally {
-      dir.closeSync();
+    using dir = opendirSync(path);
+    for (let entry = dir.readSync(); entry !== null && goesOn(); entry = dir.readSync()) {
+      const file = join(path, entry.name);
+      if (entry.isDirectory()) queue.push(file);
+      if (wanted.delete(String(lstatSync(file, { bigint: true, throwIfNoEntry: false })?.ino))) found.push(file);
     }
   };
   for (const path of queue) if (goesOn()) quietly(() => search(path));

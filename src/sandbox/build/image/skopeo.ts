@@ -1,9 +1,10 @@
 /** Runs skopeo against one registry. */
 import { execFile } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
-import { closeSync, openSync, unlinkSync, writeFileSync } from 'node:fs';
+import { openSync, unlinkSync, writeFileSync } from 'node:fs';
 import { promisify } from 'node:util';
 import { isLoopback } from '../../../base/address.ts';
+import { ownDescriptor } from '../../../base/open-file.ts';
 import { withPeriodicCheck } from '../../../release/disk-space.ts';
 import type { Variables } from '../../../services/environment.ts';
 import { cannotFetch, explainFailure, type Fetch, networkAdvice, plainHttp } from './failures.ts';
@@ -66,17 +67,13 @@ async function runWatched(args: string[], cwd: string, progress: () => number, o
     const why = `${reference.registry ?? 'the registry'} has sent nothing for ${idleMs / 1_000}s`;
     return cannotFetch(options, why, { next: networkAdvice });
   };
-  const authFile = openAuthFile(options);
-  try {
-    const env = { ...options.env, REGISTRY_AUTH_FILE: `/proc/${process.pid}/fd/${authFile}` };
-    const settings = { cwd, env, encoding: 'buffer', maxBuffer: outputBytesMax, killSignal: 'SIGKILL' } as const;
-    const { stdout } = await withPeriodicCheck(options.signal, checkProgress, (signal) =>
-      promisify(execFile)('skopeo', args, { ...settings, signal }),
-    );
-    return stdout;
-  } finally {
-    closeSync(authFile);
-  }
+  using authFile = ownDescriptor(openAuthFile(options));
+  const env = { ...options.env, REGISTRY_AUTH_FILE: `/proc/${process.pid}/fd/${authFile.fd}` };
+  const settings = { cwd, env, encoding: 'buffer', maxBuffer: outputBytesMax, killSignal: 'SIGKILL' } as const;
+  const { stdout } = await withPeriodicCheck(options.signal, checkProgress, (signal) =>
+    promisify(execFile)('skopeo', args, { ...settings, signal }),
+  );
+  return stdout;
 }
 
 /** The file is in memory and has no name, so not even a killed build leaves the login behind. */

@@ -1,5 +1,5 @@
 /** Lists and restores the entries of an archive of pg_dump. Rows go from pg_restore straight to the server. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempDisposableSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { ClusterError } from '../../../errors.ts';
@@ -40,13 +40,9 @@ export const databaseScript = ({ client, file }: Archive): Promise<string> =>
   client.run(['pg_restore', '--create', '--use-list=/dev/null', '--file=-', file]);
 
 async function withList<T>(entries: Entry[], work: (option: string) => Promise<T>): Promise<T> {
-  const dir = mkdtempSync(join(tmpdir(), 'claudecluster-entries-'));
-  try {
-    writeFileSync(join(dir, 'list'), entries.map(({ id }) => `${id}\n`).join(''));
-    return await work(`--use-list=${join(dir, 'list')}`);
-  } finally {
-    rmSync(dir, { recursive: true });
-  }
+  using dir = mkdtempDisposableSync(join(tmpdir(), 'claudecluster-entries-'));
+  writeFileSync(join(dir.path, 'list'), entries.map(({ id }) => `${id}\n`).join(''));
+  return await work(`--use-list=${join(dir.path, 'list')}`);
 }
 
 /** Throws ClusterError if the archive, the server or the host fails. */

@@ -18,16 +18,12 @@ export async function withSqlite<T>(
   // Most services have no such file, so the library is loaded only here.
   const { DatabaseSync, backup } = process.getBuiltinModule('node:sqlite');
   const uri = `${pathToFileURL(file)}?${access === 'shared' ? 'mode=rw' : 'mode=ro&immutable=1'}`;
-  const database = new DatabaseSync(uri, { enableDoubleQuotedStringLiterals: true });
+  using database = new DatabaseSync(uri, { enableDoubleQuotedStringLiterals: true });
   const rowsOf = (sql: string): object[] => database.prepare(sql).all();
-  try {
-    return await work({
-      query: async (sql) => rowsOf(sql).map((row) => Object.values(row)[0]),
-      backup: (to) => backup(database, to, { rate: 4096 }),
-    });
-  } finally {
-    database.close();
-  }
+  return await work({
+    query: async (sql) => rowsOf(sql).map((row) => Object.values(row)[0]),
+    backup: (to) => backup(database, to, { rate: 4096 }),
+  });
 }
 
 /** The message of an error of SQLite. Throws a ClusterError again. */

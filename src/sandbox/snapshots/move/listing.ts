@@ -2,7 +2,8 @@
  * The listing decides which files of the copy are still right, because rsync's check of size and mtime misses writes
  * (design/moves.md). It has one record for each settled file of the source, in the order of `walk`.
  */
-import { closeSync, fsyncSync, lstatSync, openSync, readSync, writeFileSync } from 'node:fs';
+import { fsyncSync, lstatSync, readSync, writeFileSync } from 'node:fs';
+import { openFile } from '../../../base/open-file.ts';
 import { pathIn } from '../../../release/list.ts';
 import { isBefore, unlessGone, walk } from './walk.ts';
 
@@ -52,33 +53,26 @@ export function* encodeListing(files: Iterable<ListedFile>): Generator<Buffer> {
 
 /** A missing file lists nothing, and a damaged record is left out. Throws errno errors. */
 export function* readListing(file: string): Generator<ListedFile> {
-  const fd = unlessGone(() => openSync(file, 'r'));
-  if (fd === undefined) return;
-  try {
-    const chunk = Buffer.alloc(chunkBytes);
-    let rest = '';
-    for (let length = readSync(fd, chunk); length > 0 && rest.length < chunkBytes; length = readSync(fd, chunk)) {
-      const records = (rest + chunk.toString('latin1', 0, length)).split('\0');
-      rest = records.pop() ?? '';
-      for (const record of records) {
-        const [, stamp, size, path] = /^(\S+) (\d{1,16}) (.+)$/s.exec(record) ?? [];
-        if (stamp !== undefined && path !== undefined) yield { path, size: Number(size), stamp };
-      }
+  using opened = unlessGone(() => openFile(file, 'r'));
+  if (opened === undefined) return;
+  const { fd } = opened;
+  const chunk = Buffer.alloc(chunkBytes);
+  let rest = '';
+  for (let length = readSync(fd, chunk); length > 0 && rest.length < chunkBytes; length = readSync(fd, chunk)) {
+    const records = (rest + chunk.toString('latin1', 0, length)).split('\0');
+    rest = records.pop() ?? '';
+    for (const record of records) {
+      const [, stamp, size, path] = /^(\S+) (\d{1,16}) (.+)$/s.exec(record) ?? [];
+      if (stamp !== undefined && path !== undefined) yield { path, size: Number(size), stamp };
     }
-  } finally {
-    closeSync(fd);
   }
 }
 
 /** The file is on the disk on return. Throws errno errors. */
 export function writeListing(file: string, files: Iterable<ListedFile>): void {
-  const fd = openSync(file, 'w', 0o600);
-  try {
-    for (const chunk of encodeListing(files)) writeFileSync(fd, chunk);
-    fsyncSync(fd);
-  } finally {
-    closeSync(fd);
-  }
+  using opened = openFile(file, 'w', 0o600);
+  for (const chunk of encodeListing(files)) writeFileSync(opened.fd, chunk);
+  fsyncSync(opened.fd);
 }
 
 /** Pairs each item with the listed file of the same path. Both are in the order of `walk`; a disorder only loses pairs. */

@@ -1,6 +1,6 @@
 /** Saves a snapshot, and gives it a receipt if it is complete. */
 import { randomBytes } from 'node:crypto';
-import { lstatSync, mkdtempSync, opendirSync, rmSync, statfsSync } from 'node:fs';
+import { lstatSync, mkdtempDisposableSync, opendirSync, statfsSync } from 'node:fs';
 import { constants, tmpdir } from 'node:os';
 import { join, relative, resolve } from 'node:path';
 import { getSystemErrorMap } from 'node:util';
@@ -20,10 +20,10 @@ const unfinishedPackBytes = 64 * 1024 ** 2;
 export async function upload(session: Session, input: StepInput<'upload'>): Promise<Steps['upload']['result']> {
   const { info, service } = input.order;
   const label = { ...info, service, run: randomBytes(8).toString('hex'), bytes: 0, isReceipt: false };
-  const work = mkdtempSync(join(session.env.TMPDIR ?? tmpdir(), 'upload-'));
+  using work = mkdtempDisposableSync(join(session.env.TMPDIR ?? tmpdir(), 'upload-'));
   session.onProgress({ step: 'uploading' });
   try {
-    const sources = layOutSources(input, work);
+    const sources = layOutSources(input, work.path);
     const earlier = sources.pathsVary ? (await readCatalog(session)).entries : [];
     const parent = earlier.find((one) => !one.isReceipt && one.cluster === info.cluster && one.nodeId === info.nodeId);
     const options = [...labelArguments(label), ...(parent ? ['--parent', parent.id] : [])];
@@ -44,8 +44,6 @@ export async function upload(session: Session, input: StepInput<'upload'>): Prom
       await tidy({ ...session, signal: new AbortController().signal }, ['prune', '--max-repack-size=0']);
     }
     throw failure;
-  } finally {
-    rmSync(work, { recursive: true, force: true });
   }
 }
 
