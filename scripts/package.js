@@ -11,7 +11,7 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { create as createTar } from 'tar';
 import { files, layOutPackage, packageHome } from './lib/package-files.js';
-import { architectures, nodeFor, runtimeHash, runtimePackage } from './lib/runtime.js';
+import { architectures, majors, nodeFor, runtimeHash, runtimePackage } from './lib/runtime.js';
 import { isMain, messageOf, readOptions } from './script-support.js';
 
 const run = promisify(execFile);
@@ -52,14 +52,16 @@ async function archive(out, dir, names, level) {
 }
 
 /**
- * Copies the architecture's Node.js binary to `dir`/node.
+ * Copies a Node.js binary to its path below `dir`.
  * @param {string} dir
  * @param {string} arch
+ * @param {import('./lib/runtime.js').Major} [major]
  */
-async function layOutRuntime(dir, arch) {
-  await mkdir(dir, { recursive: true });
-  await copyFile(await nodeFor(arch), join(dir, 'node'));
-  await chmod(join(dir, 'node'), 0o755);
+async function layOutRuntime(dir, arch, major) {
+  const file = join(dir, runtimePackage(arch, major).path);
+  await mkdir(dirname(file), { recursive: true });
+  await copyFile(await nodeFor(arch, major), file);
+  await chmod(file, 0o755);
 }
 
 /**
@@ -124,14 +126,14 @@ export function makePackages({ out, archs = architectures, release, debOnly = fa
     const dist = join(archiveDir, 'release');
     await cp(join(shared, packageHome, 'release'), dist, { recursive: true });
     await mkdir(out, { recursive: true });
-    for (const arch of archs) await layOutRuntime(join(archiveDir, 'runtimes', await runtimeHash(arch, dist)), arch);
+    for (const arch of archs) await layOutRuntime(join(archiveDir, 'runtimes', runtimeHash(arch, dist)), arch);
     await setTimes(archiveDir, seconds);
     const releaseArchive = join(out, `claudecluster-${version}-release.tar.gz`);
     if (!debOnly) made.push(await archive(releaseArchive, archiveDir, ['release', 'runtimes'], level));
     for (const arch of archs) {
       const root = join(work, arch);
       await cp(shared, root, { recursive: true, verbatimSymlinks: true });
-      await layOutRuntime(join(root, packageHome), arch);
+      for (const major of majors) await layOutRuntime(join(root, packageHome), arch, major);
       made.push(await debianPackage(root, { out, version, arch, seconds, level }));
       if (debOnly) continue;
       const tarball = join(out, `claudecluster-${version}-${arch}-install.tar.gz`);
@@ -156,7 +158,9 @@ export function makeSetupFiles({ out, release }) {
     /** @param {import('tar').WriteEntry} entry The option `portable` would make the release's files writable. */
     const onWriteEntry = (entry) => void Object.assign(entry, { uid: 0, gid: 0, uname: '', gname: '' });
     await createTar({ file, cwd: work, gzip: true, mtime: new Date(seconds * 1000), onWriteEntry }, ['root', 'setup']);
-    const runtimes = Object.fromEntries(architectures.map((arch) => [arch, runtimePackage(arch)]));
+    const runtimes = Object.fromEntries(
+      architectures.map((arch) => [arch, majors.map((major) => runtimePackage(arch, major))]),
+    );
     await writeFile(about, `${JSON.stringify({ version, buildHash, builtAt, id, runtimes }, null, 2)}\n`);
     return [file, about];
   });

@@ -5,7 +5,7 @@
 #      claudecluster operator create ci --role app-deployer --service shop
 # 3. Store the content of that file as the secret CLAUDECLUSTER_CONFIG of the environment "production".
 # 4. Set the variables CLAUDECLUSTER_DEB_URL and CLAUDECLUSTER_DEB_SHA256 to your copy of the package.
-# 5. Set NODE_VERSION below to what `node --version` prints on the hosts. A host without Node.js uses 24, from the package.
+# 5. Set NODE_VERSION below to what `node --version` prints on the hosts. A host without Node.js uses 26, from the package.
 #
 # The runner has to reach one voter, directly or through HTTPS_PROXY.
 name: deploy
@@ -28,7 +28,7 @@ concurrency:
   queue: max
 
 env:
-  NODE_VERSION: 24
+  NODE_VERSION: 26
 
 permissions:
   contents: read

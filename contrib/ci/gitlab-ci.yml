@@ -6,13 +6,13 @@
 # 3. Store that file as the protected variable CLAUDECLUSTER_CONFIG of type File, for the environment "production".
 # 4. Set the variables CLAUDECLUSTER_DEB_URL and CLAUDECLUSTER_DEB_SHA256 to your copy of the package.
 # 5. For the comment, set COMMENT_TOKEN to an access token with the scope "api", protected and for the same environment.
-# 6. Set NODE_VERSION below to what `node --version` prints on the hosts. A host without Node.js uses 24, from the package.
+# 6. Set NODE_VERSION below to what `node --version` prints on the hosts. A host without Node.js uses 26, from the package.
 #
 # The runner has to reach one voter, directly or through HTTPS_PROXY.
 stages: [build, deploy]
 
 variables:
-  NODE_VERSION: "24"
+  NODE_VERSION: "26"
   GIT_SUBMODULE_STRATEGY: recursive
 
 workflow:

@@ -10,12 +10,9 @@ import { transform } from 'esbuild';
 
 export const chunksFile = 'chunks.txt';
 
-/**
- * The oldest major version of Node.js that a release runs on. It is below `engines`, because the packages on hosts have
- * this one (docs/internals/design/hosts.md).
- */
-export const oldestNode = 24;
-export const nodeTarget = 'node26';
+/** The oldest major version of Node.js that a release runs on. */
+export const oldestNode = 26;
+export const nodeTarget = `node${oldestNode}`;
 
 /** Costly builtins that most commands never use. Our imports and commander's read their exports only at a call. */
 const lazyBuiltins =

@@ -1,6 +1,6 @@
 #!/usr/bin/env node
 // Runs the chunks of chunks.txt on demand. The first line of that file names the entry and each chunk's length.
-const { existsSync, fstatSync, openSync, readSync } = require('node:fs');
+const { existsSync, fstatSync, lstatSync, openSync, readFileSync, readSync } = require('node:fs');
 const Module = require('node:module');
 const { basename, dirname, join } = require('node:path');
 
@@ -66,10 +66,41 @@ function orNull(work) {
   }
 }
 
+/**
+ * The package of 0.9.0 starts commands with its Node.js 24, so this file must run on that version. Returns the Node.js
+ * that root has imported for this release (src/release/runtime.ts), or null.
+ */
+function findOwnRuntime() {
+  const wanted = JSON.parse(readFileSync(join(__dirname, 'runtime.json'), 'utf8'))[
+    `${process.platform}-${process.arch}`
+  ];
+  const program = join(__dirname, '../../runtimes', wanted, 'node');
+  const paths = [program, dirname(program), dirname(dirname(program))];
+  if (program === process.execPath || !paths.every(belongsToOwner)) return null;
+  // The launcher passes over the daemon's own Node.js only if that may be damaged.
+  if (process.argv[2] === 'daemon' && require('node:crypto').hash('sha256', readFileSync(program)) !== wanted)
+    return null;
+  return program;
+}
+
+/**
+ * Only the owner of the release may supply its code.
+ * @param {string} path
+ */
+function belongsToOwner(path) {
+  const { uid, mode } = lstatSync(path);
+  return uid === lstatSync(__dirname).uid && (mode & 0o022) === 0;
+}
+
+const isInStore = basename(dirname(__dirname)) === 'releases';
 const chunks = openParts(join(__dirname, 'chunks.txt'));
 // On an older Node.js, a command could fail halfway, or a daemon only after its update.
 if (Number.parseInt(process.versions.node, 10) < chunks.table.oldestNode) {
-  const next = 'install the latest Node.js (https://nodejs.org/en/download)';
+  const own = isInStore ? orNull(findOwnRuntime) : null;
+  if (own !== null) process.execve?.(own, [own, ...process.execArgv, ...process.argv.slice(1)], process.env);
+  const next = process.execPath.startsWith('/usr/lib/claudecluster/')
+    ? 'run `claudecluster setup` from a client of this version, which installs its package on this host'
+    : 'install the latest Node.js (https://nodejs.org/en/download)';
   process.stderr.write(`error: Node.js ${process.versions.node} is too old for claudecluster\n  next:   ${next}\n`);
   process.exit(1);
 }
@@ -81,16 +112,12 @@ const checksumOf = (source, compiled) => require('node:zlib').crc32(compiled, re
 const runtime = `${process.version} ${process.arch}`;
 /** @type {Compiled[] | null} */
 const recorded = process.env.CLAUDECLUSTER_COMPILE === undefined ? null : [];
-const cache = basename(dirname(__dirname)) === 'releases' ? orNull(openCache) : null;
+const cache = isInStore ? orNull(openCache) : null;
 
 function openCache() {
   const dir = join(__dirname, '../../compiled');
   const path = join(dir, basename(__dirname, '.partial'));
-  if (!existsSync(path)) return null;
-  // Only the owner of the release may supply its code.
-  const { lstatSync } = require('node:fs');
-  const { uid } = lstatSync(__dirname);
-  if ([dir, path].map((one) => lstatSync(one)).some((one) => one.uid !== uid || one.mode & 0o022)) return null;
+  if (!existsSync(path) || ![dir, path].every(belongsToOwner)) return null;
   const opened = openParts(path);
   return opened.table.runtime === runtime ? opened : null;
 }

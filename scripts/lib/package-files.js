@@ -46,9 +46,9 @@ async function layOutPrograms(root, built) {
   const home = join(root, packageHome);
   await mkdir(home, { recursive: true });
   for (const { outfile } of programs) await copyFile(join(built, outfile), join(home, outfile));
-  // The last directory in a service's PATH, for hosts without their own Node.js.
-  await mkdir(join(home, 'bin'));
-  await symlink('../node', join(home, 'bin/node'));
+  // One of these ends a service's PATH, for hosts without their own Node.js. `bin` gets Node.js 24.
+  for (const dir of ['bin', 'bin26']) await mkdir(join(home, dir));
+  await symlink('../node', join(home, 'bin26/node'));
   /** @type {[from: string, to: string][]} */
   const copies = [
     ['bin', 'usr/bin'],
@@ -153,7 +153,9 @@ export async function layOutPackage(work, release) {
   const control = await readFile(join(files, 'debian/control'), 'utf8');
   await writeFile(join(root, 'DEBIAN/control'), control.replace('@VERSION@', version));
   for (const name of ['preinst', 'postinst', 'prerm', 'postrm']) await chmod(join(root, 'DEBIAN', name), 0o755);
-  const id = (await normalise(root)).update(buildHash).digest('hex').slice(0, 16);
+  // The release's hash covers the other Node.js.
+  const node24 = await readFile(join(repo, 'packaging/runtime-24.json'));
+  const id = (await normalise(root)).update(buildHash).update(node24).digest('hex').slice(0, 16);
   // The modes of a release are part of its hash.
   await rename(dist, join(root, packageHome, 'release'));
   // The host reports this to the cluster. The contract comes from this source tree, even with another release.

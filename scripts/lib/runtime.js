@@ -1,6 +1,6 @@
-// Fetches the Node.js runtime for packages from the npm registry, verified against packaging/package-lock.json.
+// Fetches the Node.js runtimes for packages from the npm registry, verified against packaging/package-lock.json.
 import { execFile } from 'node:child_process';
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -18,47 +18,71 @@ const npmNames = { amd64: 'x64', arm64: 'arm64' };
 export const architectures = Object.keys(npmNames);
 
 /**
- * Returns the SHA-256 of the `node` binary. Throws if runtime.json of the release in `dir` has a different one.
- * @param {string} arch
- * @param {string} dir
- * @returns {Promise<string>}
+ * The package's two versions of Node.js (docs/internals/design/hosts.md): the path below its directory, the name in the
+ * lock file, and the file with the hashes of the binaries.
  */
-export async function runtimeHash(arch, dir) {
+const bundled = {
+  26: { path: 'node', alias: 'node', hashes: 'runtime.json' },
+  24: { path: 'bin/node', alias: 'node24', hashes: 'runtime-24.json' },
+};
+
+/** @typedef {keyof typeof bundled} Major */
+
+/** @type {Major[]} */
+export const majors = [26, 24];
+
+/** @param {string} name */
+const readPinned = (name) => JSON.parse(readFileSync(join(root, 'packaging', name), 'utf8'));
+
+/**
+ * Returns the npm package that has this Node.js, the hash of its binary, and its path below the package's directory.
+ * @param {string} arch
+ * @param {Major} [major]
+ * @returns {import('../../src/release/runtime-archive.js').RuntimePackage & { sha256: string, path: string }}
+ */
+export function runtimePackage(arch, major = 26) {
+  const { path, alias, hashes } = bundled[major];
   const platform = `linux-${npmNames[arch]}`;
-  const seen = createHash('sha256')
-    .update(readFileSync(await nodeFor(arch)))
-    .digest('hex');
-  const named = JSON.parse(readFileSync(join(dir, 'runtime.json'), 'utf8'))[platform];
-  if (seen === named) return seen;
-  throw new Error(
-    `Node.js for ${platform} in packaging/package-lock.json has the hash ${seen}: put it into packaging/runtime.json`,
-  );
+  const { version, integrity } = readPinned('package-lock.json').packages[`node_modules/${alias}-${platform}`];
+  return { name: `node-${platform}`, version, integrity, sha256: readPinned(hashes)[platform], path };
 }
 
 /**
- * Returns the npm package that has the architecture's Node.js.
+ * Returns the SHA-256 of the Node.js that the release in `dir` runs on. Throws unless the package has that one.
  * @param {string} arch
- * @returns {import('../../src/release/runtime-archive.js').RuntimePackage}
+ * @param {string} dir
+ * @returns {string}
  */
-export function runtimePackage(arch) {
-  const name = `node-linux-${npmNames[arch]}`;
-  const lock = JSON.parse(readFileSync(join(root, 'packaging', 'package-lock.json'), 'utf8'));
-  const { version, integrity } = lock.packages[`node_modules/${name}`];
-  return { name, version, integrity };
+export function runtimeHash(arch, dir) {
+  const named = JSON.parse(readFileSync(join(dir, 'runtime.json'), 'utf8'))[`linux-${npmNames[arch]}`];
+  if (named === runtimePackage(arch).sha256) return named;
+  throw new Error(`the release in ${dir} names another Node.js than packaging/runtime.json: build it again`);
 }
 
 export const runtimeCache = join(root, 'node_modules', '.cache', 'runtimes');
 
 /**
- * Fetches the `node` binary and caches it in node_modules/.cache. Throws if it does not match the lock file.
+ * Fetches the `node` binary and caches it in node_modules/.cache. Throws if it does not match its pinned hashes.
  * @param {string} arch
+ * @param {Major} [major]
  * @returns {Promise<string>} its path
  */
-export async function nodeFor(arch) {
-  const runtime = runtimePackage(arch);
+export async function nodeFor(arch, major = 26) {
+  const runtime = runtimePackage(arch, major);
   const home = join(runtimeCache, `${runtime.name}-${runtime.version}`);
   const file = join(home, 'package', 'bin', 'node');
-  if (existsSync(file)) return file;
+  if (!existsSync(file)) await unpack(runtime, home);
+  const seen = hash('sha256', readFileSync(file));
+  if (seen === runtime.sha256) return file;
+  const remedy = `put it into packaging/${bundled[major].hashes}`;
+  throw new Error(`Node.js of ${runtime.name}@${runtime.version} has the hash ${seen}: ${remedy}`);
+}
+
+/**
+ * @param {import('../../src/release/runtime-archive.js').RuntimePackage} runtime
+ * @param {string} home
+ */
+async function unpack(runtime, home) {
   const packed = await runtimeArchive(runtime, runtimeCache);
   const fresh = `${home}.${process.pid}`;
   mkdirSync(fresh, { recursive: true });
@@ -68,5 +92,4 @@ export async function nodeFor(arch) {
   } finally {
     rmSync(fresh, { recursive: true, force: true });
   }
-  return file;
 }

@@ -28,11 +28,6 @@ import { eventsOf, servicePaths } from '../systemd/service-paths.ts';
 import { type Image, ownNetwork } from './image/enter.ts';
 import { programsFor } from './postgres/programs.ts';
 
-/** The package's Node.js has it; the oldest one that a release supports does not. */
-export interface Execve {
-  execve(file: string, argv: string[], env: Record<string, string>): never;
-}
-
 /** One line for the log of a program that cannot start. */
 export function explain(thrown: unknown): string {
   const { message, detail } = asClusterError(thrown);

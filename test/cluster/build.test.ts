@@ -1,4 +1,5 @@
 import { execFile, spawn } from 'node:child_process';
+import { hash } from 'node:crypto';
 import {
   chmodSync,
   cpSync,
@@ -12,7 +13,7 @@ import {
   utimesSync,
   writeFileSync,
 } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { compileVariables, saveCompileCache } from '../../src/release/compile-cache.ts';
@@ -95,6 +96,9 @@ function scratchRepo(dir: string): string {
   return dir;
 }
 
+const pretending = (version: string): string =>
+  `data:text/javascript,Object.defineProperty(process.versions, 'node', { value: '${version}' })`;
+
 let scratch: string;
 let repo: string;
 beforeAll(async () => {
@@ -112,7 +116,7 @@ describe('a build', () => {
     expect(JSON.parse(stdout)).toEqual({
       reply: { healthy: true, incarnation: 'a1' },
       bundled: true,
-      own: { name: 'claudecluster', version: packageVersion, protocol: { min: 1, max: 9 }, node: '>=24' },
+      own: { name: 'claudecluster', version: packageVersion, protocol: { min: 8, max: 9 }, node: '>=26' },
       revision: '9223372036854775807',
       services: ['AgentService', 'ClusterService', 'WorkerService'].map((name) => `claudecluster.v1.${name}`),
     });
@@ -120,11 +124,33 @@ describe('a build', () => {
   });
 
   it.each([
-    ['22.24.0', { code: 1, stdout: '', stderr: expect.stringMatching(/22\.24\.0 is too old.*\n +next: +install/) }],
-    ['24.0.0', { code: 0 }],
-  ])('starts only on the Node.js of the packages or a newer one: %s', async (value, expected) => {
-    const pretend = `data:text/javascript,Object.defineProperty(process.versions, 'node', { value: '${value}' })`;
-    expect(await exitOf(['--import', pretend, join(repo, 'dist/index.js')])).toMatchObject(expected);
+    ['24.24.0', { code: 1, stdout: '', stderr: expect.stringMatching(/24\.24\.0 is too old.*\n +next: +install/) }],
+    ['26.0.0', { code: 0 }],
+  ])('starts only on Node.js 26 or newer: %s', async (value, expected) => {
+    expect(await exitOf(['--import', pretending(value), join(repo, 'dist/index.js')])).toMatchObject(expected);
+  });
+
+  it('continues on its own runtime in a store, if an older Node.js has started it', async () => {
+    const [release, content] = [join(scratch, 'base/releases/one'), '#!/bin/sh\nshift 2; echo "own runtime: $*"\n'];
+    const sha256 = hash('sha256', content);
+    const runtime = join(scratch, 'base/runtimes', sha256, 'node');
+    cpSync(join(repo, 'dist'), release, { recursive: true });
+    rmSync(join(release, 'runtime.json'));
+    writeFileSync(join(release, 'runtime.json'), JSON.stringify({ [`linux-${process.arch}`]: sha256 }));
+    const start = (command: string) => exitOf(['--import', pretending('24.24.0'), join(release, 'index.js'), command]);
+    const refused = { code: 1, stdout: '', stderr: expect.stringContaining('too old') };
+    expect(await start('status'), 'it is missing').toMatchObject(refused);
+
+    mkdirSync(dirname(runtime), { recursive: true, mode: 0o755 });
+    writeFileSync(runtime, content, { mode: 0o755 });
+    for (const command of ['status', 'daemon'])
+      expect(await start(command)).toMatchObject({ code: 0, stdout: `own runtime: ${release}/index.js ${command}\n` });
+
+    chmodSync(dirname(runtime), 0o777);
+    expect(await start('status'), 'others can replace it').toMatchObject(refused);
+    chmodSync(dirname(runtime), 0o755);
+    writeFileSync(runtime, `${content}# damaged\n`);
+    expect(await start('daemon'), 'it is damaged').toMatchObject(refused);
   });
 
   it('has the same hash from another directory, under another umask, at another time', async () => {
@@ -242,7 +268,7 @@ describe('write-version', () => {
     const second = JSON.parse((await run(process.execPath, [script('write-version.js'), dir], { cwd: '/' })).stdout);
     expect(second.buildHash).toBe(first.buildHash);
     expect(await readVersion(dir)).toEqual(second);
-    expect(second).toMatchObject({ version: packageVersion, protocol: { min: 1, max: 9 }, node: '>=26' });
+    expect(second).toMatchObject({ version: packageVersion, protocol: { min: 8, max: 9 }, node: '>=26' });
     expect(second.gitCommit).toMatch(/^[0-9a-f]{7,40}$/);
     expect(readdirSync(dir).filter((name) => name.endsWith('.tmp'))).toEqual([]);
   });

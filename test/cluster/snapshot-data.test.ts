@@ -6,7 +6,6 @@ import { dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { build } from 'esbuild';
 import { beforeAll, describe, expect, it, onTestFinished } from 'vitest';
-import { nodeFor } from '../../scripts/lib/runtime.js';
 import type { ServiceSpec } from '../../src/ports/services.ts';
 import { readSpec } from '../../src/release/service-tree.ts';
 import { dataLinkTarget } from '../../src/release/tree-hash.js';
@@ -41,7 +40,7 @@ function write(file: string, data: string | Buffer): void {
   fs.writeFileSync(file, data);
 }
 
-function createService(fields: Partial<ServiceSpec> = {}, node = process.execPath) {
+function createService(fields: Partial<ServiceSpec> = {}) {
   const dir = tempDir('data');
   const [state, copy] = [join(dir, 'state'), join(dir, 'copy')];
   const [dumps, release, restored] = [join(copy, 'dumps'), join(copy, 'release'), join(copy, 'state')];
@@ -56,7 +55,7 @@ function createService(fields: Partial<ServiceSpec> = {}, node = process.execPat
     ...clientVariables(at),
   });
   function step<Name extends StepName>(input: StepInput<Name>, wrapper: string[] = []) {
-    const [file = '', ...args] = [...wrapper, node, program];
+    const [file = '', ...args] = [...wrapper, process.execPath, program];
     return followStep(spawn(file, args), input as StepInput, { signal, onProgress() {} }) as Promise<
       Steps[Name]['result']
     >;
@@ -118,15 +117,12 @@ async function follow(writer: ChildProcess & { stdout: NodeJS.ReadableStream }):
 const startWriter = (file: string, code: string) => follow(spawn('python3', python(file, code)));
 const overwrite = (file: string, at: number): void => write(file, fs.readFileSync(file).fill(0xff, at, at + 4096));
 
-describe.each(['this', "the package's"])('SQLite with %s Node.js', (which) => {
-  const create = async () =>
-    createService({}, which === 'this' ? process.execPath : await nodeFor(process.arch === 'x64' ? 'amd64' : 'arm64'));
-
+describe('SQLite', () => {
   for (const mode of ['WAL', 'DELETE', 'PERSIST'])
-    (mode === 'WAL' && which === 'this' ? it : longer)(
+    (mode === 'WAL' ? it : longer)(
       `a copy under constant writes in mode ${mode} is consistent, and has every acknowledged write`,
       async () => {
-        const { state, restored, dump, unpack } = await create();
+        const { state, restored, dump, unpack } = await createService();
         const name = "-it's 100% ä?#\n.bin";
         const last = await startWriter(join(state, name), accounts(`PRAGMA journal_mode=${mode}`) + transfers);
         const before = last();
@@ -141,7 +137,7 @@ describe.each(['this', "the package's"])('SQLite with %s Node.js', (which) => {
 
   const unfinished = "sql('PRAGMA cache_size=5; BEGIN; UPDATE accounts SET balance = 1')\n";
   longer('a crash or an exclusive lock leaves only the committed transactions in the copy', async () => {
-    const { state, restored, dump, unpack } = await create();
+    const { state, restored, dump, unpack } = await createService();
     for (const mode of ['WAL', 'DELETE']) {
       const pragmas = `PRAGMA journal_mode=${mode}; PRAGMA wal_autocheckpoint=0`;
       inSqlite(join(state, `crashed-${mode}`), `${accounts(pragmas)}${unfinished}os._exit(0)`);
@@ -157,7 +153,7 @@ describe.each(['this', "the package's"])('SQLite with %s Node.js', (which) => {
   });
 
   longer("a database that needs the application's extensions is saved, and is not called damaged", async () => {
-    const { state, dump, unpack } = await create();
+    const { state, dump, unpack } = await createService();
     const schemas = {
       collation: 'CREATE INDEX i ON t(a COLLATE own)',
       function: 'CREATE INDEX i ON t(own(a))',
@@ -179,7 +175,7 @@ describe.each(['this', "the package's"])('SQLite with %s Node.js', (which) => {
   });
 
   longer('uploads keep their bytes, and a damaged one is reported without stopping the snapshot', async () => {
-    const { state, restored, dump, unpack } = await create();
+    const { state, restored, dump, unpack } = await createService();
     inSqlite(join(state, 'whole'), accounts('PRAGMA journal_mode=WAL'));
     fs.chmodSync(join(state, 'whole'), 0o640);
     write(join(state, 'cut'), fs.readFileSync(join(state, 'whole')).subarray(0, 50_000));
@@ -194,7 +190,7 @@ describe.each(['this', "the package's"])('SQLite with %s Node.js', (which) => {
   });
 
   longer('a damaged database that is in use fails the snapshot', async () => {
-    const { state, dump } = await create();
+    const { state, dump } = await createService();
     await startWriter(
       join(state, 'db'),
       `${accounts('PRAGMA journal_mode=WAL')}sql('PRAGMA wal_checkpoint(TRUNCATE)')\n${transfers}`,
@@ -204,7 +200,7 @@ describe.each(['this', "the package's"])('SQLite with %s Node.js', (which) => {
   });
 
   longer('an index that does not match its table is found when the copy is unpacked', async () => {
-    const { state, dump, unpack } = await create();
+    const { state, dump, unpack } = await createService();
     inSqlite(
       join(state, 'db'),
       `sql("""CREATE TABLE t(a, b); CREATE INDEX i ON t(a); INSERT INTO t VALUES (1, 2);
@@ -214,7 +210,7 @@ describe.each(['this', "the package's"])('SQLite with %s Node.js', (which) => {
   });
 
   longer('a journal that names another file does not delete it', async () => {
-    const { state, restored, dump, unpack } = await create();
+    const { state, restored, dump, unpack } = await createService();
     inSqlite(join(state, 'db'), `${accounts()}${unfinished}os._exit(0)`);
     const other = Buffer.from(join(state, 'db-mj123456912'));
     write(String(other), 'kept');

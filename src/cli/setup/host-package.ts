@@ -33,12 +33,22 @@ export interface HostPackage {
   install(shell: RootShell, arch: string): Promise<string[]>;
 }
 
+/** A Node.js of the package: its npm package, the hash of its binary, and its path below the package's directory. */
+const runtimeSchema = z.object({
+  name: z.string(),
+  version: z.string(),
+  integrity: z.string(),
+  sha256: z.string(),
+  path: z.string(),
+});
+type Runtime = z.infer<typeof runtimeSchema>;
+
 const aboutSchema = z.object({
   version: z.string(),
   buildHash: z.string(),
   builtAt: z.string(),
   id: z.string(),
-  runtimes: z.record(z.string(), z.object({ name: z.string(), version: z.string(), integrity: z.string() })),
+  runtimes: z.record(z.string(), z.array(runtimeSchema)),
 });
 
 /** It also removes what interrupted runs have left. apt reads the package as its own user, so the directory is public. */
@@ -58,38 +68,35 @@ export async function openHostPackage({ bundle, env }: Pick<Context, 'bundle' | 
   }
   const { runtimes, ...names } = about;
   const cache = join(dirname(cacheDirectory(env) ?? join(tmpdir(), 'claudecluster', 'any')), 'runtimes');
-  const hashes: Record<string, string> = JSON.parse(readTextOrNull(join(dirname(bundle), 'runtime.json')) ?? '{}');
-  const fetched = new Map<string, Promise<{ file: string; sha256: string }>>();
+  const fetched = new Map<Runtime, Promise<string>>();
 
-  const fetchRuntime = async (arch: string): Promise<{ file: string; sha256: string }> => {
-    const runtime = runtimes[arch];
-    if (runtime === undefined) {
-      const wanted = Object.keys(runtimes).join(' or ');
-      throw new ClusterError('refused', `there is no package for the architecture ${arch}`, { wanted });
-    }
-    const file = await runtimeArchive(runtime, cache, env).catch((cause: Error) => {
-      const next = `check that this works, then run setup again: npm pack ${runtime.name}@${runtime.version}`;
-      const seen = cause.message.trim().slice(0, 600);
-      throw new ClusterError('unavailable', 'cannot fetch Node.js for the hosts', { seen, next }, cause);
-    });
-    return { file, sha256: hashes[runtime.name.replace('node-', '')] ?? '' };
+  const runtimesFor = (arch: string): Runtime[] => {
+    if (runtimes[arch] !== undefined) return runtimes[arch];
+    const wanted = Object.keys(runtimes).join(' or ');
+    throw new ClusterError('refused', `there is no package for the architecture ${arch}`, { wanted });
   };
-  const runtimeFor = (arch: string): ReturnType<typeof fetchRuntime> => {
-    const runtime = fetched.get(arch) ?? fetchRuntime(arch);
-    fetched.set(arch, runtime);
-    return runtime;
-  };
+  const archiveOf = (runtime: Runtime): Promise<string> =>
+    fetched.getOrInsertComputed(runtime, () =>
+      runtimeArchive(runtime, cache, env).catch((cause: Error) => {
+        const next = `check that this works, then run setup again: npm pack ${runtime.name}@${runtime.version}`;
+        const seen = cause.message.trim().slice(0, 600);
+        throw new ClusterError('unavailable', 'cannot fetch Node.js for the hosts', { seen, next }, cause);
+      }),
+    );
 
   return {
     ...names,
-    prepare: async (arch) => void (await runtimeFor(arch)),
+    prepare: async (arch) => void (await Promise.all(runtimesFor(arch).map(archiveOf))),
     async install(shell, arch) {
-      const { file, sha256 } = await runtimeFor(arch);
       const unpacked = await shell(['sh', '-c', unpack], { input: createReadStream(join(dir, 'files.tar.gz')) });
       const work = outputOf(unpacked, 'upload the package').trim().split('\n').at(-1);
       const step = ['sh', `${work}/setup/install`];
-      if ((await shell([...step, 'has-runtime', sha256])).code !== 0)
-        outputOf(await shell([...step, 'add-runtime', sha256], { input: createReadStream(file) }), 'upload Node.js');
+      for (const runtime of runtimesFor(arch)) {
+        const { path, sha256 } = runtime;
+        if ((await shell([...step, 'has-runtime', path, sha256])).code === 0) continue;
+        const input = createReadStream(await archiveOf(runtime));
+        outputOf(await shell([...step, 'add-runtime', path, sha256], { input }), 'upload Node.js');
+      }
       const output = outputOf(await shell([...step, 'package', arch]), 'install the package');
       return /^lacks passt$/m.test(output) ? [withoutPasst] : [];
     },

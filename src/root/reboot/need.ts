@@ -36,12 +36,13 @@ function newerKernel(root: string, bootedAtMs: number): string {
 }
 
 function replacedFiles(root: string): string[] {
-  const ownNode = join(hostPaths().package, 'node');
+  const ownNodes = ['node', 'bin/node'].map((path) => join(hostPaths().package, path));
   const sizeOf = (...path: string[]): number => orElse(() => statSync(join(root, ...path)).size, -1);
   const names = new Set<string>();
   for (const { pid, path } of findReplacedCode(root)) {
-    // Every upgrade of our package writes its Node.js again, mostly in the same version.
-    const isSame = path === ownNode && [-1, sizeOf(path)].includes(sizeOf('proc', pid, 'exe'));
+    // Every upgrade of our package writes its Node.js again, mostly in the same version. That of 0.9.0 is now bin/node.
+    const isSame =
+      ownNodes.includes(path) && [-1, ...ownNodes.map((one) => sizeOf(one))].includes(sizeOf('proc', pid, 'exe'));
     if (!isSame) names.add(plain(basename(path)));
   }
   return [...names].sort();

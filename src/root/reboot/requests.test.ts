@@ -76,3 +76,19 @@ it('only replaced code of the system in our own units needs a reboot', async () 
   });
   expect(await ask('need')).toEqual({ need: 'processes still use the old libssl.so.3' });
 });
+
+it.for([
+  ['node', 'Node.js 24', ''],
+  ['bin/node', 'Node.js 24', ''],
+  ['node', 'Node.js 26.15', ''],
+  ['bin/node', 'an earlier Node.js 24', 'processes still use the old node'],
+])('a replaced %s needs a reboot only if the package no longer has %s', async ([path, running = '', need]) => {
+  const { ask } = setUp({
+    'usr/lib/claudecluster/node': 'Node.js 26.15',
+    'usr/lib/claudecluster/bin/node': 'Node.js 24',
+    'proc/7/exe': running,
+    'proc/7/cgroup': '0::/system.slice/claudecluster-service@shop.service\n',
+    'proc/7/maps': `7f00-7f01 r-xp 00000000 fe:01 12    /usr/lib/claudecluster/${path} (deleted)\n`,
+  });
+  expect(await ask('need')).toEqual({ need });
+});

@@ -12,7 +12,7 @@ import { siteCommand } from '../files/command.ts';
 import { invocationOf } from '../image/enter.ts';
 import { keepWritten } from '../keep-written.ts';
 import { keepDepsInUnit } from '../keep-written-in-unit.ts';
-import { type Execve, explain, prepareLaunch, resolveCommand, throughPipe } from '../launch.ts';
+import { explain, prepareLaunch, resolveCommand, throughPipe } from '../launch.ts';
 
 async function main(name: string): Promise<void> {
   const { port, isPortTaken } = readCredential(process.env.CREDENTIALS_DIRECTORY ?? '/nonexistent');
@@ -29,7 +29,7 @@ async function main(name: string): Promise<void> {
   pruneBytecode(process.env.STATE_DIRECTORY ?? '', nodePaths(servicePaths(hostPaths(), name).base).releases);
   process.chdir(cwd);
   // Node.js aborts if execve fails, as for a binary of another architecture. The shell reports that in one line.
-  (process as unknown as Execve).execve('/bin/sh', throughPipe(argv, { hasSocket }), site?.env ?? env);
+  process.execve?.('/bin/sh', throughPipe(argv, { hasSocket }), site?.env ?? env);
 }
 
 main(process.argv[2] ?? '').catch((thrown: unknown) => {

@@ -6,7 +6,7 @@ import { basename, delimiter, dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, inject } from 'vitest';
 import { undoAfterPart } from '../../../scripts/checks/leftovers.js';
-import { nodeFor } from '../../../scripts/lib/runtime.js';
+import { nodeFor, runtimePackage } from '../../../scripts/lib/runtime.js';
 import type { Host } from '../../hosts/support/host.ts';
 import { architecture } from '../../hosts/support/packages.ts';
 import { cache } from '../../hosts/support/tree.ts';
@@ -73,7 +73,10 @@ export async function debianProject(host: Host, generate: string): Promise<Proje
 
 /** Runs a script once on this machine, which reaches the npm registry. Returns the cached directory with its files. */
 export async function generateOnce(generate: string): Promise<string> {
-  const name = `app-${createHash('sha256').update(generate).digest('hex').slice(0, 12)}`;
+  const name = `app-${createHash('sha256')
+    .update(generate + runtimePackage(architecture()).version)
+    .digest('hex')
+    .slice(0, 12)}`;
   const cached = join(cache, name);
   if (!existsSync(cached)) {
     const fresh = join(cache, `${name}.${process.pid}`);

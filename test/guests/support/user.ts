@@ -6,7 +6,7 @@ import { promisify } from 'node:util';
 import { afterAll, beforeAll, beforeEach, expect } from 'vitest';
 import { stringify } from 'yaml';
 import { buildRelease } from '../../../scripts/build.js';
-import { runtimeCache, runtimePackage } from '../../../scripts/lib/runtime.js';
+import { majors, runtimeCache, runtimePackage } from '../../../scripts/lib/runtime.js';
 import { makeSetupFiles } from '../../../scripts/package.js';
 import { runtimeArchive } from '../../../src/release/runtime-archive.js';
 import { cli } from '../../support/cli.ts';
@@ -79,6 +79,8 @@ export function useGuest(arch: Architecture, memoryMib?: number, also?: string[]
 async function installClient(arch: Architecture, dir: string): Promise<void> {
   await buildRelease({ out: join(dir, 'dist') });
   await makeSetupFiles({ out: join(dir, 'dist-host'), release: join(dir, 'dist') });
-  const runtime = await runtimeArchive(runtimePackage(arch), runtimeCache);
-  cpSync(runtime, join(dir, 'cache/claudecluster/runtimes', basename(runtime)));
+  for (const major of majors) {
+    const runtime = await runtimeArchive(runtimePackage(arch, major), runtimeCache);
+    cpSync(runtime, join(dir, 'cache/claudecluster/runtimes', basename(runtime)));
+  }
 }

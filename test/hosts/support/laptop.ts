@@ -69,9 +69,11 @@ export async function startWithLaptop(
 export async function cacheRuntime({ home, own }: Laptop): Promise<void> {
   const about = join(home, '.local/lib/node_modules/claudecluster/dist-host/files.json');
   const arch = execFileSync('dpkg', ['--print-architecture'], { encoding: 'utf8' }).trim();
-  const runtime = JSON.parse(readFileSync(about, 'utf8')).runtimes[arch];
-  const cached = join(home, `.cache/claudecluster/runtimes/${runtime.name}-${runtime.version}.tgz`);
-  cpSync(await runtimeArchive(runtime, runtimeCache), cached);
+  // The client of 0.9.0 names only one.
+  for (const runtime of [JSON.parse(readFileSync(about, 'utf8')).runtimes[arch]].flat()) {
+    const cached = join(home, `.cache/claudecluster/runtimes/${runtime.name}-${runtime.version}.tgz`);
+    cpSync(await runtimeArchive(runtime, runtimeCache), cached);
+  }
   await own();
 }
 
