@@ -63,7 +63,6 @@ async function main({ ca: dir, voters, workers, heartbeatMs, leaseMs, release }:
       release,
       trial: null,
       healthy: true,
-      needsVoter: true,
       protocol: { min: 1, max: 3 },
       leaseId: '',
       heartbeatMs,

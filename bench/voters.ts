@@ -4,14 +4,11 @@ import { createEtcdStore } from '../src/adapters/etcd/store.ts';
 import { systemClock } from '../src/adapters/system-clock.ts';
 import { loadTls } from '../src/api/tls.ts';
 import { keys } from '../src/base/store-keys.ts';
-import { agreedProtocol } from '../src/cluster/journal/agreed-protocol.ts';
 import type { DevCluster } from '../test/support/dev-cluster.ts';
 import { cpuMs, daemonOf, etcdOf, residentBytes } from '../test/support/processes.ts';
 import { nowMs, waitFor } from '../test/support/wait.ts';
 import { votersOf } from '../test/support/write-probe.ts';
 
-/** From this protocol on a worker's record is written only when something in it changed. */
-const quietProtocol = 2;
 /** Warm-up time after the processes start. */
 const idleMs = 20_000;
 
@@ -31,7 +28,7 @@ export async function untilIdle(cluster: DevCluster, signal: AbortSignal): Promi
   const { endpoints, tls } = votersOf(cluster);
   const store = createEtcdStore({ endpoints, tls: loadTls(tls), clock: systemClock });
   try {
-    const hasAgreed = async (): Promise<boolean> => agreedProtocol(await store.get(keys.protocol)) >= quietProtocol;
+    const hasAgreed = async (): Promise<boolean> => (await store.get(keys.protocol)) !== null;
     await waitFor('the cluster to agree on its protocol', hasAgreed, { timeoutMs: 180_000, everyMs: 500 });
   } finally {
     await store.close();

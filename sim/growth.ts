@@ -7,7 +7,6 @@
 import './world/abort.ts';
 import './world/shared.ts';
 import { keys } from '../src/base/store-keys.ts';
-import { agreedProtocol } from '../src/cluster/journal/agreed-protocol.ts';
 import { defaultOptions } from '../src/cluster/update/options.ts';
 import type { UpdateRecord } from '../src/cluster/update/record.ts';
 import { whatIsLeft } from './world/operator.ts';
@@ -68,7 +67,7 @@ function measure(workers: number, atOnce: number): Growth {
     sched.run(sched.now() + longestMs, done);
     if (!done()) throw new Error(`not at rest after a day: ${whatIsLeft(world)}`);
   };
-  run(() => agreedProtocol(world.store.get(keys.protocol)) >= 2 && whatIsLeft(world) === '');
+  run(() => world.store.get(keys.protocol) !== null && whatIsLeft(world) === '');
   const costs = watchCosts(world);
   costs.known(world.hosts.flatMap(({ role, daemon }) => (role === 'voter' && daemon ? [daemon.proc] : [])));
   const build = world.newBuild('good', world.random);

@@ -21,8 +21,7 @@ const help = `npm run sim -- [options]
   --with F    with --services: only the seeds that use this feature: ${featureNames.join(', ')}
   --without F with --services: only the seeds that do not use it
   --reboots   reboot the hosts instead; not with --services or --mixed
-  --mixed     run this version and released versions in one cluster
-  --before V  with --mixed: only with the versions whose name has V in it (default: all)
+  --mixed     run this version and the previous release in one cluster
   --trace     print the trace of one seed
   --jobs J    processes (default: one per core)
 
@@ -31,7 +30,7 @@ Exit code 0: no promise was broken, and every repeated seed had the same trace; 
 
 const options = readOptions(help, {
   numbers: { seeds: 1_000, seed: 1, times: 1, jobs: availableParallelism() },
-  texts: { before: '', with: '', without: '' },
+  texts: { with: '', without: '' },
   flags: ['trace', 'mixed', 'services', 'reboots'],
 });
 
@@ -68,7 +67,7 @@ async function main(): Promise<number> {
     const file = join(dir, 'sim.cjs');
     if (options.services) await bundleServices(file);
     else if (options.reboots) await bundleReboots(file);
-    else await (options.mixed ? bundleMixed(file, [], { before: options.before }) : bundle(file));
+    else await (options.mixed ? bundleMixed(file) : bundle(file));
     const seeds = options.trace ? 1 : options.seeds;
     const jobs = Math.min(seeds, options.trace ? 1 : options.jobs);
     const runs = Array.from({ length: jobs }, (_, at) => {

@@ -72,7 +72,14 @@ function askOnce(world: World, who: Host, random: Random): void {
 }
 
 const memberText = ({ id: nodeId, address, role }: Host): string =>
-  JSON.stringify({ nodeId, address, role, approved: true, protocol: { min: 1, max: 2 }, peer: peerOf(nodeId) });
+  JSON.stringify({
+    nodeId,
+    address,
+    role,
+    approved: true,
+    protocol: globalThis.simVersion.protocol,
+    peer: peerOf(nodeId),
+  });
 
 /** Switches a host off after its member record is deleted. */
 function leaves(world: World, id: string): void {
@@ -86,7 +93,7 @@ function leaves(world: World, id: string): void {
 function join(world: World, host: Host, then: () => void): void {
   untilDone(world, `adding ${host.id}`, host, async (deps) => {
     const { id: nodeId, address, role } = host;
-    const member = { nodeId, address, role, approved: true, protocol: { min: 1, max: 2 }, release: null };
+    const member = { nodeId, address, role, approved: true, protocol: globalThis.simVersion.protocol, release: null };
     const register = async (): Promise<void> => {
       await registerMember(deps.store, { ...member, peer: peerOf(nodeId) });
       if (!world.hosts.includes(host)) world.hosts.splice(world.voters.length, 0, host);

@@ -4,8 +4,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { previousRelease } from '../src/base/previous-release.ts';
 import { bundle } from './bundle.ts';
-import { bundleMixed } from './mixed/bundle.ts';
+import { released } from './mixed/releases.ts';
 import { sourceAt } from './mixed/source.ts';
 import { compatibility } from './mutants/compatibility.ts';
 
@@ -26,14 +27,12 @@ describe('the mixed simulation', () => {
     expect(JSON.parse(stdout), name).toMatchObject({ sum: { seeds: 30, violations: 0 } });
   }, 60_000);
 
+  it('runs the previous release', () => {
+    expect(released.name).toBe(`${previousRelease.version}-${previousRelease.commit}`);
+  });
+
   it('reports what to fetch if the git history lacks a released version', async () => {
     const gone = { name: '0.0.9-0000000', commit: '0'.repeat(40), formerNames: {} };
     await expect(sourceAt(gone)).rejects.toThrow(/0\.0\.9-0000000 is made from commit 0{40}.*git fetch/s);
-  });
-
-  it('lists the available versions when asked for an unknown one', async () => {
-    await expect(bundleMixed(join(dir, 'none.cjs'), [], { before: '9.9' })).rejects.toThrow(
-      /0\.4\.0-8e8ad94, 0\.1\.0-0a60ba1/,
-    );
   });
 });

@@ -19,8 +19,8 @@ ${head(`${name}Uncached`)}`,
 
 /**
  * Caches results, and skips serialising and validating records that this code wrote. A test compares the traces with
- * those of an `exact` bundle. Every occurrence is replaced. Bundling fails if a text is missing, except in released
- * versions.
+ * those of an `exact` bundle. Every occurrence is replaced. Bundling fails if a text is missing, except in the previous
+ * release.
  */
 export const quicker: Replacement[] = [
   {
@@ -60,7 +60,6 @@ function makePaths(base: string): NodePaths {`,
   },
   ...(
     [
-      ['src/rollout/journal/stored-record.ts', 'record'],
       ['src/rollout/journal/stored-record.ts', 'head'],
       ['src/rollout/journal/stored-record.ts', 'tasks'],
       ['src/rollout/journal/write-queue.ts', 'record'],

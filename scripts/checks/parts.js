@@ -46,7 +46,7 @@ export const lastRelease = releases.reduce((_, later) => later);
 const simulations = [
   { name: 'services', flags: ['--services'], inCi: 500, fresh: 5000 },
   { name: 'updates', flags: [], inCi: 300, fresh: 5000 },
-  { name: 'mixed', flags: ['--mixed'], ciFlags: ['--before', lastRelease.name], inCi: 200, fresh: 2500 },
+  { name: 'mixed', flags: ['--mixed'], inCi: 200, fresh: 2500 },
   { name: 'reboots', flags: ['--reboots'], inCi: 40, fresh: 1500 },
   { name: 'services-twice', flags: ['--services', '--times', '2'], inCi: 0, fresh: 200 },
   { name: 'updates-twice', flags: ['--times', '2'], inCi: 0, fresh: 500 },
@@ -132,9 +132,9 @@ export const ciPlan = {
     ...staticChecks,
     ...simulations
       .filter(({ inCi }) => inCi > 0)
-      .map(({ name, flags, ciFlags = [], inCi }) => ({
+      .map(({ name, flags, inCi }) => ({
         name: `sim/${name}`,
-        argv: npm('sim', ...flags, ...ciFlags, '--seeds', String(inCi)),
+        argv: npm('sim', ...flags, '--seeds', String(inCi)),
       })),
   ],
 };

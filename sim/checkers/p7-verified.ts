@@ -14,10 +14,7 @@ export function checkVerified(world: World): Checker {
   /** Releases that each host has committed, the first ones among them. */
   const proved = new Map<string, Set<string>>();
   const provedOn = (host: Host): Set<string> => {
-    // 0.1.0 kept no list of commits, so no guard can know of a release that it replaced before the run.
-    const isListed = (hash: string): boolean =>
-      hash === host.furnished.at(-1) || !world.sideOf(hash).name.startsWith('0.1.0');
-    const known = proved.get(host.id) ?? new Set(host.furnished.filter(isListed));
+    const known = proved.get(host.id) ?? new Set(host.furnished);
     proved.set(host.id, known);
     return known;
   };

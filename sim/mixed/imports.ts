@@ -18,13 +18,9 @@ export function createRedirect(
   root: string,
 ): (file: string, text: string) => string {
   const exporters = indexExports(releaseDir);
-  const standInFile = release.standIns === undefined ? null : join(root, release.standIns);
-  const standIns = standInFile === null ? [] : exportsOf(standInFile);
 
-  function locate(name: string, path: string, importer: string): { name: string; files: string[] } {
-    if (standInFile !== null && importer !== standInFile && standIns.includes(name))
-      return { name, files: [standInFile] };
-    if (!path.startsWith('src/') || release.borrowed?.includes(name)) return { name, files: [join(root, path)] };
+  function locate(name: string, path: string): { name: string; files: string[] } {
+    if (!path.startsWith('src/')) return { name, files: [join(root, path)] };
     const [former = name, preferred = path] = release.formerNames[name]?.split('#').reverse() ?? [];
     const found = exporters.get(former) ?? [];
     return {
@@ -43,16 +39,14 @@ export function createRedirect(
         .filter((entry) => entry !== '' && !entry.startsWith('type '));
       const imports = values.map((entry) => {
         const [imported = '', local = imported] = entry.split(' as ');
-        const { name, files } = locate(imported, path, importer);
+        const { name, files } = locate(imported, path);
         if (files.length !== 1) problems.push(`${name} ${files.length} times`);
         return `import { ${name} as ${local} } from ${JSON.stringify(files[0])};`;
       });
       return imports.join(' ');
     });
     if (problems.length === 0) return rewritten;
-    throw new Error(
-      `${release.name} exports ${problems.join(', ')}: add a former name or a stand-in in sim/mixed/releases.ts`,
-    );
+    throw new Error(`${release.name} exports ${problems.join(', ')}: add a former name in sim/mixed/releases.ts`);
   };
 }
 

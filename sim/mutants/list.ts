@@ -7,7 +7,7 @@ export interface Mutant {
   /** The promise that is expected to break; another one may break first. */
   promise: string;
   changes: Replacement[];
-  /** It shows only beside released versions (sim/mixed/). */
+  /** It shows only beside the previous release (sim/mixed/). */
   mixed?: true;
   /** It runs in the simulation of services (sim/services/). */
   services?: true;

@@ -10,7 +10,7 @@ import type { NodeHealth, Task, TaskResult } from '../../src/ports/agent.ts';
 import { ownError } from './own-error.ts';
 import { clockOf, quorumCheckOf } from './ports.ts';
 import { mentionsSubstitute } from './product-messages.ts';
-import { completeNames, linkedBy, prune, stageCommand } from './release-trees.ts';
+import { completeNames, prune, stageCommand } from './release-trees.ts';
 import { endProc } from './scheduler.ts';
 import type { CommandRun, Daemon, Host, World } from './types.ts';
 import { verifyAllOn, verifyOn } from './verification.ts';
@@ -128,7 +128,6 @@ export function answerTask(world: World, daemon: Daemon, task: Task, answer: (va
     epoch: Number(option(task.argv, '--epoch')),
   };
   daemon.verbs.add(run);
-  host.acted.verb = daemon.side;
   proc.onEnd = () => {
     daemon.verbs.delete(run);
     if (daemon.proc.dead) return;
@@ -231,15 +230,10 @@ function commandDeps(world: World, host: Host, run: CommandRun): NodeCommandDeps
       armTrial: () => sched.later(proc, timing.int(1, 5), () => undefined),
       disarmTrial: () => sched.later(proc, timing.int(1, 5), () => undefined),
       requestRestart: (_why, unlessRuns) => {
-        host.acted.rollback = run.verb === 'rollback' ? host.acted.verb : null;
         const taken = sched.later(proc, timing.int(1, 8), () => undefined);
         sched.after(host.supervisor, timing.int(1, 8), () => {
           const runs = host.daemon?.release ?? null;
-          const supervisor = world.sideOf(host.code);
-          if (runs === unlessRuns && supervisor.name === 'HEAD') return;
-          if (run.verb === 'activate' && runs === linkedBy(host, 'dist') && sched.now() > world.faultsEndMs)
-            host.acted.repeatedRestart = unlessRuns === undefined ? host.acted.verb : supervisor;
-          host.acted.needlessRestart = runs !== null && runs === linkedBy(host, 'dist') ? host.acted.verb : null;
+          if (runs === unlessRuns) return;
           world.checkers.restartAsked(host, run);
           host.order = 'restart';
           host.wakeSupervisor();

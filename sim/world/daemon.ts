@@ -11,7 +11,6 @@ import { supersedeOlderLeader } from '../../src/cluster/leadership/supersede.ts'
 import { watchDamaged } from '../../src/cluster/reconcilers/damaged-releases.ts';
 import { runSelfMaintenance } from '../../src/cluster/self-maintenance.ts';
 import { RollingUpdater } from '../../src/cluster/updater.ts';
-import { ClusterError } from '../../src/errors.ts';
 import { reasonsOf } from './agent.ts';
 import { type Behaviour, type Build, behaviourOn } from './builds.ts';
 import { clientPoolOf } from './client-pool.ts';
@@ -184,11 +183,8 @@ function compose(world: World, daemon: Daemon): void {
     clock,
     updater,
     heartbeatMs,
-    // Only older releases read this.
-    ...{ otherVoters: null },
-    controlAt: () => {
-      throw new ClusterError('not-leader', 'ask the leader');
-    },
+    // Only 0.9.0 reads this.
+    ...{ controlAt: null },
     describeRelease: async (hash) => world.builds.get(hash)?.version ?? null,
     approveMember: async () => undefined,
     changeMembers: async () => ({}),

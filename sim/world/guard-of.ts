@@ -3,9 +3,6 @@ import { guardCandidates } from '../../src/supervisor/node/guard-runner.ts';
 import { damaged } from './release-trees.ts';
 import type { Host } from './types.ts';
 
-/** A supervisor takes over the code of the release that was committed. */
-export const takesOver = true;
-
 /** Returns the release whose guard runs, or null if none is intact and the supervisor uses its own copy. */
 export function guardOf(host: Host): string | null {
   const candidates = guardCandidates(host.base).slice(0, 3);

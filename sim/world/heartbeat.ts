@@ -1,6 +1,5 @@
 /** Sends a node's heartbeats and tracks its actual health. */
 import { keys } from '../../src/base/store-keys.ts';
-import { agreedProtocol } from '../../src/cluster/journal/agreed-protocol.ts';
 import { readTrial, writeHealthyMarker } from '../../src/guard/trial/trial-view.ts';
 import { reasonsOf } from './agent.ts';
 import { type BeatRecord, clockOf } from './ports.ts';
@@ -10,13 +9,12 @@ import type { Daemon, World } from './types.ts';
 import { report } from './worker-streams.ts';
 
 /**
- * Sends one heartbeat. A voter renews its lease and writes its record. A worker reports to a voter; if none accepts the
- * stream, it writes its own record, as 0.1.0 does.
+ * Sends one heartbeat. A voter renews its lease and writes its record. A worker reports to a voter.
  */
 export function beat(world: World, daemon: Daemon): void {
   const { host, proc } = daemon;
   beatIn(world, daemon, world.heartbeatMs + world.timing.int(0, 20));
-  if (host.role === 'voter' || globalThis.simVersion.protocol.max < 2) {
+  if (host.role === 'voter') {
     writeSelf(world, daemon);
     return;
   }
@@ -24,15 +22,11 @@ export function beat(world: World, daemon: Daemon): void {
   const seq = daemon.seq + 1;
   const record = recordOf(world, daemon, seq, '');
   // An unchanged report is not written, so the model's own `writtenMs` must not make it differ.
-  const isWritten = record.trial !== null || record.status !== 'active' || !isAgreed(world);
+  const isWritten = record.trial !== null || record.status !== 'active';
   void report(world, daemon, isWritten ? record : { ...record, writtenMs: 0 }).then((heard) => {
     if (proc.dead) return;
-    if (!heard) return writeSelf(world, daemon);
-    if (daemon.lease !== null) {
-      world.store.revoke(daemon.lease.id);
-      loseLease(daemon);
-    }
-    wasWritten(world, daemon, seq);
+    if (heard) wasWritten(world, daemon, seq);
+    else noteHealth(world, daemon);
   });
 }
 
@@ -44,8 +38,6 @@ function beatIn(world: World, daemon: Daemon, ms: number): void {
     if (daemon.nextBeat === mine) beat(world, daemon);
   });
 }
-
-const isAgreed = ({ store }: World): boolean => agreedProtocol(store.get(keys.protocol)) >= 2;
 
 function writeSelf(world: World, daemon: Daemon): void {
   const { host } = daemon;
@@ -90,7 +82,7 @@ function recordOf(world: World, daemon: Daemon, seq: number, leaseId: string): B
     release: { buildHash, version, gitCommit },
     trial: host.disk.root.entries.has('trial.json') ? (readTrial(host.base)?.release ?? null) : null,
     ...(daemon.look.lastResult().damage.length > 0 ? { damaged: true } : {}),
-    ...(daemon.side.protocol.max >= 2 ? { healthy: reasonsOf(world, daemon).length === 0 } : {}),
+    healthy: reasonsOf(world, daemon).length === 0,
     protocol: daemon.side.protocol,
     memberId: null,
     writtenMs: world.sched.now(),
@@ -122,7 +114,7 @@ export function noteHealth(world: World, daemon: Daemon): void {
   const healthy = !daemon.proc.dead && reasonsOf(world, daemon).length === 0;
   // Other nodes read the health from the record, so publish it immediately.
   const hasChanged = healthy === (daemon.healthySinceMs === null);
-  if (hasChanged && globalThis.simVersion.protocol.max >= 2) beatIn(world, daemon, 1);
+  if (hasChanged) beatIn(world, daemon, 1);
   if (!healthy) {
     if (daemon.healthySinceMs !== null) daemon.illSinceMs = world.sched.now();
     daemon.healthySinceMs = null;

@@ -30,7 +30,6 @@ export function createHost(id: string, role: NodeRole): Host {
     wallOffsetMs: 0,
     supervisor: newProc(`${id}/none`, id, 1),
     code: '',
-    acted: { verb: null, guard: null, needlessRestart: null, repeatedRestart: null, rollback: null },
     ran: new Set(),
     furnished: [],
     ranLast: '',
@@ -120,8 +119,7 @@ function guardSide(world: World, host: Host): Side {
   const own = world.sideOf(host.code);
   if (!globalThis.simMixed) return own;
   const hash = own.guardOf(host);
-  host.acted.guard = hash === null ? own : world.sideOf(hash);
-  return host.acted.guard;
+  return hash === null ? own : world.sideOf(hash);
 }
 
 function guard(world: World, host: Host, reason: 'start' | 'tick'): GuardResult | null {
@@ -136,7 +134,6 @@ function guard(world: World, host: Host, reason: 'start' | 'tick'): GuardResult 
       return null;
     }
   });
-  if (linkedBy(host, 'dist') !== before) host.acted.rollback = null;
   const died = proc.dead;
   proc.dead = true;
   const after = linkedBy(host, 'dist');
@@ -149,7 +146,7 @@ function guard(world: World, host: Host, reason: 'start' | 'tick'): GuardResult 
   }
   const back = result.rolledBack;
   if (back?.cause === 'probation' || back?.cause === 'damaged') {
-    host.probationRollback = { release: back.release, by: host.acted.guard };
+    host.probationRollback = { release: back.release };
   }
   noteSubstitute(host, result);
   return result;
@@ -235,7 +232,7 @@ function watch(world: World, host: Host, daemon: Daemon, notBeforeMs: number): v
   let next = notBeforeMs;
   if (nothingToWatch(host, daemon)) {
     host.otherSeen = 0;
-    if (world.sideOf(host.code).takesOver) host.code = daemon.release;
+    host.code = daemon.release;
     return void sched.after(supervisor, pollMs, () => watch(world, host, daemon, notBeforeMs));
   }
   const { checkDueInMs, runsOther } = world.sideOf(host.code);

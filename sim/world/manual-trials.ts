@@ -78,7 +78,6 @@ function runManualCommand(world: World, host: Host, [verb = '', hash = '']: stri
     world.checkers.verbBegins(host, run);
     // The command on a host is that of its installed release.
     const side = world.sideOf(linkedBy(host, 'dist') ?? host.code);
-    host.acted.verb = side;
     side.runVerb(world, host, run).then(
       () => {
         if (proc.dead) return;

@@ -93,7 +93,7 @@ const keyOf = ({ id }: Host): string => keys.node(id);
 
 /** The time of the last stored heartbeat. An attached worker uses that of its voter, as in the real membership. */
 function lastWrittenMs(record: BeatRecord, records: Map<string, string>): number {
-  if (record.via === undefined || globalThis.simVersion.protocol.max < 2) return record.writtenMs;
+  if (record.via === undefined) return record.writtenMs;
   const voter = records.get(keys.node(record.via));
   return voter === undefined ? Number.NEGATIVE_INFINITY : (readRecord(voter)?.writtenMs ?? Number.NEGATIVE_INFINITY);
 }

@@ -19,15 +19,13 @@ const contexts: Record<keyof typeof productMessages, string[]> = {
 
 describe('the product messages that the simulation matches', () => {
   it.each(Object.keys(contexts) as (keyof typeof contexts)[])('are still in src/: %s', (name) => {
-    const patterns = contexts[name].map((context) => new RegExp(context.replace('TEXT', productMessages[name].text)));
+    const patterns = contexts[name].map((context) => new RegExp(context.replace('TEXT', productMessages[name])));
     expect(patterns.filter((pattern) => !pattern.test(code))).toEqual([]);
   });
 
-  it('are recognised in the current and the released wording', () => {
+  it('are recognised at the start of a text', () => {
     expect(isInternalErrorLog('internal error, retrying')).toBe(true);
-    expect(isInternalErrorLog('a fault of ours: looking again')).toBe(true);
     expect(isProbationRollbackOf('n1', 'n1 rolled back on probation after u-1')).toBe(true);
-    expect(isProbationRollbackOf('n1', 'n1 went back on probation after u-1')).toBe(true);
     expect(isProbationRollbackOf('n2', 'n1 rolled back on probation after u-1')).toBe(false);
   });
 });

@@ -8,7 +8,7 @@ import { checkDueInMs, runsOtherRelease } from '../../src/guard/trial/watch.ts';
 import { noteCommitted } from '../../src/release/committed.ts';
 import { answerDrain, answerHealth, answerTask, reasonsOf, runVerb } from './agent.ts';
 import { startDaemon, stopGracefully } from './daemon.ts';
-import { guardOf, takesOver } from './guard-of.ts';
+import { guardOf } from './guard-of.ts';
 import type { Side } from './types.ts';
 
 export const side: Side = {
@@ -22,7 +22,6 @@ export const side: Side = {
   answerTask,
   runVerb,
   guardOf,
-  takesOver,
   runGuard,
   checkDueInMs,
   runsOther: runsOtherRelease,

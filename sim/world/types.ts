@@ -54,8 +54,6 @@ export interface Side {
   runVerb(world: World, host: Host, run: CommandRun): Promise<object>;
   /** Returns the release whose guard the supervisor runs, or null for its own copy. */
   guardOf(host: Host): string | null;
-  /** True if its supervisor switches to the code of a committed release. */
-  takesOver: boolean;
   runGuard: typeof runGuard;
   checkDueInMs: typeof checkDueInMs;
   runsOther: typeof runsOtherRelease;
@@ -143,13 +141,8 @@ export interface Host {
   supervisor: Proc;
   /** The release whose code the supervisor runs. */
   code: string;
-  /** The last probation rollback: the release that failed and, in a mixed world, the guard's version. */
-  probationRollback: { release: string; by: Side | null } | null;
-  /**
-   * The versions of the last node command, of the last guard run, and of the command behind the last restart if that
-   * restart was needless. `repeatedRestart` is the version that restarted a trial's release after the faults had ended.
-   */
-  acted: Record<'verb' | 'guard' | 'needlessRestart' | 'repeatedRestart' | 'rollback', Side | null>;
+  /** The last probation rollback, with the release that failed. */
+  probationRollback: { release: string } | null;
   /** The versions whose daemons have run on it. */
   ran: Set<string>;
   /** The releases committed before the run. The host runs the last one. */

@@ -59,7 +59,7 @@ export function verificationWatchOf(
     });
     return result;
   };
-  const created = createReleaseVerifier({
+  const watch = createReleaseVerifier({
     base: host.base,
     running,
     clock,
@@ -67,10 +67,7 @@ export function verificationWatchOf(
     damageAtStart: told,
     verifyAsRoot: runVerification,
     verifyHere: runVerification,
-    // Released versions have other names for these three, and for `lastResult`.
-    ...{ told, look: runVerification, lookHere: runVerification },
   });
-  const watch = 'looked' in created ? { ...created, lastResult: created.looked as () => LastResult } : created;
   const why = (): string => {
     if (known?.version !== host.disk.version) {
       // Run as this host's process, because the result depends on its boot ID.

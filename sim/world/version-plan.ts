@@ -15,12 +15,10 @@ export interface VersionPlan {
   next(): Side;
 }
 
-/** `sides`: this version's, then the released ones, the newest first. */
+/** `sides`: this version's, and in a mixed world that of the previous release. */
 export function createVersionPlan(sides: Side[], random: Random): VersionPlan {
-  const [head, ...before] = sides as [Side, ...Side[]];
-  const [newest, ...older] = before;
-  if (newest === undefined) return { first: head, older: head, straggler: false, next: () => head };
-  const old = older.length > 0 && random.chance(0.4) ? random.pick(older) : newest;
+  const [head, old] = sides as [Side, Side?];
+  if (old === undefined) return { first: head, older: head, straggler: false, next: () => head };
   const other = (side: Side): Side => (side === head ? old : head);
   const first = random.chance(0.65) ? old : head;
   let target: Side | null = null;

@@ -2,8 +2,6 @@
  * Streams from workers to voters (design/membership.md). The voter's end is the real code. The worker makes one call
  * per report, and switches voters if its voter closes the stream, exits or does not respond.
  */
-import { keys } from '../../src/base/store-keys.ts';
-import { agreedProtocol } from '../../src/cluster/journal/agreed-protocol.ts';
 import { createAttached } from '../../src/cluster/members/attached.ts';
 import type { NodeInfo } from '../../src/ports/membership.ts';
 import { call } from './client-pool.ts';
@@ -13,10 +11,10 @@ import type { Daemon, Stream, WorkerStreams, World } from './types.ts';
 /** How long one report may take, ms. */
 const reportMs = 1_000;
 
-/** Returns null if this version has no worker streams or the cluster has no workers. */
+/** Returns null if the cluster has no workers. */
 export function acceptWorkerStreams(world: World, daemon: Daemon): WorkerStreams | null {
   const { host, proc, store, ending } = daemon;
-  if (globalThis.simVersion.protocol.max < 2 || !world.hosts.some(({ role }) => role === 'worker')) return null;
+  if (!world.hosts.some(({ role }) => role === 'worker')) return null;
   const membership = membershipOf(world, store);
   const listeners = new Set<() => void>();
   let seen: NodeInfo[] = [];
@@ -40,7 +38,8 @@ export function acceptWorkerStreams(world: World, daemon: Daemon): WorkerStreams
       },
     },
     isNamed: () => true,
-    protocol: () => agreedProtocol(world.store.get(keys.protocol)),
+    // Only 0.9.0 reads this.
+    ...{ protocol: () => globalThis.simVersion.protocol.max },
     news: () => ({ voters: [], holders: [] }),
   });
   void attached.run(ending.signal);
@@ -85,7 +84,7 @@ const gone = (): never => {
   throw new Error('the stream has ended');
 };
 
-/** Attaches to a random reachable voter whose version accepts streams. */
+/** Attaches to a random reachable voter. */
 function attach(world: World, daemon: Daemon): Stream | null {
   const able = world.hosts.filter(
     ({ id, daemon: voter }) => voter?.hearing != null && voter.listening && world.net.both(daemon.host.id, id),

@@ -9,7 +9,6 @@ import { forgetBuilds, makeBuild } from './builds.ts';
 import type { FsTarget } from './fs-shim.ts';
 import { createGroup } from './group.ts';
 import { bootHost, createHost, powerCut, provision } from './host.ts';
-import { findKnownDefect } from './known-defects.ts';
 import { startManualTrials } from './manual-trials.ts';
 import { createNetwork } from './network.ts';
 import { startOperators } from './operator.ts';
@@ -34,7 +33,7 @@ export interface RunResult {
 /** Nothing lasts longer than this after the last fault: liveness has its own, tighter bound. */
 const longestMs = 900_000;
 
-/** `sides`: this version's, and in a mixed world the released ones, the newest first. */
+/** `sides`: this version's, and in a mixed world that of the previous release. */
 export function runSeed(seed: number, keepLines: boolean, sides: Side[]): RunResult {
   const world = openWorld(seed, keepLines, sides);
   const done = { value: false };
@@ -51,14 +50,12 @@ export function runSeed(seed: number, keepLines: boolean, sides: Side[]): RunRes
     world.checkers.atEnd();
   }
   const [violation = null] = world.violations;
-  const known = violation === null || sides.length < 2 ? null : findKnownDefect(world, violation);
-  if (known !== null) world.stats.outcomes[`known: ${known}`] = 1;
   const changed = world.hosts.filter(({ ran }) => ran.size > 1).length;
   if (changed > 0) world.stats.outcomes['changed over'] = changed;
   return {
     seed,
     hash: world.trace.hash(),
-    violation: known === null ? violation : null,
+    violation,
     events,
     virtualMs: world.sched.now(),
     outcomes: world.stats.outcomes,
@@ -139,10 +136,7 @@ function createWorld(seed: number, keepLines: boolean, versions: VersionPlan, gi
     maxLagEntries: shape.pick([100, 1_000]),
     onFailure: shape.pick(['abort', 'revert']),
     maxUnavailableWorkers: shape.pick([1, 1, 2, 3, 5]),
-    // Omitted if a released version may lead, because the update would then be refused.
-    ...(versions.first === versions.older && !globalThis.simMixed
-      ? { maxFailedWorkers: shape.pick([0, 0, 1, 2]) }
-      : {}),
+    maxFailedWorkers: shape.pick([0, 0, 1, 2]),
     ...given?.asked,
   };
   const world: World = {

@@ -11,7 +11,7 @@ import { changedDuringUpload } from '../release/upload.ts';
 import type { BuildWatch, RunBuild } from '../services/build-protocol.ts';
 import { callerOf, send, serverStream } from './calls.ts';
 import { type ChannelSettings, createChannel } from './channel.ts';
-import { fromStatus, isUnknownCall } from './errors.ts';
+import { fromStatus } from './errors.ts';
 import { agentMethods } from './methods.ts';
 import type { BuildEventMessage, BuildInputMessage, Proto } from './proto.ts';
 import { parseRequest } from './request-checks.ts';
@@ -84,10 +84,6 @@ export function buildsOn(
 
 function explain(error: ClusterError, nodeId: string, isCancelled: boolean): ClusterError {
   if (isCancelled) return new ClusterError('unavailable', `the build on ${nodeId} was cancelled`, { nodeId }, error);
-  if (isUnknownCall(error)) {
-    const next = 'update the cluster with `claudecluster update`, then deploy again';
-    return new ClusterError('refused', `${nodeId} runs a release of claudecluster that cannot build`, { nodeId, next });
-  }
   // The node names itself in its own errors.
   if (error.code !== 'unavailable' || error.detail.nodeId !== undefined) return error;
   const detail = { nodeId, seen: error.message, next: 'deploy again; no service was changed' };

@@ -2,13 +2,13 @@
 import type { ClientReadableStream } from '@grpc/grpc-js';
 import { createTail } from '../base/process-output.ts';
 import { defaultTaskTimeoutMs } from '../base/tasks/request.ts';
-import { asClusterError, ClusterError } from '../errors.ts';
+import { ClusterError } from '../errors.ts';
 import type { AgentClient, ClientPool, NodeHealth, Task, TaskResult } from '../ports/agent.ts';
 import type { RebootPorts } from '../ports/reboots.ts';
 import { instanceCommands, type ServiceAgents } from '../services/messages.ts';
 import { type Channel, type ChannelSettings, createChannel } from './channel.ts';
 import { readInstanceResult, readNodeHealth, readNodeTraffic, readRebootFacts } from './documents.ts';
-import { fromStatus, isUnknownCall, olderNodesError } from './errors.ts';
+import { fromStatus } from './errors.ts';
 import { asJson, queryMs } from './method-row.ts';
 import { type AgentPorts, agentMethods, agentPorts } from './methods.ts';
 import { documentMethod, loadProto, type Proto, type TaskEventMessage, type TaskStatusMessage } from './proto.ts';
@@ -41,17 +41,6 @@ export interface NodeConnection extends AgentClient, AgentPorts {
 const maxCollectedBytes = 4 * 1024 * 1024;
 /** Limits how much a node can make the leader parse for one command. */
 const maxInstanceAnswerBytes = 2 * 1024 * 1024;
-
-/** Turns the failure of a node whose release has no services, or precedes `since`, into ClusterError 'refused'. */
-function explainOlder<T>(call: Promise<T>, node: string, since?: string): Promise<T> {
-  return call.catch((thrown: unknown) => {
-    const error = asClusterError(thrown);
-    if (!isUnknownCall(error)) throw error;
-    if (since === undefined) throw olderNodesError([node], error);
-    const next = 'upgrade with `claudecluster setup` or `claudecluster update`';
-    throw new ClusterError('refused', `${node} needs claudecluster ${since} or newer for this`, { next }, error.cause);
-  });
-}
 
 function resultOf(
   status: TaskStatusMessage | undefined,
@@ -126,10 +115,7 @@ export class GrpcClientPool implements ClientPool {
       },
       ...agentPorts((name, row) => async (...args) => {
         const limits = { timeoutMs: this.#timeoutMs(row) };
-        const call = channel().unary(documentMethod(this.#proto.agent, name), row.send(...args), limits);
-        const { json } = await (row.needsServices || row.since
-          ? explainOlder(call, nodeId ?? address, row.since)
-          : call);
+        const { json } = await channel().unary(documentMethod(this.#proto.agent, name), row.send(...args), limits);
         return row.reply(json, address);
       }),
     };
@@ -149,7 +135,7 @@ export class GrpcClientPool implements ClientPool {
         command === 'report'
           ? channel.unary(ReportInstance, { service }, limits)
           : channel.unary(CommandInstance, { service, command, json: JSON.stringify(request) }, limits);
-      return readInstanceResult(command, (await explainOlder(call, nodeId)).json, address);
+      return readInstanceResult(command, (await call).json, address);
     },
     traffic: async (query, limits = { timeoutMs: queryMs }) => {
       const call = this.#serviceChannel(address, nodeId).unary(this.#proto.agent.ReportTraffic, asJson(query), limits);
@@ -160,7 +146,7 @@ export class GrpcClientPool implements ClientPool {
   readonly commandReboot: RebootPorts['ask'] = async ({ nodeId, address }, command) => {
     const limits = { timeoutMs: this.#timeoutMs(agentMethods.CommandReboot) };
     const call = this.#serviceChannel(address, nodeId).unary(this.#proto.agent.CommandReboot, asJson(command), limits);
-    return readRebootFacts((await explainOlder(call, nodeId, '0.7.0')).json, address);
+    return readRebootFacts((await call).json, address);
   };
 
   /** Fails the active calls to this address with 'unavailable' and closes the connection. */

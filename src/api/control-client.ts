@@ -11,12 +11,12 @@ import { asClusterError, ClusterError, isTransient } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
 import { RouteError } from './channel.ts';
 import { readStatusEndpoints, readUpdateEvent } from './documents.ts';
-import { fromStatus, isUnknownCall, olderNodesError } from './errors.ts';
+import { fromStatus } from './errors.ts';
 import { createFailoverClient, type FailoverClient, type FailoverOptions, shouldFailOver } from './failover-client.ts';
-import type { Sent } from './method-row.ts';
+import type { Rules, Sent } from './method-row.ts';
 import { clusterMethods, clusterPorts } from './methods.ts';
-import { findOlderNodes, rememberRefusal } from './older-nodes.ts';
 import { documentMethod, loadProto, type Proto, type UpdateEventMessage } from './proto.ts';
+import { createReleaseCheck } from './release-check.ts';
 
 export interface ControlClientOptions extends FailoverOptions {
   proto?: Proto;
@@ -40,8 +40,7 @@ export interface ControlClient extends Control, Pick<FailoverClient, 'entry'> {
 /** Creates the client. Throws ClusterError 'usage' for invalid addresses, and 'config' for invalid TLS settings. */
 export function createControlClient(options: ControlClientOptions): ControlClient {
   const proto = options.proto ?? loadProto();
-  const failover = createFailoverClient(options);
-  const olderReleases = new Set<string>();
+  const failover = createFailoverClient(options, createReleaseCheck(proto, options.tls.identity.role));
 
   let isClosed = false;
 
@@ -59,35 +58,22 @@ export function createControlClient(options: ControlClientOptions): ControlClien
     });
   };
 
-  const call = async (name: string, row: Sent, args: unknown[]): Promise<unknown> => {
+  const call = async (name: string, row: Rules & Sent, args: unknown[]): Promise<unknown> => {
     // The request is sent only once, so first find a node that responds.
     if (row.delivery === 'once') await (row.outlastsStall ? patiently(endpoints) : endpoints());
     const ask = row.delivery === undefined ? failover.ask : failover.askLeader;
     const method = documentMethod(proto.cluster, name);
     const timeoutMs = options.callTimeoutMs ?? row.timeoutMs;
     try {
-      const send = () => ask({ method, request: row.send(...args), read: row.reply, timeoutMs });
+      const isReadOnly = row.audit === 'read-only';
+      const send = () => ask({ method, request: row.send(...args), read: row.reply, timeoutMs, isReadOnly });
       return await (row.outlastsStall && row.delivery === undefined ? patiently(send) : send());
     } catch (thrown) {
       const error = asClusterError(thrown);
       if (row.ifLost && error.code === 'unavailable') {
         throw new ClusterError('unavailable', error.message, { ...error.detail, next: row.ifLost(...args) }, error);
       }
-      if (row.since !== undefined && isUnknownCall(error)) {
-        const detail = {
-          wanted: `${row.since} or newer`,
-          next: 'upgrade with `claudecluster setup` or `claudecluster update`',
-        };
-        throw new ClusterError(
-          'refused',
-          "the cluster's release of claudecluster lacks this feature",
-          detail,
-          error.cause,
-        );
-      }
-      if (!row.needsServices || !isUnknownCall(error)) throw error;
-      const older = findOlderNodes({ ...options, proto, status: own.status }, olderReleases);
-      throw olderNodesError(await older.catch(() => []), error);
+      throw error;
     }
   };
   const { own, services } = clusterPorts(
@@ -97,14 +83,9 @@ export function createControlClient(options: ControlClientOptions): ControlClien
   );
 
   const endpoints = async (): Promise<Endpoints> => {
-    if (options.tls.identity.role === 'app-deployer') {
-      return own.endpoints().catch((thrown: unknown) => {
-        const error = asClusterError(thrown);
-        throw isUnknownCall(error) ? olderNodesError([], error) : error;
-      });
-    }
+    if (options.tls.identity.role === 'app-deployer') return own.endpoints();
     const timeoutMs = options.callTimeoutMs ?? clusterMethods.GetStatus.timeoutMs;
-    const query = { request: { endpointsOnly: true }, read: readStatusEndpoints, timeoutMs };
+    const query = { request: { endpointsOnly: true }, read: readStatusEndpoints, timeoutMs, isReadOnly: true };
     return endpointsOf(await failover.ask({ method: proto.cluster.GetStatus, ...query }));
   };
 
@@ -115,18 +96,10 @@ export function createControlClient(options: ControlClientOptions): ControlClien
     throw new ClusterError('no-leader', 'the cluster has no leader right now', { next });
   };
 
-  const targets: Control['targets'] = () =>
-    own.targets().catch(async (thrown: unknown) => {
-      if (!isUnknownCall(asClusterError(thrown))) throw thrown;
-      // No voter that responds knows the call, and workers are updated after voters.
-      return (await endpoints()).nodes.map(({ nodeId, role }) => ({ nodeId, role, outdated: 'release' as const }));
-    });
-
   return {
     ...own,
-    services: { ...services, list: rememberRefusal(services.list) },
+    services,
     endpoints: (purpose) => (purpose === 'upload' && options.stalls ? patiently(withLeader) : endpoints()),
-    targets,
     watch: (updateId, after, signal, onOpen) => watchUpdate(failover, proto, updateId, after, signal, onOpen),
     entry: failover.entry,
     close() {

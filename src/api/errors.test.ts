@@ -67,7 +67,7 @@ describe('errors sent over gRPC', () => {
     [status.UNAUTHENTICATED, 'who', 'denied'],
     [status.INVALID_ARGUMENT, 'bad', 'usage'],
     [status.NOT_FOUND, 'none', 'not-found'],
-    [status.UNIMPLEMENTED, 'unknown method', 'internal'],
+    [status.UNIMPLEMENTED, 'unknown method', 'refused'],
     [status.RESOURCE_EXHAUSTED, 'message too large', 'internal'],
     [99, 'beyond the table', 'internal'],
   ])('gives status %s (%s) the code %s', (code, details, expected) => {

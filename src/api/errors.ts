@@ -144,11 +144,19 @@ export function fromStatus(like: unknown, peer: string): ClusterError {
   if (!isStatusLike(like)) return asClusterError(like);
   const carried = trailerOf(like.metadata);
   if (carried !== null) return carried;
+  if (like.code === status.UNIMPLEMENTED) {
+    const next = 'upgrade the cluster with `claudecluster setup` or `claudecluster update`, then try again';
+    return new ClusterError(
+      'refused',
+      `${peer} runs a release of claudecluster that lacks this feature`,
+      { next },
+      like,
+    );
+  }
   const code = codeWithoutTrailer(like);
   const name = status[like.code] ?? String(like.code);
   const detail: ErrorDetail = { seen: `${name}: ${like.details}` };
   if (code === 'denied') detail.next = 'use a certificate of this cluster with a role that permits this';
-  if (like.code === status.UNIMPLEMENTED) detail.next = `${peer} runs a build that does not support this call`;
   return new ClusterError(code, `${peer}: ${describeStatus(like, name)}`, detail, like);
 }
 
@@ -170,24 +178,6 @@ function describeStatus(like: StatusLike, name: string): string {
 /** Checks whether the call failed because the node's build does not implement it. */
 export const isUnknownCall = ({ cause }: ClusterError): boolean =>
   isStatusLike(cause) && cause.code === status.UNIMPLEMENTED;
-
-const maxNamedNodes = 20;
-
-/**
- * Explains a call about services that a node did not know.
- * @param nodes the nodes whose release has no services; empty if they are unknown
- */
-export function olderNodesError(nodes: string[], unknownCall: ClusterError): ClusterError {
-  const more = nodes.length > maxNamedNodes ? ` and ${nodes.length - maxNamedNodes} more` : '';
-  const who = `${nodes.slice(0, maxNamedNodes).join(', ') || 'a node'}${more}`;
-  const message = `${who} ${nodes.length > 1 ? 'run' : 'runs'} a release of claudecluster that does not support services`;
-  const detail = {
-    seen: nodes.length === 0 ? unknownCall.message : 'protocol 2 or older',
-    wanted: 'protocol 3 on all nodes',
-    next: 'upgrade the hosts with `claudecluster setup`, or their release with `claudecluster update`, then try again',
-  };
-  return new ClusterError('refused', message, detail, unknownCall.cause);
-}
 
 function isStatusLike(value: unknown): value is StatusLike {
   return (

@@ -9,6 +9,7 @@ import type { Logger } from '../ports/logger.ts';
 import { type Channel, type ChannelSettings, createChannel, RouteError } from './channel.ts';
 import { fromStatus, isUnknownCall } from './errors.ts';
 import type { DocumentMessage } from './proto.ts';
+import type { ReleaseCheck } from './release-check.ts';
 import type { Tls } from './tls.ts';
 
 export interface FailoverOptions {
@@ -31,6 +32,8 @@ export interface FailoverRequest<Request, T> {
   read: (json: string, address: string) => T;
   /** Milliseconds for one node's answer. */
   timeoutMs: number;
+  /** Any other request is sent only after the check of the node's release. */
+  isReadOnly: boolean;
 }
 
 export interface FailoverClient {
@@ -74,6 +77,11 @@ export function shouldFailOver(error: ClusterError): boolean {
 
 const namesLeader = ({ code, detail }: ClusterError): boolean => code === 'not-leader' && detail.leader !== undefined;
 
+class OldNodeError extends ClusterError {}
+
+/** Another node may run a newer release, which serves the call. */
+const needsNewerNode = (error: ClusterError): boolean => error instanceof OldNodeError || isUnknownCall(error);
+
 /** Maximum number of attempts while the leadership keeps moving. */
 const maxLeaderAttempts = 4;
 
@@ -99,7 +107,7 @@ function createDialer(channels: readonly Channel[]) {
 }
 
 /** Connects on the first request. Throws ClusterError 'usage' for invalid addresses. */
-export function createFailoverClient(options: FailoverOptions): FailoverClient {
+export function createFailoverClient(options: FailoverOptions, checkRelease: ReleaseCheck): FailoverClient {
   const channels = [...new Set(options.addresses)].map(
     (one) => options.open?.(one) ?? createChannel(one, options.tls, options.channel),
   );
@@ -132,9 +140,16 @@ export function createFailoverClient(options: FailoverOptions): FailoverClient {
   const order = (): Channel[] => [...channels.slice(at), ...channels.slice(0, at)];
 
   const askOne = async <Request, T>(channel: Channel, call: FailoverRequest<Request, T>): Promise<T> => {
-    const { method, request, read, timeoutMs } = call;
+    const { method, request, read, timeoutMs, isReadOnly } = call;
+    const checked = checkRelease(channel);
+    const refuseOld = async (): Promise<void> => {
+      const refusal = await checked;
+      if (refusal !== null) throw new OldNodeError(refusal.code, refusal.message, refusal.detail);
+    };
     try {
-      const reply = await channel.unary(method, request, { timeoutMs });
+      if (!isReadOnly) await refuseOld();
+      // A read goes out together with the check, so that the check adds no round trip.
+      const reply = await channel.unary(method, request, { timeoutMs }).finally(refuseOld);
       at = channels.indexOf(channel);
       responded(channel);
       return read(reply.json, channel.address);
@@ -155,7 +170,7 @@ export function createFailoverClient(options: FailoverOptions): FailoverClient {
         // The next request goes to the voter that runs.
         const running = [...asked][errors.findIndex(({ error }) => isStoreOutage(error))];
         if (running !== undefined) at = channels.indexOf(running);
-        throw errors.find(({ error }) => isUnknownCall(error))?.error ?? allFailedError(errors);
+        throw errors.find(({ error }) => needsNewerNode(error))?.error ?? allFailedError(errors);
       }
       asked.add(channel);
       try {
@@ -163,8 +178,7 @@ export function createFailoverClient(options: FailoverOptions): FailoverClient {
         return await askOne(channel, call);
       } catch (thrown) {
         const error = asClusterError(thrown);
-        // Another node may run a newer build that supports the call.
-        if (!shouldFailOver(error) && !isUnknownCall(error)) throw error;
+        if (!shouldFailOver(error) && !needsNewerNode(error)) throw error;
         options.logger?.debug({ address: channel.address, error: error.message }, 'asking another node');
         errors.push({ address: channel.address, error });
         if (isStoreOutage(error)) dialer.dialAll();

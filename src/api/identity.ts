@@ -7,7 +7,7 @@ import { ClusterError } from '../errors.ts';
 
 /**
  * A deployer may push releases and run updates, but may not run commands on nodes or change the membership. An
- * app-deployer may only deploy certain services. Builds up to 0.4.0 do not know that role, and deny it everything.
+ * app-deployer may only deploy certain services.
  */
 export const roles = ['node', 'operator', 'deployer', 'app-deployer', 'viewer'] as const;
 export type Role = (typeof roles)[number];
@@ -28,7 +28,7 @@ export interface Identity {
   services?: readonly string[];
 }
 
-/** A second URI that marks a page session. Builds up to 0.4.0 ignore it, whereas they would refuse a new role. */
+/** A second URI that marks a page session. */
 export const pageSessionUri = 'claudecluster-session:page';
 
 const serviceScheme = 'claudecluster-service:';

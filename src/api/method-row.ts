@@ -11,10 +11,8 @@ export interface Rules<Message = never> {
   /** Which callers of role node it accepts (node-rights.ts). Default: every approved node of the cluster. */
   nodes?: {
     only?: 'leader' | 'voters';
-    /** Only where nodes of 0.1.0 may exist, which forward an operator's request to the leader. */
+    /** Not on installed hosts. Elsewhere a voter of 0.9.0 forwards an operator's request to the leader. */
     onlyForwarded?: true;
-    /** The caller must be known even where nodes of 0.1.0 may exist, because no such cluster deploys services. */
-    mustBeKnown?: true;
     /** Also if the called node cannot check the caller's membership. */
     evenUnchecked?: true;
     evenUnapproved?: true;
@@ -48,10 +46,6 @@ export interface Sent<Args extends unknown[] = unknown[], Input = object, Result
   outlastsStall?: true;
   /** Tells the user how to find out whether the call ran, if its response is lost. */
   ifLost?(...args: Args): string;
-  /** If a node does not know the method, the error names the nodes whose release has no services. */
-  needsServices?: true;
-  /** The first version with the method, if that came after services. An older cluster then refuses the call. */
-  since?: string;
 }
 
 type SentBy<Ports, Input> = {

@@ -81,7 +81,6 @@ export const agentMethods = {
   },
   TransferService: {
     roles: ['node', ...serviceDeployers],
-    nodes: { mustBeKnown: true },
     audit: ({ open }) =>
       open?.direction === 'PUSH' ? { what: `service ${open.service}: push of ${open.buildHash}` } : null,
     timeoutMs: hourMs,
@@ -89,14 +88,14 @@ export const agentMethods = {
   // The leader polls this call, so the cached membership decides. A report quotes logs, which workers may not read.
   ReportInstance: {
     roles: nodes,
-    nodes: { only: 'voters', mustBeKnown: true },
+    nodes: { only: 'voters' },
     audit: 'read-only',
     serve: ({ service }, { services }) => services.agent.call(checkServiceName(service), 'report', {}),
     unredacted: true,
   },
   ReportTraffic: {
     roles: nodes,
-    nodes: { only: 'voters', mustBeKnown: true },
+    nodes: { only: 'voters' },
     audit: 'read-only',
     serve: async ({ json }, { services }) =>
       (await services.agent.traffic?.(parseRequest(json, trafficQuerySchema, 'traffic'))) ?? [],
@@ -106,7 +105,7 @@ export const agentMethods = {
   // next leader repeats it and finds the work done.
   CommandInstance: {
     roles: nodes,
-    nodes: { only: 'leader', mustBeKnown: true },
+    nodes: { only: 'leader' },
     audit: describe.instanceCommand,
     serve(message, { services }) {
       const service = checkServiceName(message.service);
@@ -117,7 +116,7 @@ export const agentMethods = {
   },
   CommandReboot: {
     roles: nodes,
-    nodes: { only: 'leader', mustBeKnown: true },
+    nodes: { only: 'leader' },
     audit: describe.rebootCommand,
     // A hold waits for the proxy's open requests.
     timeoutMs: changeMs + queryMs,
@@ -130,7 +129,6 @@ export const agentMethods = {
     audit: 'read-only',
     // A node may have to search a large journal.
     timeoutMs: 60_000,
-    needsServices: true,
     send: asJson,
     serve({ json }, { services, caller }) {
       const query = parseRequest(json, logQuerySchema, 'log');
@@ -145,7 +143,6 @@ export const agentMethods = {
     roles: userRoles,
     audit: 'read-only',
     timeoutMs: measureMs + 2 * queryMs,
-    since: '0.7.0',
     send: noFields,
     serve: (_, { services }) => services.diskUsage(),
     reply: documents.readDiskUsage,
@@ -155,7 +152,7 @@ export const agentMethods = {
   // The leader has admitted the build, and the host enforces its timeout.
   RunBuild: { roles: serviceDeployers, audit: describe.buildRun, timeoutMs: 24 * hourMs },
   // Only the target of a running pass is admitted. The leader's command that names it is in the audit log.
-  ReadMovingData: { roles: nodes, nodes: { mustBeKnown: true }, audit: 'read-only', timeoutMs: 48 * hourMs },
+  ReadMovingData: { roles: nodes, audit: 'read-only', timeoutMs: 48 * hourMs },
 } satisfies Table<Proto['agent'], AgentPorts, AgentContext>;
 
 type ControlPorts = Omit<Control, 'watch'> & { survey(): Promise<Survey> };
@@ -301,7 +298,6 @@ export const clusterMethods = {
     audit: describe.reboot,
     timeoutMs: preflightMs,
     delivery: 'once',
-    since: '0.7.0',
     ifLost: () => 'check `claudecluster status` and `claudecluster updates list` before you try again',
     send: asJson,
     serve({ json }, { control, caller }) {
@@ -413,7 +409,7 @@ export const methodRules: ReadonlyMap<string, Rules> = new Map(
 );
 
 /** Returns the function that a client has for one method. */
-type MakePort = (name: string, row: Sent) => (...args: unknown[]) => Promise<unknown>;
+type MakePort = (name: string, row: Rules & Sent) => (...args: unknown[]) => Promise<unknown>;
 
 /** Makes the ports of a table: those named `services.…`, and all others. */
 function portsOf(table: Record<string, Rules>, make: MakePort): { own: object; services: object } {
@@ -422,7 +418,7 @@ function portsOf(table: Record<string, Rules>, make: MakePort): { own: object; s
   for (const [name, row] of Object.entries(table as Record<string, Rules & Partial<Sent>>)) {
     if (row.port === undefined) continue;
     const group = row.port.startsWith('services.') ? services : own;
-    group[row.port.replace('services.', '')] = make(name, row as Sent);
+    group[row.port.replace('services.', '')] = make(name, row as Rules & Sent);
   }
   return { own, services };
 }

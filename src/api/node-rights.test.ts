@@ -24,7 +24,7 @@ const cluster = {
 };
 
 /** Reads callers from the store, because the cached membership is empty. */
-function rightsBy(entries: Record<string, string>, olderBuilds = false): NodeRights {
+function rightsBy(entries: Record<string, string>, isInstalled = true): NodeRights {
   const { store } = memoryStore(entries);
   return {
     callers: callersFromStore({
@@ -32,7 +32,7 @@ function rightsBy(entries: Record<string, string>, olderBuilds = false): NodeRig
       membership: { member: () => ({ role: null, approved: false }) },
       lastLeader: () => null,
     }),
-    olderBuilds,
+    isInstalled,
   };
 }
 
@@ -107,13 +107,18 @@ describe('node permissions', () => {
     expect([Attach, new Set(Object.values(others))]).toEqual(['yes', new Set(['denied'])]);
   });
 
+  it('an unknown worker may only register, and not on installed hosts', async () => {
+    const { Attach, ...others } = await allowed('w9', rightsBy(cluster, false));
+    expect([Attach, new Set(Object.values(others))]).toEqual(['yes', new Set(['denied'])]);
+  });
+
   it('a removed node is refused every call', async () => {
     expect(new Set(Object.values(await allowed('n9', rightsBy(cluster))))).toEqual(new Set(['denied']));
   });
 
-  it("only voters may forward an operator's request, and only where 0.1.0 may run", async () => {
-    expect(await allowed('n2', rightsBy(cluster, true))).toMatchObject({ PlanUpdate: 'yes', StartUpdate: 'yes' });
-    expect(await allowed('w1', rightsBy(cluster, true))).toMatchObject(userCalls);
+  it("only voters may forward an operator's request, as those of 0.9.0 do, and not on installed hosts", async () => {
+    expect(await allowed('n2', rightsBy(cluster, false))).toMatchObject({ PlanUpdate: 'yes', StartUpdate: 'yes' });
+    expect(await allowed('w1', rightsBy(cluster, false))).toMatchObject(userCalls);
   });
 });
 
@@ -222,7 +227,7 @@ describe('a node without a store', () => {
 
   it('looks up the leader before each command, and uses the last answer if no voter responds', async () => {
     let answer: () => Promise<KnownNode> = async () => known;
-    const rights = { callers: callersFromVoters(() => answer(), steppedClock()), olderBuilds: false };
+    const rights = { callers: callersFromVoters(() => answer(), steppedClock()), isInstalled: true };
     const sendCommand = () => checkNode('n1', '/claudecluster.v1.AgentService/ExecuteTask', rights);
     await expect(sendCommand()).resolves.toBeUndefined();
     answer = async () => ({ ...known, leader: 'n2' });
@@ -238,7 +243,7 @@ describe('a node without a store', () => {
     const callers = callersFromStore({ store, membership: { member: () => null }, lastLeader: () => null });
     const { HealthCheck, ExecuteTask, Drain, CommandInstance, CommandReboot, ...others } = await allowed('n1', {
       callers,
-      olderBuilds: false,
+      isInstalled: true,
     });
     expect([HealthCheck, ExecuteTask, Drain, CommandInstance, CommandReboot]).toEqual([
       'yes',
@@ -250,26 +255,15 @@ describe('a node without a store', () => {
     expect(new Set(Object.values(others))).toEqual(new Set(['unavailable', 'denied']));
   });
 
-  it('refuses commands from an unverified caller, unless its voters may run 0.1.0', async () => {
-    const noAnswer = () => Promise.reject(new ClusterError('unavailable', 'no voter answers'));
-    const callers = callersFromVoters(noAnswer, steppedClock());
-    const sendCommand = (olderBuilds: boolean) =>
-      checkNode('n1', '/claudecluster.v1.AgentService/Drain', { callers, olderBuilds });
-    await expect(sendCommand(false)).rejects.toMatchObject({ code: 'unavailable' });
-    await expect(sendCommand(true)).resolves.toBeUndefined();
-  });
-
-  it('refuses calls about services from an unverified caller, even if its voters may run 0.1.0', async () => {
-    const callers = { member: async () => null, now: async () => null };
-    const refused = {
-      CommandInstance: 'unavailable',
-      CommandReboot: 'unavailable',
-      ReportInstance: 'unavailable',
-      ReportTraffic: 'unavailable',
-      TransferService: 'unavailable',
-    };
-    expect(await allowed('n1', { callers, olderBuilds: true })).toMatchObject(refused);
-  });
+  it.each([true, false])(
+    'refuses all but health checks to an unverified caller (installed: %s)',
+    async (isInstalled) => {
+      const noAnswer = () => Promise.reject(new ClusterError('unavailable', 'no voter answers'));
+      const callers = callersFromVoters(noAnswer, steppedClock());
+      const results = Object.entries(await allowed('n1', { callers, isInstalled }));
+      expect(results.filter(([, result]) => result === 'yes')).toEqual([['HealthCheck', 'yes']]);
+    },
+  );
 
   it("detects a node's removal within two seconds, and caches lookups between health checks", async () => {
     const clock = steppedClock();
@@ -279,7 +273,7 @@ describe('a node without a store', () => {
       return asked === 1 ? known : { role: null, approved: false, leader: 'n1' };
     }, clock);
     const checkHealth = () =>
-      checkNode('n2', '/claudecluster.v1.AgentService/HealthCheck', { callers, olderBuilds: false });
+      checkNode('n2', '/claudecluster.v1.AgentService/HealthCheck', { callers, isInstalled: true });
     await checkHealth();
     await checkHealth();
     expect(asked).toBe(1);

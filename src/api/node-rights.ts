@@ -11,11 +11,8 @@ import { workerServiceName } from './proto.ts';
 
 export interface NodeRights {
   callers: Callers;
-  /**
-   * The cluster may contain nodes of 0.1.0 (never on installed hosts). They forward operators' requests to the leader,
-   * and as voters they cannot look up callers. Remove this when support for 0.1.0 ends.
-   */
-  olderBuilds: boolean;
+  /** On installed hosts, every node has joined with a token. Elsewhere a worker registers with its first report. */
+  isInstalled: boolean;
   /**
    * This cluster's generation. Removed voters that come back together must learn that it was recovered without them.
    */
@@ -29,21 +26,20 @@ export const attachPath = `/${workerServiceName}/Attach`;
  * caller's membership cannot be determined.
  */
 export async function checkNode(nodeId: string, path: string, rights: NodeRights): Promise<void> {
-  const { callers } = rights;
+  const { callers, isInstalled } = rights;
   const rule = methodRules.get(path)?.nodes ?? {};
-  const olderBuilds = rights.olderBuilds && !rule.mustBeKnown;
   const refuse = (why: string, next: string): ClusterError =>
     new ClusterError('denied', `${nodeId} may not call ${path}: ${why}`, { nodeId, next });
-  if (rule.onlyForwarded && !olderBuilds) throw refuse('it is a node', 'use the certificate of an operator');
+  if (rule.onlyForwarded && isInstalled) throw refuse('it is a node', 'use the certificate of an operator');
   const now = rule.only === 'leader' ? await callers.now(nodeId) : null;
   const known = rule.only === 'leader' ? now : await callers.member(nodeId);
   if (known === null) {
-    if (olderBuilds || rule.evenUnchecked) return;
+    if (rule.evenUnchecked) return;
     throw new ClusterError('unavailable', `cannot check the membership of ${nodeId} right now`, {
       next: 'try again in a moment',
     });
   }
-  if (rule.evenUnapproved && (known.role !== null || olderBuilds)) return;
+  if (rule.evenUnapproved && (known.role !== null || !isInstalled)) return;
   if (known.role === null) {
     throw withGeneration(refuse('it does not belong to the cluster', 'join it again with a new token'), rights);
   }

@@ -4,7 +4,6 @@ import { existsSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
-import { z } from 'zod';
 import { auditInMemory } from '../../test/support/audit.ts';
 import { createFixture, type Fixture, tlsFor } from '../../test/support/grpc-fixture.ts';
 import { jumpingClock } from '../../test/support/jumping-clock.ts';
@@ -24,7 +23,6 @@ import {
 import type { HostRequest, ServiceHost } from '../services/service-host.ts';
 import { oneOffsOn } from './one-off-call.ts';
 import { loadProto } from './proto.ts';
-import { parseRequest } from './request-checks.ts';
 
 const proto = loadProto();
 const audited: AuditEvent[] = [];
@@ -92,21 +90,6 @@ it('only `outside` and the commands for the database ask the host for a sandbox 
   expect(JSON.stringify(audited)).toContain('service shop: run outside the image: true');
   for (const program of [importCommand, reindexCommand, 'true']) await run([program]);
   expect(requested.slice(-4).map((one) => 'outside' in one)).toEqual([true, true, true, false]);
-});
-
-it.each([
-  ['--outside', { outside: true }],
-  ['--no-entrypoint', { direct: true }],
-])('the refusal of %s by an older node names the option and the remedy', async (flag, option) => {
-  const refuse = async (): Promise<number> => parseRequest('{}', z.never(), 'run');
-  const older = await fixture.serve({ nodeServices: { run: refuse } });
-  await expect(run({ service: 'shop', argv: ['psql'], ...option }, {}, undefined, older.address)).rejects.toMatchObject(
-    {
-      code: 'refused',
-      message: `n1 runs a release of claudecluster without \`run ${flag}\``,
-      detail: { next: expect.stringContaining('claudecluster update') },
-    },
-  );
 });
 
 it('a direct command runs, and the audit log says that it skips the entrypoint', async () => {
@@ -218,13 +201,4 @@ it.each<[OneOffRequest, string]>([
   [{ service: 'shop', stop: 'all' }, 'usage'],
 ])('the request %j is refused as %s', async (request, code) => {
   await expect(run(request)).rejects.toMatchObject({ code });
-});
-
-it('a node of an older release refuses a one-off command, and the error says what to do', async () => {
-  const { RunCommand: _, ...agent } = proto.agent;
-  const older = await fixture.serve({ proto: { ...proto, agent: agent as typeof proto.agent } });
-  await expect(run(['true'], {}, fixture.operator, older.address)).rejects.toMatchObject({
-    code: 'refused',
-    detail: { nodeId: 'n1', next: expect.stringContaining('claudecluster update') },
-  });
 });

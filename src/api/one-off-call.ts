@@ -12,7 +12,7 @@ import {
 } from '../services/one-off-protocol.ts';
 import { send, serverStream } from './calls.ts';
 import { type ChannelSettings, createChannel } from './channel.ts';
-import { fromStatus, isUnknownCall } from './errors.ts';
+import { fromStatus } from './errors.ts';
 import { agentMethods } from './methods.ts';
 import type { Proto, RunEventInput, RunEventMessage, RunInputMessage } from './proto.ts';
 import { parseRequest } from './request-checks.ts';
@@ -52,19 +52,11 @@ async function* inputOf(messages: AsyncIterator<RunInputMessage, undefined>): As
 
 const startedSchema = z.object({ id: z.string(), version: z.string() });
 
-/** A node below protocol 7 would ignore `outside`, but it refuses a request without `argv`. */
+/** The name of the field with the command says how it runs (requests.ts). */
 function encodeRequest(request: OneOffRequest): string {
   if ('stop' in request) return JSON.stringify(request);
   const { argv, outside, ...options } = request;
   return JSON.stringify(outside ? { ...options, outsideArgv: argv } : commandToSend({ ...options, argv }));
-}
-
-/** Returns the command that an older node lacks, or null if the error has another cause. */
-function lackedCommand(request: OneOffRequest, error: ClusterError): string | null {
-  if (isUnknownCall(error)) return 'run';
-  if (error.code !== 'usage' || error.message !== 'invalid run request') return null;
-  if ('outside' in request) return 'run --outside';
-  return 'direct' in request ? 'run --no-entrypoint' : null;
 }
 
 /** Returns the runner of one-off commands on this node. Each has a connection of its own. */
@@ -80,14 +72,7 @@ export function oneOffsOn(
       call.write({ request: encodeRequest(request) });
       return await follow(call, io);
     } catch (thrown) {
-      const error = fromStatus(thrown, nodeId);
-      const lacking = lackedCommand(request, error);
-      if (lacking === null) throw error;
-      const next = 'update the cluster with `claudecluster update`, or choose another host with --node';
-      throw new ClusterError('refused', `${nodeId} runs a release of claudecluster without \`${lacking}\``, {
-        nodeId,
-        next,
-      });
+      throw fromStatus(thrown, nodeId);
     } finally {
       channel.close();
     }

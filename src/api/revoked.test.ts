@@ -77,7 +77,7 @@ it('revocations survive a restart without contacting the cluster', async () => {
 
 it('a revoked node learns from the refusal whether the cluster was recovered without it', async () => {
   const callers = { now: async () => null, member: async () => null };
-  const rights = { callers, olderBuilds: false, generation: () => '2-aaaaaaaa' };
+  const rights = { callers, isInstalled: true, generation: () => '2-aaaaaaaa' };
   const { address: refounded } = await fixture.serve({ revoked, rights });
   revoked.learn([{ ...entry, name: 'n9', ofNode: true, at: now() }]);
   const channel = createChannel(refounded, await tlsFor(fixture.ca, 'node', 'n9'));

@@ -14,7 +14,6 @@ import { GrpcClientPool } from './client-pool.ts';
 import { createControlClient } from './control-client.ts';
 import type { Role } from './identity.ts';
 import type { NodeServices } from './node-services.ts';
-import { lacksServices } from './older-nodes.ts';
 import { loadProto } from './proto.ts';
 import { openTransferPipe } from './transfer-client.ts';
 
@@ -543,19 +542,14 @@ describe('the start of a deployment', () => {
   });
 });
 
-it('a release that cannot measure disks asks for an update', async () => {
-  const { GetDiskUsage: _, ...agent } = proto.agent;
-  const address = await serve({ proto: { ...proto, agent } as typeof proto });
-  const { pool } = await as('viewer', address);
-  await expect(pool.getConnection(address, 'n1').diskUsage()).rejects.toThrow('n1 needs claudecluster 0.7.0');
-});
-
-it('a release with services, but without figures or maintenance, asks for an update', async () => {
-  const { GetTraffic: _traffic, ChangeMaintenance: _maintenance, ...cluster } = proto.cluster;
-  const { services } = await as('operator', await serve({ proto: { ...proto, cluster } as typeof proto }));
-  const detail = { wanted: '0.5.0 or newer', next: expect.stringContaining('claudecluster update') };
-  for (const call of [services.traffic, () => services.changeMaintenance({ service: 'shop', on: true, by: '' })])
-    await expect(call()).rejects.toMatchObject({ code: 'refused', detail });
+it('a call that the release of a node lacks is refused, and the error says to upgrade', async () => {
+  const { GetDiskUsage: _usage, ...agent } = proto.agent;
+  const { GetTraffic: _traffic, ...cluster } = proto.cluster;
+  const address = await serve({ proto: { ...proto, agent, cluster } as typeof proto });
+  const { services, pool } = await as('operator', address);
+  const refusal = { code: 'refused', detail: { next: expect.stringContaining('claudecluster update') } };
+  await expect(services.traffic('')).rejects.toMatchObject(refusal);
+  await expect(pool.getConnection(address, 'n1').diskUsage()).rejects.toMatchObject(refusal);
 });
 
 it.each([
@@ -572,34 +566,4 @@ it.each([
     (error: ClusterError) => error.code,
   );
   expect(outcome).toBe(expected);
-});
-
-it('a release without services is named in a refusal, and receives no push', async () => {
-  const older = <Methods extends object>(methods: Methods) =>
-    Object.fromEntries(
-      Object.entries(methods).filter(([name]) => !/Service|Instance|Deployment/.test(name)),
-    ) as Methods;
-  const status = fakeStatus();
-  const serveRsync = vi.fn();
-  const address = await serve({
-    proto: { ...proto, agent: older(proto.agent), cluster: older(proto.cluster) },
-    control: { status: async () => status },
-    agent: { serveRsync },
-  });
-  const newer = {
-    address: await serve({ tls: await tlsFor(fixture.ca, 'node', 'n3') }),
-    release: { ...fakeReport.release, buildHash: '3'.repeat(64) },
-  };
-  status.nodes = status.nodes.slice(0, 3).map((node) => ({ ...node, ...(node.nodeId === 'n3' ? newer : { address }) }));
-  const { services, transfer, logs } = await as('operator', address);
-  const refusal = (who: RegExp) => ({
-    code: 'refused',
-    message: expect.stringMatching(who),
-    detail: { next: expect.stringContaining('claudecluster update') },
-  });
-  await expect(services.list()).rejects.toSatisfy(lacksServices);
-  await expect(services.start(deploy)).rejects.toMatchObject(refusal(/^n1, n2 run /));
-  await expect(logs()).rejects.toMatchObject(refusal(/^n1 runs /));
-  await expect(transfer('push', 'shop')).rejects.toMatchObject(refusal(/^n1 runs /));
-  expect(serveRsync).not.toHaveBeenCalled();
 });

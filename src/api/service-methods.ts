@@ -53,7 +53,6 @@ export const serviceMethods = {
     page: true,
     audit: 'read-only',
     timeoutMs: queryMs,
-    needsServices: true,
     send: noFields,
     serve: async (_, { services, caller }) => (await services.list()).filter(({ name }) => mayUseService(caller, name)),
     reply: documents.readServiceViews,
@@ -64,7 +63,6 @@ export const serviceMethods = {
     page: true,
     audit: 'read-only',
     timeoutMs: queryMs,
-    needsServices: true,
     send: (service) => ({ service }),
     serve: ({ service }, { services, caller }) => services.show(needService(caller, checkServiceName(service))),
     reply: documents.readServiceDetail,
@@ -75,7 +73,6 @@ export const serviceMethods = {
     page: true,
     audit: 'read-only',
     timeoutMs: queryMs,
-    since: '0.5.0',
     send: (service = '') => ({ service }),
     async serve({ service }, { services, caller }) {
       const views = await services.traffic(service ? needService(caller, checkServiceName(service)) : undefined);
@@ -88,7 +85,6 @@ export const serviceMethods = {
     roles: operators,
     audit: ({ service }) => ({ what: `service ${service}: create` }),
     timeoutMs: queryMs,
-    needsServices: true,
     send: (service, by) => ({ service, by }),
     serve: ({ service, by }, { services, caller }) =>
       services.create(checkServiceName(service), requests.recordedBy(caller, by)),
@@ -100,7 +96,6 @@ export const serviceMethods = {
     audit: describe.buildAdmission,
     timeoutMs: buildCallMs,
     outlastsStall: true,
-    needsServices: true,
     send: asDeployment,
     serve: ({ json }, { services, caller }) => services.admitBuild(requests.parseBuild(json, caller)),
     reply: documents.readBuildAdmission,
@@ -110,7 +105,6 @@ export const serviceMethods = {
     roles: serviceDeployers,
     audit: describe.buildEnd,
     timeoutMs: buildCallMs,
-    needsServices: true,
     send: asJson,
     serve({ json }, { services, caller }) {
       const build = parseRequest(json, finishedBuildSchema, 'build');
@@ -125,7 +119,6 @@ export const serviceMethods = {
     audit: 'read-only',
     timeoutMs: preflightMs,
     outlastsStall: true,
-    needsServices: true,
     send: asDeployment,
     serve: ({ json }, { services, caller }) => services.plan(requests.parseDeployment(json, caller)),
     reply: documents.readDeployPlan,
@@ -135,7 +128,6 @@ export const serviceMethods = {
     roles: serviceDeployers,
     audit: (message) => ({ what: `${describe.deployment(message).what}: rehearsal` }),
     timeoutMs: buildCallMs,
-    since: '0.7.0',
     send: asDeployment,
     serve: ({ json }, { services, caller }) => services.startRehearsal(requests.parseDeployment(json, caller)),
     reply: ignore,
@@ -147,7 +139,6 @@ export const serviceMethods = {
     audit: 'read-only',
     // The leader holds the call for a second, and may then wait 8 s for a host that is busy with the rehearsal.
     timeoutMs: 3 * queryMs,
-    since: '0.7.0',
     send: asJson,
     serve({ json }, { services, caller }) {
       const ref = parseRequest(json, rehearsalRefSchema, 'rehearsal');
@@ -165,7 +156,6 @@ export const serviceMethods = {
     delivery: 'once',
     ifLost: ({ service }) =>
       `check with \`claudecluster services show ${service}\` whether the deployment started before you try again`,
-    needsServices: true,
     send: asDeployment,
     serve: ({ json }, { services, caller }) => services.start(requests.parseDeployment(json, caller)),
     reply: documents.readUpdateRecord,
@@ -184,7 +174,6 @@ export const serviceMethods = {
     roles: deployers,
     audit: 'read-only',
     timeoutMs: queryMs,
-    needsServices: true,
     send: (service) => ({ service }),
     serve: ({ service }, { services }) => services.secrets(checkServiceName(service)),
     reply: documents.readSecretsView,
@@ -194,7 +183,6 @@ export const serviceMethods = {
     roles: deployers,
     audit: 'read-only',
     timeoutMs: queryMs,
-    since: '0.10.0',
     send: (service) => ({ service }),
     serve: ({ service }, { services }) => services.envNames(checkServiceName(service)),
     reply: documents.readEnvNames,
@@ -204,7 +192,6 @@ export const serviceMethods = {
     roles: serviceDeployers,
     audit: 'read-only',
     timeoutMs: queryMs,
-    since: '0.10.0',
     send: (service) => ({ service }),
     serve: ({ service }, { services, caller }) => services.shownNotes(needService(caller, checkServiceName(service))),
     reply: documents.readNoteDigests,
@@ -215,7 +202,6 @@ export const serviceMethods = {
     // It changes no service, and the audit log has its deployment.
     audit: () => null,
     timeoutMs: queryMs,
-    since: '0.10.0',
     send: asJson,
     serve({ json }, { services, caller }) {
       const notes = parseRequest(json, shownNotesSchema, 'notes');
@@ -230,7 +216,6 @@ export const serviceMethods = {
     audit: 'read-only',
     timeoutMs: preflightMs,
     outlastsStall: true,
-    since: '0.10.0',
     send: asJson,
     serve({ json }, { services, caller }) {
       const request = parseRequest(json, publishedRequestSchema, 'files', 4 << 20);
@@ -245,7 +230,6 @@ export const serviceMethods = {
     audit: 'read-only',
     timeoutMs: preflightMs,
     outlastsStall: true,
-    needsServices: true,
     send: (service, hosts) => asJson({ service, hosts }),
     serve({ json }, { services }) {
       const { service, hosts } = parseRequest(json, requests.recipientsSchema, 'recipients', requests.maxLength);
@@ -258,7 +242,6 @@ export const serviceMethods = {
     roles: userRoles,
     audit: 'read-only',
     timeoutMs: queryMs,
-    needsServices: true,
     send: noFields,
     serve: (_, { services }) => services.labels(),
     // A node or a label may have the name of a redacted field.
@@ -270,7 +253,6 @@ export const serviceMethods = {
     roles: operators,
     audit: describe.labelChange,
     timeoutMs: queryMs,
-    needsServices: true,
     send: (nodeId, changes) => asJson({ nodeId, changes }),
     serve({ json }, { services }) {
       const { nodeId, changes } = parseRequest(json, requests.labelChangeSchema, 'label');
@@ -284,7 +266,6 @@ export const serviceMethods = {
     page: true,
     audit: 'read-only',
     timeoutMs: queryMs,
-    since: '0.5.0',
     send: noFields,
     serve: async (_, { services, caller }) => domainsFor(caller, await services.domains()),
     reply: documents.readDomains,
@@ -296,7 +277,6 @@ export const serviceMethods = {
     timeoutMs: preflightMs,
     delivery: 'once',
     ifLost: () => 'check with `claudecluster domains` whether the change was made before you try again',
-    since: '0.5.0',
     send: asJson,
     serve: ({ json }, { services }) =>
       services.changeDomains(parseRequest(json, domainsChangeSchema, 'domains', requests.maxLength)),
@@ -307,7 +287,6 @@ export const serviceMethods = {
     roles: everyone,
     audit: 'read-only',
     timeoutMs: queryMs,
-    since: '0.5.0',
     send: (service) => ({ service }),
     serve: ({ service }, { services, caller }) => services.schedules(needService(caller, checkServiceName(service))),
     reply: documents.readScheduleViews,
@@ -317,7 +296,6 @@ export const serviceMethods = {
     roles: deployers,
     audit: describe.scheduleChange,
     timeoutMs: preflightMs,
-    since: '0.5.0',
     send: asJson,
     serve({ json }, { services, caller }) {
       const request = parseRequest(json, scheduleRequestSchema, 'schedule');
@@ -330,7 +308,6 @@ export const serviceMethods = {
     roles: serviceDeployers,
     audit: describe.maintenanceChange,
     timeoutMs: preflightMs,
-    since: '0.5.0',
     send: asJson,
     async serve({ json }, { services, caller }) {
       const request = parseRequest(json, maintenanceRequestSchema, 'maintenance');
@@ -345,7 +322,6 @@ export const serviceMethods = {
     audit: describeSnapshotRequest,
     timeoutMs: snapshotCallMs,
     outlastsStall: true,
-    since: '0.6.0',
     send: asJson,
     serve({ json }, { services, caller }) {
       const request = parseRequest(json, snapshotRequestSchema, 'snapshot');
@@ -358,7 +334,6 @@ export const serviceMethods = {
     roles: operators,
     audit: describe.approval,
     timeoutMs: queryMs,
-    since: '0.5.0',
     send: asJson,
     serve({ json }, { services, caller }) {
       const request = parseRequest(json, approvalSchema, 'approval');
@@ -372,7 +347,6 @@ export const serviceMethods = {
     roles: serviceDeployers,
     audit: 'read-only',
     timeoutMs: preflightMs,
-    since: '0.5.0',
     send: (service) => ({ service }),
     serve: ({ service }, { services, caller }) => services.askMembers(needService(caller, checkServiceName(service))),
     reply: documents.readMemberAnswers,

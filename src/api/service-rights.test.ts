@@ -181,7 +181,7 @@ beforeAll(async () => {
       Ask: (_: unknown, reply: (error: null, answer: object) => void) => reply(null, {}),
     },
     addressOf: async () => address,
-    rights: { callers: { member: worker, now: worker }, olderBuilds: false },
+    rights: { callers: { member: worker, now: worker }, isInstalled: true },
     audit: auditInMemory(audited),
   });
   const as = async (role: Identity['role'], name: string) =>

@@ -4,7 +4,7 @@ import { type ClientDuplexStream, type StatusObject, status as statusCodes } fro
 import { ClusterError } from '../errors.ts';
 import type { OpenPipe } from '../ports/transfer.ts';
 import { type ChannelSettings, createChannel } from './channel.ts';
-import { fromStatus, isUnknownCall, olderNodesError } from './errors.ts';
+import { fromStatus } from './errors.ts';
 import { agentMethods } from './methods.ts';
 import { loadProto, type Proto, type TransferChunkMessage, type TransferEndMessage } from './proto.ts';
 import type { Tls } from './tls.ts';
@@ -89,9 +89,8 @@ function inputOf(call: Call, count: (bytes: number) => void): Writable {
 }
 
 /** A broken channel is not the release's fault, so it has its own code. */
-function transferError(error: unknown, address: string, { service, channel }: TransferRequest): ClusterError {
+function transferError(error: unknown, address: string): ClusterError {
   const known = fromStatus(error, address);
-  if (service !== undefined && isUnknownCall(known)) return olderNodesError([channel?.nodes?.[0] ?? address], known);
   if (known.code !== 'unavailable') return known;
   return new ClusterError('transfer-failed', known.message, known.detail, error);
 }
@@ -111,7 +110,7 @@ export async function openTransferPipe(address: string, tls: Tls, request: Trans
     call = await channel.duplex(proto.agent[method], limits);
   } catch (error) {
     channel.close();
-    throw transferError(error, address, request);
+    throw transferError(error, address);
   }
   const open = {
     direction: direction === 'pull' ? ('PULL' as const) : ('PUSH' as const),
@@ -120,11 +119,11 @@ export async function openTransferPipe(address: string, tls: Tls, request: Trans
     service: service ?? '',
   };
   call.write({ open });
-  return pipeOf(call, address, request, () => channel.close());
+  return pipeOf(call, address, () => channel.close());
 }
 
 /** Data goes to `output` as its reader takes it; the last message and the call's status decide `end`. */
-function pipeOf(call: Call, address: string, request: TransferRequest, close: () => void): TransferPipe {
+function pipeOf(call: Call, address: string, close: () => void): TransferPipe {
   let last: TransferEndMessage | undefined;
   let bytes = 0;
   const input = inputOf(call, (sent) => {
@@ -139,7 +138,7 @@ function pipeOf(call: Call, address: string, request: TransferRequest, close: ()
         else if (message.data !== undefined && message.data.length > 0) yield message.data;
       }
     } catch (error) {
-      throw transferError(error, address, request);
+      throw transferError(error, address);
     }
   }
   const output = Readable.from(data(), { objectMode: false, highWaterMark: maxChunkBytes });
@@ -150,7 +149,7 @@ function pipeOf(call: Call, address: string, request: TransferRequest, close: ()
     call.once('status', async (status: StatusObject) => {
       input.destroy();
       close();
-      if (status.code !== statusCodes.OK) return reject(transferError(status, address, request));
+      if (status.code !== statusCodes.OK) return reject(transferError(status, address));
       // The last messages may still wait for the reader.
       if (last === undefined) await drained;
       if (last !== undefined) resolve(last);

@@ -121,7 +121,6 @@ export function createObserver(deps: ObserverDeps): Observer {
           release: info.release,
           trial: info.trial,
           ...(info.healthy === undefined ? {} : { saysHealthy: info.healthy }),
-          ...(info.needsVoter === true ? { needsVoter: true } : {}),
           ...(info.host === undefined ? {} : { host: info.host }),
           ...certificateAt(info, deps.clock),
           ...(info.clockAheadMs === undefined ? {} : { clockAheadMs: info.clockAheadMs }),

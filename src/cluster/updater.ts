@@ -51,7 +51,6 @@ import { createDrainReconciler } from './reconcilers/drained-nodes.ts';
 import { createProtocolReconciler } from './reconcilers/protocol.ts';
 import { createStragglerReconciler, type StragglerReconciler } from './reconcilers/stragglers.ts';
 import { createUpdateStrategy } from './strategy.ts';
-import { servicesProtocol, updateProtocol } from './update/features.ts';
 import type { Observation } from './update/observation.ts';
 import { defaultOptions, resolveUpdateOptions } from './update/options.ts';
 import { newRecord, preflight } from './update/preflight.ts';
@@ -64,9 +63,6 @@ import { describeVoterHold, voterHoldRemedy } from './voter-hold.ts';
 const pauseMs = 1_000;
 /** Polling interval for a node that is not stable yet, ms. */
 const soakPollMs = 500;
-
-const unmanagedNote =
-  'this release cannot manage services: they keep running unmanaged, and are managed again after the next update';
 
 export interface RollingUpdaterDeps {
   membership: Membership;
@@ -139,18 +135,14 @@ export class RollingUpdater {
     ]);
     const quarantine = 'invalid' in release ? null : await this.deps.journal.quarantine(release.version.buildHash);
     const workers = observation.nodes.filter(({ role }) => role === 'worker').length;
-    const protocol = 'invalid' in release ? 0 : updateProtocol(observation.nodes, release.version);
-    const dropsServices = !('invalid' in release) && release.version.protocol.max < servicesProtocol;
-    const deployments = dropsServices ? await this.deps.journal.deployments() : null;
     const isOlder = !('invalid' in release) && !readsAllFields(release.version.protocol.max);
     return preflight({
-      deployments: deployments ?? [],
       formats: isOlder
         ? await this.deps.journal.refuseFormats(release.version, await this.deps.membership.getAllNodes())
         : [],
       observation,
       unverified,
-      options: resolveUpdateOptions(request.options ?? {}, workers, protocol),
+      options: resolveUpdateOptions(request.options ?? {}, workers),
       release,
       running,
       quarantine,
@@ -159,7 +151,7 @@ export class RollingUpdater {
       cas,
       leader: leadership.leader,
       planHash: request.planHash ?? null,
-      notes: [warning, deployments === null ? null : unmanagedNote].filter((note) => note !== null),
+      notes: warning === null ? [] : [warning],
     });
   }
 
@@ -178,19 +170,15 @@ export class RollingUpdater {
     // The leader may have changed since preflight. An update must not begin with another leader's epoch (P6).
     if (leader !== selfNodeId) throw notLeaderError(selfNodeId, leader);
     const workers = updatePlan.order.filter(({ role }) => role === 'worker').length;
-    const record = newRecord(
-      updatePlan,
-      resolveUpdateOptions(request.options ?? {}, workers, updatePlan.protocol ?? 0),
-      {
-        service: this.deps.service,
-        startedAt: clock.wallIso(),
-        suffix: clock.randomId(3),
-        by: request.by ?? 'unknown',
-        kind: request.kind ?? 'update',
-        leader: selfNodeId,
-        epoch,
-      },
-    );
+    const record = newRecord(updatePlan, resolveUpdateOptions(request.options ?? {}, workers), {
+      service: this.deps.service,
+      startedAt: clock.wallIso(),
+      suffix: clock.randomId(3),
+      by: request.by ?? 'unknown',
+      kind: request.kind ?? 'update',
+      leader: selfNodeId,
+      epoch,
+    });
     const nodes = updatePlan.order.filter((one) => !one.skip).map((one) => one.nodeId);
     const text = `update to ${updatePlan.target.version} ${updatePlan.target.buildHash.slice(0, 12)}: ${nodes.join(', ')}`;
     const created = await journal.create(record, text);

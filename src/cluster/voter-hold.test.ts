@@ -97,7 +97,7 @@ describe('the voter hold and an update exclude each other (P1)', () => {
     expect(await readVoterHold(store)).toMatchObject({ updateId: 'by-hand-1' });
   });
 
-  it('the key of the hold is outside every prefix that 0.1.0 lists', async () => {
+  it('the key of the hold is outside every prefix that nodes list', async () => {
     const { store } = memoryStore({ [keys.voterHold]: storedHold, [keys.epoch]: '1' });
     for (const prefix of [keys.nodes, keys.members, keys.update, keys.updates, keys.quarantine, keys.events('u-1')]) {
       expect(await store.list(prefix), prefix).toEqual([]);
@@ -110,7 +110,7 @@ describe('the kind of a voter hold', () => {
   const reserved = ['voter-join', 'voter-promote', 'voter-demote', 'voter-remove', 'readvertise', 'new-cas'] as const;
   const stored = (fields: object): string => JSON.stringify({ v: 1, nodeId: 'n1', at: 'then', ...fields });
 
-  it.each(reserved)('%s is stored beside the updateId that 0.4.0 expects', async (kind) => {
+  it.each(reserved)('%s is stored beside the updateId that 0.9.0 expects', async (kind) => {
     const { store, held } = memoryStore();
     await acquireVoterHold({ store, clock }, 'n1', kind);
     expect(JSON.parse(held[keys.voterHold] ?? '')).toEqual({
@@ -127,18 +127,22 @@ describe('the kind of a voter hold', () => {
     for (const updateId of ['by-hand-1', 'u-1']) expect(parseVoterHold(stored({ updateId })).kind).toBe('trial');
   });
 
+  it('is trial for a trial that 0.9.0 stored under a prefixed name', () => {
+    const text = stored({ kind: 'trial', updateId: 'trial-readvertise', trial: 'readvertise' });
+    expect(parseVoterHold(text)).toMatchObject({ kind: 'trial', updateId: 'readvertise' });
+  });
+
   it('is derived from the updateId if a newer release wrote an unknown kind', () => {
     expect(parseVoterHold(stored({ kind: 'newer', updateId: 'readvertise' })).kind).toBe('readvertise');
   });
 
-  it.each(reserved)('is trial for a manual trial named %s, also when 0.4.0 reads it', async (trial) => {
+  it.each(reserved)('is trial for a manual trial named %s', async (trial) => {
     const { store, held } = memoryStore();
     await acquireVoterHold({ store, clock }, 'n1', { trial });
     const text = held[keys.voterHold] ?? '';
     const hold = parseVoterHold(text);
     expect(hold).toMatchObject({ kind: 'trial', updateId: trial });
     expect([voterChangeOf(hold), isRestartHold(hold)]).toEqual([null, false]);
-    expect(JSON.parse(text).updateId).toBe(`trial-${trial}`);
     expect(await acquireVoterHold({ store, clock }, 'n1', { trial })).toBe(false);
     await cancelRestartHold(store, 'n1', caRotationHold);
     expect(held[keys.voterHold]).toBe(text);

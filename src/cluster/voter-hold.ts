@@ -40,7 +40,7 @@ export interface VoterHold {
   kind: VoterHoldKind;
   /** The voter that is, or may be, out of service. */
   nodeId: string;
-  /** The name of the trial. For other kinds it repeats `kind`, because 0.4.0 reads the kind from this field. */
+  /** What messages call the hold: the name of the trial, or else `kind`. */
   updateId: string;
   /** When the hold was acquired, ISO 8601. */
   at: string;
@@ -54,25 +54,13 @@ export const voterChangeOf = ({ kind }: VoterHold): VoterChange | null =>
 
 export const isRestartHold = ({ kind }: VoterHold): boolean => kind === readvertiseHold || kind === caRotationHold;
 
-/** The kind as 0.4.0 understands it: that release neither writes nor reads `kind`. */
-const kindByUpdateId = (updateId: unknown): VoterHoldKind => holdKinds.find((one) => one === updateId) ?? 'trial';
-
-/**
- * An operator can give a trial the name of another kind, and a 0.4.0 leader would remove a voter whose trial is named
- * `voter-remove`. Such a name is stored in `trial`, and `updateId` gets a prefix.
- */
-function serializeHold(held: VoterHold): string {
-  const { kind, updateId } = held;
-  const isAmbiguous = kindByUpdateId(updateId) !== kind;
-  return JSON.stringify(isAmbiguous ? { ...held, updateId: `trial-${updateId}`, trial: updateId } : held);
-}
-
 /** Parses the stored value. An unreadable value counts as a hold of an unknown node. */
 export function parseVoterHold(text: string): VoterHold {
   try {
     const { nodeId, kind: stored, updateId, trial, at, replaced } = JSON.parse(text) as Record<string, unknown>;
     if (typeof nodeId === 'string' && nodeId !== '') {
-      const kind = holdKinds.find((one) => one === stored) ?? kindByUpdateId(updateId);
+      // 0.4.0 stored the kind in `updateId`. Releases up to 0.9.0 move a trial's name that equals a kind to `trial`.
+      const kind = knownKind(stored) ?? knownKind(updateId) ?? 'trial';
       return {
         v: 1,
         kind,
@@ -88,6 +76,7 @@ export function parseVoterHold(text: string): VoterHold {
   return { v: 1, kind: 'trial', nodeId: '?', updateId: '?', at: '?' };
 }
 
+const knownKind = (value: unknown): VoterHoldKind | undefined => holdKinds.find((one) => one === value);
 const stringOrUnknown = (value: unknown): string => (typeof value === 'string' ? value : '?');
 
 export async function readVoterHold(store: Pick<Store, 'get'>): Promise<VoterHold | null> {
@@ -114,8 +103,8 @@ export async function acquireVoterHold(
   // (self-maintenance.ts).
   if (mine?.kind === kind && mine.updateId === updateId && kind !== caRotationHold) return false;
   if (mine !== null && voterChangeOf(mine) !== null) throw voterHoldError(mine, nodeId);
-  const replaced = kind === 'voter-remove' && mine?.kind === 'trial' && { replaced: serializeHold(mine) };
-  const value = serializeHold({ v: 1, kind, nodeId, updateId, at: clock.wallIso(), ...replaced });
+  const replaced = kind === 'voter-remove' && mine?.kind === 'trial' && { replaced: JSON.stringify(mine) };
+  const value = JSON.stringify({ v: 1, kind, nodeId, updateId, at: clock.wallIso(), ...replaced });
   const compares = [
     { key: keys.update, modRevision: 0 },
     { key: keys.voterHold, modRevision: before?.modRevision ?? 0 },
@@ -139,7 +128,7 @@ export function holdForUnfinishedTrial({ id, tasks, endedAt }: UpdateRecord): Op
   const voter = tasks.find(({ role, phase }) => role === 'voter' && inFlightPhases.includes(phase));
   if (voter === undefined) return [];
   const held: VoterHold = { v: 1, kind: 'trial', nodeId: voter.nodeId, updateId: id, at: endedAt };
-  return [{ put: keys.voterHold, value: serializeHold(held) }];
+  return [{ put: keys.voterHold, value: JSON.stringify(held) }];
 }
 
 function holdOf(kv: KeyValue | null, nodeId: string): VoterHold | null {
@@ -216,7 +205,7 @@ export function voterHoldRemedy(held: VoterHold): string {
   }
   return (
     `end its trial on ${nodeId}: \`claudecluster node commit\` or \`rollback\`; ` +
-    `if ${nodeId} is permanently lost, run on any voter: \`claudecluster node clear-hold ${nodeId}\` (release-hold in 0.4.0)`
+    `if ${nodeId} is permanently lost, run on any voter: \`claudecluster node clear-hold ${nodeId}\``
   );
 }
 

@@ -54,7 +54,7 @@ export function loadClientConfig(path: string): ClientConfig {
 /** Like `loadClientConfig`, for the text of a client's own `file`. */
 export function parseClientConfig(text: string, file: string): ClientConfig {
   refuseManifest(text, file);
-  return checkClientConfig({ value: parseSettings(text, file), text, encoding: 'UTF-8' }, file);
+  return checkClientConfig({ value: parseSettings(text, file), text }, file);
 }
 
 function checkClientConfig(settings: Settings, file: string): ClientConfig {

@@ -69,7 +69,7 @@ describe("a node's configuration that a newer release may have written (P11)", (
     const without = node.replace(/etcd: .*\n/, '');
     const worker = `${without}role: worker\n`;
     expect(load(`${worker}voters: ['n1:1']\n`)).toMatchObject({ voters: ['n1:1'] });
-    expect(load(`${node}role: worker\n`)).toMatchObject({ etcd: { client: '127.0.0.1:2' } });
+    expect(load(`${node}role: worker\n`), 'a worker ignores its etcd').not.toHaveProperty('etcd');
     const next = (text: string) => expect.objectContaining({ detail: { next: expect.stringContaining(text) } });
     expect(() => load(worker)).toThrow(next('write `voters: [HOST:PORT]`'));
     expect(() => load(`${without}voters: ['n1:1']\n`)).toThrow(next('write `etcd: {'));
@@ -109,10 +109,10 @@ describe('loading a manually edited configuration', () => {
     }
   };
 
-  it('accepts UTF-16 and warns that older releases do not', () => {
+  it('accepts UTF-16', () => {
     writeFileSync(file, `\ufeff${node.replaceAll('\n', '\r\n')}`, 'utf16le');
     const { nodeId, warnings } = loadNodeConfig(file);
-    expect([nodeId, warnings]).toEqual(['n1', [expect.stringContaining('save it as UTF-8')]]);
+    expect([nodeId, warnings]).toEqual(['n1', []]);
     writeFileSync(file, `\ufeffaddresses: ['n1:1']\n${tls}\n`, 'utf16le');
     expect(loadClientConfig(file)).toMatchObject({ addresses: ['n1:1'], warnings: [] });
   });

@@ -8,7 +8,7 @@ import { z } from 'zod';
 import { isPem } from '../api/pem-files.ts';
 import { addressPattern, nodeIdPattern } from '../base/address.ts';
 import { inlineConfig, readInlineConfig } from '../base/inline-config.ts';
-import { decodeText, encodingOf, findPasteArtifact } from '../base/user-text.ts';
+import { decodeText, findPasteArtifact } from '../base/user-text.ts';
 import { lineOf, parseSettings } from '../base/yaml-file.ts';
 import { ClusterError } from '../errors.ts';
 import { dropUnknownKeys } from './unknown-keys.ts';
@@ -26,7 +26,6 @@ export const tlsSchema = z.strictObject({
 export interface Settings {
   value: object;
   text: string;
-  encoding: string;
 }
 
 /** Other tools take their manifest with --config. Throws ClusterError 'config' if `text` is that of a service. */
@@ -52,7 +51,7 @@ export function readSettings(file: string): Settings {
   }
   const text = decodeText(bytes);
   refuseManifest(text, file);
-  return { value: parseSettings(text, file), text, encoding: encodingOf(bytes) };
+  return { value: parseSettings(text, file), text };
 }
 
 /**

@@ -114,7 +114,7 @@ const nodeConfigSchema = z.strictObject({
   join: hostPort.optional(),
   /** Whether an operator must approve a host that joins with a token. The same on every voter. */
   approval: z.enum(extensibleSettings.approval.known).default('none'),
-  /** Required on voters. A worker may have it from 0.1.0, and uses it only while no voter accepts its stream. */
+  /** Required on voters. A worker's file from 0.1.0 has it in place of `voters`, and it is then ignored. */
   etcd: etcdSchema.optional(),
   /** gRPC addresses of the voters that a worker contacts first. They tell it about the others. */
   voters: z.array(hostPort).min(1).optional(),
@@ -211,27 +211,21 @@ function replaceUnknownValues(value: unknown): string[] {
 /** Reads a node's configuration; all paths in the result are absolute. Throws ClusterError 'config'. */
 export function loadNodeConfig(path: string): NodeConfig {
   const file = resolve(path);
-  const settings = readSettings(file);
-  const { config, warnings } = checkSettings(nodeConfigSchema, settings, file, replaceUnknownValues);
-  if (settings.encoding !== 'UTF-8') {
-    warnings.push(
-      `${file}: the encoding is ${settings.encoding}; save it as UTF-8, because releases up to 0.4.0 cannot start with it`,
-    );
-  }
+  const { config, warnings } = checkSettings(nodeConfigSchema, readSettings(file), file, replaceUnknownValues);
   const dir = dirname(file);
   requireClusterAccess(config, file);
   parseProxySettings(config.proxy);
-  const etcd = config.etcd === undefined ? undefined : withAbsolutePaths(config.etcd, dir);
+  const { etcd, ...others } = config;
   const { publicKey } = config.backup;
   return {
-    ...config,
+    ...others,
     file,
     base: resolve(dir, config.base),
     own: resolve(dir, config.own ?? config.base),
     advertise: config.advertise ?? config.listen,
     tls: absoluteTls(config.tls, dir),
     backup: { ...config.backup, ...(publicKey === undefined ? {} : { publicKey: absolutePem(publicKey, dir) }) },
-    ...(etcd === undefined ? {} : { etcd }),
+    ...(etcd !== undefined && config.role === 'voter' && { etcd: withAbsolutePaths(etcd, dir) }),
     warnings,
   };
 }

@@ -22,7 +22,7 @@ export function createFetchRights({ base, queries, clock }: FetchRightsDeps) {
     // The transfer reports a missing release, and a Node.js runtime is not secret.
     if (!(await isDirectory(releasePath(base, hash)))) return;
     const asked = queries.mayFetch({ nodeId, release: hash, revoked: isRevoked(base, hash) });
-    // There is no answer without a quorum or from older voters. Leaving a node without code is the greater risk.
+    // There is no answer without a quorum. Leaving a node without code is the greater risk.
     const may = await within(clock, answerMs, asked).catch(() => null);
     if (may ?? true) return;
     throw new ClusterError('denied', `${nodeId} is a worker, and may not fetch release ${hash.slice(0, 12)}`, {

@@ -17,7 +17,6 @@ export function workerControl(
   const redirectError = (): ClusterError => {
     const [known, voterIds] = [voterList.dialOrder(), voterList.voterIds()];
     const list = known.length === 0 ? 'none known yet' : known.join(', ');
-    // With `unavailable`, older clients that do not know `voters` try their next address.
     return new ClusterError(
       'unavailable',
       `${nodeId} is a worker and does not answer for the cluster; voters: ${list}`,

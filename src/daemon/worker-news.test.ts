@@ -73,19 +73,9 @@ it('workers get the running update when it changes, and undefined while it is un
   expect(news().update).toEqual({ id: 'u-1', target: 'a'.repeat(64) });
   state.reads.length = 0;
   await clock.pass(3_000);
-  expect(new Set(state.reads), 'the record is read only after a hint').toEqual(new Set([keys.protocol]));
+  expect(state.reads, 'the record is read only after a hint').toEqual([]);
   memory.put(keys.update, '{"v":9}');
   hint();
   await clock.pass(1_000);
   expect(news().update).toBeUndefined();
-});
-
-it('a voter assumes protocol 1 for its workers until the cluster agrees on a higher one', async () => {
-  const { protocol, run, memory, clock } = setup();
-  void run(over.signal);
-  await clock.pass(1_000);
-  expect(protocol()).toBe(1);
-  memory.put(keys.protocol, '{"protocol":2,"at":"…"}');
-  await clock.pass(1_000);
-  expect(protocol()).toBe(2);
 });

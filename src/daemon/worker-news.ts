@@ -2,7 +2,6 @@
 import { z } from 'zod';
 import { parseAs } from '../base/parse-as.ts';
 import { keys } from '../base/store-keys.ts';
-import { agreedProtocol, firstProtocol } from '../cluster/journal/agreed-protocol.ts';
 import type { LiveMembership } from '../cluster/members/membership.ts';
 import { holdersOf, type News, votersOf } from '../cluster/members/news.ts';
 import { maxReportBytes } from '../cluster/members/records.ts';
@@ -22,8 +21,6 @@ export interface WorkerNewsDeps {
 export interface WorkerNews {
   /** Returns the same object until its content changes. */
   news(): News;
-  /** The protocol that the cluster has agreed on, or 1 before an agreement. */
-  protocol(): number;
   /** Sets the current revocations. */
   revoked(list: NonNullable<News['revoked']>): void;
   /** Sets the current step of a CA rotation. */
@@ -34,32 +31,21 @@ export interface WorkerNews {
   run(signal: AbortSignal): Promise<void>;
 }
 
-const largeReportsProtocol = 3;
-
 /** Only the head of the record is parsed, so the cost does not grow with the cluster. */
 const headSchema = z.looseObject({ id: z.string(), target: z.looseObject({ buildHash: z.string() }) });
 
 export function createWorkerNews(deps: WorkerNewsDeps): WorkerNews {
   const { store, membership, clock, logger, heartbeatMs } = deps;
-  let news: News = { voters: [], holders: [] };
-  let protocol = firstProtocol;
+  let news: News = { voters: [], holders: [], reportBytes: maxReportBytes };
   let isStale = true;
 
   const applyChange = (change: Partial<News>): void => {
     const next = { ...news, ...change };
     if (JSON.stringify(next) !== JSON.stringify(news)) news = next;
   };
-  membership.onChange((nodes) => {
-    const hasOlderVoter = nodes.some((one) => one.role === 'voter' && one.protocol.max < largeReportsProtocol);
-    applyChange({
-      ...votersOf(nodes),
-      holders: holdersOf(nodes),
-      reportBytes: hasOlderVoter ? undefined : maxReportBytes,
-    });
-  });
+  membership.onChange((nodes) => applyChange({ ...votersOf(nodes), holders: holdersOf(nodes) }));
 
   const poll = async (): Promise<void> => {
-    protocol = agreedProtocol(await store.get(keys.protocol));
     if (!isStale) return;
     isStale = false;
     const kv = await store.get(keys.update).catch((thrown: unknown) => {
@@ -75,7 +61,6 @@ export function createWorkerNews(deps: WorkerNewsDeps): WorkerNews {
 
   return {
     news: () => news,
-    protocol: () => protocol,
     revoked: (list) => applyChange({ revoked: list }),
     cas: (cas) => applyChange({ cas }),
     hint: () => {

@@ -172,7 +172,7 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
     const { running, request } = input;
     const replaced = running && (await end(running.id, epoch, `replaced by a deployment of ${request.by}`));
     await rollBackFirstTrials(deps, input, { plan, replaced, epoch });
-    // From this agreement on, a leader that cannot manage services is replaced (leadership/supersede.ts).
+    // From this agreement on, a leader that could not read the newest fields is replaced (leadership/supersede.ts).
     await agreeOn(deps.store, clock, lowestProtocol(input.members), await journal.fence(epoch));
     const startedAt = clock.wallIso();
     // The milliseconds keep the ids of one second in order.

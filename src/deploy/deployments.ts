@@ -281,7 +281,7 @@ function createServiceControl(
   { deployerOf, scheduler, certificates, restores, moves, wake }: ControlParts,
 ): ServiceControl {
   const { store } = deps;
-  const asLeader = <T>(work: () => Promise<T>): Promise<T> => atLeader({ ...deps, controlAt: null }, work, work);
+  const asLeader = <T>(work: () => Promise<T>): Promise<T> => atLeader(deps, work);
   /** A deployment right after an adoption must not depend on the next round of the loop. */
   const withAdoptions = <T>(name: string, work: () => Promise<T>): Promise<T> =>
     asLeader(async () => {

@@ -10,7 +10,6 @@ import { createServer } from 'node:https';
 import type { TLSSocket } from 'node:tls';
 import { toNodeHandler } from '@modelcontextprotocol/node';
 import { createMcpHandler, InMemoryServerEventBus } from '@modelcontextprotocol/server';
-import { isUnknownCall } from '../api/errors.ts';
 import { identityOfAltName } from '../api/identity.ts';
 import type { Tls } from '../api/tls.ts';
 import { hostAndPort, isLoopback, listenAt } from '../base/address.ts';
@@ -123,7 +122,6 @@ const verdictMs = { usual: 5_000, silent: 600_000 };
  */
 function createCertificateCheck(ctx: Context, config: string): (der: Buffer) => Promise<string | null> {
   const verdicts = new Map<string, { refused: string | null; atMs: number }>();
-  let warned = false;
   return async (der) => {
     const presented = new X509Certificate(der);
     const known = verdicts.get(presented.fingerprint256);
@@ -139,12 +137,6 @@ function createCertificateCheck(ctx: Context, config: string): (der: Buffer) => 
       return refused;
     } catch (thrown) {
       const error = asClusterError(thrown);
-      if (isUnknownCall(error)) {
-        const warning = "the cluster's release cannot report revoked certificates: clients are checked by name only";
-        if (!warned) await ctx.stderr.write(`claudecluster mcp: ${warning} until the cluster is updated\n`);
-        warned = true;
-        return null;
-      }
       if (known !== undefined && ageMs < verdictMs.silent) return known.refused;
       return `cannot verify your certificate with the cluster: ${error.message}. Try again`;
     }

@@ -120,8 +120,6 @@ export interface NodeHealth {
   heartbeatMs: number;
   /** Set only by a leader whose update is waiting. */
   waitsFor?: LiveWait;
-  /** This node reaches the cluster only through voters, so 0.1.0 cannot run on it. Absent: false. */
-  needsVoter?: boolean;
   /**
    * The cluster generation of this voter (cluster/members/generation.ts). Absent for the first, for workers, and in older
    * releases.

@@ -62,8 +62,6 @@ export interface NodeInfo {
   via?: string;
   /** The health that the node reports. Absent if it is offline, and in older releases. */
   healthy?: boolean;
-  /** The node has no direct access to the store, so 0.1.0 cannot run on it. Absent if it has, and in older releases. */
-  needsVoter?: boolean;
   /** The node reports a damaged release on its disk. Absent otherwise, and in older releases. */
   damaged?: boolean;
   /** Absent if the node is offline or not on an installed host. */

@@ -15,7 +15,7 @@ export interface VersionInfo {
   node: string;
   /** The contract that it needs from an installed host's package. Absent: it cannot run on installed hosts. */
   host?: number;
-  /** Absent if it has no requirements. A 0.1.0 leader does not check them. */
+  /** Absent if it has no requirements. */
   needs?: ReleaseNeeds;
 }
 

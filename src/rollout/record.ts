@@ -13,7 +13,7 @@ export interface Rollout {
   target: VersionInfo;
   /** The leader starts a 'straggler' rollout automatically for a node that missed one. */
   kind: 'update' | 'straggler' | 'reboot';
-  /** The protocol that all nodes and the target supported at the start. Absent (0.1.0) means 1. */
+  /** The protocol that all nodes and the target supported at the start. Records of 0.1.0 lack it. */
   protocol?: number;
   /** Hash of the plan that the record was made from. */
   planHash: string;
@@ -205,7 +205,7 @@ export const endedStates: readonly RolloutState[] = ['done', 'refused', 'aborted
 /** The steps of every rollout. A strategy executes them, and may have further kinds and a richer failure `F`. */
 export type Step<F extends Failure = Failure> =
   /**
-   * `nodes` has one entry, because nodes are staged concurrently; 0.1.0 listed several. `attempt` is 1 for the first
+   * `nodes` has one entry, because nodes are staged concurrently. `attempt` is 1 for the first
    * source. With `patient`, the leader keeps retrying a node that does not respond.
    */
   | {
@@ -242,11 +242,11 @@ export const isStep = <K extends Step['kind']>(step: AnyStep, kind: K): step is 
 
 export interface Waiting {
   nodeId: string | null;
-  /** The kind of wait. 0.1.0 and 0.4.0 do not write it, so read it with `waitCode`. */
+  /** The kind of wait. Records of 0.1.0 and 0.4.0 lack it, so read it with `waitCode`. */
   code?: string;
-  /** The nodes, releases and names in its text, in an order that `code` fixes. Releases up to 0.5.0 do not write them. */
+  /** The nodes, releases and names in its text, in an order that `code` fixes. Records before 0.6.0 lack them. */
   values?: string[];
-  /** A fixed text that released builds compare, such as "n2 to be healthy on 1f3c…". Show `describeWait` instead. */
+  /** A fixed text, such as "n2 to be healthy on 1f3c…". Show `describeWait` instead. */
   what: string;
   /** The current state, as text for people. */
   seen: string;

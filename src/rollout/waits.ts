@@ -6,7 +6,7 @@ import { describeStep, type NameRelease, type Step, shortHash, type Wait } from 
 /**
  * Kinds of wait, by code. `$1` to `$3` stand for values such as a node or a release.
  *
- * `what` is stored in the record and MUST NOT CHANGE: 0.1.0 and 0.4.0 compare it, and they write no code (P11).
+ * `what` is stored in the record and MUST NOT CHANGE: 0.9.0 reads it, and records before 0.6.0 have no values (P11).
  * `shown` replaces it in text for people. `release` is the number of the value that is the short hash of a release.
  */
 export type WaitTexts<Code extends string> = Record<Code, { what: string; shown?: string; release?: number }>;
@@ -71,10 +71,7 @@ function parseReleasedWait(what: string, code: string, template: string): string
 export interface Waits<Code extends string> {
   /** Returns the code, the values and the stored text of a new wait. */
   waitReason(code: Code, ...values: string[]): WaitReason;
-  /**
-   * Returns the code of a wait. 0.1.0 and 0.4.0 write a wait without a code and may drop it when they pass one on, so a
-   * missing code is derived from the stored text. They replace a wait as a whole, so a code never outlives its text.
-   */
+  /** Returns the code of a wait. Records of 0.1.0 and 0.4.0 have none, so it is then derived from the stored text. */
   waitCode(waiting: StoredWait): Code;
   /** Returns text for people that fits after "waiting for". An unknown wait is shown as it was stored. */
   describeWait(waiting: StoredWait, nameRelease?: NameRelease): string;

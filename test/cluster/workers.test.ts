@@ -109,8 +109,7 @@ describe('a worker', () => {
     await waitFor('w2 to be back', async () => (await seen('w2'))?.status === 'active', long);
   });
 
-  it('causes no store writes while idle, once all nodes use protocol 2', async () => {
-    await store.put(keys.protocol, JSON.stringify({ protocol: 2 }));
+  it('causes no store writes while idle', async () => {
     const beats = async () => {
       const { changed, revision } = await store.changes(keys.nodes, 0);
       const records = changed.map((kv) => JSON.parse(kv.value) as NodeRecord);
@@ -127,7 +126,6 @@ describe('a worker', () => {
     };
     await waitFor('a store that stands still', still, long);
     expect((await cluster.status()).nodes.map((node) => node.status)).toEqual(Array(5).fill('active'));
-    await store.txn([], [{ remove: keys.protocol }]);
   });
 
   it('may report only for itself, and an operator may not report at all (P9)', async () => {

@@ -80,7 +80,7 @@ const nodeOf = (nodeId: string): fc.Arbitrary<NodeObservation> =>
     role: fc.constantFrom(nodeId.startsWith('w') ? 'worker' : 'voter', 'voter'),
     status: fc.constantFrom('active', 'active', 'active', 'draining', 'offline', 'pending_approval'),
     lastSeenMsAgo: fc.option(ms),
-    protocol: fc.constant({ min: 1, max: 1 }),
+    protocol: fc.constant({ min: 8, max: 9 }),
     release: fc.option(hash.map(releaseRef)),
     health: fc.option(healthOf(nodeId), { freq: 5 }),
     healthError: words,
@@ -211,7 +211,7 @@ const settled: readonly TaskPhase[] = ['staged', 'committed', 'rolled-back', 'fa
 function bareRecord(): UpdateRecord {
   const target = versionOf('B');
   const nothing = { voters: 0, healthyVoters: 0, quorum: 0, leaderMoves: [], bytesAtMost: 0, bestMs: 0, worstMs: 0 };
-  const plan = { ...nothing, target, planHash: '', order: [], refusals: [], notes: [] };
+  const plan = { ...nothing, target, protocol: 9, planHash: '', order: [], refusals: [], notes: [] };
   const beginning = { service: 'claudecluster', startedAt: '2026-02-17T14:30:00Z', suffix: '1', by: 'ops' };
   return newRecord(plan, defaultOptions, { ...beginning, kind: 'update', leader: 'n1', epoch: 1 });
 }

@@ -8,7 +8,7 @@
  *   node n2 is unreachable why="…"   no answer to HealthCheck
  *   node n2 is answering | healthy | draining | active | offline | mute (no heartbeats) | gone (from the cluster)
  *   node n2 is unhealthy why="…"
- *   node n2 has lag=4000 still=6s tasks=2 raft=down|up|learner|none disk=10 protocol=2-3 seen=9s trial=other runs=B status=…
+ *   node n2 has lag=4000 still=6s tasks=2 raft=down|up|learner|none disk=10 protocol=1-8 seen=9s trial=other runs=B status=…
  */
 
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';

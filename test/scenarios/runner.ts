@@ -3,7 +3,7 @@
  *
  *   cluster voters=n1,n2,n3 workers=w1 leader=n1 raft=n1 heartbeat=1s release=A
  *   update to=B [health=60s stabilize=45s trial=120s gate=60s drain=30s rollback=180s on-failure=revert accept-downtime=yes …]
- *   preflight to=B [the same; epoch=0 running="…" quarantine="…" voter-hold=n2 invalid="…" size=… protocol=2-3]
+ *   preflight to=B [the same; epoch=0 running="…" quarantine="…" voter-hold=n2 invalid="…" size=… protocol=9-10]
  *   step               plan one step, do it, record it
  *   step lost          the intent is recorded, then the leader dies: nothing was done
  *   step unrecorded    the step is done, then the leader dies: the record does not know
@@ -291,7 +291,7 @@ function advanceHealthyNodes({ world }: ScenarioState, step: UpdateStep): boolea
 function preflightInput(world: World, { given }: Command): PreflightInput {
   const observation = observe(world);
   const to = given.to ?? 'B';
-  const [min = 1, max = 1] = (given.protocol ?? '1-1').split('-').map(Number);
+  const [min = 1, max = 1] = (given.protocol ?? '8-9').split('-').map(Number);
   const since = { startedBy: 'ops', startedAt: '2026-02-17T14:00:00Z' };
   const leads = given.epoch !== '0';
   return {

@@ -57,7 +57,7 @@ export const releaseRef = (hash: string): ReleaseRef => ({
   gitCommit: hash,
 });
 
-export function versionOf(hash: string, protocol = { min: 1, max: 1 }): VersionInfo {
+export function versionOf(hash: string, protocol = { min: 8, max: 9 }): VersionInfo {
   return { ...releaseRef(hash), builtAt: '2026-02-17T14:30:00Z', protocol, node: '>=20.19' };
 }
 
@@ -67,7 +67,7 @@ export function createNode(nodeId: string, role: NodeRole, release: string): Wor
     role,
     status: 'active',
     lastSeenMsAgo: 500,
-    protocol: { min: 1, max: 1 },
+    protocol: { min: 8, max: 9 },
     answers: true,
     unreachableWhy: 'connection refused',
     healthy: true,

@@ -123,7 +123,7 @@ export const leading: NodeRights = {
     member: async () => ({ role: 'voter', approved: true }),
     now: async (nodeId) => ({ role: 'voter', approved: true, leader: nodeId }),
   },
-  olderBuilds: false,
+  isInstalled: true,
 };
 
 export interface Fixture {

@@ -1,30 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { type MemberRequest, memberRequestSchema } from '../../cluster/members/client-requests.ts';
-import { ClusterError } from '../../errors.ts';
 import { fakeSession, fakeWorld, run } from '../testing/fakes.ts';
 
 describe('certs revoke', () => {
-  /** @param knows whether the leader supports `node/NAME` and `person/NAME`; 0.4.0 does not */
-  const leader = (knows: boolean) => {
-    const revoked: string[] = [];
-    const changeMembers = async (request: MemberRequest) => {
-      if (request.do !== 'revoke' || (!knows && request.who.includes('/')))
-        throw new ClusterError('usage', 'not a change of who belongs to the cluster');
-      expect(memberRequestSchema.safeParse(request).success).toBe(true);
-      revoked.push(request.who);
-      return {
-        ...(request.who.endsWith('n1') && { removed: 'voter' as const }),
-        ...(knows && { unambiguous: true as const }),
-      };
-    };
-    return { revoked, world: fakeWorld(fakeSession({ changeMembers })) };
-  };
-  const revokeWith = async (knows: boolean, who: string) => {
-    const { revoked, world } = leader(knows);
-    const { code, err } = await run(['certs', 'revoke', who], world);
-    return { code, revoked, err: err() };
-  };
-
   it('begins with a warning for an unknown name, lists the known ones, and fails if one is similar', async () => {
     const known = [...Array.from({ length: 60 }, (_, at) => `root@w${at}`), 'zoe', 'ann@laptop'];
     const world = fakeWorld(fakeSession({ changeMembers: async () => ({ noted: 0, known }) }));
@@ -35,20 +13,13 @@ describe('certs revoke', () => {
   });
 
   it('passes person/NAME to the leader', async () => {
-    expect(await revokeWith(true, 'person/n1')).toMatchObject({ code: 0, revoked: ['person/n1'] });
-    expect((await revokeWith(true, 'n1')).err).not.toContain('does not check');
-  });
-
-  it('sends a 0.4.0 leader the plain name if it means the same, and refuses otherwise', async () => {
-    expect(await revokeWith(false, 'node/n1')).toMatchObject({ code: 0, revoked: ['n1'] });
-    expect(await revokeWith(false, 'person/ann')).toMatchObject({ code: 0, revoked: ['ann'] });
-    const refused = { code: 3, revoked: [] };
-    expect(await revokeWith(false, 'person/n1')).toMatchObject({
-      ...refused,
-      err: expect.stringContaining('fingerprint'),
-    });
-    expect(await revokeWith(false, 'node/ann')).toMatchObject(refused);
-    expect((await revokeWith(false, 'n1')).err).toContain('does not check whether a person is called n1');
+    const requests: MemberRequest[] = [];
+    const changeMembers = async (request: MemberRequest) => {
+      requests.push(memberRequestSchema.parse(request));
+      return { noted: 1 };
+    };
+    const { code } = await run(['certs', 'revoke', 'person/n1'], fakeWorld(fakeSession({ changeMembers })));
+    expect([code, requests]).toEqual([0, [{ do: 'revoke', who: 'person/n1', why: '' }]]);
   });
 });
 

@@ -11,10 +11,8 @@ import {
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { type Line, line, paintAll, table } from '../../client/render/text.ts';
 import type { Session } from '../../client/session.ts';
-import type { Control } from '../../cluster/control/control-api.ts';
 import type { NodeStatusView } from '../../cluster/control/status.ts';
-import type { MemberAnswer } from '../../cluster/members/client-requests.ts';
-import { asClusterError, ClusterError } from '../../errors.ts';
+import { ClusterError } from '../../errors.ts';
 import { type Register, withGlobals } from '../register.ts';
 
 export const register: Register = (program) => {
@@ -43,8 +41,8 @@ export const register: Register = (program) => {
 
 async function revoke(ctx: Context, who: string, options: GlobalOptions & { why?: string }): Promise<ExitCode> {
   return withSession(ctx, options, async ({ control }) => {
-    const answer = await requestRevocation(control, who, options.why ?? '', ctx.user);
-    const { revoked, removed, noted = 0, unambiguous, known } = answer;
+    const answer = await control.changeMembers({ do: 'revoke', who, why: options.why ?? '' }, ctx.user);
+    const { revoked, removed, noted = 0, known } = answer;
     const isUnknown = !removed && noted === 0;
     if (isUnknown) await ctx.stderr.write(paintAll(unknownLines(who, known), false));
     if (options.json) await jsonLine(ctx, { revoked, ...(removed && { removed }), ...(known && { known }) });
@@ -55,10 +53,6 @@ async function revoke(ctx: Context, who: string, options: GlobalOptions & { why?
       if (removed === 'voter')
         await ctx.stderr.write(
           'its host still has the CA keys; if it may be compromised, run: claudecluster ca rotate\n',
-        );
-      if (removed && !unambiguous && !who.includes('/'))
-        await ctx.stderr.write(
-          `the cluster's release does not check whether a person is called ${who} as well; if so, run this command again to revoke that person's certificates\n`,
         );
     }
     // The certificate that was probably meant is still valid.
@@ -87,36 +81,13 @@ function unknownLines(who: string, known: string[] = []): Line[] {
   ];
 }
 
-/** Voters on 0.4.0 refuse `node/NAME` and `person/NAME`. Falls back to the plain name if it means the same to them. */
-async function requestRevocation(control: Control, who: string, why: string, by: string): Promise<MemberAnswer> {
-  const ask = (subject: string): Promise<MemberAnswer> =>
-    control.changeMembers({ do: 'revoke', who: subject, why }, by);
-  const [, kind, name] = /^(node|person)\/(.+)$/.exec(who) ?? [];
-  if (name === undefined) return ask(who);
-  try {
-    return await ask(who);
-  } catch (thrown) {
-    if (asClusterError(thrown).code !== 'usage') throw thrown;
-    const { nodes } = await control.status();
-    const isNode = nodes.some(({ nodeId }) => nodeId === name);
-    // In 0.4.0 a name means the node if one exists, and otherwise every certificate ever issued to that name.
-    if (isNode === (kind === 'node')) return ask(name);
-    throw new ClusterError('refused', `the leader's release cannot revoke ${who} alone; nothing was revoked`, {
-      seen: isNode ? `a node is also called ${name}` : `no node is called ${name}`,
-      next: isNode
-        ? 'revoke the certificate by its fingerprint (`claudecluster audit tail` shows the first 8 digits), or update the cluster first'
-        : '`claudecluster status` lists the node names',
-    });
-  }
-}
-
 async function status(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
   return withSession(ctx, options, async ({ control }) => {
     const { nodes } = await control.status();
     const document = nodes.map(({ nodeId, certificate = null }) => ({ nodeId, certificate }));
     const rows = nodes.map(({ nodeId, certificate, status: is }) => [
       line(nodeId, 'bold'),
-      line(certificate?.until ?? (is === 'offline' ? 'unknown (offline)' : 'unknown (not reported by its release)')),
+      line(certificate?.until ?? (is === 'offline' ? 'unknown (offline)' : 'unknown')),
       line(certificate === undefined ? '-' : `${certificate.daysLeft}`),
     ]);
     return printResult(ctx, options, document, table(['NODE', 'EXPIRES', 'DAYS LEFT'], rows));

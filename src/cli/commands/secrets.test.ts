@@ -65,18 +65,16 @@ it.each<[string[], string, string | Buffer]>([
   expect(output).not.toContain('hunter2');
 });
 
-const differs = 'line 1: the value of A is read as dotenv reads';
-
 it.each<[string, string[], string]>([
   ['export A=hunter2\n; a comment\n  B = two words  ', ['hunter2', 'two words'], ''],
   ['A=hunter2#b\nB=#c0ffee\nC="one # two"', ['hunter2#b', '#c0ffee', 'one # two'], ''],
   ["A='hunter2\\n${HOME}'\rB: yaml\r", ['hunter2\\n${HOME}', 'yaml'], ''],
-  ['A="hunter2" # a note', ['hunter2'], differs],
-  ['A=hunter2#b # a note', ['hunter2#b'], differs],
-  ['A="hunter2\\ntwo"', ['hunter2\ntwo'], differs],
-  ['A=hunter2\\b', ['hunter2\\b'], differs],
-  ['A=`hunter2 \'b\' "c"`', ['hunter2 \'b\' "c"'], differs],
-  ['A="{"hunter2":"b#c"}"', ['{"hunter2":"b#c"}'], differs],
+  ['A="hunter2" # a note', ['hunter2'], ''],
+  ['A=hunter2#b # a note', ['hunter2#b'], ''],
+  ['A="hunter2\\ntwo"', ['hunter2\ntwo'], ''],
+  ['A=hunter2\\b', ['hunter2\\b'], ''],
+  ['A=`hunter2 \'b\' "c"`', ['hunter2 \'b\' "c"'], ''],
+  ['A="{"hunter2":"b#c"}"', ['{"hunter2":"b#c"}'], ''],
   ['A=db://${hunter2}/b', ['db://${hunter2}/b'], 'line 1: the value of A seems to refer to a variable'],
   ['PORT=3000\nA=hunter2', ['hunter2'], 'line 1: PORT is skipped, because the host sets it'],
   ['A=hunter2\nB= # fill in', ['hunter2'], 'line 2: B is skipped, because it is empty'],

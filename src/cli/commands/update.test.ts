@@ -5,7 +5,7 @@ import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { refusedBy } from '../../base/refusal.ts';
 import type { Session } from '../../client/session.ts';
 import type { Control, StartRequest } from '../../cluster/control/control-api.ts';
-import { refuseNeeds } from '../../cluster/update/refusals.ts';
+import { refuseIncompatible } from '../../cluster/update/refusals.ts';
 import { ClusterError } from '../../errors.ts';
 import {
   fakeEvent,
@@ -58,25 +58,25 @@ describe('update', () => {
   });
 
   it('is refused if a node is too old for the target, and names the intermediate release (P11)', async () => {
-    const needs = { from: '>=0.3.0', through: '0.3.0' };
-    const target = { ...newVersion, version: '0.4.0', needs };
-    const old = { buildHash: 'c'.repeat(64), version: '0.1.0', gitCommit: '' };
+    const needs = { from: '>=0.10.0', through: '0.10.0' };
+    const target = { ...newVersion, version: '0.11.0', protocol: { min: 9, max: 10 }, needs };
+    const old = { buildHash: 'c'.repeat(64), version: '0.9.0', gitCommit: '' };
     const offlineNode = {
       nodeId: 'n2',
       status: 'offline' as const,
-      protocol: { min: 1, max: 1 },
+      protocol: { min: 1, max: 8 },
       release: old,
       health: null,
     };
-    const plan = { ...fakePlan(), refusals: refuseNeeds([offlineNode], target) };
+    const plan = { ...fakePlan(), refusals: refuseIncompatible([offlineNode], target) };
     const { session } = recordingSession({
       plan: async () => plan,
       start: async () => Promise.reject(refusedBy(plan)),
     });
-    const hop = 'update to 0.3.0 first, and then to 0.4.0';
+    const hop = 'update to 0.10.0 first, and then to 0.11.0';
     const dry = await run(['update', '--dry-run'], fakeWorld(session));
     expect([dry.code, dry.out()]).toEqual([3, expect.stringContaining(`next:   ${hop}`)]);
-    expect(dry.out()).toContain('needs n2: runs 0.1.0');
+    expect(dry.out()).toContain('needs n2: runs 0.9.0');
     const plain = await run(['update', '--yes'], fakeWorld(session));
     expect([plain.code, plain.out() + plain.err()]).toEqual([3, expect.stringContaining(hop)]);
   });

@@ -1,6 +1,6 @@
 /**
  * The cluster queries of node commands. They go through the local daemon, which has open connections. Without a daemon,
- * a voter queries the store directly. A worker asks the voters, and uses the store only if no voter supports the query.
+ * a voter queries the store directly. A worker asks the voters.
  */
 
 import { type ClusterQueries, queryLocalDaemon } from '../../agent/node/cluster-queries.ts';
@@ -21,9 +21,8 @@ export const quiet: Logger = {
 };
 
 export function createNodeCommandQueries(config: NodeConfig, clock: Clock): ClusterQueries {
-  const inStore = queriesViaStore(config, clock);
   return queryLocalDaemon(config.own, () =>
-    config.role === 'voter' ? inStore : queriesViaVoters(config, clock, inStore),
+    config.role === 'voter' ? queriesViaStore(config, clock) : queriesViaVoters(config, clock),
   );
 }
 
@@ -53,7 +52,7 @@ function queriesViaStore(config: NodeConfig, clock: Clock): ClusterQueries {
   );
 }
 
-function queriesViaVoters(config: NodeConfig, clock: Clock, inStore: ClusterQueries): ClusterQueries {
+function queriesViaVoters(config: NodeConfig, clock: Clock): ClusterQueries {
   return forwardQueries(async (ask) => {
     const [{ askVoters, createVoterList }, { connectVoter }, { loadProto }, { loadTls }] = await Promise.all([
       import('../../cluster/members/ask-voters.ts'),
@@ -61,14 +60,12 @@ function queriesViaVoters(config: NodeConfig, clock: Clock, inStore: ClusterQuer
       import('../../api/proto.ts'),
       import('../../api/tls.ts'),
     ]);
-    const { own: base, etcd } = config;
-    const voterList = createVoterList({ base, configured: config, clock, logger: quiet });
+    const voterList = createVoterList({ base: config.own, configured: config, clock, logger: quiet });
     const proto = loadProto();
     const tls = loadTls(config.tls);
     const voters = askVoters({
       addresses: () => voterList.dialOrder(),
       dial: (address) => connectVoter(proto, address, tls, { connectTimeoutMs: 1_000, nodes: voterList.voterIds() }),
-      otherwise: () => (etcd === undefined ? null : inStore),
     });
     return ask(voters);
   });

@@ -22,7 +22,6 @@ import { findNextEtcd } from '../../daemon/etcd/find.ts';
 import { isOnlyMember } from '../../daemon/etcd/other-members.ts';
 import { ClusterError, type ErrorCode } from '../../errors.ts';
 import { readHolders } from '../../guard/trial/holders-file.ts';
-import { readVersion } from '../../release/version.ts';
 import { asOwner, asOwnerAsync } from '../../root/as-owner.ts';
 import { daemonUnit, type HostPaths } from '../../systemd/host-paths.ts';
 import { systemctl } from '../../systemd/systemctl.ts';
@@ -36,9 +35,6 @@ import { waitUntilReady } from './wait-until-ready.ts';
 
 /** Allows time for the node to stop, start and catch up. */
 const startMs = 360_000;
-
-/** From this protocol on, the only voter corrects the address of its etcd member when it starts. */
-const onlyVoterProtocol = 4;
 
 export interface ReadvertiseOptions {
   paths: HostPaths;
@@ -142,15 +138,7 @@ async function answerAlone(
   ask: ReadvertiseRequest,
   addressOwner: AddressOwner,
 ): Promise<ReadvertiseAnswer> {
-  const { nodeId, advertise, base, own } = config;
-  const { version, protocol } = await readVersion(nodePaths(base).dist);
-  if (protocol.max < onlyVoterProtocol) {
-    throw new ClusterError('refused', `the release of ${nodeId} cannot change the address of the only voter`, {
-      nodeId,
-      seen: version,
-      next: 'update it first: claudecluster update --installed --accept-downtime',
-    });
-  }
+  const { nodeId, advertise, own } = config;
   const addresses = addressOwner === null ? [advertise] : [];
   const result = await send(config, ask, { addresses, nodes: [nodeId] }, 'refused');
   const others = 'answer' in result ? result.answer : { voters: [], voterIds: [], clients: [] };

@@ -5,7 +5,6 @@
 import { parse } from 'dotenv';
 import { findPasteArtifact } from '../../base/user-text.ts';
 import { ClusterError } from '../../errors.ts';
-import { parseEnvFile } from '../../services/env-file.ts';
 
 export interface DotenvEntry {
   /** The number of its first line. */
@@ -62,14 +61,10 @@ function readEntry(text: string, line: number): { length: number; entry?: Dotenv
 }
 
 function doubtsAbout(written: string, value: string): string[] {
-  const asSystemd = parseEnvFile(`VALUE=${written}`);
   return [
     /\$(\{\w|\(\w|[A-Z][A-Z0-9]*_[A-Z]|(HOME|PATH|PWD|PORT)\b)/.test(value) &&
       !/^\s*'/.test(written) &&
       'seems to refer to a variable or command, but is stored as written; single quotes silence this note',
-    asSystemd.problem === '' &&
-      asSystemd.values.VALUE !== value &&
-      'is read as dotenv reads comments, quotes and backslashes; claudecluster 0.4.0 read this line differently',
     /\n(export )?[A-Z][A-Z0-9_]*=(?![=\n])/.test(written) &&
       'includes later lines that look like variables; check its closing quote',
     /^[\u2018-\u201f]|[\p{Cf}\u00a0]/u.test(value) &&

@@ -56,6 +56,7 @@ export function fakePlan(change: Partial<UpdatePlan> = {}): UpdatePlan {
     voters: 3,
     healthyVoters: 3,
     quorum: 2,
+    protocol: 9,
     leaderMoves: ['n1 to n2'],
     bytesAtMost: 12_300_000,
     bestMs: 24_000,

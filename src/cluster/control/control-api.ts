@@ -32,7 +32,7 @@ export type ControlAction = 'pause' | 'resume' | 'abort' | 'revert';
 
 /** One update in a list. */
 export interface UpdateSummary extends RolloutSummary {
-  /** The longest time without a write to the store. Absent if no node probes it, and in older releases. */
+  /** The longest time without a write to the store. Absent if no node probes it. */
   writeGapMs?: number;
 }
 
@@ -84,6 +84,6 @@ export interface Control {
    * Opens a session in which a voter's page acts for `opener`. Over gRPC the client certificate identifies the opener.
    */
   openSession(request: SessionRequest, opener: SessionOwner): Promise<SessionAnswer>;
-  /** Whether the cluster would accept this certificate. Releases up to 0.4.0 do not implement it. */
+  /** Whether the cluster would accept this certificate. */
   checkCertificate(request: CertificateCheck): Promise<CertificateVerdict>;
 }

@@ -1,42 +1,13 @@
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { record as aRecord } from '../../../test/scenarios/sample-record.ts';
-import { createFixture, type Fixture, leading, tlsFor } from '../../../test/support/grpc-fixture.ts';
 import { jumpingClock } from '../../../test/support/jumping-clock.ts';
-import { type ControlClient, createControlClient } from '../../api/control-client.ts';
 import { keys } from '../../base/store-keys.ts';
-import { ClusterError } from '../../errors.ts';
 import type { Logger } from '../../ports/logger.ts';
 import { createJournal } from '../journal/journal.ts';
 import { memoryStore } from '../testing/memory-store.ts';
 import { finish } from '../update/change.ts';
 import type { UpdateRecord } from '../update/record.ts';
-import type { UpdatePlan } from '../update/request.ts';
 import { type ControlDeps, createControl } from './control.ts';
-
-/** A follower, with a real server as its leader. `open` holds the channels to that server. */
-async function follower(fixture: Fixture, plan: () => Promise<UpdatePlan>) {
-  const server = await fixture.serve({ rights: { ...leading, olderBuilds: true }, control: { plan } });
-  const tls = await tlsFor(fixture.ca, 'node', 'n2');
-  const open = new Set<ControlClient>();
-  let made = 0;
-  const control = createControl({
-    selfNodeId: 'n2',
-    raft: { leadership: async () => ({ leader: 'n1', epoch: 3 }) },
-    membership: { getAllNodes: async () => [{ nodeId: 'n1', status: 'active', address: server.address }] },
-    controlAt: ({ address }: { address: string }) => {
-      const client = createControlClient({ addresses: [address], tls });
-      made += 1;
-      open.add(client);
-      const close = client.close;
-      client.close = () => {
-        open.delete(client);
-        close();
-      };
-      return client;
-    },
-  } as unknown as ControlDeps);
-  return { control, open, made: () => made };
-}
 
 /** An in-memory journal with a Control for it. */
 function operated() {
@@ -99,30 +70,14 @@ describe('an update that has reached the event limit', () => {
 });
 
 describe('a request that only the leader can serve', () => {
-  let fixture: Fixture;
-  beforeAll(async () => {
-    fixture = await createFixture();
-  });
-  afterAll(() => fixture.close());
-
-  it('is not forwarded on an installed host: the node names the leader', async () => {
+  it('is not forwarded: the node names the leader', async () => {
     const control = createControl({
       selfNodeId: 'n2',
       raft: { leadership: async () => ({ leader: 'n1', epoch: 3 }) },
       membership: { getAllNodes: async () => [{ nodeId: 'n1', status: 'active', address: '10.0.0.1:7420' }] },
-      controlAt: null,
     } as unknown as ControlDeps);
     const named = { code: 'not-leader', detail: { leader: { nodeId: 'n1', address: '10.0.0.1:7420' } } };
     await expect(control.plan({ by: 'operator/ann' })).rejects.toMatchObject(named);
     await expect(control.start({ by: 'operator/ann' })).rejects.toMatchObject(named);
-  });
-
-  it('leaves no channel open after it is forwarded, even if the leader refuses', async () => {
-    const refusal = new ClusterError('update-running', 'another update is under way');
-    const { control, open, made } = await follower(fixture, () => Promise.reject(refusal));
-    for (let asked = 0; asked < 5; asked++) {
-      await expect(control.plan({ by: 'operator/ann' })).rejects.toMatchObject({ code: 'update-running' });
-    }
-    expect([made(), open.size]).toEqual([5, 0]);
   });
 });

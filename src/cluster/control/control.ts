@@ -18,10 +18,9 @@ import type { Journal } from '../journal/journal.ts';
 import { lastNotifications } from '../notifications/outbox.ts';
 import type { RebootResult } from '../reboot/api.ts';
 import type { UpdateRecord } from '../update/record.ts';
-import type { UpdatePlan } from '../update/request.ts';
 import type { RollingUpdater } from '../updater.ts';
 import { withGap, withGaps } from '../write-gaps.ts';
-import type { Control, ControlAction, StartRequest } from './control-api.ts';
+import type { Control, ControlAction } from './control-api.ts';
 import { endpointsOf } from './endpoints.ts';
 import { listReleases, readStatus } from './read-status.ts';
 import { readTargets } from './targets.ts';
@@ -38,11 +37,6 @@ export interface ControlDeps
   clock: Clock;
   updater: RollingUpdater;
   heartbeatMs: number;
-  /**
-   * Connects to the leader to forward one request; the connection is closed afterwards. Only 0.1.0 clients need this,
-   * because they do not contact the leader themselves. null: requests are not forwarded.
-   */
-  controlAt: ((leader: { nodeId: string; address: string }) => Control & { close(): void }) | null;
   /** Reads version.json of a release on this node; null if the node does not have it. */
   describeRelease(buildHash: string): Promise<VersionInfo | null>;
   approveMember(nodeId: string): Promise<void>;
@@ -50,20 +44,6 @@ export interface ControlDeps
 
 export function createControl(deps: ControlDeps): Control {
   const { journal, updater } = deps;
-
-  const plan = (request: StartRequest): Promise<UpdatePlan> =>
-    atLeader(
-      deps,
-      () => updater.preflight(request),
-      (leader) => leader.plan(request),
-    );
-
-  const start = (request: StartRequest): Promise<UpdateRecord> =>
-    atLeader(
-      deps,
-      async () => (await updater.start(request)).record,
-      (leader) => leader.start(request),
-    );
 
   const controlUpdate = async (id: string, action: ControlAction, by: string, why: string): Promise<UpdateRecord> => {
     const update = await resolveId(journal, id);
@@ -82,8 +62,8 @@ export function createControl(deps: ControlDeps): Control {
       return endpointsOf({ cluster, nodes });
     },
     targets: () => readTargets(deps),
-    plan,
-    start,
+    plan: (request) => atLeader(deps, () => updater.preflight(request)),
+    start: (request) => atLeader(deps, async () => (await updater.start(request)).record),
     async *watch(updateId, after, signal) {
       yield* journal.follow((await getUpdate(journal, updateId)).id, after, signal);
     },
@@ -110,7 +90,7 @@ export function createControl(deps: ControlDeps): Control {
         if (updater.reboots === undefined) throw new ClusterError('refused', 'this cluster cannot reboot its hosts');
         return updater.reboots.serve(request, by);
       };
-      return atLeader({ ...deps, controlAt: null }, serve, serve);
+      return atLeader(deps, serve);
     },
     listNotices: (limit) => lastNotifications(deps.store, limit),
     changeNotices: (request, by) => deps.changeNotices(request, by),
@@ -179,14 +159,13 @@ function liftsEarlyPause({ requested, tasks, deployment }: Rollout & Pick<Update
   return requested === 'pause' && !hasShare && !tasks.some((task) => task.phase === 'committed');
 }
 
-/** Runs `here` on the leader, or forwards with `there`. Throws 'no-leader', or 'not-leader' naming the leader. */
+/** Runs `work` if this node is the leader. Throws 'no-leader', or 'not-leader' naming the leader. */
 export async function atLeader<T>(
-  deps: Pick<ControlDeps, 'selfNodeId' | 'membership' | 'controlAt'> & { raft: Pick<Raft, 'leadership'> },
-  here: () => Promise<T>,
-  there: (control: Control) => Promise<T>,
+  deps: Pick<ControlDeps, 'selfNodeId' | 'membership'> & { raft: Pick<Raft, 'leadership'> },
+  work: () => Promise<T>,
 ): Promise<T> {
   const { leader } = await deps.raft.leadership();
-  if (leader === deps.selfNodeId) return here();
+  if (leader === deps.selfNodeId) return work();
   const info = (await deps.membership.getAllNodes()).find((node) => node.nodeId === leader);
   if (leader === null || info === undefined || info.status === 'offline') {
     throw new ClusterError('no-leader', 'the cluster has no leader right now', {
@@ -195,14 +174,7 @@ export async function atLeader<T>(
       next: 'try again in a few seconds: `claudecluster status`',
     });
   }
-  const named = { nodeId: leader, address: info.address };
-  if (deps.controlAt === null) throw notLeader(deps.selfNodeId, named);
-  const other = deps.controlAt(named);
-  try {
-    return await there(other);
-  } finally {
-    other.close();
-  }
+  throw notLeader(deps.selfNodeId, { nodeId: leader, address: info.address });
 }
 
 function notLeader(nodeId: string, leader: { nodeId: string; address: string }): ClusterError {

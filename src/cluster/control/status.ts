@@ -1,4 +1,4 @@
-/** The document of `status --json`, shared by the CLI, MCP and gRPC. Older releases may omit any optional field. */
+/** The document of `status --json`, shared by the CLI, MCP and gRPC. */
 import type { ErrorDetail } from '../../errors.ts';
 import type { TrialView } from '../../ports/agent.ts';
 import type { LowDisk } from '../../ports/conditions.ts';

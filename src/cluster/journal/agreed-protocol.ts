@@ -1,8 +1,8 @@
 /**
- * The protocol that the cluster has agreed on. It decides the format of what voters write for other nodes, for example
- * whether a worker's record is written only when it changes (members/).
+ * The protocol that the cluster has agreed on. A node that returns with a lower one may not stay the leader
+ * (leadership/supersede.ts).
  * The leader raises it in one write when every node supports it and no update is running. It is lowered in the
- * transaction that begins an update which an older build may have to continue (P11).
+ * transaction that begins an update which the previous release may have to continue (P11).
  */
 import { z } from 'zod';
 import { parseOrNull } from '../../base/parse-as.ts';
@@ -10,14 +10,11 @@ import { keys } from '../../base/store-keys.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Compare, KeyValue, Op, Store } from '../../ports/store.ts';
 
-/** The protocol of a cluster that has no agreement. */
-export const firstProtocol = 1;
-
 const schema = z.looseObject({ protocol: z.int().positive() });
 
-/** Parses the stored value. A missing or invalid value means the first protocol. */
+/** Parses the stored value. Returns 0 if it is missing or invalid. */
 export function agreedProtocol(kv: Pick<KeyValue, 'value'> | null): number {
-  return parseOrNull(kv?.value, schema)?.protocol ?? firstProtocol;
+  return parseOrNull(kv?.value, schema)?.protocol ?? 0;
 }
 
 const put = (clock: Clock, protocol: number): Op => ({
@@ -33,7 +30,7 @@ export async function lowerAgreed(
 ): Promise<{ compares: Compare[]; ops: Op[] }> {
   const kv = await store.get(keys.protocol);
   const compares = [{ key: keys.protocol, modRevision: kv?.modRevision ?? 0 }];
-  return { compares, ops: agreedProtocol(kv) > protocol ? [put(clock, Math.max(firstProtocol, protocol))] : [] };
+  return { compares, ops: agreedProtocol(kv) > protocol ? [put(clock, protocol)] : [] };
 }
 
 /** Raises the agreed protocol. Returns false if it was not lower, an update is running, or the leader has changed. */

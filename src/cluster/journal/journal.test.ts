@@ -8,7 +8,6 @@ import type { Failure } from '../../rollout/record.ts';
 import type { Change } from '../../rollout/strategy.ts';
 import { memoryStore } from '../testing/memory-store.ts';
 import { recordOutcome } from '../update/change.ts';
-import { features } from '../update/features.ts';
 import type { UpdateRecord } from '../update/record.ts';
 import { createJournal } from './journal.ts';
 
@@ -74,7 +73,7 @@ describe('the journal', () => {
       const step = { kind: 'rolledBack', nodeId: 'n2', failure: failure('n2') } as const;
       await journal.change(record.id, 1, (now) => recordOutcome(now, step, { kind: 'ok', ms: 0 }));
       expect(await journal.quarantine(buildHash)).toMatchObject({ by: by ?? record.id });
-      expect(memory.held[keys.update]).toContain('rolled-back');
+      expect(Object.values(memory.held).join()).toContain('"phase":"rolled-back"');
     }
   });
 
@@ -107,27 +106,6 @@ describe('the journal', () => {
     const asked = [journal.change(id, 1, keep), journal.change('u-before', 1, keep), journal.change(id, 1, keep)];
     const answers = await Promise.allSettled(asked);
     expect(answers.map(({ status }) => status)).toEqual(['fulfilled', 'rejected', 'fulfilled']);
-  });
-
-  it('refuses to create or change a record with a value that some nodes do not support (P11)', async () => {
-    const { journal, memory } = journalOn();
-    const table: Record<string, number> = features;
-    table['phase staged'] = 2;
-    try {
-      await expect(journal.create(aRecord({ n2: 'staged' }), 'an update')).rejects.toMatchObject({ code: 'internal' });
-      const { id } = await journal.create(aRecord(), 'an update');
-      const staged = (now: UpdateRecord): Change<UpdateRecord> => ({
-        record: aRecord({ n2: 'staged' }, { id: now.id }),
-        events: [],
-        quarantine: null,
-      });
-      const refused = { code: 'internal', detail: { seen: 'phase staged, which requires protocol 2' } };
-      await expect(journal.change(id, 1, staged)).rejects.toMatchObject(refused);
-      await expect(journal.request(id, staged)).rejects.toMatchObject(refused);
-      expect(memory.held[keys.update]).not.toContain('"staged"');
-    } finally {
-      table['phase staged'] = 1;
-    }
   });
 
   it('reports an unreadable running record with exit code 5 and instructions', async () => {

@@ -7,14 +7,13 @@ import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { ReleaseRef, VersionInfo } from '../../ports/release-info.ts';
-import type { Compare, Store } from '../../ports/store.ts';
+import type { Store } from '../../ports/store.ts';
 import { readsAllFields } from '../../release/service-spec.ts';
 import { createRolloutJournal, type RolloutJournal } from '../../rollout/journal/journal.ts';
 import type { QuarantineEntry } from '../../rollout/journal/quarantine.ts';
 import type { Companion } from '../../rollout/journal/write-queue.ts';
 import { readCaProgress } from '../members/ca-steps.ts';
 import { lastRebootOps } from '../reboot/last.ts';
-import { assertSupported, servicesProtocol, speaks } from '../update/features.ts';
 import type { UpdateEvent, UpdateRecord } from '../update/record.ts';
 import { holdForUnfinishedTrial, readVoterHold, type VoterHold, voterHoldError } from '../voter-hold.ts';
 import { agreeOn, lowerAgreed } from './agreed-protocol.ts';
@@ -28,8 +27,6 @@ export interface Journal extends RolloutJournal<UpdateRecord, UpdateEvent> {
   voterHold(): Promise<VoterHold | null>;
   /** Returns the step of the running CA rotation, or null. No update begins during a rotation. */
   caStep(): Promise<string | null>;
-  /** Returns the ids of the running deployments, or null if the cluster has never deployed a service. */
-  deployments(): Promise<string[] | null>;
   /** For an update to a release that cannot read the new fields of services (service-formats.ts). */
   refuseFormats(target: VersionInfo, nodes: NodeInfo[]): Promise<Refusal[]>;
   /** Raises the agreed protocol as the leader of `epoch`, unless an update is running (agreed-protocol.ts). */
@@ -52,8 +49,6 @@ export function createJournal(store: Store, clock: Clock, selfNodeId: string, lo
     kept: { records: keep, events: keptEvents },
     noun: 'update',
     quarantinedError,
-    check: assertSupported,
-    isStoredInParts: (record) => speaks(record, 'record in parts'),
     async atBegin(record) {
       const { compares, ops } = await beginUpdate(store, clock, record);
       // A voter may have taken the hold since preflight, and only one voter may be out of service (P1).
@@ -80,7 +75,6 @@ export function createJournal(store: Store, clock: Clock, selfNodeId: string, lo
       const progress = await readCaProgress(store);
       return progress === null || progress.step === 'done' ? null : progress.step;
     },
-    deployments: async () => (await readDeployments(store)).ids,
     refuseFormats: (target, nodes) => refuseServiceFormats(store, target, nodes),
     agree: async (protocol, epoch) => agreeOn(store, clock, protocol, await journal.fence(epoch)),
     handleProbationRollback: (rollback, entry, epoch) =>
@@ -88,29 +82,19 @@ export function createJournal(store: Store, clock: Clock, selfNodeId: string, lo
   };
 }
 
-/** `unchanged` holds until another deployment begins. */
-async function readDeployments(store: Store): Promise<{ ids: string[] | null; unchanged: Compare }> {
-  const last = await store.get(keys.lastDeployment);
-  const ids = last === null ? null : (await store.list(keys.deployments)).map(({ value }) => String(JSON.parse(value)));
-  return { ids, unchanged: { key: keys.lastDeployment, modRevision: last?.modRevision ?? 0 } };
-}
-
-/** Lowers the agreed protocol, and excludes deployments if the target could not continue or read them (P11). */
+/** Lowers the agreed protocol, and excludes deployments if the target could not read them (P11). */
 async function beginUpdate(store: Store, clock: Clock, record: UpdateRecord): ReturnType<Companion<UpdateRecord>> {
-  const agreed = await lowerAgreed(store, clock, record.protocol ?? 1);
-  const { max } = record.target.protocol;
+  const agreed = await lowerAgreed(store, clock, record.protocol ?? 0);
   // A reboot changes no release, and the protocol of its target is only that of its record.
-  if (record.kind === 'reboot' || readsAllFields(max)) return agreed;
-  const { ids, unchanged } = await readDeployments(store);
+  if (record.kind === 'reboot' || readsAllFields(record.target.protocol.max)) return agreed;
+  const last = await store.get(keys.lastDeployment);
   // A deployment may have begun since preflight.
-  const refusals = ids === null ? [] : await refuseServiceFormats(store, record.target, []);
+  const refusals = last === null ? [] : await refuseServiceFormats(store, record.target, []);
   if (refusals.length > 0) throw refusedBy({ refusals });
-  const [id] = ids ?? [];
-  if (id === undefined || max >= servicesProtocol) return { ...agreed, compares: [...agreed.compares, unchanged] };
-  throw new ClusterError('update-running', `deployment ${id} is running`, {
-    wanted: `no running deployment, because ${record.target.version} cannot manage services`,
-    next: `\`claudecluster updates watch ${id}\``,
-  });
+  return {
+    ...agreed,
+    compares: [...agreed.compares, { key: keys.lastDeployment, modRevision: last?.modRevision ?? 0 }],
+  };
 }
 
 function quarantinedError({ buildHash }: ReleaseRef): ClusterError {

@@ -34,11 +34,7 @@ export interface AskVotersDeps {
   dial(address: string): QueryConnection;
   /** An existing connection, which is tried first and stays open. */
   warm?(): QueryConnection | null;
-  /** A fallback for when no voter answers the query. Without it, a missing answer counts as a refusal (P1). */
-  otherwise?(): ClusterQueries | null;
 }
-
-type Voters = Pick<AskVotersDeps, 'addresses' | 'dial' | 'warm'>;
 
 export interface VoterExchange {
   /** Returns the first acceptable answer, or null. @param isAcceptable by default every answer is acceptable */
@@ -47,7 +43,7 @@ export interface VoterExchange {
   silent(): string;
 }
 
-export function exchangeWithVoters(deps: Voters): VoterExchange {
+export function exchangeWithVoters(deps: AskVotersDeps): VoterExchange {
   const silent: string[] = [];
 
   const exchange = async (json: string, isAcceptable = (_: string): boolean => true): Promise<string | null> => {
@@ -75,6 +71,7 @@ export function exchangeWithVoters(deps: Voters): VoterExchange {
   return { ask: exchange, silent: () => silent.join('; ') };
 }
 
+/** A query that no voter answers counts as refused (P1). */
 export function askVoters(deps: AskVotersDeps): ClusterQueries {
   const voters = exchangeWithVoters(deps);
   const throwUnreachable = (): never => {
@@ -94,7 +91,7 @@ export function askVoters(deps: AskVotersDeps): ClusterQueries {
   };
   return queriesThrough(
     (json) => voters.ask(json),
-    () => deps.otherwise?.() ?? refusing,
+    () => refusing,
   );
 }
 

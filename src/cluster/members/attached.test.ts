@@ -54,8 +54,8 @@ function group() {
   return { memory, clock, record, nodes, alive, writes, meanwhile };
 }
 
-function voter(nodeId: string, { memory, clock, nodes }: ReturnType<typeof group>, protocol = 2) {
-  const state = { lease: 'a' as string | null, protocol, news: { voters: ['n1:1'], holders: [] } as News };
+function voter(nodeId: string, { memory, clock, nodes }: ReturnType<typeof group>) {
+  const state = { lease: 'a' as string | null, news: { voters: ['n1:1'], holders: [] } as News };
   const leases: (() => void)[] = [];
   const membershipListeners: (() => void)[] = [];
   const attached: Attached = createAttached({
@@ -77,7 +77,6 @@ function voter(nodeId: string, { memory, clock, nodes }: ReturnType<typeof group
       getAllNodes: async () => nodes(),
     },
     isNamed: (name) => name !== 'w9',
-    protocol: () => state.protocol,
     news: () => state.news,
   });
   const over = new AbortController();
@@ -130,12 +129,11 @@ it("an idle worker's record is written once, and again only when it changes", as
 });
 
 it.each([
-  ['on trial, because a commit requires three recorded heartbeats (P4)', { trial: 'x' }, 2],
-  ['that drains', { status: 'draining' as const }, 2],
-  ['in a cluster whose leader may be of an older build (P11)', {}, 1],
-])('every heartbeat is written for a worker %s', async (_, change, protocol) => {
+  ['on trial, because a commit requires three recorded heartbeats (P4)', { trial: 'x' }],
+  ['that drains', { status: 'draining' as const }],
+])('every heartbeat is written for a worker %s', async (_, change) => {
   const all = group();
-  const w1 = voter('n1', all, protocol).attach('w1');
+  const w1 = voter('n1', all).attach('w1');
   for (const seq of [1, 2, 3]) {
     await w1.report(reportOf('w1', seq, change));
     expect(all.record('w1')?.seq).toBe(seq);

@@ -34,8 +34,6 @@ export interface AttachedDeps {
   onLease(listener: () => void): () => void;
   /** Whether this voter's bootstrap file lists the node as an initial node of the cluster. */
   isNamed(nodeId: string): boolean;
-  /** The protocol that all members speak. */
-  protocol(): number;
   /** Returns the same object until its content changes. */
   news(): News;
 }
@@ -134,7 +132,7 @@ async function recordReport(deps: AttachedDeps, one: AttachedWorker, given: Node
   const last = one.record.last();
   const copied = ({ host, ingress }: NodeRecord): string => JSON.stringify([host?.contract, ingress]);
   if (last === null || copied(last) !== copied(given)) {
-    const { address, protocol, release, host, ingress, needsVoter = false } = given;
+    const { address, protocol, release, host, ingress } = given;
     // Approval comes from this voter's files, never from the worker's report.
     const approved = deps.isNamed(one.nodeId);
     await registerMember(store, {
@@ -144,14 +142,12 @@ async function recordReport(deps: AttachedDeps, one: AttachedWorker, given: Node
       approved,
       protocol,
       release,
-      needsVoter,
       ingress,
       ...(host && { contract: host.contract }),
     });
   }
-  // A commit requires three recorded heartbeats (P4). With protocol 1, a leader considers a node offline if its
-  // sequence number does not grow.
-  const always = given.trial !== null || given.status !== 'active' || deps.protocol() < 2;
+  // A commit requires three recorded heartbeats (P4).
+  const always = given.trial !== null || given.status !== 'active';
   await one.record.keep(given, lease, always);
 }
 

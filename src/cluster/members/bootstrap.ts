@@ -114,8 +114,7 @@ export const describeExclusion = ({ nodeId, address }: VoterExclusion): string =
 
 function rejoinInstructions({ address }: VoterExclusion): string {
   const { host } = hostAndPort(address);
-  // Root runs the package's command line, which may be older than this daemon.
-  return `on ${host}, run: claudecluster token create --role voter; then on this host, with that token (package 0.4.0 calls the flag --anew): claudecluster join ${host} --rejoin --token-file -`;
+  return `on ${host}, run: claudecluster token create --role voter; then on this host, with that token: claudecluster join ${host} --rejoin --token-file -`;
 }
 
 /** Decides from the state on disk whether and how etcd starts. Pure. */

@@ -27,14 +27,12 @@ export const memberRequestSchema = z.discriminatedUnion('do', [
     do: z.literal('certify'),
     name: z.string().regex(/^[A-Za-z0-9]([A-Za-z0-9._@-]{0,62}[A-Za-z0-9])?$/, 'letters, digits and . _ @ - inside'),
     role: z.enum(['operator', 'deployer', 'app-deployer', 'viewer']),
-    /** The services of an app-deployer. 0.4.0 refuses that role. */
+    /** The services of an app-deployer. */
     services: z.array(z.string().refine(isServiceName, serviceNameRule)).max(64).optional(),
     days: z.int().min(1).max(3_650),
     /** As PEM. The key stays with the caller. */
     csr: z.string().max(8_192),
-    /**
-     * Fingerprint of the certificate that this one replaces. Revoking that one revokes both. 0.4.0 ignores this field.
-     */
+    /** Fingerprint of the certificate that this one replaces. Revoking that one revokes both. */
     renews: z
       .string()
       .regex(/^[0-9a-f]{64}$/, 'a fingerprint')
@@ -44,7 +42,6 @@ export const memberRequestSchema = z.discriminatedUnion('do', [
     do: z.literal('revoke'),
     /**
      * A name, or a certificate's fingerprint with or without colons. `node/NAME` and `person/NAME` disambiguate a name.
-     * 0.4.0 refuses the slash, so it cannot revoke the wrong one.
      */
     who: z
       .string()
@@ -73,12 +70,9 @@ export interface MemberAnswer {
   revoked?: Revocation;
   /** How many recorded user certificates the revocation covers. */
   noted?: number;
-  /**
-   * For `list-people`, and if a revocation covers none: the users and programs with a valid certificate. Releases up to
-   * 0.6.0 omit it.
-   */
+  /** For `list-people`, and if a revocation covers none: the users and programs with a valid certificate. */
   known?: string[];
-  /** The voter checked whether a node and a user share the name. 0.4.0 does not check. */
+  /** Only for clients of 0.9.0, which otherwise warn that a user may share the node's name. */
   unambiguous?: true;
   /** For `change-cas`: the progress of the rotation. */
   cas?: CaProgress;

@@ -34,7 +34,7 @@ export function clockSkews(records: readonly NodeRecord[], seen: ReadonlyMap<str
   for (const { nodeId, via, clockAheadMs, heartbeatMs } of records) {
     const own = via === undefined ? seen.get(nodeId) : (seen.get(via) ?? median) + (clockAheadMs ?? 0);
     if (own === undefined || Math.abs(own - median) <= clockToleranceMs + 2 * heartbeatMs) continue;
-    // A worker that reports no skew agrees with its voter or runs an older build. Report only the voter then.
+    // A worker that reports no skew agrees with its voter. Report only the voter then.
     if (via === undefined || clockAheadMs !== undefined) skews.set(nodeId, own - median);
   }
   return skews;

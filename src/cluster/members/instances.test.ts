@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { instancesSchema, refuseWithServices, runningServices, servicesField } from './instances.ts';
-import { maxReportBytes, olderReportBytes } from './records.ts';
+import { maxReportBytes } from './records.ts';
 
 const shop = { release: 'a'.repeat(64), version: '1.0.0', state: 'healthy' } as const;
 const failing = (count: number) =>
@@ -47,7 +47,7 @@ describe('the instances in a heartbeat', () => {
     expect(servicesField({}, maxReportBytes)).toEqual({});
     expect(servicesField(failing(200), maxReportBytes).services).toEqual(failing(200));
     expect(Object.values(servicesField(failing(400), maxReportBytes).services ?? {})).toEqual(Array(400).fill(shop));
-    expect(JSON.stringify(servicesField(failing(400), olderReportBytes)).length).toBeLessThan(6_200);
+    expect(JSON.stringify(servicesField(failing(400), 8 * 1024)).length).toBeLessThan(6_200);
   });
 
   it('keep each valid process once, and an empty list of them', () => {

@@ -3,11 +3,10 @@ import { join } from 'node:path';
 import { afterEach, expect, it } from 'vitest';
 import { steppedClock } from '../../../test/support/stepped-clock.ts';
 import { tempDir } from '../../../test/support/temp.ts';
-import type { ClusterQueries } from '../../agent/node/cluster-queries.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Logger } from '../../ports/logger.ts';
 import { createVoterList } from './ask-voters.ts';
-import { createLink, type DirectConnection, type Link, type VoterConnection } from './link.ts';
+import { createLink, type Link, type VoterConnection } from './link.ts';
 import type { News } from './news.ts';
 import type { NodeRecord } from './records.ts';
 
@@ -26,7 +25,7 @@ const unavailable = (why: string) => new ClusterError('unavailable', why);
 /** Fake voters by address. Records what they receive, in order. */
 type Voter = 'hears' | 'refuses' | 'hangs';
 
-function setup(voters: Record<string, Voter>, options: { direct?: boolean; configured?: string[] } = {}) {
+function setup(voters: Record<string, Voter>, options: { configured?: string[] } = {}) {
   const clock = steppedClock();
   made += 1;
   const base = join(root, String(made));
@@ -48,7 +47,7 @@ function setup(voters: Record<string, Voter>, options: { direct?: boolean; confi
           async report({ seq }) {
             if (voters[address] === 'hangs') return new Promise(() => undefined);
             callLog.push(`${address} heard ${seq}`);
-            return { recorded: seq, ...(state.news === undefined ? {} : { news: state.news }) };
+            return { recorded: seq, wall: clock.wallIso(), ...(state.news === undefined ? {} : { news: state.news }) };
           },
           goodbye: async () => void callLog.push(`goodbye ${address}`),
         };
@@ -59,18 +58,6 @@ function setup(voters: Record<string, Voter>, options: { direct?: boolean; confi
         return state.answer;
       },
       close: () => ended.abort(unavailable('closed')),
-    };
-  };
-  const queries = { storeEpoch: async () => 5 } as unknown as ClusterQueries;
-  const direct = (): DirectConnection => {
-    callLog.push('store opened');
-    return {
-      queries,
-      report: async ({ seq }) => {
-        callLog.push(`store heard ${seq}`);
-        return { recorded: seq };
-      },
-      close: async () => void callLog.push('store closed'),
     };
   };
   const voterList = createVoterList({
@@ -86,8 +73,7 @@ function setup(voters: Record<string, Voter>, options: { direct?: boolean; confi
     book: voterList,
     leaseMs: 5_000,
     dial,
-    direct: options.direct ? direct : null,
-    onDirectChange: () => {
+    onConnected: () => {
       ways += 1;
     },
   });
@@ -150,20 +136,8 @@ it('a worker backs off when its streams close immediately', async () => {
   expect(callLog.filter((one) => one.startsWith('dial')).length).toBeLessThan(5);
 });
 
-it('a worker uses the store directly only until a voter accepts its stream and records its report', async () => {
-  const { link, clock, told: callLog, voters } = setup({ 'n1:1': 'refuses' }, { direct: true });
-  await clock.pass(0);
-  await link.report(record(1));
-  expect(await link.queries.storeEpoch()).toBe(5);
-  voters['n1:1'] = 'hears';
-  await clock.pass(60_000);
-  await link.report(record(2));
-  const reportCalls = callLog.filter((one) => !one.startsWith('dial') && !one.startsWith('ask'));
-  expect(reportCalls).toEqual(['store opened', 'store heard 1', 'n1:1 heard 2', 'store closed']);
-});
-
-it('a worker that is connected to a voter never connects to the store', async () => {
-  const { link, clock, told: callLog } = setup({ 'n1:1': 'hears' }, { direct: true });
+it('a worker keeps its stream, and says goodbye when it stops', async () => {
+  const { link, clock, told: callLog } = setup({ 'n1:1': 'hears' });
   await link.report(record(1));
   await clock.pass(60_000);
   ending.abort();

@@ -1,7 +1,6 @@
 /**
  * A worker's link to its cluster (design/membership.md): a stream of reports to one voter, and to another when that
- * stream ends. Voters of 0.1.0 do not implement the stream. While no voter accepts it, a worker whose configuration has
- * `etcd` uses the store directly.
+ * stream ends.
  */
 
 import type { ClusterQueries } from '../../agent/node/cluster-queries.ts';
@@ -23,16 +22,6 @@ import type { NodeRecord } from './records.ts';
 
 /** Initial and maximum backoff in ms after no voter accepted the stream. Jitter shortens it by up to half. */
 const pauses = { first: 200, most: 2_000 };
-/** The backoff in ms while the direct connection to the store is in use, so there is no hurry. */
-const fallbackPauses = { first: 4_000, most: 60_000 };
-
-/** The fallback for voters of 0.1.0: the worker holds its own lease and writes its record to the store. */
-export interface DirectConnection {
-  report(record: NodeRecord): Promise<Reply>;
-  queries: ClusterQueries;
-  /** Revokes the lease. Never rejects. */
-  close(): Promise<void>;
-}
 
 export interface LinkDeps {
   clock: Clock;
@@ -41,10 +30,8 @@ export interface LinkDeps {
   /** The stream is closed if a report is not acknowledged within this time. */
   leaseMs: number;
   dial(address: string): VoterConnection;
-  /** Opened only if no voter accepts the stream. null if the configuration gives no access to the store. */
-  direct: (() => DirectConnection) | null;
   /** Called after each new connection, which needs a report immediately. */
-  onDirectChange(): void;
+  onConnected(): void;
 }
 
 export interface Link {
@@ -59,7 +46,7 @@ export interface Link {
   news(): News | null;
   /** Calls the listener whenever the cluster state changes. */
   onNews(listener: (news: News) => void): void;
-  /** How far this node's clock is ahead of its voter's; undefined if the voter does not report its time. */
+  /** How far this node's clock is ahead of its voter's; undefined before the first reply. */
   clockAheadMs(): number | undefined;
   /** Closes the link gracefully after the last report. Never rejects. */
   goodbye(): Promise<void>;
@@ -74,53 +61,16 @@ function createGate(): { opened: Promise<void>; open(): void } {
   return { opened, open: () => open() };
 }
 
-/** Manages the direct connection to the store while no voter accepts the stream. */
-function createFallback({ direct, logger }: Pick<LinkDeps, 'direct' | 'logger'>) {
-  let connection: DirectConnection | null = null;
-  let lastLogged = '';
-  return {
-    /** Returns null unless the connection is open. */
-    connection: () => connection,
-    /** Returns true if this call opened the connection. Never throws. */
-    open(seen: string): boolean {
-      if (connection !== null || direct === null) return false;
-      try {
-        connection = direct();
-        logger.info({ seen }, 'no voter accepts the stream; connecting to the store directly');
-        return true;
-      } catch (thrown) {
-        // The etcd certificate may have been removed. Keep trying the voters.
-        const { message } = asClusterError(thrown);
-        if (message !== lastLogged)
-          logger.warn(
-            { seen, error: message },
-            'no voter accepts the stream, and the direct connection to the store failed',
-          );
-        lastLogged = message;
-        return false;
-      }
-    },
-    /** Never rejects. */
-    async close(): Promise<void> {
-      const before = connection;
-      connection = null;
-      await before?.close();
-    },
-  };
-}
-
 export function createLink(deps: LinkDeps): Link {
   const { clock, book, dial } = deps;
   const asked = createGate();
   const dialer = createVoterDialer(deps, () => {
     asked.open();
-    deps.onDirectChange();
+    deps.onConnected();
   });
   const listeners: ((news: News) => void)[] = [];
-  const fallback = createFallback(deps);
   let known: News | null = null;
   let aheadMs: number | undefined;
-  let hinted = new AbortController();
 
   const toAsk = { addresses: () => book.dialOrder(), dial, warm: dialer.voter };
 
@@ -130,14 +80,12 @@ export function createLink(deps: LinkDeps): Link {
     known = news;
     book.learn(news.voters, news.voterIds);
     for (const listener of listeners) listener(news);
-    hinted.abort(); // A voter may have been updated to a build that accepts the stream.
   };
   const pause = async (failed: number, signal: AbortSignal): Promise<void> => {
-    const { first, most } = fallback.connection() === null ? pauses : fallbackPauses;
+    const { first, most } = pauses;
     const jitter = Number.parseInt(clock.randomId(4), 16) / 2 ** 32;
     const longMs = Math.min(most, first * 2 ** Math.min(failed, 16)) * (1 - jitter / 2);
-    hinted = new AbortController();
-    await withSignals([signal, hinted.signal], (either) => clock.sleep(longMs, either));
+    await clock.sleep(longMs, signal);
   };
 
   return {
@@ -152,15 +100,12 @@ export function createLink(deps: LinkDeps): Link {
           failed = 0;
           continue;
         }
-        if (fallback.open(dialer.problem())) deps.onDirectChange();
         await pause(failed, signal);
-        failed = hinted.signal.aborted ? 0 : failed + 1;
+        failed += 1;
       }
     },
     async report(record) {
       await asked.opened;
-      const direct = dialer.voter() === null ? fallback.connection() : null;
-      if (direct !== null) return applyReply(await direct.report(record));
       if (dialer.voter() === null) {
         const next = 'check that the voters are running and are listed under `voters` in config.yaml';
         throw new ClusterError('unavailable', 'this node is not connected to a voter', {
@@ -169,18 +114,13 @@ export function createLink(deps: LinkDeps): Link {
         });
       }
       applyReply(await dialer.report(record));
-      // The worker's own lease had to keep it online until the voter had written its record.
-      void fallback.close();
     },
-    queries: askVoters({ ...toAsk, otherwise: () => fallback.connection()?.queries ?? null }),
+    queries: askVoters(toAsk),
     voters: exchangeWithVoters(toAsk),
     news: () => known,
     onNews: (listener) => void listeners.push(listener),
     clockAheadMs: () => aheadMs,
-    async goodbye() {
-      await dialer.goodbye();
-      await fallback.close();
-    },
+    goodbye: dialer.goodbye,
   };
 }
 

@@ -311,7 +311,6 @@ function nodeInfoOf(of: NodeFacts, nowMs: number): NodeInfo {
     release: live ? live.release : (member?.release ?? null),
     trial: live?.trial ?? null,
   };
-  if (known?.needsVoter === true) info.needsVoter = true;
   if (!live && member?.contract !== undefined) info.lastContract = member.contract;
   const { publicAddresses, proxy } = known?.ingress ?? {};
   if (publicAddresses !== undefined) info.publicAddresses = publicAddresses;

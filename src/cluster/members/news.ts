@@ -26,7 +26,7 @@ const newsSchema = z.object({
    * rotation.
    */
   cas: z.object({ id: z.string(), step: z.enum(caSteps), trusted: z.string(), issuer: z.string() }).optional(),
-  /** The largest report that every voter accepts. Absent while a voter runs an older build. */
+  /** The largest report that voters accept. Only for workers of 0.9.0, which otherwise shorten theirs to 8 KiB. */
   reportBytes: z.int().positive().optional(),
   /** A few of the nodes that run each release. */
   holders: z.array(holder).default([]),
@@ -37,8 +37,8 @@ export type News = z.infer<typeof newsSchema>;
 export const replySchema = z.object({
   /** Sequence number of the recorded report. It also acknowledges all earlier reports. */
   recorded: z.int().nonnegative(),
-  /** The voter's wall clock, ISO 8601. Older builds omit it. */
-  wall: z.string().optional(),
+  /** The voter's wall clock, ISO 8601. */
+  wall: z.string(),
   /** Sent only if it changed since the last reply to this worker. */
   news: newsSchema.optional(),
 });

@@ -18,7 +18,7 @@ export const joinRequestSchema = z.looseObject({
   /** gRPC address that others dial. */
   address: hostPort,
   protocol,
-  /** The etcd member of a new voter. Hosts up to 0.4.0 do not send the version. */
+  /** The etcd member of a new voter. Its version is absent if etcd reports none. */
   etcd: z.looseObject({ client: hostPort, peer: hostPort, version: z.string().max(40).optional() }).optional(),
   /** Certificate requests; their keys stay on the host that joins. */
   requests: z.looseObject({ node: pem, operator: pem, etcd: pem, peer: pem }),
@@ -73,7 +73,7 @@ export const readvertiseRequestSchema = z.looseObject({
   address: hostPort,
   /** The new addresses of the node's etcd member, if it runs one. */
   etcd: z.looseObject({ client: hostPort, peer: hostPort }).optional(),
-  /** The etcd that the voter would restart with. 0.4.0 neither sends nor checks it. */
+  /** The etcd that the voter would restart with. */
   nextEtcd: z.object({ version: z.string().nullable(), problem: z.string().optional() }).optional(),
   /** Certificate requests for the node's existing keys. */
   requests: z.looseObject({ node: pem, etcd: pem.optional(), peer: pem.optional() }),

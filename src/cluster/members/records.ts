@@ -10,9 +10,8 @@ import type { NodeRole } from '../../ports/membership.ts';
 import { lowDisksSchema } from '../../services/messages/disks.ts';
 import { instancesSchema } from './instances.ts';
 
-/** The largest record that a voter accepts from a worker, and the limit of voters before protocol 3. */
+/** The largest record that a voter accepts from a worker. */
 export const maxReportBytes = 64 * 1024;
-export const olderReportBytes = 8 * 1024;
 
 const protocol = z.looseObject({ min: z.int(), max: z.int() });
 /** An unknown role counts as voter. That is the safer choice: voters are updated one at a time, with a reservation. */
@@ -70,8 +69,6 @@ export const nodeRecordSchema = z.looseObject({
   healthy: z.boolean().optional(),
   /** The voter that keeps this worker's record on the voter's lease. Absent if the node writes its own record. */
   via: z.string().optional(),
-  /** The node's configuration gives no access to the store, so 0.1.0 cannot run there. */
-  needsVoter: z.boolean().optional(),
   /** A release on the node's disk is damaged; its health check has the details. Older builds omit it. */
   damaged: z.boolean().optional(),
   /** On an installed host: the versions of its package. */
@@ -113,9 +110,7 @@ export const memberRecordSchema = z.looseObject({
   protocol,
   /** The release of the node's last start. */
   release: releaseRefSchema.nullable().default(null),
-  /** Copied from the live record, so that it is also known for an offline node. */
-  needsVoter: z.boolean().optional(),
-  /** `host.contract`, copied for the same reason. */
+  /** `host.contract` of the live record, so that it is also known for an offline node. */
   contract: z.int().optional(),
   /** Copied too, because the sites of other hosts must not change when this node goes offline. */
   ingress: ingressSchema.optional().catch(undefined),

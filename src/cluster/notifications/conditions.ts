@@ -120,8 +120,8 @@ function ofCondition(condition: Condition, { cluster, update }: ClusterStatus): 
 }
 
 /**
- * The end of a condition that is newer than 0.6.0. Such a leader cannot see the condition, so it would send a stored end
- * at once. Returns 'unknown' while the status cannot tell, and null for another key.
+ * The end of a condition that is stored without one, because it follows from the status.
+ * Returns 'unknown' while the status cannot tell, and null for another key.
  */
 export function unstoredEnd(key: string, { nodes, update }: ClusterStatus): NotificationDraft | 'unknown' | null {
   const [code, nodeId = '', ...words] = key.split(' ');

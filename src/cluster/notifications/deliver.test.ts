@@ -136,7 +136,7 @@ const typesOf = (name: string): string[] => (received[name] ?? []).map(({ type }
 it.each([
   ['node.disk-low', { lowDisks: [{ path: '/my data', lacks: 'bytes', free: 1, total: 100, critical: false }] }],
   ['node.old-release', { trial: null, release: { version: '0.6.0', buildHash: 'old' } }],
-])('%s begins and ends once, despite a flap and a reboot, and 0.6.0 finds no end to send', async (code, finding) => {
+])('%s begins and ends once, despite a flap and a reboot, without a stored end', async (code, finding) => {
   lead(null, 3_000);
   const last = async (change: object, seconds: number): Promise<void> => {
     const nodes = healthy.nodes.map((node, at) => ({ ...node, ...(at === 1 && change) }));
@@ -193,7 +193,6 @@ describe('notifications of an update', () => {
       await clock.pass(1_000);
       const request = { do: 'add', name: 'on-call', url: 'https://on-call/', types: [type], waitMinutes: 10 };
       await add('on-call', notificationRequestSchema.parse(request));
-      // A 0.4.0 leader knows only the original name.
       expect(JSON.parse(world.held[keys.notices.receiver('on-call')] ?? '').types).toEqual(['update.needs-somebody']);
       emit('u-1', { kind: 'started' });
       emit('u-1', { kind: 'ended', outcome: 'failed', operatorMust: 'see the log of n2' });

@@ -96,7 +96,7 @@ export const notificationTypes = [
 ] as const;
 export type NotificationType = (typeof notificationTypes)[number];
 
-/** Clearer names that users can choose for a type. Receivers, the store and 0.4.0 always get the original name. */
+/** Clearer names that users can choose for a type. Receivers and the store always get the original name. */
 const typeAliases: readonly { type: NotificationType; alias: string }[] = [
   { type: 'update.needs-somebody', alias: 'update.action-required' },
 ];

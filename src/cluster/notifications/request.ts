@@ -7,7 +7,7 @@ const receiverName = /^[a-z0-9]([a-z0-9-]{0,38}[a-z0-9])?$/;
 const name = z.string().regex(receiverName, 'lower-case letters, digits and inner hyphens');
 /** A receiver subscribes to types, or to their prefixes before the dot. */
 const storedFilters = [...new Set(notificationTypes.flatMap((type) => [type, type.split('.')[0] ?? type]))];
-/** The filters as help lists them. Clients send them through `storedTypeName`, because 0.4.0 rejects aliases. */
+/** The filters as help lists them. Clients send them through `storedTypeName`. */
 export const notificationFilters = storedFilters.map(displayTypeName);
 
 const isAddress = (text: string): boolean => URL.canParse(text) && ['http:', 'https:'].includes(new URL(text).protocol);
@@ -27,13 +27,12 @@ export const notificationRequestSchema = z.discriminatedUnion('do', [
     waitMinutes: z.int().min(1).max(10_080),
     format: z.enum(chatFormats).optional(),
   }),
-  /** Not a field of `add`, because 0.6.0 would ignore that and add a webhook. It refuses this request. */
   z.looseObject({ do: z.literal('add-ping'), name, url }),
   z.looseObject({ do: z.literal('list') }),
   z.looseObject({ do: z.literal('test'), name }),
   /** Adds a new secret to the earlier ones. With `finish`, keeps only the newest. */
   z.looseObject({ do: z.literal('rotate'), name, finish: z.boolean() }),
-  /** Revokes a new secret that never reached the operator. Version 0.4.0 and earlier refuse this request. */
+  /** Revokes a new secret that never reached the operator. */
   z.looseObject({ do: z.literal('revoke-secret'), name, secret: z.string() }),
   z.looseObject({ do: z.literal('remove'), name }),
 ]);
@@ -51,7 +50,7 @@ export interface NotificationResponse {
   receivers?: ReceiverRow[];
   /** A new secret. It is returned only once. */
   secret?: string;
-  /** Confirms the format of a new receiver. 0.4.0 supports no formats and omits it. */
+  /** The format of a new receiver. A client of 0.9.0 takes its absence for a refusal. */
   format?: ChatFormat;
   /** The result of a test; '' if the receiver accepted it. */
   seen?: string;

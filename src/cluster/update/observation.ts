@@ -29,13 +29,11 @@ export interface NodeObservation extends HostObservation {
   release: ReleaseRef | null;
   /** The buildHash on trial according to the membership record. Default: none. */
   trial?: string | null;
-  /** The node's health according to the membership record. Absent if it is offline or runs an older build. */
+  /** The node's health according to the membership record. Absent if it is offline. */
   saysHealthy?: boolean;
-  /** Whether the node depends on a voter because it has no access to the store. Default: false. */
-  needsVoter?: boolean;
   /** The package of the node's host. Absent if the node is offline or not on an installed host. */
   host?: HostPackage;
-  /** The remaining and total lifetime of its certificate, ms. Absent if it is offline or runs an older build. */
+  /** The remaining and total lifetime of its certificate, ms. Absent if it is offline. */
   certificate?: { leftMs: number; lifeMs: number };
   /**
    * How far its clock is ahead of the other nodes (negative: behind), ms. Absent if within about a minute, or unknown.

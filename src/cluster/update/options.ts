@@ -24,7 +24,7 @@ export interface UpdateOptions extends RolloutOptions {
   max: number;
   /** Skip offline nodes if the quorum allows it. They are updated later as stragglers. Default false. */
   skipOffline: boolean;
-  /** Workers that may fail before the update stops. Absent in the records of older builds: 0. Default 0. */
+  /** Workers that may fail before the update stops. Default 0. Records of 0.1.0 lack it. */
   maxFailedWorkers?: number;
 }
 
@@ -64,22 +64,16 @@ export function isShare(text: string): boolean {
   return percent !== undefined && Number(percent) > 0 && Number(percent) <= 100;
 }
 
-/** The staging concurrency for 0.1.0, which would stage no node at all with 0. */
-const olderStageConcurrency = 4;
-
 /**
  * Returns the effective options. A percentage is rounded down, to at least one worker.
  * @param workers the number of workers in the cluster
- * @param protocol the protocol of the update; an older leader must be able to continue with these options (P11)
  */
-export function resolveUpdateOptions(asked: RequestedOptions, workers: number, protocol: number): UpdateOptions {
+export function resolveUpdateOptions(asked: RequestedOptions, workers: number): UpdateOptions {
   const { maxUnavailableWorkers = defaultOptions.maxUnavailableWorkers, ...rest } = asked;
   const share = typeof maxUnavailableWorkers === 'string' ? Number.parseFloat(maxUnavailableWorkers) / 100 : null;
-  const options: UpdateOptions = {
+  return {
     ...defaultOptions,
     ...rest,
     maxUnavailableWorkers: share === null ? Number(maxUnavailableWorkers) : Math.max(1, Math.floor(workers * share)),
   };
-  if (protocol < 2 && options.stageConcurrency === 0) options.stageConcurrency = olderStageConcurrency;
-  return options;
 }

@@ -6,16 +6,17 @@ import type { TaskPhase } from '../../rollout/record.ts';
 import { waitsAt } from '../../rollout/timers.ts';
 import { recordOutcome } from './change.ts';
 import type { Observation } from './observation.ts';
+import { defaultOptions } from './options.ts';
 import { plan } from './plan-update.ts';
 import type { UpdateRecord, UpdateStep } from './record.ts';
 import { noteUpdateStep } from './waits.ts';
 
 type Stage = Extract<UpdateStep, { kind: 'stage' }>;
 
-/** A leader that has the release, and the given number of workers. */
+/** A leader that has the release, and the given number of workers. With a canary, all nodes are staged first. */
 function cluster(workers: number): { seen: Observation; record: UpdateRecord } {
   const seen = observation();
-  const begun = aRecord();
+  const begun = aRecord({}, { options: { ...defaultOptions, canary: true } });
   const { buildHash } = begun.target;
   const [leader] = seen.nodes;
   leader?.health?.staged.push(buildHash);
@@ -106,8 +107,7 @@ describe('staging workers during the first trial', () => {
   function after(options: string, ...commands: string[]): { seen: Observation; record: UpdateRecord } {
     const scenario = openScenario();
     runLine(scenario, 'cluster voters=n1,n2,n3 workers=w1,w2');
-    for (const node of scenario.world.nodes) node.protocol = { min: 1, max: 3 };
-    for (const line of [`update to=B protocol=1-3 ${options}`, ...commands]) runLine(scenario, line);
+    for (const line of [`update to=B ${options}`, ...commands]) runLine(scenario, line);
     return { seen: observe(scenario.world), record: scenario.record as UpdateRecord };
   }
   const onTrial = ['advance until=n2:trial', 'step'];
@@ -120,7 +120,6 @@ describe('staging workers during the first trial', () => {
     ['heartbeats=3', 'pending'],
     ['rehearse=yes', 'staged'],
     ['canary=yes', 'staged'],
-    ['protocol=1-2', 'staged'],
   ])('with %s, workers are %s when the first voter drains', (options, worker) => {
     const { record } = after(options, 'advance until=n2:draining');
     expect(record.tasks.map(({ phase }) => phase)).toEqual(['draining', 'staged', worker, worker, 'staged']);

@@ -6,7 +6,6 @@ import { isOpen } from '../../rollout/record.ts';
 import { planStaging } from '../../rollout/staging.ts';
 import type { PlanRules } from '../../rollout/strategy.ts';
 import { waitFor } from '../../rollout/waits.ts';
-import { speaks } from './features.ts';
 import { planNext } from './gates.ts';
 import { isNodeHealthy, isResponding, type NodeObservation, type Observation } from './observation.ts';
 import { planActive } from './plan-node.ts';
@@ -152,7 +151,7 @@ function stopHere(observation: Observation, record: UpdateRecord, why: string): 
 function overlapsStaging(record: UpdateRecord): boolean {
   const { state, requested, options } = record;
   if (options.rehearse || options.canary) return false;
-  return state === 'running' && requested === null && speaks(record, 'staging during a trial');
+  return state === 'running' && requested === null;
 }
 
 /**

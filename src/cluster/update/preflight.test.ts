@@ -107,24 +107,13 @@ describe('preflight', () => {
     expect(preflight({ ...input(), observation }).refusals).toMatchObject([{ code: 'limits', nodeId: first.nodeId }]);
   });
 
-  it('refuses a downgrade that would leave a worker without access to the store (P11)', () => {
-    const seen = observe(world());
-    const nodes = seen.nodes.map((one) => (one.nodeId === 'w1' ? { ...one, needsVoter: true } : one));
-    const to = (max: number) => {
-      const release = { version: versionOf('B', { min: 1, max }), sizeBytes: 1 };
-      return preflight({ ...input(), release, observation: { ...seen, nodes } }).refusals;
-    };
-    expect(to(2)).toEqual([]);
-    expect(to(1)).toMatchObject([{ code: 'protocol', nodeId: 'w1' }]);
-  });
-
   it('refuses a release whose requirements a node does not meet, and names the intermediate release (P11)', () => {
-    const version = { ...versionOf('B'), needs: { protocol: 2, through: '0.2.0' } };
+    const version = { ...versionOf('B'), needs: { protocol: 10, through: '0.11.0' } };
     const plan = preflight(input(() => {}, { release: { version, sizeBytes: 1_000 } }));
     expect(plan.refusals.map(({ code, nodeId }) => `${nodeId}: ${code}`).toSorted()).toEqual(
       ['n1', 'n2', 'n3', 'w1'].map((nodeId) => `${nodeId}: needs`),
     );
-    expect(plan.refusals[0]?.next).toContain('update to 0.2.0 first');
+    expect(plan.refusals[0]?.next).toContain('update to 0.11.0 first');
   });
 
   it('refuses a node with a status that only a newer build knows, and names the status (P11)', () => {

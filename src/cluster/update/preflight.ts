@@ -17,15 +17,12 @@ import {
   refuseClock,
   refuseCluster,
   refuseEtcdVersions,
+  refuseIncompatible,
   refuseLimits,
-  refuseNeeds,
   refuseNode,
-  refusePackages,
-  refuseProtocol,
   refuseQuorum,
   refuseTiming,
   refuseUnknown,
-  refuseUnsupported,
 } from './refusals.ts';
 import type { PreflightInput, UpdatePlan } from './request.ts';
 
@@ -91,12 +88,9 @@ export function preflight(input: PreflightInput): UpdatePlan {
     ...checked.flatMap(refuseCertificate),
     ...checked.flatMap(refuseClock),
     ...refuseEtcdVersions(observation, toDo),
-    ...refuseProtocol(input, target),
     // A node must be able to run the release (P11).
-    ...refuseNeeds(observation.nodes, target),
-    ...(invalid ? [] : refusePackages(observation.nodes, target)),
+    ...(invalid ? [] : refuseIncompatible(observation.nodes, target)),
     ...(input.formats ?? []),
-    ...refuseUnsupported(input, plan.protocol ?? 0),
     ...refuseLimits(input, toDo),
     ...refuseTiming(options, observation.heartbeatMs),
   ];
@@ -131,7 +125,7 @@ function noteStoreGap(observation: Observation, toDo: UpdatePlan['order']): stri
 
 /**
  * Returns the update order, and marks the nodes excluded by name, by count or for being offline. The texts in `left`
- * are part of the plan hash and must stay the same as in released builds.
+ * are part of the plan hash and must stay the same as in the previous release.
  */
 function selectNodes({ observation, options }: PreflightInput, target: string | null): UpdatePlan['order'] {
   let taken = 0;
@@ -190,8 +184,8 @@ export function newRecord(
     role,
   });
   return {
-    ...newRollout({ ...start, id, startedBy, target, planHash, ...(protocol !== undefined && { protocol }) }),
-    // The gates, and a former release that continues a revert, let the only voter stop only with this option.
+    ...newRollout({ ...start, id, startedBy, target, planHash, protocol }),
+    // The gates let the only voter stop only with this option.
     options: plan.voters === 1 ? { ...options, acceptDowntime: true } : options,
     tasks: order.filter((one) => one.left === '').map(taskOf),
     partial: order.some((one) => one.left !== '' && one.left !== leftOffline),

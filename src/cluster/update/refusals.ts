@@ -5,6 +5,12 @@
  */
 
 import satisfies from 'semver/functions/satisfies.js';
+import {
+  downgradeThroughAdvice,
+  previousRelease,
+  supportedVersions,
+  upgradeThroughAdvice,
+} from '../../base/previous-release.ts';
 import { type Refusal, refusal } from '../../base/refusal.ts';
 import { quotaBytes, requestBytes } from '../../base/store-limits.ts';
 import type { NodeHealth } from '../../ports/agent.ts';
@@ -13,7 +19,6 @@ import { findNode } from '../../rollout/observation.ts';
 import { commitMarginMs } from '../../rollout/record.ts';
 import { continueRotationCommand } from '../members/ca-steps.ts';
 import { canLoseData, dataLossWarning, refuseNextStart } from '../voters/etcd-versions.ts';
-import { features, speaks } from './features.ts';
 import { describeQuorum, type NodeObservation, type Observation, quorumWithout, reasonsOf } from './observation.ts';
 import type { UpdateOptions } from './options.ts';
 import type { PreflightInput, UpdatePlan } from './request.ts';
@@ -30,11 +35,6 @@ export function refuseCluster(input: PreflightInput, target: Pick<VersionInfo, '
     const seen = `${running.kind === 'reboot' ? 'the reboot ' : ''}${running.id}, started by ${running.startedBy} at ${running.startedAt}`;
     const next = `\`claudecluster updates watch ${running.id}\`, or abort it`;
     found.push(refusal('update-running', null, seen, 'no other update', next));
-  }
-  for (const id of input.deployments ?? []) {
-    const wanted = `no running deployment, because ${target.version} cannot manage services`;
-    const next = `\`claudecluster updates watch ${id}\`, or abort it`;
-    found.push(refusal('update-running', null, `deployment ${id} is running`, wanted, next));
   }
   if (voterHold !== null) {
     const wanted = 'no voter hold';
@@ -153,38 +153,6 @@ export function refuseLimits({ observation }: PreflightInput, toDo: UpdatePlan['
     );
   }
   return found;
-}
-
-/** Refuses features that an older leader would not understand if it had to continue this update (P11). */
-export function refuseUnsupported({ observation, options, release }: PreflightInput, protocol: number): Refusal[] {
-  if ('invalid' in release) return [];
-  const found: Refusal[] = [];
-  const seen = `the nodes and the target speak protocol ${protocol}`;
-  if ((options.maxFailedWorkers ?? 0) > 0 && !speaks({ protocol }, 'option maxFailedWorkers')) {
-    const wanted = `protocol ${features['option maxFailedWorkers']} for --max-failed-workers`;
-    found.push(refusal('protocol', null, seen, wanted, 'omit the option until every node runs a newer release'));
-  }
-  // A worker without access to the store would be cut off after the update.
-  const lost = observation.nodes.filter(({ needsVoter }) => needsVoter === true);
-  if (speaks({ protocol: release.version.protocol.max }, 'workers without a store')) return found;
-  for (const { nodeId } of lost) {
-    const next = `give ${nodeId} an \`etcd\` section and its certificate first: docs/operating/older-releases.md, "Return to 0.1.0"`;
-    const why = `workers on ${release.version.version} need direct access to the store, and ${nodeId} has none`;
-    found.push(refusal('protocol', nodeId, why, 'a release whose workers connect through voters', next));
-  }
-  return found;
-}
-
-export function refuseProtocol(input: PreflightInput, target: VersionInfo): Refusal[] {
-  if ('invalid' in input.release) return [];
-  return input.observation.nodes.flatMap((node) => {
-    const { min, max } = node.protocol;
-    // A node that never reported its protocol is covered by other refusals.
-    if (max === 0 || (min <= target.protocol.max && target.protocol.min <= max)) return [];
-    const seen = `speaks protocol ${min}-${max}, the target ${target.protocol.min}-${target.protocol.max}`;
-    const next = `update to ${target.needs?.through ?? `a release that speaks both ${max} and ${target.protocol.min}`} first`;
-    return [refusal('protocol', node.nodeId, seen, 'overlapping protocol ranges', next)];
-  });
 }
 
 /** A release needs this multiple of its size in free disk space, which includes headroom. */
@@ -369,37 +337,37 @@ export const noteEtcdVersions = ({ peers }: Pick<Observation, 'peers'>): string[
  * Refuses each installed host whose package does not support the release. An offline host is checked when it returns,
  * because its package may have changed by then.
  */
-export function refusePackages(nodes: Pick<NodeObservation, 'nodeId' | 'host'>[], target: VersionInfo): Refusal[] {
-  const { host: needed, version } = target;
-  return nodes.flatMap(({ nodeId, host }) => {
-    if (host === undefined || (needed !== undefined && needed <= host.contract)) return [];
-    if (needed === undefined) {
-      const seen = `${version} is older than the package and does not support installed hosts`;
-      return [refusal('package', nodeId, seen, 'a release for installed hosts', 'use a newer release')];
-    }
-    const guard = host.guard === host.package ? '' : ` (still using the guard of ${host.guard})`;
-    const seen = `package ${host.package}${guard}: contract ${host.contract}`;
-    const next = `run \`claudecluster setup\` from a client of ${version}; or apt install the claudecluster package of ${version} on ${nodeId}, then update`;
-    return [refusal('package', nodeId, seen, `contract ${needed}, which ${version} needs`, next)];
-  });
+function refusePackage({ nodeId, host }: Member, { host: needed, version }: VersionInfo): Refusal | null {
+  if (host === undefined || (needed !== undefined && needed <= host.contract)) return null;
+  if (needed === undefined) {
+    const seen = `${version} does not support installed hosts`;
+    return refusal('package', nodeId, seen, 'a release for installed hosts', 'use a build of `npm run build`');
+  }
+  const guard = host.guard === host.package ? '' : ` (still using the guard of ${host.guard})`;
+  const seen = `package ${host.package}${guard}: contract ${host.contract}`;
+  const next =
+    host.contract < previousRelease.contract
+      ? upgradeThroughAdvice
+      : `run \`claudecluster setup\` from a client of ${version}; or apt install the claudecluster package of ${version} on ${nodeId}, then update`;
+  return refusal('package', nodeId, seen, `contract ${needed}, which ${version} needs`, next);
 }
 
-type Member = Pick<NodeObservation, 'nodeId' | 'status' | 'protocol' | 'release' | 'health'>;
+type Member = Pick<NodeObservation, 'nodeId' | 'status' | 'protocol' | 'release' | 'health' | 'host'>;
 
 /**
- * Checks the requirements in the target's version.json (P11). Returns one refusal for each node that does not meet
- * them, and one for requirements that this build does not know. Offline nodes count, because they return unchanged.
+ * Checks that the target and the nodes can work together (P11). Returns at most one refusal for each node, and one for
+ * a target that this build cannot handle. Offline nodes count, because they return unchanged.
  */
-export function refuseNeeds(members: Member[], target: VersionInfo): Refusal[] {
-  const { needs } = target;
-  if (needs === undefined) return [];
+export function refuseIncompatible(members: Member[], target: VersionInfo): Refusal[] {
+  if (target.protocol.max < previousRelease.protocol) {
+    return [refusal('protocol', null, `the target is ${target.version}`, supportedVersions, downgradeThroughAdvice)];
+  }
   // A node that is pending approval has its own refusal, and affects no other node until it is approved.
   const nodes = members.filter(({ status }) => status !== 'pending_approval');
-  return [
-    ...refuseUnknownNeeds(needs, target),
-    ...refuseOldProtocol(nodes, target),
-    ...refuseOldVersion(nodes, target),
-  ];
+  const ofNodes = nodes.map(
+    (node) => refuseNeeds(node, target) ?? refuseProtocol(node, target) ?? refusePackage(node, target),
+  );
+  return [...refuseUnknownNeeds(target.needs ?? {}, target), ...ofNodes.filter((one) => one !== null)];
 }
 
 /** An unknown requirement cannot be checked, so it must not be ignored. */
@@ -413,41 +381,35 @@ function refuseUnknownNeeds(needs: ReleaseNeeds, target: VersionInfo): Refusal[]
   ];
 }
 
-function refuseOldProtocol(nodes: Member[], target: VersionInfo): Refusal[] {
-  const needed = target.needs?.protocol ?? 0;
-  return nodes
-    .filter(({ protocol }) => protocol.max < needed)
-    .map(({ nodeId, protocol: { min, max } }) => {
-      const seen = max === 0 ? 'has never reported its protocol' : `speaks protocol ${min}-${max}`;
-      const wanted = `protocol ${needed}, which ${target.version} requires on every node`;
-      return refusal(
-        'needs',
-        nodeId,
-        seen,
-        wanted,
-        upgradePathAdvice(target, `a release that speaks protocol ${needed}`),
-      );
-    });
+/** Checks one node against the requirements in the target's version.json. */
+function refuseNeeds({ nodeId, protocol, health, release }: Member, target: VersionInfo): Refusal | null {
+  const { protocol: needed = 0, from } = target.needs ?? {};
+  const runs = health?.release ?? release;
+  if ((needed > 0 && protocol.max === 0) || (from !== undefined && runs === null)) {
+    const next = `start its daemon, or run \`claudecluster nodes remove ${nodeId}\``;
+    return refusal('needs', nodeId, 'has never reported its release', `a node that ${target.version} supports`, next);
+  }
+  if (protocol.max < needed) {
+    const seen = `runs ${runs?.version ?? 'a release'} with protocol ${protocol.min}-${protocol.max}`;
+    const wanted = `protocol ${needed}, which ${target.version} requires on every node`;
+    const next =
+      protocol.max < previousRelease.protocol
+        ? upgradeThroughAdvice
+        : upgradePathAdvice(target, `a release that speaks protocol ${needed}`);
+    return refusal('needs', nodeId, seen, wanted, next);
+  }
+  if (from === undefined || runs === null || runs.buildHash === target.buildHash) return null;
+  if (satisfies(runs.version, from, { includePrerelease: true })) return null;
+  const wanted = `${from}, which can be updated directly to ${target.version}`;
+  return refusal('needs', nodeId, `runs ${runs.version}`, wanted, upgradePathAdvice(target, `a version in ${from}`));
 }
 
-function refuseOldVersion(nodes: Member[], target: VersionInfo): Refusal[] {
-  const from = target.needs?.from;
-  if (from === undefined) return [];
-  return nodes.flatMap(({ nodeId, health, release }) => {
-    const runs = health?.release ?? release;
-    if (runs !== null && runs.buildHash === target.buildHash) return [];
-    if (runs !== null && satisfies(runs.version, from, { includePrerelease: true })) return [];
-    const seen = runs === null ? 'has never reported its version' : `runs ${runs.version}`;
-    return [
-      refusal(
-        'needs',
-        nodeId,
-        seen,
-        `${from}, which can be updated directly to ${target.version}`,
-        upgradePathAdvice(target, `a version in ${from}`),
-      ),
-    ];
-  });
+function refuseProtocol({ nodeId, protocol: { min, max } }: Member, target: VersionInfo): Refusal | null {
+  // A node that never reported its protocol is covered by other refusals.
+  if (max === 0 || (min <= target.protocol.max && target.protocol.min <= max)) return null;
+  const seen = `speaks protocol ${min}-${max}, the target ${target.protocol.min}-${target.protocol.max}`;
+  const next = `update to ${target.needs?.through ?? `a release that speaks both ${max} and ${target.protocol.min}`} first`;
+  return refusal('protocol', nodeId, seen, 'overlapping protocol ranges', next);
 }
 
 /** Names the intermediate release, if the target specifies one. */

@@ -36,8 +36,8 @@ export interface UpdatePlan {
   voters: number;
   healthyVoters: number;
   quorum: number;
-  /** The highest protocol that every member and the target speak. Absent in the plans of older builds. */
-  protocol?: number;
+  /** The highest protocol that every member and the target speak. */
+  protocol: number;
   /** Raft leader moves that are expected. */
   leaderMoves: string[];
   /**
@@ -70,8 +70,6 @@ export interface PreflightInput {
   leader: string | null;
   /** The hash of the approved plan, or null to accept any plan. */
   planHash: string | null;
-  /** The running deployments that the target could not continue. Default: none. */
-  deployments?: string[];
   /** The refusals for services that the target could not read. Default: none. */
   formats?: Refusal[];
   /** Additional warnings for the plan. Default: none. */

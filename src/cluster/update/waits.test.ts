@@ -76,7 +76,7 @@ describe('the reason for a wait', () => {
     evidence: [],
   };
   type Later = 'host-hold' | 'work' | 'spare-instance' | 'service-leader' | 'requests' | 'boot' | 'return';
-  /** The texts that 0.1.0 and 0.4.0 write and compare. Never change them. */
+  /** The texts in records of 0.1.0 and 0.4.0. Never change them. */
   const released: Record<Exclude<ReturnType<typeof waitCode>, 'unknown' | Later>, [WaitReason, string]> = {
     'step-rollback': [
       updateStepWaitReason({ kind: 'rollback', ...n2, failure }),

@@ -65,7 +65,7 @@ describe('the next start of a voter', () => {
     expect(refused?.seen).toBe('its etcd could not start again: no etcd in PATH');
   });
 
-  it('is not checked for a worker, or for a node on an older release', () => {
+  it('is not checked for a worker, or for a node that does not report it', () => {
     expect(refuseNextStart('w1', undefined, voters('3.5.16'))).toBeNull();
   });
 });

@@ -42,11 +42,10 @@ function cluster() {
     membership: { getAllNodes: async () => nodes },
     admin: { members: async () => ['n1', 'n2', 'n3'].map((name) => ({ name, kind: 'voter' })) },
   } as unknown as AdmitDeps;
-  const join = async (nodeId: string, etcd?: JoinRequest['etcd']) => {
+  const join = async (nodeId: string, etcd?: JoinRequest['etcd'], protocol = { min: 1, max: 8 }) => {
     const role = etcd === undefined ? 'worker' : 'voter';
     const token = await createToken({ store, clock }, { role, uses: 1, ttlMs: 60_000, by: 'ann' });
     const requests = { node: csr, operator: csr, etcd: csr, peer: csr };
-    const protocol = { min: 1, max: 2 };
     return admit(deps, { ...token, nodeId, address: `${nodeId}:7420`, protocol, requests, etcd }, '10.0.0.9');
   };
   /** Revokes on a voter whose clock is `aheadMs` ahead. */
@@ -56,6 +55,13 @@ function cluster() {
   };
   return { join, held, revoked, deps };
 }
+
+it('a host with a release before 0.9.0 cannot join, and is not registered', async () => {
+  const { join, held } = cluster();
+  const refusal = { code: 'refused', detail: { wanted: '0.9.0 or newer', next: expect.stringContaining('setup') } };
+  await expect(join('w7', undefined, { min: 1, max: 7 })).rejects.toMatchObject(refusal);
+  expect(held[keys.member('w7')]).toBeUndefined();
+});
 
 describe('a token for workers', () => {
   it.each(['w1', 'w2'])('admits %s without certificates for etcd', async (nodeId) => {
@@ -138,7 +144,7 @@ describe('a host that joins as a voter', () => {
 
   it.each([
     ['has the same etcd', '3.5.16'],
-    ['does not report its version, like hosts up to 0.4.0', undefined],
+    ['does not report its version', undefined],
   ])('and %s becomes a learner', async (_, version) => {
     const { join, added, etcd } = voters();
     await expect(join('n9', etcd(version))).rejects.toThrow('far enough');

@@ -7,6 +7,7 @@
 import type { Audit } from '../../agent/audit/audit.ts';
 import { issueCert } from '../../api/ca.ts';
 import { readIssuingCas } from '../../api/trust.ts';
+import { previousRelease, supportedVersions } from '../../base/previous-release.ts';
 import { seal } from '../../base/sealed.ts';
 import { keys } from '../../base/store-keys.ts';
 import { refuseDuringCaRotation } from '../../cluster/members/ca-steps.ts';
@@ -54,6 +55,7 @@ export async function admit(deps: AdmitDeps, request: JoinRequest, peer: string)
   const { store, membership, audit, logger } = deps;
   const { nodeId, address, protocol } = request;
   const { role, leaseId } = await checkJoinToken(deps, request, nodeId);
+  if (protocol.max < previousRelease.protocol) throw joinsWithOldRelease(nodeId);
   const nodes = await membership.getAllNodes();
   const known = nodes.find((one) => one.nodeId === nodeId);
   if (known !== undefined && isOnline(known)) throw nameTaken(nodeId, known.address);
@@ -68,7 +70,7 @@ export async function admit(deps: AdmitDeps, request: JoinRequest, peer: string)
   const register = async (): Promise<void> => {
     await redeemToken(deps, request, nodeId);
     // The peer address tells the leader which node a learner belongs to if it never starts.
-    const more = etcd === null ? { needsVoter: true } : { peer: etcd.peer, promotion: undefined };
+    const more = etcd && { peer: etcd.peer, promotion: undefined };
     // The host may have a new disk, on which its audit log starts again.
     await store.txn([], [{ remove: keys.audit(nodeId) }]);
     await registerMember(store, { nodeId, address, role, approved: true, protocol, release: null, ...more });
@@ -100,6 +102,17 @@ async function refuseVotersName({ admin }: AdmitDeps, nodeId: string, known?: No
     next: `if that voter is permanently gone, run claudecluster nodes remove ${nodeId} --dead, then join again`,
   });
 }
+
+const joinsWithOldRelease = (nodeId: string): ClusterError =>
+  new ClusterError(
+    'refused',
+    `${nodeId} cannot join with a release of claudecluster before ${previousRelease.version}`,
+    {
+      nodeId,
+      wanted: supportedVersions,
+      next: "add the host with `claudecluster setup`; or install the cluster's package there, then join again",
+    },
+  );
 
 const nameTaken = (nodeId: string, address: string): ClusterError =>
   new ClusterError('refused', `node ${nodeId} already exists`, {

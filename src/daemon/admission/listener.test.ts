@@ -60,7 +60,7 @@ function ask(first: string, body = ''): Promise<string> {
 }
 
 const request = JSON.stringify({
-  ...{ id: 'a', secret: 'b', nodeId: 'n9', address: '127.0.0.1:1', protocol: { min: 1, max: 2 } },
+  ...{ id: 'a', secret: 'b', nodeId: 'n9', address: '127.0.0.1:1', protocol: { min: 8, max: 9 } },
   requests: { node: 'x', operator: 'x', etcd: 'x', peer: 'x' },
 });
 

@@ -75,8 +75,7 @@ export function createRenewal(deps: RenewalDeps): Renewal {
   const tryRenew = (life: CertificateLifetime): Promise<unknown> =>
     renew().catch((thrown: unknown) => {
       const { message, detail } = asClusterError(thrown);
-      // An early failure is no cause for a warning: older voters do not know the request, and half the lifetime
-      // remains.
+      // An early failure is no cause for a warning, because half the lifetime remains.
       const isLate = life.endsMs - wallMs(clock) < (life.endsMs - life.issuedMs) / 4;
       if (message !== lastError || isLate) {
         const fields = { error: message, seen: detail.seen, until: new Date(life.endsMs).toISOString() };

@@ -9,7 +9,6 @@ import type { ClusterQueries } from '../../agent/node/cluster-queries.ts';
 import { runNotificationHook } from '../../agent/node/hooks.ts';
 import { localReleases } from '../../agent/node/local-releases.ts';
 import type { GrpcClientPool } from '../../api/client-pool.ts';
-import { createControlClient } from '../../api/control-client.ts';
 import { withOwnAgent } from '../../api/own-agent.ts';
 import { refusalOfPem } from '../../api/revoked.ts';
 import { serviceOfId } from '../../base/service-names.ts';
@@ -32,7 +31,7 @@ import { createPinger, type Pinger } from '../../cluster/notifications/pings.ts'
 import type { Receiver } from '../../cluster/notifications/receivers.ts';
 import { createRaft, type RaftView } from '../../cluster/raft.ts';
 import { RollingUpdater } from '../../cluster/updater.ts';
-import { certificateLifeMs, isInstalled, type NodeConfig } from '../../config/node.ts';
+import { certificateLifeMs, type NodeConfig } from '../../config/node.ts';
 import { createDeployments, type Deployments } from '../../deploy/deployments.ts';
 import { createServiceGatherer } from '../../deploy/notifications/gather-services.ts';
 import { explainReboots } from '../../deploy/views/planned-reboot.ts';
@@ -209,10 +208,6 @@ function composeControl(
     clientPool,
     clock,
     heartbeatMs: config.heartbeatMs,
-    controlAt: isInstalled(config)
-      ? null
-      : ({ nodeId, address }) =>
-          createControlClient({ addresses: [address], tls, logger, channel: { nodes: [nodeId] } }),
     describeRelease: (hash) => readVersion(releasePath(config.base, hash)).catch(() => null),
     changeMembers: (request, by) => {
       const { admin } = stores;
@@ -224,9 +219,7 @@ function composeControl(
     changeNotices: (request, by) => {
       const send = createNotificationSender(knownClusterId(boot) ?? '');
       const { membership } = presence;
-      const own = async (): Promise<Pinger> => pinger;
-      const leadersPinger = () =>
-        atLeader({ ...parts, selfNodeId: config.nodeId, membership, controlAt: null }, own, own);
+      const leadersPinger = () => atLeader({ ...parts, selfNodeId: config.nodeId, membership }, async () => pinger);
       return changeReceivers({ store, clock, send, leadersPinger }, request, by);
     },
     openSession: (request, opener) => {

@@ -57,7 +57,7 @@ export type ManagedEtcd = Exclude<EtcdConfig, { endpoints: string[] }>;
 /** Throws ClusterError 'config' if the node has no etcd settings or its certificates are unusable. */
 export function storeContext(context: NodeContext): StoreContext {
   const config = withEtcd(context.config);
-  const managed = config.role === 'worker' || 'endpoints' in config.etcd ? null : config.etcd;
+  const managed = 'endpoints' in config.etcd ? null : config.etcd;
   return { ...context, config, etcdTls: loadPems(etcdTlsPaths(config)), managed };
 }
 

@@ -15,8 +15,8 @@ import { toNextEtcd, watchProgram } from '../etcd/find.ts';
 export type FindEtcd = ReturnType<typeof watchProgram>;
 
 /** Returns null if this node runs no etcd member. */
-export function createEtcdFinder({ etcd, role }: Partial<Pick<NodeConfig, 'etcd' | 'role'>>): FindEtcd | null {
-  if (etcd === undefined || 'endpoints' in etcd || role === 'worker') return null;
+export function createEtcdFinder({ etcd }: Pick<NodeConfig, 'etcd'>): FindEtcd | null {
+  if (etcd === undefined || 'endpoints' in etcd) return null;
   return watchProgram({ name: 'etcd', binary: etcd.binary }, { path: process.env.PATH, cwd: process.cwd() });
 }
 

@@ -99,7 +99,6 @@ export function createHealthReport(
       hasNotificationHook: config.hooks.notice !== undefined,
       ...(waitsFor === null ? {} : { waitsFor }),
       ...(heldBy ? { heldBy } : {}),
-      ...(config.etcd === undefined ? { needsVoter: true } : {}),
       ...(generation === undefined ? {} : { founding: generation }),
       ...(nextEtcd === undefined ? {} : { nextEtcd }),
     };

@@ -79,7 +79,7 @@ export function composeVoterServices(
     ...(nextEtcd === undefined ? {} : { nextEtcd }),
   });
   const callers = callersFromStore({ store, membership, lastLeader: () => core.leadership.view().leader });
-  const rights = { callers, olderBuilds: !isInstalled(config), generation: () => recoveredGeneration(data) };
+  const rights = { callers, isInstalled: isInstalled(config), generation: () => recoveredGeneration(data) };
   const lifeMs = certificateLifeMs(config);
   const members = { store, admin, raft, membership, clock, logger, data, certificateLifeMs: lifeMs };
   const workers = createWorkerService({

@@ -152,7 +152,6 @@ function composeAttachedWorkers(context: StoreContext, { stores, presence }: Vot
     onLease: heartbeat.onLease,
     membership,
     isNamed: (worker) => isNamed(boot, worker),
-    protocol: workerNews.protocol,
     news: workerNews.news,
   });
   return { workerNews, attached };

@@ -2,20 +2,12 @@
 
 import { createGrpcServer } from '../../api/server.ts';
 import { connectVoter } from '../../api/voter-client.ts';
-import { keys } from '../../base/store-keys.ts';
-import { answerClusterQueries } from '../../cluster/answer-queries.ts';
-import { createJournal } from '../../cluster/journal/journal.ts';
 import { createVoterList } from '../../cluster/members/ask-voters.ts';
-import { checkClusterId } from '../../cluster/members/bootstrap.ts';
-import { isNamed } from '../../cluster/members/bootstrap-files.ts';
 import { callersFromVoters } from '../../cluster/members/callers.ts';
 import { reportedClock } from '../../cluster/members/clock-skew.ts';
-import { createHeartbeatLoop, createNodeLease, putOnLease } from '../../cluster/members/heartbeat.ts';
-import { createLink, type DirectConnection, type Link } from '../../cluster/members/link.ts';
-import { createMembership } from '../../cluster/members/membership.ts';
-import { olderReportBytes } from '../../cluster/members/records.ts';
-import { registerMember } from '../../cluster/members/registration.ts';
-import { createRaftObserver } from '../../cluster/raft.ts';
+import { createHeartbeatLoop } from '../../cluster/members/heartbeat.ts';
+import { createLink, type Link } from '../../cluster/members/link.ts';
+import { maxReportBytes } from '../../cluster/members/records.ts';
 import { repairOwnEpoch } from '../../cluster/self-maintenance.ts';
 import { isInstalled } from '../../config/node.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
@@ -26,10 +18,8 @@ import { createWorkerLifecycle } from '../lifecycle/node.ts';
 import type { NodeLifecycle } from '../lifecycle/parts.ts';
 import { createNodeSocket } from '../node-socket.ts';
 import { workerControl } from '../redirect-control.ts';
-import { createWorkerNews } from '../worker-news.ts';
 import { composeAgent, type LocalWork } from './agent.ts';
-import { type NodeContext, storeContext } from './context.ts';
-import { composeStores } from './etcd.ts';
+import type { NodeContext } from './context.ts';
 import { serveMetrics } from './metrics.ts';
 import { composeSelfStatus, reportCaRotation, type SelfStatus } from './self.ts';
 import { composeServices } from './services.ts';
@@ -42,17 +32,13 @@ export function composeWorker(context: NodeContext, { tasks, hooks, verifier }: 
   link.onNews((news) => {
     if (news.revoked !== undefined) revoked.learn(news.revoked);
   });
-  let failedReports = 0;
-  /** The voters may have returned to an older build, which refuses a large report and so never sends its news. */
-  const reportBytes = (): number => (failedReports > 1 ? undefined : link.news()?.reportBytes) ?? olderReportBytes;
   const self: SelfStatus = composeSelfStatus(context, {
     member: null,
     verifier,
     draining: tasks.draining,
     written: () => heartbeat.written(),
-    instances: () => services.heartbeatFields(reportBytes()),
+    instances: () => services.heartbeatFields(maxReportBytes),
   });
-  const needsVoter = config.etcd === undefined;
   const heartbeat = createHeartbeatLoop({
     clock,
     logger,
@@ -61,13 +47,11 @@ export function composeWorker(context: NodeContext, { tasks, hooks, verifier }: 
     beat: async (seq) => {
       const own = { nodeId, incarnation, seq, leaseId: '', heartbeatMs, leaseMs };
       const clocks = reportedClock(link.clockAheadMs());
-      await link.report({ ...own, ...self.describe(), ...clocks, needsVoter }).catch((thrown: unknown) => {
+      await link.report({ ...own, ...self.describe(), ...clocks }).catch((thrown: unknown) => {
         const { message, detail } = asClusterError(thrown);
         if (state.notReady !== '') state.notReady = [message, detail.seen, detail.next].filter(Boolean).join('; ');
-        failedReports += 1;
         throw thrown;
       });
-      failedReports = 0;
     },
   });
   const { queries } = link;
@@ -106,7 +90,7 @@ export function composeWorker(context: NodeContext, { tasks, hooks, verifier }: 
       void services.run(context.ending.signal);
       void serveMetrics(context, self, services, null, context.ending.signal);
       const control = workerControl(nodeId, voterList);
-      const rights = { callers: callersFromVoters(queries.whoIs, clock), olderBuilds: !isInstalled(config) };
+      const rights = { callers: callersFromVoters(queries.whoIs, clock), isInstalled: isInstalled(config) };
       const addressOf = (): Promise<never> => {
         throw new ClusterError('unavailable', `${nodeId} is a worker and does not relay connections`, {
           next: 'use --via with a voter',
@@ -156,8 +140,7 @@ function composeLink(
     book: voterList,
     leaseMs,
     dial: (address) => connectVoter(proto, address, tls, { ...settings, nodes: voterList.voterIds() }),
-    direct: config.etcd === undefined ? null : () => openDirectAccess(context),
-    onDirectChange: onConnected,
+    onConnected,
   });
 }
 
@@ -177,55 +160,4 @@ async function repairEpochWithRetry(
       await clock.sleep(heartbeatMs, signal);
     }
   }
-}
-
-/**
- * Gives a worker direct access to the store, as in 0.1.0. It is used only while no voter accepts the worker's stream,
- * such as in an update from 0.1.0 that reaches the workers first. It connects on the first report.
- * Throws ClusterError 'config' for unusable certificates.
- */
-export function openDirectAccess(context: NodeContext): DirectConnection {
-  const { config, boot, clock, logger } = context;
-  const { nodeId, heartbeatMs } = config;
-  const { store, admin, close } = composeStores(storeContext(context));
-  const over = new AbortController();
-  const lease = createNodeLease({
-    store,
-    logger,
-    nodeId,
-    ttlMs: config.leaseMs,
-    stopping: over.signal,
-    onLost: () => undefined,
-  });
-  const raft = createRaftObserver(admin, clock);
-  const journal = createJournal(store, clock, nodeId, logger);
-  const membership = createMembership({ store, clock, logger, heartbeatMs });
-  const workerNews = createWorkerNews({ store, membership, clock, logger, heartbeatMs });
-  let joined = false;
-  let lastSent: object | null = null;
-  return {
-    queries: answerClusterQueries({ store, raft, clock, journal }, nodeId),
-    async report(record) {
-      if (!joined) {
-        await checkClusterId(store, clock, boot);
-        const { address, role, protocol, release, ingress } = record;
-        const approved = isNamed(boot, nodeId);
-        await registerMember(store, { nodeId, address, role, approved, protocol, release, ingress });
-        await store.watch(keys.update, workerNews.hint);
-        void workerNews.run(over.signal);
-      }
-      joined = true;
-      await putOnLease(store, lease, record);
-      await membership.getAllNodes();
-      const news = workerNews.news();
-      const isNew = news !== lastSent;
-      lastSent = news;
-      return { recorded: record.seq, ...(isNew ? { news } : {}) };
-    },
-    async close() {
-      over.abort();
-      await lease.revoke();
-      await close();
-    },
-  };
 }

@@ -191,8 +191,7 @@ async function registerSelf({ config, boot, store, version, release }: VoterPart
   const approved = isNamed(boot, nodeId);
   const { protocol } = version;
   const member = { nodeId, address, role, approved, protocol, release: { ...release } };
-  // A promoted worker no longer needs a voter.
-  await registerMember(store, { ...member, needsVoter: undefined, ingress: ingressOf(config) });
+  await registerMember(store, { ...member, ingress: ingressOf(config) });
 }
 
 /**

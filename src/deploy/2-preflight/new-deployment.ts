@@ -1,7 +1,7 @@
 /** Builds the initial record of a deployment from its plan. Pure. */
 
+import { previousRelease } from '../../base/previous-release.ts';
 import { deploymentId } from '../../base/service-names.ts';
-import { servicesProtocol } from '../../cluster/update/features.ts';
 import type { Deployment, ReleaseTiming } from '../../ports/deployment.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import {
@@ -66,7 +66,7 @@ export function newDeployment(
   const kind = input.stragglers === null ? 'update' : 'straggler';
   const { startedAt, suffix, epoch } = start;
   const id = deploymentId(service, startedAt, suffix);
-  const head = { service, id, target: version, protocol: servicesProtocol, planHash: plan.planHash };
+  const head = { service, id, target: version, protocol: previousRelease.protocol, planHash: plan.planHash };
   // An offline node may run the service without matching `hosts`.
   const later = [...members.filter((node) => !isOnline(node)), ...plan.order.filter(({ does }) => does === 'later')];
   // A new host may have committed since its report, and only a host that has missed a stop is stopped later.

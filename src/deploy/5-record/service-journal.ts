@@ -2,7 +2,7 @@
 
 import { type Refusal, refusal } from '../../base/refusal.ts';
 import { keys } from '../../base/store-keys.ts';
-import { assertSupported, protocolLimitOf } from '../../cluster/update/features.ts';
+import { protocolLimitOf } from '../../cluster/update/features.ts';
 import type { UpdateEvent } from '../../cluster/update/record.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Compare, Store } from '../../ports/store.ts';
@@ -110,8 +110,6 @@ export function createServiceJournal(
         next: `\`claudecluster services show ${name}\` shows the reason; deploy a fixed release, or repeat the command with --again`,
       }),
     encode: storedForm,
-    check: assertSupported,
-    isStoredInParts: () => true,
     atBegin,
     atEnd,
   });

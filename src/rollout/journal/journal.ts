@@ -90,8 +90,7 @@ export function createRolloutJournal<R extends Rollout, E extends RolloutEvent>(
       const started = numberEvents(deps, change, record);
       const { buildHash } = record.target;
       const fences = [fenced];
-      const name = clock.randomId(4);
-      const set = deps.isStoredInParts(record) ? name : null;
+      const set = clock.randomId(4);
       const room = maxOps - started.ops.length;
       const tasks = await writeTasks(deps, { record: started.record, before: [], set, fences, room });
       const own = await deps.atBegin(record);

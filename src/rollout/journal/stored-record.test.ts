@@ -15,7 +15,7 @@ import type { Change } from '../strategy.ts';
 const logger = { warn: () => undefined } as unknown as Logger;
 
 /** An update of three voters and the given number of workers. */
-function wide(workers: number, protocol = 2): UpdateRecord {
+function wide(workers: number, protocol = 9): UpdateRecord {
   const record = aRecord({}, { protocol });
   const [first] = record.tasks as [UpdateRecord['tasks'][number]];
   const more = Array.from({ length: workers }, (_, at) => ({ ...first, nodeId: `w${at}`, role: 'worker' as const }));
@@ -120,19 +120,26 @@ describe('a record in parts', () => {
     expect(Object.keys(memory.held).filter((key) => key.startsWith(keys.tasks(id)))).toEqual([]);
   });
 
-  it('is not used if a node or the target does not support it, and the agreed protocol is lowered (P11)', async () => {
+  it('replaces the single value of an update that 0.1.0 began, at the next write', async () => {
+    const { memory, journalOf } = cluster();
+    const { protocol: _, ...stored } = wide(1);
+    memory.put(keys.update, JSON.stringify(stored));
+    const changed = await journalOf('n1').change(stored.id, 1, staged('w0'));
+    expect(JSON.parse(memory.held[keys.update] ?? '')).toMatchObject({ v: 2, nodes: 4 });
+    expect(await journalOf('n2').current()).toEqual(changed);
+    expect(changed.tasks.map(({ phase }) => phase)).toEqual(['pending', 'pending', 'pending', 'staged']);
+  });
+
+  it('lowers the agreed protocol if a node or the target does not speak it (P11)', async () => {
     const { memory, journalOf } = cluster();
     const journal = journalOf('n1');
-    expect(await journal.agree(2, 1)).toBe(true);
-    expect(await journal.agree(2, 1)).toBe(false);
+    expect(await journal.agree(9, 1)).toBe(true);
+    expect(await journal.agree(9, 1)).toBe(false);
     const agreed = () => agreedProtocol({ value: memory.held[keys.protocol] ?? '' });
-    expect(agreed()).toBe(2);
-    const { id } = await journal.create(wide(1, 1), 'an update');
-    expect(JSON.parse(memory.held[keys.update] ?? '')).toMatchObject({ v: 1, tasks: [{}, {}, {}, {}] });
-    expect(agreed()).toBe(1);
-    expect(await journal.agree(2, 1)).toBe(false); // An update runs.
-    await journal.change(id, 1, staged('w0'));
-    expect(JSON.parse(memory.held[keys.update] ?? '').tasks[3].phase).toBe('staged');
+    expect(agreed()).toBe(9);
+    await journal.create(wide(1, 8), 'an update');
+    expect(agreed()).toBe(8);
+    expect(await journal.agree(9, 1)).toBe(false); // An update runs.
   });
 
   it('batches concurrent changes of several nodes into few transactions', async () => {

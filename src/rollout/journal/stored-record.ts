@@ -1,8 +1,8 @@
 /**
  * The record of a rollout in the store: its schema, its layout and a cached reader.
  * Values are validated once, here. Unknown fields and values are kept, because builds read each other's records (P11).
- * If all nodes and the target support it, a running rollout is stored as a small head and one key per node, so a step
- * writes the same amount with 1,000 nodes as with 3 (P12). Otherwise it is a single value, as in 0.1.0.
+ * A running rollout is stored as a small head and one key per node, so a step writes the same amount with 1,000 nodes
+ * as with 3 (P12). An ended one is a single value.
  * All writers compare the head, and it changes in the same revision as any task. The reader always reads the head
  * linearizably, and then fetches only the tasks that have changed.
  */
@@ -72,12 +72,8 @@ export const parseRunningRecord = (text: string): Rollout | Head =>
 const parseNodeTasks = (text: string): NodeTasks => parse<NodeTasks>(nodeTasks, text, "a node's task list");
 export const parseEvent = <E extends RolloutEvent>(text: string): E => parse<E>(event, text, 'an event of the update');
 
-/** The name of a head's set of tasks, or null if the record is stored as a single value. */
-export type TaskSet = string | null;
-
 /** Returns the write of the running rollout's key. */
-export function headOp(keys: JournalKeys, record: Rollout, set: TaskSet): Op {
-  if (set === null) return { put: keys.update, value: JSON.stringify(record) };
+export function headOp(keys: JournalKeys, record: Rollout, set: string): Op {
   const { tasks, ...rest } = record;
   const head: Head = { ...rest, v: 2, set, nodes: new Set(tasks.map(({ nodeId }) => nodeId)).size };
   return { put: keys.update, value: JSON.stringify(head) };
@@ -87,8 +83,8 @@ export function headOp(keys: JournalKeys, record: Rollout, set: TaskSet): Op {
  * Returns one write for each node whose tasks changed. Tasks are immutable, so they are compared by identity.
  * Returns null if a node has no task left. That needs a new set, because keys are never removed from one.
  */
-export function taskOps(keys: JournalKeys, set: TaskSet, before: readonly Task[], after: Rollout): Op[] | null {
-  if (set === null || before === after.tasks) return [];
+export function taskOps(keys: JournalKeys, set: string, before: readonly Task[], after: Rollout): Op[] | null {
+  if (before === after.tasks) return [];
   const changed = new Set<string>();
   for (let at = 0; at < Math.max(before.length, after.tasks.length); at += 1) {
     const [was, is] = [before[at], after.tasks[at]];
@@ -117,7 +113,8 @@ export interface Current<R extends Rollout> {
   record: R;
   /** The revision of the key that every writer compares. */
   modRevision: number;
-  set: TaskSet;
+  /** The name of its set of tasks. null for the single value that 0.1.0 stored, until the next write splits it. */
+  set: string | null;
 }
 
 export interface RunningRecord<R extends Rollout> {

@@ -12,7 +12,7 @@ import { type Failure, isEnded, type Rollout, type RolloutEvent, type Task } fro
 import type { Change } from '../strategy.ts';
 import type { Fence } from './fence.ts';
 import { quarantineInRecord } from './quarantine.ts';
-import { type Current, headOp, type RunningRecord, type TaskSet, taskOps } from './stored-record.ts';
+import { type Current, headOp, type RunningRecord, taskOps } from './stored-record.ts';
 
 /** Maximum number of changes in a batch. Their tasks and events stay well below the limit of a transaction. */
 const maxBatchSize = 30;
@@ -149,10 +149,6 @@ export interface WriteDeps<R extends Rollout> extends JournalForm<R> {
 /** What a strategy tells the journal about its records. */
 export interface JournalForm<R extends Rollout> {
   keys: JournalKeys;
-  /** Runs before each write, and throws if a node could not read the record (P11). */
-  check(record: R): void;
-  /** Whether all nodes can read a running record that is stored as a head and one key per node. */
-  isStoredInParts(record: R): boolean;
   /** What is compared and written together with the first record, and with the last one. */
   atBegin: Companion<R>;
   atEnd: Companion<R>;
@@ -169,11 +165,10 @@ export const maxOps = 110;
 
 /** Returns the changed record and the writes of its events, whose numbers continue from `before`. */
 export function numberEvents<R extends Rollout>(
-  { clock, selfNodeId, keys, check }: WriteDeps<R>,
+  { clock, selfNodeId, keys }: WriteDeps<R>,
   change: Change<R>,
   before: R,
 ): { record: R; ops: Op[] } {
-  check(change.record);
   let lastEvent = before.lastEvent;
   const ops: Op[] = [];
   const at = clock.wallIso();
@@ -212,7 +207,7 @@ export async function writeChange<R extends Rollout>(
     const room = maxOps - ops.length;
     const parts = await writeTasks(deps, { record, before: before.record.tasks, set, fences, room });
     set = parts.set;
-    main.push(...parts.ops, headOp(keys, record, set));
+    main.push(...parts.ops, headOp(keys, record, parts.set));
   }
   if (change.quarantine !== null) {
     const blamed = await quarantineInRecord(deps, record, change.quarantine);
@@ -227,7 +222,7 @@ interface TasksToWrite<R extends Rollout> {
   record: R;
   /** The tasks that the set already contains. */
   before: readonly Task[];
-  set: TaskSet;
+  set: string | null;
   fences: Compare[];
   /** Number of operations left for tasks in the head's transaction. */
   room: number;
@@ -240,9 +235,11 @@ interface TasksToWrite<R extends Rollout> {
 export async function writeTasks<R extends Rollout>(
   { store, clock, keys }: WriteDeps<R>,
   { record, before, set, fences, room }: TasksToWrite<R>,
-): Promise<{ ops: Op[]; set: TaskSet }> {
-  const ops = taskOps(keys, set, before, record);
-  if (ops !== null && ops.length <= room) return { ops, set };
+): Promise<{ ops: Op[]; set: string }> {
+  if (set !== null) {
+    const ops = taskOps(keys, set, before, record);
+    if (ops !== null && ops.length <= room) return { ops, set };
+  }
   const fresh = clock.randomId(4);
   const all = taskOps(keys, fresh, [], record) ?? [];
   for (let at = 0; at < all.length; at += maxOps) {
