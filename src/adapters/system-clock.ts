@@ -30,8 +30,10 @@ function atNextPoll(everyMs: number, wake: () => void): () => void {
     polls.delete(dueMs);
     for (const one of due.wakes) one();
   };
-  const due = polls.get(dueMs) ?? { wakes: new Set<() => void>(), cancel: after(dueMs - fromMs, wakeAll) };
-  polls.set(dueMs, due);
+  const due = polls.getOrInsertComputed(dueMs, () => ({
+    wakes: new Set<() => void>(),
+    cancel: after(dueMs - fromMs, wakeAll),
+  }));
   due.wakes.add(wake);
   return () => {
     due.wakes.delete(wake);

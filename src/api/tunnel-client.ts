@@ -46,8 +46,7 @@ export function createTunnels(through: () => Channel, proto: Proto, warn: (text:
     });
   return {
     async to(nodeId) {
-      const listener = listeners.get(nodeId) ?? open(nodeId);
-      listeners.set(nodeId, listener);
+      const listener = listeners.getOrInsertComputed(nodeId, () => open(nodeId));
       return (await listener).address;
     },
     close() {

@@ -48,8 +48,7 @@ export function planStaging<H extends HostObservation>(
   for (const { from } of transfers) served.set(from, (served.get(from) ?? 0) + 1);
   const holders = new Map<string, string[]>();
   for (const task of free) {
-    const known = holders.get(task.to) ?? holdersOf(copies, observation, record, task.to);
-    holders.set(task.to, known);
+    const known = holders.getOrInsertComputed(task.to, () => holdersOf(copies, observation, record, task.to));
     const step = stageFrom(copies, observation, task, known, {
       served,
       patientMs: record.revertBegun ? 0 : gateTimeoutMs,

@@ -141,9 +141,7 @@ function* scan(
     one !== undefined && other !== undefined && (reverse ? isBefore(other, one) : isBefore(one, other));
   const units = [serviceUnit(service), checkUnit(service), readEvent(events, 'unit')].filter(Boolean);
   const users = [...new Set(spans.flatMap(({ uid }) => (uid === null ? [] : `_UID=${uid}`)))];
-  const left = new Map<string, Span[]>();
-  for (const span of reverse ? spans.toReversed() : spans)
-    left.set(span.source, [...(left.get(span.source) ?? []), span]);
+  const left = Map.groupBy(reverse ? spans.toReversed() : spans, ({ source }) => source);
   let position = after;
   /** The first span of a source that has not ended before `position`. */
   const spanOf = (source: string): Span | undefined => {

@@ -27,13 +27,8 @@ export function createEtcdMaintenance(options: EtcdMaintenanceOptions): RaftAdmi
   const pinned = new Map<string, Endpoint>();
 
   /** One client per endpoint, so that a status always describes the intended member. */
-  const endpointAt = (address: string): Endpoint => {
-    const known = pinned.get(address);
-    if (known) return known;
-    const made = connectEndpoint(address, tls);
-    pinned.set(address, made);
-    return made;
-  };
+  const endpointAt = (address: string): Endpoint =>
+    pinned.getOrInsertComputed(address, () => connectEndpoint(address, tls));
   const failover = createEtcdFailover(options.endpoints.map(endpointAt), clock, requestTimeoutMs);
 
   const at = async <T>(address: string, call: (endpoint: Endpoint) => Promise<T>): Promise<T> => {

@@ -81,8 +81,7 @@ export function shareWatches(open: Store['watch']): SharedWatches {
   };
   return {
     async watch(prefix, onChange) {
-      const stream = streams.get(prefix) ?? openStream(prefix);
-      streams.set(prefix, stream);
+      const stream = streams.getOrInsertComputed(prefix, () => openStream(prefix));
       const watcher = { onChange };
       stream.watchers.add(watcher);
       const close = async (): Promise<void> => {

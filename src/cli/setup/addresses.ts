@@ -100,11 +100,7 @@ export interface Gap {
 export function chooseAddresses(peers: Peer[], reached: Reached[]): { addresses: Map<string, string>; gaps: Gap[] } {
   const keyOf = (from: Peer | Probe, to: string, address: string): string =>
     `${'from' in from ? from.from : from.nodeId} ${to} ${address}`;
-  const byTarget = new Map<string, Reached[]>();
-  for (const one of reached) {
-    const key = keyOf(one, one.to, one.address);
-    byTarget.set(key, [...(byTarget.get(key) ?? []), one]);
-  }
+  const byTarget = Map.groupBy(reached, (one) => keyOf(one, one.to, one.address));
   const calls = (from: Peer, to: Peer, address: string): Reached[] =>
     byTarget.get(keyOf(from, to.nodeId, address)) ?? [];
   const [first] = peers;

@@ -50,10 +50,8 @@ function stepText(step: Step, names: string, plan: SetupPlan): string {
 
 function stepLines(plan: SetupPlan): Line[] {
   const groups = new Map<string, { step: Step; names: string[] }>();
-  for (const step of plan.steps) {
-    const key = stepText(step, '', plan);
-    groups.set(key, { step, names: [...(groups.get(key)?.names ?? []), step.nodeId] });
-  }
+  for (const step of plan.steps)
+    groups.getOrInsert(stepText(step, '', plan), { step, names: [] }).names.push(step.nodeId);
   return [...groups.values()].map(({ step, names }) => line(`  - ${stepText(step, listText(names), plan)}`));
 }
 

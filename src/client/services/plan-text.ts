@@ -181,7 +181,7 @@ function dataLines({ deletes = [], order }: DeployPlan, { keepData }: DeployOpti
   if (keepData) return [line(`Its data directories stay on ${order.length === 1 ? order[0]?.nodeId : 'the hosts'}.`)];
   const hostsByPath = new Map<string, string[]>();
   for (const { nodeId, paths } of deletes) {
-    for (const path of paths) hostsByPath.set(path, [...(hostsByPath.get(path) ?? []), nodeId]);
+    for (const path of paths) hostsByPath.getOrInsert(path, []).push(nodeId);
   }
   if (hostsByPath.size === 0) return [];
   return [

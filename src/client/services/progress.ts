@@ -112,8 +112,7 @@ async function showHosts(
   let lost: { why: string; sinceMs: number } | null = null;
 
   const ageMs = (key: string): number => {
-    const sinceMs = firstSeenMs.get(key) ?? clock.nowMs();
-    firstSeenMs.set(key, sinceMs);
+    const sinceMs = firstSeenMs.getOrInsertComputed(key, () => clock.nowMs());
     return clock.nowMs() - sinceMs;
   };
   const print = async (rows: Line[]): Promise<void> => {

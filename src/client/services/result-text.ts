@@ -144,9 +144,7 @@ export function taskLines(record: UpdateRecord, tasks: NodeTask[], width: number
   const groups = new Map<unknown, { task: NodeTask; hosts: string[] }>();
   for (const task of tasks.toSorted((one, two) => Number(isFirst(two)) - Number(isFirst(one)))) {
     const key = overlap && !isFirst(task) ? JSON.stringify(resultOf(record, task, 1)) : task;
-    const group = groups.get(key) ?? { task, hosts: [] };
-    group.hosts.push(task.nodeId);
-    groups.set(key, group);
+    groups.getOrInsert(key, { task, hosts: [] }).hosts.push(task.nodeId);
   }
   return [...groups.values()].flatMap(({ task, hosts }) =>
     resultOf(record, task, hosts.length).map((text, index) =>

@@ -171,11 +171,7 @@ export async function listReleases(deps: ReleaseRowsDeps): Promise<ReleaseRow[]>
   ]);
   const checks = await checkNodesHealth(deps.clientPool, infos);
   const rows = new Map<string, ReleaseRow>();
-  const row = (buildHash: string): ReleaseRow => {
-    const found = rows.get(buildHash) ?? emptyRow(buildHash);
-    rows.set(buildHash, found);
-    return found;
-  };
+  const row = (buildHash: string): ReleaseRow => rows.getOrInsertComputed(buildHash, () => emptyRow(buildHash));
   for (const info of infos) {
     const health = checks.get(info.nodeId)?.health ?? null;
     if (health === null) continue;

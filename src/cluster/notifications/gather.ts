@@ -151,8 +151,7 @@ export function createGatherer(deps: GatherDeps): () => Promise<void> {
     }
     for (const { key, holdsMs, begins, ends } of conditions) {
       if (key in reported || key in now) continue;
-      const from = since.get(key) ?? nowMs;
-      since.set(key, from);
+      const from = since.getOrInsert(key, nowMs);
       if (nowMs - from < holdsMs || drafts.length >= maxDrafts) continue;
       now[key] = ends;
       drafts.push(begins);

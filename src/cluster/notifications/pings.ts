@@ -48,11 +48,7 @@ export function createPinger(deps: PingerDeps): Pinger {
   const { store, clock, logger, heartbeatMs } = deps;
   /** By id. `dueMs` is monotonic. */
   let states = new Map<string, PingResult & { dueMs: number }>();
-  const stateOf = (ping: Ping) => {
-    const state = states.get(idOf(ping)) ?? { heardAt: '', problem: null, dueMs: 0 };
-    states.set(idOf(ping), state);
-    return state;
-  };
+  const stateOf = (ping: Ping) => states.getOrInsert(idOf(ping), { heardAt: '', problem: null, dueMs: 0 });
   const acceptsWrites = (): boolean => (deps.heartbeatMsAgo() ?? Number.POSITIVE_INFINITY) <= 2 * heartbeatMs;
 
   const resultOf = (ping: Ping): PingResult => {

@@ -137,7 +137,7 @@ export function withFloorAdvice(record: DeploymentRecord, step: DeploymentStep):
     let has = isBelowFloor(from, floor) ? `${from?.version}, which does not start again` : from?.version || 'nothing';
     if (isDone(task) || failure?.kept) has = retires(task) ? 'nothing' : record.target.version;
     else if (isUnknown) has = 'an unknown release';
-    hosts.set(has, [...(hosts.get(has) ?? []), nodeId]);
+    hosts.getOrInsert(has, []).push(nodeId);
   }
   const states = [...hosts].map(([has, names]) => `${nameSome(names)} ${names.length === 1 ? 'has' : 'have'} ${has}`);
   const { blocked } = record.deployment;

@@ -59,9 +59,7 @@ function countReleases({ name, current }: Definition, members: NodeInfo[]): { re
   for (const node of members) {
     const { release = emptyRelease, onTrial = false, adopted } = summaryOf(node, name) ?? {};
     if (release === emptyRelease || onTrial || release === adopted?.original) continue;
-    const nodes = byRelease.get(release) ?? [];
-    nodes.push(node);
-    byRelease.set(release, nodes);
+    byRelease.getOrInsert(release, []).push(node);
   }
   const counted = [...byRelease].map(([release, nodes]) => ({ release, nodes }));
   return counted.sort(

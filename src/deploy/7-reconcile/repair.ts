@@ -85,8 +85,7 @@ export function createRepairer(deps: DeploymentsDeps, service: string): Repairer
         const { onTrial, state } = summaryOf(copy.node, service) ?? {};
         // Notifications poll at every third heartbeat. They must see the damage, because the disk may be failing.
         const firstMs = clock.nowMs() + (state === 'healthy' ? 5 * deps.heartbeatMs : 0);
-        const attempt = attempts.get(keyOf(copy)) ?? { count: 0, failures: 0, nextMs: firstMs };
-        attempts.set(keyOf(copy), attempt);
+        const attempt = attempts.getOrInsert(keyOf(copy), { count: 0, failures: 0, nextMs: firstMs });
         // An import would delay the commands of a deployment, which only an instance that is down justifies.
         const mustWait = onTrial || (definition?.running !== null && state === 'healthy');
         return !mustWait && clock.nowMs() >= attempt.nextMs;

@@ -159,8 +159,7 @@ export function createAssigner(deps: GatherDeps, service: string): Assigner {
         const awaited = (await decideFor(record, task, 'hold')).deliveries.filter((one) => one.awaited.length > 0);
         const [first] = awaited;
         if (first === undefined) return;
-        const sinceMs = waitsSinceMs.get(wait) ?? startMs;
-        waitsSinceMs.set(wait, sinceMs);
+        const sinceMs = waitsSinceMs.getOrInsert(wait, startMs);
         // A host that never confirms must not keep a fix from the others. The singleton then follows later.
         if (clock.nowMs() - sinceMs >= timingOf(record, task).stopMs + stopMarginMs) return;
         if (clock.nowMs() - startMs >= stopMarginMs)

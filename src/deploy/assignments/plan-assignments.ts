@@ -116,7 +116,7 @@ function placeSingletons(input: AssignmentInput, hosts: Host[]): Map<Host, strin
     const mayHold = (host: Host): boolean => host.unconfirmed || rivalsOf(host, singleton, all).length > 0;
     for (const host of rivals.filter(mayHold)) {
       withdraw(host, rivalsOf(host, singleton, all));
-      if (isNext) awaited.set(host, [...(awaited.get(host) ?? []), singleton]);
+      if (isNext) awaited.getOrInsert(host, []).push(singleton);
     }
     if (rivals.some(mayHold)) continue;
     if (isNext && next?.step === 'hold') continue;

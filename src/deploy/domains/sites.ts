@@ -76,7 +76,7 @@ function tend(
       // The arguments only show that something may be due. A host gets nothing without a new read.
       await wanted.load(epoch);
       for (const { nodeId, service } of findDue(state, wanted.latest))
-        waiting.set(nodeId, (waiting.get(nodeId) ?? new Set<string>()).add(service));
+        waiting.getOrInsert(nodeId, new Set()).add(service);
       work(state, signal);
     })
     .catch((thrown) => deps.logger.debug({ error: asClusterError(thrown).message }, 'cannot read the sites'));
@@ -91,8 +91,7 @@ function findDue({ wanted, sender }: SitesState, view: View): { nodeId: string; 
   for (const node of view.members) {
     for (const service in node.services) {
       if (!served.has(service) && node.services[service]?.site === undefined) continue;
-      const sites = byService.get(service) ?? wanted.ofService(service, view);
-      byService.set(service, sites);
+      const sites = byService.getOrInsertComputed(service, () => wanted.ofService(service, view));
       if (sender.isDue(service, node, chooseSite(sites, node), peer)) due.push({ nodeId: node.nodeId, service });
     }
   }

@@ -92,13 +92,11 @@ export function createRunTracker(
   const keyOf = ({ id, nodeId }: ActiveRun): string => `${id} ${nodeId}`;
   const track = (run: ActiveRun): Tracked => {
     const nowMs = clock.nowMs();
-    const one = tracked.get(keyOf(run)) ?? {
+    return tracked.getOrInsert(keyOf(run), {
       knownSinceMs: nowMs,
       latestStartMs: nowMs + lateStartMs,
       hasStarted: false,
-    };
-    tracked.set(keyOf(run), one);
-    return one;
+    });
   };
   const agentOf = ({ nodeId }: ActiveRun, members: NodeInfo[]) => {
     const node = members.find((one) => one.nodeId === nodeId && isOnline(one));

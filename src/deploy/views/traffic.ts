@@ -44,7 +44,7 @@ export function createTrafficViews(deps: TrafficDeps): (service?: string) => Pro
   const rounds = new Map<string | undefined, { views: Promise<TrafficView[]>; untilMs: number }>();
   return (service) => {
     for (const [key, { untilMs }] of rounds) if (clock.nowMs() >= untilMs) rounds.delete(key);
-    const round = rounds.get(service) ?? {
+    const round = rounds.getOrInsertComputed(service, () => ({
       untilMs: Number.POSITIVE_INFINITY,
       views: askHosts(deps, service).then(
         ({ views, asked }) => {
@@ -56,8 +56,7 @@ export function createTrafficViews(deps: TrafficDeps): (service?: string) => Pro
           throw thrown;
         },
       ),
-    };
-    rounds.set(service, round);
+    }));
     return round.views;
   };
 }

@@ -87,7 +87,7 @@ function addRules(draft: Draft, top: string, sources: string[]): string[] {
   const notes: string[] = [];
   for (const path of sources) {
     const skipped = new Map<string, Line[]>();
-    const skip: Skip = (line, reason) => void (skipped.get(reason)?.push(line) ?? skipped.set(reason, [line]));
+    const skip: Skip = (line, reason) => void skipped.getOrInsert(reason, []).push(line);
     const lines = readLines(draft, path);
     if (/headers/i.test(posix.basename(path))) rules.headers = rules.headers.concat(parseHeaders(lines, skip));
     else rules.redirects = rules.redirects.concat(parseRedirects(lines, skip, hasPage));

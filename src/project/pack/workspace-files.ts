@@ -18,11 +18,8 @@ export function readWorkspaceRules(root: string, home: string, exceptions: strin
   const own = readIgnoreRules(join(root, home), exceptions);
   if (home === '') return own;
   const known = new Map<string, IsIgnored>();
-  const rulesOf = (dir: string): IsIgnored => {
-    const rules = known.get(dir) ?? readOtherRules(join(root, dir), dir === '', exceptions);
-    known.set(dir, rules);
-    return rules;
-  };
+  const rulesOf = (dir: string): IsIgnored =>
+    known.getOrInsertComputed(dir, () => readOtherRules(join(root, dir), dir === '', exceptions));
   return (path) => {
     if (`${home}/`.startsWith(path) && path.endsWith('/')) return false;
     if (path.startsWith(`${home}/`)) return own(path.slice(home.length + 1));

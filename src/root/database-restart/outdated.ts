@@ -34,9 +34,7 @@ export function findOutdated(root: string): Outdated[] {
     const kind = engines.find((engine) => engine.kind === template)?.kind;
     const server = kind && serverOf[kind](path);
     if (kind === undefined || server === undefined || !isServiceName(service)) continue;
-    const database = found.get(unit) ?? { service, kind, unit, server, files: new Set() };
-    database.files.add(path);
-    found.set(unit, database);
+    found.getOrInsert(unit, { service, kind, unit, server, files: new Set() }).files.add(path);
   }
   return [...found.values()].sort((one, two) => one.unit.localeCompare(two.unit, 'en'));
 }

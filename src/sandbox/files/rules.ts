@@ -65,7 +65,7 @@ function compile(rules: SiteRules): Rules {
       const values = new Map<string, Set<string>>();
       for (const { headers } of blocks.filter(({ match }) => match(path))) {
         for (const [name] of headers) if (singleValued.test(name)) values.delete(name);
-        for (const [name, value] of headers) values.set(name, (values.get(name) ?? new Set<string>()).add(value));
+        for (const [name, value] of headers) values.getOrInsert(name, new Set()).add(value);
       }
       return Object.fromEntries(
         [...values].map(([name, [...all]]) => [name, name === 'set-cookie' ? all : all.join(', ')]),

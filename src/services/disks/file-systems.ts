@@ -87,9 +87,5 @@ export async function readSpace(path: string): Promise<Space> {
 /** A network mount that hangs takes a thread of Node.js with each call, so callers share a call that is under way. */
 export function sharingCalls<T>(read: (path: string) => Promise<T>): (path: string) => Promise<T> {
   const running = new Map<string, Promise<T>>();
-  return (path) => {
-    const call = running.get(path) ?? read(path).finally(() => running.delete(path));
-    running.set(path, call);
-    return call;
-  };
+  return (path) => running.getOrInsertComputed(path, () => read(path).finally(() => running.delete(path)));
 }

@@ -98,9 +98,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
 
   const claimPort = (slot?: Slot): number => {
     try {
-      const port = ports.get(slot) ?? assignPort(deps.base, slot ? `${service}/${slot}` : service, clock);
-      ports.set(slot, port);
-      return port;
+      return ports.getOrInsertComputed(slot, () => assignPort(deps.base, slot ? `${service}/${slot}` : service, clock));
     } catch (thrown) {
       throw asClusterError(thrown, 'disk');
     }
@@ -223,8 +221,10 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
   const runners = new Map<string | undefined, Runner>([[undefined, runner]]);
   const restartReplicas = (names: string[]): void => {
     for (const replica of closed.signal.aborted ? [] : names) {
-      const own = runners.get(replica) ?? new Runner({ ...shared, replica, logger: logger.child({ replica }) });
-      runners.set(replica, own);
+      const own = runners.getOrInsertComputed(
+        replica,
+        () => new Runner({ ...shared, replica, logger: logger.child({ replica }) }),
+      );
       own.restart();
     }
   };

@@ -73,9 +73,7 @@ async function serve(deps: ServiceSupervisorDeps): Promise<void> {
   let stopping = false;
   const serviceOf = (name: string): SupervisedService => {
     if (stopping) throw new ClusterError('unavailable', 'the service supervisor is stopping');
-    const service = services.get(name) ?? createSupervisedService({ ...deps, env, proxy, assets }, name);
-    services.set(name, service);
-    return service;
+    return services.getOrInsertComputed(name, () => createSupervisedService({ ...deps, env, proxy, assets }, name));
   };
   makeDir(paths.services);
   const server = await serveLines(paths.socket, (line) => answer(line, serviceOf), requestTimeoutMs, messageLengthMax);

@@ -197,8 +197,7 @@ export function createSharedFeeds(clock: Clock): SharedFeeds {
   };
   return {
     join(role, client) {
-      const group = groups.get(role) ?? begin();
-      groups.set(role, group);
+      const group = groups.getOrInsertComputed(role, begin);
       group.members.add(client);
       const leave = (): void => {
         group.members.delete(client);

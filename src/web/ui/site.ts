@@ -119,8 +119,7 @@ function messagesFor(topic: Topic, snapshot: PageSnapshot, access: Access | null
   const { logs: _, ...parts } = partsOf(topic, snapshot, access);
   const message = ([id, part]: [string, () => Tree]): [string, string] => {
     const key = JSON.stringify([topic, id, id === 'update' || id === 'deployment' ? access?.token : access !== null]);
-    const known = snapshot.rendered.get(key) ?? partMessage(id, part());
-    snapshot.rendered.set(key, known);
+    const known = snapshot.rendered.getOrInsertComputed(key, () => partMessage(id, part()));
     return [id, known];
   };
   return Object.fromEntries(Object.entries(parts).map(message));

@@ -59,8 +59,7 @@ export function createRequestLog(clock: Pick<Clock, 'wallIso'>): RequestLog {
     add({ service, atMs, client, method, host, path, query, status, bytes, durationMs, handledBy }, release) {
       // The host that serves a forwarded request logs it.
       if (handledBy === 'peer') return;
-      const log = logs.get(service) ?? { id: randomUUID(), first: 0, rows: [], bytes: 0 };
-      logs.set(service, log);
+      const log = logs.getOrInsertComputed(service, () => ({ id: randomUUID(), first: 0, rows: [], bytes: 0 }));
       const fields: Fields = [client, method, host, path, query, status, bytes, durationMs, handledBy];
       const json = JSON.stringify(fields);
       log.rows.push({ atMs, release, json });

@@ -194,9 +194,7 @@ export class ServiceRecord {
   }
 
   private pendingOf(upstream: Upstream | null): Timed {
-    const counts = this.pending.get(upstream) ?? noTimed();
-    this.pending.set(upstream, counts);
-    return counts;
+    return this.pending.getOrInsertComputed(upstream, noTimed);
   }
 
   private totalOf(release: string, seenMs: number): Timed {

@@ -45,9 +45,7 @@ export function fakeHosts(): FakeHosts {
   const numberOf = (text: string): number => Number(text.replace(/\D/g, ''));
 
   function factsOf(destination: string): HostFacts {
-    const facts = fake.facts.get(destination) ?? bareHost(numberOf(destination));
-    fake.facts.set(destination, facts);
-    return facts;
+    return fake.facts.getOrInsertComputed(destination, () => bareHost(numberOf(destination)));
   }
 
   const fileOf = (clusterId: string): string => operatorFiles.get(fake.isRecovered ? 'recovered' : clusterId) ?? '';

@@ -104,8 +104,7 @@ export function createClusterWatch(deps: GatherDeps): (definitions: Definition[]
     const others = watchedClusters(definition);
     if (others === undefined) checkedMs.delete(definition.name);
     if (others === undefined || isReplacingData(definition)) return false;
-    const lastMs = checkedMs.get(definition.name) ?? clock.nowMs();
-    checkedMs.set(definition.name, lastMs);
+    const lastMs = checkedMs.getOrInsertComputed(definition.name, () => clock.nowMs());
     return clock.nowMs() - lastMs >= pauseMsAfter(Date.parse(clock.wallIso()) - Date.parse(others.since));
   };
   const check = async (definition: Definition, epoch: number): Promise<void> => {
