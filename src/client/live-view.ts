@@ -3,6 +3,7 @@
  * events change and a pure function draws. All times in it come from this machine's monotonic clock.
  */
 
+import { sum } from '../base/sum.ts';
 import type { ClusterStatus } from '../cluster/control/status.ts';
 import type { StepKind, UpdateEvent, UpdateRecord } from '../cluster/update/record.ts';
 import { inFlightPhases, type TaskPhase, type Waiting } from '../rollout/record.ts';
@@ -67,7 +68,7 @@ export function applyRecord(view: View, record: UpdateRecord, nowMs: number): Vi
     return {
       ...node,
       activity: phase === 'activating' && 'activate' in durations ? 'health check' : node.activity,
-      tookMs: Object.values(durations).reduce((sum, ms) => sum + ms, 0),
+      tookMs: sum(Object.values(durations)),
       reverts: direction === 'back',
       failure: failure?.seen ?? '',
     };

@@ -1,6 +1,7 @@
 /** The final report of an update: the last line of `update --json`, and the source of the summary for people. */
 
 import type { Refusal } from '../base/refusal.ts';
+import { sumBy } from '../base/sum.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import type { ReleaseRef } from '../ports/release-info.ts';
 import type { Failure, Outcome } from '../rollout/record.ts';
@@ -69,7 +70,7 @@ export function reportOf(record: UpdateRecord, pushedBytes: number, elapsedMs: n
     nodes: rows,
     raftLeaderChanges: record.raftLeaderChanges,
     leaderMoves: record.leaderMoves,
-    bytesTransferred: pushedBytes + rows.reduce((sum, node) => sum + node.bytesTransferred, 0),
+    bytesTransferred: pushedBytes + sumBy(rows, (node) => node.bytesTransferred),
     elapsedMs,
     updateMs: record.endedAt === '' ? null : Math.max(0, durationMs(record)),
     failure: record.failure,

@@ -3,6 +3,7 @@
  * transfer and periodically during it.
  */
 import { lstat, readdir, statfs } from 'node:fs/promises';
+import { sumBy } from '../base/sum.ts';
 import { ClusterError } from '../errors.ts';
 import { below } from './tree.ts';
 
@@ -98,7 +99,7 @@ export async function requireDiskSpace(
 
 /** The size of listed entries, counting at least 4 KiB for each. */
 export const bytesOfEntries = (entries: { size: number }[]): number =>
-  entries.reduce((sum, { size }) => sum + Math.max(size, entryBytes), 0);
+  sumBy(entries, ({ size }) => Math.max(size, entryBytes));
 
 /** The size of a tree, counting at least 4 KiB per entry. Entries that disappear meanwhile are ignored. */
 export async function bytesOfTree(dir: string | Buffer): Promise<number> {

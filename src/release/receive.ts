@@ -4,6 +4,7 @@
  */
 import { existsSync, fstatSync, ftruncateSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { openFile } from '../base/open-file.ts';
+import { sumBy } from '../base/sum.ts';
 import { diskError, requireDiskSpace } from './disk-space.ts';
 import {
   encodeWanted,
@@ -190,7 +191,7 @@ function searchContents(
       missing ??= indexContents(check === 'hash' ? [] : findEqualLayers(store, earlier, list));
       await inSlices(dropPresent(earlier, missing));
       // Fetching so little costs less than reading another list.
-      return [...missing.values()].reduce((sum, at) => sum + (entries[at]?.size ?? 0), 0) < records.length;
+      return sumBy(missing.values(), (at) => entries[at]?.size ?? 0) < records.length;
     },
     missing: () => [...(missing ?? indexContents([])).values()],
   };

@@ -12,6 +12,7 @@ import { isBuildHash } from '../base/build-hash.ts';
 import { namesIn, orElse, readOrEmpty } from '../base/files.ts';
 import { nodePaths } from '../base/paths.ts';
 import { checkServiceName, isServiceName } from '../base/service-names.ts';
+import { sumBy } from '../base/sum.ts';
 import { matches, specPatterns } from '../release/service-spec.ts';
 
 export interface KeptAssets {
@@ -47,7 +48,7 @@ export function readKeptAssets(root: string, service: string): KeptAssets[] {
 }
 
 export const unusedAssetBytes = (root: string, service: string): number =>
-  readKeptAssets(root, service).reduce((sum, { unused }) => sum + (unused?.bytes ?? 0), 0);
+  sumBy(readKeptAssets(root, service), ({ unused }) => unused?.bytes ?? 0);
 
 /** The disk space that the host can free for a new release. A release that is still on the disk holds its files too. */
 export function reclaimableBytes(services: string): number {

@@ -1,4 +1,5 @@
 /** Arithmetic on counts of requests, which hosts and voters share. Pure. */
+import { sum } from '../base/sum.ts';
 import { type Counts, responseBoundsMs } from '../ports/traffic.ts';
 
 export const noCounts = (): Counts => ({ requests: 0, failures: 0, responses: [] });
@@ -23,7 +24,7 @@ export function addResponseTime(sum: Counts, ms: number): void {
 
 /** Estimates the time that this share of the responses stays below, as Prometheus does. Returns null without any. */
 export function quantileMs({ responses }: Counts, share: number): number | null {
-  let rank = share * responses.reduce((sum, count) => sum + count, 0);
+  let rank = share * sum(responses);
   for (const [bucket, count] of responses.entries()) {
     const lowMs = responseBoundsMs[bucket - 1] ?? 0;
     const highMs = responseBoundsMs[bucket] ?? lowMs;

@@ -5,6 +5,7 @@
 
 import { type ProcessIdentity, statFields } from '../base/boot.ts';
 import { namesIn, quietly, readOrEmpty } from '../base/files.ts';
+import { sumBy } from '../base/sum.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { OutOfMemory, ServiceLimits } from '../ports/services.ts';
 import { killedForMemory } from './out-of-memory.ts';
@@ -103,8 +104,7 @@ function signalAll(rows: ProcessRow[], signal: NodeJS.Signals): void {
 /** What the processes use together. Mapped files do not count: the kernel can drop them. */
 export function usageOf(members: { pid: number }[]): { usedBytes: number; threads: number } {
   const statuses = members.map(({ pid }) => readOrEmpty(`/proc/${pid}/status`) ?? '').join('');
-  const sum = (field: RegExp): number =>
-    [...statuses.matchAll(field)].reduce((total, match) => total + Number(match[1]), 0);
+  const sum = (field: RegExp): number => sumBy(statuses.matchAll(field), (match) => Number(match[1]));
   const usedBytes = 1024 * (sum(/^(?:RssAnon|RssShmem|VmSwap):\s*(\d+)/gm) || sum(/^VmRSS:\s*(\d+)/gm));
   return { usedBytes, threads: sum(/^Threads:\s*(\d+)/gm) };
 }

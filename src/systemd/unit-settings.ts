@@ -1,6 +1,7 @@
 /** Reads the settings and the state of a unit as systemd has loaded them, with all drop-ins and specifiers resolved. */
 
 import { readOrEmpty } from '../base/files.ts';
+import { sum } from '../base/sum.ts';
 import { readEnvFile } from '../services/env-file.ts';
 import type { Systemctl } from './systemctl.ts';
 
@@ -112,7 +113,7 @@ const spanMs: Record<string, number> = { us: 0.001, ms: 1, s: 1_000, min: 60_000
 /** Parses a time such as "1min 30s". A day or more is infinite. */
 export function parseSpanMs(text: string): number {
   const parts = wordsOf(text).map((word) => Number.parseFloat(word) * Number(spanMs[word.replace(/^[\d.]+/, '')]));
-  return parts.reduce((sum, part) => sum + part, 0) || Number.POSITIVE_INFINITY;
+  return sum(parts) || Number.POSITIVE_INFINITY;
 }
 
 export interface Account {

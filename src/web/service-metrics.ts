@@ -4,6 +4,7 @@
  * All are gauges of the stored state, so the next leader reports the same values.
  */
 import type { Gauge } from 'prom-client';
+import { sumBy } from '../base/sum.ts';
 import { oldestAt } from '../client/services/snapshot-text.ts';
 import type { ServiceView } from '../deploy/service-api.ts';
 
@@ -129,7 +130,7 @@ export function createServiceMetrics(
     const behind = nodes.filter((node) => node.state !== 'offline' && node.release?.buildHash !== release?.buildHash);
     gauges.restarts.set(
       { service },
-      nodes.reduce((sum, { restarts = 0 }) => sum + restarts, 0),
+      sumBy(nodes, ({ restarts = 0 }) => restarts),
     );
     gauges.looping.set({ service }, nodes.filter(({ crashLoop }) => crashLoop).length);
     gauges.enabled.set({ service }, Number(isEnabled));

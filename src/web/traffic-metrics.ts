@@ -3,6 +3,7 @@
  * the sum over all nodes counts each request once, and a change of the leader resets nothing.
  */
 import { Counter, Gauge, type Registry } from 'prom-client';
+import { sum } from '../base/sum.ts';
 import type { InstanceSummary } from '../ports/services.ts';
 import { responseBoundsMs, type ServiceTotals } from '../ports/traffic.ts';
 
@@ -61,14 +62,13 @@ function histogramOf(service: string, release: ServiceTotals['releases'][number]
     labels: { ...labelsOf(service, release), ...bucket },
     value,
   });
-  const sumOf = (counts: number[]): number => counts.reduce((sum, count) => sum + count, 0);
   const { responses, responseSumMs } = release;
   return [
     ...responseBoundsMs.flatMap((ms, at) =>
-      exportedBoundsMs.has(ms) ? sample('bucket', sumOf(responses.slice(0, at + 1)), { le: ms / 1_000 }) : [],
+      exportedBoundsMs.has(ms) ? sample('bucket', sum(responses.slice(0, at + 1)), { le: ms / 1_000 }) : [],
     ),
-    sample('bucket', sumOf(responses), { le: '+Inf' }),
+    sample('bucket', sum(responses), { le: '+Inf' }),
     sample('sum', responseSumMs / 1_000),
-    sample('count', sumOf(responses)),
+    sample('count', sum(responses)),
   ];
 }

@@ -8,6 +8,7 @@ import type { Readable } from 'node:stream';
 import { quietly } from '../files.ts';
 import { nodeCommandNice, setNice } from '../priority.ts';
 import { whenAborted, withSignals } from '../signals.ts';
+import { sumBy } from '../sum.ts';
 import { realTimers, within } from '../within.ts';
 import { checkTaskRequest, defaultTaskTimeoutMs, isNodeCommand, type TaskRequest } from './request.ts';
 
@@ -199,7 +200,7 @@ export function pump(stream: Readable | null, consume: Consume, onConsumerGone: 
 /** Waits until the pipes close, or until they are idle for `quietMs` without a slow consumer being the cause. */
 export async function drained(pumps: Pump[], quietMs: number, wasStopped: () => boolean): Promise<void> {
   const ended = Promise.all(pumps.map((one) => one.ended));
-  const moves = (): number => pumps.reduce((sum, one) => sum + one.moves, 0);
+  const moves = (): number => sumBy(pumps, (one) => one.moves);
   for (let before = moves(); (await within(realTimers, quietMs, ended)) === null; before = moves()) {
     const consumerIsSlow = pumps.some((one) => one.blocked) && !wasStopped();
     if (!consumerIsSlow && moves() === before) return;

@@ -5,6 +5,7 @@
  * - domains.ts and leftovers.ts: what keeps the node from being removed
  */
 import { type Refusal, refusal } from '../../base/refusal.ts';
+import { sumBy } from '../../base/sum.ts';
 import { formatBytes, formatDuration } from '../../client/duration.ts';
 import { listText } from '../../client/services/words.ts';
 import { continueRotationCommand } from '../../cluster/members/ca-steps.ts';
@@ -150,7 +151,7 @@ function refuseCluster(situation: Situation): Refusal[] {
 
 /** The plan of a move counts only its own data. */
 function refuseSpace({ moves, target: { nodeId, facts } }: Situation): Refusal[] {
-  const neededBytes = moves.reduce((sum, { bytes }) => sum + bytes, 0);
+  const neededBytes = sumBy(moves, ({ bytes }) => bytes);
   if (moves.length < 2 || neededBytes <= facts.freeBytes) return [];
   const [seen, wanted] = [`${formatBytes(facts.freeBytes)} are free`, `${formatBytes(neededBytes)} for all services`];
   return [refusal('disk', nodeId, seen, wanted, `free up disk space on ${nodeId}`)];

@@ -1,5 +1,6 @@
 /** Decides at which addresses the hosts reach each other, and which ones are public. Pure. */
 import { BlockList, isIP } from 'node:net';
+import { sumBy } from '../../base/sum.ts';
 import type { NodeRole } from '../../ports/membership.ts';
 import type { HostFacts } from './host-facts.ts';
 
@@ -126,6 +127,6 @@ export function chooseAddresses(peers: Peer[], reached: Reached[]): { addresses:
     });
     return { addresses, gaps };
   });
-  const costOf = ({ gaps }: { gaps: Gap[] }): number => gaps.reduce((sum, one) => sum + 1 + one.closedPorts.length, 0);
+  const costOf = ({ gaps }: { gaps: Gap[] }): number => sumBy(gaps, (one) => 1 + one.closedPorts.length);
   return choices.sort((one, other) => costOf(one) - costOf(other))[0] ?? { addresses: new Map(), gaps: [] };
 }

@@ -1,4 +1,5 @@
 /** Renders what takes the space on disks. */
+import { sumBy } from '../../base/sum.ts';
 import type { Capacity, DiskUsage, UsageKind, UsagePart } from '../../ports/disks.ts';
 import type { NodeUsage, UsageReport } from '../disk-usage.ts';
 import { formatBytes } from '../duration.ts';
@@ -38,7 +39,7 @@ function nodeLines({ nodeId, disks, problem }: NodeUsage, partsMax: number): Lin
 }
 
 const freeShare = ({ free, total }: Capacity): number => (total === 0 ? 1 : free / total);
-const sum = (parts: UsagePart[], of: 'bytes' | 'inodes'): number => parts.reduce((all, part) => all + part[of], 0);
+const sum = (parts: UsagePart[], of: 'bytes' | 'inodes'): number => sumBy(parts, (part) => part[of]);
 
 function diskLines(nodeId: string, { path, bytes, inodes, parts }: DiskUsage, partsMax: number): Line[] {
   const scarce = freeShare(inodes) < freeShare(bytes) ? 'inodes' : 'bytes';

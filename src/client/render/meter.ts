@@ -1,4 +1,5 @@
 /** Renders how far a long step has come: as a sentence for a log, and as a bar for a terminal. */
+import { sumBy } from '../../base/sum.ts';
 import type { Progress } from '../../ports/transfer.ts';
 import { formatBytes } from '../duration.ts';
 import { wholeSeconds } from '../live-view.ts';
@@ -57,7 +58,7 @@ export function readingLine(reading: Reading, columns: number): Line {
   const { files, bytes, rate } = figuresOf(reading, '/');
   const time = wholeSeconds(elapsedMs);
   const bar = progress === null ? [] : barOf(progress, columns);
-  let room = columns - 1 - verb.length - bar.reduce((sum, { text }) => sum + text.length, 0);
+  let room = columns - 1 - verb.length - sumBy(bar, ({ text }) => text.length);
   const byImportance =
     bar.length === 0 ? [time, files, bytes, subject] : [afterwards, bytes, rate, files, subject, time];
   const shown = byImportance.filter((text) => {

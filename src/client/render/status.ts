@@ -1,4 +1,5 @@
 /** Renders the cluster and its nodes for `claudecluster status`. */
+import { sumBy } from '../../base/sum.ts';
 import type { ClusterStatus, NodeStatusView } from '../../cluster/control/status.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import { formatDuration } from '../duration.ts';
@@ -26,7 +27,7 @@ export function statusLines(status: ClusterStatus, maxRows = Number.POSITIVE_INF
 
 /** The nodes that fit together with their notes, but at least one. */
 function fitting(nodes: NodeStatusView[], maxLines: number): NodeStatusView[] {
-  const linesOf = (some: NodeStatusView[]): number => some.reduce((sum, node) => sum + 1 + notesOf(node).length, 0);
+  const linesOf = (some: NodeStatusView[]): number => sumBy(some, (node) => 1 + notesOf(node).length);
   if (linesOf(nodes) <= maxLines + 1) return nodes;
   const isHealthy = ({ healthy, status, trial }: NodeStatusView): boolean =>
     healthy && status === 'active' && trial === null;

@@ -1,4 +1,5 @@
 /** Text as lines of styled spans. Widths are measured before colours are applied, so escape codes never affect them. */
+import { sumBy } from '../../base/sum.ts';
 
 export type Style = 'plain' | 'bold' | 'dim' | 'good' | 'bad' | 'warn';
 export interface Span {
@@ -49,7 +50,7 @@ export function releaseText(release: { buildHash: string; version: string } | nu
 }
 
 function widthOf(row: Line): number {
-  return row.reduce((sum, part) => sum + [...part.text].length, 0);
+  return sumBy(row, (part) => [...part.text].length);
 }
 
 /** Cuts a line to `columns`, with an ellipsis in the last column. */

@@ -2,6 +2,7 @@
 
 import { findMissingProgram } from '../../base/missing-program.ts';
 import { shellWord } from '../../base/shell.ts';
+import { sumBy } from '../../base/sum.ts';
 import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
 import { describePublicAgain } from '../../deploy/domains/access.ts';
 import { isUnfinished, type JobMoment, jobRules, recordedJobs, runsAt } from '../../deploy/model/jobs.ts';
@@ -181,8 +182,7 @@ function resultOf(record: UpdateRecord, task: NodeTask, hosts: number): Line[] {
   }
 }
 
-const timeOf = ({ durations }: NodeTask, ...parts: string[]): number =>
-  parts.reduce((sum, part) => sum + (durations[part] ?? 0), 0);
+const timeOf = ({ durations }: NodeTask, ...parts: string[]): number => sumBy(parts, (part) => durations[part] ?? 0);
 
 function doneText(record: UpdateRecord, task: NodeTask, hosts: number): string {
   const { deployment, target } = record;

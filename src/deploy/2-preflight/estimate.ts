@@ -1,7 +1,8 @@
 /** Estimates the time of a deployment from the bytes to send, and from what the service's last one took. Pure. */
+import { sum } from '../../base/sum.ts';
 import type { RotationTiming } from '../../ports/deployment.ts';
 import { changeOn, type DeployInput, releaseFor } from '../1-gather/input.ts';
-import { guessPace, roundsOf, sum, waitsMs, wavesOf } from '../model/pace.ts';
+import { guessPace, roundsOf, waitsMs, wavesOf } from '../model/pace.ts';
 import type { DeployPlan, PlannedHost } from '../service-api.ts';
 import { isUrgent } from './overlap.ts';
 

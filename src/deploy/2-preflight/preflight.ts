@@ -2,6 +2,7 @@
 
 import { createHash } from 'node:crypto';
 import { type Refusal, refusal } from '../../base/refusal.ts';
+import { sum } from '../../base/sum.ts';
 import type { RotationTiming } from '../../ports/deployment.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import { type JobKind, webProcess } from '../../ports/services.ts';
@@ -22,7 +23,6 @@ import { addressesOf } from '../domains/addresses.ts';
 import { hasInstance, isOnline, summaryOf } from '../hosts.ts';
 import { manageable } from '../model/adopted.ts';
 import { findRelease, refOf } from '../model/definition.ts';
-import { sum } from '../model/pace.ts';
 import { hasWeb, reportedWeb, selects } from '../model/processes.ts';
 import { isDown } from '../model/record.ts';
 import { staysStopped } from '../model/task-rules.ts';

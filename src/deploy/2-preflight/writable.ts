@@ -2,6 +2,7 @@
 
 import { posix } from 'node:path';
 import { isWithin } from '../../base/paths.ts';
+import { sum } from '../../base/sum.ts';
 import { withoutImageRoot } from '../../ports/images.ts';
 import { namesText, visible } from '../../project/manifest/field-types.ts';
 import { dataRoot } from '../../services/data.ts';
@@ -10,7 +11,6 @@ import { filesText } from '../../services/written-names.ts';
 import type { DeployInput } from '../1-gather/input.ts';
 import { uncheckedHosts } from '../1-gather/older-writable.ts';
 import { findRelease } from '../model/definition.ts';
-import { sum } from '../model/pace.ts';
 import { nameSome } from '../model/task-rules.ts';
 import type { DeployPlan } from '../service-api.ts';
 

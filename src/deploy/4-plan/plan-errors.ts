@@ -3,6 +3,7 @@
  * which hosts are judged, and whether the release is to blame.
  */
 
+import { sumBy } from '../../base/sum.ts';
 import type { Comparison, ErrorLimits, Outcomes } from '../../ports/traffic.ts';
 import { findNode } from '../../rollout/observation.ts';
 import { isOpen } from '../../rollout/record.ts';
@@ -50,7 +51,7 @@ export function errorsReported({ id }: DeploymentRecord, report?: InstanceReport
 }
 
 export const countFaults = (of: Outcomes = noRequests): number =>
-  faults.reduce((sum, fault) => sum + tallyFor(fault, of).failures, 0);
+  sumBy(faults, (fault) => tallyFor(fault, of).failures);
 
 export const addComparisons = (all: Comparison[]): Comparison => ({
   seen: all.map(({ seen }) => seen).reduce(addTallies, noRequests),

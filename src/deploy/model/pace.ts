@@ -1,6 +1,7 @@
 /** Learns from a service's deployments how long their parts take. Pure. */
 
 import { z } from 'zod';
+import { sum } from '../../base/sum.ts';
 import type { ReleaseSettings, RotationTiming } from '../../ports/deployment.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import type { DeploymentRecord, HostTask } from './record.ts';
@@ -35,7 +36,6 @@ export function roundsOf(fetching: number, sources: number): number {
   return rounds;
 }
 
-export const sum = (values: number[]): number => values.reduce((total, one) => total + one, 0);
 const median = (values: number[]): number => values.toSorted((one, two) => one - two)[values.length >> 1] ?? 0;
 
 /** The time that a wave of hosts waits on purpose. */

@@ -1,5 +1,6 @@
 /** The scheduler's calls to hosts: it finds one for a run, starts and stops the run, and observes it. */
 
+import { sumBy } from '../../base/sum.ts';
 import { asClusterError, type ErrorCode } from '../../errors.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import { type InstanceReport, instanceCommands, type RunStatus } from '../../services/messages.ts';
@@ -54,7 +55,7 @@ export async function findHost(
     return { node, rank: (state === 'healthy' ? 0 : 2) + Number(isChanging) };
   });
   // Each schedule has its own first choice, so that the jobs of one minute do not all run on one host.
-  const first = [...service, ...schedule].reduce((sum, letter) => sum + letter.charCodeAt(0), 0) % ranked.length;
+  const first = sumBy([...service, ...schedule], (letter) => letter.charCodeAt(0)) % ranked.length;
   const order = [...ranked.slice(first), ...ranked.slice(0, first)].sort((one, two) => one.rank - two.rank);
   const isFit = ({ state, web, trial, installed }: InstanceReport): boolean =>
     (state === 'healthy' || web === 'healthy') && releases.includes(trial?.knownGood ?? installed);

@@ -3,6 +3,7 @@
  * that waits, so a quick or unwatched staging costs nothing.
  */
 
+import { sumBy } from '../../base/sum.ts';
 import type { Progress } from '../../ports/transfer.ts';
 import { nodeOf } from '../../rollout/record.ts';
 import type { DeploymentsDeps } from '../hosts.ts';
@@ -77,8 +78,7 @@ function sumUp({ tasks, revertBegun, deployment }: DeploymentRecord, known: Map<
   const counts = { hosts: due.filter(({ phase }) => phase !== 'pending').length, hostsTotal: due.length };
   const seen = [...known.values()].flatMap(({ progress }) => progress ?? []);
   if (seen.length === 0) return { ...counts, progress: null };
-  const mean = (part: keyof Progress): number =>
-    Math.round(seen.reduce((sum, one) => sum + one[part], 0) / seen.length);
+  const mean = (part: keyof Progress): number => Math.round(sumBy(seen, (one) => one[part]) / seen.length);
   const average = { files: 0, bytes: 0, filesTotal: mean('filesTotal'), bytesTotal: mean('bytesTotal') };
   const sum = { files: 0, bytes: 0, filesTotal: 0, bytesTotal: 0 };
   for (const { nodeId, phase } of due) {

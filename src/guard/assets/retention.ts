@@ -1,4 +1,5 @@
 /** Decides which releases keep their assets (design/traffic.md). Pure. */
+import { sumBy } from '../../base/sum.ts';
 import type { KeptAssets } from '../../services/assets.ts';
 
 const hourMs = 3_600_000;
@@ -22,7 +23,7 @@ export function updateAges(index: KeptAssets[], inUse: string[], wallMs: number)
 /** @param lackBytes the disk space that the host lacks */
 export function selectKept(index: KeptAssets[], lackBytes = 0): KeptAssets[] {
   const old = index.flatMap(({ release, unused }) => (unused ? { release, ...unused } : []));
-  const bytesMax = Math.min(retention.bytesMax, old.reduce((sum, { bytes }) => sum + bytes, 0) - lackBytes);
+  const bytesMax = Math.min(retention.bytesMax, sumBy(old, ({ bytes }) => bytes) - lackBytes);
   const staying = new Set<string>();
   let totalBytes = 0;
   for (const { release, forMs, bytes } of old.sort((a, b) => a.forMs - b.forMs).slice(0, retention.releasesMax)) {

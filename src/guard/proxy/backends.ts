@@ -1,4 +1,5 @@
 /** HAProxy's backends, which lead to the instances on this host and on others. */
+import { sumBy } from '../../base/sum.ts';
 import type { HealthCheckSpec } from '../../ports/services.ts';
 import { specPatterns } from '../../release/service-spec.ts';
 import { isPort } from '../../services/proxy-settings.ts';
@@ -111,7 +112,7 @@ export function healthCheck(
 
 /** Each check is a TLS handshake, so a host sends only about five a second, however many services it has. */
 export const peerCheckMs = (sites: ServedService['site'][]): number =>
-  2_000 * Math.ceil(sites.reduce((sum, { forwardTo }) => sum + forwardTo.length, 0) / 10);
+  2_000 * Math.ceil(sumBy(sites, ({ forwardTo }) => forwardTo.length) / 10);
 
 export function peerBackends(input: ProxyInput, { name, site }: ServedService): string[] {
   if (site.forwardTo.length === 0) return [];

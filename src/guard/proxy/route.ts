@@ -1,5 +1,6 @@
 /** One service in the proxy, for its guard. It handles no key, and is cheap to load. */
 import { checkServiceName } from '../../base/service-names.ts';
+import { sumBy } from '../../base/sum.ts';
 import type { ClusterError } from '../../errors.ts';
 import type { Upstream } from '../../services/service-host.ts';
 import type { Route, ServiceProxy } from '../service/ports.ts';
@@ -71,5 +72,5 @@ async function openRequests(host: ProxyHost, name: string, upstream: Upstream): 
   if (!(await host.isRunning())) return 0;
   const answers = await askAllWorkers(host, `show stat ${backendOf(name, upstream)} 4 -1`);
   const rows = answers.flatMap((answer) => answer.split('\n').map((line) => line.split(',')));
-  return rows.reduce((sum, [, server, , , current]) => sum + (server === 'app' ? Number(current) : 0), 0);
+  return sumBy(rows, ([, server, , , current]) => (server === 'app' ? Number(current) : 0));
 }

@@ -3,6 +3,7 @@
 import { join } from 'node:path';
 import { nodePaths } from '../../base/paths.ts';
 import { isCount, readFields } from '../../base/strict-fields.ts';
+import { sumBy } from '../../base/sum.ts';
 import type { TrialView } from '../../ports/agent.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
@@ -129,7 +130,7 @@ export function observeTrial(reader: Reader, trial: Trial, note: CheckNote | nul
     healthTimeoutMs: trial.healthTimeoutMs,
     startedAtMs: own?.startedAtMs ?? null,
     port: own?.port ?? null,
-    crashes: all.reduce((sum, { crashes }) => sum + crashes, 0),
+    crashes: sumBy(all, ({ crashes }) => crashes),
     modified: readDamage(reader.base).some((one) => one.release === trial.release),
     portWasTaken: own?.portWasTaken ?? false,
     rebooted,

@@ -8,6 +8,7 @@ import { dirname, join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { errno, namesIn, orElse } from '../../base/files.ts';
 import { isCount, readFields } from '../../base/strict-fields.ts';
+import { sumBy } from '../../base/sum.ts';
 import { ClusterError } from '../../errors.ts';
 import type { LocalCopy, LocalCopyFacts } from '../../ports/local-copies.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
@@ -83,7 +84,7 @@ function measurePostgres(state: string): number {
   const entriesOf = (dir: string): string[] => orElse(() => (lstatSync(dir).isDirectory() ? namesIn(dir) : []), []);
   const databases = entriesOf(top).filter((name) => Number(name) >= firstUserOid);
   const files = databases.flatMap((name) => entriesOf(join(top, name)).map((file) => join(top, name, file)));
-  return files.reduce((sum, file) => sum + sizeOf(file), 0);
+  return sumBy(files, sizeOf);
 }
 
 /** Only the service's own user follows its links, so the databases behind one are not counted. */

@@ -7,6 +7,7 @@ import { quietly } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { describeTimeout } from '../../base/program-limit.ts';
 import { fieldsOf } from '../../base/strict-fields.ts';
+import { sumBy } from '../../base/sum.ts';
 import type { GuardResult } from './guard.ts';
 import { completeReleases } from './release-integrity.ts';
 
@@ -25,7 +26,7 @@ const msPerMegabyte = 40;
  */
 export function guardLimitMs(base: string, baseMs: number): number {
   const { releases } = nodePaths(base);
-  const bytes = completeReleases(base).reduce((sum, hash) => sum + bytesBelow(join(releases, hash)), 0);
+  const bytes = sumBy(completeReleases(base), (hash) => bytesBelow(join(releases, hash)));
   return baseMs + Math.ceil((bytes / 1e6) * msPerMegabyte);
 }
 

@@ -5,6 +5,7 @@ import { lstatSync } from 'node:fs';
 import { basename, dirname, relative, resolve } from 'node:path';
 import { programLimitMs } from '../../base/program-limit.ts';
 import { checkServiceName, isServiceName, serviceNameRule } from '../../base/service-names.ts';
+import { sumBy } from '../../base/sum.ts';
 import { ClusterError } from '../../errors.ts';
 import { openTrial, readInstalled } from '../../guard/trial/trial-view.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
@@ -99,7 +100,7 @@ export async function planAdoption(
   // The adopted release has format 1, which lacks `watch`, and no release to roll back to.
   const manifest = settings + proposedWatch;
   const record = { v: 1, phase: 'adopting', unit: unit.Id, ...account, ...place, kept, sockets, socketPorts } as const;
-  const sizeBytes = entries.reduce((sum, { kind, size }) => sum + (kind === 'file' ? size : 0), 0);
+  const sizeBytes = sumBy(entries, ({ kind, size }) => (kind === 'file' ? size : 0));
   return { name, record, envFiles, first: { spec, manifest, entries, sizeBytes }, notes: notesOn(unit, record) };
 }
 

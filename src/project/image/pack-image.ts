@@ -6,6 +6,7 @@
  * makes the release's list. contents.ts later reads the files that a receiver asks for.
  */
 
+import { sumBy } from '../../base/sum.ts';
 import { temporaryRoot } from '../../base/temporary-root.ts';
 import { ClusterError } from '../../errors.ts';
 import { type ImageSettings, imageRoot, imageSettingsFile } from '../../ports/images.ts';
@@ -149,7 +150,7 @@ async function indexLayers(
   saver: MemorySaver,
 ): Promise<IndexedLayer[]> {
   const count = createEntryCounter(bytesMax);
-  const bytesTotal = layers.reduce((sum, { size }) => sum + size, 0);
+  const bytesTotal = sumBy(layers, ({ size }) => size);
   let files = 0;
   let bytes = 0;
   const onRead = (more: number): void => {

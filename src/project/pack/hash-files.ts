@@ -3,6 +3,7 @@ import { createHash } from 'node:crypto';
 import { fstatSync, openSync } from 'node:fs';
 import { errno } from '../../base/files.ts';
 import { ownDescriptor } from '../../base/open-file.ts';
+import { sumBy } from '../../base/sum.ts';
 import type { Progress } from '../../ports/transfer.ts';
 import { chunkBytes, hashPieces, inSlices, toRead } from '../../release/tree-hash.js';
 import type { DigestCache } from './digest-cache.ts';
@@ -20,7 +21,7 @@ export async function hashFiles(
   cache.recall(entries);
   const recalled = listed.filter(({ digest }) => digest !== '');
   const unknown = listed.filter(({ digest }) => digest === '');
-  const sizeOf = (files: ListedFile[]): number => files.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+  const sizeOf = (files: ListedFile[]): number => sumBy(files, ({ sizeBytes }) => sizeBytes);
   const [filesTotal, bytesTotal] = [listed.length, sizeOf(listed)];
   let [files, bytes] = [recalled.length, sizeOf(recalled)];
   const report = (): void => onProgress?.({ files, filesTotal, bytes, bytesTotal });

@@ -13,6 +13,7 @@ import {
 import { statfs } from 'node:fs/promises';
 import { join, relative } from 'node:path';
 import { orElse } from '../../base/files.ts';
+import { sum } from '../../base/sum.ts';
 import { parentsOf } from '../../project/pack/draft.ts';
 import { entryBytes } from '../../release/disk-space.ts';
 import { removeTree } from '../../release/tree.ts';
@@ -133,7 +134,7 @@ export async function closeCache(
   // These save the most time, so they go last if they fit at all.
   const rank = ([name, bytes]: [string, number]): number =>
     bytes <= bound && ['installed', 'digests', 'node'].includes(name) ? bytes - bound : bytes;
-  let total = [...sizes.values()].reduce((sum, bytes) => sum + bytes, 0);
+  let total = sum(sizes.values());
   const mebibytes = (bytes: number): string => `${Math.ceil(bytes / 1024 ** 2)} MiB`;
   const lines: string[] = [];
   for (const [name, bytes] of [...sizes].sort((one, two) => rank(two) - rank(one))) {

@@ -7,6 +7,7 @@
  */
 
 import { isRecord, isRevision } from '../../base/strict-fields.ts';
+import { sumBy } from '../../base/sum.ts';
 import type { SealedSecret, SealedSecrets } from '../../ports/services.ts';
 
 export { isRevision };
@@ -37,8 +38,7 @@ export const isWrappedKey = (value: unknown): value is string => matches(value, 
 const paddedBytes = (box: string): number => Buffer.byteLength(box, 'base64url') - tagBytes;
 
 /** The size of the values with their padding. */
-export const totalBytes = (secrets: SealedSecret[]): number =>
-  secrets.reduce((sum, { box }) => sum + paddedBytes(box), 0);
+export const totalBytes = (secrets: SealedSecret[]): number => sumBy(secrets, ({ box }) => paddedBytes(box));
 
 export function isSealedSecret(value: unknown): value is SealedSecret {
   if (!isRecord(value) || !isSecretName(value.name) || !isRecord(value.keys)) return false;

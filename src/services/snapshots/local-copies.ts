@@ -1,5 +1,6 @@
 /** Where a host keeps its local copies, and which ones expire. The leader and the host share these rules. Pure. */
 import { join } from 'node:path';
+import { sumBy } from '../../base/sum.ts';
 import type { LocalCopy } from '../../ports/local-copies.ts';
 
 const keptCopies = 3;
@@ -18,8 +19,7 @@ export function displacedCopies(kept: LocalCopy[], pinned: string[]): LocalCopy[
   return kept.slice(keptCopies - 1).filter(({ snapshot }) => !pinned.includes(snapshot.id));
 }
 
-export const bytesOfCopies = (copies: LocalCopy[]): number =>
-  copies.reduce((sum, { snapshot }) => sum + snapshot.bytes, 0);
+export const bytesOfCopies = (copies: LocalCopy[]): number => sumBy(copies, ({ snapshot }) => snapshot.bytes);
 
 /** A restore loads the databases beside the dumps, and beside the databases that it replaces. */
 export const bytesToRestore = ({ snapshot, postgresBytes = 0 }: LocalCopy): number => snapshot.bytes + postgresBytes;

@@ -1,4 +1,5 @@
 /** Tells a host that is too small for two releases from a release that needs more memory than the old one (P10). */
+import { sum } from '../../../base/sum.ts';
 import type { ExternalCause, ServiceRollback } from '../../../services/messages.ts';
 import type { MemoryUse } from '../../../services/service-host.ts';
 
@@ -41,7 +42,7 @@ export class OverlapMemory {
 
   record({ bytes, kills, availableBytes }: MemoryUse, units: WebUnits, nowMs: number): void {
     const [ownBytes, oldBytes] = [bytes.get(units.own) ?? 0, bytes.get(units.old) ?? 0];
-    const restBytes = [...bytes.values()].reduce((sum, one) => sum + one, 0) - ownBytes - oldBytes;
+    const restBytes = sum(bytes.values()) - ownBytes - oldBytes;
     const flags = { hasKilled: false, hasLostProcess: false, wasScarce: false, hasGap: false };
     const first = { ownBytes, oldBytes, restBytes, firstRestBytes: restBytes, firstKills: kills, lastMs: nowMs };
     const before = this.samples ?? { ...first, ...flags };

@@ -1,4 +1,5 @@
 /** Decides from the access log whether the requests of a service keep failing (design/traffic.md). It has no effects. */
+import { sumBy } from '../../../base/sum.ts';
 import type { FailedRequests } from '../../../ports/conditions.ts';
 import type { Tally } from '../../../ports/traffic.ts';
 import { shareOf } from '../../../services/errors.ts';
@@ -36,7 +37,7 @@ const stepFrom = (fromMs: number): Step => ({ fromMs, requests: 0, failures: 0, 
 function sumWithoutBurst(failures: number[]): number {
   const worstFirst = failures.toSorted((one, other) => other - one);
   const usual = worstFirst[lastingMs / stepMs] ?? worstFirst.at(-1) ?? 0;
-  return failures.reduce((sum, count) => sum + Math.min(count, usual), 0);
+  return sumBy(failures, (count) => Math.min(count, usual));
 }
 
 /** Returns the shortest run of the latest steps that shows lasting failures. */

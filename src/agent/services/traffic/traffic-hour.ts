@@ -3,6 +3,7 @@ import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { z } from 'zod';
 import { orElse } from '../../../base/files.ts';
 import { parseOrNull } from '../../../base/parse-as.ts';
+import { sumBy } from '../../../base/sum.ts';
 import type { Clock } from '../../../ports/clock.ts';
 import type { Counts, Outcomes } from '../../../ports/traffic.ts';
 import { addTo, noCounts } from '../../../services/counts.ts';
@@ -63,7 +64,7 @@ export function outcomesOf(hour: Period[], fromMs: number, toMs: number, release
   const known = hour.filter(
     (one) => one.release === release && one.waiting !== undefined && partOf(one, fromMs, toMs) > 0,
   );
-  const sum = outcomesFrom((name) => known.reduce((all, one) => all + partOf(one, fromMs, toMs) * (one[name] ?? 0), 0));
+  const sum = outcomesFrom((name) => sumBy(known, (one) => partOf(one, fromMs, toMs) * (one[name] ?? 0)));
   if (sum.requests === 0 && requests > 0) return { requests, failures };
   const scale = requests === 0 ? 1 : requests / sum.requests;
   const peak = Math.max(0, ...known.map(({ waiting = 0 }) => waiting));

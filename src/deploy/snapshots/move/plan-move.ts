@@ -2,6 +2,7 @@
 import { hostAndPort } from '../../../base/address.ts';
 import { type Refusal, refusal } from '../../../base/refusal.ts';
 import { deployCommand } from '../../../base/service-names.ts';
+import { sum } from '../../../base/sum.ts';
 import { withoutImageRoot } from '../../../ports/images.ts';
 import type { NodeInfo } from '../../../ports/membership.ts';
 import type { DataSurvey } from '../../../ports/moves.ts';
@@ -15,7 +16,7 @@ import { isCache } from '../../../services/writable-paths.ts';
 import { hostsLine } from '../../2-preflight/data-notes.ts';
 import { summaryOf } from '../../hosts.ts';
 import type { Definition, KnownRelease } from '../../model/definition.ts';
-import { guessPace, sum } from '../../model/pace.ts';
+import { guessPace } from '../../model/pace.ts';
 import { hasWeb, processesOf, selects } from '../../model/processes.ts';
 import { nameSome } from '../../model/task-rules.ts';
 import type { MovedService, MovePlan } from './api.ts';

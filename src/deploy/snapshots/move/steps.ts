@@ -2,13 +2,13 @@
  * What the leader does in each phase of a move. A step begins by asking the hosts, so any leader can repeat it at any
  * time. It returns its outcome, or throws ClusterError.
  */
+import { sum } from '../../../base/sum.ts';
 import { ClusterError } from '../../../errors.ts';
 import type { NodeInfo } from '../../../ports/membership.ts';
 import type { TaskProgress } from '../../../ports/snapshots.ts';
 import { releaseFailureKinds } from '../../../rollout/record.ts';
 import type { InstanceReport } from '../../../services/messages.ts';
 import { type Definition, findRelease, noRelease } from '../../model/definition.ts';
-import { sum } from '../../model/pace.ts';
 import type { DeploymentRecord } from '../../model/record.ts';
 import { staysStopped } from '../../model/task-rules.ts';
 import { existing } from '../restore/gather.ts';

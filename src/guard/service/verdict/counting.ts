@@ -2,6 +2,7 @@
 import { existsSync } from 'node:fs';
 import { removeDurable, writeJsonAtomic } from '../../../base/files.ts';
 import { nodePaths } from '../../../base/paths.ts';
+import { sumBy } from '../../../base/sum.ts';
 import { within } from '../../../base/within.ts';
 import type { Outcomes, Tally, WaitingStreams } from '../../../ports/traffic.ts';
 import { emptyRelease } from '../../../services/base-directory.ts';
@@ -214,7 +215,7 @@ function record(
 }
 
 const waitingIn = (reading: Counters, upstream: Upstream): number =>
-  Object.values(reading).reduce((sum, tallies) => sum + (tallies[upstream]?.waiting ?? 0), 0);
+  sumBy(Object.values(reading), (tallies) => tallies[upstream]?.waiting ?? 0);
 
 /**
  * Changes `counts`. The streams confirm abandoned requests at any time. A stall lasts while the process would fail if it

@@ -1,6 +1,7 @@
 /** Turns the HEALTHCHECK of a Dockerfile, and the checks that override it, into `health` and `ready`. */
 import { z } from 'zod';
 import { parseOrNull } from '../../../base/parse-as.ts';
+import { sumBy } from '../../../base/sum.ts';
 import { specRanges } from '../../../release/service-spec.ts';
 import { expand, type Stage, variablesOf } from '../../image/dockerfile.ts';
 import { defaultReadyMs } from '../../manifest/manifest.ts';
@@ -88,10 +89,7 @@ const unitMs: Record<string, number> = { ms: 1, s: 1_000, m: 60_000, h: 3_600_00
 
 /** Takes Docker's form, such as 1m30s. Returns 0 for any other text. */
 const durationMsOf = (written: string): number =>
-  [...written.matchAll(/(\d+(?:\.\d+)?)(ms|s|m|h)/g)].reduce(
-    (sum, [, count, unit = '']) => sum + Number(count) * (unitMs[unit] ?? 0),
-    0,
-  );
+  sumBy(written.matchAll(/(\d+(?:\.\d+)?)(ms|s|m|h)/g), ([, count, unit = '']) => Number(count) * (unitMs[unit] ?? 0));
 
 /** Docker keeps waiting after the start period, while `ready` is a deadline. So it gets twice that period. */
 function readyOf({ command, timings }: ImageCheck): ProposedCheck {

@@ -4,6 +4,7 @@ import { createReadStream, linkSync, lstatSync, mkdirSync, readFileSync, writeFi
 import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { namesIn, orElse } from '../../../base/files.ts';
+import { sumBy } from '../../../base/sum.ts';
 import { emptyDirectory } from '../cache.ts';
 
 export interface Blob {
@@ -41,7 +42,7 @@ export async function keepOnly(layout: string, blobs: Blob[]): Promise<Blob[]> {
 /** Includes skopeo's unfinished files. */
 export function bytesIn(layout: string): number {
   const paths = [blobsIn(layout), layout].flatMap((dir) => namesIn(dir).map((name) => join(dir, name)));
-  return paths.reduce((sum, path) => sum + (lstatSync(path, { throwIfNoEntry: false })?.size ?? 0), 0);
+  return sumBy(paths, (path) => lstatSync(path, { throwIfNoEntry: false })?.size ?? 0);
 }
 
 /** Makes a layout of hard links, on the same mount. */

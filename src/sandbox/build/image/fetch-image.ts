@@ -3,6 +3,7 @@
  * that blobs.ts lacks, and project/image/ folds them like an archive.
  */
 import { join } from 'node:path';
+import { sumBy } from '../../../base/sum.ts';
 import type { BuildOrder } from '../../../ports/builds.ts';
 import { type PackedImage, packImage } from '../../../project/image/pack-image.ts';
 import { requireDiskSpace } from '../../../release/disk-space.ts';
@@ -39,7 +40,7 @@ export async function fetchImage(ref: string, options: FetchOptions): Promise<Pa
   const image = await resolveImage(fetch, order, skopeo, cache.image);
   await say(`the image is ${image.digest}`);
   const missing = await keepOnly(cache.image, image.blobs);
-  const missingBytes = missing.reduce((sum, { size }) => sum + size, 0);
+  const missingBytes = sumBy(missing, ({ size }) => size);
   await say(missing.length > 0 ? `downloading ${sizeText(missingBytes)}` : 'this host has all its layers');
   if (missing.length > 0) {
     await requireDiskSpace(cache.image, 0, missingBytes);

@@ -1,6 +1,7 @@
 /** Finds the hosts' image behind a reference, and refuses an unsuitable one before any of its layers is fetched. */
 import { z } from 'zod';
 import { parseAs } from '../../../base/parse-as.ts';
+import { sumBy } from '../../../base/sum.ts';
 import type { BuildOrder } from '../../../ports/builds.ts';
 import { descriptor, forHosts, imagePlatform } from '../../../project/image/choose-image.ts';
 import { imageLayersMax, tooLarge } from '../../../project/image/limits.ts';
@@ -54,7 +55,7 @@ export async function resolveImage(
   if (parts.some(({ urls }) => urls?.length))
     throw cannotFetch(fetch, 'it has a layer outside its registry', { next: 'push the image with all its layers' });
   if (layers.length > imageLayersMax) throw tooLarge(`${layers.length} layers`, `at most ${imageLayersMax}`);
-  const totalBytes = parts.reduce((sum, { size }) => sum + size, 0);
+  const totalBytes = sumBy(parts, ({ size }) => size);
   if (totalBytes > bytesMax)
     throw tooLarge(`${sizeText(totalBytes)} to download`, `at most ${sizeText(bytesMax)} (pushBytesMax)`);
   const settings = readBlob(layout, config.digest) ?? (await skopeo.inspect(`@${manifest.digest}`, '--config'));

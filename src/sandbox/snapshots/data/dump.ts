@@ -4,6 +4,7 @@ import { chmodSync, lstatSync, mkdirSync, realpathSync, type Stats, utimesSync }
 import { dirname, join } from 'node:path';
 import { orElse } from '../../../base/files.ts';
 import { withSignals } from '../../../base/signals.ts';
+import { sum } from '../../../base/sum.ts';
 import { ClusterError } from '../../../errors.ts';
 import { withoutImageRoot } from '../../../ports/images.ts';
 import { dataRoot, excludedBy } from '../../../services/data.ts';
@@ -106,7 +107,7 @@ async function requireRoom(
   signal: AbortSignal,
 ): Promise<number> {
   const sizes = hasDatabase(state) ? Object.values(await databaseSizes(createClient(state, signal))) : [];
-  const databaseBytes = sizes.reduce((sum, one) => sum + one, 0);
+  const databaseBytes = sum(sizes);
   const bytes = measureFiles(state, selection) + databaseBytes;
   if (bytes + databaseBytes <= spareBytes) return bytes;
   const [needed, spare] = [Math.ceil((bytes + databaseBytes) / 1e6), Math.floor(spareBytes / 1e6)];

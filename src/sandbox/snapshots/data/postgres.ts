@@ -5,6 +5,7 @@
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { readOrEmpty } from '../../../base/files.ts';
+import { sum } from '../../../base/sum.ts';
 import { ClusterError } from '../../../errors.ts';
 import type { Dumps } from '../../../ports/snapshots.ts';
 import { stagingPrefix } from '../../../services/database-import.ts';
@@ -55,7 +56,7 @@ export async function dumpPostgres(
   const roles = await server.run(['pg_dumpall', '--roles-only']);
   writeFileSync(join(dir, 'roles.sql'), withoutPassword(roles));
   writeFileSync(join(dir, 'settings.conf'), readOrEmpty(join(postgresRoot(state), 'postgresql.auto.conf')) ?? '');
-  return { major: server.major, bytes: Object.values(sizes).reduce((sum, bytes) => sum + bytes, 0) };
+  return { major: server.major, bytes: sum(Object.values(sizes)) };
 }
 
 /** `stem` is the path of its files without their endings. Returns notes. */
