@@ -49,7 +49,7 @@ export const mutants: Mutant[] = [
     'the epoch seen is not kept',
     'P6',
     'src/guard/epoch.ts',
-    '      writeJsonAtomic(path, { epoch: next }, disk);\n',
+    '    writeJsonAtomic(path, { epoch: next }, disk);\n',
     '',
   ),
   one(

@@ -127,7 +127,7 @@ async function* watchUpdate(
   if (signal.aborted) return;
   const request = { updateId, afterEvent: after };
   const ended = new AbortController();
-  const linked = linkSignals([signal, ended.signal]);
+  using linked = linkSignals([signal, ended.signal]);
   try {
     const limits = { timeoutMs: clusterMethods.WatchUpdate.timeoutMs, signal: linked.signal };
     const call = await channel.serverStream(proto.cluster.WatchUpdate, request, limits);
@@ -142,6 +142,5 @@ async function* watchUpdate(
     throw error;
   } finally {
     ended.abort(); // a reader that stops early must not leave the node sending
-    linked.unlink();
   }
 }

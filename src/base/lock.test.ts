@@ -24,7 +24,7 @@ it('a lock is exclusive, names its holder and is free after release', async () =
     message: `another node command is running on this node: process ${process.pid} (commit u1)`,
   });
   if (first.held) first.release();
-  (await takeCommandLock(path, 'activate u2', systemClock, 0))();
+  (await takeCommandLock(path, 'activate u2', systemClock, 0))[Symbol.dispose]();
   expect(readdirSync(join(dir, 'run'))).toEqual([]);
 });
 

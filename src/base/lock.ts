@@ -135,7 +135,7 @@ export function unlockInBackground(lock: { release(): boolean }): void {
  * Takes the command lock, waiting up to `waitMs` for another node command to finish. Throws ClusterError 'trial-busy'
  * naming the holder, or 'disk'.
  */
-export async function takeCommandLock(path: string, what: string, clock: Clock, waitMs: number): Promise<() => void> {
+export async function takeCommandLock(path: string, what: string, clock: Clock, waitMs: number): Promise<Disposable> {
   const until = clock.nowMs() + waitMs;
   for (;;) {
     let attempt: LockAttempt;
@@ -151,7 +151,7 @@ export async function takeCommandLock(path: string, what: string, clock: Clock, 
     }
     // The daemon takes this lock too, and must not keep it because the disk was read-only for a moment.
     const taken = attempt;
-    if (taken.held) return () => unlockInBackground(taken);
+    if (taken.held) return { [Symbol.dispose]: () => unlockInBackground(taken) };
     if (clock.nowMs() >= until) {
       const by = taken.by === null ? 'an unknown process' : `process ${taken.by.pid} (${taken.by.what})`;
       throw new ClusterError('trial-busy', `another node command is running on this node: ${by}`, {

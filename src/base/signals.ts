@@ -3,14 +3,14 @@
  * and one of them may live as long as the daemon.
  */
 
-export interface LinkedSignals {
+export interface LinkedSignals extends Disposable {
   /** Aborts as soon as any source does. */
   signal: AbortSignal;
   /** Removes the listeners from the sources. `signal` no longer aborts afterwards. */
   unlink(): void;
 }
 
-/** The caller must always call `unlink`. `withSignals` does that automatically. */
+/** The caller must always call `unlink`. `using` and `withSignals` do that automatically. */
 export function linkSignals(signals: readonly (AbortSignal | undefined)[]): LinkedSignals {
   const linked = new AbortController();
   const sources = signals.filter((one) => one !== undefined);
@@ -23,7 +23,7 @@ export function linkSignals(signals: readonly (AbortSignal | undefined)[]): Link
   };
   if (sources.some((one) => one.aborted)) linked.abort();
   else for (const source of sources) source.addEventListener('abort', abort);
-  return { signal: linked.signal, unlink };
+  return { signal: linked.signal, unlink, [Symbol.dispose]: unlink };
 }
 
 /** Runs `work` with the combined signal, and unlinks it afterwards. */
@@ -31,12 +31,8 @@ export async function withSignals<T>(
   signals: readonly (AbortSignal | undefined)[],
   work: (signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
-  const linked = linkSignals(signals);
-  try {
-    return await work(linked.signal);
-  } finally {
-    linked.unlink();
-  }
+  using linked = linkSignals(signals);
+  return await work(linked.signal);
 }
 
 /** Resolves when the signal aborts, or at once when it has. */

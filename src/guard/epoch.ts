@@ -115,15 +115,11 @@ function exchangeEpoch(
   const path = nodePaths(base).epoch;
   try {
     disk.mkdir(dirname(path));
-    const unlock = lockEpoch(`${path}.lock`, disk);
-    try {
-      // Read again under the lock: the daemon and a node command may race, and neither may lower the other's value.
-      if (readEpoch(base) !== savedEpoch) return false;
-      writeJsonAtomic(path, { epoch: next }, disk);
-      return true;
-    } finally {
-      unlock();
-    }
+    using _lock = lockEpoch(`${path}.lock`, disk);
+    // Read again under the lock: the daemon and a node command may race, and neither may lower the other's value.
+    if (readEpoch(base) !== savedEpoch) return false;
+    writeJsonAtomic(path, { epoch: next }, disk);
+    return true;
   } catch (cause) {
     if (cause instanceof ClusterError) throw cause;
     const what = 'free up disk space or make the disk writable';
@@ -153,14 +149,14 @@ function unknownEpochError(nodeId: string, clusterEpoch: number, epoch: number):
  * Waits at most one second, because the lock covers one small write. The locked section is synchronous, so a lock that
  * names this process is left over from a failed unlock.
  */
-function lockEpoch(path: string, disk: Disk): () => void {
+function lockEpoch(path: string, disk: Disk): Disposable {
   for (let attempt = 0; ; attempt += 1) {
     const lock: LockAttempt = tryLock(path, 'epoch', disk);
-    if (lock.held) return lock.release;
+    if (lock.held) return { [Symbol.dispose]: lock.release };
     const me = identify(process.pid);
     if (me !== null && lock.by?.pid === me.pid && lock.by.startTime === me.startTime) {
       const own = inheritLock(path, me, 'epoch', disk);
-      if (own.held) return own.release;
+      if (own.held) return { [Symbol.dispose]: own.release };
     }
     if (attempt === 100)
       throw new ClusterError('disk', `the epoch lock is held: ${path}`, { seen: `process ${lock.by?.pid ?? '?'}` });

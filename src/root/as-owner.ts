@@ -17,36 +17,30 @@ export interface Owner {
   gid: number;
 }
 
-/** Takes the ids of `owner` if this process is root. Returns a function that undoes that. */
-function become({ uid, gid }: Owner): () => void {
+/** Takes the ids of `owner` if this process is root. Disposing of the result undoes that. */
+function become({ uid, gid }: Owner): Disposable | null {
   const { seteuid, setegid, geteuid } = process;
-  if (seteuid === undefined || setegid === undefined || geteuid?.() !== 0) return () => {};
+  if (seteuid === undefined || setegid === undefined || geteuid?.() !== 0) return null;
   setegid(gid);
   seteuid(uid);
-  return () => {
-    seteuid(0);
-    setegid(0);
+  return {
+    [Symbol.dispose]() {
+      seteuid(0);
+      setegid(0);
+    },
   };
 }
 
 /** Runs `work` as `owner` if this process is root, and as the current user otherwise. */
 export function asOwner<T>(owner: Owner, work: () => T): T {
-  const restore = become(owner);
-  try {
-    return work();
-  } finally {
-    restore();
-  }
+  using _ids = become(owner);
+  return work();
 }
 
 /** The asynchronous variant. Use it only in a command that does nothing else in the meantime. */
 export async function asOwnerAsync<T>(owner: Owner, work: () => Promise<T>): Promise<T> {
-  const restore = become(owner);
-  try {
-    return await work();
-  } finally {
-    restore();
-  }
+  using _ids = become(owner);
+  return await work();
 }
 
 /** Does not follow symlinks or block on pipes. */

@@ -47,11 +47,11 @@ const unsyncedDisk = {
   create: (path: string, text: string, mode: number) => writeFileSync(path, text, { flag: 'wx', mode }),
 };
 
-async function lockAuditLog({ lock, clock }: AuditDeps): Promise<() => void> {
+async function lockAuditLog({ lock, clock }: AuditDeps): Promise<Disposable> {
   const until = clock.nowMs() + lockMs;
   for (;;) {
     const attempt = tryLock(lock, 'audit', unsyncedDisk);
-    if (attempt.held) return attempt.release;
+    if (attempt.held) return { [Symbol.dispose]: attempt.release };
     if (clock.nowMs() >= until) throw new Error(`process ${attempt.by?.pid ?? '?'} holds ${lock}`);
     await clock.sleep(lockRetryMs);
   }
@@ -66,12 +66,8 @@ export function createAudit(deps: AuditDeps): Audit {
   const write = (event: AuditEvent): Promise<void> => {
     const at = clock.wallIso();
     const written = queue.run(async () => {
-      const unlock = await lockAuditLog(deps);
-      try {
-        await appendEvent(deps, event, at, append);
-      } finally {
-        unlock();
-      }
+      using _lock = await lockAuditLog(deps);
+      await appendEvent(deps, event, at, append);
     });
     return written.catch((cause: unknown) => {
       throw new ClusterError(

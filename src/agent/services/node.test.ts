@@ -275,9 +275,9 @@ describe('the host hold', () => {
     const { hold, draining, base, clock } = setUp();
     draining.mockReturnValueOnce(true);
     await fails(hold('shop'), 'unavailable');
-    const unlock = await takeCommandLock(nodePaths(base).commandLock, 'activate manual', clock, 0);
+    const lock = await takeCommandLock(nodePaths(base).commandLock, 'activate manual', clock, 0);
     await fails(hold('shop'), 'unavailable');
-    unlock();
+    lock[Symbol.dispose]();
     await hold('shop');
   });
 

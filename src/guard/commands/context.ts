@@ -79,12 +79,8 @@ export async function exclusively<T>(
   what: string,
   action: () => Promise<T>,
 ): Promise<T> {
-  const unlock = await takeCommandLock(nodePaths(deps.base).commandLock, what, deps.clock, deps.lockWaitMs ?? 10_000);
-  try {
-    return await action();
-  } finally {
-    unlock();
-  }
+  using _lock = await takeCommandLock(nodePaths(deps.base).commandLock, what, deps.clock, deps.lockWaitMs ?? 10_000);
+  return await action();
 }
 
 /** See `TrialCommandDeps.admitEpoch`. */

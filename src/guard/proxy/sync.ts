@@ -38,12 +38,8 @@ const healthMap = 'health.map';
 export async function withProxyLock<T>(host: ProxyHost, waitMs: number, work: () => T | Promise<T>): Promise<T> {
   try {
     createDirectories(host);
-    const release = await takeLock(host, waitMs);
-    try {
-      return await work();
-    } finally {
-      release();
-    }
+    using _lock = await takeLock(host, waitMs);
+    return await work();
   } catch (thrown) {
     throw asProxyError(thrown);
   }
@@ -55,17 +51,17 @@ export function asProxyError(thrown: unknown): ClusterError {
   return new ClusterError('disk', "cannot write the proxy's files", detail, thrown);
 }
 
-async function takeLock({ dir, clock }: ProxyHost, waitMs: number): Promise<() => void> {
+async function takeLock({ dir, clock }: ProxyHost, waitMs: number): Promise<Disposable | null> {
   const until = clock.nowMs() + waitMs;
   for (;;) {
     try {
       const lock = tryLock(join(dir, 'lock'), 'proxy');
-      if (lock.held) return () => unlockInBackground(lock);
+      if (lock.held) return { [Symbol.dispose]: () => unlockInBackground(lock) };
       const detail = { seen: `process ${lock.by?.pid} has held its lock for ${waitMs / 1000}s`, next: 'try again' };
       if (clock.nowMs() >= until) throw new ClusterError('unavailable', 'the proxy is busy', detail);
     } catch (error) {
       // A rollback matters more than the lock, and the next call repairs what a race leaves behind.
-      if (isDiskFull(error)) return () => {};
+      if (isDiskFull(error)) return null;
       throw error;
     }
     await clock.sleep(10);

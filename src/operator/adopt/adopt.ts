@@ -65,13 +65,11 @@ export async function withAdoptionLock<T>(
   doing: string,
   work: () => Promise<T>,
 ): Promise<T> {
-  const unlock = await takeCommandLock(join(host.run, 'adopt.lock'), doing, clock, lockWaitMs);
+  using _lock = await takeCommandLock(join(host.run, 'adopt.lock'), doing, clock, lockWaitMs);
   try {
     return await work();
   } catch (thrown) {
     throw diskError(thrown, doing);
-  } finally {
-    unlock();
   }
 }
 

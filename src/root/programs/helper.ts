@@ -125,8 +125,8 @@ async function seed(dir: string): Promise<number> {
   const { buildHash: hash, version } = await readVersion(dir);
   const options = { base, owner: { uid: 0, gid: 0 }, bytesMax: defaultPushBytesMax };
   // Without the lock, a commit could prune the Node.js runtime before its release is imported.
-  const unlock = await takeCommandLock(nodePaths(base).commandLock, 'release of the package', rootClock, lockWaitMs);
-  const { alreadyThere } = await importPackagedRelease(dir, hash, options).finally(unlock);
+  const lock = await takeCommandLock(nodePaths(base).commandLock, 'release of the package', rootClock, lockWaitMs);
+  const { alreadyThere } = await importPackagedRelease(dir, hash, options).finally(() => lock[Symbol.dispose]());
   const { dist } = nodePaths(base);
   const first = !existsSync(dist);
   if (first) {

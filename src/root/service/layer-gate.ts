@@ -17,11 +17,7 @@ export async function withLayerGate<T>(
   work: (layered: boolean) => Promise<T>,
 ): Promise<T> {
   const path = join(dirname(runDir), `${name}.import.lock`);
-  const unlock = await takeCommandLock(path, `writing a release of ${name}`, rootClock, lockWaitMs);
-  try {
-    // An adopted unit has mounts of its own, with or without `--as-root`.
-    return await work(!isAdopted(base));
-  } finally {
-    unlock();
-  }
+  using _lock = await takeCommandLock(path, `writing a release of ${name}`, rootClock, lockWaitMs);
+  // An adopted unit has mounts of its own, with or without `--as-root`.
+  return await work(!isAdopted(base));
 }

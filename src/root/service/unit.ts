@@ -235,12 +235,8 @@ export async function withProcessLock<T>(
   replica = 'process',
 ): Promise<T> {
   const path = join(paths.runDir, `${replica}.lock`);
-  const unlock = await takeCommandLock(path, 'a start or an exit', clock, 2_000).catch(() => null);
-  try {
-    return work();
-  } finally {
-    unlock?.();
-  }
+  using _lock = await takeCommandLock(path, 'a start or an exit', clock, 2_000).catch(() => null);
+  return work();
 }
 
 /** Records an exit. A start that systemd refused during a trial does not count, and is repeated. */

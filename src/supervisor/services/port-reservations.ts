@@ -54,10 +54,8 @@ export function dropReservations(clusterDir: string, dir = ownDir()): void {
 export async function dropStaleReservations(clock: Clock, dir = ownDir()): Promise<void> {
   if (!isUsable(dir)) return;
   // Two sweeps could find the same stale link, and the slower one would delete the port's next reservation.
-  const unlock = await takeCommandLock(join(dir, 'lock'), 'free ports', clock, sweepWaitMs).catch(() => null);
-  if (unlock === null) return;
-  dropLinks(dir, (link) => clusterOf(link) !== null && isGone(link));
-  unlock();
+  using lock = await takeCommandLock(join(dir, 'lock'), 'free ports', clock, sweepWaitMs).catch(() => null);
+  if (lock !== null) dropLinks(dir, (link) => clusterOf(link) !== null && isGone(link));
 }
 
 function dropLinks(dir: string, matches: (link: string) => boolean): void {
