@@ -41,7 +41,7 @@ const deploymentMutants: Mutant[] = [
     'a blocked release is deployed',
     'P10',
     ['rollout/journal/journal.ts', ', keys.quarantined(buildHash)];', '];'],
-    ['deploy/1-gather/gather.ts', 'await findBlock(journal, { ...input, ...found })', 'null'],
+    ['deploy/1-gather/gather.ts', 'await journal.quarantine(found.target.version.buildHash)', 'null'],
   ),
   mutant("the guard ignores the proxy's checks", 'no failed request', [
     'guard/service/verdict/watch.ts',
@@ -378,8 +378,8 @@ const errorMutants: Mutant[] = [
   ]),
   mutant('verdict: cancelled requests fail a watched release', 'blame', [
     'agent/services/traffic/traffic-hangs.ts',
-    'if (!this.canList) return counted;',
-    'return counted;',
+    'const { abandoned = 0, waiting } = counted;',
+    'if (counted) return counted;\n    const { abandoned = 0, waiting } = counted;',
   ]),
   mutant('verdict: the streams confirm no hang', 'watch', ['services/hangs.ts', '!open.has(id)', 'false']),
   mutant('verdict: a restart of the old web turns it off', 'errors', [

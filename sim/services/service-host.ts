@@ -30,8 +30,10 @@ function followRequests(host: Host, proc: Proc, onEntry: (entry: RequestEntry) =
   if (!world.features.errors || signal.aborted) return;
   const request = { fromPeer: false, client: '192.0.2.1', method: 'GET', host: '', path: '/', query: '' };
   const response = { atMs: world.wallMs(), handledBy: 'instance', status: 200, bytes: 100, durationMs: 5 } as const;
+  const content = { kind: 'other', text: 'plain' } as const;
   for (const { service, proxy } of host.instances)
-    for (const [{ unit }] of proxy.receivers()) onEntry({ ...request, ...response, service, upstream: unit });
+    for (const [{ unit }] of proxy.receivers())
+      onEntry({ ...request, ...content, ...response, service, upstream: unit });
   world.sched.after(proc, 1_000, () => followRequests(host, proc, onEntry, signal));
 }
 

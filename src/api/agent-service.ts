@@ -159,9 +159,10 @@ function checkOpen(message: TransferChunkMessage): { direction: 'pull' | 'push';
     });
   }
   checkHash(open.buildHash);
+  if (open.service !== '' && open.rsyncCapabilities !== listCapability)
+    throw new ClusterError('usage', 'the release of a service travels as a list', { wanted: listCapability });
   // This is the only part of the caller's argv that reaches the serving rsync, so allow only letters.
-  const isList = open.service !== '' && open.rsyncCapabilities === listCapability;
-  if (!isList && !/^[A-Za-z]{0,32}$/.test(open.rsyncCapabilities)) {
+  if (open.service === '' && !/^[A-Za-z]{0,32}$/.test(open.rsyncCapabilities)) {
     throw new ClusterError('usage', 'invalid rsync capabilities', {
       seen: JSON.stringify(open.rsyncCapabilities.slice(0, 100)),
       wanted: 'at most 32 letters',
@@ -178,7 +179,7 @@ function checkOpen(message: TransferChunkMessage): { direction: 'pull' | 'push';
 interface Releases {
   needRight(caller: Identity, direction: Direction, hash: string): Promise<void>;
   serve(options: Omit<Parameters<ServeRsync>[0], 'base'>): Promise<TransferEndMessage>;
-  finishPush(hash: string, capabilities: string): Promise<void>;
+  finishPush(hash: string): Promise<void>;
 }
 
 /** Throws ClusterError 'usage' if the method does not serve this `service`. */
@@ -200,7 +201,7 @@ const serviceReleases: SelectReleases = ({ services }, service) => {
   return {
     needRight: (caller, direction) => needTransferRight(services, caller, service, direction),
     serve: (options) => services.serveTransfer(service, options),
-    finishPush: (hash, capabilities) => services.finishPush(service, hash, capabilities),
+    finishPush: (hash) => services.finishPush(service, hash),
   };
 };
 
@@ -224,7 +225,7 @@ async function serveTransfer(deps: AgentDeps, select: SelectReleases, call: Tran
   if (signal.aborted) return;
   if (wanted.direction === 'push' && end.exitCode === 0) {
     try {
-      await releases.finishPush(wanted.hash, wanted.capabilities);
+      await releases.finishPush(wanted.hash);
     } catch (error) {
       end = { exitCode: 1, stderr: errorLine(asClusterError(error)) };
     }

@@ -22,7 +22,6 @@ import { forwardPort } from '../../test/support/gateways.ts';
 import { createFixture, type Fixture, tlsFor } from '../../test/support/grpc-fixture.ts';
 import { alive } from '../../test/support/processes.ts';
 import { waitFor as waitAtMost } from '../../test/support/wait.ts';
-import { rsync } from '../adapters/rsync/index.ts';
 import { systemClock } from '../adapters/system-clock.ts';
 import { type BuildDeps, createBuilds } from '../agent/services/builds/builds.ts';
 import { createServiceTransfers } from '../agent/services/releases/transfers.ts';
@@ -124,12 +123,11 @@ async function createHost(program?: Program) {
     buildSocket,
     buildEnd: () => state.end,
   };
-  const shared = { nodeId: 'n1', host, clock, logger, reserveBytes: 0, requireSupport() {} };
+  const shared = { nodeId: 'n1', host, clock, logger, reserveBytes: 0 };
   const releases = createServiceTransfers({
     ...shared,
     inboxes: join(root, 'inbox'),
-    transfer: rsync,
-    listJobs: () => runListJob,
+    runListJob,
     pushBytesMax: undefined,
     transfersWith: () => expect.unreachable(),
   });

@@ -11,7 +11,10 @@ import type { Identity } from './identity.ts';
 import type { TransferEndMessage } from './proto.ts';
 import { needService, outOfScope } from './service-rights.ts';
 
-type ServiceTransfer = Omit<ServeRequest, 'directory' | 'have'> & { hash: string; signal: AbortSignal };
+type ServiceTransfer = Omit<ServeRequest, 'directory' | 'have' | 'capabilities'> & {
+  hash: string;
+  signal: AbortSignal;
+};
 
 /** The services of this node. The handlers validate every argument first. */
 export interface NodeServices {
@@ -30,7 +33,7 @@ export interface NodeServices {
   /** Serves a transfer within the service's own releases. */
   serveTransfer(service: string, transfer: ServiceTransfer): Promise<TransferEndMessage>;
   /** After a push: verifies the tree that arrived and installs it. */
-  finishPush(service: string, hash: string, capabilities: string): Promise<void>;
+  finishPush(service: string, hash: string): Promise<void>;
 }
 
 /** Throws ClusterError 'denied' unless the caller may transfer releases of this service. */

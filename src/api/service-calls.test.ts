@@ -8,6 +8,7 @@ import { fakeStatus } from '../client/testing/documents.ts';
 import { fakeDeployment, fakeServiceDetail, fakeServices } from '../client/testing/services.ts';
 import { ClusterError } from '../errors.ts';
 import type { BuildOrder } from '../ports/builds.ts';
+import { listCapability } from '../release/exchange.ts';
 import type { InstanceCommand, InstanceCommands, ServiceAgent } from '../services/messages.ts';
 import { createKeyPair, sealSecret } from '../services/secrets/seal.ts';
 import { GrpcClientPool } from './client-pool.ts';
@@ -65,7 +66,14 @@ async function as(role: Role, address: string, ...others: string[]) {
   const pool = new GrpcClientPool({ tls, proto, channel });
   closers.push(close, () => pool.closeAll());
   const transfer = async (direction: 'push' | 'pull', service: string) => {
-    const request = { direction, hash, service, capabilities: '', proto, channel: { ...channel, nodes: ['n1'] } };
+    const request = {
+      direction,
+      hash,
+      service,
+      capabilities: listCapability,
+      proto,
+      channel: { ...channel, nodes: ['n1'] },
+    };
     const pipe = await openTransferPipe(address, tls, request);
     pipe.output.resume();
     return pipe.end;

@@ -87,7 +87,7 @@ export async function connectSession(file: string | ClientConfig, deps: SessionD
         ...(node.isOnlyVoter && { channel: patientChannel }),
       });
       return {
-        bytesTransferred: await uploadRelease({ source, openPipe, transfer, timeoutMs: pushTimeoutMs, onProgress }),
+        bytesTransferred: await uploadRelease({ source, openPipe, timeoutMs: pushTimeoutMs, onProgress }),
       };
     },
     // No other host can continue a build.

@@ -2,7 +2,6 @@
 
 import { createQueue } from '../base/queue.ts';
 import { refusedBy } from '../base/refusal.ts';
-import { keys } from '../base/store-keys.ts';
 import { generationOfEpoch } from '../cluster/complete-recovery.ts';
 import { agreeOn } from '../cluster/journal/agreed-protocol.ts';
 import { lowestProtocol, refuseNewerRecord } from '../cluster/update/features.ts';
@@ -183,9 +182,6 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
     const what = plan.action === 'remove' ? service : `${service} ${plan.target.version}`;
     const text = `${plan.action === 'secrets' ? `change the secrets of ${service}` : `${plan.action} ${what}`}: ${hosts.join(', ') || 'no host changes'}${automatic ? `, because ${automatic.why}` : ''}`;
     const writes = plan.action === 'secrets' && input.secrets !== null ? [secretsOp(service, input.secrets)] : [];
-    // The journal lifts the target's own block. This one is of the same image, as 0.8.0 has packed it.
-    if (input.blocked !== null && input.blocked.buildHash !== record.target.buildHash)
-      writes.push({ remove: keys.journalOf(service).quarantined(input.blocked.buildHash) });
     beforeWrite?.(record.id);
     const created = await journal.create(record, text, { liftsQuarantine: input.blocked !== null, writes });
     logger.info({ updateId: created.id, epoch, by: created.startedBy }, text);

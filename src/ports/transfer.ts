@@ -67,7 +67,7 @@ export interface ServeRequest {
   directory: string;
   /** The capabilities that the client announced. No other argument of the client is used. */
   capabilities: string;
-  /** For a push, as in PullRequest. For a pull, further trees that are merged into `directory`: its layers. */
+  /** For a push, as in PullRequest. A pull ignores it. */
   have: string[];
   input: Readable;
   output: Writable;

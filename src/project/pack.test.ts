@@ -17,11 +17,11 @@ import ignore from 'ignore';
 import { afterAll, expect, it } from 'vitest';
 import { writeProject } from '../../test/support/project.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
+import { writeSource } from '../../test/support/write-source.ts';
 import { createCa } from '../api/ca.ts';
 import { hashRelease } from '../release/hash.ts';
 import { checkServiceTree } from '../release/service-tree.ts';
-import { linksToHostDirectory, removeTree } from '../release/tree.ts';
-import { writeSource } from '../release/upload.ts';
+import { removeTree } from '../release/tree.ts';
 import { parseManifest } from './manifest/manifest.ts';
 import { readIgnoreRules } from './pack/ignore-rules.ts';
 import { type PackOptions, packService, type TargetNode } from './pack.ts';
@@ -264,12 +264,11 @@ it('packing warns of files that are named like secrets, except examples and pack
   expect(secretNotes.map((note) => note.split(' ')[0]).sort()).toEqual(names.slice(0, 2));
 });
 
-it('an installed release leads to the data, which neither a transfer nor its removal touches', async () => {
+it('an installed release leads to the data, which its removal does not touch', async () => {
   const base = project({ 'releases/.keep': '', 'shared/var/cache/page': 'kept' });
   const release = join(base, 'releases/one');
   renameSync((await pack(project(withData))).dir, release);
   expect(readFileSync(join(release, 'var/cache/page'), 'utf8')).toBe('kept');
-  expect(await linksToHostDirectory(release)).toBe(true);
   await removeTree(release);
   expect(readdirSync(join(base, 'shared/var/cache'))).toEqual(['page']);
 });

@@ -217,7 +217,7 @@ export async function sendRelease(
   io.output.end();
 }
 
-/** Stands in for rsync's capabilities. A node without lists refuses it with 'usage', and the caller then uses rsync. */
+/** Names this exchange in the field that has rsync's capabilities when a release of claudecluster travels. */
 export const listCapability = 'list-1';
 
 interface Call extends Pick<TransferIo, 'signal' | 'onProgress'> {
@@ -227,10 +227,10 @@ interface Call extends Pick<TransferIo, 'signal' | 'onProgress'> {
 }
 
 /**
- * Runs this side of a transfer with a node. Returns the bytes transferred, or null if the node needs rsync. Throws the
- * ClusterError of the side that failed first.
+ * Runs this side of a transfer with a node. Returns the bytes transferred. Throws the ClusterError of the side that
+ * failed first.
  */
-export async function callNode(call: Call, run: (io: TransferIo) => Promise<void>): Promise<number | null> {
+export async function callNode(call: Call, run: (io: TransferIo) => Promise<void>): Promise<number> {
   const { openPipe, direction, hash, signal, onProgress } = call;
   const pipe = await openPipe({ direction, hash, capabilities: listCapability, signal });
   let own: ClusterError | null = null;
@@ -246,7 +246,6 @@ export async function callNode(call: Call, run: (io: TransferIo) => Promise<void
     own = thrown;
   }
   const failure = (await failureOfNode(pipe)) ?? own;
-  if (failure?.code === 'usage') return null;
   if (failure !== null) throw failure;
   return pipe.bytes?.() ?? 0;
 }

@@ -12,7 +12,6 @@ import { admitList } from './incoming.ts';
 import { layerSource, readLayers } from './layers.ts';
 import { createList, encodeList } from './list.ts';
 import { prepareTree } from './prepared-tree.ts';
-import { readOnlyTwinOf } from './read-only-twin.ts';
 import { releasePath } from './store.ts';
 import { createLocator } from './stored-list.ts';
 import { deleteTrees } from './trash.ts';
@@ -154,18 +153,5 @@ describe("the owner's write bit", () => {
     const layers = readLayers(host.base, first).map((layer) => layerSource(host.base, layer));
     execFileSync('find', [...layers, releasePath(host.base, first), '-type', 'd', '-exec', 'chmod', '555', '{}', '+']);
     expect(host.modes(await host.deploy(system, template, { page: 'new' }), paths)).toEqual(modes);
-  });
-
-  it('and the hard links are all that separates a release from its twin of 0.8.0', async () => {
-    for (const layers of [[template], [system, template]]) {
-      const { list } = (await pack(imageWith(layers))).source;
-      const entries = list.entries.filter(({ path }) => !path.startsWith(hardLinksDir));
-      const twin = createList(
-        entries.map((entry) => ({ ...entry, mode: entry.mode & 0o555 })),
-        () => Buffer.alloc(0),
-      );
-      expect(twin.hash).not.toBe(list.hash);
-      expect(readOnlyTwinOf(list)).toBe(twin.hash);
-    }
   });
 });

@@ -84,8 +84,6 @@ async function mergeInto(from: Buffer, to: Buffer, path: string): Promise<void> 
 export interface InstallOptions {
   /** The expected entries of the tree, if known. */
   reference?: TreeEntry[];
-  /** The caller's verification of the partial, if nothing can have changed it since. Default: verify it now. */
-  verified?: VerifiedRelease | undefined;
   /** Checks that the release is allowed on this node. Default: no check. */
   admit?: Admit | undefined;
 }
@@ -106,7 +104,7 @@ export async function installPartial(base: string, hash: string, options: Instal
 async function install(
   base: string,
   hash: string,
-  { reference, verified: given, admit = admitAll }: InstallOptions,
+  { reference, admit = admitAll }: InstallOptions,
 ): Promise<Installed> {
   const partial = partialPath(base, hash);
   const there = await findIntactRelease(base, hash, admit);
@@ -120,7 +118,7 @@ async function install(
       wanted: hash,
     });
   }
-  const verified = given ?? (await verifyTreeFor(base, partial, hash, reference));
+  const verified = await verifyTreeFor(base, partial, hash, reference);
   await admit(partial, hash);
   const replaces = await isDirectory(releasePath(base, hash));
   const list = kindOfBase(base) === 'service' ? listOfTree(verified) : null;

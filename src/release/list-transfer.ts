@@ -57,15 +57,13 @@ export function receiveIntoInbox(run: RunListJob, options: ReceiveOptions, io: T
 }
 
 /** Fetches a release into the inbox. Returns and throws like `callNode`. */
-export async function fetchIntoInbox(
+export function fetchIntoInbox(
   run: RunListJob,
   options: ReceiveOptions,
   call: { openPipe: OpenPipe } & Pick<TransferIo, 'signal' | 'onProgress'>,
-): Promise<number | null> {
-  const { inbox, hash } = options;
-  const bytes = await callNode({ ...call, direction: 'pull', hash }, (io) => receiveIntoInbox(run, options, io));
-  if (bytes === null) await removeTree(incomingPath(inbox, hash));
-  return bytes;
+): Promise<number> {
+  const { hash } = options;
+  return callNode({ ...call, direction: 'pull', hash }, (io) => receiveIntoInbox(run, options, io));
 }
 
 /** Runs the serving end, and turns its failure into the result for the client. Never rejects. */

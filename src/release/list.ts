@@ -218,14 +218,14 @@ export function indexRecords(records: Buffer): RecordIndex {
   return { offsets: offsets.subarray(0, count + 1), totalBytes, rangeOf: (dir) => findRange(count, pathAt, dir) };
 }
 
-/** Yields the files of complete records without decoding their paths. `modeAt` is where the record has the mode. */
-export function* fileRecords(records: Buffer): Generator<{ modeAt: number; size: number; content: string }, void> {
+/** Yields the files of complete records without decoding their paths. */
+export function* fileRecords(records: Buffer): Generator<{ size: number; content: string }, void> {
   const view = viewOf(records);
   for (const at of indexRecords(records).offsets.subarray(0, -1)) {
     if (kinds[view.getUint8(at)] !== 'file') continue;
     const modeAt = afterText(view, at + 1, records.length);
     const content = records.toString('hex', modeAt + digestOffset, modeAt + digestOffset + digestBytes);
-    yield { modeAt, size: sizeAt(view, modeAt + 4), content };
+    yield { size: sizeAt(view, modeAt + 4), content };
   }
 }
 

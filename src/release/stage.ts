@@ -13,12 +13,12 @@ import { inheritCompileCache, saveCompileCache } from './compile-cache.ts';
 import { findIntactRelease, type Installed, installPartial, removingBadPartial, withPartialLock } from './install.ts';
 import { hasRuntime, requireRuntime, runtimeOf } from './runtime.ts';
 import { defaultSelfTestMs, runSelfTest, selfTestWithControl } from './self-test.ts';
-import { kindOfBase } from './service-tree.ts';
 import type { Admit } from './signed/admit.ts';
 import { partialPath, releasePath } from './store.ts';
 import { copyIntoPartial, type PullOptions, pullItemized, pullRelease, withTimeLimit } from './transfer.ts';
 import { removeTree } from './tree.ts';
-import { readVersionFor, type VerifiedRelease, verifyTreeFor } from './verify.ts';
+import { verifyTree } from './verify.ts';
+import { readVersion } from './version.ts';
 
 export interface Staged {
   version: VersionInfo;
@@ -78,7 +78,7 @@ async function secondPass(options: StageOptions, first: ClusterError): Promise<n
   }
   const files = changed.slice(0, 3).join(', ');
   try {
-    await verifyTreeFor(options.base, partialPath(options.base, options.hash), options.hash);
+    await verifyTree(partialPath(options.base, options.hash), options.hash);
   } catch (thrown) {
     if (!(thrown instanceof ClusterError)) throw thrown;
     throw new ClusterError(thrown.code, `${thrown.message}: damaged in transit: ${files}`, thrown.detail, thrown);
@@ -86,14 +86,15 @@ async function secondPass(options: StageOptions, first: ClusterError): Promise<n
   return bytesTransferred;
 }
 
-async function pullVerified(options: StageOptions): Promise<{ bytesTransferred: number; verified?: VerifiedRelease }> {
+/** Returns the bytes transferred. */
+async function pullVerified(options: StageOptions): Promise<number> {
   const { bytesTransferred } = await pullRelease(options);
   try {
-    const verified = await verifyTreeFor(options.base, partialPath(options.base, options.hash), options.hash);
-    return { bytesTransferred, verified };
+    await verifyTree(partialPath(options.base, options.hash), options.hash);
+    return bytesTransferred;
   } catch (thrown) {
     if (!(thrown instanceof ClusterError) || thrown.code !== 'verify-failed') throw thrown;
-    return { bytesTransferred: bytesTransferred + (await secondPass(options, thrown)) };
+    return bytesTransferred + (await secondPass(options, thrown));
   }
 }
 
@@ -109,11 +110,7 @@ async function fetchAndInstall(options: StageOptions & { signal: AbortSignal }):
   const { onVerified = (dir) => selfTestWithControl(() => selfTest(dir), known) } = options;
   return removingBadPartial(base, hash, async () => {
     // Verify the tree before its code runs (P7), and again afterwards, because that code may have modified it.
-    const { bytesTransferred, verified } = await pullVerified(options);
-    // A service has no self-test: its code never runs as this user.
-    if (kindOfBase(base) === 'service' && options.onVerified === undefined) {
-      return { installed: await installPartial(base, hash, { admit, verified }), bytesTransferred };
-    }
+    const bytesTransferred = await pullVerified(options);
     await admit?.(partialPath(base, hash), hash);
     await onVerified(partialPath(base, hash), signal);
     return { installed: await installPartial(base, hash, { admit }), bytesTransferred };
@@ -146,9 +143,9 @@ export interface ImportOptions {
  * Throws ClusterError 'release-invalid', 'verify-failed', 'transfer-failed' or 'disk'.
  */
 export async function importDirectory({ transfer, base, dir, reserveBytes, signal }: ImportOptions): Promise<Staged> {
-  const { buildHash: hash } = await readVersionFor(base, dir);
+  const { buildHash: hash } = await readVersion(dir);
   return stageUnlessIntact({ base, hash, ...(signal && { signal }) }, async (limit) => {
-    const { totalBytes: bytes, inodes, tree } = await verifyTreeFor(base, dir, hash);
+    const { totalBytes: bytes, inodes, tree } = await verifyTree(dir, hash);
     return removingBadPartial(base, hash, async () => {
       const copy = { transfer, base, hash, from: dir, reserveBytes, bytes, inodes, signal: limit };
       const { bytesTransferred } = await copyIntoPartial(copy);

@@ -23,12 +23,10 @@ import {
   withPeriodicCheck,
 } from './disk-space.ts';
 import { installPartial, removingBadPartial, withPartialLock } from './install.ts';
-import { layerTree, readLayers } from './layers.ts';
 import { runtimePath } from './runtime.ts';
-import { kindOfBase } from './service-tree.ts';
 import type { Admit } from './signed/admit.ts';
 import { hashesByInstall, isDirectory, partialPath, releasePath } from './store.ts';
-import { below, linksToHostDirectory, removeTree, unshareTree } from './tree.ts';
+import { below, removeTree, unshareTree } from './tree.ts';
 import type { VerifiedRelease } from './verify.ts';
 
 /** The partial to fill, and its limits. */
@@ -74,12 +72,6 @@ export async function preparePartial(
   }
   const others = (await hashesByInstall(store)).filter((other) => other !== hash);
   const have = others.map((other) => releasePath(store, other));
-  if (kindOfBase(base) === 'service') {
-    // rsync would look for equal files behind a link to a directory of the host, and cloning would write through one.
-    const recent = have.slice(0, 2);
-    const unsafe = await Promise.all(recent.map((dir) => linksToHostDirectory(dir).catch(() => true)));
-    return { into, have: recent.filter((_, index) => !unsafe[index]) };
-  }
   // With a separate `store`, another user fills the tree and could not set the modes of cloned files.
   if (have[0] !== undefined && store === base) await seedByClone(into, have[0]);
   return { into, have };
@@ -178,7 +170,7 @@ export interface ServedRelease {
   stderr: string;
 }
 
-export const refusedExit = 3;
+const refusedExit = 3;
 const failedExit = 4;
 
 async function servePull({ transfer, base, hash, ...request }: ServeOptions): Promise<ServedRelease> {
@@ -193,8 +185,7 @@ async function servePull({ transfer, base, hash, ...request }: ServeOptions): Pr
       next: 'stage it from a node that has it: claudecluster releases list',
     });
   }
-  const layers = readLayers(base, hash).map(({ id }) => layerTree(base, id));
-  const { exitCode, stderr } = await transfer.serve({ ...request, directory, have: layers });
+  const { exitCode, stderr } = await transfer.serve({ ...request, directory, have: [] });
   return { exitCode: exitCode ?? failedExit, stderr };
 }
 

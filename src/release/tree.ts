@@ -1,12 +1,12 @@
 /** Removes, syncs and sets the modes of directory trees. File names are bytes, and symlinks are never followed. */
 import { execFile } from 'node:child_process';
 import { chmodSync, constants } from 'node:fs';
-import { chmod, lstat, open, readdir, readlink, rm, rmdir, stat, unlink, writeFile } from 'node:fs/promises';
+import { chmod, lstat, open, readdir, rm, rmdir, unlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { errno, tmpName } from '../base/files.ts';
 import { imageRoot } from '../ports/images.ts';
-import { sharedLink, type TreeEntry } from './tree-hash.js';
+import type { TreeEntry } from './tree-hash.js';
 
 /** Joins a root and a relative path as bytes. */
 export function below(root: string | Buffer, path: Buffer): Buffer {
@@ -105,21 +105,6 @@ export async function sealLargeTree(dir: string, entries: Pick<TreeEntry, 'path'
   }
   const failure = await new Promise((done) => execFile('/bin/sync', ['--file-system', '--', dir], { env: {} }, done));
   if (failure !== null) await sealTree(dir);
-}
-
-/** Whether the tree has an absolute link or a `data` link to a directory that this user can reach. */
-export async function linksToHostDirectory(dir: string | Buffer): Promise<boolean> {
-  for (const entry of await readdir(dir, { withFileTypes: true, encoding: 'buffer' })) {
-    if (entry.isFile()) continue;
-    const path = below(dir, entry.name);
-    if (entry.isDirectory() && (await linksToHostDirectory(path))) return true;
-    if (!entry.isSymbolicLink()) continue;
-    const target = await readlink(path);
-    if (!target.startsWith('/') && !(target.includes(`../../${sharedLink}/`) && target.endsWith(`/${entry.name}`)))
-      continue;
-    if ((await stat(path).catch(() => null))?.isDirectory()) return true;
-  }
-  return false;
 }
 
 /** Gives each directory its `sealedMode`, and makes the tree durable, bottom-up. A file's mode is part of the hash. */

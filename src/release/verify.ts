@@ -38,7 +38,7 @@ export async function listReleases(base: string): Promise<StoredRelease[]> {
 }
 
 /** Reads the stamp in `dir` as the kind of release that `base` holds. Throws ClusterError 'release-invalid'. */
-export async function readVersionFor(base: string, dir: string): Promise<VersionInfo> {
+async function readVersionFor(base: string, dir: string): Promise<VersionInfo> {
   return serviceOfBase(base) === null ? readVersion(dir) : readServiceVersion(dir);
 }
 

@@ -23,7 +23,6 @@ import { inodesOfTree, requireDiskSpace } from '../release/disk-space.ts';
 import { findIntactRelease, type Installed, installPartial } from '../release/install.ts';
 import { removeDirectory } from '../release/prune.ts';
 import { hasRuntime, requireRuntime, runtimePath, runtimeProgram, verifyProgram } from '../release/runtime.ts';
-import { kindOfBase, serviceDepthMax } from '../release/service-tree.ts';
 import type { Admit } from '../release/signed/admit.ts';
 import { isDirectory, partialPath } from '../release/store.ts';
 import { removeTree, sealTree, syncDirectory } from '../release/tree.ts';
@@ -60,11 +59,10 @@ export interface HostImportOptions {
  */
 export async function importHostRelease(options: HostImportOptions): Promise<Installed> {
   const { base, from, hash, owner, receiver, bytesMax, reserveBytes, selfTest, admit } = options;
-  const isService = kindOfBase(base) === 'service';
   const existing = await findIntactRelease(base, hash, admit);
   if (existing !== null) {
     requireSupportedRelease(base, existing.path);
-    if (!isService) await requireRuntime(base, existing.path, options.hasRuntime);
+    await requireRuntime(base, existing.path, options.hasRuntime);
     return { release: existing, alreadyThere: true };
   }
   const partial = partialPath(base, hash);
@@ -73,9 +71,7 @@ export async function importHostRelease(options: HostImportOptions): Promise<Ins
   try {
     // Keep the copy private until it is verified.
     mkdirSync(partial, { mode: 0o700 });
-    copyTree({ from, to: partial, owner, receiver, left: { bytes: bytesMax } }, isService ? serviceDepthMax : maxDepth);
-    // A service has no runtime, host contract, unit or self-test. Installing verifies the copy.
-    if (isService) return await installPartial(base, hash, { admit });
+    copyTree({ from, to: partial, owner, receiver, left: { bytes: bytesMax } }, maxDepth);
     // Verify first, because a symlink in the tree could make root read another file.
     await verifyTree(partial, hash);
     await admit?.(partial, hash);

@@ -1,20 +1,14 @@
-import { chmodSync, cpSync, mkdirSync, mkdtempSync, symlinkSync, writeFileSync } from 'node:fs';
-import { userInfo } from 'node:os';
+import { mkdtempSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
 import { createDisk, switchLink } from '../base/files.ts';
 import { completeReleases, findReleaseDamage } from '../guard/trial/release-integrity.ts';
-import type { Transfer } from '../ports/transfer.ts';
 import { noteCommitted } from '../release/committed.ts';
 import { prune } from '../release/prune.ts';
 import { readSpec } from '../release/service-tree.ts';
-import { stageRelease } from '../release/stage.ts';
-import { releasePath } from '../release/store.ts';
-import { preparePartial } from '../release/transfer.ts';
 import { hashTreeSync } from '../release/tree-hash.js';
 import { verifyTreeFor } from '../release/verify.ts';
-import { importHostRelease } from '../root/import-release.ts';
 import { createServiceBase, emptyRelease } from './base-directory.ts';
 import { addServiceRelease, writeServiceTree } from './testing/service-tree.ts';
 
@@ -68,35 +62,6 @@ it.each(['{"v":1}', 'null', '{', ' '.repeat(70_000)])('an invalid spec is refuse
   const dir = fresh();
   writeServiceTree(dir, {}, { '.claudecluster/service.json': text });
   expect(() => readSpec(dir)).toThrow('invalid service release');
-});
-
-it('a service release with links is staged without a self-test, imported, and repaired in place', async () => {
-  const [dir, inbox, base] = [fresh(), newBase(), newBase()];
-  mkdirSync(join(dir, 'empty'));
-  symlinkSync('/usr', join(dir, 'host'));
-  symlinkSync('host/bin/env', join(dir, 'env'));
-  const hash = writeServiceTree(dir, {}, { large: 'x'.repeat(300_000) }).buildHash;
-  expect(() => hashTreeSync(dir)).toThrow('leaves the release');
-  const pull = async ({ into }: { into: string }) => {
-    cpSync(dir, into, { recursive: true, verbatimSymlinks: true });
-    return { bytesTransferred: 1 };
-  };
-  await stageRelease({
-    base: inbox,
-    hash,
-    transfer: { pull } as unknown as Transfer,
-    openPipe: () => expect.unreachable(),
-    reserveBytes: 0,
-  });
-  const options = { base, from: releasePath(inbox, hash), hash, owner: userInfo(), bytesMax: 1e6, reserveBytes: 0 };
-  const { path } = (await importHostRelease(options)).release;
-  switchLink(join(base, 'dist'), `releases/${hash}`);
-  chmodSync(path, 0o755);
-  writeFileSync(join(path, 'version.json'), '');
-  expect(findReleaseDamage(base, hash)).toContain('has the hash');
-  await importHostRelease(options);
-  expect(findReleaseDamage(base, hash)).toBe('');
-  expect((await preparePartial(base, 'a'.repeat(64))).have).not.toContain(path);
 });
 
 it('pruning keeps the empty release and the three previous commits of a service', async () => {

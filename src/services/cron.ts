@@ -12,7 +12,7 @@ const inUtc = (at: string): Cron => new Cron(at, { mode, utcOffset: 0 });
 
 /**
  * If the day or the weekday begins with a star and a step, cron wants both to match, and the library either one. Stored
- * schedules and older leaders follow the library, so a manifest must say which it means.
+ * schedules follow the library, so a manifest must say which it means.
  */
 function ambiguityOf(at: string): string | null {
   const [minute, hour, day = '', month, weekday = ''] = at.trim().split(/\s+/);

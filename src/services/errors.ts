@@ -33,7 +33,7 @@ export const addTallies = (one: Outcomes, other: Outcomes): Outcomes =>
     one.waiting === undefined ? other.waiting : one.waiting + (other.waiting ?? 0),
   );
 
-/** Release 0.5.0 refuses the other counts in some places. */
+/** Drops the counts that a `Tally` does not have. */
 export const plainTally = ({ requests, failures }: Tally): Tally => ({ requests, failures });
 
 /** Drops the counts that `before` does not know, because a sum of hosts would compare them with none. */

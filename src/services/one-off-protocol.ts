@@ -14,17 +14,17 @@ export interface Command {
   argv: string[];
   /** The command outlives its client, and its output goes to the log. */
   detach?: boolean;
-  /** It is a program of the host, even if the release is an image. From protocol 7 on. */
+  /** It is a program of the host, even if the release is an image. */
   outside?: boolean;
-  /** It skips the image's entrypoint. From protocol 8 and contract 7 on. */
+  /** It skips the image's entrypoint. */
   direct?: boolean;
   /** The command gets a terminal of this size. `term` is the value of TERM. */
   terminal?: WindowSize & { term: string };
 }
 
 /**
- * A direct command travels without `argv`, so that an older receiver fails instead of giving it to the entrypoint. A newer
- * sandbox first answers with the frame 'direct'.
+ * A direct command travels without `argv`, which is how 0.9.0 sends and recognises it. The sandbox
+ * first answers with the frame 'direct'.
  */
 export type SentCommand = Command | (Omit<Command, 'argv'> & { directArgv: string[] });
 

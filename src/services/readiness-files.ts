@@ -1,7 +1,7 @@
 /**
  * The files that the daemon and the readiness server exchange. The two are updated separately, so fields may only be
  * added.
- * - rotation/listen: the address to serve. The server parses no configuration, and an older daemon leaves it in place
+ * - rotation/listen: the address to serve. The server parses no configuration
  * - rotation/NAME.json: the daemon's verdict on one instance
  * - asked.json: when the server was last asked about each service
  */

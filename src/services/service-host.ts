@@ -41,14 +41,13 @@ type Judged = { before?: Tally };
 
 export type RunRequest =
   | { verb: 'start-run'; id: string; schedule: string; timeoutMs: number }
-  /** `outside` is as in `Command`, from contract 6 on. */
+  /** `outside` is as in `Command`. */
   | { verb: 'start-one-off'; id: string; outside?: true }
   | { verb: 'stop-run'; id: string };
 
 export type SnapshotTaskRequest =
   { verb: 'start-snapshot-task'; id: string; task: SnapshotTask } | { verb: 'stop-snapshot-task'; id: string };
 
-/** From contract 7 on. */
 export type SealRequest = ({ verb: 'seal' } & Seal) | { verb: 'unseal'; move: string };
 
 export type BuildCommand =
@@ -66,7 +65,7 @@ export type BuildCommand =
     }
   /** Kills the build. An unknown or ended one is no error. */
   | { verb: 'stop-build'; id: string }
-  /** From contract 6 on. Fails unless the build cache has a result of `install`. It counts as a use of that cache. */
+  /** Fails unless the build cache has a result of `install`. It counts as a use of that cache. */
   | { verb: 'reuse-install' };
 
 /** Why the sandbox of a build has ended. With 'other', its program has exited, or was stopped or killed. */
@@ -94,9 +93,9 @@ export type HostRequest =
   | Forwarded<'assign', 'assign'>
   | Forwarded<'start-job', 'startJob'>
   | Forwarded<'stop-job', 'stopJob'>
-  /** From contract 6 on. Stores the counters of PostgreSQL's queries, if only this release is in use. */
+  /** Stores the counters of PostgreSQL's queries, if only this release is in use. */
   | { verb: 'query-baseline'; release: string }
-  /** From contract 7 on. Looks for missing data again, and starts what has waited for it, or else forgets that data. */
+  /** Looks for missing data again, and starts what has waited for it, or else forgets that data. */
   | { verb: 'check-data'; acceptEmpty?: true }
   | { verb: 'floor'; below: string }
   | RunRequest
@@ -183,7 +182,7 @@ export interface ServiceProcess {
 export interface BesideProcess extends ServiceProcess {
   slot: Slot;
   slotState: SlotStateName;
-  /** When it was told to stop: CLOCK_MONOTONIC, ms. A package up to 0.7.0 includes the wait for its requests. */
+  /** When it was told to stop: CLOCK_MONOTONIC, ms. */
   stoppingSinceMs?: number;
   /** As in `BesideReport`. */
   updateId: string;
@@ -238,14 +237,14 @@ export interface RequestEntry {
   durationMs: number;
   /**
    * 'upload': its body is large, incomplete or of unknown length. 'navigation': a browser loads a page or submits a form.
-   * 'form': a script or a program sends form data. 'stream': it asks for server-sent events. An older proxy does not log it.
+   * 'form': a script or a program sends form data. 'stream': it asks for server-sent events.
    */
-  kind?: 'upload' | 'navigation' | 'form' | 'stream' | 'other' | undefined;
+  kind: 'upload' | 'navigation' | 'form' | 'stream' | 'other';
   /**
    * 'quoted': its URL, its headers or its body have the words of a denied write. 'unread': they may have, in a part that
-   * the proxy could not read. An older proxy does not log it.
+   * the proxy could not read.
    */
-  text?: 'plain' | 'quoted' | 'unread' | undefined;
+  text: 'plain' | 'quoted' | 'unread';
 }
 
 /** The daemon's access to the proxy of its host. */
@@ -265,8 +264,8 @@ export interface HostProxy {
    * Throws ClusterError 'unavailable'.
    */
   counters(): Promise<Record<string, Counters>>;
-  /** It may start a root program. Returns null, the default, if the host's package is too old. Throws ClusterError. */
-  streams?(name: string, upstream: Upstream): Promise<WaitingStreams | null>;
+  /** It may start a root program. Throws ClusterError. */
+  streams(name: string, upstream: Upstream): Promise<WaitingStreams>;
   /**
    * Reports requests until `signal` aborts, also across restarts of the proxy. The first ones may be from before the
    * call. The proxy drops entries rather than wait for a slow reader. Never throws.
@@ -283,8 +282,6 @@ export interface HostDatabases {
   memoryKills(): number;
   /** The directory in which the running database leaves marks for the daemon. */
   marks(name: string): string;
-  /** Whether the host knows the request 'query-baseline'. Default: no. */
-  takesBaselines?(): boolean;
   /** The file with their output. Default: the journal. */
   log?: string;
 }
@@ -318,8 +315,8 @@ export interface ServiceHost {
   names(): string[];
   /** The base directory, which the daemon can read. */
   baseOf(name: string): string;
-  /** Whether the host knows the request 'check-data'. Default: no. */
-  remembersData?(): boolean;
+  /** The host records the data of its services, and serves the request 'check-data'. Default: it does not. */
+  remembersData?: true;
   /** Never throws. Default: the host cannot tell. */
   mountTables?(name: string): MountTables;
   /** The directory of the guard's files of this boot. Default: `run/` in the base directory. */
@@ -372,16 +369,15 @@ export interface ServiceHost {
   quorum?(name: string, request: QuorumRequest): Promise<QuorumResult>;
   /** Without `withData`, the result may lack `data`. */
   facts(name: string, requires: string[], withData: boolean): Promise<HostFacts>;
-  /** It may start a root program. Returns null, the default, if the host's package is too old. */
-  written?(name: string, release: string): Promise<WrittenFiles | null>;
-  /** Like `written`. With `withNext`, it also measures the databases. */
+  /** It may start a root program. Default: the host does not search. */
+  written?(name: string, release: string): Promise<WrittenFiles>;
+  /** Like `written`, but null with the package of 0.9.0. With `withNext`, it also measures the databases. */
   localCopies?(name: string, withNext: boolean): Promise<LocalCopyFacts | null>;
-  /** Like `written`. */
+  /** Like `written`, but null with the package of 0.9.0. */
   leftData?(name: string, release: string, next: DataLayout): Promise<LeftData | null>;
   logs(query: LogQuery): Promise<LogPage>;
   /** Default: no log is searched. */
   logSigns?: {
-    /** An older package ignores the pattern. */
     search(query: LogSearch): Promise<LogPage>;
     /** When the service last logged one of `writeSigns`: on the wall clock, in ms, or 0. It is cheap, and never throws. */
     latestMs(name: string): number;

@@ -88,7 +88,7 @@ const siteFields: Record<keyof Site, Check> = {
 
 export const isSite = (value: unknown): value is Site => shaped(siteFields)(value);
 
-/** A package before 0.7.0 would serve such a site to everybody. */
+/** Whether the site is not meant for everybody. */
 export const isRestricted = ({ domains, access }: Pick<Site, 'domains' | 'access'>): boolean =>
   access !== undefined || domains.some(isInternalName);
 

@@ -13,14 +13,7 @@ import { imageSettingsOf, placeOf } from '../release/image-settings.ts';
 import { readStoredSpec } from '../release/service-tree.ts';
 import { dataRoot } from './data.ts';
 import { initialMarksDir } from './initial-data.ts';
-import {
-  findSharedPaths,
-  isCache,
-  nameInManifest,
-  nameOfShared,
-  type SharedPath,
-  type WrittenPaths,
-} from './writable-paths.ts';
+import { findSharedPaths, nameInManifest, type SharedPath, type WrittenPaths } from './writable-paths.ts';
 
 export interface MoveOrder {
   /** The release with `writable`. */
@@ -76,12 +69,6 @@ function movesBetween(base: string, from: string, to: string): Move[] {
   }));
 }
 
-/** The paths that would lose their files if `to` started beside `from`, without known caches. Never throws. */
-export const pathsToKeep = (base: string, from: string, to: string): string[] =>
-  findSharedPaths(readListed(base, from, 'writable'), readListed(base, to, 'data'))
-    .map(nameOfShared)
-    .filter((path) => !isCache(path));
-
 function readOrder(base: string): (MoveOrder & { hasSucceeded: boolean }) | null {
   const { from, updateId, attempt, series, hasSucceeded } = readFields(orderFile(base));
   if (!isBuildHash(from) || typeof updateId !== 'string') return null;
@@ -119,7 +106,7 @@ export interface Change {
   /** The committed release, and the one whose job or trial follows. */
   from: string;
   to: string;
-  /** The new process runs already, as an older leader may order. Its directories must not change under it. */
+  /** The new process runs already, as in a revert. Its directories must not change under it. */
   isBeside: boolean;
 }
 

@@ -63,7 +63,7 @@ export function readUnitStart(events: string): UnitStart | null {
   return { invocation, incarnation, release, uid: parseUid(uid), exit };
 }
 
-/** Reads the word that `service-memory` prints. An adopted unit and an older package have none. */
+/** Reads the word that `service-memory` prints. An adopted unit has none. */
 export function parseMemory(word = ''): OutOfMemory {
   const limitBytes = Number(/^memory=(\d+)$/.exec(word)?.[1]);
   return limitBytes > 0 ? { cause: 'limit', limitBytes } : { cause: word === 'memory=host' ? 'host' : 'unknown' };

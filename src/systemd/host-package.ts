@@ -10,10 +10,7 @@ import { fieldsOf, isCount, readFields } from '../base/strict-fields.ts';
 import { ClusterError } from '../errors.ts';
 import type { HostPackage } from '../ports/membership.ts';
 
-/**
- * The contract version that this package provides, as in packaging/package.json. Contract 2 adds services, contract 3
- * format 2 of their releases and their lists, and contracts 4 to 8 the fields and requests of protocols 5 to 9.
- */
+/** The contract version that this package provides, as in packaging/package.json. */
 export const hostContract = 8;
 
 /** Throws ClusterError 'refused' if the release in `dir` needs a newer contract, or declares none. */
@@ -30,8 +27,8 @@ export function requireHostContract(dir: string, ours = hostContract): void {
     });
   }
   throw new ClusterError('refused', `release ${version} cannot run on an installed host`, {
-    seen: 'no claudecluster.host in its package.json: it is older than the package',
-    next: 'use a newer release',
+    seen: 'no claudecluster.host in its package.json',
+    next: 'use a release that `npm run build` has made',
   });
 }
 

@@ -9,10 +9,10 @@ import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { orElse } from '../../src/base/files.ts';
 import { ClusterError } from '../../src/errors.ts';
-import { writeSource } from '../../src/release/upload.ts';
 import { type TarItem, writeImage } from '../support/images.ts';
 import { imageWith, pack } from '../support/pack-image.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
+import { writeSource } from '../support/write-source.ts';
 
 const added = ['proc', 'sys', 'dev', 'tmp', 'var', 'run', 'etc', '.claudecluster'];
 

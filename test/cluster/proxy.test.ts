@@ -449,7 +449,7 @@ describe('the proxy after a fault', () => {
     const { proxy, ports, site } = await startShop();
     const blog = await addService(proxy, 'blog');
     const { upstreams } = slotRoute('web.2', ports);
-    writeRecord(proxy.host, 'shop.route', { serves: 'web.2', isIdle: false, upstreams });
+    writeRecord(proxy.host, 'shop.route', { serves: 'web.2', isChecked: false, isIdle: false, upstreams });
     writeProxyFiles(proxy.host);
     const lock = new URL('../../src/base/lock.ts', import.meta.url);
     const script = `(await import('${lock}')).tryLock('lock', 'x'); process.kill(process.pid, 'SIGKILL')`;
@@ -492,7 +492,7 @@ describe('the proxy after a fault', () => {
     const { upstreams } = slotRoute('web.2', ports);
     // This is asked after the files have been written.
     const isRunning = (): boolean => {
-      writeRecord(proxy.host, 'shop.route', { serves: 'web.2', isIdle: false, upstreams });
+      writeRecord(proxy.host, 'shop.route', { serves: 'web.2', isChecked: false, isIdle: false, upstreams });
       return true;
     };
     await applySiteCommand({ ...proxy.host, isRunning }, 'shop', 'site', { site: siteOf(site) });

@@ -254,8 +254,6 @@ it('an unprivileged server runs only for `assets`, survives restarts and a reboo
     `systemctl kill --signal=KILL ${unit}`,
     `systemctl restart ${proxyUnit}`,
     '/usr/lib/claudecluster/service-units upgrade',
-    // The proxy of 0.5.0 runs without the socket.
-    `systemctl stop ${socket} && /usr/lib/claudecluster/service-units upgrade`,
   ]) {
     await host.ok(['sh', '-c', command]);
     await waitForScript();

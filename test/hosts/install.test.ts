@@ -1,16 +1,7 @@
 /** Installation and removal with apt and the tarball: no node starts unasked, and no files are left behind. */
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import {
-  existsSync,
-  lstatSync,
-  mkdirSync,
-  readdirSync,
-  readFileSync,
-  readlinkSync,
-  renameSync,
-  writeFileSync,
-} from 'node:fs';
+import { existsSync, lstatSync, readdirSync, readFileSync, readlinkSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, inject, it } from 'vitest';
 import { makePackages } from '../../scripts/package.js';
@@ -207,28 +198,12 @@ describe.each(ways.map((way, at) => ({ ...way, at })))('installed with $name', (
 it('a new guard becomes active only after its rehearsal, even if the upgrade is interrupted', async () => {
   const host = fleet.hosts[0] as Host;
   const former = join(host.root, 'usr/lib/claudecluster/previous/in-charge');
-  await host.ok(['apt-get', 'install', '-qq', '-y', `/packages/${withUnitsInLib()}`]);
+  await host.ok(['apt-get', 'install', '-qq', '-y', '/packages/this.deb']);
   await host.ok(['dpkg', '--unpack', '/packages/next.deb']);
   expect(existsSync(former)).toBe(true);
   await host.ok(['dpkg', '--configure', 'claudecluster']);
   expect(existsSync(former)).toBe(false);
-  // dpkg removes the old package's files below /lib, which links to /usr/lib. The new units must survive that.
-  // Debian 12's systemd reports the unit through that link.
-  const unit = await property(host, 'claudecluster.service', 'FragmentPath');
-  expect(await host.ok(['realpath', '-e', unit])).toBe('/usr/lib/systemd/system/claudecluster.service\n');
 });
-
-/** Repacks this package with its units below /lib, as in 0.4.0. Returns the file name. */
-function withUnitsInLib(): string {
-  const [packages, name] = [inject('packages'), 'units-in-lib.deb'];
-  const root = tempDir('units-in-lib');
-  execFileSync('dpkg-deb', ['--raw-extract', join(packages, 'this.deb'), root]);
-  mkdirSync(join(root, 'lib'));
-  renameSync(join(root, 'usr/lib/systemd'), join(root, 'lib/systemd'));
-  execFileSync('dpkg-deb', ['--root-owner-group', '-Znone', '--build', root, join(packages, name)]);
-  removeDir(root);
-  return name;
-}
 
 it('the tarball refuses to install over the Debian package', async () => {
   const host = fleet.hosts[0] as Host;

@@ -5,7 +5,6 @@ import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { expect, onTestFinished } from 'vitest';
-import { rsync } from '../../src/adapters/rsync/index.ts';
 import { systemClock } from '../../src/adapters/system-clock.ts';
 import { runListOrDeriveJob } from '../../src/agent/services/builds/build-derive.ts';
 import { createBuilds } from '../../src/agent/services/builds/builds.ts';
@@ -69,12 +68,11 @@ export function createBuildDaemon(env: Record<string, string> = {}) {
     buildSettings: () => JSON.stringify(state.env),
   };
   const clock = { ...systemClock, nowMs: () => systemClock.nowMs() + state.laterMs };
-  const shared = { nodeId: 'n1', host, clock, logger, reserveBytes: 0, requireSupport() {} };
+  const shared = { nodeId: 'n1', host, clock, logger, reserveBytes: 0 };
   const releases = createServiceTransfers({
     ...shared,
     inboxes: join(root, 'inbox'),
-    transfer: rsync,
-    listJobs: () => runListOrDeriveJob,
+    runListJob: runListOrDeriveJob,
     locate: async () => ({ current: state.current, holdersOf: async () => [] }),
     pushBytesMax: undefined,
     transfersWith: () => expect.unreachable(),

@@ -11,10 +11,11 @@ import { parseManifest } from '../../src/project/manifest/manifest.ts';
 import { sendRelease } from '../../src/release/exchange.ts';
 import { incomingPath } from '../../src/release/incoming.ts';
 import { receiveRelease } from '../../src/release/receive.ts';
-import { changedDuringUpload, writeSource } from '../../src/release/upload.ts';
+import { changedDuringUpload } from '../../src/release/upload.ts';
 import { createServiceBase } from '../../src/services/base-directory.ts';
 import { archiveOf, imageFiles, type TestImage, type TestLayer } from './images.ts';
 import { tempDir } from './temp.ts';
+import { writeSource } from './write-source.ts';
 
 export type PackTestOptions = Partial<Omit<PackImageOptions, 'spec'>> & { spec?: Partial<ServiceSpec> };
 

@@ -101,8 +101,7 @@ export function serverArgv(options: {
   // The short options of `common`, as rsync itself passes them. Dropping the client's `i` disables incremental
   // recursion: a file list that grows during the transfer let a sender write anywhere (CVE-2024-12087).
   const letters = `-lprce.${capabilities.replace('i', '')}`;
-  if (direction === 'pull')
-    return ['rsync', '--server', '--sender', letters, '.', './', ...have.map((tree) => `${tree}/`)];
+  if (direction === 'pull') return ['rsync', '--server', '--sender', letters, '.', './'];
   return ['rsync', '--server', letters, '--delete', '--stats', ...receiving(forGroup), ...copyDests(have), '.', './'];
 }
 

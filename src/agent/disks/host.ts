@@ -31,10 +31,8 @@ export function createOwnDisks(layout: DiskLayout, clock: Clock): DiskHost {
 /** The daemon's unit has other mounts there. */
 const covered = /^\/(home|root|tmp|var\/tmp)(\/|$)/;
 
-/** @param requireSupport throws if the package lacks root's program */
-export function createInstalledDisks(paths: HostPaths, requireSupport: () => void): DiskHost {
+export function createInstalledDisks(paths: HostPaths): DiskHost {
   const ask = async <T>(verb: string, of = ''): Promise<T> => {
-    requireSupport();
     const socket = join(paths.run, 'disks.sock');
     return readAnswer<T>(await callOnDemand(socket, 'claudecluster-disks', { verb, of }, measureMs + 10_000));
   };

@@ -39,7 +39,7 @@ const updateOptions: Readonly<Record<string, boolean>> = {
   '--why': true,
 };
 
-/** Whether this is a node command of an update, as all releases since 0.1.0 send them. */
+/** Whether this is a node command of an update, as this release and the previous one send them. */
 export function isUpdateCommand({ argv, cwd = '', env = {}, stdin }: TaskRequest): boolean {
   const [, , command = '', ...args] = argv;
   const isPlain = cwd === '' && Object.keys(env).length === 0 && (stdin?.length ?? 0) === 0;

@@ -18,7 +18,7 @@ import { beforeStart } from '../../guard/service/start/start.ts';
 import type { BuildOrder } from '../../ports/builds.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
-import { partialPath } from '../../release/store.ts';
+import { runListJob } from '../../release/list-transfer.ts';
 import { removeTree } from '../../release/tree.ts';
 import { createAnswer } from '../../sandbox/readiness/answers.ts';
 import { createServiceBase, createServiceInbox, emptyRelease } from '../../services/base-directory.ts';
@@ -26,7 +26,7 @@ import { nodeTrafficSchema } from '../../services/messages/traffic.ts';
 import { createRotationFiles } from '../../services/readiness-files.ts';
 import { sealSecret } from '../../services/secrets/seal.ts';
 import type { QuorumResult, ServiceHost } from '../../services/service-host.ts';
-import { addServiceRelease, writeServiceTree } from '../../services/testing/service-tree.ts';
+import { addServiceRelease } from '../../services/testing/service-tree.ts';
 import type { RebootHost } from './commands/reboot.ts';
 import type { CheckOutcome, Probe } from './health/probe.ts';
 import type { WatchFiles } from './health/watch-files.ts';
@@ -89,19 +89,16 @@ function setUp() {
     run: vi.fn(),
     secrets: async (name, command, request) => applySecretCommand(guard(name), command, request),
   } satisfies ServiceHost;
-  const transfer = { pull: vi.fn(), pullItemized: vi.fn(), push: vi.fn(), copy: vi.fn(), serve: vi.fn() };
   const releases = createServiceTransfers({
     host,
     nodeId: 'n1',
     inboxes,
-    listJobs: () => null,
-    transfer,
+    runListJob,
     clock,
     logger,
     reserveBytes: 0,
     pushBytesMax: undefined,
     transfersWith: () => () => expect.unreachable(),
-    requireSupport() {},
   });
   const files = { dir: base, askedFile: join(base, 'asked'), bootId };
   const isRequested = vi.fn(() => false);
@@ -165,7 +162,6 @@ function setUp() {
     deps,
     node,
     guard,
-    transfer,
     hold,
     report,
     commit,
@@ -623,15 +619,10 @@ describe('a committed service', () => {
 });
 
 describe('the release of a service', () => {
-  it('is fetched once', async () => {
-    const { node, transfer, base } = setUp();
-    const release = writeServiceTree(join(base, 'source')).buildHash;
-    transfer.pull.mockImplementation(async ({ into }) => {
-      writeServiceTree(into);
-      return { bytesTransferred: 7 };
-    });
-    const stage = () => node.call('shop', 'stage', { release, from: { nodeId: 'n2', address: '' }, timeoutMs: 60_000 });
-    expect(await Promise.all([stage(), stage()])).toEqual([{ bytesTransferred: 7 }, { bytesTransferred: 0 }]);
+  it('is inspected, and compared only with releases that the host has', async () => {
+    const { node, host } = setUp();
+    createServiceBase(host.baseOf('shop'));
+    const release = addServiceRelease(host.baseOf('shop'));
     expect((await node.call('shop', 'inspect', { release })).spec.name).toBe('shop');
     expect(await node.call('shop', 'inspect', { release, compareWith: ['0'.repeat(64)] })).toMatchObject({
       changes: [],
@@ -639,10 +630,8 @@ describe('the release of a service', () => {
   });
 
   it('is deleted an hour after its push if the service was never created', async () => {
-    const { releases, host, base, clock } = setUp();
-    const release = writeServiceTree(join(base, 'source')).buildHash;
-    writeServiceTree(partialPath(host.inboxOf('shop'), release));
-    await releases.finishPush('shop', release, '');
+    const { releases, host, clock } = setUp();
+    await releases.finishPush('shop', addServiceRelease(host.inboxOf('shop')));
     await releases.cleanUp(async () => false);
     await clock.pass(3_600_001);
     await releases.cleanUp(async () => true);

@@ -9,7 +9,6 @@ import type { ProxySettings } from '../../ports/proxy.ts';
 import type { WaitingStreams } from '../../ports/traffic.ts';
 import type { HostFacts, SiteCommands } from '../../services/messages.ts';
 import type { HostProxy } from '../../services/service-host.ts';
-import { readHostPackage } from '../../systemd/host-package.ts';
 import type { HostPaths } from '../../systemd/host-paths.ts';
 import { installedProxy, type ProxyState, readProxyState } from '../../systemd/proxy.ts';
 import { addressesOf, checkHaproxy, checkPorts, type ProxyProblem } from '../../systemd/proxy-needs.ts';
@@ -25,8 +24,6 @@ export interface HostProxyDeps {
   unitOf(name: string): string;
 }
 
-const streamsContract = 5;
-
 export function createHostProxy({ host, settings, send, unitOf }: HostProxyDeps): HostProxy {
   const proxy = installedProxy(host);
   const readCounters = createCountersReader(proxy.counters);
@@ -41,10 +38,7 @@ export function createHostProxy({ host, settings, send, unitOf }: HostProxyDeps)
     settings: () => settings,
     // A connection would have systemd start the proxy.
     counters: async () => (proxy.isRunning() ? readCounters() : {}),
-    async streams(name, upstream) {
-      const isKnown = (readHostPackage(host.package)?.contract ?? 0) >= streamsContract;
-      return isKnown ? send<WaitingStreams>(name, { verb: 'streams', upstream }) : null;
-    },
+    streams: (name, upstream) => send<WaitingStreams>(name, { verb: 'streams', upstream }),
     followRequests: createLogFollower(proxy.accessLog, proxy.clock),
     async call(name, verb, request) {
       // Root refuses other fields, such as the caller's epoch.

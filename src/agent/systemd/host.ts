@@ -1,7 +1,6 @@
 /**
- * The daemon's side of services on an installed host. It needs no group and no writable path that the daemon of an
- * older package lacks, so services work as soon as the package is upgraded. It reads the files that src/systemd/
- * describes, and sends each change to src/root/programs/service-helper.ts.
+ * The daemon's side of services on an installed host. It reads the files that src/systemd/ describes, and sends each
+ * change to src/root/programs/service-helper.ts.
  */
 
 import { chmodSync, existsSync, readdirSync, statSync } from 'node:fs';
@@ -11,6 +10,7 @@ import { readBootId } from '../../base/boot.ts';
 import { errno, makeDir, orElse, quietly } from '../../base/files.ts';
 import { parseAs } from '../../base/parse-as.ts';
 import { nodePaths } from '../../base/paths.ts';
+import { previousRelease } from '../../base/previous-release.ts';
 import { createKeyedQueue } from '../../base/queue.ts';
 import { isServiceName } from '../../base/service-names.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
@@ -43,7 +43,6 @@ import { memberReport } from '../../services/messages/reports.ts';
 import type { JobStatus, LeftData, LogPage, RunStatus } from '../../services/messages.ts';
 import { hasOldPasta } from '../../services/network.ts';
 import { countMemoryKills } from '../../services/process-tracking.ts';
-import type { HostRequest } from '../../services/service-host.ts';
 import { quorumLimitsMs, type ServiceHost, type ServiceProcess } from '../../services/service-host.ts';
 import { listeningSockets } from '../../services/sockets.ts';
 import { isSlot } from '../../services/spec.ts';
@@ -110,26 +109,9 @@ const logsTimeoutMs = 30_000;
 /** Each query about a job starts a root program, so an answer about a running one is reused for this time. */
 const jobStatusMs = 2_000;
 
-/** From this contract on, the guard judges more than 5xx. */
-const outcomesContract = 4;
-/** An older package runs no images, so all its commands run outside. */
-const imagesContract = 6;
-const networkContract = 7;
-const knownDataContract = 7;
-const writtenContract = 7;
-const localCopiesContract = 8;
-const leftDataContract = 8;
-
-const lacksContract = (host: HostPaths, contract: number): boolean =>
-  (readHostPackage(host.package)?.contract ?? 0) < contract;
-
-/** Root refuses a field that it does not know. */
-function withKnownFields(request: HostRequest, host: HostPaths): QueueRequest {
-  if ('usual' in request && lacksContract(host, outcomesContract)) return withoutUsual(request);
-  if ('outside' in request && lacksContract(host, imagesContract)) return { verb: request.verb, id: request.id };
-  return request;
-}
-const withoutUsual = ({ usual: _, ...request }: QueueRequest & { usual?: unknown }): QueueRequest => request;
+/** The package of 0.9.0 lacks the requests 'local-copies' and 'left-data'. */
+const hasPreviousPackage = (host: HostPaths): boolean =>
+  (readHostPackage(host.package)?.contract ?? 0) <= previousRelease.contract;
 
 /** The check's server runs as the service, so its answer is untrusted. */
 const checkResponse = z.object({ answer: z.object({ failure: z.string().max(300) }) });
@@ -165,7 +147,7 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
   const packaged: Parameters<typeof withAdoptedUnits>[0] = {
     names,
     baseOf: (name) => of(name).base,
-    remembersData: () => !orElse(() => lacksContract(host, knownDataContract), true),
+    remembersData: true,
     mountTables(name) {
       const ofDatabases = Object.values(databases).flatMap((one) => orElse(() => one.processes(name).slice(0, 1), []));
       const pids = [orElse(() => findInUnit(servingUnit(name)), null) ?? [], ofDatabases].flat();
@@ -180,7 +162,7 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
       return inbox;
     },
     async request(name, request) {
-      await send(of(name), withKnownFields(request, host));
+      await send(of(name), request);
       if (request.verb === 'remove')
         await discard(of(name).inbox, of(name).inbox).then(() => void emptyTrash(of(name).inbox));
     },
@@ -228,8 +210,7 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
     }),
     images: {
       async probe(name, hasOwnNetwork) {
-        // The preflight refuses an older package for such a release.
-        const network = hasOwnNetwork && !lacksContract(host, networkContract) && ({ network: true } as const);
+        const network = hasOwnNetwork && ({ network: true } as const);
         return (await send<{ reason: string }>(of(name), { verb: 'probe-image', ...network })).reason;
       },
       settings: (name) => stampImageSettings(host, name),
@@ -302,14 +283,11 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
           (await send<{ data: string[]; dataMounts?: string[] }>(of(name), { verb: 'data' }))),
       };
     },
-    written: async (name, release) =>
-      lacksContract(host, writtenContract) ? null : send<WrittenFiles>(of(name), { verb: 'written', release }),
+    written: (name, release) => send<WrittenFiles>(of(name), { verb: 'written', release }),
     localCopies: async (name, withNext) =>
-      lacksContract(host, localCopiesContract)
-        ? null
-        : send<LocalCopyFacts>(of(name), { verb: 'local-copies', withNext }),
+      hasPreviousPackage(host) ? null : send<LocalCopyFacts>(of(name), { verb: 'local-copies', withNext }),
     leftData: async (name, release, next) =>
-      lacksContract(host, leftDataContract) ? null : send<LeftData>(of(name), { verb: 'left-data', release, next }),
+      hasPreviousPackage(host) ? null : send<LeftData>(of(name), { verb: 'left-data', release, next }),
     logs: readLog,
     logSigns: {
       search: readLog,

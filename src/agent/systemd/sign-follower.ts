@@ -8,7 +8,7 @@ import { fieldsOf } from '../../base/strict-fields.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { textOf } from '../../systemd/journal.ts';
 
-/** An older package lacks the socket until its upgrade. */
+/** The pause after the connection has closed or failed. */
 const retryMs = 30_000;
 /** Any program can choose its identifier. */
 const writersMax = 10_000;

@@ -70,13 +70,10 @@ export function composeSelfStatus(
     heartbeatMs,
     damaged: verifier.damaged(),
   });
-  const hostPart = (): Pick<HeartbeatFields, 'host' | 'olderSupervisor' | 'supervisorContract'> => {
+  const hostPart = (): Pick<HeartbeatFields, 'host' | 'supervisorContract'> => {
     if (!isInstalled(config)) {
       const supervisorContract = olderSupervisorContract(base);
-      return {
-        ...(supervisorContract && { supervisorContract }),
-        ...(supervisorContract === 2 && { olderSupervisor: true }),
-      };
+      return supervisorContract === undefined ? {} : { supervisorContract };
     }
     const host = readHostPackage(hostPaths().package);
     return host === null ? {} : { host: { ...host } };

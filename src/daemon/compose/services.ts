@@ -18,12 +18,13 @@ import { createServiceTransfers, type ServiceTransfersDeps } from '../../agent/s
 import { createRequestLog } from '../../agent/services/traffic/request-log.ts';
 import { createSystemdHost } from '../../agent/systemd/host.ts';
 import { createInstalledRebootHost } from '../../agent/systemd/reboot-host.ts';
-import { createListSandboxes, type ListSandboxes } from '../../agent/systemd/sandboxed-lists.ts';
+import { createListSandboxes } from '../../agent/systemd/sandboxed-lists.ts';
 import { openMovingData } from '../../api/move-call.ts';
 import type { NodeServices } from '../../api/node-services.ts';
 import { transfersWith } from '../../api/transfer-client.ts';
 import { readBootId } from '../../base/boot.ts';
 import { nodePaths } from '../../base/paths.ts';
+import { previousRelease, upgradeThroughError } from '../../base/previous-release.ts';
 import type { HeartbeatFields } from '../../cluster/members/heartbeat.ts';
 import { servicesField } from '../../cluster/members/instances.ts';
 import { isInstalled, type NodeConfig } from '../../config/node.ts';
@@ -33,6 +34,7 @@ import { parseProxySettings } from '../../services/proxy-settings.ts';
 import { createRotationFiles, type RotationFiles, rotationDirOf, writeListen } from '../../services/readiness-files.ts';
 import type { ServiceHost } from '../../services/service-host.ts';
 import { reachOf } from '../../services/sockets.ts';
+import { olderSupervisorContract } from '../../supervisor/services/control.ts';
 import { createSupervisedHost } from '../../supervisor/services/host.ts';
 import { supervisedLayout, supervisorPaths } from '../../supervisor/services/layout.ts';
 import { readinessAddress } from '../../supervisor/services/ports.ts';
@@ -40,7 +42,6 @@ import { readHostPackage } from '../../systemd/host-package.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
 import { installedAskedFile, servicePaths } from '../../systemd/service-paths.ts';
 import type { NodeContext } from './context.ts';
-import { transferOf } from './serve-releases.ts';
 
 export interface LocalServicesDeps {
   queries: ClusterQueries;
@@ -64,12 +65,6 @@ export interface LocalServices extends Pick<ServiceNode, 'run' | 'summaries' | '
 
 const cleanUpMs = 600_000;
 const rescanMs = 2_000;
-const servicesContract = 2;
-const listsContract = 3;
-const runsContract = 3;
-const buildsContract = 3;
-const snapshotsContract = 4;
-const disksContract = 5;
 
 export function composeServices(
   { config, bundle, clock, logger, tls, proto }: NodeContext,
@@ -81,14 +76,13 @@ export function composeServices(
   const host = isInstalled(config)
     ? createSystemdHost({ paths: hostPaths(), clock, proxy: parseProxySettings(config.proxy), ...reserve })
     : createSupervisedHost({ base, program, clock, logger, keepReleases, ...reserve });
-  const shared = { host, clock, logger, requireSupport: () => requireContract(config, servicesContract, 'services') };
+  const shared = { host, clock, logger };
   const sandboxes = createListSandboxes(hostPaths(), clock);
   const releases = createServiceTransfers({
     ...shared,
     nodeId,
     inboxes: join(own, 'services'),
-    transfer: transferOf(config),
-    listJobs: () => listJobsOf(config, sandboxes),
+    runListJob: isInstalled(config) ? sandboxes.run : runListOrDeriveJob,
     startSandboxes: isInstalled(config) ? sandboxes.startAhead : undefined,
     onUpload,
     locate,
@@ -103,7 +97,6 @@ export function composeServices(
     releases: { ...releases, finishPush },
     own,
     reserveBytes,
-    requireSupport: () => requireContract(config, buildsContract, 'builds'),
   });
   const { storeEpoch, updateEnded } = queries;
   const cluster = { storeEpoch, updateEnded, draining, touch };
@@ -122,7 +115,7 @@ export function composeServices(
     releases,
     builds,
     moves,
-    requireSnapshots: () => requireContract(config, snapshotsContract, 'snapshots'),
+    requireSupport: () => requireSupport(config),
     rebootHost: rebootHost && { ...rebootHost, quorumCheck: queries.quorumCheck },
     probe: probeLoopback,
     isPortOpen,
@@ -153,9 +146,7 @@ export function composeServices(
   /** A build may leave a service that was never deployed. The leader removes one with data, because it decides about that. */
   const isNeededOnWorker = async (service: string): Promise<boolean> =>
     host.process(service) !== null || hasData(host.baseOf(service)) || mayFetch(nodeId, service);
-  const disks = isInstalled(config)
-    ? createInstalledDisks(hostPaths(), () => requireContract(config, disksContract, 'the helper for disks'))
-    : createOwnDisks(supervisedLayout(base), clock);
+  const disks = isInstalled(config) ? createInstalledDisks(hostPaths()) : createOwnDisks(supervisedLayout(base), clock);
   const diskWatch = createDiskWatch({ host: disks, clock, logger, reserveBytes, isBuilding: builds.isActive });
   let scannedMs = clock.nowMs();
   const summaries: LocalServices['summaries'] = () => {
@@ -189,15 +180,11 @@ export function composeServices(
     served: {
       agent: node,
       logs: async (query) => {
-        shared.requireSupport();
         if (query.requests) return requestLog.read(query);
         const deniedWrite = node.deniedWrite(query.service);
         return { ...(await host.logs(query)), ...(deniedWrite && { deniedWrite }) };
       },
-      run: async (request, io) => {
-        requireContract(config, runsContract, 'one-off commands');
-        return runOneOff(request, io);
-      },
+      run: runOneOff,
       build: builds.run,
       admitMove: moves.admit,
       reboot: node.reboot.ask,
@@ -239,23 +226,22 @@ function stateDirsOf(config: NodeConfig, host: ServiceHost, service: string): st
   return [base, runDir, events];
 }
 
-/** Returns null if the package's programs do not know lists. */
-function listJobsOf(config: NodeConfig, sandboxes: ListSandboxes): ReturnType<ServiceTransfersDeps['listJobs']> {
-  if (!isInstalled(config)) return runListOrDeriveJob;
-  return (readHostPackage(hostPaths().package)?.contract ?? 0) >= listsContract ? sandboxes.run : null;
-}
-
-/** The package is read each time, because upgrading it does not restart the daemon. */
-function requireContract(config: NodeConfig, contract: number, what: string): void {
-  const installed = isInstalled(config) ? readHostPackage(hostPaths().package) : null;
-  if (installed === null || installed.contract >= contract) return;
-  const { nodeId } = config;
-  throw new ClusterError('refused', `the claudecluster package on ${nodeId} is too old to run ${what}`, {
-    nodeId,
-    seen: `package ${installed.package}, contract ${installed.contract}`,
-    wanted: `contract ${contract}`,
-    next: `run \`claudecluster setup\` to install the current package on ${nodeId}`,
-  });
+/**
+ * The package can be downgraded under a running daemon, and a service supervisor outlives any number of updates. Both
+ * are read each time, because replacing them does not restart the daemon.
+ */
+function requireSupport(config: NodeConfig): void {
+  const { nodeId, base } = config;
+  if (isInstalled(config)) {
+    const host = readHostPackage(hostPaths().package);
+    if (host !== null && host.contract < previousRelease.contract)
+      throw upgradeThroughError(`${nodeId} has the package ${host.package}, with the guard of ${host.guard}`);
+  } else if ((olderSupervisorContract(base) ?? previousRelease.contract) < previousRelease.contract) {
+    throw new ClusterError('refused', `the service supervisor on ${nodeId} is older than ${previousRelease.version}`, {
+      nodeId,
+      next: 'send SIGTERM to `supervise --services-of` on that node; its services restart under a new one',
+    });
+  }
 }
 
 /** A firewall may drop the packets, so it does not wait for the kernel to give up. */

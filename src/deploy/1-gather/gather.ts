@@ -59,7 +59,6 @@ import { placementAfter } from './data-hosts.ts';
 import { placementWithDatabase } from './database-host.ts';
 import { changesRelease, type DeployInput, isUsersDeploy, judgesRequests, startsRestored } from './input.ts';
 import { nextLayoutOn } from './left-data.ts';
-import { withOlderWritable } from './older-writable.ts';
 
 export interface GatherDeps extends DeploymentsDeps {
   definitions(): Promise<Definition[]>;
@@ -135,7 +134,7 @@ export async function gather(
   for (const { buildHash } of request.action === 'secrets' ? await journal.quarantined() : [])
     input.unblocks.push(findRelease(definition, buildHash)?.version.version ?? buildHash.slice(0, 12));
   if (singletonsOf(found.target.settings).length > 0) input.assignments = (await deps.assignments()).get(service);
-  const blocked = await findBlock(journal, { ...input, ...found });
+  const blocked = await journal.quarantine(found.target.version.buildHash);
   Object.assign(input, namesAfter({ ...input, ...found }));
   Object.assign(input, planMoves(input));
   const usual = placementWithTargets({ ...input, ...found }, (one) => placementWithDatabase(one, placementAfter(one)));
@@ -145,16 +144,6 @@ export async function gather(
     asked.rehearsal = await gatherRehearsal(deps, asked);
   asked.hiddenChanges = await findHiddenChanges(deps, asked, asked.comparison?.spec);
   return { ...asked, newerSecrets: await findNewerSecrets(deps, asked) };
-}
-
-/** An image that 0.8.0 has blocked has another hash today. */
-async function findBlock(
-  journal: ServiceJournal,
-  { target, comparison }: DeployInput,
-): Promise<DeployInput['blocked']> {
-  const own = await journal.quarantine(target.version.buildHash);
-  if (own !== null || comparison?.readOnlyTwin === undefined) return own;
-  return journal.quarantine(comparison.readOnlyTwin);
 }
 
 /** A change of secrets gets a new revision. Every other deployment has the committed one, and a build the newest. */
@@ -370,5 +359,5 @@ async function askHosts(deps: GatherDeps, input: DeployInput): Promise<DeployInp
   const onDisk = asked.map(({ nodeId }) => nodeId).filter((nodeId) => reports.get(nodeId)?.staged.includes(hash));
   const busy = judgesRequests(input) ? await findBusyHosts(deps, service, asked, reports) : [];
   const sources = [...new Set([...input.sources, ...onDisk])].slice(0, maxSources);
-  return withOlderWritable(deps, { ...input, reports, facts, busy, sources });
+  return { ...input, reports, facts, busy, sources };
 }

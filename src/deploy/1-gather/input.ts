@@ -46,7 +46,7 @@ export interface DeployInput {
   running: DeploymentRecord | null;
   target: KnownRelease;
   /** For an upload: how it differs from the releases that the hosts have. */
-  comparison?: Pick<ServiceRelease, 'changes' | 'writableBytes' | 'repaired' | 'readOnlyTwin' | 'dataLayout' | 'spec'>;
+  comparison?: Pick<ServiceRelease, 'changes' | 'writableBytes' | 'repaired' | 'dataLayout' | 'spec'>;
   hosts: Placement;
   /** The domains that the service has afterwards. Absent if it has none. */
   domains?: string[] | undefined;

@@ -54,22 +54,3 @@ it("a rollback without an exit is explained in the host's words", async () => {
   host.broken.add('2');
   expect((await world.deploy('2')).failure?.seen).toBe(why);
 });
-
-it('an image stays blocked under the hash that 0.8.0 gave it, until --again lifts that block', async () => {
-  const world = await runningShop();
-  world.host('h1').broken.add('2');
-  const { target } = await world.deploy('2');
-  const repacked = world.upload('3');
-  const leader = world.host('h1');
-  const commands = leader.commands.bind(leader);
-  leader.commands = (service) => ({
-    ...commands(service),
-    inspect: (request) => ({
-      ...(commands(service).inspect(request) as object),
-      readOnlyTwin: target.buildHash,
-    }),
-  });
-  expect((await world.plan(repacked)).refusals).toMatchObject([{ code: 'quarantined' }]);
-  expect(await world.run({ ...repacked, options: { again: true } })).toMatchObject({ outcome: 'committed' });
-  expect(await world.deployments.journalOf('shop').quarantined()).toEqual([]);
-});

@@ -8,8 +8,7 @@ import { namesText, visible } from '../../project/manifest/field-types.ts';
 import { dataRoot } from '../../services/data.ts';
 import { asideDir, findSharedPaths, isCache, nameOfShared, type WrittenPaths } from '../../services/writable-paths.ts';
 import { filesText } from '../../services/written-names.ts';
-import type { DeployInput } from '../1-gather/input.ts';
-import { uncheckedHosts } from '../1-gather/older-writable.ts';
+import { changesRelease, type DeployInput } from '../1-gather/input.ts';
 import { findRelease } from '../model/definition.ts';
 import { nameSome } from '../model/task-rules.ts';
 import type { DeployPlan } from '../service-api.ts';
@@ -29,6 +28,17 @@ export function movedOn(input: DeployInput, nodeId: string): string[] {
 const movedPaths = (input: DeployInput): string[] => [
   ...new Set([...input.facts.keys()].flatMap((nodeId) => movedOn(input, nodeId))),
 ];
+
+/** The hosts that get a new path of `data`, and have not said whether their release has it under `writable`. */
+function uncheckedHosts(input: DeployInput): string[] {
+  const { reports, facts, definition, target } = input;
+  if (!changesRelease(input)) return [];
+  return [...reports].flatMap(([nodeId, { installed }]) => {
+    const running = findRelease(definition, installed)?.settings;
+    const getsPath = target.settings.data?.some((path) => !running?.data?.includes(path));
+    return running?.format === 2 && getsPath && !facts.has(nodeId) ? nodeId : [];
+  });
+}
 
 /** The copy needs the old process to have stopped. */
 export const mayMoveFiles = (input: DeployInput): boolean =>
@@ -51,7 +61,7 @@ export function writableNotes(input: DeployInput, { service, order }: DeployPlan
     );
   if (unchecked.length > 0)
     notes.push(
-      `${nameSome(unchecked)} did not list the \`writable\` directories of ${service}. A host before 0.9.0 does not copy their files to a new path of \`data\``,
+      `${nameSome(unchecked)} did not list the \`writable\` directories of ${service}, so it restarts in place in case their files change to \`data\``,
     );
   return notes;
 }

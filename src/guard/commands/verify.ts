@@ -99,7 +99,7 @@ export async function verifyNodeReleases(deps: VerificationDeps): Promise<Verifi
   quietly(() => {
     if (last === null) return;
     writeJsonAtomic(join(base, lastVerificationFile), { v: 1, ...last }, disk);
-    // Add a release that an older build committed to the list.
+    // The list lacks the release if the disk was full at its commit.
     if (isIntact && openTrial(base, readTextOrNull) === null) noteCommitted(base, last.release, clock.wallIso(), disk);
   });
   const result: VerificationResult = { ok: isIntact, verb: 'verify', nodeId, release, whole: isIntact, damaged, atMs };

@@ -30,7 +30,6 @@ const formBytesMax = 64 * 1024;
 
 function kindOf(ending: string): RequestEntry['kind'] {
   const [, received, head, announced, kind] = ending.split('/');
-  if (kind === undefined) return undefined;
   const bodyBytes = Number(announced) || 0;
   const isIncomplete = bodyBytes > 0 && Number(received) - Number(head) < bodyBytes;
   if (isIncomplete || bodyBytes > formBytesMax) return 'upload';
@@ -63,7 +62,7 @@ export function parseEntry(line: string): RequestEntry | null {
     ...{ fromPeer: forwarded !== '-', client, method, host, path, query: query.slice(1), status },
     ...{ bytes: Number(bytes), durationMs: Math.max(Number(duration), 0) },
     kind: kindOf(ending),
-    text: texts.find((one) => ending.endsWith(`/${one}`)),
+    text: texts.find((one) => ending.endsWith(`/${one}`)) ?? 'unread',
   };
 }
 

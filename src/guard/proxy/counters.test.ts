@@ -3,15 +3,14 @@ import { parseEntry } from './access-log.ts';
 import { talliesOf } from './counters.ts';
 
 type Row = Record<string, number>;
-const columns = ['scur', 'stot', 'wretr', 'hrsp_2xx', 'hrsp_5xx', 'hrsp_other'];
+const columns = ['scur', 'stot', 'hrsp_2xx', 'hrsp_5xx', 'hrsp_other'];
 
 it.each<[string, Record<string, Row>, number, number]>([
-  ['an open request', { BACKEND: { stot: 1, scur: 1 }, app: { wretr: 6 } }, 0, 0],
+  ['an open request', { BACKEND: { stot: 1, scur: 1 } }, 0, 0],
   ['a request that ends while HAProxy reads its counters', { BACKEND: { stot: 1 } }, 0, 0],
-  ['a client that leaves at once', { BACKEND: { stot: 1, hrsp_other: 1 }, app: { wretr: 6 } }, 0, 0],
+  ['a client that leaves at once', { BACKEND: { stot: 1, hrsp_other: 1 } }, 0, 0],
   ['a request that another server has failed', { BACKEND: { stot: 1, hrsp_5xx: 1 }, again: { hrsp_5xx: 1 } }, 0, 0],
-  ['a GET that succeeds when repeated', { BACKEND: { stot: 1, hrsp_2xx: 1 }, app: { wretr: 6, hrsp_2xx: 1 } }, 1, 0],
-  ['a GET that never gets a response', { BACKEND: { stot: 1 }, app: { wretr: 6 } }, 1, 1],
+  ['a GET that succeeds', { BACKEND: { stot: 1, hrsp_2xx: 1 }, app: { hrsp_2xx: 1 } }, 1, 0],
   ["the proxy's own 502", { BACKEND: { stot: 1, hrsp_5xx: 1 } }, 1, 1],
 ])("the proxy's counters tell whether %s is a failure", (_, rows, requests, failures) => {
   const lines = Object.entries(rows).map(([name, row]) => ['shop.web.1', name, ...columns.map((one) => row[one])]);

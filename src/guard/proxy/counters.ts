@@ -6,18 +6,11 @@ import { askAllWorkers, notResponding } from './control.ts';
 import type { ProxyHost } from './files.ts';
 import { backendOf, parseBackend, upstreamNames } from './maps.ts';
 
-/** After a request's first attempt, in a proxy that the package of 0.5.0 has configured. */
-const retries = 3;
-
-/** `other` has the clients that left before the proxy had connected to the application. */
-const statusColumns = ['1xx', '2xx', '3xx', '4xx', '5xx', 'other'].map((kind) => `hrsp_${kind}`);
-
 /**
  * Turns HAProxy's statistics, as CSV, into tallies by service.
  *
  * The row of the server `app` has the application's own responses. The backend's row adds the proxy's 502 and 504, but
- * also the requests that left through `again` and count where they arrive. With the package of 0.5.0, a GET that has
- * used up its retries may have no status at all, because HAProxy closes a reused client connection silently.
+ * also the requests that left through `again` and count where they arrive.
  *
  * @param mayOverstate the caller confirms `waiting` with `readStreams`
  */
@@ -31,11 +24,7 @@ export function talliesOf(csv: string, mayOverstate = false): Record<string, Cou
     if (server !== 'BACKEND' || upstream === null) continue;
     const read = (row: string, column: string): number =>
       Number(rows.get(`${backend}/${row}`)?.[columns.indexOf(column)]) || 0;
-    const withStatus = statusColumns.reduce((sum, column) => sum + read('BACKEND', column), 0);
-    const withoutStatus = Math.max(read('BACKEND', 'stot') - read('BACKEND', 'scur') - withStatus, 0);
-    // A request that ends while HAProxy reads the columns lacks its status too, but has had no retries.
-    const unanswered = Math.min(withoutStatus, Math.floor(read('app', 'wretr') / retries));
-    const failures = Math.max(read('BACKEND', 'hrsp_5xx') - read('again', 'hrsp_5xx'), 0) + unanswered;
+    const failures = Math.max(read('BACKEND', 'hrsp_5xx') - read('again', 'hrsp_5xx'), 0);
     // A server's 1xx includes interim responses, and the backend's has only the WebSockets that have ended.
     const answered = read('app', 'hrsp_2xx') + read('app', 'hrsp_3xx') + read('app', 'hrsp_4xx');
     const requests = answered + read('BACKEND', 'hrsp_1xx') + failures;

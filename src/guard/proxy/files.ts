@@ -98,13 +98,9 @@ export interface SiteRecord extends Omit<Site, 'certificates'> {
   problem?: string;
   /** Why its `access` cannot be enforced. */
   closed?: string;
-  /** In the file, the domains of a restricted site stand here, where an older package does not find them. */
-  restricted?: string[];
 }
 
-export interface RouteRecord extends Omit<Route, 'isChecked'> {
-  /** An older package does not record it. */
-  isChecked?: boolean;
+export interface RouteRecord extends Route {
   /** No instance is going to start on this host. */
   isIdle: boolean;
 }
@@ -126,6 +122,7 @@ type Records = HostRecords & { [name: `${string}.site`]: SiteRecord; [name: `${s
 /** Returns null if the record is missing or damaged. Only this folder writes records, so their fields are trusted. */
 export function readRecord<N extends keyof Records>({ records }: ProxyPaths, name: N): Records[N] | null {
   const record = orElse(() => JSON.parse(readOrEmpty(join(records, `${name}.json`)) ?? 'null'), null);
+  // The package of 0.9.0 records the domains of a restricted site under that name.
   return record?.restricted ? { ...record, domains: record.restricted } : record;
 }
 
@@ -177,7 +174,7 @@ export const siteFile = (paths: ProxyPaths, name: string): string =>
 /** A weak password can be guessed from its hash, so that is kept like a key. */
 export const passwordFile = ({ dir }: ProxyPaths, name: string): string => join(dir, `${name}.password`);
 
-/** It has the password's hash and the cookie. An older package changes only `passwordFile`, which ends the cookie. */
+/** It has the password's hash and the cookie. 0.9.0 takes the cookie only beside the hash in `passwordFile`. */
 export const cookieFile = ({ dir }: ProxyPaths, name: string): string => join(dir, `${name}.cookie`);
 
 export function readLogin(paths: ProxyPaths, name: string): { password: string; cookie: string } {

@@ -36,7 +36,7 @@ import {
 } from './sections.ts';
 import { standings } from './wait-script.ts';
 
-/** Older daemons count the fields, and read only the first two letters of this one. So it has the later additions. */
+/** The daemon of 0.9.0 counts the fields, so additions go into this one. */
 const ending = ['%ts', '%U', ...['head_bytes', 'body_bytes', 'kind', 'text'].map((name) => `%[var(txn.${name})]`)].join(
   '/',
 );

@@ -37,7 +37,7 @@ export function parseBackend(backend: string): { service: string; upstream: Upst
   return { service, upstream: upstreamNames.find((one) => backendOf(service, one) === backend) ?? null };
 }
 
-/** For a route that an older package has recorded. */
+/** For a route without a process. */
 const defaultReadyMs = 60_000;
 const defaultNotice = 'This service is down for maintenance. Please try again later.';
 
@@ -51,7 +51,8 @@ function listenerEntries(name: string, { upstreams }: RouteRecord): [key: string
   return upstreamNames.flatMap((upstream): [string, string][] => {
     const target = upstreams[upstream];
     if (target === undefined) return [];
-    // An older package records no listener. The port of a slot is always assigned, and that of `web` may be fixed.
+    // A route lasts as long as its process, through any number of upgrades, so it may be from before listeners were
+    // recorded. The port of a slot is always assigned, and that of `web` may be fixed.
     const { port, kind } = target.listener ?? { port: target.port, kind: upstream === 'web' ? 'fixed' : 'assigned' };
     return [[`${backendOf(name, upstream)}/listener`, `${checked(port, isPort)}/${checked(kind, /^[a-z]+$/)}`]];
   });

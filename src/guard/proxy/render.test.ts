@@ -14,7 +14,7 @@ import { applySiteCommand, prepareProxy } from './store.ts';
 
 function inputOf(site: Partial<SiteRecord> = {}, health = healthz, serves: 'web.1' | null = 'web.1'): ProxyInput {
   const record = { ...siteOf({ domains: ['shop.test'] }), certificates: [], missing: [], stamp: '', storedAtMs: 1 };
-  const route = { serves, isIdle: false, upstreams: { 'web.1': { port: 3001, health } } };
+  const route = { serves, isChecked: false, isIdle: false, upstreams: { 'web.1': { port: 3001, health } } };
   return {
     settings: defaultProxySettings,
     binds: ownBinds(defaultProxySettings),

@@ -129,12 +129,15 @@ describe('the certificate of a domain that has moved', () => {
     expect((await take(joined, certificate, { [publicKey]: keys[certificate.id] ?? '' })).missing).toEqual([]);
   });
 
-  it('opens without the field that an older package does not know', async () => {
+  it('opens in the form that 0.9.0 has stored', async () => {
     const { host, certificate } = await hostWithSite();
     await take(host, certificate, certificate.key.keys);
     await removeSite(host, 'shop');
     const file = siteFile(host, 'store');
-    writeFileSync(file, readFileSync(file, 'utf8').replace('"original"', '"unknown"'));
+    const stored = JSON.parse(readFileSync(file, 'utf8'));
+    const [original] = stored.site.certificates;
+    stored.site.certificates = [{ ...original, sealedFor: undefined, original }];
+    writeFileSync(file, JSON.stringify(stored));
     await prepareProxy(host, setup);
     expect(pemFiles(host)).toEqual([first.chain + first.key]);
   });

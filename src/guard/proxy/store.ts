@@ -10,7 +10,7 @@ import type { SiteCommands } from '../../services/messages.ts';
 import { isPublicKey } from '../../services/secrets/format.ts';
 import { readHostKey } from '../../services/secrets/host-key.ts';
 import { readRevision } from '../../services/secrets/revisions.ts';
-import { openSecret, sealSecret, wrapKey } from '../../services/secrets/seal.ts';
+import { openSecret, wrapKey } from '../../services/secrets/seal.ts';
 import { isPeerCertificate, isRestricted, isSite, parseLogin } from '../../services/site.ts';
 import { ensurePeerKey, leafExpiry, leafId, pemOf, preparePeer, storePeerCertificate } from './certificates.ts';
 import {
@@ -34,14 +34,14 @@ import { syncProxy, withProxyLock, writeProxyFiles } from './sync.ts';
 
 const lockWaitMs = 30_000;
 
-/** After a move, `key` is bound to the site's own service, which an older package needs. Hosts share `original`. */
+/** After a move, 0.9.0 and earlier releases have stored the certificate that hosts share in `original`. */
 type StoredCertificate = SealedCertificate & { original?: SealedCertificate };
 
 interface OpenedCertificate {
   /** With the data key for this host alone. */
   sealed: SealedCertificate;
   /** Returns it for the site of this service. */
-  storedFor(service: string): StoredCertificate;
+  storedFor(service: string): SealedCertificate;
   pem: string;
   dataKey: Buffer;
 }
@@ -55,11 +55,7 @@ function openCertificate(paths: ProxyPaths, name: string, given: SealedCertifica
   if (hostKey === null || opened === null || pem === null) return null;
   const keys = { [hostKey.publicKey]: key.keys[hostKey.publicKey] ?? '' };
   const sealed = { domain, id, chain, key: { name: key.name, box: key.box, keys } };
-  const storedFor = (service: string): StoredCertificate => {
-    if (service === sealedFor) return sealed;
-    const own = sealSecret(certificateContext(service, domain), key.name, opened.value, [hostKey.publicKey]);
-    return { ...sealed, key: own, original: { ...sealed, sealedFor } };
-  };
+  const storedFor = (service: string): SealedCertificate => (service === sealedFor ? sealed : { ...sealed, sealedFor });
   return { sealed, storedFor, pem, dataKey: opened.dataKey };
 }
 
@@ -67,8 +63,8 @@ function openCertificate(paths: ProxyPaths, name: string, given: SealedCertifica
 type StoredSite = Site & { missing: string[] };
 
 /**
- * The checksum shows damage that leaves valid JSON, such as a changed letter in a domain. An older package finds no
- * `site` in the file of a restricted one, and so does not serve it.
+ * The checksum shows damage that leaves valid JSON, such as a changed letter in a domain. The key
+ * `restricted` survives such damage to `access`.
  */
 const storedText = (site: StoredSite): string =>
   `${JSON.stringify({ [isRestricted(site) ? 'restricted' : 'site']: site, checksum: digestOf(JSON.stringify(site)) })}\n`;
@@ -160,7 +156,6 @@ function prepareSite(paths: ProxyPaths, name: string): void {
     ...{ digest, domains, forwardTo, acceptFrom, challenges, certificates, stamp },
     ...parts,
     ...(closed && { closed }),
-    ...(known && isRestricted(known) && { domains: [], restricted: domains }),
     ...(known?.redirects && { redirects: known.redirects }),
     ...(maintenance && { maintenance }),
     ...(hold && { hold }),
@@ -281,7 +276,7 @@ export function prepareProxy(host: ProxyHost, setup: ProxySetup): Promise<void> 
 export function reloadProxy(host: ProxyHost, setup?: ProxySetup): Promise<void> {
   return withProxyLock(host, lockWaitMs, () => {
     if (setup !== undefined) writeRecord(host, 'setup', setup);
-    // After an upgrade, the files of this boot are those of the older package.
+    // After an upgrade, the files of this boot are those of the previous package.
     prepareAll(host);
     return applyStored(host, 'always');
   });

@@ -156,7 +156,7 @@ export interface Route extends ServedRelease {
   share?: { upstream: Upstream; percent: number } & ServedRelease;
   /**
    * The proxy connects to `port` on 127.0.0.1. A change here may reload it, so a release that overlaps always lists both
-   * slots. A change of `listener` never does, and an older package does not record that field.
+   * slots. A change of `listener` never does.
    */
   upstreams: Partial<Record<Upstream, { port: number; health: HealthCheckSpec; listener?: Listener }>>;
 }

@@ -30,7 +30,7 @@ export interface ProbationCount {
   probation: string;
   /** Starts since the release was last healthy. */
   starts: number;
-  /** All starts since the commit. The guard of 0.1.0 omits this field. */
+  /** All starts since the commit. */
   runs?: number;
   /** `at` of the last external stop that excused a start, if any. */
   exitSeen?: string;
@@ -84,7 +84,7 @@ export function exitSeenOf(probation: Probation, text: string | null): string | 
   return f?.probation === probation.id && isText(f.exitSeen) ? f.exitSeen : undefined;
 }
 
-/** The damage recorded before the rollback, or ''. The guard of 0.1.0 records none. */
+/** The damage recorded before the rollback, or ''. */
 export function damageOf(probation: Probation, text: string | null): string {
   const f = text === null ? null : fieldsOf(text);
   return f !== null && f.v === 1 && f.probation === probation.id && isText(f.damage) ? f.damage : '';

@@ -4,10 +4,10 @@ import { dirname, join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 import { writeProject } from '../../../test/support/project.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
+import { writeSource } from '../../../test/support/write-source.ts';
 import type { BuildOrder } from '../../ports/builds.ts';
 import { hashRelease } from '../../release/hash.ts';
 import { checkServiceTree, readSpec } from '../../release/service-tree.ts';
-import { writeSource } from '../../release/upload.ts';
 import { packService } from '../pack.ts';
 import { packBuilt } from './pack-built.ts';
 

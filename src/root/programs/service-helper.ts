@@ -1,8 +1,7 @@
 /**
  * Root's work on the releases of one service. Exit codes: 0 success, 1 failure (the reason is logged), 2 usage.
  * - `service-helper.js serve NAME` serves the pending requests, and records the results of jobs and runs that have ended.
- * - `service-helper.js remember NAME` records the data that the service has.
- * - `service-helper.js verify NAME` does that too, hashes the installed release and the rollback targets, and marks damaged ones.
+ * - `service-helper.js verify NAME` records the service's data, hashes the installed release and the rollback targets, and marks damaged ones.
  */
 
 import { execFileSync } from 'node:child_process';
@@ -34,8 +33,8 @@ import { openTrial } from '../../guard/trial/trial-view.ts';
 import { removeStale } from '../../release/cleanup.ts';
 import { incomingFiles } from '../../release/incoming.ts';
 import { prune } from '../../release/prune.ts';
-import { releasePath } from '../../release/store.ts';
 import { discard, hasTrash } from '../../release/trash.ts';
+import { verifyRelease } from '../../release/verify.ts';
 import { dataRoot, hasData, listData } from '../../services/data.ts';
 import { readEnvFile } from '../../services/env-file.ts';
 import { deploymentJob } from '../../services/job.ts';
@@ -52,7 +51,6 @@ import { runUnitProgram, systemctl } from '../../systemd/systemctl.ts';
 import { admitRequest, prepareAdoptedChecks, withAdoption } from '../adopted/guard.ts';
 import { asOwner, lookUpUser, openRegularFile } from '../as-owner.ts';
 import { cachedUntilChanged } from '../cached-read.ts';
-import { importHostRelease } from '../import-release.ts';
 import { importLimits, readReleaseRules } from '../release-rules.ts';
 import { type QueueDeps, serveQueue } from '../request-queue.ts';
 import { findSpool, withBuilds } from '../service/builds.ts';
@@ -84,11 +82,9 @@ function createReleases(paths: ServicePaths, ahead: WorkAhead, isSwitch: boolean
     async import(hash) {
       const limits = importLimits(readRules());
       const owner = lookUpUser(daemonUser);
-      const from = releasePath(inbox, hash);
-      // Older daemons, nodes and clients deliver a whole tree.
-      if (asOwner(owner, () => existsSync(from) || !existsSync(incomingFiles(inbox, hash).list))) {
-        await withLayerGate(paths, () => importHostRelease({ base, from, hash, owner, ...limits }));
-      } else {
+      // A request without a list wakes this program, or names a release that the host has.
+      if (asOwner(owner, () => !existsSync(incomingFiles(inbox, hash).list))) await verifyRelease(base, hash);
+      else {
         const open = (path: string): number => openRegularFile(path, owner, limits.receiver);
         const spool = asOwner(owner, () => existsSync(incomingFiles(inbox, hash).contents))
           ? undefined
@@ -179,15 +175,15 @@ const isSideBySide = (request: QueueRequest): boolean =>
   request.verb === 'activate' ? request.beside !== undefined : ['start-beside', 'stop-beside'].includes(request.verb);
 
 async function main([command = '', name]: string[]): Promise<number> {
-  if (name === undefined || !['serve', 'remember', 'verify'].includes(command)) {
-    process.stderr.write('usage: service-helper.js serve|remember|verify NAME\n');
+  if (name === undefined || !['serve', 'verify'].includes(command)) {
+    process.stderr.write('usage: service-helper.js serve|verify NAME\n');
     return 2;
   }
   const paths = servicePaths(host, name);
-  if (command !== 'serve') {
+  if (command === 'verify') {
     const files = { ...paths, service: name, bootId: readBootId(), ...dataPlaceOf(paths) };
     rememberData({ ...files, clock: rootClock, disk: createHostDisk() });
-    if (command === 'verify') await verifyService(paths.base, log);
+    await verifyService(paths.base, log);
     return 0;
   }
   // Drop root's supplementary groups, so that they do not apply while acting as the daemon's user.

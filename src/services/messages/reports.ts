@@ -427,8 +427,6 @@ export const serviceRelease = z.object({
   changes: z.array(releaseChange).max(maxCompared).exactOptional(),
   /** With `compareWith`: the disk space of a copy of its `writable` directories. */
   writableBytes: count.exactOptional(),
-  /** With `compareWith`, for an image: the hash that 0.8.0 gives it. From 0.9.0 on. */
-  readOnlyTwin: hash.exactOptional(),
   /** With `withRepair`: the copy was damaged until its last upload. */
   repaired: z.literal(true).exactOptional(),
 });

@@ -86,7 +86,7 @@ export function sealSecret(
   purpose: SecretPurpose = 'variable',
 ): SealedSecret {
   const dataKey = randomBytes(keyBytes);
-  // Inside the box, the purpose reaches every host with the value. Hosts before 0.8.0 take it for padding.
+  // Inside the box, the purpose reaches every host with the value.
   const text = purpose === 'variable' ? value : `${value}\0${purpose}`;
   const padded = Buffer.alloc(Math.ceil(Buffer.byteLength(text) / blockBytes) * blockBytes);
   padded.write(text);

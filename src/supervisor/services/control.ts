@@ -37,15 +37,15 @@ export const hasServiceSupervisor = (base: string): boolean => lockHolder(superv
 
 /** The text in its lock. A supervisor stands for a package of that contract. */
 export const supervisorActivity = `supervise services with contract ${hostContract}`;
-const unnamedContracts = new Map([
-  ['supervise services', 2],
-  ['supervise services of format 2', 3],
-]);
 
-/** Returns the contract of a supervisor that has outlived an update, and undefined for a current or newer one. */
+/**
+ * Returns the contract of a supervisor that has outlived an update, and undefined for a current or newer one. One that
+ * names none has the lowest.
+ */
 export function olderSupervisorContract(base: string): number | undefined {
-  const activity = lockHolder(supervisorPaths(base).lock)?.what ?? '';
-  const contract = unnamedContracts.get(activity) ?? Number(/ with contract (\d+)$/.exec(activity)?.[1]);
+  const holder = lockHolder(supervisorPaths(base).lock);
+  if (holder === null) return undefined;
+  const contract = Number(/ with contract (\d+)$/.exec(holder.what)?.[1] ?? 1);
   return contract < hostContract ? contract : undefined;
 }
 

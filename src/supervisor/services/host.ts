@@ -5,7 +5,7 @@ import { freemem, tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { isSameProcess, readBootId } from '../../base/boot.ts';
 import { errorOfReply } from '../../base/error-reply.ts';
-import { createDisk, errno, makeDir, orElse, quietly, readOrEmpty } from '../../base/files.ts';
+import { errno, makeDir, orElse, quietly, readOrEmpty } from '../../base/files.ts';
 import { exchangeLine } from '../../base/line-socket.ts';
 import { fieldsOf } from '../../base/strict-fields.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
@@ -14,7 +14,6 @@ import { createCountersReader } from '../../guard/proxy/counters-socket.ts';
 import { readSite } from '../../guard/proxy/files.ts';
 import { readStreams } from '../../guard/proxy/streams.ts';
 import { findLeftData } from '../../guard/service/data/left-data.ts';
-import { rememberData } from '../../guard/service/data/missing-data.ts';
 import { readProcess, writeNote } from '../../guard/service/files.ts';
 import { readReplicas } from '../../guard/service/replicas.ts';
 import { readBeside } from '../../guard/service/slots/slots.ts';
@@ -31,7 +30,6 @@ import { dataRoot, listData } from '../../services/data.ts';
 import { byKind, type Engine, engines, hasFiles, pidFileOf } from '../../services/databases.ts';
 import { envFacts } from '../../services/env-file.ts';
 import { listenersBeside } from '../../services/inner-network.ts';
-import { knownDataFile } from '../../services/known-data.ts';
 import { hasOldPasta, pastaFiles } from '../../services/network.ts';
 import { claimedPort } from '../../services/port-claims.ts';
 import { countMemoryKills, membersOf, scanProcesses, usageOf } from '../../services/process-tracking.ts';
@@ -72,11 +70,6 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
   const databasePortOf = (name: string, { field }: Engine): number | undefined =>
     claimedPort(...claimOf(base, `${name}/${field}`)) ?? undefined;
   const { ensureRunning, ask } = createClient({ ...deps, base });
-  // The supervisor of an older release outlives an update, and records no data.
-  for (const service of orElse(() => serviceNames(base), []).filter(
-    (name) => !existsSync(knownDataFile(pathsOf(name).base)),
-  ))
-    rememberData({ ...pathsOf(service), service, bootId, clock, disk: createDisk() });
   return {
     names() {
       const names = serviceNames(base);
@@ -84,7 +77,7 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
       return names;
     },
     baseOf: (name) => pathsOf(name).base,
-    remembersData: () => true,
+    remembersData: true,
     inboxOf(name) {
       makeDir(supervisorPaths(base).services);
       createServiceBase(pathsOf(name).base);
@@ -120,7 +113,6 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
       },
       memoryKills: countMemoryKills,
       marks: (name) => pathsOf(name).base,
-      takesBaselines: () => true,
       log: supervisorPaths(base).log,
     })),
     proxy: {

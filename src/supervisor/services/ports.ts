@@ -32,7 +32,7 @@ export function claimOf(nodeBase: string, name: string): [dir: string, owner: st
   return [claimsIn(isInLocalCluster(nodeBase) ? dirname(nodeBase) : nodeBase), `${basename(nodeBase)}:${name}`];
 }
 
-/** No service has these names. The ports are not in config.yaml, where 0.1.0 would refuse them. */
+/** No service has these names. */
 export const nodeClaims = { readiness: '.readiness', http: '.http', https: '.https', peer: '.peer' };
 
 function addressOf(nodeBase: string, name: string): string | null {

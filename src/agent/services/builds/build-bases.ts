@@ -9,7 +9,6 @@ import { asClusterError } from '../../../errors.ts';
 import type { BuildBasis, BuildOrder, BuildResult } from '../../../ports/builds.ts';
 import type { Clock } from '../../../ports/clock.ts';
 import type { Logger } from '../../../ports/logger.ts';
-import { listCapability } from '../../../release/exchange.ts';
 import { releasePath } from '../../../release/store.ts';
 import type { BuildIo } from '../../../services/build-protocol.ts';
 import { readSystem, systemDigest } from '../../../services/build-system.ts';
@@ -113,6 +112,6 @@ async function deriveAndImport(
     .derive(service, derivation, { input, output, signal: io.signal })
     .finally(() => input.destroy());
   await cached;
-  await releases.finishPush(service, release, listCapability);
+  await releases.finishPush(service, release);
   return release;
 }

@@ -12,7 +12,6 @@ import type { BuildResult } from '../../../ports/builds.ts';
 import type { Clock } from '../../../ports/clock.ts';
 import type { Logger } from '../../../ports/logger.ts';
 import { diskSpaceError, readDiskSpace, withPeriodicCheck } from '../../../release/disk-space.ts';
-import { listCapability } from '../../../release/exchange.ts';
 import type { BuildIo, RunBuild } from '../../../services/build-protocol.ts';
 import type { ServiceHost } from '../../../services/service-host.ts';
 import type { BuildOrders } from '../commands/commands.ts';
@@ -30,8 +29,6 @@ export interface BuildDeps {
   /** The daemon's own directory. A build must leave the reserve of its disk free. */
   own: string;
   reserveBytes: number | undefined;
-  /** Throws ClusterError 'refused' if this host cannot build. */
-  requireSupport(): void;
 }
 
 interface Entry extends OrderedBuild {
@@ -102,7 +99,6 @@ export function createBuilds(deps: BuildDeps): BuildOrders & { run: RunBuild } {
 
   return {
     async prepare(service, order, secrets) {
-      deps.requireSupport();
       if (deps.host.buildSocket === undefined) throw new ClusterError('refused', `${nodeId} cannot build`);
       const short = await diskShortage(deps);
       if (short !== null) throw new ClusterError('unavailable', short.message, short.detail);
@@ -181,7 +177,7 @@ async function build(deps: BuildDeps, entry: Entry, io: BuildIo): Promise<Relaye
       throw await explainEnd(deps, entry);
     }
     // The sandbox has the contents, and its cleanup would slow the import.
-    await deps.releases.finishPush(service, result.release, listCapability);
+    await deps.releases.finishPush(service, result.release);
     return result;
   } finally {
     socket?.destroy();
@@ -198,7 +194,7 @@ function relay(
   socket: Socket,
   io: BuildIo,
 ): Promise<Relayed | null> {
-  const asUpload = { direction: 'push', capabilities: listCapability, isOnlyAttempt: true } as const;
+  const asUpload = { direction: 'push', isOnlyAttempt: true } as const;
   let isExpected = false;
   return relayBuild(socket, order, io, {
     clock,

@@ -280,7 +280,7 @@ export function createChangeCommands(
     },
     async acceptEmptyData(service, fenced) {
       await fence(fenced);
-      if (host.remembersData?.()) await host.request(service, { verb: 'check-data', acceptEmpty: true });
+      if (host.remembersData) await host.request(service, { verb: 'check-data', acceptEmpty: true });
       return null;
     },
     async assign(service, assignment) {

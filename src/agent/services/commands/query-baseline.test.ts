@@ -18,7 +18,7 @@ function setUp(more = {}) {
   const request = vi.fn(async () =>
     writeFileSync(join(base, 'data/query-baseline.json'), JSON.stringify({ release: installed })),
   );
-  const host = { request, process: () => null, databases: { postgres: { takesBaselines: () => true } }, ...more };
+  const host = { request, process: () => null, databases: {}, ...more };
   const clock = { nowMs: vi.fn(() => 0), sleep: () => new Promise(() => {}) };
   const keeper = createBaselineKeeper({ host, clock, logger: { warn() {} } } as never, 'shop', {
     base,
@@ -36,7 +36,6 @@ it.each([
   ['a trial', {}, { onTrial: true }],
   ['the old web', { beside: () => ({ ...old, slotState: 'stopping' }) }, {}],
   ['an old worker', { replicas: () => new Map([['worker.1', old]]) }, {}],
-  ['a newer package', { databases: { postgres: { takesBaselines: () => false } } }, {}],
 ])('the baseline of the queries waits for %s', async (_, host, instance) => {
   expect(await setUp(host).requestsAfterRound(instance)).toBe(0);
 });

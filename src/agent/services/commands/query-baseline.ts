@@ -63,9 +63,7 @@ export function createBaselineKeeper(
   };
 
   const lacksBaseline = ({ spec, installed }: Observed): boolean =>
-    Boolean(spec?.database) &&
-    !hasBaseline(files.base, installed) &&
-    host.databases?.postgres.takesBaselines?.() === true;
+    Boolean(spec?.database) && !hasBaseline(files.base, installed) && host.databases !== undefined;
 
   const take = async (release: string): Promise<void> => {
     try {

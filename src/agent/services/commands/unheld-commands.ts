@@ -11,8 +11,6 @@ import type { MoveRelay } from './move-relay.ts';
 import { createRehearsalWatch, digestPaths } from './rehearsals.ts';
 
 export interface SnapshotSupport {
-  /** Throws ClusterError 'refused' if the host's package is too old for snapshots. Default: it is not. */
-  requireSnapshots?(): void;
   /** Default: this host relays no data of a move. */
   moves?: Pick<MoveRelay, 'begin'>;
   releases: { awaitRestore?(service: string): void };
@@ -107,7 +105,6 @@ export function createUnheldCommands(
       return status;
     },
     async startSnapshotTask(service, { epoch, id, task }) {
-      deps.requireSnapshots?.();
       await admit(epoch);
       if (['open', 'list', 'describe', 'fetch', 'fetch-local', 'swap', 'survey', 'receive'].includes(task.does))
         deps.releases.awaitRestore?.(service);
@@ -117,7 +114,6 @@ export function createUnheldCommands(
       return null;
     },
     async stopSnapshotTask(service, { epoch, id }) {
-      deps.requireSnapshots?.();
       refuseStaleEpoch(own, epoch, nodeId);
       await host.request(service, { verb: 'stop-snapshot-task', id });
       return null;
@@ -129,7 +125,6 @@ export function createUnheldCommands(
     digestPaths: (service, { release, paths }) => digestPaths(host.baseOf(service), release, paths),
     publishedFiles: (service, { release, paths }) => filterPublished(host.baseOf(service), release, paths),
     async shareSnapshotKeys(service, { epoch, keys, publicKey }) {
-      deps.requireSnapshots?.();
       await admit(epoch);
       return host.secrets(service, 'shareSnapshotKeys', { keys, publicKey });
     },

@@ -23,11 +23,7 @@ async function watched() {
   await commit();
   const request = vi.fn((_: string, asked: HostRequest) => applyRequest(deps, asked));
   const logger = { warn: vi.fn() } as unknown as Logger;
-  const watch = createDataWatch(
-    { host: { request, remembersData: () => true }, clock: deps.clock, logger },
-    'shop',
-    deps,
-  );
+  const watch = createDataWatch({ host: { request, remembersData: true }, clock: deps.clock, logger }, 'shop', deps);
   const observe = async (fault?: DataFault): Promise<void> => {
     watch({ state: 'healthy', process: readProcess(deps), onTrial: false, installed }, fault);
     await request.mock.results.at(-1)?.value;

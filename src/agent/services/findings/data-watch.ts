@@ -49,7 +49,7 @@ export function createDataWatch(
     const { incarnation } = process;
     if (recording?.incarnation !== incarnation) recording = { incarnation, pauseMs: recordingMs.first };
     if (recording.pauseMs === null || clock.nowMs() - askedMs < recording.pauseMs) return;
-    const isDue = hasUnknownData(files.base, installed) && host.remembersData?.();
+    const isDue = hasUnknownData(files.base, installed) && host.remembersData;
     recording.pauseMs = isDue ? Math.min(2 * recording.pauseMs, recordingMs.max) : null;
     if (isDue) void ask();
   };
@@ -61,7 +61,7 @@ export function createDataWatch(
     const waits = found.missingData !== undefined || isHeld(process) || (state !== 'healthy' && hasHeldReplica());
     const isDue = waits || fault?.kind === 'replaced';
     if (!isDue) recordNewData(instance);
-    if (!isDue || !host.remembersData?.()) return {};
+    if (!isDue || !host.remembersData) return {};
     if (clock.nowMs() - askedMs >= retryMs) void ask();
     return found;
   };

@@ -149,7 +149,6 @@ describe('pages that hang', () => {
     ['a form in a browser that never answered', { path: '/events/7/book', method: 'POST', kind: 'navigation' }, 0],
     ["a script's form that never answered", { path: '/checkout', method: 'POST', kind: 'form' }, 0],
     ["a script's form that answered once", { path: '/checkout', method: 'POST', kind: 'form' }, 1],
-    ['a page behind an older proxy', { path: '/cart', kind: undefined }, 3],
   ])('are found after five visits to a quiet site, until they answer again: %s', async (_, request, answers) => {
     const { pass, wait, changes, reboot } = setUp();
     times(answers, () => wait(0.1, 200, request));
@@ -217,7 +216,6 @@ describe('pages that hang', () => {
     ['a long poll like that of Telegram', { path: '/bot1:a/getUpdates', method: 'POST', kind: 'form' }, []],
     ['BOSH with the type of a form', { path: '/http-bind', method: 'POST', kind: 'form' }, []],
     ['a slow upload', { method: 'POST', kind: 'upload' }, []],
-    ['a possible upload behind an older proxy', { method: 'POST', kind: undefined }, [0, 0, 0]],
   ])('do not include %s', async (_, request, answers) => {
     const { pass, wait, changes } = setUp();
     for (const seconds of answers) wait(seconds, 200, { path: '/inbox', ...request });

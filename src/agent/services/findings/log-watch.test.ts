@@ -130,7 +130,6 @@ describe('a denied write', () => {
     ['during a request with an unread body', denied, { text: 'unread' }, false],
     ['in a line about a request that has succeeded', `GET /${withHash}`, { text: 'plain' }, false],
     ['after any words, beside a WebSocket', `chat: ${denied}`, { text: 'plain', status: 101 }, false],
-    ['after any words, behind an older proxy', `search: ${denied}`, { status: 500 }, false],
   ])('%s: %s, %j raises the condition: %s', async (_, text, entry, wanted) => {
     const { pass, log, request } = setUp();
     log(text);

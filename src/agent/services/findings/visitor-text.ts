@@ -25,10 +25,10 @@ export class VisitorText {
   hear(entry: RequestEntry): void {
     const { handledBy, text, status, atMs } = entry;
     if (handledBy !== 'instance') return;
-    // The proxy does not read the messages of a WebSocket, and an older one reads nothing.
-    if (text === 'quoted' || text === undefined || status === 101) this.doubtUntilMs = atMs + doubtMs;
+    // The proxy does not read the messages of a WebSocket.
+    if (text === 'quoted' || status === 101) this.doubtUntilMs = atMs + doubtMs;
     if (text === 'quoted' || text === 'unread') this.mark(text, entry);
-    if (status >= 500 && text !== undefined) this.mark('failed', entry);
+    if (status >= 500) this.mark('failed', entry);
   }
 
   /** Whether a request at that time had the words of a denied write. */

@@ -77,7 +77,7 @@ async function setUp(spec: Partial<ServiceSpec> = {}) {
     beside: vi.fn(() => readBeside(guard)),
     proxy: {
       ...{ settings: () => defaultProxySettings, call: vi.fn(async () => null as never), site, facts: vi.fn() },
-      ...{ counters: async () => ({ shop: structuredClone(counters) }), followRequests: vi.fn() },
+      ...{ counters: async () => ({ shop: structuredClone(counters) }), followRequests: vi.fn(), streams: vi.fn() },
     },
     listener: vi.fn<ServiceHost['listener']>(async () => ({ owner: 'service', ownPorts: [] })),
     execCheck: vi.fn(async () => ''),

@@ -61,7 +61,7 @@ const stored = z.object({
   report: smokeReport,
   release: z.string(),
   secrets: z.string().optional(),
-  /** A daemon of release 0.6.0 needs it to continue the test. */
+  /** The daemon of 0.9.0 needs it to continue the test. */
   domain: z.string(),
   inPlace: z.boolean(),
   /** Those that have not passed yet. In place, `before` is what the old process answered. */

@@ -4,7 +4,6 @@ import { findHardLinks, storedBytes } from '../../../release/hard-links.ts';
 import { readList } from '../../../release/hash.ts';
 import { isBelow, readLayers } from '../../../release/layers.ts';
 import { countEntries, createCursor, type ListEntry, listPath, type ReleaseList } from '../../../release/list.ts';
-import { readOnlyTwinOf } from '../../../release/read-only-twin.ts';
 import { loadList } from '../../../release/stored-list.ts';
 import type { ReleaseChange, ServiceRelease } from '../../../services/messages.ts';
 
@@ -52,12 +51,7 @@ function findFreeLayers(base: string, hash: string, others: string[], writable: 
  */
 export function createComparer() {
   let last: { key: string; comparison: Comparison } | null = null;
-  return async (
-    base: string,
-    hash: string,
-    { writable = [], image }: ServiceSpec,
-    others?: string[],
-  ): Promise<Comparison> => {
+  return async (base: string, hash: string, { writable = [] }: ServiceSpec, others?: string[]): Promise<Comparison> => {
     const key = JSON.stringify([base, hash, others]);
     if (last?.key === key) return last.comparison;
     const skipped = findFreeLayers(base, hash, others ?? [], writable);
@@ -67,10 +61,9 @@ export function createComparer() {
       return earlier === null ? [] : changeBetween(earlier, list);
     });
     const sizes = { sizeBytes: storedBytes(list), inodes: countEntries(list) + 2 };
-    const twin = image && others && { readOnlyTwin: readOnlyTwinOf(list) };
     last = {
       key,
-      comparison: { ...sizes, ...twin, ...(changes && { changes, writableBytes: writableBytesOf(list, writable) }) },
+      comparison: { ...sizes, ...(changes && { changes, writableBytes: writableBytesOf(list, writable) }) },
     };
     return last.comparison;
   };

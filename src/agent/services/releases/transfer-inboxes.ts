@@ -15,8 +15,6 @@ export interface InboxesDeps {
   inboxes: string;
   clock: Clock;
   reserveBytes: number | undefined;
-  /** Throws ClusterError 'refused' if this host cannot run services. */
-  requireSupport(): void;
 }
 
 /** How long a service is left alone after a transfer. */
@@ -38,10 +36,9 @@ export class Inboxes {
     this.startedMs = deps.clock.nowMs();
   }
 
-  /** Returns the inbox as `base`, and the base directory as `store`. Throws like `requireSupport`. */
+  /** Returns the inbox as `base`, and the base directory as `store`. */
   open(service: string): { base: string; store: string } {
     const { host } = this.deps;
-    this.deps.requireSupport();
     this.markUsed(service);
     return { base: host.inboxOf(service), store: host.baseOf(service) };
   }

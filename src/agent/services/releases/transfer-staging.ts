@@ -5,17 +5,15 @@ import { createKeyedQueue } from '../../../base/queue.ts';
 import { asClusterError } from '../../../errors.ts';
 import { importList } from '../../../guard/service/releases/import.ts';
 import { readDamage } from '../../../guard/trial/release-integrity.ts';
-import type { OpenPipe, Progress, Transfer } from '../../../ports/transfer.ts';
+import type { OpenPipe, Progress } from '../../../ports/transfer.ts';
 import { defaultPushBytesMax } from '../../../release/disk-space.ts';
-import { removeManifest } from '../../../release/hash.ts';
 import { incomingFiles, incomingPath } from '../../../release/incoming.ts';
 import { withPartialLock } from '../../../release/install.ts';
 import { fetchIntoInbox, isResumable, type RunListJob } from '../../../release/list-transfer.ts';
 import { readServiceVersion } from '../../../release/service-tree.ts';
-import { stageRelease } from '../../../release/stage.ts';
 import { releasePath } from '../../../release/store.ts';
 import { finishWaitMs, withTimeLimit } from '../../../release/transfer.ts';
-import { discard, emptyTrash } from '../../../release/trash.ts';
+import { emptyTrash } from '../../../release/trash.ts';
 import { removeTree } from '../../../release/tree.ts';
 import { retryIfDamaged } from '../../../release/upload.ts';
 import { emptyRelease } from '../../../services/base-directory.ts';
@@ -28,9 +26,7 @@ export type StageRequest = InstanceCommands['stage']['request'];
 
 export interface StagingDeps extends Pick<InboxesDeps, 'host' | 'clock' | 'reserveBytes'> {
   nodeId: string;
-  transfer: Transfer;
-  /** Returns null if this host's package is too old for lists. */
-  listJobs(): RunListJob | null;
+  runListJob: RunListJob;
   pushBytesMax: number | undefined;
   transfersWith(service: string, from: StageRequest['from']): OpenPipe;
 }
@@ -93,9 +89,8 @@ export class Staging {
         resumes = isResumable(asClusterError(thrown));
         trust.noteDamage(service, thrown);
       } finally {
-        // After a failure here, `cleanUp` removes them.
-        const tree = isSeparate ? [discard(base, releasePath(base, hash)), removeManifest(base, hash)] : [];
-        await Promise.allSettled([...tree, resumes || removeTree(incomingPath(base, hash))]);
+        // After a failure here, `cleanUp` removes it.
+        if (!resumes) await removeTree(incomingPath(base, hash)).catch(() => {});
         void emptyTrash(base);
       }
     });
@@ -137,7 +132,7 @@ export class Staging {
       return asUpload ? trust.receiveUpload(service, hash, install) : install();
     }
     const { builtAt: own } = readServiceVersion(releasePath(store, hash));
-    if (builtAt === undefined || builtAt === own || this.deps.listJobs() === null) return 0;
+    if (builtAt === undefined || builtAt === own) return 0;
     // Another leader has assigned its times. The copy works with them too.
     return this.fetch(service, request, signal).catch(() => 0);
   }
@@ -147,30 +142,17 @@ export class Staging {
   }
 
   private async fetchOnce(service: string, request: StageRequest, signal?: AbortSignal): Promise<number> {
-    const { transfer, reserveBytes } = this.deps;
+    const { runListJob, reserveBytes } = this.deps;
     const { release: hash, from, timeoutMs } = request;
     const { base, store } = this.parts.inboxes.open(service);
     const openPipe = this.deps.transfersWith(service, from);
-    const run = this.deps.listJobs();
-    if (run !== null) this.wakeHelper(service);
+    this.wakeHelper(service);
     const isOnlyAttempt = this.parts.trust.isSuspect(service);
     const options = { inbox: base, store, hash, bytesMax: this.bytesMax, reserveBytes, isOnlyAttempt };
     const onProgress = (now: Progress): void => void this.progress.set(service, now);
-    const bytes = await withTimeLimit(signal, timeoutMs, async (limit) => {
-      const byList = run && (await fetchIntoInbox(run, options, { openPipe, signal: limit, onProgress }));
-      if (byList !== null) return byList;
-      const byRsync = await stageRelease({
-        base,
-        store,
-        transfer,
-        openPipe,
-        timeoutMs,
-        signal: limit,
-        hash,
-        reserveBytes,
-      });
-      return byRsync.bytesTransferred;
-    });
+    const bytes = await withTimeLimit(signal, timeoutMs, (limit) =>
+      fetchIntoInbox(runListJob, options, { openPipe, signal: limit, onProgress }),
+    );
     await this.importFromInbox(service, hash);
     return bytes;
   }

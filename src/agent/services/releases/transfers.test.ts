@@ -19,7 +19,6 @@ import { join } from 'node:path';
 import { PassThrough, Transform } from 'node:stream';
 import { brotliCompressSync } from 'node:zlib';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { rsync } from '../../../adapters/rsync/index.ts';
 import { systemClock } from '../../../adapters/system-clock.ts';
 import { switchLink } from '../../../base/files.ts';
 import { ClusterError } from '../../../errors.ts';
@@ -41,7 +40,6 @@ import { removeTree } from '../../../release/tree.ts';
 import { hashServiceTreeSync, serviceStampFile } from '../../../release/tree-hash.js';
 import { changedDuringUpload, uploadRelease } from '../../../release/upload.ts';
 import { verifyRelease } from '../../../release/verify.ts';
-import { importHostRelease } from '../../../root/import-release.ts';
 import { assetsBeside, assetsIndex, assetsOf } from '../../../services/assets.ts';
 import { createServiceBase, createServiceInbox, emptyRelease } from '../../../services/base-directory.ts';
 import { writeServiceTree } from '../../../services/testing/service-tree.ts';
@@ -63,7 +61,7 @@ function createCluster() {
 
   const pipeTo =
     (nodeId: string, service = 'shop', isOnlyAttempt = false): OpenPipe =>
-    ({ direction, hash, capabilities }) => {
+    ({ direction, hash }) => {
       const { transfers } = nodes.get(nodeId) ?? expect.unreachable();
       let bytes = 0;
       const channel = () =>
@@ -74,10 +72,10 @@ function createCluster() {
           },
         }).on('error', () => void [input.destroy(), output.destroy()]);
       const [input, output] = [channel(), channel()];
-      const request = { direction, hash, capabilities, input, output, isOnlyAttempt };
+      const request = { direction, hash, input, output, isOnlyAttempt };
       const end = transfers.serve(service, request).then(async (served) => {
         input.destroy();
-        if (direction === 'push' && served.exitCode === 0) await transfers.finishPush(service, hash, capabilities);
+        if (direction === 'push' && served.exitCode === 0) await transfers.finishPush(service, hash);
         return served;
       });
       end.catch(() => {});
@@ -106,14 +104,11 @@ function createCluster() {
           if (request.verb !== 'import' || request.release === emptyRelease) return;
           const [base, inbox, hash] = [baseOf(name), inboxOf(name), request.release];
           createServiceBase(base);
-          const [from, owner] = [releasePath(inbox, hash), lstatSync(inbox)];
-          if (existsSync(from)) await importHostRelease({ base, from, hash, owner, bytesMax: 2 ** 30 });
-          else await importList({ base, inbox, hash, share, layered: true, bytesMax: 2 ** 30, reserveBytes: 0 });
+          await importList({ base, inbox, hash, share, layered: true, bytesMax: 2 ** 30, reserveBytes: 0 });
         },
       },
       inboxes: join(root, nodeId, 'inbox'),
-      transfer: rsync,
-      listJobs: () => runListJob,
+      runListJob,
       locate: async () => ({
         current: world.current,
         holdersOf: async (hash) =>
@@ -128,7 +123,6 @@ function createCluster() {
       reserveBytes: 0,
       pushBytesMax: undefined,
       transfersWith: (service, from) => pipeTo(from.nodeId, service),
-      requireSupport() {},
       ...more,
     });
     const [base, inbox] = [baseOf('shop'), inboxOf('shop')];
@@ -143,7 +137,7 @@ function createCluster() {
       timeOf: (hash: string, path: string) => lstatSync(at(hash, path)).mtimeMs / 1_000,
       inodeOf: (hash: string, path: string) => lstatSync(at(hash, path)).ino,
       upload: (source: ReleaseSource, onProgress?: (progress: Progress) => void, service = 'shop') =>
-        uploadRelease({ source, openPipe: pipeTo(nodeId, service), transfer: rsync, timeoutMs: 60_000, onProgress }),
+        uploadRelease({ source, openPipe: pipeTo(nodeId, service), timeoutMs: 60_000, onProgress }),
       /** Sends a release as a build does, without a second attempt. */
       build: (source: ReleaseSource) =>
         callNode(
@@ -190,20 +184,27 @@ function createCluster() {
   return { world, addNode, pack, pipeTo, leader: addNode('n1') };
 }
 
-it('a release with layers travels whole, also to a node that needs rsync, which can repair it', async () => {
+it('a release with layers travels whole, and another node can repair it', async () => {
   const { world, leader, addNode } = createCluster();
   const paths = ['node_modules', 'web/vendor'].flatMap((dir) => Array.from({ length: 500 }, (_, at) => `${dir}/${at}`));
   const { hash } = await leader.deploy(Object.fromEntries(paths.map((path) => [path, path])));
-  for (const node of [addNode('n2'), addNode('old', { listJobs: () => null })]) {
-    await node.stage(hash, 'n1');
-    await verifyRelease(node.base, hash);
-  }
+  const other = addNode('n2');
+  await other.stage(hash, 'n1');
+  await verifyRelease(other.base, hash);
   await removeTree(join(leader.base, 'layers'));
   world.laterMs = 3_600_000;
-  await leader.stage(hash, 'old');
+  await leader.stage(hash, 'n2');
   await verifyRelease(leader.base, hash);
   expect(readdirSync(leader.at(hash, 'web/vendor'))).toEqual([]);
 }, 60_000);
+
+it('a release that is staged twice at once is fetched once', async () => {
+  const { leader, addNode } = createCluster();
+  const { hash } = await leader.deploy();
+  const host = addNode('n2');
+  const [first, second] = await Promise.all([host.stage(hash, 'n1'), host.stage(hash, 'n1')]);
+  expect([first > 0, second]).toEqual([true, 0]);
+});
 
 it('the leader hides a built release that it has fetched, as it hides an upload', async () => {
   const { leader, addNode } = createCluster();
@@ -308,18 +309,6 @@ describe('a deployment of a changed file', () => {
     const second = await leader.deploy({ 'site.css': 'blue' });
     expect(second.bytes).toBeLessThan(kB);
     expect(leader.inodeOf(second.hash, 'lib/big.js')).toBe(leader.inodeOf(first.hash, 'lib/big.js'));
-  });
-
-  it('uses rsync with a node whose package has no lists, in both directions', async () => {
-    const { leader, addNode, pack } = createCluster();
-    const old = addNode('old', { listJobs: () => null });
-    const source = pack();
-    await old.upload(source);
-    await leader.stage(source.hash, 'old');
-    await verifyRelease(leader.base, source.hash);
-    const { hash } = await leader.deploy({ 'site.css': 'blue' });
-    await old.stage(hash, 'n1');
-    await verifyRelease(old.base, hash);
   });
 });
 
@@ -693,7 +682,9 @@ describe('assets', () => {
   it.each(['upload', 'fetch'])('of any service make room for a release in its %s', async (way) => {
     const { leader, addNode, pack } = createCluster();
     const full = (): Promise<never> => Promise.reject(new ClusterError('disk', 'not enough disk space'));
-    const node: typeof leader = addNode('n2', { listJobs: () => (node.assetRequests.length > 0 ? runListJob : full) });
+    const node: typeof leader = addNode('n2', {
+      runListJob: (job, io) => (node.assetRequests.length > 0 ? runListJob(job, io) : full()),
+    });
     keepOld(node);
     await (way === 'upload' ? node.upload(pack()) : node.stage((await leader.deploy()).hash, 'n1'));
     expect(node.assetRequests).toEqual([{ verb: 'assets', lackBytes: 700 }]);

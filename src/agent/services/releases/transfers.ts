@@ -1,6 +1,6 @@
 /**
  * Moves the releases of services between nodes. The daemon receives a release in the service's inbox, and the host
- * imports it from there. It travels as a list with the missing contents, or by rsync if one side is too old for that.
+ * imports it from there. It travels as a list with the missing contents.
  * Hashing yields to the event loop, so heartbeats continue.
  * This file serves the requests of clients and other nodes, with:
  * - transfer-staging.ts: fetches a release, and imports one from the inbox
@@ -13,14 +13,13 @@ import { existsSync } from 'node:fs';
 import { readdir, rename } from 'node:fs/promises';
 import { join } from 'node:path';
 import { orElse, readLinkHash } from '../../../base/files.ts';
-import { errorLine } from '../../../base/process-output.ts';
 import { isServiceName } from '../../../base/service-names.ts';
 import { asClusterError, ClusterError } from '../../../errors.ts';
 import type { Logger } from '../../../ports/logger.ts';
 import type { InstanceSummary, ServiceSpec } from '../../../ports/services.ts';
 import type { Progress } from '../../../ports/transfer.ts';
 import { defaultPushBytesMax } from '../../../release/disk-space.ts';
-import { listCapability, type TransferIo } from '../../../release/exchange.ts';
+import type { TransferIo } from '../../../release/exchange.ts';
 import { readImageSettings } from '../../../release/image-settings.ts';
 import { brokenTransfer, incomingPath } from '../../../release/incoming.ts';
 import { withPartialLock } from '../../../release/install.ts';
@@ -28,15 +27,7 @@ import { type ListJob, receiveIntoInbox, serveList } from '../../../release/list
 import type { ReceiveOptions } from '../../../release/receive.ts';
 import { readServiceVersion, readSpec, readStoredSpec } from '../../../release/service-tree.ts';
 import { releasePath } from '../../../release/store.ts';
-import {
-  finishPush,
-  refusedExit,
-  type ServedRelease,
-  type ServeOptions,
-  serveLimitMs,
-  serveRelease,
-  withTimeLimit,
-} from '../../../release/transfer.ts';
+import { type ServedRelease, type ServeOptions, serveLimitMs, withTimeLimit } from '../../../release/transfer.ts';
 import { emptyTrash } from '../../../release/trash.ts';
 import { removeTree } from '../../../release/tree.ts';
 import type { InstanceCommands, ServiceRelease } from '../../../services/messages.ts';
@@ -64,7 +55,7 @@ export interface ServiceTransfersDeps extends InboxesDeps, StagingDeps {
   logger: Logger;
 }
 
-type ServeRequest = Pick<ServeOptions, 'direction' | 'hash' | 'capabilities' | 'input' | 'output' | 'signal'> &
+type ServeRequest = Pick<ServeOptions, 'direction' | 'hash' | 'input' | 'output' | 'signal'> &
   Pick<ReceiveOptions, 'isOnlyAttempt' | 'isSpooled'>;
 
 export interface ServiceTransfers extends Handlers<'inspect' | 'stage'> {
@@ -78,8 +69,8 @@ export interface ServiceTransfers extends Handlers<'inspect' | 'stage'> {
   derive(service: string, derivation: Derivation, io: TransferIo): Promise<string>;
   /** How far the service's running `stage` has come. Returns null if there is none, or if it has no figures. */
   progress(service: string): Progress | null;
-  /** Throws as `finishPush`. */
-  finishPush(service: string, hash: string, capabilities: string): Promise<void>;
+  /** Has the host import a pushed release. Throws ClusterError. */
+  finishPush(service: string, hash: string): Promise<void>;
   /** Protects the service's files for a build, until `forMs` has passed or the returned function is called. */
   reserve(service: string, forMs: number): () => void;
   /**
@@ -105,7 +96,7 @@ interface Parts extends StagingParts {
 /** The time for the leader to fetch the release that an upload is compared with. */
 const catchUpMs = 300_000;
 
-/** Clients of every release repeat an upload once after this code. */
+/** A client repeats an upload once after this code. */
 const askForRepeat = (): Promise<never> =>
   Promise.reject(
     new ClusterError('verify-failed', 'the node had to free up disk space first', { next: 'deploy again' }),
@@ -132,8 +123,10 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
     serve: (service, request) => serve(parts, service, request),
     derive: (service, derivation, io) =>
       staging.inTurn(service, derivation.order.source, () => derive(parts, service, derivation, io)),
-    finishPush: (service, hash, capabilities) =>
-      staging.inTurn(service, hash, () => importPush(parts, service, hash, capabilities)),
+    finishPush: (service, hash) =>
+      staging.inTurn(service, hash, () =>
+        trust.receiveUpload(service, hash, () => staging.importFromInbox(service, hash)),
+      ),
     reserve: (service, forMs) => inboxes.reserve(service, forMs),
     awaitRestore(service) {
       inboxes.markUsed(service);
@@ -145,7 +138,7 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
 }
 
 function startPrograms({ deps, inboxes, staging }: Parts, service: string, { receivers, senders }: WakeRequest): void {
-  if (deps.startSandboxes === undefined || deps.listJobs() === null) return;
+  if (deps.startSandboxes === undefined) return;
   // The sandbox mounts only directories that exist at its start.
   if (orElse(() => inboxes.open(service), null) === null) return;
   deps.startSandboxes('receive', receivers);
@@ -155,27 +148,18 @@ function startPrograms({ deps, inboxes, staging }: Parts, service: string, { rec
 
 async function serve(parts: Parts, service: string, request: ServeRequest): Promise<ServedRelease> {
   const { inboxes } = parts;
-  const { host, transfer, reserveBytes, pushBytesMax } = parts.deps;
   request.input.on('error', () => {});
   request.output.on('error', () => {});
   if (request.direction === 'push') inboxes.beginUpload(service, inboxes.isReserved(service) ? 'built' : 'pushed');
   else inboxes.endUpload(service, 'pushed');
-  if (request.capabilities === listCapability) return serveList(request, () => serveAsList(parts, service, request));
-  try {
-    const where = request.direction === 'pull' ? { base: host.baseOf(service) } : inboxes.open(service);
-    return await serveRelease({ ...request, ...where, transfer, reserveBytes, pushBytesMax });
-  } catch (thrown) {
-    request.output.end();
-    return { exitCode: refusedExit, stderr: errorLine(asClusterError(thrown, 'disk')) };
-  }
+  return serveList(request, () => serveAsList(parts, service, request));
 }
 
 function serveAsList(parts: Parts, service: string, request: ServeRequest, derivation?: Derivation) {
   const { deps, inboxes, trust, staging, assets } = parts;
   const { direction, hash, input, output, signal, isOnlyAttempt, isSpooled } = request;
   return withTimeLimit(signal, serveLimitMs, async (limit) => {
-    const run = deps.listJobs();
-    if (run === null) throw new ClusterError('usage', 'the package of this host transfers releases only with rsync');
+    const run = deps.runListJob;
     const io = { input, output, signal: limit };
     if (direction === 'pull')
       return run({ does: 'send', store: deps.host.baseOf(service), hash }, io).catch((thrown) =>
@@ -231,7 +215,7 @@ async function derive(parts: Parts, service: string, derivation: Derivation, io:
   const received = incomingPath(inbox, source);
   inboxes.beginUpload(service, 'built');
   try {
-    const push: ServeRequest = { ...io, direction: 'push', hash: source, capabilities: listCapability };
+    const push: ServeRequest = { ...io, direction: 'push', hash: source };
     await serveAsList(parts, service, push, derivation);
     const hash = readLinkHash(derivedLink(inbox, source));
     if (hash === null) throw brokenTransfer('the receiver has named no release');
@@ -241,14 +225,6 @@ async function derive(parts: Parts, service: string, derivation: Derivation, io:
     await removeTree(received);
     throw thrown;
   }
-}
-
-function importPush(parts: Parts, service: string, hash: string, capabilities: string): Promise<void> {
-  const { deps, inboxes, trust, staging } = parts;
-  return trust.receiveUpload(service, hash, async () => {
-    if (capabilities !== listCapability) await finishPush(inboxes.open(service).base, hash, deps.pushBytesMax);
-    await staging.importFromInbox(service, hash);
-  });
 }
 
 async function cleanUp(parts: Parts, exists: (service: string) => Promise<boolean>): Promise<void> {

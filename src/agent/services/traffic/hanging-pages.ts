@@ -32,10 +32,6 @@ const noHistory = (): History => ({
 });
 const isHomePage = ({ method, path, query }: RequestEntry): boolean => method === 'GET' && path === '/' && query === '';
 
-/** An older proxy does not log the kind, so any request with a body may be an upload. */
-const mayBeUpload = ({ kind, method }: RequestEntry): boolean =>
-  kind === undefined ? method !== 'GET' && method !== 'HEAD' : kind === 'upload';
-
 /** A parameter can turn a call into a long poll, so their names are part of the key. */
 function keyOf(entry: RequestEntry): string {
   const query = entry.kind === 'navigation' ? '' : entry.query;
@@ -61,7 +57,7 @@ export class HangingPages {
   learn(entry: RequestEntry): void {
     const { handledBy, status, durationMs } = entry;
     const isAnswer = (status >= 200 && status < 400) || (status === nothingNew && durationMs >= hangMs);
-    if (handledBy !== 'instance' || !isAnswer || mayBeUpload(entry)) return;
+    if (handledBy !== 'instance' || !isAnswer || entry.kind === 'upload') return;
     const history = this.historyOf(entry);
     history.longestAnswerMs = Math.max(history.longestAnswerMs, durationMs);
     if (durationMs >= hangMs || history.isUnanswered) {
@@ -77,7 +73,7 @@ export class HangingPages {
   /** Takes a request whose client gave up before the response. Returns whether the page hung. */
   noteAbandoned(entry: RequestEntry): boolean {
     const { kind, path, query, durationMs } = entry;
-    if (durationMs < hangMs || kind === 'stream' || mayBeUpload(entry)) return false;
+    if (durationMs < hangMs || kind === 'stream' || kind === 'upload') return false;
     if (kind !== 'navigation' && namesWaiting.test(`${path}?${query}`)) return false;
     const history = this.historyOf(entry);
     const isFirstWait = !history.isUnanswered && !history.mayWait;

@@ -9,7 +9,7 @@ const [older, newer] = ['a', 'b'].map((digit, at) => ({ buildHash: digit.repeat(
 const entry: RequestEntry = {
   ...{ atMs: Date.parse(now), service: 'shop', upstream: null, handledBy: 'instance', fromPeer: false },
   ...{ client: '203.0.113.9', method: 'GET', host: 'shop.example.com', path: '/', query: '' },
-  ...{ status: 200, bytes: 512, durationMs: 12 },
+  ...{ status: 200, bytes: 512, durationMs: 12, kind: 'other', text: 'plain' },
 };
 
 function createLog() {

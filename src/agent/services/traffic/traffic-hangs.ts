@@ -21,7 +21,6 @@ export class HangWatch {
   isSuspecting = false;
   private baseline: HangBaseline | undefined;
   private isListing = false;
-  private canList = true;
   private listing: Listing | undefined;
   private overdue = 0;
   private abandoned = { requests: 0, atMs: Number.NEGATIVE_INFINITY };
@@ -37,7 +36,7 @@ export class HangWatch {
   }
 
   /** Call it after each sample. It rejects like `list`. */
-  async follow(record: ServiceRecord, atMs: number, list: () => Promise<WaitingStreams | null>): Promise<void> {
+  async follow(record: ServiceRecord, atMs: number, list: () => Promise<WaitingStreams>): Promise<void> {
     if (this.isListing || this.baseline === undefined) return;
     const { waiting, abandoned } = record.unanswered;
     if (abandoned !== this.abandoned.requests) this.abandoned = { requests: abandoned, atMs };
@@ -52,16 +51,14 @@ export class HangWatch {
       if (!this.isSuspecting) return;
       this.isListing = true;
       streams = await list();
-      this.canList = streams !== null;
     } finally {
       this.isListing = false;
       this.note(streams, abandoned, atMs);
     }
   }
 
-  /** Takes the requests since `fromMs`. With an older package the counters decide, so that a hang still fails. */
+  /** Takes the requests since `fromMs`. */
   confirm(counted: Outcomes, fromMs: number): Outcomes {
-    if (!this.canList) return counted;
     const { abandoned = 0, waiting } = counted;
     const unconfirmed = this.hung.reduce((rest, one) => rest - (one.atMs > fromMs ? one.requests : 0), abandoned);
     return {

@@ -22,7 +22,7 @@ async function setUp({ hasSite = true, trafficFile = '', clock = steppedClock(),
   const instance = { release: old, ...(hasSite && { site: {} }) } as ReturnType<RecorderDeps['summaries']>[string];
   const state = { web: processOf(old), beside: null as BesideProcess | null, worker: 'w1', counters, isHeld: false };
   const followRequests = vi.fn<(onEntry: (entry: RequestEntry) => void, signal: AbortSignal) => void>();
-  const streams = vi.fn(async (): Promise<WaitingStreams | null> => ({ waiting: 0, silent: [], overdue: 0 }));
+  const streams = vi.fn(async (): Promise<WaitingStreams> => ({ waiting: 0, silent: [], overdue: 0 }));
   const proxy = { counters: vi.fn(async () => ({ shop: structuredClone(state.counters) })), streams, followRequests };
   const memory = vi.fn(async () => new Map([['shop', 5e7]]));
   const [warn, onRequest] = [vi.fn(), vi.fn()];
@@ -258,11 +258,10 @@ describe('the hour across a restart of the daemon', () => {
 describe('under `watch`, requests without a response', () => {
   const baseline = { percent: 5, factor: 3, before: { ...tally(1_000), waiting: 0 } };
 
-  it.each<[string, () => WaitingStreams | null, number, number?]>([
+  it.each<[string, () => WaitingStreams, number, number?]>([
     ['count if their streams were silent', () => ({ waiting: 2, silent: ['a', 'b'], overdue: 2 }), 2],
     ['do not count if their uploads flowed', () => ({ waiting: 2, silent: [], overdue: 0 }), 0, 2],
     ['do not count if the proxy lists nothing', () => expect.unreachable(), 0, 2],
-    ['count if the package cannot list streams', () => null, 2],
   ])('%s', async (_, list, waiting, unconfirmed = undefined) => {
     const { state, recorder, clock, proxy } = await setUp();
     const seen = () => recorder.recent('shop', old, 60_000, baseline);

@@ -105,7 +105,8 @@ export function createTrafficRecorder(deps: RecorderDeps): TrafficRecorder {
   };
 
   const sampleOnce = async (): Promise<void> => {
-    const all = new Map(Object.entries((await host.proxy?.counters()) ?? {}));
+    const { proxy } = host;
+    const all = new Map(Object.entries((await proxy?.counters()) ?? {}));
     const toMs = clock.nowMs();
     if (toMs === sampledMs) return;
     const fromMs = sampledMs !== null && toMs - sampledMs < gapMs ? sampledMs : null;
@@ -117,9 +118,9 @@ export function createTrafficRecorder(deps: RecorderDeps): TrafficRecorder {
       const isDisturbed = deps.isDisturbed?.(name, fromMs ?? toMs) ?? false;
       if (recordOf(name).record({ fromMs, toMs, counters, instance, web, beside, isHeld, isDisturbed })) isIdle = false;
       const watch = watches.get(name);
-      if (watch === undefined || web?.release !== watch.release) continue;
+      if (proxy === undefined || watch === undefined || web?.release !== watch.release) continue;
       void watch
-        .follow(recordOf(name), toMs, async () => (await host.proxy?.streams?.(name, web.slot ?? 'web')) ?? null)
+        .follow(recordOf(name), toMs, () => proxy.streams(name, web.slot ?? 'web'))
         .catch((thrown: unknown) => warn(thrown, "cannot list the proxy's streams; `watch` misses hanging requests"));
     }
     if (!isIdle) unsavedSinceMs ??= toMs;

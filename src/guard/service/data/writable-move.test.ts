@@ -25,27 +25,6 @@ function finishCopy({ base, deps }: SlotHost, release: string): void {
   writeFileSync(mark, '');
 }
 
-it('a host refuses the order of an older leader to start beside the release whose files it must copy', async () => {
-  const host = await hostWith('var');
-  await expect(host.startBeside(host.next, 'd-2')).rejects.toMatchObject({
-    code: 'refused',
-    message: expect.stringContaining('var changes from `writable` to `data`'),
-    detail: { next: expect.stringContaining('overlap: false') },
-  });
-  expect(host.beside()).toBeNull();
-});
-
-it('a cache that changes to `data`, and a release that the host has committed before, still start beside', async () => {
-  const cached = await hostWith('tmp');
-  await cached.startBeside(cached.next, 'd-2');
-  const reverted = await createSlotHost({ data: ['var'] });
-  await activate(reverted, reverted.add('next', { writable: ['var'] }), 'd-2');
-  await reverted.commit('d-2');
-  await reverted.startBeside(reverted.a, 'd-2');
-  await Promise.all([cached.runRestarts(), reverted.runRestarts()]);
-  expect([cached.beside()?.release, reverted.beside()?.release]).toEqual([cached.next, reverted.a]);
-});
-
 it('the files are ordered before a releaseCommand starts, so that it can work on them', async () => {
   const host = await hostWith('var');
   const release = host.add('migrates', { data: ['var'], releaseCommand: ['migrate'] });

@@ -380,7 +380,7 @@ async function commitRelease(
   if (web?.slot !== undefined && web.state === 'exited') await deps.unit.restart();
 }
 
-/** An older daemon takes a launcher that still copies for a healthy process. Without a process, the first command copies. */
+/** A local rollback may take a launcher that still copies for a healthy process. Without one, the first command copies. */
 function requireCopy(deps: ServiceGuardDeps): void {
   recordCopy(deps);
   if (!awaitsCopy(deps.base) || !hasProcess(deps)) return;

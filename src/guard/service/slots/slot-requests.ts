@@ -7,7 +7,6 @@ import { orElse, quietly, removeDurable } from '../../../base/files.ts';
 import { readFields } from '../../../base/strict-fields.ts';
 import { ClusterError } from '../../../errors.ts';
 import type { ServiceSpec, Slot } from '../../../ports/services.ts';
-import { committedHere } from '../../../release/committed.ts';
 import { readSpec } from '../../../release/service-tree.ts';
 import { releasePath } from '../../../release/store.ts';
 import { isWebHere } from '../../../services/assignment.ts';
@@ -16,10 +15,9 @@ import { openRevision } from '../../../services/secrets/revisions.ts';
 import type { HostRequest, ServiceProcess } from '../../../services/service-host.ts';
 import { allows, stateAfter } from '../../../services/slot-transitions.ts';
 import { overlaps } from '../../../services/spec.ts';
-import { pathsToKeep } from '../../../services/writable-move.ts';
 import { requireBuildHash } from '../../commands/context.ts';
 import { saveEpoch } from '../../epoch.ts';
-import { openTrial, readInstalled } from '../../trial/trial-view.ts';
+import { openTrial } from '../../trial/trial-view.ts';
 import { requireData } from '../data/missing-data.ts';
 import { readProcess, readRecord, readRevisions, runFile, specOf, writeRunFile } from '../files.ts';
 import type { ServiceGuardDeps } from '../ports.ts';
@@ -92,7 +90,6 @@ export async function startBeside(deps: ServiceGuardDeps, request: Request<'star
   const version = { release, secrets: request.secrets ?? readRevisions(base).committed };
   openRevision(deps, version.secrets);
   if (!isWebHere(base, spec)) return;
-  requireNoMove(deps, release);
   if (!(await hasSwitched(deps)))
     throw new ClusterError('unavailable', `${service} is still moving its traffic on this node`, { next: 'try again' });
   await deps.unit.refresh?.().catch(() => {});
@@ -110,19 +107,6 @@ export async function startBeside(deps: ServiceGuardDeps, request: Request<'star
   // If the proxy needs a reload for this release, it happens now and not at the switch.
   await tryRouting(deps);
   if (recordOf(deps, order) === null) await deps.unit.restartReplicas?.([slot]);
-}
-
-/**
- * An older leader does not know that files must move, and the new process would start on an empty directory. A release
- * that the host has committed before has its data, and a rollback to it is never refused.
- */
-function requireNoMove({ base, service }: ServiceGuardDeps, release: string): void {
-  const paths = pathsToKeep(base, readInstalled(base) ?? release, release);
-  if (paths.length === 0 || committedHere(base).includes(release)) return;
-  const change = `${paths.join(', ')} ${paths.length === 1 ? 'changes' : 'change'} from \`writable\` to \`data\``;
-  throw new ClusterError('refused', `${change}, so ${service} must restart in place to keep the files`, {
-    next: 'run `claudecluster setup` to update the leader, or deploy once with `overlap: false`',
-  });
 }
 
 /** The process beside, if it may stay for this request. */
