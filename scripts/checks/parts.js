@@ -183,6 +183,7 @@ const core = [
   ...simulations.map(({ name }) => `sim/${name}`),
   // The upgrade from the last release, and the installation of the client.
   'hosts/last-release',
+  'hosts/last-release-cluster',
   'cluster/npm-install',
   // Like the seeds, these have found bugs in the product that CI had missed.
   'cluster/deploy-build-leader',

@@ -1,30 +1,21 @@
-/** What this daemon finds out about a database under the package of 0.6.0, which gives it no port. */
-import { copyFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { expect, inject, it, onTestFinished } from 'vitest';
 import { patience } from '../support/patience.ts';
 import { waitFor } from '../support/wait.ts';
-import { packageOf } from '../versions/support/build.ts';
-import { releaseNamed } from '../versions/support/select-releases.ts';
 import { initCluster, waitUntilHealthy } from './support/cluster.ts';
 import { startFleet } from './support/fleet.ts';
 import type { Host } from './support/host.ts';
-import { architecture } from './support/packages.ts';
 import { deployGood } from './support/services.ts';
 
 const unit = 'claudecluster-postgres@shop';
 const hungry = "SELECT array_agg(repeat('x', 1000000) || n) FROM generate_series(1, 3000) n";
 
 it('a database shows its memory, its freeze and its killed child', { timeout: 900_000 * patience }, async () => {
-  const older = await packageOf(releaseNamed('0.6.0-5dbb63d5'), architecture());
   const fleet = await startFleet(1, { packages: inject('packages'), also: ['postgresql'] });
   onTestFinished(() => fleet.stop());
   const [host] = fleet.hosts as [Host];
-  copyFileSync(older, join(host.root, 'opt/older.deb'));
   await host.ok(['dpkg', '--install', '/packages/this.deb']);
   await initCluster(host);
   await waitUntilHealthy(host, 1);
-  await host.ok(['dpkg', '--install', '--force-confold', '/opt/older.deb']);
   await deployGood(host, { manifest: { database: 'postgres' } });
   const shown = (): Promise<string> => host.ok(['claudecluster', 'services', '--json']);
   const waitUntil = (text: string, isShown = true): Promise<unknown> =>

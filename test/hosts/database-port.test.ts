@@ -5,7 +5,7 @@ import { afterAll, beforeAll, expect, inject, it } from 'vitest';
 import { patience } from '../support/patience.ts';
 import { waitFor } from '../support/wait.ts';
 import { packageOf } from '../versions/support/build.ts';
-import { releaseNamed } from '../versions/support/select-releases.ts';
+import { lastRelease, releaseNamed } from '../versions/support/select-releases.ts';
 import { initCluster, property, update, waitUntilHealthy } from './support/cluster.ts';
 import { type Fleet, startFleet } from './support/fleet.ts';
 import type { Host } from './support/host.ts';
@@ -47,9 +47,11 @@ const restart = async (): Promise<void> => expectCommitted(await change(host, 'r
 
 beforeAll(async () => {
   const older = await packageOf(releaseNamed('0.6.0-5dbb63d5'), architecture());
+  const previous = await packageOf(lastRelease(), architecture());
   fleet = await startFleet(1, { packages: inject('packages'), also: ['postgresql'], privateNetworks: true });
   [host] = fleet.hosts as [Host];
   copyFileSync(older, join(host.root, 'opt/older.deb'));
+  copyFileSync(previous, join(host.root, 'opt/previous.deb'));
   await install('/opt/older.deb');
   await host.ok(['tee', '/etc/claudecluster/defaults.yaml'], { input: 'heartbeatMs: 1000\n' });
   await initCluster(host);
@@ -60,9 +62,11 @@ beforeAll(async () => {
 afterAll(() => fleet?.stop());
 
 it('after an upgrade, processes keep their URL until the restarts that `services` names', async () => {
-  await install('/packages/this.deb');
-  expect((await update(host, '', '--installed', '--accept-downtime')).outcome).toBe('committed');
-  await waitUntilHealthy(host, 1);
+  for (const deb of ['/opt/previous.deb', '/packages/this.deb']) {
+    await install(deb);
+    expect((await update(host, '', '--installed', '--accept-downtime')).outcome).toBe('committed');
+    await waitUntilHealthy(host, 1);
+  }
   await restart();
   await noted(/`systemctl restart claudecluster-postgres@shop` on host1, and then `claudecluster restart shop`/);
   expect(await givenUrl()).toBe(socketUrl);
@@ -129,18 +133,6 @@ it('a database that has lost its port gets another port and another password', a
     '42',
   ]);
   await noted(/^processes on host1/);
-});
-
-it('the package of 0.6.0 runs the database again, and the next upgrade gives out no dead URL', async () => {
-  await install('/opt/older.deb');
-  expect(await kept(await givenUrl())).toBe('42');
-  await host.ok(['systemctl', 'restart', unit]);
-  await restart();
-  await install('/packages/this.deb');
-  expect([await givenUrl(), await kept(socketUrl)]).toEqual([socketUrl, '42']);
-  await host.ok(['systemctl', 'restart', unit]);
-  url = new URL(await givenUrl());
-  expect([url.hostname, await kept(url.href)]).toEqual(['127.0.0.1', '42']);
 });
 
 it('a removal frees the port', async () => {

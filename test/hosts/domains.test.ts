@@ -221,7 +221,7 @@ it('a slot that an operator has stopped stays stopped, until the service is rest
 
 it('an unprivileged server runs only for `assets`, survives restarts and a reboot, and forgets old ones', async () => {
   const host = at(0);
-  const [unit, socket] = ['claudecluster-assets.service', 'claudecluster-assets.socket'];
+  const unit = 'claudecluster-assets.service';
   const kept = join(host.root, 'var/lib/claudecluster/services/.assets/docs');
   const scriptOf = (n: number): string => `/assets/cart-4f9a1c0${n}.js`;
   const deployDocs = async (n: number): Promise<void> => {

@@ -102,7 +102,7 @@ describe.each(['0.5.0-0c338abc', '0.8.0-5ce70289'])('a server of %s', { timeout:
     await installClient(archive);
     first = await writeShop();
     await type('claudecluster setup root@host1 --yes; printf tulip | claudecluster secrets set shop TOKEN --yes');
-    await type(`claudecluster deploy shop --yes; cp -a ${installedClient} ~/old-client`);
+    await type('claudecluster deploy shop --yes');
     site = await localSite(host, 'shop.test');
     await waitForSite(host, site, first);
     await expectVersion(from);
@@ -120,8 +120,10 @@ describe.each(['0.5.0-0c338abc', '0.8.0-5ce70289'])('a server of %s', { timeout:
     for (const words of ['setup --yes', update, 'deploy shop --yes', 'status'])
       await expectRefusal(`claudecluster ${words}`, 3, upgradeThroughAdvice);
     await expectRefusal('ssh root@host1 apt-get install -qq -y /packages/this.deb', 100, upgradeThroughAdvice);
-    // The old client and its leader have their own words.
-    await expectRefusal(`node ~/old-client/dist/index.js ${update}`, 3, previousRelease.version);
+    // The host's old command and its leader have their own words.
+    await host.ok(['dpkg-deb', '--extract', '/packages/this.deb', '/opt/new']);
+    const onHost = 'claudecluster update /opt/new/usr/lib/claudecluster/release --yes --accept-downtime';
+    await expectRefusal(`ssh root@host1 ${onHost}`, 3, previousRelease.version);
     await expectIntact(first);
   });
 

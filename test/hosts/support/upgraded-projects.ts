@@ -1,4 +1,4 @@
-/** The projects that upgraded-server.ts deploys from its laptop. Each has two editions. */
+/** The projects that last-release.test.ts deploys from its laptop. Each has two editions. */
 import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { layerEntriesMin } from '../../../src/release/choose-layers.ts';
@@ -18,14 +18,11 @@ export const redis = 'redis-cli --no-auth-warning -u "$REDIS_URL"';
 const orders = 'CREATE TABLE IF NOT EXISTS orders (id serial PRIMARY KEY)';
 const tableOfNumbers = (name: string): string => `CREATE TABLE IF NOT EXISTS ${name} (id integer PRIMARY KEY)`;
 
+/** Each order is also a job in Redis, which a worker ships. A scheduled job records each minute. */
 const manifest = {
+  install: 'npm ci --no-audit',
   database: 'postgres',
   data: ['uploads'],
-  releaseCommand: ['psql', '-c', orders],
-};
-
-/** From 0.7.0 on, each order is also a job in Redis, which a worker ships. A scheduled job records each minute. */
-const withJobs = {
   redis: true,
   releaseCommand: ['psql', '-c', [orders, ...['shipped', 'minutes'].map(tableOfNumbers)].join(';')],
   processes: { worker: { run: 'sh worker.sh' } },
@@ -45,7 +42,7 @@ const worker = `
   done`;
 
 /**
- * A POST is answered after it has become a row, a line in a file, and with Redis a job. /sql/QUERY uses the process's
+ * A POST is answered after it has become a row, a line in a file and a job. /sql/QUERY uses the process's
  * own URL. Like a pool, eight lanes limit the connections when the requests that a move has held arrive at once.
  */
 const last = `
@@ -63,7 +60,7 @@ const last = `
     if (request.url === '/receipts') return response.end(fs.readFileSync('uploads/receipts'));
     if (request.url.startsWith('/sql/')) return query(decodeURI(request.url.slice(5)), (rows) => response.end(rows));
     if (request.method !== 'POST') return routes(request, response);
-    const enqueue = (id, then) => !process.env.REDIS_URL ? then() :
+    const enqueue = (id, then) =>
       execFile('redis-cli', ['--no-auth-warning', '-u', process.env.REDIS_URL, 'RPUSH', 'jobs', id.trim()], (_, length, why) =>
         Number(length) > 0 ? then() : response.writeHead(500).end(length + why));
     query('INSERT INTO orders DEFAULT VALUES RETURNING id', (id) => enqueue(id, () => {
@@ -75,24 +72,13 @@ const last = `
 /** lodash has enough files for a layer. The editions differ in it, so a rollback needs the older layer. */
 export const lodashOf = { 1: '4.17.20', 2: '4.17.21' };
 
-export interface ShopOptions {
-  hasJobs: boolean;
-  /** With a mirror, the host installs Node.js and lodash. Default: the shop has no dependencies. */
-  mirror?: Mirror | undefined;
-}
-
-export async function writeShop(
-  laptop: Laptop,
-  host: Host,
-  edition: Edition,
-  { hasJobs, mirror }: ShopOptions,
-): Promise<App> {
-  const fields = { ...manifest, ...(hasJobs && withJobs), ...(mirror && { install: 'npm ci --no-audit' }) };
-  const app = writeApp(host, behindProxy('shop.test', { manifest: fields, last }));
+/** The host installs Node.js and lodash from the mirror. */
+export async function writeShop(laptop: Laptop, host: Host, edition: Edition, mirror: Mirror): Promise<App> {
+  const app = writeApp(host, behindProxy('shop.test', { manifest, last }));
   const dir = join(laptop.home, 'shop');
   cpSync(join(host.root, app.dir), dir, { recursive: true });
   writeFileSync(join(dir, 'worker.sh'), worker);
-  if (mirror) await addLodash(dir, lodashOf[edition], mirror);
+  await addLodash(dir, lodashOf[edition], mirror);
   await laptop.own();
   return app;
 }
