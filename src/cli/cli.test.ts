@@ -33,15 +33,16 @@ const commands: string[][] = [
   ...['status', 'rotate'].map((subcommand) => ['ca', subcommand]),
   ...['status', 'renew', 'revoke'].map((subcommand) => ['certs', subcommand]),
   ...['verify', 'tail', 'export'].map((subcommand) => ['audit', subcommand]),
-  ...['decrypt', 'open'].map((subcommand) => ['backup', subcommand]),
+  ['backup', 'decrypt'],
   ['init'],
   ['join'],
   ['leave'],
   ['dev', 'up'],
   ['dev', 'down'],
-  ...['stage', 'rehearse', 'activate', 'commit', 'rollback', 'status', 'clear-hold', 'release-hold'].map(
-    (subcommand) => ['node', subcommand],
-  ),
+  ...['stage', 'rehearse', 'activate', 'commit', 'rollback', 'status', 'clear-hold'].map((subcommand) => [
+    'node',
+    subcommand,
+  ]),
   ...['promote', 'public-address', 'readvertise'].map((subcommand) => ['node', subcommand]),
   ['daemon'],
   ['supervise'],
@@ -83,18 +84,6 @@ describe('--help', () => {
     expect(await headings('help', 'token')).toEqual(['Options:', 'Commands:']);
   });
 
-  it.each([
-    [[], 'releases', 'release'],
-    [['node'], 'clear-hold', 'release-hold'],
-    [['backup'], 'decrypt', 'open'],
-    [['join'], '--rejoin', '--anew'],
-    [['notify', 'add'], '--wait-threshold', '--waits'],
-  ])('of %j lists %s and hides its former name %s', async (words, name, former) => {
-    const help = (await run([...words, '--help'])).out();
-    expect(help).toContain(`\n  ${name} `);
-    expect(help).not.toContain(`\n  ${former} `);
-  });
-
   it('begins with setup and deploy, in its commands and in its examples', async () => {
     const [commandList, examples] = (await run(['--help'])).out().split('Examples:');
     expect(commandList).toMatch(/--help .*\n\nCommon commands:\n {2}setup .*\n(?: {3}.*\n)* {2}deploy /);
@@ -133,6 +122,21 @@ it('--version prints the same as the version command, and is a usage error after
 });
 
 describe('usage errors', () => {
+  it.each([
+    ['release sign dist', "unknown command 'release'"],
+    ['releases release 1f3c5e7a90', "unknown command 'release'"],
+    ['node release-hold n2', "unknown command 'release-hold'"],
+    ['backup open a --key b --to c', "unknown command 'open'"],
+    ['join n1 --token-file - --anew', "unknown option '--anew'"],
+    ['notify add chat https://chat.example --waits 1m', "unknown option '--waits'"],
+    ['recover --from-snapshot a', "unknown option '--from-snapshot'"],
+    ['deploy --format 1', "unknown option '--format'"],
+  ])('%s has a name that no longer exists', async (words, text) => {
+    const { code, err } = await run(words.split(' '));
+    expect([code, err()]).toEqual([2, expect.stringContaining(text)]);
+    expect(err()).toContain('--help');
+  });
+
   it('an unknown command exits with 2 and suggests the closest one', async () => {
     const { code, err } = await run(['statsu']);
     expect(code).toBe(2);

@@ -49,7 +49,7 @@ it('a cluster refuses a pushed build with too few signatures, and names the next
 });
 
 it('every node accepts a build with enough signatures', { timeout: 320_000 * patience }, async () => {
-  await cliOk(['release', 'sign', build.dir, ...keyOf('bob')]);
+  await cliOk(['releases', 'sign', build.dir, ...keyOf('bob')]);
   await cliOk(['releases', 'verify', build.dir, '--keys', keys]);
   const updated = await cluster.cli(['update', build.dir, '--yes', '--json'], { timeoutMs: 300_000 });
   expect(updated.code, updated.stderr).toBe(0);

@@ -129,7 +129,7 @@ it('after `recover` from an older backup, a rotated secret returns only if an op
   const { id } = JSON.parse(await host.ok(['claudecluster', 'backup', 'save', '--json'])) as { id: string };
   expectCommitted(await setSecret(host, 'bank', 'TOKEN', 'rotated'));
   await stopDaemon();
-  const recover = ['claudecluster', 'recover', '--from-snapshot', id, '--yes'];
+  const recover = ['claudecluster', 'recover', '--from-backup', id, '--yes'];
   expect(await host.ok(recover, { timeoutMs: 200_000 })).toContain('claudecluster secrets accept NAME');
   await waitForState(host, 'bank', 'healthy');
   const next = writeApp(host, appOf('bank', 3003));

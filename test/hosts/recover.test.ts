@@ -44,8 +44,8 @@ const waitUntilExcluded = (host: Host): Promise<true> =>
     { timeoutMs: 90_000, everyMs: 500 },
   );
 
-const rejoin = async (host: Host, token: string, flag = '--rejoin'): Promise<void> => {
-  const { code, stderr } = await joinCluster(host, at(0), token, flag);
+const rejoin = async (host: Host, token: string): Promise<void> => {
+  const { code, stderr } = await joinCluster(host, at(0), token, '--rejoin');
   expect(code, stderr + (await logs())).toBe(0);
   expect(stderr).toContain(`moved the previous data of ${host.name} to /var/lib/claudecluster/node.former-`);
 };
@@ -82,7 +82,7 @@ it('a surviving voter recovers the cluster after a CA rotation and keeps its old
   expect((await statusOf(at(1))).cluster).toMatchObject({ leader: 'host1', voters: 1 });
 
   await rejoin(at(1), done.token);
-  await rejoin(at(2), done.token, '--anew'); // The flag's former name.
+  await rejoin(at(2), done.token);
   await waitUntilHealthy(at(0), 3);
   const { outcome, ran: updated } = await update(at(0), 'good-1', ...longTimeouts);
   expect(outcome, updated.stderr + (await logs())).toBe('committed');

@@ -31,16 +31,13 @@ export const register: Register = (program) => {
     .argument('[BACKUP]', 'backup ID, or a backup file with its manifest beside it (default: all on this host)')
     .examples('claudecluster backup verify', 'claudecluster backup verify /mnt/copies/ID.db')
     .runs(verify);
-  // `open` is the former name. It was released and keeps working.
-  for (const name of ['decrypt', 'open']) {
-    withGlobals(backup.command(name, { hidden: name === 'open' }))
-      .description('decrypt a sealed backup into a file for etcd; needs only the key, not a node')
-      .argument('<FILE>', 'sealed backup (*.db.sealed)')
-      .requiredOption('--key <file>', 'private key in PEM format (required)')
-      .requiredOption('--to <file>', 'file to write; must not exist (required)')
-      .examples('claudecluster backup decrypt ID.db.sealed --key backup.key --to store.db')
-      .runs(decrypt);
-  }
+  withGlobals(backup.command('decrypt'))
+    .description('decrypt a sealed backup into a file for etcd; needs only the key, not a node')
+    .argument('<FILE>', 'sealed backup (*.db.sealed)')
+    .requiredOption('--key <file>', 'private key in PEM format (required)')
+    .requiredOption('--to <file>', 'file to write; must not exist (required)')
+    .examples('claudecluster backup decrypt ID.db.sealed --key backup.key --to store.db')
+    .runs(decrypt);
 };
 
 async function save(ctx: Context, options: GlobalOptions): Promise<ExitCode> {

@@ -134,22 +134,6 @@ describe('releases', () => {
     expect(asked).toHaveLength(2);
   });
 
-  it('`releases release` still works, points to unquarantine on stderr and is hidden from the help', async () => {
-    const asked: unknown[] = [];
-    const session = fakeSession({ setQuarantine: async (...words) => void asked.push(words) });
-    const { code, err, json } = await run(
-      ['releases', 'release', oldRelease.buildHash, '--why', 'was the disk', '--json'],
-      fakeWorld(session),
-    );
-    expect(code).toBe(0);
-    expect(asked).toEqual([[oldRelease.buildHash, false, 'op@host', 'was the disk']]);
-    expect(json()).toEqual([{ buildHash: oldRelease.buildHash, quarantined: false }]);
-    expect(err()).toContain('releases unquarantine');
-    const help = (await run(['releases', '--help'])).out();
-    expect(help).toContain('unquarantine');
-    expect(help).not.toMatch(/^ {2}release /m);
-  });
-
   it('list --json is one array', async () => {
     const session = fakeSession({ listReleases: async () => rows });
     expect((await run(['releases', 'list', '--json'], fakeWorld(session))).json()).toEqual([rows]);

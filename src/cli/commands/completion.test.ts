@@ -9,7 +9,7 @@ const dir = mkdtempSync(join(tmpdir(), 'claudecluster-manual-'));
 afterAll(() => rmSync(dir, { recursive: true, force: true }));
 
 describe('shell completion and man page', () => {
-  it('bash completes commands, subcommands and flags, but not former names', async () => {
+  it('bash completes commands, subcommands and flags', async () => {
     const { code, out } = await run(['completion', 'bash']);
     expect(code).toBe(0);
     const file = join(dir, 'bash');

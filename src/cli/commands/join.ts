@@ -1,7 +1,6 @@
 /** `claudecluster join`: makes this host a node of a running cluster. */
 
 import { existsSync } from 'node:fs';
-import { Option } from 'commander';
 import { type Context, type GlobalOptions, printResult } from '../../client/context.ts';
 import type { ExitCode } from '../../client/exit-codes.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
@@ -45,8 +44,6 @@ export const register: Register = (program) => {
       '--rejoin',
       "rejoin after `recover`, and move this node's old data aside (default: the host must not be a node)",
     )
-    // The former name was released and keeps working.
-    .addOption(new Option('--anew').implies({ rejoin: true }).hideHelp())
     .examples('claudecluster join 10.0.0.1 --token-file -', 'claudecluster join 10.0.0.1 --rejoin --token-file -')
     .runs(join);
 };

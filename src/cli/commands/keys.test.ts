@@ -20,36 +20,33 @@ const cli = async (...argv: string[]): Promise<{ code: number; output: Record<st
 };
 const key = (...names: string[]): string[] => names.flatMap((name) => ['--key', `${name}.key`]);
 
-it.each(['releases', 'release'])(
-  '`%s sign` adds signatures from private keys until the build verifies',
-  async (group) => {
-    expect(await cli('keys', 'init', 'ann', 'bob', 'cid')).toMatchObject({
-      code: 0,
-      output: { version: 1, threshold: 2 },
-    });
-    expect(statSync(join(dir, 'ann.key')).mode & 0o777).toBe(0o600);
-    const before = readFileSync(join(dir, 'keys.json'), 'utf8');
-    expect(before).not.toContain('PRIVATE');
-    expect((await cli('keys', 'init', 'dee')).code).toBe(2);
-    expect(readFileSync(join(dir, 'keys.json'), 'utf8')).toBe(before);
+it('`releases sign` adds signatures from private keys until the build verifies', async () => {
+  expect(await cli('keys', 'init', 'ann', 'bob', 'cid')).toMatchObject({
+    code: 0,
+    output: { version: 1, threshold: 2 },
+  });
+  expect(statSync(join(dir, 'ann.key')).mode & 0o777).toBe(0o600);
+  const before = readFileSync(join(dir, 'keys.json'), 'utf8');
+  expect(before).not.toContain('PRIVATE');
+  expect((await cli('keys', 'init', 'dee')).code).toBe(2);
+  expect(readFileSync(join(dir, 'keys.json'), 'utf8')).toBe(before);
 
-    const buildHash = await makeRelease(join(dir, 'dist'));
-    chmodSync(join(dir, 'dist/version.json'), 0o444);
-    expect(await cli(group, 'verify', 'dist')).toMatchObject({ code: 3 });
-    expect(await cli(group, 'sign', 'dist', ...key('ann'))).toMatchObject({
-      code: 0,
-      output: { buildHash, missing: 1 },
-    });
-    expect(await cli(group, 'verify', 'dist')).toMatchObject({ code: 3 });
-    expect(await cli(group, 'sign', 'dist', ...key('cid'))).toMatchObject({
-      output: { signedBy: ['ann', 'cid'], missing: 0 },
-    });
-    expect(await cli(group, 'verify', 'dist')).toMatchObject({
-      code: 0,
-      output: { buildHash, signedBy: ['ann', 'cid'] },
-    });
-  },
-);
+  const buildHash = await makeRelease(join(dir, 'dist'));
+  chmodSync(join(dir, 'dist/version.json'), 0o444);
+  expect(await cli('releases', 'verify', 'dist')).toMatchObject({ code: 3 });
+  expect(await cli('releases', 'sign', 'dist', ...key('ann'))).toMatchObject({
+    code: 0,
+    output: { buildHash, missing: 1 },
+  });
+  expect(await cli('releases', 'verify', 'dist')).toMatchObject({ code: 3 });
+  expect(await cli('releases', 'sign', 'dist', ...key('cid'))).toMatchObject({
+    output: { signedBy: ['ann', 'cid'], missing: 0 },
+  });
+  expect(await cli('releases', 'verify', 'dist')).toMatchObject({
+    code: 0,
+    output: { buildHash, signedBy: ['ann', 'cid'] },
+  });
+});
 
 it('adding, rotating or revoking a signing key, or revoking a build, needs the threshold of signatures', async () => {
   await cli('keys', 'init', 'ann', 'bob', '--threshold', '2');

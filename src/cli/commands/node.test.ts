@@ -63,18 +63,15 @@ describe('node commands', () => {
     expect(await lines()).toHaveLength(before + 2);
   });
 
-  it.each(['clear-hold', 'release-hold'])(
-    '%s clears the voter hold and reports it under the released name',
-    async (name) => {
-      const { code, json } = await nodeCommand(name, 'n2');
-      expect([code, json()]).toEqual([
-        0,
-        [{ ok: true, verb: 'release-hold', nodeId: 'n1', holder: 'n2', changed: true }],
-      ]);
-      const audit = await run(['audit', 'tail', '--lines', '1', '--config', config, '--json'], fakeWorld());
-      expect(audit.json()).toMatchObject([{ method: 'node release-hold', what: 'n2', outcome: 'done' }]);
-    },
-  );
+  it('clear-hold clears the voter hold, and reports it as release-hold', async () => {
+    const { code, json } = await nodeCommand('clear-hold', 'n2');
+    expect([code, json()]).toEqual([
+      0,
+      [{ ok: true, verb: 'release-hold', nodeId: 'n1', holder: 'n2', changed: true }],
+    ]);
+    const audit = await run(['audit', 'tail', '--lines', '1', '--config', config, '--json'], fakeWorld());
+    expect(audit.json()).toMatchObject([{ method: 'node release-hold', what: 'n2', outcome: 'done' }]);
+  });
 
   it('without --json the error is also printed on stderr', async () => {
     const { err } = await run(['node', 'rollback', '--config', config], fakeWorld());

@@ -34,10 +34,7 @@ Exit codes: 0 done, or nothing to do · 2 usage · 3 refused (stale epoch, quoru
 
 export const register: Register = (program) => {
   const node = program.command('node').description("run an update step or a maintenance task on this host's node");
-  const add = (spec: NodeCommandSpec): CliCommand => {
-    if (spec.formerName) addNodeCommand(node, spec, spec.formerName);
-    return addNodeCommand(node, spec);
-  };
+  const add = (spec: NodeCommandSpec): CliCommand => addNodeCommand(node, spec);
   registerTrialStart(add);
   registerTrialEndAndMaintenance(add);
   registerHostChanges(node, add);
@@ -48,8 +45,8 @@ const auditedCommands = ['stage', 'activate', 'commit', 'rollback', 'release-hol
 
 interface NodeCommandSpec {
   name: string;
-  /** A released name that keeps working, hidden from the help. The audit log records both under this name. */
-  formerName?: string;
+  /** Its name in the audit log, which programs match. Default: `name`. */
+  auditName?: string;
   description: string;
   /** Name and description of the only argument, if the command takes one. */
   argument?: [name: string, description: string];
@@ -57,9 +54,9 @@ interface NodeCommandSpec {
   work: NodeCommandHandler;
 }
 
-function addNodeCommand(node: CliCommand, spec: NodeCommandSpec, name = spec.name): CliCommand {
-  const command = withGlobals(node.command(name, { hidden: name !== spec.name })).description(spec.description);
-  const auditName = spec.formerName ?? spec.name;
+function addNodeCommand(node: CliCommand, spec: NodeCommandSpec): CliCommand {
+  const command = withGlobals(node.command(spec.name)).description(spec.description);
+  const auditName = spec.auditName ?? spec.name;
   if (spec.argument) command.argument(...spec.argument);
   const handler = (ctx: Context, argument: string, options: NodeCommandOptions): Promise<ExitCode> =>
     runAndPrintResult(ctx, options, async () => {
@@ -136,7 +133,7 @@ function registerTrialEndAndMaintenance(add: (spec: NodeCommandSpec) => CliComma
     .option('--why <text>', 'reason to record in the audit log (default: none)');
   add({
     name: 'clear-hold',
-    formerName: 'release-hold',
+    auditName: 'release-hold',
     description: 'clear the voter hold of a voter that was taken out of service manually and will not return',
     argument: ['<NODE>', 'node name, as shown by `claudecluster status`'],
     example: 'claudecluster node clear-hold n2',

@@ -15,9 +15,19 @@ function clusterAnswering(answer: NotificationResponse) {
   return { asked, world };
 }
 
-it.each(['--wait-threshold', '--waits'])('notify add %s prints only the new secret on stdout', async (flag) => {
+it('notify add prints only the new secret on stdout', async () => {
   const { asked, world } = clusterAnswering({ secret: 'whsec_abc' });
-  const words = ['notify', 'add', 'chat', 'https://chat.example/hook', '--only', 'update', 'node.away', flag, '1h'];
+  const words = [
+    'notify',
+    'add',
+    'chat',
+    'https://chat.example/hook',
+    '--only',
+    'update',
+    'node.away',
+    '--wait-threshold',
+    '1h',
+  ];
   const { code, out, err } = await run(words, world);
   expect([code, out(), err()]).toEqual([0, 'whsec_abc\n', expect.stringContaining('not shown again')]);
   const webhook = { name: 'chat', url: 'https://chat.example/hook', types: ['update', 'node.away'], waitMinutes: 60 };
@@ -66,15 +76,6 @@ it('notify add removes the webhook again if the leader does not support chat for
   expect(asked.map((request) => request.do)).toEqual(['add', 'remove']);
 });
 
-it.each(['update.action-required', 'update.needs-somebody'])(
-  'notify add --only %s sends the name that 0.4.0 knows',
-  async (type) => {
-    const { asked, world } = clusterAnswering({ secret: 'whsec_abc' });
-    await run(['notify', 'add', 'chat', 'https://chat.example/hook', '--only', type], world);
-    expect(asked).toMatchObject([{ types: ['update.needs-somebody'] }]);
-  },
-);
-
 it('notify add names the Markdown fence around a pasted secret', async () => {
   const world = fakeWorld(undefined, { readInput: async () => Buffer.from('```\nwhsec_AAAA\n```') });
   const { code, err } = await run(['notify', 'add', 'chat', 'http://127.0.0.1:1/', '--secret-file', '-'], world);
@@ -83,7 +84,7 @@ it('notify add names the Markdown fence around a pasted secret', async () => {
 
 const addPing = ['notify', 'add', 'alive', 'https://monitor.example/x', '--ping'];
 
-it.each(['--only node', '--format slack', '--wait-threshold 10m', '--waits 1m', '--secret-file x'])(
+it.each(['--only node', '--format slack', '--wait-threshold 10m', '--secret-file x'])(
   'notify add --ping refuses %s',
   async (flag) => {
     const { asked, world } = clusterAnswering({ ping: true });

@@ -7,12 +7,7 @@ import { parseCount, parseDuration } from '../../client/duration.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { minuteOf } from '../../client/render/report.ts';
 import { fit, jsonForTerminal, type Line, span, table } from '../../client/render/text.ts';
-import {
-  type ChatFormat,
-  chatFormats,
-  displayTypeName,
-  storedTypeName,
-} from '../../cluster/notifications/notification.ts';
+import { type ChatFormat, chatFormats, displayTypeName } from '../../cluster/notifications/notification.ts';
 import {
   type NotificationRequest,
   type NotificationResponse,
@@ -29,8 +24,6 @@ interface AddOptions extends GlobalOptions {
   format?: ChatFormat;
   only?: string[];
   waitThreshold: string;
-  /** The former name of --wait-threshold. It was released and keeps working. */
-  waits?: string;
 }
 
 export const register: Register = (program) => {
@@ -46,7 +39,7 @@ export const register: Register = (program) => {
       new Option(
         '--ping',
         'only request the URL every minute, for a monitor that raises an alarm when that stops (default: send notifications)',
-      ).conflicts(['only', 'format', 'waitThreshold', 'waits', 'secretFile']),
+      ).conflicts(['only', 'format', 'waitThreshold', 'secretFile']),
     )
     .option('--only <type...>', `send only these types: ${notificationFilters.join(', ')} (default: all)`)
     .addOption(
@@ -56,7 +49,6 @@ export const register: Register = (program) => {
       ).choices(chatFormats),
     )
     .option('--wait-threshold <duration>', 'notify when an update has been waiting for this long', '10m')
-    .addOption(new Option('--waits <duration>').hideHelp())
     .option(
       '--secret-file <file>',
       'file with an existing secret (whsec_…), or - for standard input (default: generate one)',
@@ -103,17 +95,14 @@ const ask = (ctx: Context, options: GlobalOptions, request: NotificationRequest)
   withSession(ctx, options, ({ control }) => control.changeNotices(request, ctx.user));
 
 async function add(ctx: Context, name: string, given: string, options: AddOptions): Promise<ExitCode> {
-  const { only = [], waitThreshold, waits, secretFile } = options;
+  const { only: types = [], waitThreshold, secretFile } = options;
   if (given === '-' && secretFile === '-') {
     const next = 'give --secret-file the name of a file';
     throw new ClusterError('usage', 'standard input cannot have both the URL and the secret', { next });
   }
   const url = given === '-' ? await readSecretInput(ctx, { what: 'URL', flag: 'notify add NAME', file: '-' }) : given;
   if (options.ping) return change(ctx, options, { do: 'add-ping', name, url });
-  // A 0.4.0 leader rejects the aliases of types.
-  const types = only.map(storedTypeName);
-  const waitMs =
-    waits === undefined ? parseDuration(waitThreshold, '--wait-threshold') : parseDuration(waits, '--waits');
+  const waitMs = parseDuration(waitThreshold, '--wait-threshold');
   const waitMinutes = Math.max(1, Math.round(waitMs / 60_000));
   // The secret is never an argument, because other users of the host can read command lines.
   const secret = secretFile === undefined ? {} : { secret: await readWebhookSecret(ctx, secretFile) };
@@ -146,11 +135,6 @@ function formatFor(url: string): ChatFormat | undefined {
 async function change(ctx: Context, options: GlobalOptions, request: NotificationRequest): Promise<ExitCode> {
   const { secret, seen, format, ping } = await ask(ctx, options, request);
   const name = request.do === 'list' ? '' : request.name;
-  if (request.do === 'add' && request.format !== format) {
-    await ask(ctx, options, { do: 'remove', name: request.name });
-    const next = 'update the cluster first: `claudecluster update`';
-    throw new ClusterError('refused', `the leader's release cannot send messages for ${request.format}`, { next });
-  }
   if (seen !== undefined && seen !== '') {
     const next =
       'check that the receiver responds with HTTP 2xx and does not redirect; `claudecluster notify list` shows its host';
@@ -165,7 +149,6 @@ async function change(ctx: Context, options: GlobalOptions, request: Notificatio
       what: `the secret of ${name}`,
       undone: isNew ? `${name} was removed` : 'it is revoked, and the previous secret stays valid',
       undo: () => ask(ctx, options, isNew ? { do: 'remove', name } : { do: 'revoke-secret', name, secret }),
-      // Do not suggest another `rotate`: a 0.4.0 leader would drop the secret that the receiver has.
       next: () => `claudecluster notify remove ${name}, then add it again`,
     });
     if (!options.json)

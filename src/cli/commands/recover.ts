@@ -15,7 +15,6 @@ import { type Register, withGlobals } from '../register.ts';
 
 interface RecoverOptions extends GlobalOptions {
   fromBackup?: string;
-  fromSnapshot?: string;
   fromSurvivor?: boolean;
   key?: string;
   despiteTrial?: boolean;
@@ -30,7 +29,6 @@ export const register: Register = (program) => {
       '--from-backup <file>',
       'recover from a backup file, or an ID from `claudecluster backup list` (this or --from-survivor is required)',
     )
-    .option('--from-snapshot <file>', 'the same as --from-backup')
     .option('--key <file>', 'private key of a sealed backup, in PEM format (default: the backup is not sealed)')
     .option('--despite-trial', 'proceed even if a release is on trial on this host (default: refuse)')
     .option('--yes', 'skip the confirmation')
@@ -120,8 +118,8 @@ async function toolFor(binary: string): Promise<SnapshotTool> {
 }
 
 function sourceOf(ctx: Context, { config }: RecoverDeps, options: RecoverOptions): RecoverySource {
-  const { fromSnapshot, fromBackup: given = fromSnapshot, fromSurvivor, key } = options;
-  if ((given === undefined) === (fromSurvivor !== true) || given !== (fromSnapshot ?? given)) {
+  const { fromBackup: given, fromSurvivor, key } = options;
+  if ((given === undefined) === (fromSurvivor !== true)) {
     throw new ClusterError('usage', 'specify exactly one source for the recovery', {
       wanted: '--from-survivor, or --from-backup FILE',
     });
@@ -207,7 +205,7 @@ function recoveryInstructions({ paths }: RecoverDeps, done: Recovered): string[]
     `Within four hours, run this as root on ${otherHosts}, one at a time, and enter the token:`,
     `  claudecluster join ${at} --rejoin --token-file -`,
     `  ${token}`,
-    "The command moves the host's old data aside and deletes nothing. In version 0.4.0 the flag is called --anew.",
+    "The command moves the host's old data aside and deletes nothing.",
     ...others.map((one) => `If ${one} is permanently lost: claudecluster nodes remove ${one} --dead`),
     '',
     ...(newHost

@@ -40,27 +40,14 @@ export const register: Register = (program) => {
     .option('--why <text>', 'reason to record (default: none)')
     .examples("claudecluster releases quarantine 1f3c5e7a90 --why 'leaks memory'")
     .runs((ctx, hash: string, options: QuarantineOptions) => quarantine(ctx, hash, true, options));
-  describeUnquarantine(withGlobals(releases.command('unquarantine')), 'unquarantine').runs(
-    (ctx, hash: string, options: QuarantineOptions) => quarantine(ctx, hash, false, options),
-  );
-  registerSigning(releases);
-  // The former names below were released and keep working, hidden from the help.
-  registerSigning(program.command('release', { hidden: true }).description('sign and verify builds; see `releases`'));
-  describeUnquarantine(withGlobals(releases.command('release', { hidden: true })), 'release').runs(
-    async (ctx, hash: string, options: QuarantineOptions) => {
-      await ctx.stderr.write('`releases release` is an alias of `releases unquarantine`\n');
-      return quarantine(ctx, hash, false, options);
-    },
-  );
-};
-
-function describeUnquarantine(command: CliCommand, name: string): CliCommand {
-  return command
+  withGlobals(releases.command('unquarantine'))
     .description('allow a quarantined release to run again')
     .argument('<HASH>', 'build hash (8 digits are enough if the cluster knows the release)')
     .option('--why <text>', 'reason to record (default: none)')
-    .examples(`claudecluster releases ${name} 1f3c5e7a90 --why 'failed because of a full disk'`);
-}
+    .examples("claudecluster releases unquarantine 1f3c5e7a90 --why 'failed because of a full disk'")
+    .runs((ctx, hash: string, options: QuarantineOptions) => quarantine(ctx, hash, false, options));
+  registerSigning(releases);
+};
 
 export async function list(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
   return withSession(ctx, options, async (session) => {
