@@ -126,7 +126,7 @@ export function updateOptionsOf(given: Record<string, unknown>): RequestedOption
     });
   }
   if (acceptDowntime === true) options.acceptDowntime = true;
-  // The client sets `canary` too, because an older leader ignores `canaryMs` without it.
+  // `canaryMs` has no effect without `canary`.
   if (given.canary === true || options.canaryMs !== undefined) options.canary = true;
   if (given.skipOffline === true) options.skipOffline = true;
   if (given.rehearse === true) options.rehearse = true;

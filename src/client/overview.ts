@@ -21,8 +21,7 @@ export async function readOverview(session: Session): Promise<Overview> {
   const status = await session.control.status();
   const listed = await session.services.list().catch(asClusterError);
   const services = Array.isArray(listed) ? listed : [];
-  // A cluster of 0.4.0 refuses the call.
-  const problem = !Array.isArray(listed) && listed.code !== 'refused' && { servicesProblem: listed.message };
+  const problem = !Array.isArray(listed) && { servicesProblem: listed.message };
   return { status: { ...status, conditions: conditionsOf(status, services), ...problem }, services };
 }
 

@@ -228,7 +228,7 @@ export interface DeployPlan extends Gate, Pick<Deployment, 'moves'> {
   /** How many healthy instances keep serving at any time. */
   keepServing: number;
   sizeBytes: number;
-  /** The contents that the hosts lack, added up, before compression. Older leaders do not report it. */
+  /** The contents that the hosts lack, added up, before compression. */
   sendBytes?: number;
   expectedMs: number;
   refusals: Refusal[];
@@ -367,10 +367,10 @@ export interface ServiceView extends Gate {
   hosts: Placement;
   /**
    * With `data` or `database`: the nodes that have it. `pinned`: the leader keeps the service on them, because the manifest has no
-   * `hosts`. `webHosts` are those of the process `web`. Older releases do not report it.
+   * `hosts`. `webHosts` are those of the process `web`.
    */
   data?: { hosts: string[]; pinned: boolean; database?: 'postgres'; redis?: true; webHosts?: Placement };
-  /** One for each domain. Empty without any, and absent in older releases. */
+  /** One for each domain. Empty without any. */
   urls?: string[];
   /** The names that redirect to the first of `urls`. Absent without any. */
   redirects?: string[];

@@ -94,7 +94,7 @@ export const updateOutput = z.looseObject({
     .describe('the action required from an operator if the update cannot continue automatically'),
 });
 
-const waitCode = z.string().optional().describe('machine-readable kind of wait; older leaders omit it');
+const waitCode = z.string().optional().describe('machine-readable kind of wait');
 
 export const statusInput = z.strictObject({
   disk: z

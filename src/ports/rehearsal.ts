@@ -83,10 +83,10 @@ export interface RehearsedQueries {
   /** The beginning of the recording in ISO 8601, and its length. */
   since: string;
   periodMs: number;
-  /** The number of queries with a warning. Both are absent before 0.9.0, which neither planned nor compared schemas. */
+  /** The number of queries with a warning. Both are absent in records from before 0.9.0. */
   warned?: number;
   warnings?: QueryWarning[];
-  /** Only between host and client: the true `unprepared`. See `maskForOlderReaders`. */
+  /** Only from a host of 0.9.0: the true `unprepared`. See `unmask`. */
   maskedUnprepared?: number;
 }
 
@@ -99,7 +99,7 @@ export interface Findings extends Losses {
   migration: { failure: string; durationMs: number; networkError?: string };
   /** Empty if the migration has failed, or if there is no `web`. */
   checks: RehearsedCheck[];
-  /** The rest is absent if the migration has failed, and before 0.8.0. */
+  /** The rest is absent if the migration has failed, and in records from before 0.8.0. */
   queries?: RehearsedQueries;
   /** Each is an `Unrecorded`. */
   unrecorded?: string[];
@@ -117,21 +117,9 @@ export interface RehearsalResult extends Findings {
   output: string[];
 }
 
-/** A client of 0.8.0 prints an unknown reason as it is. */
-export const maskedReason = 'the migration may break them; see `claudecluster logs` with `--job rehearsal`';
+const maskedReason = 'the migration may break them; see `claudecluster logs` with `--job rehearsal`';
 
-/**
- * A client of 0.8.0 shows a tick unless a query has failed or all are unprepared, and a leader of 0.8.0 drops the
- * warnings. So a host sends a result with warnings as one that judges no query.
- */
-export function maskForOlderReaders<Result extends Pick<Findings, 'queries' | 'unrecorded'>>(result: Result): Result {
-  const { queries, unrecorded = [] } = result;
-  if (!queries?.warned || queries.failed > 0) return result;
-  const masked = { ...queries, unprepared: queries.total, maskedUnprepared: queries.unprepared };
-  return { ...result, queries: masked, unrecorded: [...unrecorded, maskedReason] };
-}
-
-/** Undoes `maskForOlderReaders`, unless an older leader has dropped the warnings. */
+/** A host of 0.9.0 sends a result with warnings as one that judges no query, with `maskedReason`. This undoes that. */
 export function unmask<Result extends Pick<Findings, 'queries' | 'unrecorded'>>(result: Result): Result {
   if (result.queries?.maskedUnprepared === undefined) return result;
   const { maskedUnprepared: unprepared, ...queries } = result.queries;

@@ -15,8 +15,8 @@ export interface ImportResult {
   replaced: string;
   /** The objects of the dump that the database lacks. */
   leftOut: string[];
-  /** An ICU locale, or C for the order of code points. A host with 0.7.0 omits it, and always uses C. */
-  sortOrder?: string;
+  /** An ICU locale, or C for the order of code points. */
+  sortOrder: string;
   notes: string[];
 }
 

@@ -121,7 +121,7 @@ export const instanceCommands = {
       /** The leader watches the release with these limits and this baseline, so the host confirms hanging requests. */
       watch: z.object({ percent: z.number(), factor: z.number(), before: tally }).exactOptional(),
     }),
-    result: z.object({ seen: tally, lastMinute: tally, before: tally.exactOptional() }),
+    result: z.object({ seen: tally, lastMinute: tally, before: tally }),
     timeoutMs: 10_000,
     readOnly: true,
   },

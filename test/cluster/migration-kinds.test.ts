@@ -3,7 +3,6 @@ import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
-import { unmask } from '../../src/ports/rehearsal.ts';
 import { createClient } from '../../src/sandbox/postgres/load/client.ts';
 import type { Programs } from '../../src/sandbox/postgres/programs.ts';
 import { firstMergingMajor } from '../../src/sandbox/postgres/queries/merged.ts';
@@ -80,7 +79,7 @@ describe.each(isShortRun ? ['of this machine', '18'] : ['15', '17', '18'])('Post
     const finish = await beginQueryCheck(state, { sqlite: [], postgres }, createClient(state, signal));
     const { before, after } = migrateUnder(kind);
     const { findings, lines } = await finish();
-    return { queries: unmask(findings).queries, lines, before, after };
+    return { queries: findings.queries, lines, before, after };
   }
 
   beforeAll(async () => {

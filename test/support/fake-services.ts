@@ -104,13 +104,14 @@ class FakeHost {
   readonly lacks = new Map<string, number[]>();
   /** That time is the process's own shutdown, so it ends without another command. */
   isBesideDrained = false;
-  /** What the host reports during that shutdown. Default: nothing, like 0.7.0. */
+  /** What the host reports during that shutdown. Default: nothing. */
   oldProcessState: OldProcess['state'] | undefined;
   /** The latest `operate`. */
   operation: InstanceCommands['operate']['request'] | undefined;
   requests = (_: InstanceCommands['requests']['request']): InstanceCommands['requests']['result'] => ({
     seen: { requests: 0, failures: 0 },
     lastMinute: { requests: 0, failures: 0 },
+    before: { requests: 0, failures: 0 },
   });
   /** What the proxy counts for each version. It fails nothing until a test calls `failRequests`. */
   readonly counts = new Map<string, Comparison>();

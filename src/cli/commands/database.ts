@@ -31,8 +31,6 @@ interface ImportOptions extends SnapshotOptions {
 /** A command that the host provides. */
 interface HostCommand {
   verb: 'import' | 'reindex';
-  /** The first version that has it. */
-  since: string;
   argv: string[];
   input: AsyncIterable<OneOffInput>;
   /** What to do if it ends without a result. */
@@ -42,8 +40,6 @@ interface HostCommand {
   /** Replaces FILE in the host's advice. */
   file?: string;
 }
-
-const upgrade = 'run `claudecluster setup` to upgrade its package, or restart `dev up`';
 
 export const register: Register = (program) => {
   const example = 'claudecluster database import shop shop.dump';
@@ -105,7 +101,6 @@ async function importDump(scope: Scope, file: string, { skipFailed }: ImportOpti
   if (!(await confirm(scope, 'Import it?'))) return exit.done;
   const importing = runOnHost<ImportResult>(scope, node, {
     verb: 'import',
-    since: '0.7.0',
     argv: [importCommand, ...(skipFailed ? ['--skip-failed'] : [])],
     input,
     ifUnknown: `import again. The database is unchanged, unless \`${runOf(scope, image)} -- psql -l\` lists a new app_before_…`,
@@ -113,10 +108,6 @@ async function importDump(scope: Scope, file: string, { skipFailed }: ImportOpti
     file,
   });
   const result = await showing(scope, 'importing', importing);
-  if (result.sortOrder === undefined)
-    result.notes.push(
-      `Text now sorts by code point, because ${nodeId} runs services with 0.7.0. To keep the dump's order, ${upgrade}, and import again.`,
-    );
   const { tables, replaced, leftOut, notes } = result;
   return printResult(ctx, options, { service, nodeId, ...result }, [
     ...leftOut.map((object) => line(`Not imported: ${object}`, 'warn')),
@@ -137,7 +128,6 @@ async function reindex(scope: Scope): Promise<ExitCode> {
   if (!(await confirm(scope, 'Rebuild the indexes?'))) return exit.done;
   const rebuilding = runOnHost<ReindexResult>(scope, node, {
     verb: 'reindex',
-    since: '0.8.0',
     argv: [reindexCommand],
     input: inputOf(() => []),
     ifUnknown: 'run this command again',
@@ -167,7 +157,7 @@ function fillIn(advice: string, scope: Scope, image: KnownImage | undefined, fil
 }
 
 async function runOnHost<Result>(scope: Scope, node: NodeEndpoint, command: HostCommand): Promise<Result> {
-  const { verb, since, argv, input } = command;
+  const { verb, argv, input } = command;
   const { ctx, session, service } = scope;
   const { nodeId } = node;
   const [stdout, stderr] = [createTail(64 << 20), createTail(64 << 10)];
@@ -187,10 +177,6 @@ async function runOnHost<Result>(scope: Scope, node: NodeEndpoint, command: Host
     throw hasStarted ? unknown(signal.aborted ? 'interrupted' : asClusterError(thrown).message) : thrown;
   });
   if (exitCode === 0) return JSON.parse(stdout.text());
-  if (exitCode === 127) {
-    const message = `${nodeId} runs services with a version before ${since}, which cannot ${verb}`;
-    throw new ClusterError('refused', message, { next: upgrade });
-  }
   const error = errorIn(stderr.text());
   if (error === null) throw unknown(stderr.text().trim().slice(-500) || `exit code ${exitCode}`);
   const code = error.code === 'refused' || error.code === 'disk' ? error.code : 'verify-failed';

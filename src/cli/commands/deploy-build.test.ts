@@ -1,10 +1,8 @@
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { status } from '@grpc/grpc-js';
 import { afterAll, expect, it, vi } from 'vitest';
 import { writeProject } from '../../../test/support/project.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
-import { fromStatus } from '../../api/errors.ts';
 import type { Session } from '../../client/session.ts';
 import { fakeDeployment, fakeServices } from '../../client/testing/services.ts';
 import type { ServiceControl } from '../../deploy/service-api.ts';
@@ -175,13 +173,6 @@ it('a finished build waits for the next leader, but not for ever', async () => {
   expect((await run(['deploy', '--yes'], patient)).code).toBe(0);
   expect((await run(['deploy', '--yes'], lost)).code).toBe(1);
   expect(patient.build).toHaveBeenCalledOnce();
-});
-
-it('a leader that knows no builds gets a refusal that names `claudecluster setup`', async () => {
-  const world = cluster();
-  world.admitBuild.mockRejectedValue(fromStatus({ code: status.UNIMPLEMENTED, details: '' }, 'n1'));
-  expect((await run(['deploy', '--yes'], world)).code).toBe(3);
-  expect(world.err()).toContain('`claudecluster setup`');
 });
 
 const npmProject = {

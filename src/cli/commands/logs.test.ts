@@ -2,6 +2,7 @@ import { describe, expect, it, vi } from 'vitest';
 import type { Session } from '../../client/session.ts';
 import { fakeProcessesDetail, fakeServiceDetail, fakeServices } from '../../client/testing/services.ts';
 import { ClusterError } from '../../errors.ts';
+import { isSelected } from '../../services/log-sources.ts';
 import type { LogPage } from '../../services/messages.ts';
 import { type FakeWorld, fakeSession, fakeStatus, fakeWorld, newRelease, run, unavailable } from '../testing/fakes.ts';
 
@@ -121,12 +122,13 @@ describe('logs', () => {
 
 describe('logs of processes and jobs', () => {
   const writers = [{}, { process: 'worker.2' }, { job: 'cleanup' }];
-  /** It ignores the filter, as a node of an older release does. */
-  const unfiltered = async (): Promise<LogPage> => ({
+  const filtered: Session['serviceLogs'] = async (_, query) => ({
     ...page(3),
-    lines: page(1, 2, 3).lines.map((line, index) => ({ ...line, ...writers[index] })),
+    lines: page(1, 2, 3)
+      .lines.map((line, index) => ({ ...line, ...writers[index] }))
+      .filter((line) => isSelected(query, line)),
   });
-  const logs = (flags: string, read: Session['serviceLogs'] = unfiltered, detail = fakeProcessesDetail()) =>
+  const logs = (flags: string, read: Session['serviceLogs'] = filtered, detail = fakeProcessesDetail()) =>
     run(`logs shop --node n1 ${flags}`.trim().split(' '), worldOf(read, detail));
 
   it.each([
@@ -147,9 +149,9 @@ describe('logs of processes and jobs', () => {
   });
 
   it('sends the filter with every request while it follows', async () => {
-    const read = vi.fn<Session['serviceLogs']>(async (_, { cursor }) => {
-      if (cursor) world.interrupt.abort();
-      return unfiltered();
+    const read = vi.fn<Session['serviceLogs']>(async (node, query) => {
+      if (query.cursor) world.interrupt.abort();
+      return filtered(node, query);
     });
     const world: FakeWorld = worldOf(read, fakeProcessesDetail());
     const { out } = await run(['logs', 'shop', '--node', 'n1', '--job', 'cleanup', '-f'], world);
@@ -169,7 +171,7 @@ describe('logs of processes and jobs', () => {
   });
 
   it('shows the lines of a process that only a rolled-back release had', async () => {
-    expect((await logs('--process worker', unfiltered, fakeServiceDetail())).out()).toContain('worker.2 | line 2');
+    expect((await logs('--process worker', filtered, fakeServiceDetail())).out()).toContain('worker.2 | line 2');
   });
 });
 
@@ -199,14 +201,6 @@ describe('logs --requests', () => {
     expect(json.out().trimEnd()).not.toMatch(/\p{Cc}/u);
     const query = { service: 'shop', limit: 100, requests: true };
     expect(read.mock.calls.map(([, asked]) => asked)).toEqual([query, { ...query, queryStrings: true }]);
-  });
-
-  it("never shows the application's output from a node of an older release", async () => {
-    const { out, err } = await run(
-      command,
-      worldOf(async () => page(1), withDomain),
-    );
-    expect([out(), err()]).toEqual(['', expect.stringContaining('no log from n1: its release of claudecluster')]);
   });
 
   it('explains that a service without a domain has no access log', async () => {

@@ -12,7 +12,7 @@ import { formatLabels, labelRule, parseLabel } from '../../services/labels.ts';
 import { type LabelEffects, labelEffects } from '../services/label-effects.ts';
 
 export async function listNodes(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
-  // An older cluster, or one without a quorum, still has nodes to list.
+  // A cluster without a quorum still has nodes to list.
   const warn = async (thrown: unknown): Promise<null> => {
     await printRemark(ctx, `warning: cannot read the labels: ${asClusterError(thrown).message}`);
     return null;

@@ -1,16 +1,13 @@
 import { describe, expect, it } from 'vitest';
-import { parseRequest } from '../../api/request-checks.ts';
 import { refusal } from '../../base/refusal.ts';
 import type { Context } from '../../client/context.ts';
 import { fakeDeployment, fakeServiceDetail, fakeServices } from '../../client/testing/services.ts';
-import { unknownAction } from '../../client/testing/snapshots.ts';
 import type { NodeStatusView } from '../../cluster/control/status.ts';
 import type { ServiceDetail } from '../../deploy/service-api.ts';
 import type { CallSnapshots, SnapshotAction, SnapshotRequest } from '../../deploy/snapshots/api.ts';
 import type { MovePhase, MovePlan, MoveView } from '../../deploy/snapshots/move/api.ts';
 import { snapshotRequestSchema } from '../../deploy/snapshots/requests.ts';
 import { ClusterError } from '../../errors.ts';
-import { isUnknownAction } from '../snapshots/calls.ts';
 import { type FakeWorld, fakeSession, fakeStatus, fakeWorld, run, unavailable } from '../testing/fakes.ts';
 
 const move = 'services move shop --to n2';
@@ -172,7 +169,6 @@ describe('services move', () => {
   });
 
   it.each([
-    [unknownAction, 3, 'too old for a move'],
     [new ClusterError('denied', 'dep may not call it', { wanted: 'role operator' }), 1, 'only operators may move'],
     [new ClusterError('denied', 'the certificate is revoked'), 1, 'revoked'],
   ])('explains a leader that does not take the request: %s', async (error, exitCode, text) => {
@@ -181,13 +177,6 @@ describe('services move', () => {
       const { code, err } = await cli(words);
       expect([code, err()]).toEqual([exitCode, expect.stringContaining(text)]);
     }
-  });
-
-  it("recognises an unknown action by the leader's own check of requests", () => {
-    const json = JSON.stringify({ action: 'later', service: 'shop', by: 'ann' });
-    expect(() => parseRequest(json, snapshotRequestSchema, 'snapshot')).toThrow(
-      expect.toSatisfy((thrown: unknown) => isUnknownAction(thrown)),
-    );
   });
 
   it.each(['services move shop', 'services move shop --abort --dry-run'])('refuses the usage `%s`', async (words) => {

@@ -1,7 +1,6 @@
 import { expect, it } from 'vitest';
 import { fakeQuorumDetail, fakeServices, fakeServiceView, fakeTrafficView } from '../../client/testing/services.ts';
 import type { ServiceControl } from '../../deploy/service-api.ts';
-import { ClusterError } from '../../errors.ts';
 import type { TrafficView } from '../../ports/traffic.ts';
 import { fakeSession, fakeWorld, run, unavailable } from '../testing/fakes.ts';
 
@@ -49,11 +48,9 @@ it('a service without a domain shows only its memory', async () => {
   expect(await shown(['show', 'shop'], change)).toContain('  FIGURES  MEMORY\n  now      188.7 MB\n');
 });
 
-it.each([
-  ['an older cluster has none', new ClusterError('refused', 'unknown call'), ''],
-  ['they cannot be read', unavailable, `Cannot read the figures: ${unavailable.message}\n`],
-])('services are listed without figures if %s', async (_, error, remark) => {
-  const { code, json, err } = await services(['--json'], () => Promise.reject(error));
+it('services are listed without figures if those cannot be read', async () => {
+  const { code, json, err } = await services(['--json'], () => Promise.reject(unavailable));
+  const remark = `Cannot read the figures: ${unavailable.message}\n`;
   expect([code, json(), err()]).toEqual([0, [{ services: [{ ...fakeServiceView(), conditions: [] }] }], remark]);
 });
 

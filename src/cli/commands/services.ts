@@ -99,9 +99,7 @@ async function readWithTraffic<T extends object>(
   const asking = services.traffic(name).catch(asClusterError);
   const found = await reading;
   const views = found.partial ? [] : await asking;
-  // A cluster of an older release refuses the call.
-  if (!Array.isArray(views) && views.code !== 'refused')
-    await printRemark(ctx, `Cannot read the figures: ${views.message}`);
+  if (!Array.isArray(views)) await printRemark(ctx, `Cannot read the figures: ${views.message}`);
   return [
     found,
     (view) => {

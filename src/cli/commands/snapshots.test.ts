@@ -7,7 +7,7 @@ import { refusal } from '../../base/refusal.ts';
 import type { Context } from '../../client/context.ts';
 import { operatorFileOf } from '../../client/testing/operator-file.ts';
 import { fakeServiceDetail, fakeServices } from '../../client/testing/services.ts';
-import { fakeSnapshot, fakeSnapshotsView, unknownAction } from '../../client/testing/snapshots.ts';
+import { fakeSnapshot, fakeSnapshotsView } from '../../client/testing/snapshots.ts';
 import type { ServiceDetail } from '../../deploy/service-api.ts';
 import type {
   CallSnapshots,
@@ -35,7 +35,7 @@ function cluster(answers: Partial<Record<SnapshotAction, unknown[]>>, service: P
     recipients: async () => ['n1', 'n2'].map((nodeId) => ({ nodeId, publicKey: hostKey.publicKey })),
     snapshots: (async (request) => {
       requests.push(snapshotRequestSchema.parse(request));
-      const queue: unknown[] = answers[request.action] ?? (request.action === 'replacedData' ? [unknownAction] : []);
+      const queue: unknown[] = answers[request.action] ?? (request.action === 'replacedData' ? [{ all: [] }] : []);
       const answer = queue.length > 1 ? queue.shift() : queue[0];
       if (answer instanceof Error) throw answer;
       return typeof answer === 'function' ? answer() : answer;
@@ -162,6 +162,7 @@ describe('snapshots restore', () => {
     ...common,
     id: 'r',
     phase,
+    replacedData: [],
     why: '',
     next: '',
     replaced: '/old',
@@ -217,11 +218,9 @@ describe('snapshots restore', () => {
     expect(sent('discard').map(({ only }) => [...new Set(only)])).toEqual([['0'.repeat(16)], [old.id]]);
   });
 
-  it('discards only the data that its plan has shown, and never all of it for a wrong ID or an older leader', async () => {
+  it('discards only the data that its plan has shown, and never all of it for a wrong ID', async () => {
     const data = { id: 'ab'.repeat(8), nodeId: 'n1', path: '/old', at: null, version: '1', excluded: ['videos'] };
-    const restoreStatus = [at('restored'), { ...at('restored'), replacedData: [data] }];
-    const { cli, sent } = cluster({ restoreStatus, discard: [{ paths: ['/old'] }] });
-    expect((await cli('snapshots discard shop abab --yes')).code).toBe(3);
+    const { cli, sent } = cluster({ replacedData: [{ all: [data] }], discard: [{ paths: ['/old'] }] });
     expect((await cli('snapshots discard shop beef --yes')).code).toBe(2);
     expect((await cli('snapshots discard shop --dry-run --yes')).out()).toContain('its files in videos');
     await cli('snapshots discard shop --yes');

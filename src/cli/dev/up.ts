@@ -12,7 +12,6 @@ import { asClusterError, ClusterError } from '../../errors.ts';
 import { saveCompileCache } from '../../release/compile-cache.ts';
 import { runSelfTest } from '../../release/self-test.ts';
 import { releasePath } from '../../release/store.ts';
-import { resumeServices } from '../../supervisor/services/control.ts';
 import { assignPort, nodeClaims } from '../../supervisor/services/ports.ts';
 import { importHere } from '../compose/transfer.ts';
 import {
@@ -86,8 +85,6 @@ async function start(
   const started = ours.map((node) => startSupervisor(node, execPath, env));
   try {
     await untilHealthy(ctx, cluster, started, request);
-    // A daemon of 0.4.0 does not know that its node has services.
-    for (const { base } of cluster.nodes) resumeServices(base, ctx.program);
     return cluster;
   } catch (thrown) {
     const error = asClusterError(thrown);

@@ -56,7 +56,7 @@ export async function archiveNode(paths: HostPaths, clock: Clock, why: string): 
   renameSync(paths.own, archiveDir);
   rmSync(paths.nodeConfig, { force: true });
   await promisify(execFile)('systemd-tmpfiles', ['--create', 'claudecluster.conf']);
-  // The readiness server would keep answering from the archive. An older package does not have it.
+  // The readiness server would keep answering from the archive.
   await systemctl(['stop', readyUnit]).catch(() => '');
   return archiveDir;
 }

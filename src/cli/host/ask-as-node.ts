@@ -17,7 +17,7 @@ export interface VoterRequest<T> {
   /** The nodeIds that may answer. Undefined if the configuration names none; then any node is accepted. */
   nodes: string[] | undefined;
   ask: object;
-  /** Parses the answer and throws if it is invalid. A voter of an older build may not know the request. */
+  /** Parses the answer and throws if it is invalid. */
   read(answer: unknown): T;
   /** Errors that every voter would return. They are thrown without trying the next voter. */
   isFinal: readonly ErrorCode[];

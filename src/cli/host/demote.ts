@@ -119,7 +119,7 @@ async function giveUpVote({ paths, config }: HostNode, progress: Progress): Prom
   throw new ClusterError('unavailable', `no other voter has confirmed that ${nodeId} is a worker`, {
     nodeId,
     seen: result.silent.join('; '),
-    next: 'keep this host running, because it may still have its vote. Check `claudecluster status`, update older voters, and repeat the command',
+    next: 'keep this host running, because it may still have its vote. Check `claudecluster status`, and repeat the command',
   });
 }
 

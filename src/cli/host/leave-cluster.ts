@@ -116,10 +116,11 @@ export async function leaveCluster(
   }
   const target = { addresses: voters.map(({ address }) => address), nodes: voters.map((one) => one.nodeId) };
   try {
-    if (config.role === 'worker' && (await leaveAsNode(config, target))) return true;
-    await withSessionTo(ctx, paths, target, ({ control }) =>
-      control.changeMembers({ do: 'remove', node: nodeId, dead: true }, ctx.user),
-    );
+    if (config.role === 'worker') await leaveAsNode(config, target);
+    else
+      await withSessionTo(ctx, paths, target, ({ control }) =>
+        control.changeMembers({ do: 'remove', node: nodeId, dead: true }, ctx.user),
+      );
     return true;
   } catch (thrown) {
     const { code } = asClusterError(thrown);
@@ -128,11 +129,8 @@ export async function leaveCluster(
   }
 }
 
-/**
- * Root on a worker has read-only access, so the node makes the request. Returns false if no voter answers it: older
- * builds do not know the request, but they gave root the operator role.
- */
-async function leaveAsNode(config: NodeConfig, target: { addresses: string[]; nodes: string[] }): Promise<boolean> {
+/** Root on a worker has read-only access, so the node makes the request. Throws ClusterError. */
+async function leaveAsNode(config: NodeConfig, target: { addresses: string[]; nodes: string[] }): Promise<void> {
   const read = (answer: unknown): boolean => leaveAnswerSchema.parse(answer).left;
   const result = await askAsNode(config, {
     ...target,
@@ -140,7 +138,12 @@ async function leaveAsNode(config: NodeConfig, target: { addresses: string[]; no
     read,
     isFinal: ['not-found', 'denied', 'update-running'],
   });
-  return 'answer' in result;
+  if ('answer' in result) return;
+  throw new ClusterError('unavailable', `no voter has confirmed the removal of ${config.nodeId}`, {
+    nodeId: config.nodeId,
+    seen: result.silent.join('; '),
+    next: 'check `claudecluster status`, and repeat the command',
+  });
 }
 
 /** Opens a session with the given nodes instead of the node that leaves. */

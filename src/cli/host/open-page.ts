@@ -55,7 +55,7 @@ async function checkPage(page: URL, tls: Tls, voters: readonly string[]): Promis
       {
         seen: (cause as Error).message,
         wanted: 'the address in `http.listen` of a voter, or a proxy to it',
-        next: 'if the voter runs 0.4.0, update it first, or use `claudecluster ui` without --at',
+        next: 'check the address, or use `claudecluster ui` without --at',
       },
       cause,
     );

@@ -103,17 +103,14 @@ async function askVoters<T>(
     addresses: known.dialOrder().filter((address) => address !== advertise),
     nodes: known.voterIds()?.slice(),
     ask,
-    read: (answer) => {
-      if (typeof answer === 'object' && answer !== null && !('ok' in answer)) return read(answer);
-      throw new ClusterError('unavailable', 'its release cannot promote workers');
-    },
+    read,
     isFinal: errorCodes.filter((code) => code !== 'unavailable'),
   });
   if ('answer' in result) return result.answer;
   throw new ClusterError('unavailable', `no voter answered the request of ${nodeId}`, {
     nodeId,
     seen: result.silent.join('; '),
-    next: 'check `claudecluster status`; if the voters run an older release, update them first',
+    next: 'check `claudecluster status`, and repeat the command',
   });
 }
 
@@ -136,7 +133,6 @@ async function prepareVoter(ctx: Context, node: HostNode, token: ReturnType<type
     ask: 'promote',
     etcd: { client: addresses.etcdClient, peer: addresses.etcdPeer, version: version ?? undefined },
     requests: { node: own.csr, operator: operator.csr, etcd: etcd.csr, peer: peer.csr },
-    // The token comes last, because an older voter quotes the beginning of a request that it does not know.
     id: token.id,
     secret: token.secret,
   };

@@ -7,7 +7,7 @@ import type { Line } from '../../client/render/text.ts';
 import type { MoveChoice, MovePlan, MoveView } from '../../deploy/snapshots/move/api.ts';
 import { isRunningPhase } from '../../deploy/snapshots/move/state.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { call, follow, isUnknownAction, mayAsk, type Scope, showing, start, tooOld } from '../snapshots/calls.ts';
+import { call, follow, mayAsk, type Scope, showing, start } from '../snapshots/calls.ts';
 import { findLogin, installPackages } from '../snapshots/packages.ts';
 import { copiedLines, type Part, partOf, revertedLines, startedLines, stoppedLines, verbOf } from './text.ts';
 
@@ -23,7 +23,7 @@ function explainRefusal(thrown: unknown): never {
   const { code, detail } = asClusterError(thrown);
   if (code === 'denied' && detail.wanted === 'role operator')
     throw new ClusterError(code, 'only operators may move a service', detail, thrown);
-  throw isUnknownAction(thrown) ? tooOld('a move', '0.9.0') : thrown;
+  throw thrown;
 }
 
 /** Returns the service's latest move, which may be running. Throws ClusterError. */

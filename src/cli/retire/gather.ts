@@ -190,11 +190,8 @@ async function findUndeliveredSecrets({ services }: Session, cluster: Cluster): 
   return unreleased.filter((_, at) => lists[at]?.secrets.length).map(({ name }) => name);
 }
 
-/** Also checks that the user is an operator. An older leader does not know the request. */
+/** Also checks that the user is an operator. */
 async function listPeople(ctx: Context, { control }: Session, { identity }: SavedCluster): Promise<string[]> {
-  const { known = [] } = await control.changeMembers({ do: 'list-people' }, ctx.user).catch((thrown: unknown) => {
-    if (asClusterError(thrown).code === 'denied') throw thrown;
-    return { known: [] };
-  });
+  const { known = [] } = await control.changeMembers({ do: 'list-people' }, ctx.user);
   return known.filter((name) => name !== identity.name && !name.startsWith(rootAt('')));
 }

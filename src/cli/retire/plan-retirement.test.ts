@@ -6,7 +6,7 @@ import type { InstanceView, ServiceView } from '../../deploy/service-api.ts';
 import type { MovePlan } from '../../deploy/snapshots/move/api.ts';
 import type { NodeRole } from '../../ports/membership.ts';
 import type { NodeFacts } from '../setup/host-facts.ts';
-import { bareHost, nodeFacts, older, own } from '../setup/testing/facts.ts';
+import { bareHost, nodeFacts, own } from '../setup/testing/facts.ts';
 import { chooseTarget } from './gather.ts';
 import { type Overrides, planRetirement, type RetirePlan } from './plan-retirement.ts';
 import type { Server, Situation } from './situation.ts';
@@ -252,7 +252,6 @@ describe('a retirement changes nothing', () => {
     ],
     ['with an older etcd on the target', [(one) => (one.target.facts.etcdVersion = '3.4.23')], /etcd 3.4.23/],
     ['with an external etcd', [(one) => (one.old.files.settings = { etcd: { endpoints: [] } })], /external etcd/],
-    ['with a package that cannot demote', [(one) => (one.old.facts.package = older)], /claudecluster 0.4.0/],
     [
       'if the new voter would not encrypt backups',
       [(one) => (one.old.files.settings = { backup: { publicKey: 'key.pem' } })],

@@ -1,6 +1,5 @@
 /** Finds every reason why the old node cannot hand its vote to the target. Pure. */
 import { isDeepStrictEqual } from 'node:util';
-import semver from 'semver';
 import { type Refusal, refusal } from '../../base/refusal.ts';
 import { listText } from '../../client/services/words.ts';
 import { refuseEtcd } from '../../cluster/voters/etcd-versions.ts';
@@ -8,10 +7,7 @@ import type { NodeRole } from '../../ports/membership.ts';
 import { servicesLostAs } from '../host/role-change.ts';
 import { nodeConfigFile } from './host-files.ts';
 import { fateOf } from './services.ts';
-import { isVoter, recordOf, type Server, type Situation } from './situation.ts';
-
-/** The first version that can demote a voter. */
-const demotesFrom = '0.9.0';
+import { isVoter, type Server, type Situation } from './situation.ts';
 
 /** What `init`, `join` and `node promote` write for each host. */
 const ownSettings = 'nodeId role base own listen advertise publicAddress tls join etcd voters voterIds'.split(' ');
@@ -32,7 +28,6 @@ export function refuseHandOver(situation: Situation): Refusal[] {
   const { old, target } = situation;
   return [
     ...refuseVoters(situation),
-    ...[old, target].flatMap((server) => refuseOutdated(situation, server)),
     ...refuseLostServices(situation, old, 'worker'),
     ...(isVoter(target) ? [] : [...refusePromotion(situation), ...refuseLostServices(situation, target, 'voter')]),
   ];
@@ -53,14 +48,6 @@ function refuseVoters({ old, target, status }: Situation): Refusal[] {
   const seen = `${target.nodeId} is a voter already, so only ${voters.length - 1} of ${voters.length} voters would remain`;
   const next = `add a server with \`claudecluster setup\`, and name it in --to. To shrink the cluster instead, first run on ${old.nodeId}: \`claudecluster node demote\``;
   return [...found, refusal('quorum-unsafe', target.nodeId, seen, 'a worker that takes the vote', next)];
-}
-
-function refuseOutdated(situation: Situation, { nodeId, facts }: Server): Refusal[] {
-  const versions = [facts.package?.version, recordOf(situation, nodeId)?.release?.version];
-  const older = versions.find((version) => semver.satisfies(version ?? '', `<${demotesFrom}-0`));
-  if (older === undefined) return [];
-  const next = 'upgrade the servers: `claudecluster setup`';
-  return [refusal('package', nodeId, `it has claudecluster ${older}`, `${demotesFrom} or newer`, next)];
 }
 
 /** A service that moves gets its target's name in place of its `hosts`. */

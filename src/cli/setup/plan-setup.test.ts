@@ -347,9 +347,8 @@ describe('the plan of setup for a further host', () => {
     ...{ name: 'shop', release: {}, stopped: false, urls: ['https://shop.test'], nodes: [], packages: [] },
     hosts: { names: [], roles: [], labels: [] },
   };
-  const notesOf = (change: object, version = '0.6.0'): string => {
+  const notesOf = (change: object): string => {
     const survey = adding(running('voter'), bareHost(2));
-    for (const node of survey.cluster.nodes) node.release = { ...own, version };
     const { notes } = planOf({ ...survey, services: [{ ...shop, ...change }] });
     return notes.filter((note) => note.includes('shop')).join('\n');
   };
@@ -364,10 +363,6 @@ describe('the plan of setup for a further host', () => {
     [{ nodes: [{ nodeId: 'host1', adopted: {} }] }, /^$/],
   ])('says of a service with %j: %s', (change, text) => {
     expect(notesOf(change)).toMatch(text);
-  });
-
-  it('names both outcomes if the cluster is too old to report data', () => {
-    expect(notesOf({}, '0.5.0')).toMatch(/stays on its hosts if .* Otherwise it will start on host2 without data/);
   });
 
   it('names the ports to close', () => {

@@ -1,9 +1,7 @@
-/** Says which services start on the hosts that a setup adds or promotes, and which stay with their data. Pure. */
-import semver from 'semver';
 import { listText } from '../../client/services/words.ts';
 import { leavingText } from '../../deploy/2-preflight/data-notes.ts';
 import type { NodeRole } from '../../ports/membership.ts';
-import { matchesAll, matchesPlacement } from '../../services/spec.ts';
+import { matchesPlacement } from '../../services/spec.ts';
 import type { Member } from './roles.ts';
 import type { ListedService, Survey } from './survey.ts';
 
@@ -14,16 +12,11 @@ export interface PlannedService {
   leavesOut: string[];
   /** The hosts with its data that it leaves, because `hosts` no longer matches them. */
   stopsOn: string[];
-  /** The cluster is too old to say whether it has `data`. If it has, it leaves out `startsOn`. */
-  unlessData?: true;
   database?: true;
 }
 
-const reportsDataFrom = '0.6.0-0';
-
 export function planServices({ cluster, services = [] }: Survey, members: Member[]): PlannedService[] {
-  const isOlder = cluster?.nodes.some(({ release }) => semver.satisfies(release?.version ?? '', `<${reportsDataFrom}`));
-  const planOf = ({ name, hosts, data, urls, nodes }: ListedService): PlannedService => {
+  const planOf = ({ name, hosts, data, nodes }: ListedService): PlannedService => {
     const matches = (nodeId: string, role: NodeRole): boolean =>
       matchesPlacement(hosts, { nodeId, role, labels: cluster?.labels[nodeId] });
     const added = members
@@ -43,7 +36,6 @@ export function planServices({ cluster, services = [] }: Survey, members: Member
       startsOn: idsOf(added.filter(({ nodeId, role }) => matches(nodeId, role))),
       leavesOut: [],
       stopsOn: idsOf(nodes.filter(({ nodeId, unplaced }) => unplaced && data?.hosts.includes(nodeId))),
-      ...(isOlder && urls.length > 0 && matchesAll(hosts) && { unlessData: true }),
     };
   };
   return services
@@ -52,16 +44,15 @@ export function planServices({ cluster, services = [] }: Survey, members: Member
     .filter(({ startsOn, leavesOut }) => startsOn.length + leavesOut.length > 0);
 }
 
-export function serviceNotes({ name, startsOn, leavesOut, stopsOn, unlessData, database }: PlannedService): string[] {
+export function serviceNotes({ name, startsOn, leavesOut, stopsOn, database }: PlannedService): string[] {
   if (database) return [`${name} stays on the host of its database, and does not start on ${listText(leavesOut)}.`];
   if (leavesOut.length > 0) {
     return [
       `${name} stays on the hosts that have its data, and does not start on ${listText(leavesOut)}. \`claudecluster services\` shows how to include a host.`,
     ];
   }
-  const start = `will start on ${listText(startsOn)} without data: no files are copied from other hosts.`;
   return [
-    unlessData ? `${name} stays on its hosts if its manifest has \`data\`. Otherwise it ${start}` : `${name} ${start}`,
+    `${name} will start on ${listText(startsOn)} without data: no files are copied from other hosts.`,
     ...(stopsOn.length > 0 ? [`Then ${leavingText(name, stopsOn)}.`] : []),
   ];
 }

@@ -59,18 +59,6 @@ export function call<Action extends SnapshotAction>(
   });
 }
 
-/** A released leader tells this only in the text of a usage error. */
-export function isUnknownAction(thrown: unknown): boolean {
-  const { code, detail } = asClusterError(thrown);
-  return code === 'usage' && detail.seen?.startsWith('action: ') === true;
-}
-
-export const tooOld = (feature: string, version = '0.7.0'): ClusterError =>
-  new ClusterError('refused', `claudecluster on the leader is too old for ${feature}`, {
-    wanted: `${version} or newer`,
-    next: 'run `claudecluster setup`',
-  });
-
 /** Shows `verb` while a slow request runs. */
 export const showing = <T>({ ctx }: Scope, verb: string, work: Promise<T>): Promise<T> =>
   createMeter(ctx.clock, displayOnStderr(ctx)).during({ verb }, () => work);

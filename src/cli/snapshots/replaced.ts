@@ -8,20 +8,13 @@ import { noteLine } from '../../client/services/plan-text.ts';
 import { ageText } from '../../client/services/snapshot-text.ts';
 import type { ReplacedData, UndoPlan } from '../../deploy/snapshots/api.ts';
 import { ClusterError } from '../../errors.ts';
-import { call, commandOf, confirm, isUnknownAction, type Scope, showing, tooOld } from './calls.ts';
+import { call, commandOf, confirm, type Scope, showing } from './calls.ts';
 
 const originTexts = { old: 'old copy of a move', partial: 'partial copy of a move' };
 
-/** Returns undefined from a leader of 0.6.0, which has no list. Throws ClusterError. */
-export async function readReplaced(scope: Scope): Promise<ReplacedData[] | undefined> {
-  try {
-    return (await call(scope, 'replacedData', {})).all;
-  } catch (thrown) {
-    if (!isUnknownAction(thrown)) throw thrown;
-    const last = await call(scope, 'restoreStatus', {});
-    return last === null ? [] : last.replacedData;
-  }
-}
+/** Throws ClusterError. */
+export const readReplaced = async (scope: Scope): Promise<ReplacedData[]> =>
+  (await call(scope, 'replacedData', {})).all;
 
 function tableOf(all: ReplacedData[], now: string): Line[] {
   const rows = all.map(({ id, at, version, nodeId, path, ofMove }) => [
@@ -56,12 +49,8 @@ export const undoPlanLines = ({ service, data, release, why, noStart }: UndoPlan
   ...(release ? [] : [noteLine(`${why}, so nothing starts until you run ${deployCommand(service, '--rebuild')}`)]),
 ];
 
-/**
- * Returns the whole ID. Several hosts may have a partial copy under one ID. Throws ClusterError 'usage' or 'refused'.
- * @param all as `readReplaced` returns it
- */
-export function findReplaced(scope: Scope, all: ReplacedData[] | undefined, prefix: string): string {
-  if (all === undefined) throw tooOld('an ID of replaced data');
+/** Returns the whole ID. Several hosts may have a partial copy under one ID. Throws ClusterError 'usage'. */
+export function findReplaced(scope: Scope, all: ReplacedData[], prefix: string): string {
   const [only, second] = new Set(all.map(({ id }) => id).filter((id) => id.startsWith(prefix.toLowerCase())));
   if (only !== undefined && second === undefined && prefix.length >= 4) return only;
   throw new ClusterError('usage', `that is not the ID of replaced data of ${scope.service}`, {
@@ -73,21 +62,19 @@ export async function discard(scope: Scope, id: string | undefined, isDryRun = f
   const { ctx, service, options } = scope;
   const all = await readReplaced(scope);
   const named = id === undefined ? undefined : findReplaced(scope, all, id);
-  const chosen = all?.filter((one) => named === undefined || one.id === named);
-  if (isDryRun && chosen === undefined) throw tooOld('--dry-run');
+  const chosen = all.filter((one) => named === undefined || one.id === named);
   const none = [line(`${service} has no replaced data.`)];
-  const plan = { service, replacedData: chosen ?? [] };
-  const rows = chosen?.length ? discardPlanLines(service, chosen, ctx.clock.wallIso()) : null;
+  const plan = { service, replacedData: chosen };
+  const rows = chosen.length > 0 ? discardPlanLines(service, chosen, ctx.clock.wallIso()) : null;
   if (isDryRun) return printResult(ctx, options, plan, rows ?? none);
   if (rows && !options.json) await printLines(ctx, rows);
   const what = rows ? 'it' : `the data that restores of ${service} have replaced`;
-  const isOfMoves = rows !== null && plan.replacedData.every(({ ofMove }) => ofMove);
+  const isOfMoves = rows !== null && chosen.every(({ ofMove }) => ofMove);
   const question = `Delete ${what}?${isOfMoves ? '' : ' You cannot swap back afterwards.'}`;
   if (!(await confirm(scope, question))) return exit.done;
-  const request = chosen ? { only: chosen.map((one) => one.id) } : {};
-  const { paths } = await showing(scope, 'deleting', call(scope, 'discard', request));
+  const { paths } = await showing(scope, 'deleting', call(scope, 'discard', { only: chosen.map((one) => one.id) }));
   // The leader does not know the path of a partial copy.
-  const pathless = plan.replacedData.filter(({ ofMove, path }) => ofMove && path === null);
+  const pathless = chosen.filter(({ ofMove, path }) => ofMove && path === null);
   const deleted = [...paths, ...pathless.map(({ nodeId }) => `the copy on ${nodeId}`)].map((one) =>
     line(`Deleted ${one}`),
   );

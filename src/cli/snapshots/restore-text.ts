@@ -79,7 +79,6 @@ export function nextSteps(scope: Scope, view: RestoreView, now: ServiceView | nu
     hasReplaced && !view.isUndo && `to swap back: ${command('restore', ' --undo')}`,
     hasReplaced &&
       view.isUndo &&
-      view.replacedData &&
       `to return to the data that this has replaced: ${command('restore', ` --undo ${view.id.slice(0, 8)}`)}`,
     hasReplaced && `to delete the replaced data: ${command('discard')}`,
   ].flatMap((step) => step || []);

@@ -8,6 +8,7 @@ import { idText, snapshotsDetail, snapshotsTable } from '../../client/services/s
 import { listText } from '../../client/services/words.ts';
 import type { RestoreChoice, RestorePlan, RestoreView } from '../../deploy/snapshots/api.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
+import { protocol9Needs } from '../../release/service-spec.ts';
 import {
   call,
   commandOf,
@@ -20,7 +21,6 @@ import {
   sealKeys,
   showing,
   start,
-  tooOld,
 } from './calls.ts';
 import { findLogin, installPackages } from './packages.ts';
 import { findReplaced, readReplaced, replacedLines, undoPlanLines } from './replaced.ts';
@@ -112,17 +112,18 @@ export async function repositoryOf(
   };
 }
 
-/** An older leader refuses the fields that it does not know. */
-function explainOldLeader(thrown: unknown): never {
-  const { code, message, detail } = asClusterError(thrown);
-  const text = code === 'usage' ? message + detail.seen : '';
-  if (text.includes('isRename')) throw tooOld('--rename', '0.10.0');
-  if (text.includes('noStart')) throw tooOld('--no-start', '0.8.0');
-  throw /copyOf|skipFailed/.test(text) ? tooOld('--copy-of and --skip-failed') : thrown;
+/** A leader of 0.9.0 refuses a field that it does not know only in the text of a usage error. */
+function explainOlderLeader(thrown: unknown): never {
+  const { code, detail } = asClusterError(thrown);
+  if (code !== 'usage' || !detail.seen?.includes('isRename')) throw thrown;
+  throw new ClusterError('refused', 'claudecluster on the leader is too old for --rename', {
+    wanted: `${protocol9Needs.version} or newer`,
+    next: 'run `claudecluster setup`',
+  });
 }
 
 function planOf(scope: Scope, choice: RestoreChoice): Promise<RestorePlan> {
-  const planning = call(scope, 'planRestore', choice).catch(explainOldLeader);
+  const planning = call(scope, 'planRestore', choice).catch(explainOlderLeader);
   return showing(scope, 'reading the repository', planning).catch((thrown: unknown) => {
     const { code, message, detail } = asClusterError(thrown);
     const { from } = scope.options;
@@ -198,11 +199,7 @@ async function swapBack(
   if (last === null) throw new ClusterError('refused', `${service} has no restore to undo`);
   const cancels = last.phase === 'fetching' && given === undefined && !isDryRun;
   const named = given === undefined ? {} : { data: findReplaced(scope, last.replacedData, given) };
-  const plan =
-    cancels || last.replacedData === undefined
-      ? null
-      : await call(scope, 'planUndo', { ...named, ...stays }).catch(explainOldLeader);
-  if (isDryRun && plan === null) throw tooOld('--undo with --dry-run');
+  const plan = cancels ? null : await call(scope, 'planUndo', { ...named, ...stays });
   // With --json, an undo prints one document.
   if (plan && (isDryRun || !options.json))
     await printResult(ctx, options, plan, undoPlanLines(plan, ctx.clock.wallIso()));
@@ -211,9 +208,7 @@ async function swapBack(
     : `Stop ${service}, and swap back to the replaced data? The present data is kept.`;
   if (isDryRun || !(await confirm(scope, question))) return exit.done;
   const id = ctx.clock.randomId(8);
-  const view = await start(scope, () =>
-    call(scope, 'undo', { id, ...stays, ...(plan && { data: plan.data.id }) }),
-  ).catch(explainOldLeader);
+  const view = await start(scope, () => call(scope, 'undo', { id, ...stays, ...(plan && { data: plan.data.id }) }));
   if (view.id === id) return conclude(scope, view);
   return printResult(ctx, options, { service, ...view }, `The restore is cancelled. ${service} keeps its data.\n`);
 }
@@ -263,7 +258,7 @@ export async function showStatus(scope: Scope): Promise<ExitCode> {
   const report = latest && (await reportOf(scope, await watch(scope, latest)));
   const view = await session.services.show(service);
   const { snapshots = null } = view;
-  const replacedData = (await readReplaced(scope)) ?? [];
+  const replacedData = await readReplaced(scope);
   return printResult(ctx, options, { service, snapshots, restore: report?.document ?? null, replacedData }, [
     line(`Snapshots of ${service} are ${snapshots === null ? 'off' : 'on'}.`),
     ...snapshotsDetail(view, ctx.clock.wallIso()),

@@ -88,7 +88,7 @@ function expiryText({ expiring = [] }: Setup['result']): string | false {
 /** Without a terminal, only the report names them, so that scripts keep working. */
 async function acceptsExpiry(scope: Scope, request: Setup['request']): Promise<boolean> {
   if (scope.options.yes || !mayAsk(scope) || Object.keys(request.keep ?? {}).length === 0) return true;
-  // An older leader has no dry run. The setup itself reports any other error.
+  // The setup itself reports any error.
   const planning = call(scope, 'setup', { ...request, dryRun: true }).then(expiryText, () => false);
   const text = await showing(scope, 'reading the repository', planning);
   return text === false || confirm(scope, `Note: ${text}. Continue?`);

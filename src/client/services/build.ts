@@ -1,7 +1,3 @@
-/**
- * Has a host build a packed source, unless the leader has its release already (design/hosts.md). For the CLI and MCP.
- */
-import { isUnknownCall } from '../../api/errors.ts';
 import { asClusterError, ClusterError, isTransient } from '../../errors.ts';
 import type { BuildRecipe, BuildTicket } from '../../ports/builds.ts';
 import type { Progress } from '../../ports/transfer.ts';
@@ -57,9 +53,7 @@ export async function buildApplication(
       rebuild,
       ...(takeDomain && { takeDomain }),
     });
-  const admission = await view.meter
-    .during({ verb: 'preparing', subject: words.task }, admit)
-    .catch(explainOlderLeader);
+  const admission = await view.meter.during({ verb: 'preparing', subject: words.task }, admit);
   if ('reuse' in admission) {
     const { release, builtAt, notes = [] } = admission.reuse;
     view.record({ state: 'reused', nodeId: null, durationMs: 0 });
@@ -162,10 +156,4 @@ export async function despiteElection<T>(
     }
     await clock.sleep(2_000, signal);
   }
-}
-
-function explainOlderLeader(thrown: unknown): never {
-  if (!isUnknownCall(asClusterError(thrown))) throw thrown;
-  const next = 'upgrade the cluster with `claudecluster setup`, or remove `build` and deploy a built directory';
-  throw new ClusterError('refused', "the leader's release cannot build", { wanted: '0.5.0 or newer', next }, thrown);
 }

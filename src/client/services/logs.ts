@@ -8,7 +8,7 @@ import type { Clock } from '../../ports/clock.ts';
 import { rehearsalJob } from '../../ports/rehearsal.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
 import { webProcess } from '../../ports/services.ts';
-import { isProcessOrReplica, isSelected, type LogWriter, oneOffJob, processOf } from '../../services/log-sources.ts';
+import { isProcessOrReplica, type LogWriter, oneOffJob, processOf } from '../../services/log-sources.ts';
 import type { LogLine, LogPage, LogQuery } from '../../services/messages.ts';
 import { type Line, releaseText, short, span } from '../render/text.ts';
 import type { NodeEndpoint, Session } from '../session.ts';
@@ -254,15 +254,10 @@ async function readPage(
 ): Promise<HostPage> {
   if (isSkipped) throw new ClusterError('unavailable', 'the node is offline');
   const { lines, ...page } = await session.serviceLogs({ nodeId, address }, query);
-  // A node of an older release ignores `requests`, and returns the application's output.
-  if (query.requests && lines.some(({ request }) => request === undefined))
-    throw new ClusterError('refused', 'its release of claudecluster has no access log; update the cluster');
   if (page.cursor !== '') cursors.set(nodeId, page.cursor);
-  // A node of an older release ignores the filter, and returns the lines of `web`.
-  const selected = lines.filter((one) => isSelected(query, one));
   const named = (one: LogLine): LogLine =>
     namesWeb && !one.job && !one.request ? { process: webProcess, ...one } : one;
-  return { ...page, lines: selected.map((one) => ({ ...named(one), nodeId })) };
+  return { ...page, lines: lines.map((one) => ({ ...named(one), nodeId })) };
 }
 
 async function findHosts(

@@ -31,7 +31,6 @@ async function orFromHosts<T>(
     return await read;
   } catch (thrown) {
     const outage = asClusterError(thrown);
-    // A voter of an older release knows no survey.
     const found = isStoreOutage(outage) ? await survey().catch(() => null) : null;
     if (found === null) throw thrown;
     const unreachable = found.nodes.flatMap(({ nodeId, status }) => (status === 'offline' ? nodeId : []));

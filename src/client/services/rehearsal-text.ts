@@ -4,7 +4,6 @@ import type { DeployPlan } from '../../deploy/service-api.ts';
 import {
   healthCheck,
   type Losses,
-  maskedReason,
   type RehearsedCheck,
   type RehearsedQueries,
   type Unrecorded,
@@ -73,18 +72,11 @@ const shareText = (count: number, { total }: RehearsedQueries, version: string):
 const logCommand = (service: string): string => `\`claudecluster logs ${service} --job rehearsal\``;
 
 function queryLines(rehearsal: Rehearsed, service: string, version: string): Line[] {
-  const { queries, unrecorded, nodeId } = rehearsal;
-  const reasons = unrecorded
-    ?.filter((one) => one !== maskedReason)
-    .map((one) => unrecordedText(one, rehearsal, service)) ?? [
-    `that needs claudecluster 0.8.0 on ${nodeId} and on the leader. Run \`claudecluster setup\``,
-  ];
+  const { queries, unrecorded = [] } = rehearsal;
+  const reasons = unrecorded.map((one) => unrecordedText(one, rehearsal, service));
   const subject = queries ? 'Its other queries' : `The queries of ${version}`;
   const unjudged = reasons.map((why) => unjudgedLine(`${subject} are not judged: ${why}`));
   if (queries === undefined) return unjudged;
-  // An older leader has dropped the warnings.
-  if (unrecorded?.includes(maskedReason))
-    return [warningLine(`Queries of ${version} may fail; see ${logCommand(service)}`), ...unjudged];
 
   const { total, unprepared, failed, errors, warned } = queries;
   const share = (count: number): string => shareText(count, queries, version);
@@ -93,12 +85,7 @@ function queryLines(rehearsal: Rehearsed, service: string, version: string): Lin
   if (failed > 0) {
     const shown = [...errors.slice(0, 3), ...(errors.length > 3 ? ['and more'] : [])].join('; ');
     rows.push([marks.failed, span(`${share(failed)} would fail: ${shown}${acceptedText(rehearsal)}`)]);
-  } else if (total > unprepared && warned === undefined) {
-    const needs = `Checking types, indexes and constraints needs claudecluster 0.9.0 on ${nodeId} and on the leader`;
-    rows.push(
-      unjudgedLine(`${share(total - unprepared)} passed only a check of names. ${needs}. Run \`claudecluster setup\``),
-    );
-  } else if (total > unprepared && warned === 0)
+  } else if (total > unprepared && !warned)
     rows.push([marks.passed, span(`${share(total - unprepared)} ${period} would fit the new schema`)]);
   rows.push(...warningLines(rehearsal, service, version));
   if (total === 0) rows.push(unjudgedLine(`No query of ${version} was recorded ${period}, so none is judged`));

@@ -44,6 +44,6 @@ export async function rehearse(
   return { request: { ...request, rehearsal }, notes };
 }
 
-/** Restores what the host has masked for older clients. */
+/** Restores what a host of 0.9.0 has masked. */
 export const withWarnings = (plan: DeployPlan): DeployPlan =>
   plan.rehearsal && 'checks' in plan.rehearsal ? { ...plan, rehearsal: unmask(plan.rehearsal) } : plan;

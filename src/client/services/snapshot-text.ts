@@ -18,7 +18,6 @@ export function reasonText({ reason, final, local }: SnapshotInfo): string {
 export const testText = ({ started, why }: TestResult): string =>
   started ? 'data verified, application started' : `data verified, not started${why && ` (${why})`}`;
 
-/** An older leader or package reports no coverage. */
 export function coverageLines(coverage: Coverage | undefined, subject = 'The snapshot'): Line[] {
   if (coverage === undefined) return [];
   const holds = line(`${subject} holds ${coverage.holds.join('; ')}.`);

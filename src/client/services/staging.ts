@@ -12,7 +12,7 @@ export function withStaging(session: Session, record: UpdateRecord, meter: Meter
     verb: 'staging',
     afterwards: 'verifying',
     async poll() {
-      // An older leader has no figures, and the events tell of a lost one.
+      // The events tell of a lost leader.
       const view = await session.services.staging(record.service).catch(() => null);
       return view && { subject: `(${view.hosts} of ${hostsText(view.hostsTotal)} done)`, progress: view.progress };
     },

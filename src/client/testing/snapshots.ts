@@ -1,10 +1,8 @@
 /** Snapshots for the tests of commands, the page and metrics. The fake clock shows 2026-02-17 15:00. */
 import type { SnapshotsView } from '../../deploy/snapshots/api.ts';
-import { ClusterError } from '../../errors.ts';
 import { defaultRetention, type SnapshotInfo } from '../../ports/snapshots.ts';
 
 /** The answer of a released leader to an action of a later release. */
-export const unknownAction = new ClusterError('usage', 'invalid snapshot request', { seen: 'action: Invalid input' });
 
 export const fakeSnapshot: SnapshotInfo = {
   id: '4f1c09ab'.repeat(8),

@@ -7,7 +7,7 @@ const receiverName = /^[a-z0-9]([a-z0-9-]{0,38}[a-z0-9])?$/;
 const name = z.string().regex(receiverName, 'lower-case letters, digits and inner hyphens');
 /** A receiver subscribes to types, or to their prefixes before the dot. */
 const storedFilters = [...new Set(notificationTypes.flatMap((type) => [type, type.split('.')[0] ?? type]))];
-/** The filters as help lists them. Clients send them through `storedTypeName`. */
+/** The filters as help lists them. */
 export const notificationFilters = storedFilters.map(displayTypeName);
 
 const isAddress = (text: string): boolean => URL.canParse(text) && ['http:', 'https:'].includes(new URL(text).protocol);

@@ -37,7 +37,6 @@ export async function observePages(
         ? [{ nodeId, ...(await agents(node).call(record.service, 'pages', { ...order, pages }, limits)) }]
         : [];
     } catch (thrown) {
-      // A daemon before 0.7.0 refuses the command.
       return isTransient(asClusterError(thrown).code) ? [] : [{ nodeId, release: '', results: [], done: true }];
     }
   };

@@ -1,7 +1,7 @@
 /** Asks a few hosts for the requests of the release that serves. No deployment depends on their response. */
 
 import type { NodeInfo } from '../../ports/membership.ts';
-import type { Comparison, Outcomes, Tally } from '../../ports/traffic.ts';
+import type { Comparison, Outcomes } from '../../ports/traffic.ts';
 import { findNode } from '../../rollout/observation.ts';
 import { isOpen } from '../../rollout/record.ts';
 import { addTallies, comparableWith, plainTally } from '../../services/errors.ts';
@@ -23,7 +23,7 @@ function askRequests(
   service: string,
   host: { nodeId: string; address: string },
   period: { release: string; forMs: number },
-): Promise<{ seen: Outcomes; before?: Outcomes } | null> {
+): Promise<{ seen: Outcomes; before: Outcomes } | null> {
   return agents(host)
     .call(service, 'requests', period, { timeoutMs })
     .catch(() => null);
@@ -31,15 +31,8 @@ function askRequests(
 
 /** Returns the last `forMs` of the release that a task replaces, and the rest of its hour. Empty without a response. */
 async function compare(deps: Deps, service: string, task: HostTask, forMs: number): Promise<Comparison[]> {
-  const ask = (ms: number) => askRequests(deps, service, task, { release: task.from?.buildHash ?? '', forMs: ms });
-  const { seen, before } = (await ask(forMs)) ?? {};
-  if (seen === undefined) return [];
-  if (before !== undefined) return [{ seen: comparableWith(before, seen), before }];
-  // A daemon of release 0.5.0 reports only one period.
-  const hour = await ask(hourMs);
-  if (hour === null) return [];
-  const earlier = (part: keyof Tally): number => Math.max(0, hour.seen[part] - seen[part]);
-  return [{ seen, before: { requests: earlier('requests'), failures: earlier('failures') } }];
+  const counted = await askRequests(deps, service, task, { release: task.from?.buildHash ?? '', forMs });
+  return counted === null ? [] : [{ seen: comparableWith(counted.before, counted.seen), before: counted.before }];
 }
 
 /** Returns the previous release's last hour on the hosts where it was healthy, or undefined if none responds. */

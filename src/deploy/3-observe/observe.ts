@@ -319,7 +319,6 @@ export function untilDueMs(observation: ServiceObservation, record: DeploymentRe
     const { caughtUpForMs = 0 } = report?.member ?? {};
     const behindMs = mustCatchUp(record, task) ? timingOf(record, task).soakMs - caughtUpForMs : 0;
     if (behindMs > 0) exact.push(Math.max(duePollMs, behindMs, report?.soakLeftMs ?? 0));
-    // An older node tells only how long its checks have passed, as of the last one.
     else if (report?.soakLeftMs !== undefined) exact.push(report.soakLeftMs);
     else if (report?.state === 'healthy') left.push(timingOf(record, task).soakMs - report.healthyForMs);
   }

@@ -113,7 +113,7 @@ describe('the requests of a deployment', () => {
     const world = await runningShop(site);
     for (const [nodeId, requests] of Object.entries({ h1: 3, h2: 0, h3: 900 })) {
       const tally = { requests, failures: 0 };
-      world.host(nodeId).requests = () => ({ seen: tally, lastMinute: tally });
+      world.host(nodeId).requests = () => ({ seen: tally, lastMinute: tally, before: tally });
     }
     expect((await world.deploy('2', site)).deployment?.provenBy).toBe('h3');
   });
@@ -208,10 +208,9 @@ describe('a dependency that is down', () => {
   ])('is judged by the other hosts, which %s', async (_, failuresInHour, blocked) => {
     const world = await runningShop(site);
     const record = await failOnFirstHost(world);
-    world.host('h2').requests = ({ forMs }) => {
-      const seen = forMs < 60_000 ? { requests: 200, failures: 40 } : { requests: 20_000, failures: failuresInHour };
-      return { seen, lastMinute: seen };
-    };
+    const seen = { requests: 200, failures: 40 };
+    const before = { requests: 19_800, failures: failuresInHour - 40 };
+    world.host('h2').requests = () => ({ seen, lastMinute: seen, before });
     expect((await world.until(record)).deployment?.blocked).toBe(blocked);
   });
 

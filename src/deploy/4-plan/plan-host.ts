@@ -269,7 +269,7 @@ export function decideStart(facts: StartFacts): StartDecision {
   if (facts.hasChanged && facts.isAsWanted) return { kind: 'begin-soak' };
   if (facts.isLost && facts.mayRepeat) return { kind: 'activate-again' };
   if (page !== undefined) {
-    // Only an older guard needs the command. Both at once could restart the previous release twice.
+    // The guard rolls back by itself, and the command is the fallback. Both at once could restart the previous release twice.
     return facts.failedPageForMs < guardAfterPageMs ? { kind: 'await-guard', page } : { kind: 'page-failed', page };
   }
   if (facts.awaitsOldStop && activatedForMs >= repeatMs && activatedForMs < stopMs) return { kind: 'await-old-stop' };

@@ -8,7 +8,7 @@ import { deploymentRules } from './plan-deployment.ts';
 const site: Partial<ServiceSpec> = { v: 2, domain: ['shop.test'] };
 const runsOld = (world: World): boolean => world.host('h2').report('shop').beside?.ending === true;
 
-/** The old process of h2 takes 5 s to exit. Without `state`, that host runs 0.7.0. */
+/** The old process of h2 takes 5 s to exit. Without `state`, that host does not report it. */
 async function withSlowExit(state?: OldProcess['state']): Promise<World> {
   const world = await runningShop(site);
   Object.assign(world.host('h2'), { besideStopMs: 5_000, isBesideDrained: true, oldProcessState: state });
@@ -17,7 +17,7 @@ async function withSlowExit(state?: OldProcess['state']): Promise<World> {
 
 it.for([
   ['ends before', 'stopping', true, 1],
-  ['with an older host waits for', undefined, false, 3],
+  ['without that report waits for', undefined, false, 3],
 ] as const)('a deployment %s the exit of the old process', async ([, state, runs, stops]) => {
   const world = await withSlowExit(state);
   const { outcome } = await world.deploy('2', site);

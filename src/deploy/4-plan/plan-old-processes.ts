@@ -83,10 +83,7 @@ export function planStopCandidates(observation: ServiceObservation, record: Depl
   return 'left' in stopping ? null : stopping;
 }
 
-/**
- * A host stores the state before it sends the signal, so the command must have succeeded too. Up to 0.7.0, a host reports
- * no `oldProcess` and makes nothing wait for it, so the deployment does.
- */
+/** A host stores the state before it sends the signal, so the command must have succeeded too. */
 function isTold(observation: ServiceObservation, nodeId: string): boolean {
   const hasSucceeded = waited(observation, `done:stopBeside:${nodeId}`) > 0;
   return hasSucceeded && findNode(observation, nodeId)?.oldProcess?.state === 'stopping';

@@ -27,7 +27,7 @@ const pagesMs = 60_000;
 /** The time for a host that does not respond, and for a round that an abort cuts short, ms. */
 const briefMs = 12_000;
 
-/** Another leader asks again. It cannot know what one of release 0.6.0 has done in between. */
+/** Another leader asks again. */
 export function currentRound({ pagesRound: round, epoch, state }: DeploymentRecord): PagesRound | undefined {
   return round?.epoch === epoch && round.state === state ? round : undefined;
 }

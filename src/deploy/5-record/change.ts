@@ -1,12 +1,10 @@
 /** A deployment's part in the changes of its record: what the hosts report, what a revert restores, and blame. Pure. */
 
 import type { OverlapStep, PortCollision } from '../../ports/deployment.ts';
-import type { Comparison } from '../../ports/traffic.ts';
 import { addDurations, changeTask, phaseOf, stopFor, withoutEvents } from '../../rollout/change.ts';
 import { findNode } from '../../rollout/observation.ts';
 import { currentTask, isOpen, releaseFailureKinds } from '../../rollout/record.ts';
 import type { ChangeRules } from '../../rollout/strategy.ts';
-import { plainTally } from '../../services/errors.ts';
 import { failedStepsMax } from '../../services/start-steps.ts';
 import { errorLimitsFor, errorsReported, servedBefore, sumOfShares, wasDown } from '../4-plan/plan-errors.ts';
 import { afterFloor, beforeFloor } from '../4-plan/plan-one-way.ts';
@@ -130,9 +128,6 @@ function noteCollision(record: DeploymentRecord, collision: PortCollision): Depl
   return { ...record, tasks, deployment: { ...record.deployment, collision } };
 }
 
-/** The tools for agents of release 0.5.0 pass `canaryRequests` on, and their schema allows no other counts. */
-const only5xx = ({ seen, before }: Comparison): Comparison => ({ seen: plainTally(seen), before: plainTally(before) });
-
 /** Records the requests that a share or a trial had, with the step that ends it. */
 function noteRequests(
   record: DeploymentRecord,
@@ -150,7 +145,7 @@ function noteRequests(
     !deployment.canaryRequests &&
     (kind === 'drain' || (kind === 'failed' && !tolerates(record, step.failure)));
   const next = endsShare
-    ? { ...record, deployment: { ...deployment, canaryRequests: only5xx(sumOfShares(observation, record)) } }
+    ? { ...record, deployment: { ...deployment, canaryRequests: sumOfShares(observation, record) } }
     : record;
   const failed = kind === 'rolledBack' || kind === 'failed' ? errorsReported(record, report) : undefined;
   const wasOnTrial = kind === 'commit' || kind === 'rolledBack';

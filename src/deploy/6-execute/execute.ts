@@ -74,7 +74,7 @@ function createStepExecutor(deps: GatherDeps, assigner: Assigner): DeploymentStr
     const host: Host = { agent: deps.agents(task), record, task, fenced, limits };
     const operation = operationOf(record, task);
     const assigns = record.deployment.assigns && !retires(task) && (operation === null || operation === 'start');
-    // An older node lacks the command, and misses no data. After any other failure, the host refuses the start.
+    // After a failure, the host refuses the start.
     if (record.deployment.acceptEmptyData && (step.kind === 'startBeside' || step.kind === 'activate'))
       await bestEffort(() => host.agent.call(record.service, 'acceptEmptyData', fenced, limits));
     switch (step.kind) {

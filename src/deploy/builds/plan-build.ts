@@ -54,6 +54,7 @@ export function planBuild(request: BuildRequest, input: DeployInput, lastHost?: 
   if (lacking.length > 0) return [...lacking, ...refusals.filter(({ code }) => code !== 'architecture')];
 
   const { install, node, image } = recipe;
+  // Stored builds have the joined scripts in their keys.
   const script = wholeScript(recipe);
   const inputs = install?.inputs.length ? install.inputs : undefined;
   const output = outputPath(request);

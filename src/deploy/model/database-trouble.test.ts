@@ -55,7 +55,7 @@ it.each(['failures', 'cut', 'abandoned', 'waiting'])(
   async (kind) => {
     const { host, abort } = await migrate();
     const seen = { requests: 9, failures: 0, [kind]: 1 };
-    host.requests = () => ({ seen, lastMinute: seen });
+    host.requests = () => ({ seen, lastMinute: seen, before: { requests: 0, failures: 0 } });
     expect(await abort()).not.toContain('served throughout');
   },
 );

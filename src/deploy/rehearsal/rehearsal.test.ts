@@ -3,7 +3,7 @@ import { fakeServices, intercept, runningShop } from '../../../test/support/fake
 import { paintAll } from '../../client/render/text.ts';
 import { planDeployment } from '../../client/rollout-flow.ts';
 import type { Session } from '../../client/session.ts';
-import { maskForOlderReaders, type RehearsalResult, type RehearsedCheck } from '../../ports/rehearsal.ts';
+import type { RehearsalResult, RehearsedCheck } from '../../ports/rehearsal.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import type { DeployOptions } from '../service-api.ts';
 
@@ -28,16 +28,12 @@ const queried = (failed: number, unprepared = 0, total = 39) => ({
   unrecorded: [] as string[],
 });
 const warnings = [{ kind: 'dropped', object: 'users.phone', queries: 2 }];
-const warned = maskForOlderReaders({
-  queries: { ...queried(0, 1).queries, warned: 2, warnings },
-  unrecorded: [] as string[],
-});
-
-/** A host of 0.8.0 sends no other fields, and a leader of 0.8.0 passes no others on. */
-function asOf080({ queries, unrecorded }: typeof warned) {
-  const { total, unprepared, failed, errors, since, periodMs } = queries;
-  return { queries: { total, unprepared, failed, errors, since, periodMs }, unrecorded };
-}
+const warned = { queries: { ...queried(0, 1).queries, warned: 2, warnings }, unrecorded: [] };
+/** The same result, as a host of 0.9.0 sends it. */
+const masked = {
+  queries: { ...warned.queries, unprepared: 39, maskedUnprepared: 1 },
+  unrecorded: ['the migration may break them; see `claudecluster logs` with `--job rehearsal`'],
+};
 const answers = (status: number): Partial<RehearsalResult> => ({
   checks: [{ release: 'running', state: 'passed', check: '/', seen: '', status }],
 });
@@ -126,7 +122,6 @@ it.each<[string, Partial<RehearsalResult>]>([
   ['✗ All 39 queries that 1 has run would fail', queried(39)],
   ['? No query of 1 was recorded', queried(0, 0, 0)],
   ['not judged: PostgreSQL records them after its next restart', { unrecorded: ['awaits-restart'] }],
-  ['not judged: that needs claudecluster 0.8.0', {}],
   ['! users.plan becomes NOT NULL without a default', { requiredColumns: ['users.plan'] }],
   ['✓ 1 answers / with a redirect (302)', answers(302)],
   ['? 1 answers / with a redirect (302)', { ...answers(302), droppedColumns: ['users.name'] }],
@@ -139,21 +134,16 @@ it.each<[string, Partial<RehearsalResult>]>([
 it.each<[string, Partial<RehearsalResult>]>([
   ['! 2 of the 39 queries that 1 has run may fail', warned],
   ['! users.phone is dropped or renamed, which affects 2 queries', warned],
-  ['! Queries of 1 may fail', asOf080(warned)],
-  ['? All 39 queries that 1 has run passed only a check of names', asOf080(queried(0))],
+  ['! 2 of the 39 queries that 1 has run may fail', masked],
 ])('the plan of a rehearsal gives the queries no tick, and says "%s"', async (text, findings) => {
   const shown = paintAll((await (await shopThatFinds(findings)).plan()).lines(false), false);
   expect(shown).toContain(text);
   expect(shown).not.toContain('would fit');
 });
 
-it('a warning leaves an older client no query to tick, and the JSON of this one has the true counts', async () => {
-  const { world, request, plan } = await shopThatFinds(warned);
-  await world.control.startRehearsal({ ...request, rehearsal: ticket });
-  const sent = await world.plan({ ...request, rehearsal: ticket });
-  expect(sent.rehearsal).toMatchObject({ queries: { total: 39, unprepared: 39 } });
-  const queries = { ...queried(0, 1).queries, warned: 2, warnings };
-  expect((await plan()).plan.rehearsal).toEqual(expect.objectContaining({ queries, unrecorded: [] }));
+it('the JSON of a rehearsal on a host of 0.9.0 has the true counts', async () => {
+  const { plan } = await shopThatFinds(masked);
+  expect((await plan()).plan.rehearsal).toEqual(expect.objectContaining(warned));
 });
 
 it('a client cannot leave the rehearsal out, except by its flag', async () => {

@@ -77,8 +77,8 @@ export interface RestoreView extends TaskRef {
   next: string;
   /** Where the replaced data lies on the host. */
   replaced: string | null;
-  /** Of all restores of the service, newest first. Absent from a leader of 0.6.0. */
-  replacedData?: ReplacedData[];
+  /** Of all restores of the service, newest first. */
+  replacedData: ReplacedData[];
   copyOf?: string;
   isRename?: true;
   /** It ends as 'restored' after the swap. */

@@ -1,6 +1,6 @@
 /**
  * Decides what is wrong. `status`, `services`, the page, MCP, notifications and the metric only present this list. It
- * follows from the views alone, so it also works with those of an older leader. Pure.
+ * follows from the views alone. Pure.
  */
 
 import { deployCommand } from '../../base/service-names.ts';

@@ -45,7 +45,7 @@ function fail(world: World, releases: string[], nodeIds = ['h1', 'h2', 'h3']): v
   for (const nodeId of nodeIds)
     world.host(nodeId).requests = ({ release }) => {
       const seen = tally(releases.includes(release) ? 40 : 0, 200);
-      return { seen, lastMinute: seen };
+      return { seen, lastMinute: seen, before: tally(0, 0) };
     };
 }
 
@@ -83,7 +83,7 @@ describe('a watched release', () => {
   ])('%s', async (_, outcomes, runs) => {
     const world = await watched();
     const seen = { ...tally(0, 200), ...outcomes };
-    world.host('h1').requests = () => ({ seen, lastMinute: seen });
+    world.host('h1').requests = () => ({ seen, lastMinute: seen, before: tally(0, 0) });
     await world.clock.pass(30_000);
     expect(world.runs()).toBe(runs);
   });
@@ -161,8 +161,8 @@ describe('a watched release', () => {
 
   it('is compared on each host with the previous release on that host', async () => {
     const world = await watched({}, {}, 150);
-    world.host('h3').requests = () => ({ seen: tally(400, 2_000), lastMinute: tally(0, 0) });
-    world.host('h1').requests = () => ({ seen: tally(0, 9_000), lastMinute: tally(0, 0) });
+    world.host('h3').requests = () => ({ seen: tally(400, 2_000), lastMinute: tally(0, 0), before: tally(0, 0) });
+    world.host('h1').requests = () => ({ seen: tally(0, 9_000), lastMinute: tally(0, 0), before: tally(0, 0) });
     await world.clock.pass(30_000);
     expect(world.runs()).toBe('2 2 2');
   });

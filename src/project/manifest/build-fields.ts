@@ -5,7 +5,6 @@ import { posix } from 'node:path';
 import validRange from 'semver/ranges/valid.js';
 import type { BuildRecipe } from '../../ports/builds.ts';
 import { isDataPath } from '../../release/service-spec.ts';
-import { wholeScript } from '../../services/build-script.ts';
 import {
   anyText,
   described,
@@ -146,9 +145,6 @@ export function resolveBuild(fields: BuildFields, written: object, at: Place): B
     ...(install !== undefined && { install: { script: install, inputs: installFiles.toSorted() } }),
     ...(build !== undefined && { script: build }),
   };
-  // 0.5.0 gets both as one script.
-  if (wholeScript(scripts).length > scriptLengthMax)
-    refuse(install, inside(at, 'install'), `at most ${scriptLengthMax} characters together with \`build\``);
   return {
     ...scripts,
     ...(buildOutput !== undefined && { output: buildOutput }),

@@ -66,11 +66,6 @@ export function startServiceSupervisor(base: string, program: readonly string[])
   if (log !== 'ignore') closeSync(log);
 }
 
-/** Starts the service supervisor if the node has services. */
-export function resumeServices(base: string, program: readonly string[]): void {
-  if (serviceNames(base).length > 0) startServiceSupervisor(base, program);
-}
-
 /** Ends the service supervisor and all services. Stop the node first. */
 export async function stopServiceSupervisor(base: string, clock: Clock): Promise<void> {
   const holder = lockHolder(supervisorPaths(base).lock);

@@ -76,7 +76,7 @@ export function createLiveFeed(client: LiveClient, clock: Clock): LiveFeed {
   const poll = async (topics: Topic[], known?: ServicesSnapshot): Promise<PageSnapshot> => {
     const [status, notifications, services] = await Promise.all([
       control.status(),
-      // 0.1.0 has no notifications.
+      // The rest of the page works without them.
       control.listNotices(historyRows).catch(() => []),
       known ?? readServices(topics),
     ]);

@@ -19,7 +19,7 @@ export interface ServiceList {
   /** The records of the running deployments. */
   running: UpdateRecord[];
   traffic: Traffic;
-  /** Why services cannot be listed, such as a node of an older release; '' if they can. */
+  /** Why services cannot be listed; '' if they can. */
   problem: string;
 }
 

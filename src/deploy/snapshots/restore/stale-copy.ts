@@ -36,7 +36,7 @@ export function findLacking(
   const isKnown = identity !== undefined && saves.some(({ repositoryId }) => repositoryId === identity.id);
   const wentHere = ({ repositoryId, since, snapshot }: LastSave): boolean => {
     if (isKnown && repositoryId !== undefined) return repositoryId === identity.id;
-    // Older hosts report no id, and the target of `restic copy` has its own. An earlier save to the original tells then.
+    // A save from before 0.9.0 has no id, and the target of `restic copy` has its own. An earlier save to the original tells then.
     return snapshots.some((one) => hostOf(one) === hostOf(snapshot) && msOf(one) >= Date.parse(since));
   };
   return unlistedSaves(saves, snapshots, chosen).find(wentHere)?.snapshot;

@@ -55,7 +55,10 @@ const handOver = `SELECT format('ALTER SCHEMA %I OWNER TO ${app}', nspname) FROM
   SELECT format('GRANT ALL ON %s TO ${app}', unnest(extconfig)::regclass) FROM pg_extension \\gexec`;
 
 /** Throws ClusterError. The caller then drops the database, and the role of the same name. */
-export async function loadForeignDump(archive: Archive, skipFailed: boolean): Promise<Omit<ImportResult, 'replaced'>> {
+export async function loadForeignDump(
+  archive: Archive,
+  skipFailed: boolean,
+): Promise<Omit<ImportResult, 'replaced' | 'sortOrder'>> {
   const { client, file } = archive;
   const entries = await listEntries(archive);
   if (!entries.some(isTable))

@@ -1,7 +1,7 @@
 /** Takes the running release's queries from the step 'dump' to the step 'rehearse'. Their texts never pass through root. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { type Findings, maskForOlderReaders, queryErrorsMax, type Unrecorded } from '../../../ports/rehearsal.ts';
+import { type Findings, queryErrorsMax, type Unrecorded } from '../../../ports/rehearsal.ts';
 import type { Dumps } from '../../../ports/snapshots.ts';
 import { describeChange } from '../../../services/schema-changes.ts';
 import type { Client } from '../../postgres/load/client.ts';
@@ -80,6 +80,6 @@ export async function beginQueryCheck(
         .slice(0, queryErrorsMax)
         .map(({ kind, object, texts }) => ({ kind, object, queries: texts.length })),
     };
-    return { findings: maskForOlderReaders({ queries, unrecorded }), lines: quoteQueries(judgement) };
+    return { findings: { queries, unrecorded }, lines: quoteQueries(judgement) };
   };
 }
