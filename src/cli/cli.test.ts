@@ -22,7 +22,6 @@ const commands: string[][] = [
   ]),
   ...['list', 'quarantine', 'unquarantine', 'sign', 'verify'].map((subcommand) => ['releases', subcommand]),
   ...['init', 'add', 'rotate', 'revoke', 'sign', 'trust'].map((subcommand) => ['keys', subcommand]),
-  ...['sign', 'verify'].map((subcommand) => ['release', subcommand]),
   ...['set', 'list', 'remove'].map((subcommand) => ['secrets', subcommand]),
   ...['list', 'use', 'add', 'remove'].map((subcommand) => ['clusters', subcommand]),
   ['exec'],

@@ -7,11 +7,11 @@ import type { ServiceSpec } from './services.ts';
 
 /** The manifest's settings for a build, with their defaults. It has `install`, `script` or both, or else `image`. */
 export interface BuildRecipe {
-  /** The reference of an image to fetch. `secrets` then has its login, or nothing. Needs protocol 7 and contract 6. */
+  /** The reference of an image to fetch. `secrets` then has its login, or nothing. */
   image?: string;
   /**
    * Runs before `script`, in the same directory, and sees only its inputs (project/pack/install-inputs.ts). `inputs` has the
-   * files and directories that the manifest adds, relative to that directory. Needs protocol 5 and contract 4.
+   * files and directories that the manifest adds, relative to that directory.
    */
   install?: { script: string; inputs: string[] };
   /** For `sh -e`, in the top directory of the source, or in the spec's `workspace`. */

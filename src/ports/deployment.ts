@@ -74,7 +74,7 @@ export interface Deployment {
   domains?: string[];
   /** Those of them that redirect to the first one. */
   redirects?: string[];
-  /** Protocol 6. Those of them that other services have until this deployment has succeeded. */
+  /** Those of them that other services have until this deployment has succeeded. */
   moves?: DomainMove[];
   /** Its `Gate` after this deployment. */
   routes?: Record<string, string>;
@@ -84,7 +84,7 @@ export interface Deployment {
   assets?: { releases: string[]; hosts: string[] };
   /** `web` starts beside the old process on all hosts, before the first one switches (design/traffic.md). */
   overlap?: true;
-  /** A rollback in which all hosts that respond switch together. A leader before 0.6.0 still takes one host first. */
+  /** A rollback in which all hosts that respond switch together. */
   urgent?: true;
   /** Its release could overlap, but obeys the `overlap: false` of a later one. */
   inPlace?: true;
@@ -273,7 +273,6 @@ export interface InstanceNotes {
   loopbackOnly?: true;
   /** Other machines can reach its `web` around the proxy. */
   exposed?: true;
-  /** Protocol 7. */
   openPorts?: OpenPorts;
   /** The `furtherPorts` of an image at the plan, and at its commit. */
   portsBefore?: number[];

@@ -86,7 +86,7 @@ export interface Assignment {
   singletons: string[];
   /** All members of a service with `quorum`, sorted by name. */
   members?: MemberAddress[];
-  /** Protocol 5. The other processes wait, because the service was restored and its old server may be alive. */
+  /** The other processes wait, because the service was restored and its old server may be alive. */
   onlyWeb?: true;
 }
 
@@ -138,7 +138,7 @@ export interface ServiceSpec {
   data?: string[];
   releaseCommand?: string[];
   afterCommand?: string[];
-  /** Protocol 6. Whether `releaseCommand` first runs on a copy of the data; with paths, only if those have changed. */
+  /** Whether `releaseCommand` first runs on a copy of the data; with paths, only if those have changed. */
   rehearse?: boolean | string[];
   /** The adopted systemd unit that runs the release. `run` is then empty. */
   unit?: string;
@@ -150,7 +150,7 @@ export interface ServiceSpec {
   writable?: string[];
   /** Format 2. Relative paths of directories inside `data` that the host creates, such as storage/logs. */
   dataDirectories?: string[];
-  /** Protocol 6. Relative paths in `data` with which a new data directory starts. Never empty. */
+  /** Relative paths in `data` with which a new data directory starts. Never empty. */
   initialData?: string[];
   /** Format 2. The processes other than `web`, by name. Never empty. */
   processes?: Record<string, ProcessSpec>;
@@ -166,7 +166,7 @@ export interface ServiceSpec {
   atOnceGiven?: true;
   /** Format 2, only with `domain`. What differs from `defaultErrorLimits`. With false, failed requests never fail it. */
   errors?: Partial<ErrorLimits> | false;
-  /** Protocol 5, only with `domain`. The pages that a new release must answer below 400. False turns off the request of `/`. */
+  /** Only with `domain`. The pages that a new release must answer below 400. False turns off the request of `/`. */
   smoke?: string[] | false;
   /** Format 2. For this long after its deployment, failed requests and crash loops still roll the service back. */
   watchMs?: number;
@@ -193,15 +193,15 @@ export interface ServiceSpec {
   /** `dump` runs before each snapshot. A path of `exclude` lies in a `data` directory, or else in the state directory. */
   snapshots?: { dump?: string[]; exclude?: string[] };
   /**
-   * Protocol 5. `run` is then `[staticCommand]`. `dir` starts where the commands do, and may be '.'. `fallback` is a file
+   * `run` is then `[staticCommand]`. `dir` starts where the commands do, and may be '.'. `fallback` is a file
    * in it, for the pages of a single-page application.
    */
   static?: { dir: string; fallback?: string };
-  /** Protocol 5, only with `domain`. By URL prefix, such as /assets: a directory that starts where the commands do. */
+  /** Only with `domain`. By URL prefix, such as /assets: a directory that starts where the commands do. */
   assets?: Record<string, string>;
-  /** Protocol 5. Further names, which redirect to the first of `domain`. Together they are at most `domainsMax`. */
+  /** Further names, which redirect to the first of `domain`. Together they are at most `domainsMax`. */
   redirect?: string[];
-  /** Protocol 6, like the next three. Its `domain` is only `internalName`. */
+  /** Its `domain` is only `internalName`. */
   internal?: true;
   /** The services that it calls, by the variable that has their URL. */
   uses?: Record<string, string>;
@@ -212,11 +212,11 @@ export interface ServiceSpec {
   isPublic?: true;
   /** Protocol 9, only with `domain`. See `Gate`. Absent if the manifest does not have the field. */
   publicPorts?: number[];
-  /** Protocol 5, only with `domain`. The proxy compresses the responses of `web`. */
+  /** Only with `domain`. The proxy compresses the responses of `web`. */
   compress?: true;
-  /** Protocol 7. The release is an image, and its commands run inside it. */
+  /** The release is an image, and its commands run inside it. */
   image?: ImageSpec;
-  /** Protocol 8, only with `image`. Each process has a network of its own. */
+  /** Only with `image`. Each process has a network of its own. */
   network?: NetworkSpec;
 }
 

@@ -1,6 +1,6 @@
 /**
  * `data/committed.json` lists the releases committed on this node. They are the rollback targets if the known-good
- * release is damaged. 0.1.0 ignores the file; without it only `dist` and `dist.bak` count. The guard reads it, so this
+ * release is damaged. Without the file, only `dist` and `dist.bak` count. The guard reads it, so this
  * module uses only Node.js builtins.
  */
 import { dirname, join } from 'node:path';

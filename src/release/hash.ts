@@ -154,7 +154,7 @@ export async function writeManifest(base: string, hash: string, manifest: Manife
 /** Writes the manifest of a service's release, which the daemon and the sandboxes read too. Throws errno errors. */
 export async function writeList(base: string, order: number, list: ReleaseList): Promise<void> {
   await replaceFile(listFile(base, list.hash), encodeList(list), 0o644);
-  // Older versions read the order from this file, and take it for a missing manifest otherwise.
+  // This file only has the order.
   await replaceFile(manifestFile(base, list.hash), JSON.stringify({ order, entries: null }), 0o644);
 }
 

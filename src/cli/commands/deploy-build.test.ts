@@ -242,13 +242,6 @@ it('a script passes --domain, may repeat it, and learns that it does not change 
   expect(world.saved()).toContain('\ndomain: a.example.com\n');
 });
 
-it('a cluster that cannot build gets the proposal without `build`', async () => {
-  const world = cluster({}, npmProject);
-  world.session.control.targets = async () => [{ nodeId: 'n1', role: 'voter', outdated: 'release' }];
-  expect((await run(['deploy', '--yes'], world)).code).toBe(0);
-  expect([world.saved().includes('build'), world.upload.mock.calls.length]).toEqual([false, 1]);
-});
-
 it('`services check` describes the source and its build', async () => {
   const world = cluster({}, { ...manifest, '.nvmrc': '22' });
   expect((await run(['services', 'check'], world)).code).toBe(0);

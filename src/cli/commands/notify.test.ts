@@ -69,13 +69,6 @@ it.each([
   expect('format' in (asked[0] ?? {})).toBe(format !== undefined);
 });
 
-it('notify add removes the webhook again if the leader does not support chat formats', async () => {
-  const { asked, world } = clusterAnswering({ secret: 'whsec_abc' });
-  const { code, err } = await run(['notify', 'add', 'chat', 'https://chat.example/x', '--format', 'slack'], world);
-  expect([code, err()]).toEqual([3, expect.stringContaining('update the cluster first')]);
-  expect(asked.map((request) => request.do)).toEqual(['add', 'remove']);
-});
-
 it('notify add names the Markdown fence around a pasted secret', async () => {
   const world = fakeWorld(undefined, { readInput: async () => Buffer.from('```\nwhsec_AAAA\n```') });
   const { code, err } = await run(['notify', 'add', 'chat', 'http://127.0.0.1:1/', '--secret-file', '-'], world);

@@ -106,7 +106,7 @@ async function set(ctx: Context, service: string, words: string[], options: SetO
       const isPassword = [manifest, running].some((one) => one?.access?.password === name);
       if (isPassword && parseLogin(value) === null) throw invalidLogin('access', name);
       if (!isImageLogin(name)) return [name, value];
-      // A host before 0.9.0 takes Google's key only as such a line.
+      // Google's key becomes one line, like any other login.
       const login = parseRegistryLogin(value);
       if (login === null) throw invalidLogin('image', name);
       notes.push(`${name} is the registry's login, so the application does not get it`);

@@ -107,7 +107,7 @@ export function waitForApproval(ctx: Context, nodeId: string, next: string): () 
   return async () => {
     if (!reported)
       await ctx.stderr.write(
-        // `setup` of a released client recognises this line by its first four words.
+        // `setup` of 0.9.0 recognises this line by its first four words.
         `waiting for an operator to run this before the token expires: claudecluster nodes approve ${nodeId}\n`,
       );
     reported = true;

@@ -76,7 +76,7 @@ function leftOn(input: DeployInput, node: NodeInfo, next: DataLayout, departure:
   const answer = facts.get(node.nodeId)?.leftData;
   const release = releaseOn(input, node);
   const before = release === undefined ? noData : layoutOfKnown(release);
-  // An older host would start a respelled directory empty. One whose data is missing cannot tell what that contains.
+  // A host of 0.9.0 would start a respelled directory empty. One whose data is missing cannot tell what that contains.
   const isAble = outdatedPart(node) === undefined && summaryOf(node, request.service)?.missingData === undefined;
   if (!isAble) return { ...answer, paths: unlistedPaths(before, next), unchecked: true };
   if (definition !== null) return answer ?? { paths: droppedPaths(before, next), unchecked: true };

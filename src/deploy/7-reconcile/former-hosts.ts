@@ -27,7 +27,7 @@ export function unplacedOf(definition: Definition, node: NodeInfo): InstanceView
   return site !== undefined && servesHttps(node) ? { certificateExpiresAt: site.expiresAt ?? null } : {};
 }
 
-/** Returns the earliest expiry on these hosts. An older package reports none, and has at best the stored certificates. */
+/** Returns the earliest expiry on these hosts. A host that reports none has at best the stored certificates. */
 function expiryOf({ certificates = [] }: ServiceView, nodes: InstanceView[]): { at: string | null; text: string } {
   const reported = nodes.map(({ unplaced }) => unplaced?.certificateExpiresAt).filter((one) => one !== undefined);
   if (reported.length === 0) return { at: null, text: '' };

@@ -23,7 +23,7 @@ import { domainsOf, gateOf, redirectsOf, releasesOf, usedBy } from './rules.ts';
  */
 export type Layout = Map<string, Pick<Site, 'forwardTo' | 'acceptFrom'> & { hasHttps: boolean; hash: number }>;
 
-/** An older host stores a site's digest without its rule, so it must get the site again after its upgrade. */
+/** A host of 0.9.0 stores a site's digest without its rule, so it must get the site again after its upgrade. */
 export const readsPortRules = (node: NodeInfo): boolean => outdatedPart(node) === undefined;
 
 const sha256 = (text: string): string => createHash('sha256').update(text).digest('hex');

@@ -111,7 +111,7 @@ export interface Definition extends Gate {
   afterCommandDue?: string;
   /** In a tombstone: the `data` directories stay on the hosts. */
   keepData?: true;
-  /** The exceptions: the removal has saved the data of these hosts. A leader before 0.7.0 keeps theirs too. */
+  /** The exceptions: the removal has saved the data of these hosts. */
   savedOn?: string[];
   firstAttempts?: FirstAttempt[];
   /** The hosts that run the service under a unit of their own. It is never empty. */
@@ -324,7 +324,7 @@ export function asKnownRelease({ version, spec, sizeBytes, image }: ServiceRelea
   return { version, settings: { ...present, ...parts, port, readyMs, soakMs, atOnce, requires, sizeBytes } };
 }
 
-/** The refusals for older nodes and for other roles need these keys. A digest will do, and shows no command. */
+/** The refusals for nodes of 0.9.0 and for other roles need these keys. A digest will do, and shows no command. */
 function digestsOf(spec: ServiceSpec): Record<string, string> {
   const needed = [...newKeysOf(spec), ...fieldsWith('changedBy', 'operator').flatMap(keysOf)];
   return Object.fromEntries(needed.filter((key) => spec[key] !== undefined).map((key) => [key, digestOf(spec[key])]));

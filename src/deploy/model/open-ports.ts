@@ -2,7 +2,7 @@
 import type { OpenPorts } from '../../ports/conditions.ts';
 import { describePorts } from '../../services/further-ports.ts';
 
-/** A host before protocol 7 reports only `exposed`. */
+/** The record of a deployment from before 0.8.0 has only `exposed`. */
 interface Exposure {
   exposed?: true;
   openPorts?: OpenPorts;

@@ -1,7 +1,6 @@
 /**
  * The leader appends notifications about deployments and instances to the outbox. The same transaction records what
- * was reported, in one key per service. The outbox's own state cannot hold that: a 0.4.0 leader would drop unknown
- * fields, and report the end of every condition that it does not know.
+ * was reported, in one key per service.
  */
 
 import { createHash } from 'node:crypto';

@@ -34,7 +34,7 @@ const watchSchema = z.looseObject({
       failed: z.literal(true).exactOptional(),
     })
     .exactOptional(),
-  /** The rollback was refused, or has failed because of a host. Releases before 0.8.0 ignore this. */
+  /** The rollback was refused, or has failed because of a host. */
   retry: z
     .object({
       verdict: z.object({ why: z.string(), cause, nodeId: z.string().nullable(), excuse: z.string().exactOptional() }),

@@ -96,10 +96,6 @@ it('`install` stands alone with all settings, and an environment removes it with
   expect(parseVariants(`build: make\n${text}`)[1]?.build).toBeUndefined();
 });
 
-it('`install` and `build` share one limit of length', () => {
-  expect(problemsOf(`${least}install: ${'a'.repeat(9_000)}\nbuild: ${'b'.repeat(9_000)}`)).toContain('together');
-});
-
 it('`install` and `build` are refused beside an adopted unit', () => {
   expect(problemsOf('name: shop\nunit: shop\ninstall: make')).toMatch(/line 3: install: .*`unit`/);
   expect(problemsOf('name: shop\nunit: shop\nbuild: make')).toMatch(/line 3: build: .*`unit`.*deploy the result/);

@@ -15,7 +15,7 @@ export function forOlderNodes<Loaded extends Variant>(variant: Loaded, nodes: Ta
 }
 
 /**
- * An older leader also rolls back after --accept-breaking, to a release that the migration has broken. That flag needs
+ * A leader of 0.9.0 also rolls back after --accept-breaking, to a release that the migration has broken. That flag needs
  * `rehearse`, so a manifest with that field is watched there only if it says so.
  */
 function withSafeWatch({ manifest, written }: Variant): Manifest {
@@ -23,7 +23,7 @@ function withSafeWatch({ manifest, written }: Variant): Manifest {
   return manifest.rehearse && !('watch' in written) ? unwatched : manifest;
 }
 
-/** Older nodes cannot read `access: public`, so the leader cannot check for it. */
+/** 0.9.0 cannot read `access: public`, so the leader cannot check for it. */
 function withoutPublic(manifest: Manifest): Manifest {
   const open = describeOpenNames(manifest);
   if (open !== null) throw new ClusterError('refused', open.seen, { next: open.next });

@@ -68,7 +68,7 @@ export async function findImagePorts({ host }: Deps, name: string, { process, sp
   return ports.toSorted((one, two) => one - two).slice(0, openPortsMax);
 }
 
-/** Returns the open ports that `publicPorts` does not list. An older leader reads only `exposed`. Never throws. */
+/** Returns the open ports that `publicPorts` does not list. With `exposed`, the first is the assigned one. Never throws. */
 export function findOpenPorts(
   { host }: Deps,
   name: string,

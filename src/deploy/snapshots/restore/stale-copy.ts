@@ -23,7 +23,6 @@ export const unlistedSaves = (
 
 export interface Listing {
   snapshots: SnapshotInfo[];
-  /** A host with an older package has none. */
   identity: RepositoryIdentity | undefined;
 }
 
