@@ -13,7 +13,7 @@ function host() {
     time,
     install: (name: string, script: string) =>
       writeFileSync(join(dir, name), `#!/bin/sh\necho ${name} >> ${dir}/runs\n${script}\n`, { mode: 0o755 }),
-    watch: () => watchPlatform({ nowMs: () => time.ms }, `/nonexistent:${dir}`, join(dir, 'python3')),
+    watch: () => watchPlatform({ nowMs: () => time.ms }, { path: `/nonexistent:${dir}` }, join(dir, 'python3')),
     runs: () => readFileSync(join(dir, 'runs'), 'utf8').trim().split('\n').sort(),
   };
 }

@@ -13,15 +13,16 @@ const libcVersion = /\d{1,4}\.\d{1,4}/;
 /**
  * Returns a reader that never waits and never throws. It needs no timer, and runs a program only when its file has
  * changed. The reader returns undefined until the first check has ended.
- * @param path the PATH of services
+ * @param paths the PATH of services. Only on an installed host, that of releases for Node.js 26 differs.
  */
 export function watchPlatform(
   clock: Pick<Clock, 'nowMs'>,
-  path: string,
+  { path, path26 }: { path: string; path26?: string },
   python = '/usr/bin/python3',
 ): () => Platform | undefined {
   const programs = Object.entries({
     node: watchVersion('node', path),
+    ...(path26 !== undefined && { node26: watchVersion('node', path26) }),
     python: watchVersion(python, path),
     go: watchVersion('go', path, programVersion, readGoVersion),
     ruby: watchVersion('ruby', path),

@@ -251,6 +251,8 @@ export type ReleaseSettings = ReleaseTiming &
     socket?: true;
     /** The architecture of its image, or of the host that built it. Absent if a client brought a directory. */
     arch?: string;
+    /** It asks for this Node.js of the package. Absent for 24. */
+    nodeMajor?: 26;
     image?: KnownImage;
     /** The name of the secret in `image.login`. From 0.9.0 on. */
     imageLogin?: string;

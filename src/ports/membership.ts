@@ -23,6 +23,8 @@ export interface Platform {
   /** The versions of the `node` that services find, and of /usr/bin/python3, such as 3.13.5. Absent if there is none. */
   node?: string;
   python?: string;
+  /** Like `node`, for a release that asks for the package's Node.js 26. Absent without a package, and on 0.9.0. */
+  node26?: string;
   /** Likewise for `go` and `ruby`. Nodes before 0.7.0 report neither. */
   go?: string;
   ruby?: string;

@@ -20,6 +20,7 @@ import type { ImageSource } from '../ports/images.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import type { Progress } from '../ports/transfer.ts';
 import type { UnpackedArchive } from '../release/archive.ts';
+import { type NodeMajor, nodeOn } from '../release/host-node.ts';
 import { specPatterns } from '../release/service-spec.ts';
 import { wholeScript } from '../services/build-script.ts';
 import { servesOnlyFiles } from '../services/spec.ts';
@@ -38,6 +39,7 @@ import {
 import { notesOnManifest, notesOnScript } from './manifest/manifest-notes.ts';
 import { askGit, findRepository, type Git, pathBelow, readPackageJson } from './manifest/project.ts';
 import { checkOneWayVersion } from './manifest/quorum-fields.ts';
+import { chooseNodeMajor, recordNodeMajor, usesNode } from './pack/choose-host-node.ts';
 import { addDataDirectories } from './pack/data-directories.ts';
 import { cacheDirectory } from './pack/digest-cache.ts';
 import { type Draft, follow, hashDraft } from './pack/draft.ts';
@@ -49,9 +51,9 @@ import type { FindPublished } from './pack/ignored-site-files.ts';
 import { adviseOnMissedFile } from './pack/missed-files.ts';
 import { checkNetlifyFile, findNetlifyFilesAbove, netlifyFile } from './pack/netlify-config.ts';
 import { chooseNode } from './pack/node-version.ts';
-import { forOlderNodes } from './pack/older-nodes.ts';
+import { forOlderNodes, hasOlderNode } from './pack/older-nodes.ts';
 import type { Tree } from './pack/read-tree.ts';
-import { notesOnEngines, notesOnNativeModules } from './pack/runtime-notes.ts';
+import { notesOnBoundModules, notesOnEngines, notesOnNativeModules } from './pack/runtime-notes.ts';
 import { refuseHome } from './pack/secrets.ts';
 import { type Stamped, stampDraft } from './pack/stamp.ts';
 import { hostsOf, pushBytesMaxOf, type TargetNode } from './pack/target-nodes.ts';
@@ -287,6 +289,14 @@ async function packProject(project: string, options: FullOptions): Promise<Packe
     version: (await version) ?? `0.0.0+${hashDraft(draft).slice(0, 8)}`,
   });
 
+  const chooseHostNode = (draft: Draft, buildScript?: string): NodeMajor => {
+    if (hasOlderNode(nodes) || !usesNode(draft, manifest, buildScript)) return 24;
+    const chosen = chooseNodeMajor(draft, manifest, hostsOf(manifest, nodes));
+    recordNodeMajor(draft, chosen.major);
+    notes.push(...chosen.notes);
+    return chosen.major;
+  };
+
   if (build !== undefined) {
     notes.push(...notesOnGit(project, wholeScript(build)), ...notesOnInstall(own, root, build));
     notes.push(...checkPythonVersion(own, wholeScript(build), hostsOf(manifest, nodes)));
@@ -300,6 +310,7 @@ async function packProject(project: string, options: FullOptions): Promise<Packe
       build,
       (await readGitIgnore(root, repository, git, env)).isIgnored,
     );
+    if (node === undefined) chooseHostNode(draft, wholeScript(build));
     found.notes.push(...(await notesOnPublicVariables(draft, home, manifest, build, listSecrets)));
     return {
       ...stampDraft(draft, await specOf(draft), await commit),
@@ -328,7 +339,15 @@ async function packProject(project: string, options: FullOptions): Promise<Packe
   notes.push(...notesOnDependencies(archive === null ? project : null, draft, Object.keys(dependencies)));
   notes.push(...notesOnNativeModules([...draft.entries.values()], hosts));
   // An adopted unit names its own Node.js.
-  if (manifest.unit === undefined) notes.push(...notesOnEngines(engines?.node ?? '', hosts));
+  if (manifest.unit === undefined) {
+    const major = chooseHostNode(draft);
+    const running = hosts.flatMap((host) => {
+      const node = nodeOn(host, major);
+      return node === undefined ? [] : { ...host, node };
+    });
+    notes.push(...notesOnEngines(engines?.node ?? '', running));
+    if (!servesOnlyFiles(manifest)) notes.push(...notesOnBoundModules([...draft.entries.values()], running));
+  }
   const spec = await specOf(draft, dataDirectories);
   addDataDirectories(draft, spec);
   return { ...stampDraft(draft, spec, await commit), environments, inherited, notes, secretNotes: found.secretNotes };

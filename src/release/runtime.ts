@@ -120,7 +120,7 @@ export function skippingUnchanged(isIntact: typeof hasRuntime): typeof hasRuntim
 }
 
 /**
- * Whether the runtime was imported. It does not hash the 127 MB: root does that before it imports a release that uses
+ * Whether the runtime was imported. It does not hash the 154 MB: root does that before it imports a release that uses
  * it (P7).
  */
 export const isRuntimeImported = (base: string, hash: string): Promise<boolean> => isDirectory(runtimePath(base, hash));

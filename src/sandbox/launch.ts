@@ -10,6 +10,7 @@ import { readRevisions } from '../guard/service/files.ts';
 import { findLostLayer } from '../guard/service/releases/lost-layers.ts';
 import { readInstalled } from '../guard/trial/trial-view.ts';
 import type { ServiceSpec } from '../ports/services.ts';
+import { readNodeMajor } from '../release/host-node.ts';
 import { readImageSettings } from '../release/image-settings.ts';
 import { findUnmounted } from '../release/layers.ts';
 import { readSpec } from '../release/service-tree.ts';
@@ -17,7 +18,7 @@ import { createData, dataRoot, vanishedData } from '../services/data.ts';
 import { withPasswords } from '../services/database-access.ts';
 import { redis } from '../services/databases.ts';
 import { readEnvFile } from '../services/env-file.ts';
-import { installedPath, memberVariables, serviceEnvironment } from '../services/environment.ts';
+import { installedPath, memberVariables, packagedNodeDir, serviceEnvironment } from '../services/environment.ts';
 import { expandArgv } from '../services/expand.ts';
 import { hasAssignedPort, packagedKeeper, planNetwork } from '../services/network.ts';
 import { specOfProcess, startDirectory } from '../services/spec.ts';
@@ -79,7 +80,7 @@ export function prepareLaunch(
     throw new Error(`the secrets of ${name} were not decrypted; see journalctl -u claudecluster-start@${name}`);
   const envFile = join(credentials, 'env');
   // Of the package's programs, a service needs only Node.js, and only if the host has none.
-  const fallback = join(host.package, 'bin');
+  const fallback = packagedNodeDir(host.package, readNodeMajor(dir));
   const access = readDatabaseCredentials(credentials);
   const settings = spec.image && !job?.outside ? readImageSettings(dir) : undefined;
   const env = serviceEnvironment({

@@ -7,6 +7,7 @@ import { orElse, quietly } from '../base/files.ts';
 import { readUserTextOrNull } from '../base/user-text.ts';
 import { type ImageSettings, imageDefaultPath, imageState, withoutImageRoot } from '../ports/images.ts';
 import type { ServiceSpec } from '../ports/services.ts';
+import { type NodeMajor, readNodeMajor } from '../release/host-node.ts';
 import { loopbackUrlOf } from '../release/parts.ts';
 import { readServiceVersion } from '../release/service-tree.ts';
 import { readMembers } from './assignment.ts';
@@ -33,7 +34,7 @@ export interface EnvironmentInput {
   spec: ServiceSpec;
   /** buildHash. */
   release: string;
-  /** The release's directory. With it, PATH begins with the release's own Node.js, if it has one. */
+  /** The release's directory. With it, PATH has the Node.js that the release has brought, or asks for. */
   dir?: string;
   /** The base directory. With it, a release without `database` gets the database of an earlier one. */
   base?: string;
@@ -75,7 +76,9 @@ export function serviceEnvironment({
   const seenState = image === undefined ? state : imageState;
   const ofDatabases = databaseVariables(used, seenState, access);
   const defaults = {
-    ...(image === undefined ? directoryDefaults(host, spec, state) : imageDefaults(host, image, dir ?? release)),
+    ...(image === undefined
+      ? directoryDefaults(withNodeOf(dir, host), spec, state)
+      : imageDefaults(host, image, dir ?? release)),
     ...ofDatabases,
     ...releaseVariables(spec, release, dir),
     ...spec.env,
@@ -171,7 +174,22 @@ export function defaultPath(nodeDir = dirname(process.execPath)): string {
 export function installedPath(packageDir: string): string {
   const dirs = defaultPath('/usr/bin').split(':');
   dirs.splice(dirs.indexOf('/usr/bin'), 0, join(packageDir, 'shims'));
-  return [...dirs, join(packageDir, 'bin')].join(':');
+  return [...dirs, packagedNodeDir(packageDir, 24)].join(':');
+}
+
+/** A directory with nothing but that `node` of the package. */
+export const packagedNodeDir = (packageDir: string, major: NodeMajor): string =>
+  join(packageDir, major === 24 ? 'bin' : `bin${major}`);
+
+/**
+ * Replaces the package's Node.js at the end of an `installedPath` with the one that the release or source in `dir` asks
+ * for. Any other PATH stays as it is. Throws ClusterError 'release-invalid'.
+ */
+export function withNodeOf(dir: string | undefined, host: Variables): Variables {
+  const dirs = host.PATH?.split(':') ?? [];
+  const packageDir = dirname(dirs.at(-1) ?? '');
+  if (dir === undefined || !dirs.includes(join(packageDir, 'shims'))) return host;
+  return { ...host, PATH: dirs.with(-1, packagedNodeDir(packageDir, readNodeMajor(dir))).join(':') };
 }
 
 /** The commit comes from the stamp in the release's `dir`, which the hash does not cover. Never throws. */

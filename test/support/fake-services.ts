@@ -707,8 +707,8 @@ export function fakeServices() {
     alone,
     ...lead('h1', 1),
     elect: (leader: string, epoch: number): void => void Object.assign(world, lead(leader, epoch)),
-    upload(version: string, spec: Partial<ServiceSpec> = {}): DeployRequest {
-      const release = releaseOf(version, spec);
+    upload(version: string, spec: Partial<ServiceSpec> = {}, facts: Partial<ServiceRelease> = {}): DeployRequest {
+      const release = { ...releaseOf(version, spec), ...facts };
       const { buildHash } = release.version;
       releases.set(buildHash, release);
       host(leadership.leader).instance(release.spec.name).staged.add(buildHash);

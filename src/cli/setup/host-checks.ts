@@ -9,7 +9,7 @@ import type { Problem } from './survey.ts';
 
 const mebibyte = 2 ** 20;
 /** The package with its dependencies, a second copy during the installation, and etcd's first files. */
-const freeBytesMin = 1_024 * mebibyte;
+const freeBytesMin = 1_536 * mebibyte;
 /** A server with 512 MB has about 450 left after its kernel. */
 const memoryBytesMin = 400 * mebibyte;
 /** With less, an application and its database leave a build too little for its default limit. */
@@ -40,7 +40,7 @@ export function hostProblems({ host, role, change }: Member, installs: boolean):
       'upgrade it with the installer of the new tarball',
     );
   if (installs && host.freeBytes < freeBytesMin)
-    add(`it has ${formatBytes(host.freeBytes)} of free disk space`, 'make 1 GB free under /var/lib and /usr');
+    add(`it has ${formatBytes(host.freeBytes)} of free disk space`, 'make 1.5 GB free under /var/lib and /usr');
   if (change === 'none') return problems;
   if (host.memoryBytes < memoryBytesMin) add(`it has ${formatBytes(host.memoryBytes)} of memory`, 'use 512 MB or more');
   if (role === 'voter' && canLoseData(host.etcdVersion))

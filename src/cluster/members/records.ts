@@ -27,6 +27,7 @@ const word = z.string().regex(/^[\w.]{1,20}$/);
 export const platformSchema = z.object({
   arch: word,
   node: word.exactOptional(),
+  node26: word.exactOptional(),
   python: word.exactOptional(),
   go: word.exactOptional(),
   ruby: word.exactOptional(),

@@ -1,11 +1,12 @@
 /** Assembles a node's own status, which it reports with every heartbeat. */
-import { dirname, join } from 'node:path';
 import type { Tls } from '../../api/tls.ts';
 import { lifetimeOf } from '../../api/validity.ts';
 import type { HeartbeatFields, HeartbeatLoop } from '../../cluster/members/heartbeat.ts';
 import { isInstalled } from '../../config/node.ts';
 import { readTrial } from '../../guard/trial/trial-view.ts';
 import type { CertificateLife } from '../../ports/membership.ts';
+import type { NodeMajor } from '../../release/host-node.ts';
+import { defaultPath, packagedNodeDir } from '../../services/environment.ts';
 import { olderSupervisorContract } from '../../supervisor/services/control.ts';
 import { readHostPackage } from '../../systemd/host-package.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
@@ -79,8 +80,9 @@ export function composeSelfStatus(
     return host === null ? {} : { host: { ...host } };
   };
   // Services get the same PATH from systemd as the daemon. Our own Node.js comes last.
-  const ownNode = isInstalled(config) ? join(hostPaths().package, 'bin') : dirname(process.execPath);
-  const platform = watchPlatform(context.clock, `${process.env.PATH}:${ownNode}`);
+  const pathWith = (major: NodeMajor): string => `${process.env.PATH}:${packagedNodeDir(hostPaths().package, major)}`;
+  const paths = isInstalled(config) ? { path: pathWith(24), path26: pathWith(26) } : { path: defaultPath() };
+  const platform = watchPlatform(context.clock, paths);
   const ingress = followIngress(config);
   const isHealthy = (): boolean => unhealthyReasons(facts()).length === 0;
   return {

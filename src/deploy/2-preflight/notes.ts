@@ -22,6 +22,7 @@ import { dataPlanNotes } from './data-notes.ts';
 import { databaseNotes } from './database.ts';
 import { systemPlanNotes } from './host-system.ts';
 import { lossNotes } from './loss-notes.ts';
+import { nodeChangeNotes } from './node-notes.ts';
 import { oneWayNotes } from './one-way.ts';
 import { overlapNotes } from './overlap.ts';
 import { plannedWeb, processPlanNotes, sparesWeb } from './plan-processes.ts';
@@ -81,6 +82,7 @@ export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
     ...databaseNotes(input, plan),
     ...oneWayNotes(input, plan),
     ...systemPlanNotes(input, plan),
+    ...nodeChangeNotes(input, plan),
     ...processPlanNotes(input, plan),
     ...takenPortNotes(input, plan),
     ...adoptionNotes(scopeOfInput(input), input.members),

@@ -260,7 +260,7 @@ export function databasesOn(nodeId: string | undefined, added: Engine[], before:
 
 export const refOf = ({ buildHash, version, gitCommit }: ReleaseRef): ReleaseRef => ({ buildHash, version, gitCommit });
 
-export function asKnownRelease({ version, spec, sizeBytes, image }: ServiceRelease): KnownRelease {
+export function asKnownRelease({ version, spec, sizeBytes, image, nodeMajor }: ServiceRelease): KnownRelease {
   const { port, readyMs, soakMs, atOnce, env, atOncePercent, drainMs, settleMs, unit, atOnceGiven } = spec;
   // A variable that the manifest sets is set on every host.
   const given = { ...env, ...spec.expand };
@@ -286,6 +286,7 @@ export function asKnownRelease({ version, spec, sizeBytes, image }: ServiceRelea
   };
   const ofHosts = {
     arch: image?.arch ?? spec.built?.arch,
+    nodeMajor,
     packages: spec.packages?.length ? spec.packages : undefined,
   };
   const traits = {

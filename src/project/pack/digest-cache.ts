@@ -23,7 +23,7 @@ import { pathBelow } from '../manifest/project.ts';
 import { type Draft, isListed, type ListedFile } from './draft.ts';
 
 /** The checksum covers it, so a file of another format counts as damaged. */
-const format = 'claudecluster digests 2\n';
+const format = 'claudecluster digests 3\n';
 const checksumBytes = 32;
 /**
  * A row has size, mtime, ctime and inode as doubles, the digest, two lengths, the path, and the traits as JSON. With JSON

@@ -8,6 +8,7 @@ import type { Progress } from '../../ports/transfer.ts';
 import { chunkBytes, hashPieces, inSlices, toRead } from '../../release/tree-hash.js';
 import type { DigestCache } from './digest-cache.ts';
 import { type Draft, isListed, type ListedFile } from './draft.ts';
+import { boundNodeMajor } from './module-abi.ts';
 import { changedMeanwhile } from './select-files.ts';
 import { findTraits } from './traits.ts';
 
@@ -66,6 +67,8 @@ function* hashFile(root: string, file: ListedFile, buffer: Buffer): Generator<nu
     yield piece.length;
   }
   if (readBytes < sizeBytes) throw changedMeanwhile(path);
+  const nodeMajor = path.endsWith('.node') ? boundNodeMajor(opened.fd) : undefined;
+  if (nodeMajor !== undefined) file.traits = { ...file.traits, nodeMajor };
   // A new ctime between listing and reading is harmless: a hard link or an extended attribute causes one too.
   const { size, mtimeMs, ctimeMs, ino } = fstatSync(opened.fd);
   if (size !== sizeBytes || mtimeMs !== file.mtimeMs || ctimeMs !== before.ctimeMs) throw changedMeanwhile(path);

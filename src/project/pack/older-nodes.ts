@@ -4,6 +4,9 @@ import { describeOpenNames } from '../../release/parts.ts';
 import type { Manifest, Variant } from '../manifest/manifest.ts';
 import { refuseNewFields, type TargetNode } from './target-nodes.ts';
 
+/** Their packages have only Node.js 24. A release that asked for 26 there would get it at an upgrade, without a plan. */
+export const hasOlderNode = (nodes: TargetNode[]): boolean => nodes.some(({ outdatedFor9 }) => outdatedFor9 !== null);
+
 /** Throws ClusterError 'refused' for a name under .internal without `access`, and for a field that 0.9.0 cannot read. */
 export function forOlderNodes<Loaded extends Variant>(variant: Loaded, nodes: TargetNode[]): Loaded {
   const older = nodes.filter(({ outdatedFor9 }) => outdatedFor9 !== null);

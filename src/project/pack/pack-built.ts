@@ -3,11 +3,13 @@ import { existsSync, lstatSync, readdirSync, realpathSync } from 'node:fs';
 import { join } from 'node:path';
 import { ClusterError } from '../../errors.ts';
 import type { BuildOrder } from '../../ports/builds.ts';
+import type { NodeMajor } from '../../release/host-node.ts';
 import type { ReleaseSource } from '../../release/list.ts';
 import { buildPath, nodeDirectory, outputPath } from '../../services/build-protocol.ts';
 import { servesOnlyFiles, startDirectory } from '../../services/spec.ts';
 import { visible } from '../manifest/field-types.ts';
 import { findManifest, manifestNames, readManifestFile } from '../manifest/manifest.ts';
+import { chooseNodeMajor, recordNodeMajor } from './choose-host-node.ts';
 import { addDataDirectories } from './data-directories.ts';
 import { type Draft, parentsOf } from './draft.ts';
 import { draftRelease } from './draft-release.ts';
@@ -20,6 +22,8 @@ import { readWorkspaceRules } from './workspace-files.ts';
 interface Known extends Pick<Tree, 'cacheDir' | 'listed' | 'lookedUp'> {
   /** The values to search the release for, by their names. Default: none. */
   buildSecrets?: Map<string, string>;
+  /** What the source asks for. Default 24. */
+  nodeMajor?: NodeMajor;
 }
 
 /** Only builds need the rest of Node.js, such as its headers. */
@@ -70,7 +74,7 @@ async function packOutput(
   dir: string,
   order: BuildOrder,
   gitCommit: string,
-  { buildSecrets, ...known }: Known,
+  { buildSecrets, nodeMajor = 24, ...known }: Known,
 ): ReturnType<typeof packBuilt> {
   const project = findOutput(dir, outputPath(order));
   const [home, packageDir] = [startDirectory(order.spec), join(dir, order.spec.workspace ?? '')];
@@ -105,6 +109,12 @@ async function packOutput(
     .flatMap((name) => (home === '' ? name : [name, `${home}/${name}`]))
     .filter((name) => !servesOnlyFiles(order.spec) && existsSync(join(project, name)) && isListed(`${name}/`));
   notes.push(...lost.map((name) => `${ignoreFile} also applies after the build, so the release has no ${name}.`));
+  if (nodeMajor !== 24 && !servesOnlyFiles(order.spec)) {
+    // The build may have fetched native modules for 24.
+    const chosen = chooseNodeMajor(draft, order.spec, order.hosts);
+    recordNodeMajor(draft, chosen.major);
+    notes.push(...chosen.notes);
+  }
   const spec = { ...order.spec, ...(dataDirectories.length > 0 && { dataDirectories }) };
   addDataDirectories(draft, spec, home);
   return { source: stampDraft(draft, spec, gitCommit).source, notes, draft };

@@ -33,7 +33,8 @@ const plainInterpreter = /^#! ?(\/usr)?\/bin\/(env +)?(node|python[\d.]*|ruby|pe
 
 /** @param start as for `findTraits` */
 export function isPlainContent(path: string, start: Buffer, { recipe }: Pick<BuildOrder, 'recipe'>): boolean {
-  const { script, ...others } = findTraits(path, start) ?? {};
+  // The client has chosen the host's Node.js, and a derivation compares that choice.
+  const { script, callsNode: _, ...others } = findTraits(path, start) ?? {};
   if (script === 'crlf' || Object.keys(others).length > 0) return false;
   if (recipe.node === undefined) return true;
   // The release's Node.js gets the package managers that its shell scripts call.

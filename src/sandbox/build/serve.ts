@@ -19,11 +19,12 @@ import type { BuildBasis, BuildOrder, BuildResult } from '../../ports/builds.ts'
 import { findOutput, packBuilt } from '../../project/pack/pack-built.ts';
 import { diskError, withPeriodicCheck } from '../../release/disk-space.ts';
 import { sendRelease, type TransferIo } from '../../release/exchange.ts';
+import { readNodeMajor } from '../../release/host-node.ts';
 import { changedAfterBuild } from '../../release/incoming.ts';
 import type { FilePlace, ListEntry, ReleaseSource } from '../../release/list.ts';
 import { chunkBytes, hashPieces, inSlices, toRead } from '../../release/tree-hash.js';
 import { basisBytesMax, nodeDirectory, outputPath, spoolName } from '../../services/build-protocol.ts';
-import type { Variables } from '../../services/environment.ts';
+import { type Variables, withNodeOf } from '../../services/environment.ts';
 import { parseRegistryLogin } from '../../services/image-reference.ts';
 import { readFrames, writeFrame } from '../../services/one-off-protocol.ts';
 import { createMask } from '../../services/secrets/mask.ts';
@@ -148,7 +149,8 @@ async function build(
       // Its temporary file goes with the build's directory.
       return { source: fetched.source, notes: fetched.notes, basis: null };
     }
-    const [cwd, env] = [join(top, order.spec.workspace ?? ''), buildVariables(order, host, cache)];
+    const cwd = join(top, order.spec.workspace ?? '');
+    const env = buildVariables(order, { ...host, env: withNodeOf(source.dir, host.env) }, cache);
     const options = { cwd, env, hidden, log, say, hasNode: recipe.node !== undefined, onSpawn: host.onSpawn };
     const steps = await withinTimeout(order, upload.signal, (signal) =>
       runSteps({ ...options, order, source, top, cache, kept, signal }),
@@ -159,7 +161,8 @@ async function build(
     if (options.hasNode) await kept.move(cache.node, join(output, nodeDirectory));
     const known = { cacheDir: cache.digests, listed: steps.listed, lookedUp: steps.basis && new Set<string>() };
     const buildSecrets = searchedSecrets(host.secrets);
-    const { source: release, notes, draft } = await packBuilt(top, order, source.gitCommit, { ...known, buildSecrets });
+    const given = { ...known, buildSecrets, nodeMajor: readNodeMajor(source.dir) };
+    const { source: release, notes, draft } = await packBuilt(top, order, source.gitCommit, given);
     notes.push(...(await takeHomeFiles(cache, recipe.output, kept.has)));
     const locate: ReleaseSource['locate'] = (entry) => {
       const place = release.locate(entry);

@@ -59,6 +59,7 @@ const buildTarget = z.object({
   nodeId: z.string().regex(nodeIdPattern),
   arch: version,
   node: version.exactOptional(),
+  node26: version.exactOptional(),
   python: version.exactOptional(),
   libc: version.exactOptional(),
 });

@@ -419,6 +419,8 @@ export const serviceRelease = z.object({
   }),
   spec: specSchema,
   image: imageSummary.exactOptional(),
+  /** Absent for 24, and from a node of 0.9.0. */
+  nodeMajor: z.literal(26).exactOptional(),
   /** From 0.10.0 on. */
   dataLayout: dataLayout.exactOptional(),
   sizeBytes: count,

@@ -15,6 +15,7 @@ import { bytesOfEntries, requireDiskSpace } from '../../../release/disk-space.ts
 import { encodeWanted, receiveMessage, sendMessage, type TransferIo } from '../../../release/exchange.ts';
 import { byPath, type FoldedList, foldList, hasFoldsOf, unfoldList } from '../../../release/folded-list.ts';
 import { listFile } from '../../../release/hash.ts';
+import { hostNodeFile } from '../../../release/host-node.ts';
 import { admitList, incomingFiles, incomingPath, listBytesMax } from '../../../release/incoming.ts';
 import type { ListEntry, ReleaseList } from '../../../release/list.ts';
 import { type RunListJob, runListJob } from '../../../release/list-transfer.ts';
@@ -59,6 +60,8 @@ async function deriveRelease(job: DeriveJob, io: TransferIo): Promise<void> {
   const isPlain = matchPlain(new Set(rules.fixed));
   const plain = uploaded.filter(isPlain).map(asReleased);
   const before = new Map(earlier.entries.map((entry) => [entry.path, entry]));
+  const asksForNode = source.entries.some(({ path }) => path === hostNodeFile);
+  if (asksForNode !== before.has(hostNodeFile)) throw needsBuild("the host's Node.js changes");
   const changed = plain.filter((entry) => entry.kind === 'file' && !isSameEntry(entry, before.get(entry.path)));
   if (bytesOfEntries(changed) > changedBytesMax) throw needsBuild('too much has changed');
   if (rules.otherBytes + bytesOfEntries(plain) > bytesMax) throw needsBuild('the release is too large');

@@ -20,6 +20,7 @@ import type { InstanceSummary, ServiceSpec } from '../../../ports/services.ts';
 import type { Progress } from '../../../ports/transfer.ts';
 import { defaultPushBytesMax } from '../../../release/disk-space.ts';
 import type { TransferIo } from '../../../release/exchange.ts';
+import { readNodeMajor } from '../../../release/host-node.ts';
 import { readImageSettings } from '../../../release/image-settings.ts';
 import { brokenTransfer, incomingPath } from '../../../release/incoming.ts';
 import { withPartialLock } from '../../../release/install.ts';
@@ -270,9 +271,12 @@ async function inspect(
 }
 
 /** The leader compares the spec with the manifest, so it gets the settings of an image apart from it. */
-function describeRelease(dir: string, spec: ServiceSpec): Pick<ServiceRelease, 'version' | 'spec' | 'image'> {
+function describeRelease(
+  dir: string,
+  spec: ServiceSpec,
+): Pick<ServiceRelease, 'version' | 'spec' | 'image' | 'nodeMajor'> {
   const version = readServiceVersion(dir);
-  if (spec.image === undefined) return { version, spec };
+  if (spec.image === undefined) return { version, spec, ...(readNodeMajor(dir) === 26 && { nodeMajor: 26 }) };
   const { arch, id, origin, user, workdir, exposed, entrypoint, command } = readImageSettings(dir);
   const start = JSON.stringify([entrypoint, command, workdir, exposed]);
   const startDigest = createHash('sha256').update(start).digest('hex').slice(0, 16);
