@@ -70,6 +70,7 @@ const programs = {
     { program: 'debootstrap', package: 'debootstrap' },
     { program: 'systemd-nspawn', package: 'systemd-container' },
   ],
+  forNativeModules: [{ program: 'g++', package: 'g++' }],
   forGuests: [
     { program: 'qemu-system-x86_64', package: 'qemu-system-x86' },
     { program: 'qemu-system-aarch64', package: 'qemu-system-arm' },
@@ -110,6 +111,7 @@ export async function setup(purpose) {
   if (purpose === 'bench') installPrograms([...programs.forProxyBench, ...programs.forTests], { optional: true });
   // CI goes on without a suite's programs. That suite then fails, unless the caller has excluded it.
   if (forHosts) installPrograms(programs.forHosts, { optional: purpose === 'ci' });
+  if (purpose === 'hosts') installPrograms(programs.forNativeModules, { optional: false });
   if (purpose === 'lintian') installPrograms(programs.forPackages, { optional: false });
   if (purpose === 'guests') installPrograms(programs.forGuests, { optional: false });
   if (purpose === 'ci')

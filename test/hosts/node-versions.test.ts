@@ -17,7 +17,7 @@ import type { Host } from './support/host.ts';
 import { cacheRuntime, type Laptop, startWithLaptop } from './support/laptop.ts';
 import { nativeAddon } from './support/native-addon.ts';
 import { bootingAgain } from './support/reboots.ts';
-import { writeApp } from './support/services.ts';
+import { change, listServices, writeApp } from './support/services.ts';
 
 const timeoutMs = 600_000 * patience;
 const eventually = <T>(read: () => Promise<T>) => expect.poll(read, { timeout: 120_000 * patience, interval: 1_000 });
@@ -63,13 +63,14 @@ const withVisitors = (work: () => Promise<unknown>) =>
 
 describe("the package's two versions of Node.js", { timeout: timeoutMs }, () => {
   beforeAll(async () => {
-    const [client] = await Promise.all([clientOf(releaseNamed('0.9.0')), nativeAddon(24), nativeAddon(26)]);
+    const [client] = await Promise.all([clientOf(releaseNamed('0.9.0-59d584c6')), nativeAddon(24), nativeAddon(26)]);
     ({ fleet, laptop } = await startWithLaptop(3, { privateNetworks: true }));
     bucket = await startBucket(fleet);
     host = fleet.hosts[0] as Host;
     copyFileSync(client, join(laptop.home, 'older.tgz'));
     await writeShop(24);
     await type('npm install --global --prefix="$HOME/.local" --offline ~/older.tgz');
+    await type('cp -a ~/.local/lib/node_modules/claudecluster/dist ~/older-dist');
     await cacheRuntime(laptop);
     await type('cd shop; claudecluster setup root@host1 --yes; claudecluster deploy --yes');
     site = await localSite(host, 'shop.test');
@@ -96,8 +97,7 @@ describe("the package's two versions of Node.js", { timeout: timeoutMs }, () => 
     await withVisitors(() => type('cd shop; claudecluster setup --yes'));
     const daemon = '"/proc/$(systemctl show --value --property=MainPID claudecluster)/exe" --version';
     expect(await host.ok(['sh', '-c', `${daemon}; /usr/lib/claudecluster/node --version`])).toMatch(/^v26.*\nv26/);
-    const plan = JSON.parse(await type('claudecluster nodes reboot --if-needed --dry-run --json'));
-    expect(plan).toMatchObject({ order: [] });
+    expect(await change(host, 'nodes', 'reboot', '--if-needed')).toMatchObject({ unchanged: true, code: 0 });
     expect([await nodeOf('shop'), await nodeOf('blog')]).toEqual(['24', '24']);
   });
 
@@ -133,6 +133,15 @@ describe("the package's two versions of Node.js", { timeout: timeoutMs }, () => 
     expect(await nodeOf('blog')).toBe('26');
   });
 
+  it('a release for 26 does not prevent the return to 0.9.0, and keeps its version there', async () => {
+    await type('claudecluster update older-dist --yes; claudecluster restart blog --yes');
+    expect(JSON.parse(await type('claudecluster status --json')).nodes).toMatchObject([
+      { release: { version: '0.9.0' } },
+    ]);
+    expect([await nodeOf('shop'), await nodeOf('blog')]).toEqual(['24', '26']);
+    await type('claudecluster setup --yes');
+  });
+
   it('each release keeps its version through a reboot', async () => {
     await bootingAgain([host], async (down) => {
       await type('claudecluster nodes reboot --accept-downtime --yes --detach');
@@ -145,7 +154,8 @@ describe("the package's two versions of Node.js", { timeout: timeoutMs }, () => 
   it('each release keeps its version through a move to a new server', async () => {
     await type('claudecluster setup root@host2 --name host1 --yes');
     host = fleet.hosts[1] as Host;
-    await eventually(() => host.ok(['systemctl', 'is-active', 'claudecluster-service@blog'])).toContain('active');
+    const blog = async () => (await listServices(host)).find(({ name }) => name === 'blog')?.nodes;
+    await eventually(blog).toMatchObject([{ state: 'healthy' }, { state: 'healthy' }]);
     await type('claudecluster nodes retire host1 --yes');
     await eventually(async () => [await nodeOf('shop'), await nodeOf('blog')]).toEqual(['24', '26']);
   });
