@@ -73,7 +73,8 @@ const healthOf = async (daemon: Daemon): Promise<NodeHealth> => ({
   ...{ nodeId: daemon.host.id, service: 'claudecluster', incarnation: incarnationOf(daemon), heartbeatMs },
   ...{ healthy: daemon.hasLease(), reasons: [], draining: false, runningTasks: 0, diskFreeBytes: 1e9 },
   ...{ release, installed: release.buildHash, staged: [], trial: null, lastRollback: null },
-  ...{ appliedIndex: null, epoch: 0 },
+  ...{ appliedIndex: null, epoch: 0, bootId: '', probation: null, wayBack: '', damage: [], lastLookMsAgo: 0 },
+  ...{ diskReserveBytes: 0, hasNotificationHook: false },
 });
 
 function call<T>(from: Daemon, to: Host, ms: number, name: string, serve: (daemon: Daemon) => Promise<T>): Promise<T> {

@@ -49,6 +49,11 @@ export function answerHealth(world: World, daemon: Daemon): NodeHealth {
     draining: daemon.draining || daemon.stopping,
     runningTasks: daemon.tasksUntilMs > world.sched.now() ? 1 : 0,
     diskFreeBytes: host.disk.full ? 0 : 1e9,
+    diskReserveBytes: 0,
+    bootId: host.bootId,
+    probation: null,
+    wayBack: '',
+    hasNotificationHook: false,
     heartbeatMs: world.heartbeatMs,
   };
 }

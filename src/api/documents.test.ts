@@ -42,6 +42,7 @@ describe.each([
       trial: null,
       lastRollback: null,
       staged: [],
+      damage: [],
       epoch: 1,
       appliedIndex: 1,
       draining: false,

@@ -57,6 +57,7 @@ const nodeHealth = z.looseObject({
   nodeId: z.string(),
   incarnation: z.string(),
   bootId: z.string().optional(),
+  damage: z.array(z.looseObject({ release: z.string() })),
   healthy: z.boolean(),
   reasons: z.array(z.string()),
   release: releaseRefSchema,

@@ -15,7 +15,7 @@ export interface BackupStatus {
   last: { id: string; nodeId: string; at: string; revision: number } | null;
   /** Why the latest attempt failed; null if it succeeded. */
   problem: { nodeId: string; at: string; seen: string; next: string } | null;
-  /** Earlier backups, newest first, even if their files were deleted. A status that 0.4.0 has stored lacks it. */
+  /** Earlier backups, newest first, even if their files were deleted. Absent before the first backup. */
   earlier?: NonNullable<BackupStatus['last']>[];
 }
 

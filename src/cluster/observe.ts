@@ -273,18 +273,15 @@ export async function observeVerified(
 }
 
 /**
- * Runs `node verify` concurrently on the nodes that have not verified within the last hour. Skips builds that do not
- * report verifications (P11). Never rejects.
+ * Runs `node verify` concurrently on the nodes that have not verified within the last hour. Never rejects.
  */
 export async function verifyRollbackTargets(
   nodes: NodeObservation[],
   clientPool: ClientPool,
 ): Promise<VerificationResults> {
   const stale = nodes.filter(({ health }) => {
-    const ago = health?.lastLookMsAgo;
-    return (
-      health !== null && health.trial === null && ago !== undefined && (ago === null || ago > verificationMaxAgeMs)
-    );
+    if (health === null || health.trial !== null) return false;
+    return health.lastLookMsAgo === null || health.lastLookMsAgo > verificationMaxAgeMs;
   });
   const failed: VerificationResults['failed'] = {};
   await Promise.all(

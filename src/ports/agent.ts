@@ -60,7 +60,7 @@ export interface DamageView {
 export interface LiveWait {
   updateId: string;
   nodeId: string | null;
-  /** Identifies the wait for programs. Absent in 0.1.0 and 0.4.0, which send only `what`. */
+  /** Identifies the wait for programs. */
   code?: string;
   what: string;
   seen: string;
@@ -78,13 +78,13 @@ export interface NextEtcd {
 
 /** The response to HealthCheck: the node's own view of its state. */
 export interface NodeHealth {
-  /** Only on request: its instances as in its heartbeat, not validated. Absent in older releases. */
+  /** Only on request: its instances as in its heartbeat, not validated. */
   services?: unknown;
   nodeId: string;
   service: string;
   incarnation: string;
-  /** Tells its machine from a clone. Absent in older releases. */
-  bootId?: string | undefined;
+  /** Tells its machine from a clone. */
+  bootId: string;
   healthy: boolean;
   /** Why the node is unhealthy; empty when healthy. */
   reasons: string[];
@@ -93,16 +93,15 @@ export interface NodeHealth {
   /** What `dist` points to: differs from `release` between a switch and the restart. */
   installed: string;
   trial: TrialView | null;
-  /** Absent in releases without probation. */
-  probation?: ProbationView | null;
-  /** Why this node could not roll back a trial automatically; '' if it could. Absent in older releases. */
-  wayBack?: string;
-  /** Damaged releases on its disk. Absent in older releases. */
-  damage?: DamageView[];
-  /** Time since it last verified its rollback target, ms; null if it has not yet. Absent in older releases. */
-  lastLookMsAgo?: number | null;
-  /** Whether it runs a command for each notification while it is the leader. Absent in older releases. */
-  hasNotificationHook?: boolean;
+  probation: ProbationView | null;
+  /** Why this node could not roll back a trial automatically; '' if it could. */
+  wayBack: string;
+  /** Damaged releases on its disk. */
+  damage: DamageView[];
+  /** Time since it last verified its rollback target, ms; null if it has not yet. */
+  lastLookMsAgo: number | null;
+  /** Whether it runs a command for each notification while it is the leader. */
+  hasNotificationHook: boolean;
   lastRollback: RollbackView | null;
   /** Verified releases on its disk. */
   staged: string[];
@@ -112,20 +111,17 @@ export interface NodeHealth {
   draining: boolean;
   runningTasks: number;
   diskFreeBytes: number;
-  /** The part of the free space that releases may not use. Absent in 0.1.0. */
-  diskReserveBytes?: number;
-  /** Free inodes, and how many of them releases may not use. Absent if there is no limit, and in older releases. */
+  /** The part of the free space that releases may not use. */
+  diskReserveBytes: number;
+  /** Free inodes, and how many of them releases may not use. Absent if there is no limit. */
   diskFreeInodes?: number;
   diskReserveInodes?: number;
   heartbeatMs: number;
   /** Set only by a leader whose update is waiting. */
   waitsFor?: LiveWait;
-  /**
-   * The cluster generation of this voter (cluster/members/generation.ts). Absent for the first, for workers, and in older
-   * releases.
-   */
+  /** The cluster generation of this voter (cluster/members/generation.ts). Absent for the first, and for workers. */
   founding?: string;
-  /** Absent for workers, with external etcd, and in older releases. */
+  /** Absent for workers, and with external etcd. */
   nextEtcd?: NextEtcd;
   /** The deployment that holds this host. The node's own update waits for it. Absent: none. */
   heldBy?: { service: string; updateId: string };

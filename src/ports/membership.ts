@@ -25,7 +25,7 @@ export interface Platform {
   python?: string;
   /** Like `node`, for a release that asks for the package's Node.js 26. Absent without a package, and on 0.9.0. */
   node26?: string;
-  /** Likewise for `go` and `ruby`. Nodes before 0.7.0 report neither. */
+  /** Likewise for `go` and `ruby`. */
   go?: string;
   ruby?: string;
   /** The version of the C library, such as 2.36. A program that is built for it may not run on an older one. */
@@ -62,34 +62,32 @@ export interface NodeInfo {
   trial: string | null;
   /** The voter that relays this worker's heartbeats. Absent if the node is offline or writes them itself. */
   via?: string;
-  /** The health that the node reports. Absent if it is offline, and in older releases. */
+  /** The health that the node reports. Absent if it is offline. */
   healthy?: boolean;
-  /** The node reports a damaged release on its disk. Absent otherwise, and in older releases. */
+  /** The node reports a damaged release on its disk. Absent otherwise. */
   damaged?: boolean;
   /** Absent if the node is offline or not on an installed host. */
   host?: HostPackage;
-  /** Without systemd: its service supervisor has outlived an update, and reads only format 1. Absent otherwise. */
-  olderSupervisor?: boolean;
-  /** The contract that such a supervisor keeps, whichever format it reads. Absent if it is current, and below protocol 5. */
+  /** Without systemd: the contract of a service supervisor that has outlived an update. Absent if it is current. */
   supervisorContract?: number;
   /** The contract of its package when it was last online. Only for an offline node on an installed host. */
   lastContract?: number;
-  /** Absent if the node is offline, and in older releases. */
+  /** Absent if the node is offline. */
   platform?: Platform;
-  /** The size of the largest release that it accepts from a client. Absent if it is offline, and in older releases. */
+  /** The size of the largest release that it accepts from a client. Absent if it is offline. */
   pushBytesMax?: number;
-  /** Absent if the node is offline, and in older releases. */
+  /** Absent if the node is offline. */
   certificate?: CertificateLife;
   /**
    * How far its clock is ahead of the other nodes', ms; negative if behind. Absent within about a minute, or if
    * unknown.
    */
   clockAheadMs?: number;
-  /** Absent without any, if it is offline, and in older releases. */
+  /** Absent without any, or if it is offline. */
   lowDisks?: LowDisk[];
   /** Why its host needs a reboot, if it does. */
   rebootNeed?: string;
-  /** Its instances, by service. Absent if it has none or is offline, and in older releases. */
+  /** Its instances, by service. Absent if it has none or is offline. */
   services?: Record<string, InstanceSummary>;
   /** The IP addresses for the DNS records of domains, from its configuration. Also known while it is offline. */
   publicAddresses?: string[];

@@ -1,6 +1,6 @@
 /**
  * Moves of a service with its data to another host (design/moves.md): what the leader asks of the two hosts, and what
- * they answer. The orders are tasks like those of snapshots, from contract 7 on.
+ * they answer. The orders are tasks like those of snapshots.
  */
 
 /** Nothing of the service starts on a sealed host: no process, database, job or run. */

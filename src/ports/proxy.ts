@@ -10,7 +10,7 @@ export interface SealedCertificate {
   chain: string;
   /** The private key as PEM, with the name `key`. It is bound to `certificateContext`, so it never opens as a secret. */
   key: SealedSecret;
-  /** Protocol 6. After the domain has moved: the service to which the key is bound. */
+  /** After the domain has moved: the service to which the key is bound. */
   sealedFor?: string;
 }
 
@@ -34,7 +34,7 @@ export interface Access {
   except?: string[];
 }
 
-/** Protocol 6. What the proxy decides before a request reaches the service. Like its domains, a rollback keeps it. */
+/** What the proxy decides before a request reaches the service. Like its domains, a rollback keeps it. */
 export interface Gate {
   /** The service that answers, by path prefix. */
   routes?: Record<string, string>;
@@ -69,7 +69,7 @@ export interface Site extends Omit<Gate, 'publicPorts'> {
   digest: string;
   /** The first one is the Host of health checks. Without any and without `uses`, the site is removed. */
   domains: string[];
-  /** Protocol 5. Those of `domains` that answer with a redirect to the first one, which is never among them. */
+  /** Those of `domains` that answer with a redirect to the first one, which is never among them. */
   redirects?: string[];
   /** The few proxies that get the requests while this host has no healthy instance. */
   forwardTo: { nodeId: string; host: string; port: number }[];
@@ -79,9 +79,9 @@ export interface Site extends Omit<Gate, 'publicPorts'> {
   challenges: Challenge[];
   /** The proxy answers clients with 503 and this plain text. '' selects its own text. */
   maintenance?: { message: string };
-  /** Protocol 8. A move has paused the service, so requests wait although no instance is going to start here. */
+  /** A move has paused the service, so requests wait although no instance is going to start here. */
   hold?: true;
-  /** Protocol 9. null opens the ports. An older leader sends neither, and the host then keeps its rule. */
+  /** Protocol 9. null opens the ports. A leader of 0.9.0 sends neither, and the host then keeps its rule. */
   portRule?: PortRule | null;
 }
 

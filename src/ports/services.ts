@@ -299,7 +299,7 @@ export interface SiteSummary {
   digest: string;
   /** The domains whose certificate the host lacks, or has in a damaged file. */
   missing?: string[];
-  /** The earliest end of its domains' certificates, ISO 8601. Packages before contract 4 do not report it. */
+  /** The earliest end of its domains' certificates, ISO 8601. */
   expiresAt?: string;
   /** The end of its `PeerCertificate`, ISO 8601, and the first 16 hex digits of the SHA-256 of that CA's PEM. */
   peer?: { until: string; ca: string };

@@ -49,19 +49,18 @@ export interface SnapshotInfo {
   version: string;
   /** The size of its files. */
   bytes: number;
-  /** The removal of the service took it, so it never expires. Its reason is 'manual', because 0.6.0 knows no other. */
+  /** The removal of the service took it, so it never expires. Its reason is 'manual'. */
   final?: true;
   /** It is a local copy: it lies on its host's disk, and has only the databases. Its id is not restic's. */
   local?: true;
 }
 
-/** Hosts before 0.7.0 ignore it. */
 export interface ListFilter {
   /** Only the ids that begin with it. */
   prefix?: string;
   /** The last id of the previous page. */
   after?: string;
-  /** Also asks for the `RepositoryIdentity`, which takes another call of restic. Hosts before 0.9.0 ignore it. */
+  /** Also asks for the `RepositoryIdentity`, which takes another call of restic. */
   identify?: boolean;
 }
 
@@ -109,7 +108,7 @@ export interface SnapshotContents {
   /** The names of the secrets, and those that the environment file sets. */
   secrets: string[];
   variables: string[];
-  /** Those of `secrets` that are a registry's login. Absent before 0.8.0. */
+  /** Those of `secrets` that are a registry's login. Snapshots before 0.8.0 lack it. */
   logins?: string[];
   dumps: Dumps;
 }
@@ -119,7 +118,7 @@ export type SnapshotOrder = {
   keys: SealedSecret;
   cluster: string;
   nodeId: string;
-  /** For a copy, from contract 5 on: the service whose repository 'list', 'describe' and 'fetch' read. */
+  /** For a copy: the service whose repository 'list', 'describe' and 'fetch' read. */
   of?: string;
 } /** Checks that the repository opens, and belongs to no other service. With `create`, it creates a missing one. */ & (
   | { does: 'open'; create: boolean }
@@ -140,7 +139,7 @@ export type SnapshotOrder = {
   /**
    * Prepares a complete state directory aside, named by this task's id, while the service runs. `release` also imports
    * the release. `secrets` also writes a missing environment file, and seals secrets and certificates for this host.
-   * From contract 5 on, that file lacks the variables in `without`, and `skipFailed` is that of the step 'unpack'.
+   * That file lacks the variables in `without`, and `skipFailed` is that of the step 'unpack'.
    * From contract 8 on, `isRename` also loads the Redis of `of`.
    */
   | {
@@ -158,7 +157,7 @@ export type SnapshotOrder = {
 export interface UnstartedRelease {
   release: string;
   secrets?: string;
-  /** From contract 7 on. It has just served this data elsewhere, so a failed trial does not return to the empty release. */
+  /** It has just served this data elsewhere, so a failed trial does not return to the empty release. */
   stays?: boolean;
 }
 
@@ -166,8 +165,8 @@ export interface UnstartedRelease {
 export type AsideOrder =
   /**
    * Ends jobs, runs and the database of the stopped service, and exchanges its state directory with the one aside in one
-   * step. It does nothing if the service has that data already. With `asItIs`, from contract 5 on, its present data
-   * counts as the restored data, and the other as the replaced data. From contract 6 on, one-off commands and saves then
+   * step. It does nothing if the service has that data already. With `asItIs`, its present data
+   * counts as the restored data, and the other as the replaced data. One-off commands and saves then
    * use `unstarted` until the next start or swap.
    */
   | { does: 'swap'; aside: string; to: 'restored' | 'replaced'; asItIs?: boolean; unstarted?: UnstartedRelease }
@@ -196,7 +195,6 @@ export interface Coverage {
 
 export interface TestResult {
   snapshot: SnapshotInfo;
-  /** From contract 6 on. */
   coverage?: Coverage;
   /** `web` passed its health check on the copy. Otherwise `why` says why only the data is verified. */
   started: boolean;
@@ -205,7 +203,7 @@ export interface TestResult {
 
 export interface TaskResults extends MoveResults, LocalCopyResults {
   open: { created: boolean };
-  /** `repositoryId` is that of `RepositoryIdentity`, from contract 7 on. */
+  /** `repositoryId` is that of `RepositoryIdentity`. */
   save: { snapshot: SnapshotInfo; notes: string[]; repositoryId?: string };
   /** Of all hosts and clusters, newest first, at most 1,000. */
   list: { snapshots: SnapshotInfo[]; identity?: RepositoryIdentity };

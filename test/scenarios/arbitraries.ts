@@ -69,6 +69,13 @@ const healthOf = (nodeId: string): fc.Arbitrary<NodeHealth> =>
     appliedIndex: fc.option(fc.nat()),
     draining: fc.boolean(),
     runningTasks: fc.nat(2),
+    bootId: fc.constant('boot-1'),
+    probation: fc.constant(null),
+    wayBack: fc.constant(''),
+    damage: fc.constant([]),
+    lastLookMsAgo: fc.constant(0),
+    hasNotificationHook: fc.constant(false),
+    diskReserveBytes: fc.constant(0),
     diskFreeBytes: fc.nat(),
     heartbeatMs: fc.constant(1_000),
   });

@@ -179,6 +179,13 @@ function healthOf(world: World, node: WorldNode): NodeHealth {
     appliedIndex: null,
     draining: node.draining,
     runningTasks: node.tasks,
+    bootId: 'boot-1',
+    probation: null,
+    wayBack: '',
+    damage: [],
+    lastLookMsAgo: 0,
+    hasNotificationHook: false,
+    diskReserveBytes: 0,
     diskFreeBytes: node.diskFreeBytes,
     heartbeatMs: world.heartbeatMs,
   };

@@ -55,6 +55,13 @@ export const health: NodeHealth = {
   appliedIndex: 42,
   draining: false,
   runningTasks: 0,
+  bootId: 'boot-1',
+  probation: null,
+  wayBack: '',
+  damage: [],
+  lastLookMsAgo: 0,
+  hasNotificationHook: false,
+  diskReserveBytes: 0,
   diskFreeBytes: 1,
   heartbeatMs: 1000,
 };

@@ -1,17 +1,17 @@
 import { expect, it } from 'vitest';
 import { type AddressOwner, type Answer, judgeAddress, warnOfLostAddress } from './clone.ts';
 
-const node = (bootId?: string): Answer => ({ from: 'node', bootId });
+const node = (bootId = ''): Answer => ({ from: 'node', bootId });
 
 it.each<[string, Answer, boolean, AddressOwner]>([
   ['a clone with a new IP address', node('other'), false, 'original'],
   ['a clone of the memory too', node('own'), false, 'original'],
-  ['a clone of a node of an older release', node(), false, 'original'],
+  ['a clone of a node without a boot ID', node(), false, 'original'],
   ['a clone that listens on all addresses', node('other'), true, 'original'],
   ["a clone while the original's daemon is stopped", { from: 'stranger' }, false, 'stranger'],
   ['a clone whose original is off, or a host with a new address', { from: 'nobody' }, false, 'nobody'],
   ['a host behind NAT', node('own'), true, null],
-  ['a host behind NAT with an older release', node(), true, null],
+  ['a host behind NAT without a boot ID', node(), true, null],
   ['a host behind NAT whose daemon is stopped', { from: 'stranger' }, true, null],
   ['a host that does not reach its own public address', { from: 'nobody' }, true, null],
 ])('%s knows whether another machine has its address', (_, answer, canListen, owner) => {

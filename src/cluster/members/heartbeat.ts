@@ -23,7 +23,6 @@ export type HeartbeatFields = Pick<
   | 'healthy'
   | 'damaged'
   | 'host'
-  | 'olderSupervisor'
   | 'supervisorContract'
   | 'platform'
   | 'pushBytesMax'

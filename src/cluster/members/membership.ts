@@ -323,7 +323,6 @@ function nodeInfoOf(of: NodeFacts, nowMs: number): NodeInfo {
   if (live.lowDisks?.length) info.lowDisks = live.lowDisks;
   if (live.rebootNeed) info.rebootNeed = live.rebootNeed;
   if (live.host !== undefined) info.host = live.host;
-  if (live.olderSupervisor === true) info.olderSupervisor = true;
   if (live.supervisorContract !== undefined) info.supervisorContract = live.supervisorContract;
   if (live.platform !== undefined) info.platform = live.platform;
   if (live.pushBytesMax !== undefined) info.pushBytesMax = live.pushBytesMax;

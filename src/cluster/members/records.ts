@@ -66,31 +66,30 @@ export const nodeRecordSchema = z.looseObject({
   release: releaseRefSchema.nullable(),
   /** buildHash on trial. */
   trial: z.string().nullable().default(null),
-  /** The node's own health assessment. Older builds omit it. */
+  /** The node's own health assessment. */
   healthy: z.boolean().optional(),
   /** The voter that keeps this worker's record on the voter's lease. Absent if the node writes its own record. */
   via: z.string().optional(),
-  /** A release on the node's disk is damaged; its health check has the details. Older builds omit it. */
+  /** A release on the node's disk is damaged; its health check has the details. */
   damaged: z.boolean().optional(),
   /** On an installed host: the versions of its package. */
   host: z.looseObject({ package: z.string(), helper: z.string(), guard: z.string(), contract: z.int() }).optional(),
-  /** Without systemd: its service supervisor reads only format 1. */
-  olderSupervisor: z.boolean().optional(),
+  /** Without systemd: the contract of a service supervisor that has outlived an update. */
   supervisorContract: z.int().optional(),
-  /** What the host offers to services, and its limit for an upload. Older builds omit both. */
+  /** What the host offers to services, and its limit for an upload. */
   platform: platformSchema.optional().catch(undefined),
   pushBytesMax: z.int().positive().optional().catch(undefined),
   ingress: ingressSchema.optional().catch(undefined),
-  /** The certificate's expiry date (ISO 8601) and total lifetime. Older builds omit it. */
+  /** The certificate's expiry date (ISO 8601) and total lifetime. */
   certificate: z.looseObject({ until: z.string(), lifeMs: z.number(), cas: z.string().optional() }).optional(),
-  /** The node's wall clock at the time of writing, ISO 8601. Absent for attached workers and older builds. */
+  /** The node's wall clock at the time of writing, ISO 8601. Absent for workers. */
   wall: z.string().optional(),
-  /** How far a worker's clock is ahead of its voter's. Absent below one minute, and for older builds. */
+  /** How far a worker's clock is ahead of its voter's. Absent below one minute. */
   clockAheadMs: z.number().optional(),
-  /** Absent without any, and for older builds. */
+  /** Absent without any. */
   lowDisks: lowDisksSchema.optional().catch(undefined),
   rebootNeed: z.string().max(300).optional().catch(undefined),
-  /** Its instances, by service. Absent if it has none, and for older builds. */
+  /** Its instances, by service. Absent if it has none. */
   services: instancesSchema.optional(),
   protocol,
   /** In hex. A hand-over attaches the leadership to this lease. */

@@ -10,7 +10,7 @@ export const revocationSchema = z.looseObject({
   at: z.string(),
   /** The time by which every covered certificate has expired. */
   until: z.string(),
-  /** Hex serial numbers of a voter's etcd certificates. Absent for other callers, or if an older build revoked it. */
+  /** Hex serial numbers of a voter's etcd certificates. Absent for other callers. */
   etcd: z
     .array(z.string().regex(/^[0-9A-F]+$/))
     .optional()

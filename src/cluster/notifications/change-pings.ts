@@ -51,7 +51,7 @@ export async function changePing(
   throw new ClusterError('refused', `${ping.name} is a ping, and has no signing secret`, { next });
 }
 
-/** The rows have all fields of a webhook, so that older clients show them. Throws like `changePing`. */
+/** The rows have all fields of a webhook. Throws like `changePing`. */
 export async function pingRows(deps: ChangePingsDeps, pings: Ping[]): Promise<ReceiverRow[]> {
   if (pings.length === 0) return [];
   const pinger = await findPinger(deps);

@@ -14,7 +14,7 @@ function world(healths: Record<string, Partial<NodeHealth>>, fails: (argv: strin
   const clientPool = {
     closeConnection() {},
     getConnection: (address: string) => ({
-      healthCheck: async () => ({ trial: null, staged: [release], ...healths[address] }) as NodeHealth,
+      healthCheck: async () => ({ trial: null, staged: [release], damage: [], ...healths[address] }) as NodeHealth,
       drain: async () => ({ runningTasks: 0 }),
       executeTask: async ({ argv }: { argv: string[] }): Promise<TaskResult> => {
         asked.push(`${address}: ${argv.slice(2, -1).join(' ')}`);
@@ -67,7 +67,6 @@ describe('verification before an update', () => {
       observed('new', { lastLookMsAgo: null }),
       observed('stale', { lastLookMsAgo: 3_600_001 }),
       observed('fresh', { lastLookMsAgo: 3_599_999 }),
-      observed('older-build', {}),
       { ...observed('silent', {}), health: null },
     ];
     expect(await verifyRollbackTargets(nodes, clientPool)).toEqual({ asked: 2, failed: {} });

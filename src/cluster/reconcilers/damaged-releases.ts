@@ -71,7 +71,7 @@ export function createReleaseRepairer(deps: Pick<DamagedWatchDeps, 'clientPool' 
     const known = await Promise.all(
       asked.map(async (one) => {
         const answer = await health(one).catch(() => null);
-        const intact = answer?.staged.includes(release) && !answer.damage?.some((bad) => bad.release === release);
+        const intact = answer?.staged.includes(release) && !answer.damage.some((bad) => bad.release === release);
         return intact === true ? [one] : [];
       }),
     );

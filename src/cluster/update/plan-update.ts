@@ -188,5 +188,5 @@ function planTransfer(observation: Observation, record: UpdateRecord, due: NodeT
 }
 
 function hasCopy({ health }: NodeObservation, release: string): boolean {
-  return health?.staged.includes(release) === true && !health.damage?.some((one) => one.release === release);
+  return health?.staged.includes(release) === true && !health.damage.some((one) => one.release === release);
 }

@@ -211,7 +211,7 @@ function refuseHealth(node: NodeObservation, health: NodeHealth, input: Prefligh
     const next = `wait for the trial to end, or run \`claudecluster node rollback\` on ${nodeId}`;
     found.push(refusal('node-on-trial', nodeId, `on trial for ${health.trial.updateId}`, 'no trial', next));
   }
-  if (health.wayBack) {
+  if (health.wayBack !== '') {
     const next = `repair the rollback target on ${nodeId} first; \`claudecluster node rehearse HASH\` shows details`;
     // A node may switch only if it can roll back (P3).
     found.push(refusal('no-way-back', nodeId, health.wayBack, 'a working rollback target', next));
@@ -239,7 +239,7 @@ function refuseDisk(
   const target = version?.buildHash ?? '';
   if (health.release.buildHash === target || health.staged.includes(target)) return [];
   const found: Refusal[] = [];
-  const reserve = health.diskReserveBytes ?? 0;
+  const reserve = health.diskReserveBytes;
   const needed = Math.ceil(sizeBytes * diskFactor) + reserve;
   if (health.diskFreeBytes < needed) {
     const kept = reserve === 0 ? '' : `, of which ${reserve} are reserved (diskReserveBytes)`;

@@ -3,7 +3,7 @@
 
 export interface BuildInputInput {
   /**
-   * The first message: {service, id} as JSON. From protocol 7 on, it may have mayRepeat.
+   * The first message: {service, id} as JSON. It may have mayRepeat.
    */
   'request'?: (string);
   /**
@@ -15,7 +15,7 @@ export interface BuildInputInput {
 
 export interface BuildInputMessage {
   /**
-   * The first message: {service, id} as JSON. From protocol 7 on, it may have mayRepeat.
+   * The first message: {service, id} as JSON. It may have mayRepeat.
    */
   'request'?: (string);
   /**
