@@ -20,7 +20,10 @@ it('the editor of Node-RED listens on loopback without a domain, and asks for a 
     typeIn(host, project, ['claudecluster', ...line.split(' ')], exitCode);
   // The host can neither write to the project nor fetch its dependencies, so the proposals have no build.
   const saveProposal = (domain: string[]): void =>
-    project.write('claudecluster.yaml', proposeManifest(project.dir, { domain })?.text ?? '');
+    project.write(
+      'claudecluster.yaml',
+      proposeManifest(project.dir, { domain, build: { isUnattended: true } })?.text ?? '',
+    );
   const listeners = (): Promise<string> => host.ok(['ss', '-Hltn', 'sport = :1880']);
 
   saveProposal([]);

@@ -22,7 +22,7 @@ import { proposeSite, type Site } from './propose-site.ts';
 import type { Steps } from './propose-steps.ts';
 
 export interface ProposalOptions {
-  /** Default: the directory is deployed as it is. */
+  /** Default: somebody reads the proposal. */
   build?: BuildChoice | undefined;
   /** Valid names. Default: none. */
   domain?: string[] | undefined;
@@ -53,7 +53,7 @@ export interface Plan extends Facts, Start {
 
 export function gatherFacts(dir: string, options: ProposalOptions): Facts {
   const isBuilt = detectFramework(dir, '', false)?.isBuildOutput === true;
-  const build = options.build && !isBuilt ? proposeBuild(dir, options.build) : null;
+  const build = isBuilt ? null : proposeBuild(dir, options.build ?? { isUnattended: false });
   const procfile = readProcfile(dir);
   const { web, release: releaseLine = '', ...otherLines } = Object.fromEntries(procfile.lines);
   const others = Object.entries(otherLines).map(([name, line]) => proposeProcess(dir, name, line, build));
@@ -76,20 +76,13 @@ export function choosePlan(facts: Facts): Plan | null {
 export const isCommand = ({ name }: Extra): boolean => name === 'releaseCommand' || name === 'worker';
 
 function planOf(facts: Facts, start: Start): Plan | null {
-  const { dir, options, build, release, others } = facts;
+  const { dir, build, release, others } = facts;
   const { guess, framework, site } = start;
   // Only Heroku's buildpack has the servers that this script starts.
   if (guess === null || guess.line?.includes('heroku-php-')) return null;
   const web = guess.line === undefined ? null : splitLine(dir, guess.line, build, framework);
   const steps = build && stepsOf(build, framework);
-  const isSettled = {
-    database: options.build === undefined,
-    redis: options.build === undefined,
-    data: false,
-    uploads: false,
-    releaseCommand: release !== null,
-    worker: others.length > 0,
-  };
+  const isSettled: { [Name in ExtraName]?: boolean } = { releaseCommand: release !== null, worker: others.length > 0 };
   const found = site ? [] : findExtras(dir, framework ?? {});
   const uploads = site ? [] : offerUploads(dir, found, [framework?.fields?.writable ?? []].flat().map(String));
   const extras = [...found, ...uploads].filter(

@@ -19,8 +19,6 @@ export interface Origin {
   script: string;
   framework: Framework | null;
   toolchain: Toolchain | undefined;
-  /** For a cluster that cannot build, the user installs the packages. */
-  canBuild: boolean;
 }
 
 export type Verdict =
@@ -45,11 +43,11 @@ function isOwnModule(dir: string, path: string): boolean {
 }
 
 function predict(origin: Origin, { path, spellings, kind }: StartedFile): Prediction {
-  const { dir, script, framework, toolchain, canBuild } = origin;
+  const { dir, script, framework, toolchain } = origin;
   if (spellings.some((one) => exists(dir, one))) return 'written';
   if (kind === 'module') return isOwnModule(dir, path) ? 'missing' : 'written';
   // Packing checks the packages that the user has installed.
-  if (isOfPackage(path) && (!canBuild || (path.startsWith('.venv/') && exists(dir, '.venv')))) return 'written';
+  if (isOfPackage(path) && path.startsWith('.venv/') && exists(dir, '.venv')) return 'written';
   if (framework?.buildOutput) return predictFile(dir, script, posix.join(framework.buildOutput, path));
   if (path.startsWith('bin/') && toolchain?.locate(posix.basename(path)) === path) return 'written';
   return predictFile(dir, script, path);

@@ -105,7 +105,7 @@ function packagesSection({ dir, options, guess, procfile, build, isJar }: Plan):
     ? proposeJava(dir)
     : null;
   // Scripts deploy such projects to hosts with another Java, for which `packages` would be refused.
-  const keepsJava = options.build === undefined || (options.build.isUnattended && !isJar);
+  const keepsJava = options.build?.isUnattended === true && !isJar;
   const packages = [...(build?.packages ?? []), ...(keepsJava ? [] : (java?.packages ?? []))];
   const notes = [...(java?.notes ?? [])];
   if (keepsJava && java?.packages.length)
@@ -130,7 +130,7 @@ function addressSection({ dir, options, guess, web, site, framework, steps }: Pl
     build: steps ? { script: steps.build.join('\n'), output: framework?.buildOutput } : undefined,
     site: site?.static.dir,
   };
-  const assets = options.build ? proposeAssets(dir, built, site?.bundle) : null;
+  const assets = proposeAssets(dir, built, site?.bundle);
   const notes: string[] = [];
   if (isGuessed)
     notes.push(

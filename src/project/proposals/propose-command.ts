@@ -66,6 +66,6 @@ export function commandOf(dir: string, line: string, build: ProposedBuild | null
   const isSingle = !/[;&|(\n]|^(\w+=|exec )/.test(line);
   const path = bins.length === 0 ? '' : `PATH=${bins.join(':')}:$PATH; `;
   const script = isSingle ? `exec ${direct}` : `${path}${line}`;
-  // A host replaces $$ in a script, and with the older format also a variable that is quoted or escaped.
-  return ['sh', '-c', /\$\$|['\\]/.test(script) ? script.split('$').join('$$') : script];
+  // A host replaces $$ in a script.
+  return ['sh', '-c', script.includes('$$') ? script.split('$').join('$$') : script];
 }

@@ -21,6 +21,7 @@ const django = {
   'shop/settings.py': 'ALLOWED_HOSTS = [\n    ".shop.example.com",\n]',
   'shop/urls.py': `urlpatterns = [\n    path('admin/', admin.site.urls),\n]`,
 };
+const djangoSource = { ...django, 'requirements.txt': 'Django\ngunicorn' };
 
 it.each<[string, Files, object]>([
   [
@@ -42,7 +43,7 @@ it.each<[string, Files, object]>([
   ],
   [
     'Django',
-    django,
+    djangoSource,
     {
       run: ['.venv/bin/python', '-m', 'gunicorn', 'shop.wsgi'],
       port: 8000,
@@ -61,7 +62,7 @@ it.each<[string, Files, object]>([
   ],
   [
     'FastAPI',
-    { 'app/main.py': 'api = FastAPI()' },
+    { 'app/main.py': 'api = FastAPI()', 'requirements.txt': 'fastapi\nuvicorn' },
     { run: expect.arrayContaining(['app.main:api', '$PORT']), port: 8000 },
   ],
   [
@@ -106,11 +107,11 @@ it.each([
   'printf [%s] $JAVA_OPTS -jar $UNSET app.jar',
   'printf [%s] "$SECRET" --port=$PORT',
   `printf [%s] '$PORT' \\$PORT "\${UNSET:-$SECRET}" && true`,
-])('the proposal for `%s` does what a shell does, in both formats', (line) => {
+])('the proposal for `%s` does what a shell does', (line) => {
   const env = { JAVA_OPTS: '-Xmx1g -Da=b', SECRET: 'a$b &c', PORT: '80' };
   const output = ([program = '', ...args]: string[]): string => execFileSync(program, args, { env, encoding: 'utf8' });
   const { run } = parseManifest(propose({ Procfile: `web: ${line}` }).text);
-  for (const format of [1, 2] as const) expect(output(expandArgv(run, env, format))).toBe(output(['sh', '-c', line]));
+  expect(output(expandArgv(run, env))).toBe(output(['sh', '-c', line]));
 });
 
 it('a proposal has every line of a Procfile, and keeps the variables of each to itself', () => {
@@ -362,8 +363,8 @@ it.each([
 });
 
 it.each<[string, Files, RegExp]>([
-  ['Django', django, /gunicorn --bind 127.0.0.1:\$PORT shop.wsgi/],
-  ['FastAPI', { 'main.py': 'app = FastAPI()' }, /--host 127.0.0.1 /],
+  ['Django', djangoSource, /gunicorn --bind 127.0.0.1:\$PORT shop.wsgi/],
+  ['FastAPI', { 'main.py': 'app = FastAPI()', 'requirements.txt': 'fastapi\nuvicorn' }, /--host 127.0.0.1 /],
   ['Astro', { 'dist/server/entry.mjs': '' }, /HOST: 127.0.0.1/],
   ['Fastify', { ...packageJson({ start: 'fastify start app.js' }), 'app.js': '' }, /FASTIFY_ADDRESS: 127.0.0.1/],
   ['standalone Next.js', { ...next, 'server.js': '__NEXT_PRIVATE_STANDALONE_CONFIG' }, /HOSTNAME: 127.0.0.1/],
@@ -373,7 +374,7 @@ it.each<[string, Files, RegExp]>([
 });
 
 it('Django with a domain is checked with that name, and a note asks to allow it', () => {
-  const { text = '', notes } = proposeManifest(writeProject(root, django), { domain: ['new.example.com'] }) ?? {};
+  const { text = '', notes } = proposeManifest(writeProject(root, djangoSource), { domain: ['new.example.com'] }) ?? {};
   expect(parseManifest(text).health).not.toHaveProperty('headers');
   expect(notes).toContainEqual(expect.stringContaining('Add new.example.com'));
 });
@@ -384,6 +385,7 @@ it.each([
 ])('a Django project with the Procfile %j gets the advice to migrate: %s', (Procfile, isAdvised) => {
   const { notes } = propose({
     'manage.py': `os.environ.setdefault('DJANGO_SETTINGS_MODULE', 'shop.settings')`,
+    'requirements.txt': 'Django\ngunicorn',
     migrate: '',
     Procfile,
   });

@@ -27,14 +27,11 @@ export function proposeManifest(dir: string, options: ProposalOptions = {}): Pro
   return proposeManifest(dir, { ...options, build: { ...options.build, isUnattended: false } });
 }
 
-/** Says which command breaks the rule: with a build, or else for a cluster that cannot build. Throws errno errors. */
+/** Says which command breaks the rule. Throws errno errors. */
 export function findRefusal(dir: string): Refusal | null {
-  for (const build of [{ isUnattended: false }, undefined]) {
-    const plan = choosePlan(gatherFacts(dir, { build }));
-    const checked = plan && checkPlan(plan);
-    if (checked?.kind === 'refused') return checked;
-  }
-  return null;
+  const plan = choosePlan(gatherFacts(dir, {}));
+  const checked = plan && checkPlan(plan);
+  return checked?.kind === 'refused' ? checked : null;
 }
 
 /** The plan needs all commands that the project declares. It can do without one that it only offers. */
@@ -42,7 +39,7 @@ function checkPlan(plan: Plan): Checked {
   const { dir, options, build, steps, framework, site, guess, web, release, others } = plan;
   if (site?.isMissing || (site?.isDoubtful && options.build?.isUnattended)) return { kind: 'unbuilt-site' };
   const script = steps ? [...steps.install, ...steps.build].join('\n') : '';
-  const origin: Origin = { dir, script, framework, toolchain: build?.toolchain, canBuild: options.build !== undefined };
+  const origin: Origin = { dir, script, framework, toolchain: build?.toolchain };
   const notes = [...(plan.notes ?? [])];
   for (const command of [site ? null : web, release, ...others]) {
     if (command === null) continue;
