@@ -72,7 +72,7 @@ const fileServer = `require('http').createServer((request, response) => {
 
 it.each<[string, number, object]>([
   ['direct', 3001, {}],
-  ['socket', 3002, { socket: true }],
+  ['socket', 3002, { socket: true, health: '/up' }],
 ])(
   'a release that serves its key gets no visitor on its fixed port: %s',
   { timeout: 300_000 },
@@ -80,6 +80,7 @@ it.each<[string, number, object]>([
     const manifest = { domain: undefined, run: 'node server.cjs', port, ...fields };
     const dir = write(name, manifest, { 'server.cjs': fileServer, '.env.production': `TOKEN=${secret}` });
     mkdirSync(join(dir, 'public'));
+    write(name, manifest, { 'public/up': 'up' });
     await deploy(name, 0);
     const visitor = visitFromOutside(port);
     write(name, manifest, { 'public/.env.production': `TOKEN=${secret}` });
