@@ -3,7 +3,7 @@ import { createHash, randomBytes } from 'node:crypto';
 import { existsSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 import { auditInMemory } from '../../test/support/audit.ts';
 import { createFixture, type Fixture, tlsFor } from '../../test/support/grpc-fixture.ts';
 import { jumpingClock } from '../../test/support/jumping-clock.ts';
@@ -13,13 +13,7 @@ import type { AuditEvent } from '../agent/audit/line.ts';
 import { createOneOffs } from '../agent/services/commands/one-off.ts';
 import { acceptDaemon, serveOneOff } from '../sandbox/one-off/serve.ts';
 import { importCommand, reindexCommand } from '../services/database-import.ts';
-import {
-  type OneOffInput,
-  type OneOffIo,
-  type OneOffRequest,
-  readFrames,
-  writeFrame,
-} from '../services/one-off-protocol.ts';
+import type { OneOffInput, OneOffIo, OneOffRequest } from '../services/one-off-protocol.ts';
 import type { HostRequest, ServiceHost } from '../services/service-host.ts';
 import { oneOffsOn } from './one-off-call.ts';
 import { loadProto } from './proto.ts';
@@ -31,7 +25,7 @@ let fixture: Fixture;
 let address: string;
 let cwd: string;
 let served: ReturnType<typeof serveOneOff>;
-let serve = serveOneOff;
+const serve = serveOneOff;
 
 beforeAll(async () => {
   fixture = await createFixture();
@@ -42,7 +36,7 @@ beforeAll(async () => {
     writeFileSync(join(cwd, 'notes.txt'), '');
     const server = createServer().listen(runSocket(name, 'id' in change ? change.id : ''));
     const surroundings = { spec: {}, cwd, env: { PATH: '/usr/bin:/bin', TOKEN: 'secret' }, version: '1.8.0' };
-    served = acceptDaemon(server).then((socket) => serve(socket ?? expect.unreachable(), surroundings));
+    served = acceptDaemon(server).then((socket) => serveOneOff(socket ?? expect.unreachable(), surroundings));
   };
   const host = { names: () => ['shop'], runSocket, request } as ServiceHost;
   const run = createOneOffs({ report: async () => ({}), nodeId: 'n1', host, clock: jumpingClock() });
@@ -95,26 +89,6 @@ it('only `outside` and the commands for the database ask the host for a sandbox 
 it('a direct command runs, and the audit log says that it skips the entrypoint', async () => {
   expect(await run({ service: 'shop', argv: ['echo', 'a'], direct: true })).toMatchObject({ code: 0, stdout: 'a\n' });
   expect(JSON.stringify(audited)).toContain('service shop: run without the entrypoint: echo a');
-});
-
-it('an older package gets no command that it could give to the entrypoint, and its refusal names the remedy', async () => {
-  let received: unknown;
-  serve = async (socket) => {
-    const { value: first } = await readFrames(socket).next();
-    received = JSON.parse(String(first?.data));
-    await writeFrame(socket, 'stderr', 'claudecluster: cannot start the command\n');
-    await writeFrame(socket, 'exit', '126');
-    return 126;
-  };
-  onTestFinished(() => {
-    serve = serveOneOff;
-  });
-  await expect(run({ service: 'shop', argv: ['sh'], direct: true })).rejects.toMatchObject({
-    code: 'refused',
-    message: expect.stringContaining('too old for `run --no-entrypoint`'),
-    detail: { next: expect.stringContaining('claudecluster setup') },
-  });
-  expect(received).toEqual({ directArgv: ['sh'] });
 });
 
 it('a one-off command passes binary data of many windows byte for byte', async () => {

@@ -1,6 +1,6 @@
 /**
  * `database import` is a one-off command that the host itself provides. It reads the dump on standard input, and prints
- * an `ImportResult` as JSON, or ends with an `errorLine`. An older host does not find it, and answers with 127.
+ * an `ImportResult` as JSON, or ends with an `errorLine`.
  */
 export const importCommand = 'claudecluster-database-import';
 /** The same for `database reindex`, which reads nothing and prints a `ReindexResult`. */

@@ -23,8 +23,8 @@ export interface Command {
 }
 
 /**
- * A direct command travels without `argv`, which is how 0.9.0 sends and recognises it. The sandbox
- * first answers with the frame 'direct'.
+ * A direct command travels without `argv`, which is how 0.9.0 recognises it. The sandbox first answers
+ * with the frame 'direct', which only the daemon of 0.9.0 needs.
  */
 export type SentCommand = Command | (Omit<Command, 'argv'> & { directArgv: string[] });
 

@@ -24,7 +24,6 @@ const compareMs = 30_000;
 const resultMs = { needed: 300_000, otherwise: 6 * 3_600_000 };
 
 export function createInstalledRebootHost(paths: HostPaths, clock: Pick<Clock, 'nowMs'>): InstalledRebootHost {
-  const isSupported = (): boolean => existsSync(join(paths.package, 'host-reboot.js'));
   const ask = async <T>(verb: string): Promise<T> =>
     readAnswer<T>(await callOnDemand(join(paths.run, 'reboot.sock'), 'claudecluster-reboot', { verb }, answerMs));
   const stamped = [...changedByUpgrades, databaseRestartMarkOf(paths.run)];
@@ -39,8 +38,6 @@ export function createInstalledRebootHost(paths: HostPaths, clock: Pick<Clock, '
   };
   return {
     async inspect(withNeed) {
-      if (!isSupported())
-        return { forbidden: { seen: 'its claudecluster package is too old', next: 'run `claudecluster setup`' } };
       const need = withNeed && (await scan());
       return { ...(await ask<Pick<RebootFacts, 'forbidden' | 'busy'>>('inspect')), ...(need && { need }) };
     },
@@ -52,7 +49,7 @@ export function createInstalledRebootHost(paths: HostPaths, clock: Pick<Clock, '
       if (clock.nowMs() - comparedMs < compareMs) return last.need;
       comparedMs = clock.nowMs();
       // A scan that fails stays due.
-      if ((comparedMs >= last.untilMs || readStamp() !== last.stamp) && isSupported()) void scan().catch(() => {});
+      if (comparedMs >= last.untilMs || readStamp() !== last.stamp) void scan().catch(() => {});
       return last.need;
     },
   };

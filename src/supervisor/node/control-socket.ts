@@ -27,8 +27,8 @@ export interface SupervisorStatus {
   starts: number;
   /** The result of the last guard run. */
   lastGuard: string;
-  /** The buildHash of the supervisor's own code; null if it is not from a release. 0.1.0 omits it. */
-  code?: string | null;
+  /** The buildHash of the supervisor's own code; null if it is not from a release. */
+  code: string | null;
 }
 
 export type SupervisorReply =

@@ -48,7 +48,7 @@ export function createOneOffs(deps: OneOffDeps): RunOneOff {
       throw new ClusterError(code, `cannot run a command on ${nodeId}: ${message}`, { ...detail, nodeId }, thrown);
     });
     const socket = await connectTo(host.runSocket(service, id));
-    const exitCode = socket === null ? null : await relay(socket, { nodeId, id }, request, io);
+    const exitCode = socket === null ? null : await relay(socket, id, request, io);
     if (exitCode !== null) return exitCode;
     if (io.signal.aborted) throw asClusterError(io.signal.reason);
     let status = await host.run(service, id);
@@ -99,28 +99,14 @@ export async function connectTo(path: string): Promise<Socket | null> {
     .finally(short.done);
 }
 
-const lacksDirect = (nodeId: string): ClusterError =>
-  new ClusterError('refused', `the package or service supervisor of ${nodeId} is too old for \`run --no-entrypoint\``, {
-    nodeId,
-    next: 'upgrade it with `claudecluster setup`, or choose another host with --node. Without systemd, replace the service supervisor',
-  });
-
 /** Returns null if the socket closed before the exit code. Closing it ends the command. */
-async function relay(
-  socket: Socket,
-  { nodeId, id }: { nodeId: string; id: string },
-  command: Command,
-  io: OneOffIo,
-): Promise<number | null> {
+async function relay(socket: Socket, id: string, command: Command, io: OneOffIo): Promise<number | null> {
   const close = (): void => void socket.destroy();
   io.signal.addEventListener('abort', close);
   try {
     if (io.signal.aborted) return null;
     void writeFrame(socket, 'command', JSON.stringify(commandToSend(command)));
-    let isUnderstood = !command.direct;
     for await (const { kind, data } of readFrames(socket)) {
-      isUnderstood ||= kind === 'direct';
-      if (!isUnderstood) throw lacksDirect(nodeId);
       if (kind === 'stdout' || kind === 'stderr') await io[kind](data);
       if (kind === 'exit') return Number(data.toString()) & 255;
       if (kind !== 'started') continue;

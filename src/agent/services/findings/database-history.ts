@@ -82,7 +82,7 @@ export class DatabaseHistory {
   /** An application may never recover from a lost connection, so an outage counts even if it has ended long before. */
   excuse({ cause, exitCode, signal }: ServiceRollback, readyMs: number): ExternalCause | null {
     const { engine, service, log = `\`journalctl -u ${unitOf(engine, service)}\` on that host` } = this.subject;
-    // Older leaders reject a report with a new code.
+    // A leader of 0.9.0 rejects a report with a new code.
     const code = 'by-hand';
     const next = `check ${log}, and deploy again when ${engine.product} accepts connections`;
     if (this.outage !== null)

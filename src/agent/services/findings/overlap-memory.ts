@@ -74,7 +74,7 @@ export class OverlapMemory {
     if (!explains(samples, failure, hasMemoryLimit)) return null;
     const [own, old] = [samples.ownBytes, samples.oldBytes].map((bytes) => Math.round(bytes / mebibyte));
     return {
-      // Older leaders reject a report with a new code.
+      // A leader of 0.9.0 rejects a report with a new code.
       code: 'by-hand',
       seen: `the host ran out of memory while both releases ran (the new one used ${own} MiB, the old one ${old} MiB)`,
       next: 'set `overlap: false` in the manifest, so that the old process stops first, or add memory; then deploy again',

@@ -157,7 +157,7 @@ export const checkData = (deps: DataDeps, release: string): MissingData | null =
 export const isDatabaseMissing = (deps: DataDeps, engine: Engine): boolean =>
   orElse(() => record(deps), nothing).missing.some(({ directory }) => directory.path === rootOf(engine, ''));
 
-/** Older leaders reject a report with a new code, so it has the one for an intervention on the host. */
+/** A leader of 0.9.0 rejects a report with a new code, so it has the one for an intervention on the host. */
 export const missingDataCause = (service: string, missing: MissingData): ExternalCause => ({
   code: 'by-hand',
   seen: heldPrefix + describeMissing(missing),

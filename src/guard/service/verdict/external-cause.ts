@@ -37,7 +37,7 @@ export const manualStopCause: ExternalCause = {
   next: 'deploy again',
 };
 
-/** Older leaders reject a report with a new code, so it has the one for an intervention on the host. */
+/** A leader of 0.9.0 rejects a report with a new code, so it has the one for an intervention on the host. */
 const replacedServerCause: ExternalCause = {
   code: 'by-hand',
   seen: 'a package has replaced the running PostgreSQL',
