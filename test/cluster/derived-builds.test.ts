@@ -13,8 +13,10 @@ import { quietly } from '../../src/base/files.ts';
 import { ClusterError } from '../../src/errors.ts';
 import { markDamaged } from '../../src/guard/trial/release-integrity.ts';
 import { readList } from '../../src/release/hash.ts';
+import { readNodeMajor } from '../../src/release/host-node.ts';
 import { releasePath } from '../../src/release/store.ts';
 import { verifyRelease } from '../../src/release/verify.ts';
+import { installedPath } from '../../src/services/environment.ts';
 import { createBuildDaemon } from '../support/build-daemon.ts';
 import { isShortRun, longer } from '../support/longer.ts';
 import { writeProject } from '../support/project.ts';
@@ -255,4 +257,18 @@ longer('a release with a layer is derived while an older `install` runs, but not
   expect(readdirSync(join(base, 'layers'))).toHaveLength(2);
   removeDir(join(base, 'layers'));
   expect((await build(dir)).way).toBe('sandbox');
+});
+
+it("a source that begins to ask for the package's Node.js 26 is built again, with that version", async () => {
+  const fields = { install: 'echo "PATH=$PATH"', run: 'sh start' };
+  const { base, build, dir, state } = await setUp({ 'claudecluster.yaml': manifest(fields) });
+  state.env = { PATH: installedPath('/package') };
+  const buildWith = async (command: string) => {
+    write(dir, { start: `#!/bin/sh\n${command}\n` });
+    const { way, log, release } = await build(dir);
+    return [way, /\/package\/bin\d*$/m.exec(log)?.[0], readNodeMajor(releasePath(base, release))];
+  };
+  expect(await buildWith('ruby a.rb')).toEqual(['sandbox', '/package/bin', 24]);
+  expect(await buildWith('node a.js')).toEqual(['sandbox', '/package/bin26', 26]);
+  expect(await buildWith('node b.js')).toEqual(['derived', undefined, 26]);
 });
