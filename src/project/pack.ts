@@ -290,8 +290,8 @@ async function packProject(project: string, options: FullOptions): Promise<Packe
   });
 
   const chooseHostNode = (draft: Draft, buildScript?: string): NodeMajor => {
-    if (hasOlderNode(nodes) || !usesNode(draft, manifest, buildScript)) return 24;
-    const chosen = chooseNodeMajor(draft, manifest, hostsOf(manifest, nodes));
+    if (!usesNode(draft, manifest, buildScript)) return 24;
+    const chosen = chooseNodeMajor(draft, manifest, hostsOf(manifest, nodes), hasOlderNode(nodes));
     recordNodeMajor(draft, chosen.major);
     notes.push(...chosen.notes);
     return chosen.major;

@@ -9,18 +9,21 @@ import type { Major } from '../../scripts/lib/runtime.js';
 import { patience } from '../support/patience.ts';
 import { type Bucket, startBucket } from '../support/s3.ts';
 import { waitFor } from '../support/wait.ts';
-import { clientOf } from '../versions/support/build.ts';
+import { clientOf, packageOf } from '../versions/support/build.ts';
 import { releaseNamed } from '../versions/support/select-releases.ts';
 import { behindProxy, expectNoFailure, fetchFrom, localSite, type Site } from './support/domains.ts';
 import type { Fleet } from './support/fleet.ts';
 import type { Host } from './support/host.ts';
 import { cacheRuntime, type Laptop, startWithLaptop } from './support/laptop.ts';
 import { nativeAddon } from './support/native-addon.ts';
+import { architecture } from './support/packages.ts';
 import { bootingAgain } from './support/reboots.ts';
 import { change, listServices, writeApp } from './support/services.ts';
 
 const timeoutMs = 600_000 * patience;
 const eventually = <T>(read: () => Promise<T>) => expect.poll(read, { timeout: 120_000 * patience, interval: 1_000 });
+
+const previous = releaseNamed('0.9.0-59d584c6');
 
 let fleet: Fleet;
 let laptop: Laptop;
@@ -63,7 +66,7 @@ const withVisitors = (work: () => Promise<unknown>) =>
 
 describe("the package's two versions of Node.js", { timeout: timeoutMs }, () => {
   beforeAll(async () => {
-    const [client] = await Promise.all([clientOf(releaseNamed('0.9.0-59d584c6')), nativeAddon(24), nativeAddon(26)]);
+    const [client] = await Promise.all([clientOf(previous), nativeAddon(24), nativeAddon(26)]);
     ({ fleet, laptop } = await startWithLaptop(3, { privateNetworks: true }));
     bucket = await startBucket(fleet);
     host = fleet.hosts[0] as Host;
@@ -101,11 +104,6 @@ describe("the package's two versions of Node.js", { timeout: timeoutMs }, () => 
     expect([await nodeOf('shop'), await nodeOf('blog')]).toEqual(['24', '24']);
   });
 
-  it('a command that Node.js 24 starts, as the package of 0.9.0 does, continues on 26', async () => {
-    const command = ['/usr/lib/claudecluster/bin/node', '/var/lib/claudecluster/dist/index.js', 'self-test'];
-    expect(await host.ok(['runuser', '-u', 'claudecluster', '--', ...command])).toContain('Node 26.');
-  });
-
   it('a new release gets 26, also in its commands and snapshot tests, and a rollback returns to 24', async () => {
     await writeShop(26);
     await withVisitors(async () => {
@@ -139,6 +137,19 @@ describe("the package's two versions of Node.js", { timeout: timeoutMs }, () => 
       { release: { version: '0.9.0' } },
     ]);
     expect([await nodeOf('shop'), await nodeOf('blog')]).toEqual(['24', '26']);
+  });
+
+  it('every release gets 24 after a downgrade of the package', async () => {
+    copyFileSync(await packageOf(previous, architecture()), join(host.root, 'root/older.deb'));
+    await host.ok(['dpkg', '--install', '/root/older.deb'], { timeoutMs });
+    await type('claudecluster restart blog --yes');
+    expect([await nodeOf('shop'), await nodeOf('blog')]).toEqual(['24', '24']);
+  });
+
+  it("on the package of 0.9.0, this release's daemon and commands run on its own Node.js", async () => {
+    await type('claudecluster update ~/.local/lib/node_modules/claudecluster/dist --yes');
+    expect(await host.ok(['/usr/lib/claudecluster/node', '--version'])).toMatch(/^v24/);
+    expect(await host.ok(['runuser', '-u', 'claudecluster', '--', 'claudecluster', 'self-test'])).toContain('Node 26.');
     await type('claudecluster setup --yes');
   });
 

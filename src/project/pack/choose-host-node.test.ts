@@ -101,4 +101,5 @@ it('a release stays on 24 while any node is of 0.9.0, and its service.json is th
   const [mixed, all] = [await pack(files, [upgraded, older]), await pack(files)];
   expect([mixed.major, all.major]).toEqual([24, 26]);
   expect(mixed.spec).toEqual(all.spec);
+  expect((await pack({ 'a.node': for26 }, [upgraded, older])).major, 'it cannot run on 24').toBe(26);
 });

@@ -27,11 +27,15 @@ export function usesNode({ entries }: Draft, manifest: Manifest, buildScript = '
   return commands.split(/[\s;&|]+/).some((word) => entries.get(posix.join(home, word))?.traits?.callsNode);
 }
 
-/** Returns 26, unless the native modules of the draft or its package.json need 24. The files must be hashed. */
+/**
+ * Native modules decide. Without any, it returns 26 unless package.json needs 24. The files must be hashed.
+ * @param prefers24 a reason of the caller's for 24
+ */
 export function chooseNodeMajor(
   draft: Draft,
   manifest: Manifest,
   hosts: Host[],
+  prefers24 = false,
 ): { major: NodeMajor; notes: string[] } {
   const bound = findBoundPackages([...draft.entries.values()], hosts);
   const onlyFor = (major: NodeMajor, other: NodeMajor): string[] =>
@@ -43,7 +47,7 @@ export function chooseNodeMajor(
   }
   const range = readPackageJson(posix.join(draft.root, startDirectory(manifest)))?.engines?.node ?? '*';
   const wants24 = validRange(range) !== null && intersects(range, '24') && !intersects(range, '26');
-  return { major: wants24 && onlyFor(26, 24).length === 0 ? 24 : 26, notes: [] };
+  return { major: (prefers24 || wants24) && onlyFor(26, 24).length === 0 ? 24 : 26, notes: [] };
 }
 
 export function recordNodeMajor(draft: Draft, major: NodeMajor): void {
