@@ -1,6 +1,6 @@
 /**
- * Every key in the store; docs/internals/storage.md has the main values. A key added after 0.1.0 must not be below a
- * prefix that older releases list, because they parse everything that they find there.
+ * Every key in the store; docs/internals/storage.md has the main values. A new key must not be below a prefix that
+ * the previous release lists, because it parses everything that it finds there.
  */
 const root = '/claudecluster';
 
@@ -81,11 +81,10 @@ export const keys = {
     receivers: `${root}/notices/receivers/`,
     receiver: (name: string): string => `${root}/notices/receivers/${name}`,
     position: (name: string): string => `${root}/notices/places/${name}`,
-    /** Outside `receivers`, to which 0.6.0 sends notifications. */
     pings: `${root}/notices/pings/`,
     ping: (name: string): string => `${root}/notices/pings/${name}`,
   },
-  /** Each node's last evaluated probation rollback. It is outside `quarantine`, which older releases list. */
+  /** Each node's last evaluated probation rollback. */
   handledRollback: (nodeId: string): string => `${root}/falls/${nodeId}`,
   service: (name: string): string => `${root}/services/${name}/`,
   journalOf: (name: string): JournalKeys => journalKeys(`${root}/services/${name}`),

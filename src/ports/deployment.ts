@@ -98,7 +98,7 @@ export interface Deployment {
   urls?: string[];
   /** The revision that the hosts get, and the one that a revert restores. Absent if the service never had secrets. */
   secrets?: { revision: string; before: string };
-  /** The change of secrets only renews a registry's login, and touches no host. From 0.9.0 on. */
+  /** The change of secrets only renews a registry's login, and touches no host. */
   renewsLogin?: true;
   /** The series of passed checks that a few healthy hosts had at the start, by nodeId (`InstanceReport`). */
   passingSince?: [string, number][];
@@ -237,7 +237,7 @@ export type ReleaseSettings = ReleaseTiming &
     watchMs?: number;
     /** Its `web` runs in a slot. */
     overlaps?: true;
-    /** As in its manifest. Leaders below protocol 5 did not record it. */
+    /** As in its manifest. Absent if a leader before 0.6.0 recorded it. */
     overlap?: false;
     /** Its manifest has a domain and names `atOnce`. */
     atOnceGiven?: true;
@@ -246,7 +246,7 @@ export type ReleaseSettings = ReleaseTiming &
     format?: 2;
     /** It has neither `port` nor `health`. */
     checksProcessOnly?: true;
-    /** It is an image without `health`, so an open port counts as healthy. From 0.9.0 on. */
+    /** It is an image without `health`, so an open port counts as healthy. Records before 0.9.0 lack it. */
     checksPortOnly?: true;
     socket?: true;
     /** The architecture of its image, or of the host that built it. Absent if a client brought a directory. */
@@ -254,7 +254,7 @@ export type ReleaseSettings = ReleaseTiming &
     /** It asks for this Node.js of the package. Absent for 24. */
     nodeMajor?: 26;
     image?: KnownImage;
-    /** The name of the secret in `image.login`. From 0.9.0 on. */
+    /** The name of the secret in `image.login`. Records before 0.9.0 lack it. */
     imageLogin?: string;
     network?: NonNullable<ServiceSpec['network']>;
     packages?: string[];

@@ -3,7 +3,7 @@
 /** Its lines in the service's log have this job. */
 export const rehearsalJob = 'rehearsal';
 
-/** From contract 5 on. `release` is staged on the host, and `secrets` is a stored revision. */
+/** `release` is staged on the host, and `secrets` is a stored revision. */
 export interface RehearsalOrder {
   does: 'rehearse';
   release: string;

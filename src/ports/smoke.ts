@@ -60,7 +60,7 @@ export interface FailingPage {
   gotBefore: string;
 }
 
-/** Stands for `smoke: off` in a release without a domain. Released nodes refuse that key there, but accept a variable. */
+/** Stands for `smoke: off` in a release without a domain. Nodes of 0.9.0 refuse that key there, but accept a variable. */
 export const smokeVariable = 'CLAUDECLUSTER_SMOKE';
 
 /** 'login': a file that exists only for credentials. 'settings': one such as secrets.json, with a password in it. */

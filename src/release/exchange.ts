@@ -33,7 +33,7 @@ export interface TransferIo {
   onProgress?: ((progress: Progress) => void) | undefined;
 }
 
-/** By the byte that begins a block. Zstandard is three times as fast as Brotli, but an older peer may lack it. */
+/** By the byte that begins a block. Zstandard is three times as fast as Brotli, but a peer of 0.9.0 may lack it. */
 const codecs = [
   {
     pack: zlib.brotliCompressSync,

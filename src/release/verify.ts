@@ -87,7 +87,7 @@ async function verify(
     const different = reference === undefined ? [] : compareTrees(tree.entries, reference, added);
     const where = different.length === 0 ? '' : `: ${different.slice(0, 3).join(', ')}`;
     const more = different.length > 3 ? ` and ${different.length - 3} more` : '';
-    // Guards record this message, and released daemons read the differences from it. Its beginning must not change.
+    // Guards record this message, and daemons read the differences from it. Its beginning must not change.
     throw new ClusterError('verify-failed', `the tree does not match release ${hash.slice(0, 12)}${where}${more}`, {
       seen: `${tree.hash}${where}${more} (in ${dir})`,
       wanted: hash,

@@ -84,7 +84,7 @@ export const sitePathsMax = 1_000;
 export const sitePaths = z.array(z.string().max(4_096)).max(sitePathsMax);
 /** The process that the command starts is not healthy until it has passed this smoke test. */
 const smoke = z.enum(smokeScopes).exactOptional();
-/** Nor is it healthy if it serves a private file of its release. A node before 0.10.0 ignores this. */
+/** Nor is it healthy if it serves a private file of its release. A node of 0.9.0 ignores this. */
 const checkPrivate = z.literal(true).exactOptional();
 /** The listed pages and `/`. */
 const pagesMax = smokePagesMax + 1;
@@ -133,7 +133,7 @@ export const instanceCommands = {
     request: z.object({
       id: z.string().max(200),
       pages: z.array(z.object({ page: pagePath, patient: z.boolean() })).max(pagesMax),
-      /** Protocol 7: `PageChecks.calls`. */
+      /** `PageChecks.calls`. */
       calls: z.array(pagePath).max(pagesMax).exactOptional(),
       withinMs: durationMs,
     }),
@@ -150,7 +150,7 @@ export const instanceCommands = {
   facts: {
     request: z.object({
       requires: z.array(z.string().regex(specPatterns.variable)),
-      /** The names under `env` in the next release. A node before 0.10.0 ignores them. */
+      /** The names under `env` in the next release. A node of 0.9.0 ignores them. */
       envNames: z.array(z.string().regex(specPatterns.variable)).exactOptional(),
       withData: z.boolean().exactOptional(),
       withProxy: z.boolean().exactOptional(),
@@ -160,15 +160,15 @@ export const instanceCommands = {
         .object({ retryAfterMs: z.number().min(0), network: z.literal(true).exactOptional() })
         .exactOptional(),
       packages: packageNames.exactOptional(),
-      /** The ports on which `web` is to listen. A node before 0.9.0 ignores them. */
+      /** The ports on which `web` is to listen. */
       ports: portsSchema.exactOptional(),
       /** The release that the host is to run next. */
       replacedBy: hash.exactOptional(),
-      /** Asks for the local copies, and with 'measure' also for the size of the next one. Older nodes ignore it. */
+      /** Asks for the local copies, and with 'measure' also for the size of the next one. A node of 0.9.0 ignores it. */
       localCopies: z.enum(['list', 'measure']).exactOptional(),
-      /** Where that release expects its files. A node before 0.10.0 ignores it. */
+      /** Where that release expects its files. A node of 0.9.0 ignores it. */
       nextData: dataLayout.exactOptional(),
-      /** From protocol 8 on: the proxy of another node, to which the host tries to connect. */
+      /** The proxy of another node, to which the host tries to connect. */
       reach: z.object({ host: z.string().refine(isHost), port: z.int().min(1).max(65_535) }).exactOptional(),
     }),
     result: hostFacts,
@@ -180,7 +180,7 @@ export const instanceCommands = {
     request: z.object({
       release: hash,
       compareWith: z.array(hash).max(maxCompared).exactOptional(),
-      /** Hashes the copy. A node of 0.6.0 only compares it with its list. */
+      /** Hashes the copy. */
       rehash: z.literal(true).exactOptional(),
       /** Asks for `repaired`. The node reports each repair once. */
       withRepair: z.literal(true).exactOptional(),
@@ -365,7 +365,7 @@ export const instanceCommands = {
   /** Throws 'refused' unless this incarnation has been healthy, and a member also caught up, for the release's `soak`. */
   commit: { request: fenced.extend({ incarnation: z.string().max(200) }), result: z.null(), timeoutMs: 120_000 },
   rollback: { request: fenced, result: z.null(), timeoutMs: 120_000 },
-  /** From protocol 8 on. The host forgets the data that it misses, so the start that follows creates it empty. */
+  /** The host forgets the data that it misses, so the start that follows creates it empty. */
   acceptEmptyData: { request: fenced, result: z.null(), timeoutMs: 120_000 },
   /** Runs once for each `updateId`. Throws 'unavailable' without the host hold. `beside` is as in `activate`. */
   operate: {
@@ -420,14 +420,14 @@ export const instanceCommands = {
     result: z.null(),
     timeoutMs: 120_000,
   },
-  /** From protocol 7. Starts root's queue and these sandboxes for a deployment that has begun. They end when idle. */
+  /** Starts root's queue and these sandboxes for a deployment that has begun. They end when idle. */
   wake: {
     request: z.object({ receivers: count, senders: count }),
     result: z.null(),
     timeoutMs: 3_000,
     readOnly: true,
   },
-  /** From protocol 6. Identifies the files of a release below these paths. `missing` has the paths without any. */
+  /** Identifies the files of a release below these paths. `missing` has the paths without any. */
   digestPaths: {
     request: z.object({ release: hash, paths: dataPaths }),
     result: z.object({ digest: hash, missing: dataPaths }),
@@ -477,7 +477,7 @@ export const instanceCommands = {
     timeoutMs: 30_000,
   },
   /**
-   * From protocol 8 on. From its return on, the host starts nothing of the stopped service, also after a reboot, and only
+   * From its return on, the host starts nothing of the stopped service, also after a reboot, and only
    * its databases may still run. Throws 'refused' unless it is stopped, and 'unavailable' while a process has not ended.
    */
   seal: {

@@ -8,7 +8,7 @@ export function describeOutOfMemory(found: OutOfMemory): string {
   return found.cause === 'host' ? 'out of memory (the host had none left): add or free memory' : 'out of memory';
 }
 
-/** The records of released guards show such a kill only by these words. */
+/** Some of the guard's records show such a kill only by these words. */
 export const saysOutOfMemory = (why: string): boolean => why.startsWith('out of memory');
 
 /** The fields of a `ServiceExit`. */

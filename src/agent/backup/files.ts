@@ -12,7 +12,7 @@ import { nodePaths } from '../../base/paths.ts';
 
 const manifestSchema = z.looseObject({
   id: z.string(),
-  /** Increases with every backup in the directory, because the clock may be wrong. Older builds omit it. */
+  /** Increases with every backup in the directory, because the clock may be wrong. Old backups lack it. */
   number: z.int().positive().optional(),
   /** The name of the backup file in the same directory. */
   file: z.string().regex(/^[A-Za-z0-9-]+\.db(\.sealed)?$/),

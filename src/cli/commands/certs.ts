@@ -130,7 +130,7 @@ async function renewOne(session: Session, node: NodeStatusView, stop: AbortSigna
   throw new ClusterError('refused', `${nodeId} failed to renew its certificates`, {
     nodeId,
     seen: answer.error?.message ?? `exit code ${exitCode}`,
-    next: answer.error?.next ?? `see the log of ${nodeId}; releases before 0.4.0 cannot renew certificates`,
+    next: answer.error?.next ?? `see the log of ${nodeId}`,
   });
 }
 

@@ -93,7 +93,7 @@ export async function describeRisks(
   return risks.length === 0 ? null : risks.join('\nwarning: ');
 }
 
-/** Scripts continue after the warning, as they do in released versions. */
+/** Scripts continue after the warning. */
 export async function confirmLeave(ctx: Context, risk: string | null, { yes, json }: LeaveOptions): Promise<boolean> {
   if (risk === null) return true;
   await ctx.stderr.write(`warning: ${risk}\n`);

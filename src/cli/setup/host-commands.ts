@@ -43,7 +43,7 @@ export async function runWithToken(admission: Admission, words: string[]): Promi
   const { voter, host, nodeId, role, clock, signal, onWait } = admission;
   const create = ['token', 'create', '--role', role, '--node', nodeId, '--ttl', '15m'];
   const { token } = await askHost(underLock(voter, signal), create, z.object({ token: z.string() }));
-  // The host may have a released package, whose `join` reports this wait only as a line of text.
+  // `join` reports this wait only as a line of text.
   const onLine = (text: string): void => void (text.startsWith('waiting for an operator') && onWait(text));
   const options = { input: `${token}\n`, onLine };
   for (let attempt = 1; ; attempt++) {

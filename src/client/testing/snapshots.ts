@@ -2,8 +2,6 @@
 import type { SnapshotsView } from '../../deploy/snapshots/api.ts';
 import { defaultRetention, type SnapshotInfo } from '../../ports/snapshots.ts';
 
-/** The answer of a released leader to an action of a later release. */
-
 export const fakeSnapshot: SnapshotInfo = {
   id: '4f1c09ab'.repeat(8),
   at: '2026-02-17T03:00:00.000Z',

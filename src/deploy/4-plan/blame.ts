@@ -53,7 +53,7 @@ export function failureOfRollback(host: Host, last: ServiceRollback): HostFailur
   const failure = judgeRollback(host, last);
   if (outOfMemory === undefined || failure.excused || failure.kind === 'operator') return failure;
   const why = describeOutOfMemory(outOfMemory);
-  // The reason in a released guard's record may say this already.
+  // The reason in the guard's record may say this already.
   const seen = failure.seen.includes(why) ? failure.seen : `${failure.seen}; ${why}`;
   const { record, task } = host;
   const remedy = {

@@ -1,5 +1,5 @@
 /**
- * A deployment is stored, and shown to programs, in the form of an update: released versions require all its fields.
+ * A deployment is stored, and shown to programs, in the form of an update: 0.9.0 requires all its fields.
  * Nothing in deploy/ reads the ones that are added here.
  */
 
@@ -8,7 +8,7 @@ import type { UpdateRecord } from '../../cluster/update/record.ts';
 import type { DeploymentRecord } from '../model/record.ts';
 import { defaultTiming, limitsOf } from '../model/task-rules.ts';
 
-/** Released versions show a task of any role, but their leaders refuse to act on one that they do not know (P11). */
+/** The roles that 0.9.0 stores too. Every release shows them, but a leader acts only on those that it knows (P11). */
 const newRoles = {
   overlap: 'overlap',
   quorum: 'member',

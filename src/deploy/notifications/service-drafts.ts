@@ -114,7 +114,7 @@ export function healthChanged(
   const process = ['unhealthy', 'stopped', 'starting'].flatMap(
     (worst) => first.processes?.find((one) => one.state === worst) ?? [],
   )[0];
-  // In a released node's record, only the beginning of the reason shows that it is about a replica.
+  // In a node's record, only the beginning of the reason shows that it is about a replica.
   const why = first.reason || first.state;
   const reason = process === undefined || why.startsWith(process.name) ? why : `${process.name}: ${why}`;
   const state =

@@ -49,9 +49,8 @@ export interface RestorePlan {
   redirects?: string[];
   /** The secrets that it gets from the snapshot. */
   secrets: string[];
-  /** The paths that the snapshot lacks. Absent from a leader of 0.6.0. */
+  /** The paths that the snapshot lacks. Absent for a local copy. */
   excluded?: string[];
-  /** Absent from a leader before 0.8.0. */
   coverage?: Coverage;
   copyOf?: string;
   isRename?: true;
@@ -133,7 +132,7 @@ export interface SnapshotCalls extends MoveCalls {
   /** Swaps that data back, with the release that ran on it. */
   undo: { request: { id: string; data?: string; noStart?: true }; result: RestoreView };
   restoreStatus: { request: object; result: RestoreView | null };
-  /** From 0.9.0 on: what restores and moves have left, newest first. */
+  /** What restores and moves have left, newest first. */
   replacedData: { request: object; result: { all: ReplacedData[] } };
   /** Deletes the data that restores and moves have left: all, or `only` that with these ids. */
   discard: { request: { only?: string[] }; result: { paths: string[] } };

@@ -21,7 +21,7 @@ const tailLines = 30;
 const lineChars = 500;
 
 /**
- * The marker that the supervisor or guard logs at each start. Guards of released builds parse it, so the text is fixed.
+ * The marker that the supervisor or guard logs at each start. The guard of another release parses it, so the text is fixed.
  */
 export function startLine(release: string, atIso: string): string {
   return `== start of releases/${release} at ${atIso} ==`;

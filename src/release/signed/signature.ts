@@ -1,7 +1,7 @@
 /**
  * Verifies the signature of a release. It covers the buildHash, the SHA-256 of the unsigned version.json, a
  * serial number and an expiry. It is stored in version.json, the only file that the buildHash excludes. So it travels
- * with the release, older releases ignore it, and signing again does not change the release's name.
+ * with the release, and signing again does not change the release's name.
  */
 import { createHash } from 'node:crypto';
 import { z } from 'zod';

@@ -34,7 +34,7 @@ export const maxCompared = 4;
 
 /** A cause of failure that does not count against a release. */
 const externalCause = z.object({
-  /** Only a release with `network` gets the last one, and so only a leader with protocol 8. */
+  /** Only a release with `network` gets the last one. */
   code: z.enum([
     'daemon-away',
     'leader-away',
@@ -103,7 +103,7 @@ const rollback = z.object({
   lastCheck: sentence,
   /** The host has not hashed the release since the rollback, so it must not be blamed yet. */
   verifying: z.literal(true).exactOptional(),
-  /** How the host's copy differed. It is not in `excuse`, because released leaders refuse an unknown code. */
+  /** How the host's copy differed. It is not in `excuse`, because a leader of 0.9.0 refuses an unknown code. */
   damage: sentence.exactOptional(),
   /** For a process beside: the further ports and the locked files of the one that serves. */
   held: z.object({ ports: z.array(count).max(10), files: z.array(word).max(10) }).exactOptional(),
@@ -154,7 +154,7 @@ const beside = z.object({
   crashes: count,
   /** `stopBeside` has been called, and it finishes its requests or stops. */
   ending: z.literal(true).exactOptional(),
-  /** It no longer waits for requests, and ends without another `stopBeside`. Up to 0.5.0, no node reports this. */
+  /** It no longer waits for requests, and ends without another `stopBeside`. */
   stopping: z.literal(true).exactOptional(),
   /** The percentage of clients that it has now. */
   share: count.max(100).exactOptional(),
@@ -370,7 +370,7 @@ export const hostFacts = z.object({
   leftData: leftData.exactOptional(),
   /** With `withReachablePorts`, from 0.10.0 on: where other machines reach the service, apart from assigned ports. */
   reachablePorts: z.custom<number[]>(isPublicPorts, 'ports').exactOptional(),
-  /** With `replacedBy`: the `writable` of the committed release, unless that is the one named. From 0.9.0 on. */
+  /** With `replacedBy`: the `writable` of the committed release, unless that is the one named. */
   writable: z
     .object({
       paths: z.array(sentence).max(64),
@@ -442,9 +442,9 @@ export const jobStatus = z.object({
   /** The last lines of its output, with secrets masked, and the number of all lines so far. */
   lines: tail,
   lineCount: count,
-  /** The last lines that read like errors, however much has followed them. From 0.8.0 on. */
+  /** The last lines that read like errors, however much has followed them. */
   evidence: tail.exactOptional(),
-  /** Only with the service's own PostgreSQL, and from 0.8.0 on. */
+  /** Only with the service's own PostgreSQL. */
   database: z.unknown().transform(parseJobDatabase).optional(),
 });
 export type JobStatus = z.infer<typeof jobStatus>;

@@ -56,13 +56,12 @@ export function createOneOffs(deps: OneOffDeps): RunOneOff {
       await clock.sleep(resultWait.everyMs);
       status = await host.run(service, id);
     }
-    // A released guard may record only these words.
-    if (status.outOfMemory === undefined && status.why !== 'out of memory') {
+    if (status.outOfMemory === undefined) {
       const detail = { nodeId, seen: status.why || status.state, next: `claudecluster logs ${service} --job run` };
       throw new ClusterError('unavailable', `the command ended on ${nodeId} without an exit code`, detail);
     }
     // The kernel has killed the process that would report it too.
-    const why = describeOutOfMemory(status.outOfMemory ?? { cause: 'unknown' });
+    const why = describeOutOfMemory(status.outOfMemory);
     await io.stderr(Buffer.from(`claudecluster: killed: ${why}\n`));
     return 137;
   };

@@ -120,7 +120,7 @@ const recoverMs = 5_000;
 const bootMs = 60_000;
 
 export const unchecked = 'not checked yet';
-/** The record of a released guard shows a requested exit only by these words. */
+/** The guard's record shows a requested exit only by these words. */
 const restarting = describeExit({ how: 'requested', exitCode: null, signal: null });
 
 export function noChecks(incarnation: string, isInherited = false): Checks {

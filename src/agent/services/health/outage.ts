@@ -26,7 +26,7 @@ const slowStartMs = 5_000;
 const keptReleases = 8;
 
 /**
- * The rollback record of a released guard has the trial's last check only as text, so checks are compared in that form.
+ * The guard's rollback record has the trial's last check only as text, so checks are compared in that form.
  * This drops the Host, which depends on the manifest, and the other ports, which depend on the moment.
  */
 const wayOf = (seen: string): string => seen.replace(/( for Host |; ).*/, '');

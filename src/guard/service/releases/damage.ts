@@ -27,7 +27,7 @@ export const isOnDisk = (base: string, release: string): boolean => existsSync(j
 /** Releases share files, so all of them are in doubt while one is marked as damaged. */
 export const hasMarks = (base: string): boolean => readDamage(base).some((one) => isOnDisk(base, one.release));
 
-/** Reads the record of a released guard, which has the differences only at the end of the verification's message. */
+/** The guard's record has the differences only at the end of the verification's message. */
 const differencesIn = (why: string): string => why.replace(/^the tree does not match release \w+: /, '');
 
 /** The installed release and the rollback targets. Never throws. */

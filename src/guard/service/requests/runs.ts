@@ -96,7 +96,6 @@ export function afterRun(deps: ServiceGuardDeps, id: string, exit: ServiceExit):
   rememberData(deps);
   const { startedAtMs } = mark.fields;
   const duration = isCount(startedAtMs) && { durationMs: Math.max(0, Math.round(deps.clock.nowMs() - startedAtMs)) };
-  // Released daemons recognize such a command by these exact words.
   const memory = mark.kind === 'oneOff' && exit.outOfMemory && { why: 'out of memory', outOfMemory: exit.outOfMemory };
   recordResult(deps, mark, {
     ...outcomeOf(exit),
