@@ -164,9 +164,7 @@ export class GrpcClientPool implements ClientPool {
   #serviceChannel(address: string, nodeId: string): Channel {
     const key = `${nodeId}@${address}`;
     const settings = { ...this.#options.channel, nodes: [nodeId], maxReceiveBytes: maxInstanceAnswerBytes };
-    const channel = this.#serviceChannels.get(key) ?? createChannel(address, this.#options.tls, settings);
-    this.#serviceChannels.set(key, channel);
-    return channel;
+    return this.#serviceChannels.getOrInsertComputed(key, () => createChannel(address, this.#options.tls, settings));
   }
 
   #channel(address: string, nodeId: string | undefined): Channel {

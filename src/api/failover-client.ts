@@ -88,11 +88,7 @@ const maxLeaderAttempts = 4;
 /** After a sign of an outage, a request waits for all hosts that are switched off at once instead of one by one. */
 function createDialer(channels: readonly Channel[]) {
   const attempts = new Map<Channel, Promise<void>>();
-  const dial = (channel: Channel): Promise<void> => {
-    const attempt = attempts.get(channel) ?? channel.connect();
-    attempts.set(channel, attempt);
-    return attempt;
-  };
+  const dial = (channel: Channel): Promise<void> => attempts.getOrInsertComputed(channel, () => channel.connect());
   const dialAll = (): void => {
     for (const channel of channels) dial(channel).catch(() => {});
   };

@@ -131,9 +131,7 @@ export function createDeployments(ports: DeploymentsDeps & { certificatePorts: C
   };
   const journalOf = (name: string): ServiceJournal => {
     if (journals.size > maxServices) journals.clear();
-    const journal = journals.get(name) ?? createJournal(checkServiceName(name));
-    journals.set(name, journal);
-    return journal;
+    return journals.getOrInsertComputed(name, () => createJournal(checkServiceName(name)));
   };
   const definitions = createDefinitionReader(store);
   const certificates = createCertificates(ports, { deliver: (service, epoch) => sites.deliver(service, epoch) });
@@ -152,11 +150,8 @@ export function createDeployments(ports: DeploymentsDeps & { certificatePorts: C
 
   const scheduler = createScheduler(deps);
 
-  const deployerOf = (name: string): Deployer => {
-    const deployer = deployers.get(name) ?? createDeployer(deps, name, wake);
-    deployers.set(name, deployer);
-    return deployer;
-  };
+  const deployerOf = (name: string): Deployer =>
+    deployers.getOrInsertComputed(name, () => createDeployer(deps, name, wake));
 
   const startDeployment = (request: DeployRequest) => deployerOf(request.service).start(request);
   const restores = createRestores({ ...deps, certificates, wake, startDeployment });

@@ -4,9 +4,9 @@
  */
 import { execFile } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
-import { chmodSync, lstatSync, mkdirSync, readdirSync, renameSync } from 'node:fs';
+import { chmodSync, lstatSync, mkdirSync, renameSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { orElse, quietly } from '../base/files.ts';
+import { namesIn, orElse, quietly } from '../base/files.ts';
 
 const trashOf = (base: string): string => resolve(base, '..', '.trash');
 
@@ -31,7 +31,7 @@ export async function discard(base: string, path: string): Promise<void> {
 }
 
 function trashed(base: string): string[] {
-  const names = orElse(() => readdirSync(trashOf(base)), []);
+  const names = namesIn(trashOf(base));
   return names.map((name) => join(trashOf(base), name));
 }
 

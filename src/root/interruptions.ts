@@ -1,8 +1,8 @@
 /** What root checks before it reboots the host or restarts a database. */
-import { readdirSync, readFileSync, readlinkSync, statSync } from 'node:fs';
+import { readFileSync, readlinkSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { parse } from 'yaml';
-import { orElse } from '../base/files.ts';
+import { namesIn, orElse } from '../base/files.ts';
 import { isRecord } from '../base/strict-fields.ts';
 import { readUserTextOrNull } from '../base/user-text.ts';
 import type { Systemctl } from '../systemd/systemctl.ts';
@@ -46,8 +46,7 @@ export async function listUnits(systemctl: Systemctl, prefixes: string[]): Promi
 /** Taking a lock to test it could make apt fail. apt holds the first one between its runs of dpkg. */
 export function isDpkgLocked(root: string): boolean {
   const locks = [...readFileSync(join(root, 'proc/locks'), 'utf8').matchAll(/ (\d+) \w+:\w+:(\d+) /g)];
-  const openFiles = (dir: string): string[] =>
-    orElse(() => readdirSync(dir), []).map((fd) => orElse(() => readlinkSync(join(dir, fd)), ''));
+  const openFiles = (dir: string): string[] => namesIn(dir).map((fd) => orElse(() => readlinkSync(join(dir, fd)), ''));
   return ['/dpkg/lock-frontend', '/dpkg/lock'].some((file) => {
     const inode = orElse(() => String(statSync(join(root, 'var/lib', file), { bigint: true }).ino), '');
     // On btrfs and overlayfs, the table names another device than stat does.

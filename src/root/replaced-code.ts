@@ -1,7 +1,7 @@
 /** Finds the programs and libraries that our units still run although a package has replaced or removed them. */
-import { readdirSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { orElse } from '../base/files.ts';
+import { namesIn, orElse } from '../base/files.ts';
 
 export interface ReplacedCode {
   unit: string;
@@ -21,7 +21,7 @@ const ourUnit = /\/(claudecluster[^/\n]*\.service)$/m;
 export function* findReplacedCode(root: string, controlGroups: RegExp = ourUnit): Generator<ReplacedCode> {
   const read = (pid: string, file: string): string =>
     orElse(() => readFileSync(join(root, 'proc', pid, file), 'utf8'), '');
-  const pids = orElse(() => readdirSync(join(root, 'proc')), []).filter((name) => /^\d+$/.test(name));
+  const pids = namesIn(join(root, 'proc')).filter((name) => /^\d+$/.test(name));
   for (const pid of pids) {
     const groups = read(pid, 'cgroup');
     const unit = ourUnit.exec(groups)?.[1];

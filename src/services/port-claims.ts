@@ -1,7 +1,7 @@
 /** Assigns TCP ports that stay the same. A claim is a link that is named after the port and points to its owner. */
 import { readdirSync, readlinkSync, rmSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
-import { errno, makeDir, orElse } from '../base/files.ts';
+import { errno, makeDir, namesIn, orElse } from '../base/files.ts';
 import { ClusterError } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
 import { listeningSockets } from './sockets.ts';
@@ -15,9 +15,7 @@ export const assignedPorts = `${firstPort}-${firstPort + portCount - 1}`;
 export function claimedPort(dir: string, owner: string): number | null {
   const isOwn = (port: string): boolean => orElse(() => readlinkSync(join(dir, port)), '') === owner;
   // Two programs may have claimed a port for the same owner at once.
-  const [port] = orElse(() => readdirSync(dir), [])
-    .filter(isOwn)
-    .sort();
+  const [port] = namesIn(dir).filter(isOwn).sort();
   return port === undefined ? null : Number(port);
 }
 

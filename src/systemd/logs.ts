@@ -4,9 +4,8 @@
  * belong to that release. A service can neither write a mark nor add lines to another service's log, because the
  * journal itself records the user and the unit of each entry.
  */
-import { readdirSync } from 'node:fs';
 import { isBuildHash } from '../base/build-hash.ts';
-import { orElse, readTextOrNull } from '../base/files.ts';
+import { namesIn, readTextOrNull } from '../base/files.ts';
 import { ClusterError } from '../errors.ts';
 import { rehearsalJob } from '../ports/rehearsal.ts';
 import type { LogSearch } from '../services/log-signs.ts';
@@ -110,9 +109,7 @@ function readSpans({ journal, events }: LogSource, service: string): Span[] {
   const matches = ['_UID=0', `CLAUDECLUSTER_SERVICE=${service}`];
   const all = journal({ matches, reverse: true, count: marksMax }).entries.reverse();
   const markedSource = ({ fields }: JournalEntry): string => textOf(fields.CLAUDECLUSTER_SOURCE);
-  const ofThisBoot = orElse(() => readdirSync(events), []).flatMap(
-    (name) => /^marked\.([a-z].*)/.exec(name)?.[1] ?? [],
-  );
+  const ofThisBoot = namesIn(events).flatMap((name) => /^marked\.([a-z].*)/.exec(name)?.[1] ?? []);
   return [...new Set([web, ...ofThisBoot, ...all.map(markedSource)])].flatMap((source) => {
     const marks = all.filter((mark) => markedSource(mark) === source);
     const markFile = `${eventFile(events, 'marked')}${source && `.${source}`}`;

@@ -4,7 +4,7 @@ import { spawnSync } from 'node:child_process';
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { isIPv4 } from 'node:net';
 import { hostAndPort } from '../base/address.ts';
-import { orElse } from '../base/files.ts';
+import { namesIn, orElse } from '../base/files.ts';
 import { describeTimeout, programLimitMs } from '../base/program-limit.ts';
 import type { ProxySettings } from '../ports/proxy.ts';
 import type { HostFacts } from '../services/messages.ts';
@@ -71,7 +71,7 @@ const sharedUnits = /^(claudecluster|user@|(docker|containerd|cron|sshd?|supervi
 /** `owner` is such as "nginx (nginx.service)". `unit` is one that the operator can disable. */
 function findOwner({ inode, uid }: ListeningSocket): { owner: string; unit?: string } {
   const holds = (pid: string): boolean =>
-    orElse(() => readdirSync(`/proc/${pid}/fd`), []).some(
+    namesIn(`/proc/${pid}/fd`).some(
       (fd) => orElse(() => readlinkSync(`/proc/${pid}/fd/${fd}`), '') === `socket:[${inode}]`,
     );
   const pid = readdirSync('/proc').find((name) => /^\d+$/.test(name) && name !== '1' && holds(name));

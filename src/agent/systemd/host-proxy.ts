@@ -1,6 +1,7 @@
 /** The daemon's access to the proxy of an installed host. It cannot reach the proxy's files or sockets, so it asks root. */
 import { readFileSync } from 'node:fs';
 import { orElse } from '../../base/files.ts';
+import { sumBy } from '../../base/sum.ts';
 import { createLogFollower } from '../../guard/proxy/access-log.ts';
 import { createCountersReader } from '../../guard/proxy/counters-socket.ts';
 import { readSite } from '../../guard/proxy/files.ts';
@@ -68,6 +69,6 @@ async function readMemory(unit: string): Promise<NonNullable<HostFacts['memory']
   const usual = processesOf(`/system.slice/${servicesSlice}/${unit}`);
   // An adopted unit, or one with an operator's `Slice=`, is elsewhere.
   const pids = usual.length > 0 ? usual : processesOf((await showUnit(systemctl, unit, ['ControlGroup'])).ControlGroup);
-  const webBytes = pids.reduce((sum, pid) => sum + bytesIn(`/proc/${pid}/status`, 'RssAnon'), 0);
+  const webBytes = sumBy(pids, (pid) => bytesIn(`/proc/${pid}/status`, 'RssAnon'));
   return { availableBytes: bytesIn('/proc/meminfo', 'MemAvailable'), webBytes };
 }

@@ -11,9 +11,9 @@
  *
  * This file has the paths, and the records of this boot. The records contain no key, so the daemon may read them.
  */
-import { mkdirSync, readdirSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { mkdirSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
-import { errno, orElse, quietly, readOrEmpty } from '../../base/files.ts';
+import { errno, namesIn, orElse, quietly, readOrEmpty } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { checkServiceName, isServiceName } from '../../base/service-names.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -135,7 +135,7 @@ export function writeRecord<N extends keyof Records>({ records }: ProxyPaths, na
 
 /** The services that have a site in this boot, sorted. */
 export function servedNames({ records }: ProxyPaths): string[] {
-  const names = orElse(() => readdirSync(records), []).map((file) => /^(.+)\.site\.json$/.exec(file)?.[1]);
+  const names = namesIn(records).map((file) => /^(.+)\.site\.json$/.exec(file)?.[1]);
   return names.filter(isServiceName).sort();
 }
 
@@ -191,9 +191,7 @@ export function siteStamp(paths: ProxyPaths, name: string): string {
 
 /** The services that have a stored site, even a damaged one. */
 export function storedNames(paths: ProxyPaths): string[] {
-  return orElse(() => readdirSync(paths.services), []).filter(
-    (name) => isServiceName(name) && siteStamp(paths, name) !== '',
-  );
+  return namesIn(paths.services).filter((name) => isServiceName(name) && siteStamp(paths, name) !== '');
 }
 
 /** The proxy must run exactly while this is true. It changes with `applySiteCommand` and `removeSite`. */

@@ -143,7 +143,7 @@ export function createRunningRecord<R extends Rollout>(deps: {
     const before = new Map<string, NodeTasks>();
     same?.record.tasks.forEach((task, at) => {
       const key = keys.task(head.id, head.set, task.nodeId);
-      before.set(key, [...(before.get(key) ?? []), [at, task]]);
+      before.getOrInsert(key, []).push([at, task]);
     });
     const { set, nodes: _, ...rest } = head;
     return { record: { ...rest, v: 1, tasks: tasksOf(before, changed) } as R, modRevision, set };

@@ -1,12 +1,12 @@
 /** Finds out why a host needs a reboot. `root` is the root directory, which tests replace. */
-import { readdirSync, readFileSync, statSync } from 'node:fs';
+import { readFileSync, statSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { orElse } from '../../base/files.ts';
+import { namesIn, orElse } from '../../base/files.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
 import { findReplacedCode } from '../replaced-code.ts';
 
 const read = (...path: string[]): string => orElse(() => readFileSync(join(...path), 'utf8'), '');
-const list = (...path: string[]): string[] => orElse(() => readdirSync(join(...path)), []);
+const list = (...path: string[]): string[] => namesIn(join(...path));
 const byVersion = (one: string, two: string): number => one.localeCompare(two, 'en', { numeric: true });
 /** Viewers read these names. */
 const plain = (name: string): string => name.replace(/[^\w.+~-]/g, '?').slice(0, 40);

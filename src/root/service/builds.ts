@@ -9,7 +9,6 @@ import {
   lstatSync,
   mkdirSync,
   openSync,
-  readdirSync,
   renameSync,
   rmSync,
   statfsSync,
@@ -106,7 +105,7 @@ async function start(guard: SystemdGuard, host: BuildHost, plan: BuildPlan): Pro
  */
 async function endAllBuilds({ paths, systemctl }: SystemdGuard): Promise<void> {
   await systemctl(['stop', 'claudecluster-build-watch@*.service']).catch(() => '');
-  for (const id of orElse(() => readdirSync(buildsOf(paths)), []).filter(isRunId)) {
+  for (const id of namesIn(buildsOf(paths)).filter(isRunId)) {
     const units = ['service', 'socket'].map((type) => unitFile(paths, buildUnit(paths, id, type)));
     for (const file of [credentialFile(paths, `build-${id}`), ...units, buildEvent(paths, id, 'limits')])
       rmSync(file, { force: true });

@@ -1,8 +1,8 @@
 /** The settings that mount parts of a release in the service's units. */
 
-import { existsSync, lstatSync, mkdirSync, readdirSync, rmSync, symlinkSync } from 'node:fs';
+import { existsSync, lstatSync, mkdirSync, rmSync, symlinkSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
-import { orElse, quietly, switchLink } from '../../base/files.ts';
+import { namesIn, quietly, switchLink } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { mountsOf, readLayers } from '../../release/layers.ts';
@@ -80,7 +80,7 @@ function linkBuildPath({ base, runDir }: ServicePaths, release: string, output =
   const [views, { releases }] = [join(runDir, 'built'), nodePaths(base)];
   const link = join(views, release, basename(buildPath), output);
   if (lstatSync(link, { throwIfNoEntry: false }) !== undefined) return join(views, release);
-  for (const name of orElse(() => readdirSync(views), []))
+  for (const name of namesIn(views))
     if (!existsSync(join(releases, name))) rmSync(join(views, name), { recursive: true, force: true });
   mkdirSync(dirname(link), { recursive: true, mode: 0o755 });
   // The guards of several replicas run at once.

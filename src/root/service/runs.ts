@@ -4,8 +4,8 @@
  * request queue.
  */
 
-import { existsSync, readdirSync, rmSync } from 'node:fs';
-import { orElse, readTextOrNull, writeTextAtomic } from '../../base/files.ts';
+import { existsSync, rmSync } from 'node:fs';
+import { namesIn, readTextOrNull, writeTextAtomic } from '../../base/files.ts';
 import type { RunPlan, RunRunner } from '../../guard/service/ports.ts';
 import { neverRan } from '../../guard/service/requests/jobs.ts';
 import { afterRun, runStopMs, timedOut } from '../../guard/service/requests/runs.ts';
@@ -113,7 +113,7 @@ function removeFiles(paths: ServicePaths, id: string): void {
 
 /** Records the results of the runs that have ended. It reads one directory if there are none. */
 export async function recordEndedRuns(guard: SystemdGuard): Promise<void> {
-  for (const name of orElse(() => readdirSync(guard.paths.events), [])) {
+  for (const name of namesIn(guard.paths.events)) {
     const id = /^run-([0-9a-f]{16})\.ended$/.exec(name)?.[1];
     if (id !== undefined) await isRunning(guard, id);
   }

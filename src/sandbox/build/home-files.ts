@@ -1,7 +1,7 @@
 /** Names what a script installed into its home, which is no part of the release. */
-import { lstatSync, readdirSync } from 'node:fs';
+import { lstatSync } from 'node:fs';
 import { join, posix } from 'node:path';
-import { orElse } from '../../base/files.ts';
+import { namesIn, orElse } from '../../base/files.ts';
 import { type BuildCache, remove } from './cache.ts';
 
 /** Libraries load these when the application runs. Each has a variable that names another place. */
@@ -33,7 +33,6 @@ const ofBuildTools = new Set(
 const shared = ['.cache', '.local', '.local/share'];
 const notesMax = 5;
 
-const namesIn = (dir: string): string[] => orElse(() => readdirSync(dir), []);
 const isDirectory = (path: string): boolean => orElse(() => lstatSync(path).isDirectory(), false);
 /** Links and empty directories have no content that could be missed. */
 const hasFiles = (path: string): boolean =>

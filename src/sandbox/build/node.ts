@@ -4,7 +4,6 @@ import {
   createReadStream,
   existsSync,
   mkdirSync,
-  readdirSync,
   readFileSync,
   renameSync,
   statSync,
@@ -15,7 +14,7 @@ import {
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { errno, orElse } from '../../base/files.ts';
+import { errno, namesIn, orElse } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
 import { readTar } from '../../release/archive-readers.ts';
 import { createArchiveWriter, partsOf } from '../../release/archive-writer.ts';
@@ -183,7 +182,7 @@ async function fetchArchive(chosen: NodeVersion, mirror: Mirror, { cache, say }:
 const archiveName = new RegExp(`^(v\\d+\\.\\d+\\.\\d+)_${platform}_([a-z]*)_([\\da-f]{64})\\.tar\\.gz$`);
 
 function listArchives(dir: string): NodeArchive[] {
-  return orElse(() => readdirSync(dir), []).flatMap((name) => {
+  return namesIn(dir).flatMap((name) => {
     const [, version, lts = '', sha256 = ''] = archiveName.exec(name) ?? [];
     return version === undefined ? [] : { version, lts, sha256, file: join(dir, name) };
   });

@@ -1,8 +1,8 @@
 /** Runs a build's script, and explains its failure. */
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
-import { readdirSync, readFileSync } from 'node:fs';
-import { orElse, quietly } from '../../base/files.ts';
+import { readFileSync } from 'node:fs';
+import { namesIn, quietly } from '../../base/files.ts';
 import { createTail } from '../../base/process-output.ts';
 import { realTimers, within } from '../../base/within.ts';
 import { ClusterError } from '../../errors.ts';
@@ -82,6 +82,6 @@ export async function runScript({ name, script }: Script, options: ScriptOptions
 
 /** The daemons of tools such as Turborepo and Gradle leave the process group, but keep the build's environment. */
 function killDaemons(variable: string): void {
-  for (const pid of orElse(() => readdirSync('/proc'), []).filter((name) => /^\d+$/.test(name)))
+  for (const pid of namesIn('/proc').filter((name) => /^\d+$/.test(name)))
     quietly(() => readFileSync(`/proc/${pid}/environ`).includes(variable) && process.kill(Number(pid), 'SIGKILL'));
 }

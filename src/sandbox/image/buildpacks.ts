@@ -2,9 +2,9 @@
  * Chooses how a command starts in an image of Cloud Native Buildpacks. Its ENTRYPOINT is one process type, usually the web
  * server, which would take any command as its arguments.
  */
-import { accessSync, constants, existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
+import { accessSync, constants, existsSync, readFileSync, statSync } from 'node:fs';
 import { join, posix } from 'node:path';
-import { orElse } from '../../base/files.ts';
+import { namesIn, orElse } from '../../base/files.ts';
 import { quoted } from '../../base/shell.ts';
 import { type ImageSettings, imageDefaultPath } from '../../ports/images.ts';
 
@@ -52,8 +52,7 @@ function isExecutable(file: string): boolean {
 
 /** The directories that the launcher adds to PATH. */
 function pathOfLayers(root: string, top: string): string[] {
-  const below = (dir: string): string[] =>
-    orElse(() => readdirSync(join(root, dir)), []).map((name) => posix.join(dir, name));
+  const below = (dir: string): string[] => namesIn(join(root, dir)).map((name) => posix.join(dir, name));
   const listedIn = (file: string): string[] => orElse(() => readFileSync(join(root, file), 'utf8').split(':'), []);
   return below(posix.resolve('/', top))
     .flatMap(below)

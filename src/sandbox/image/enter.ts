@@ -1,8 +1,8 @@
 /** Turns a command of an image into one of the host (design/images.md). It runs as the service's user. */
 
-import { existsSync, mkdirSync, readdirSync } from 'node:fs';
+import { existsSync, mkdirSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { orElse, quietly } from '../../base/files.ts';
+import { entriesIn, quietly } from '../../base/files.ts';
 import {
   type ImageSettings,
   imageCommand,
@@ -192,7 +192,7 @@ function mountTemporary(path: string, scratch: string | undefined): string[] {
 function directoriesBelow(root: string, top: string): string[] {
   const found = [top];
   for (const path of found) {
-    for (const entry of orElse(() => readdirSync(join(root, path), { withFileTypes: true }), []))
+    for (const entry of entriesIn(join(root, path)))
       if (entry.isDirectory() && found.length <= recreatedMax) found.push(join(path, entry.name));
   }
   return found.slice(1);

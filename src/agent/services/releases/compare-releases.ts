@@ -1,4 +1,5 @@
 /** Tells the leader what a release costs a host that has an earlier one, for the plan's estimate and its disk check. */
+import { sumBy } from '../../../base/sum.ts';
 import type { ServiceSpec } from '../../../ports/services.ts';
 import { findHardLinks, storedBytes } from '../../../release/hard-links.ts';
 import { readList } from '../../../release/hash.ts';
@@ -33,7 +34,7 @@ export function changeBetween(earlier: ReleaseList, { entries, records }: Releas
 export function writableBytesOf({ entries }: ReleaseList, writable: string[]): number {
   const prefixes = writable.map((path) => `${listPath(path)}/`);
   const isCopied = ({ path }: ListEntry): boolean => prefixes.some((prefix) => `${path}/`.startsWith(prefix));
-  return prefixes.length === 0 ? 0 : entries.filter(isCopied).reduce((sum, entry) => sum + spaceOf(entry), 0);
+  return prefixes.length === 0 ? 0 : sumBy(entries.filter(isCopied), spaceOf);
 }
 
 /** The layers that all these releases have. They cost nothing, unless a `writable` directory is copied from them. */
