@@ -1,6 +1,7 @@
 /** Finds the files that a failed build has missed among those that the upload left out. The build's output is untrusted. */
 import { existsSync } from 'node:fs';
 import { join, posix } from 'node:path';
+import { namesIn } from '../../base/files.ts';
 import { visible } from '../manifest/field-types.ts';
 import { ignoreFile } from './ignore-rules.ts';
 
@@ -21,7 +22,7 @@ export interface LeftOut {
 const namesMax = 200;
 
 /** Takes quoted text, words with a dot or a slash, and the subject of a shell's message. Other words are prose. */
-function namesIn(line: string): string[] {
+function namesInLine(line: string): string[] {
   const module = /No module named '([\w.]+)'/.exec(line)?.[1];
   if (module !== undefined) return [module.replaceAll('.', '/')];
   // The file that asks for the missing one exists.
@@ -62,7 +63,7 @@ function locate(root: string, leftOut: string, wanted: string[]): string | null 
  * @param complaints the lines of the build that report something as missing
  */
 export function adviseOnMissedFile({ root, paths }: LeftOut, complaints: string[]): string | null {
-  const names = [...new Set(complaints.toReversed().flatMap(namesIn))].slice(0, namesMax);
+  const names = [...new Set(complaints.toReversed().flatMap(namesInLine))].slice(0, namesMax);
   for (const name of names) {
     // Without `..`, the output cannot lead out of the project. The others are the usual aliases of bundlers.
     const wanted = name.split('/').filter((part) => !['', '.', '..', '@', '~'].includes(part));
