@@ -25,7 +25,6 @@ let fixture: Fixture;
 let address: string;
 let cwd: string;
 let served: ReturnType<typeof serveOneOff>;
-const serve = serveOneOff;
 
 beforeAll(async () => {
   fixture = await createFixture();

@@ -120,10 +120,10 @@ describe.each(['0.5.0-0c338abc', '0.8.0-5ce70289'])('a server of %s', { timeout:
     for (const words of ['setup --yes', update, 'deploy shop --yes', 'status'])
       await expectRefusal(`claudecluster ${words}`, 3, upgradeThroughAdvice);
     await expectRefusal('ssh root@host1 apt-get install -qq -y /packages/this.deb', 100, upgradeThroughAdvice);
-    // The host's old command and its leader have their own words.
+    // The host's old command knows nothing of the way, and refers to `setup`.
     await host.ok(['dpkg-deb', '--extract', '/packages/this.deb', '/opt/new']);
     const onHost = 'claudecluster update /opt/new/usr/lib/claudecluster/release --yes --accept-downtime';
-    await expectRefusal(`ssh root@host1 ${onHost}`, 3, previousRelease.version);
+    await expectRefusal(`ssh root@host1 ${onHost}`, 3, 'run `claudecluster setup`');
     await expectIntact(first);
   });
 
