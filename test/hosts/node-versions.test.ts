@@ -77,7 +77,7 @@ describe("the package's two versions of Node.js", { timeout: timeoutMs }, () => 
     await cacheRuntime(laptop);
     await type('cd shop; claudecluster setup root@host1 --yes; claudecluster deploy --yes');
     site = await localSite(host, 'shop.test');
-    await eventually(() => nodeOf('shop')).toBe('24');
+    await waitFor('the shop on Node.js 24', async () => (await nodeOf('shop')) === '24', { timeoutMs, everyMs: 1_000 });
     const repository = `--repository ${bucket.url}/shop --restore-file ~/shop.restore`;
     await type(`claudecluster snapshots setup shop ${repository} --yes; claudecluster snapshots save shop`, bucket.env);
     snapshotOf090 = JSON.parse(await type('claudecluster snapshots list shop --json')).snapshots[0].id;
