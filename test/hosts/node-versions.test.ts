@@ -18,7 +18,7 @@ import { cacheRuntime, type Laptop, startWithLaptop } from './support/laptop.ts'
 import { nativeAddon } from './support/native-addon.ts';
 import { architecture } from './support/packages.ts';
 import { bootingAgain } from './support/reboots.ts';
-import { change, listServices, writeApp } from './support/services.ts';
+import { change, expectCommitted, listServices, writeApp } from './support/services.ts';
 
 const timeoutMs = 600_000 * patience;
 const eventually = <T>(read: () => Promise<T>) => expect.poll(read, { timeout: 120_000 * patience, interval: 1_000 });
@@ -61,6 +61,8 @@ async function writeProject(name: string, addon?: Major, fields: object = {}): P
 const writeShop = (addon: Major): Promise<void> =>
   writeProject('shop', addon, { data: ['uploads'], releaseCommand: 'node -e "require(\'addon/addon.node\')"' });
 const nodeOf = (name: string): Promise<string> => fetchFrom(host, { ...site, domain: `${name}.test` }, '/node');
+const keepPackagedRelease = (to: string): Promise<string> =>
+  host.ok(['cp', '-a', '/usr/lib/claudecluster/release', to]);
 const withVisitors = (work: () => Promise<unknown>) =>
   expectNoFailure(fleet, { hosts: [host], tls: site, perSecond: 10, atLeast: 20 }, work);
 
@@ -73,9 +75,9 @@ describe("the package's two versions of Node.js", { timeout: timeoutMs }, () => 
     copyFileSync(client, join(laptop.home, 'older.tgz'));
     await writeShop(24);
     await type('npm install --global --prefix="$HOME/.local" --offline ~/older.tgz');
-    await type('cp -a ~/.local/lib/node_modules/claudecluster/dist ~/older-dist');
     await cacheRuntime(laptop);
     await type('cd shop; claudecluster setup root@host1 --yes; claudecluster deploy --yes');
+    await keepPackagedRelease('/root/older');
     site = await localSite(host, 'shop.test');
     await waitFor('the shop on Node.js 24', async () => (await nodeOf('shop')) === '24', { timeoutMs, everyMs: 1_000 });
     const repository = `--repository ${bucket.url}/shop --restore-file ~/shop.restore`;
@@ -132,7 +134,8 @@ describe("the package's two versions of Node.js", { timeout: timeoutMs }, () => 
   });
 
   it('a release for 26 does not prevent the return to 0.9.0, and keeps its version there', async () => {
-    await type('claudecluster update older-dist --yes; claudecluster restart blog --yes');
+    expectCommitted(await change(host, 'update', '/root/older'));
+    await type('claudecluster restart blog --yes');
     expect(JSON.parse(await type('claudecluster status --json')).nodes).toMatchObject([
       { release: { version: '0.9.0' } },
     ]);
@@ -140,6 +143,7 @@ describe("the package's two versions of Node.js", { timeout: timeoutMs }, () => 
   });
 
   it('every release gets 24 after a downgrade of the package', async () => {
+    await keepPackagedRelease('/root/newer');
     copyFileSync(await packageOf(previous, architecture()), join(host.root, 'root/older.deb'));
     await host.ok(['dpkg', '--install', '/root/older.deb'], { timeoutMs });
     await type('claudecluster restart blog --yes');
@@ -147,7 +151,7 @@ describe("the package's two versions of Node.js", { timeout: timeoutMs }, () => 
   });
 
   it("on the package of 0.9.0, this release's daemon and commands run on its own Node.js", async () => {
-    await type('claudecluster update ~/.local/lib/node_modules/claudecluster/dist --yes');
+    expectCommitted(await change(host, 'update', '/root/newer'));
     expect(await host.ok(['/usr/lib/claudecluster/node', '--version'])).toMatch(/^v24/);
     expect(await host.ok(['runuser', '-u', 'claudecluster', '--', 'claudecluster', 'self-test'])).toContain('Node 26.');
     await type('claudecluster setup --yes');
