@@ -23,6 +23,7 @@ import { endpointsOf } from '../cluster/control/endpoints.ts';
 import type { ServiceView } from '../deploy/service-api.ts';
 import { ClusterError } from '../errors.ts';
 import type { Deployment } from '../ports/deployment.ts';
+import { listCapability } from '../release/exchange.ts';
 import { issueCert } from './ca.ts';
 import { type Channel, createChannel } from './channel.ts';
 import { fromStatus } from './errors.ts';
@@ -44,7 +45,9 @@ const change = (action: string, more = {}) => json({ service: 'shop', action, re
 const buildId = buildHash.slice(0, 16);
 const recipe = { script: 'make', secrets: [], timeoutMs: 1 };
 const build = (name: string) => json({ spec: shopSpec('1', { v: 2, name }), recipe, source: buildHash });
-const transfer = (direction: string, service = '') => ({ open: { direction, service, buildHash } });
+const transfer = (direction: string, service = '') => ({
+  open: { direction, service, buildHash, ...(service && { rsyncCapabilities: listCapability }) },
+});
 
 type Row = [method: string, request: object, allowed: '' | 'ci' | 'worker' | 'ci worker'];
 const each = (names: string, allowed: Row[2]): Row[] => names.split(' ').map((name) => [name, {}, allowed]);

@@ -24,24 +24,22 @@ import type { NodeServices } from '../../api/node-services.ts';
 import { transfersWith } from '../../api/transfer-client.ts';
 import { readBootId } from '../../base/boot.ts';
 import { nodePaths } from '../../base/paths.ts';
-import { previousRelease, upgradeThroughError } from '../../base/previous-release.ts';
 import type { HeartbeatFields } from '../../cluster/members/heartbeat.ts';
 import { servicesField } from '../../cluster/members/instances.ts';
 import { isInstalled, type NodeConfig } from '../../config/node.ts';
-import { asClusterError, ClusterError } from '../../errors.ts';
+import { asClusterError } from '../../errors.ts';
 import { hasData } from '../../services/data.ts';
 import { parseProxySettings } from '../../services/proxy-settings.ts';
 import { createRotationFiles, type RotationFiles, rotationDirOf, writeListen } from '../../services/readiness-files.ts';
 import type { ServiceHost } from '../../services/service-host.ts';
 import { reachOf } from '../../services/sockets.ts';
-import { olderSupervisorContract } from '../../supervisor/services/control.ts';
 import { createSupervisedHost } from '../../supervisor/services/host.ts';
 import { supervisedLayout, supervisorPaths } from '../../supervisor/services/layout.ts';
 import { readinessAddress } from '../../supervisor/services/ports.ts';
-import { readHostPackage } from '../../systemd/host-package.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
 import { installedAskedFile, servicePaths } from '../../systemd/service-paths.ts';
 import type { NodeContext } from './context.ts';
+import { requireSupport } from './require-support.ts';
 
 export interface LocalServicesDeps {
   queries: ClusterQueries;
@@ -115,7 +113,7 @@ export function composeServices(
     releases,
     builds,
     moves,
-    requireSupport: () => requireSupport(config),
+    requireSupport: () => requireSupport(config, hostPaths()),
     rebootHost: rebootHost && { ...rebootHost, quorumCheck: queries.quorumCheck },
     probe: probeLoopback,
     isPortOpen,
@@ -224,24 +222,6 @@ function stateDirsOf(config: NodeConfig, host: ServiceHost, service: string): st
   if (!isInstalled(config)) return [host.baseOf(service), nodePaths(host.baseOf(service)).run];
   const { base, runDir, events } = servicePaths(hostPaths(), service);
   return [base, runDir, events];
-}
-
-/**
- * The package can be downgraded under a running daemon, and a service supervisor outlives any number of updates. Both
- * are read each time, because replacing them does not restart the daemon.
- */
-function requireSupport(config: NodeConfig): void {
-  const { nodeId, base } = config;
-  if (isInstalled(config)) {
-    const host = readHostPackage(hostPaths().package);
-    if (host !== null && host.contract < previousRelease.contract)
-      throw upgradeThroughError(`${nodeId} has the package ${host.package}, with the guard of ${host.guard}`);
-  } else if ((olderSupervisorContract(base) ?? previousRelease.contract) < previousRelease.contract) {
-    throw new ClusterError('refused', `the service supervisor on ${nodeId} is older than ${previousRelease.version}`, {
-      nodeId,
-      next: 'send SIGTERM to `supervise --services-of` on that node; its services restart under a new one',
-    });
-  }
 }
 
 /** A firewall may drop the packets, so it does not wait for the kernel to give up. */
