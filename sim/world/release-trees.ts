@@ -45,7 +45,7 @@ export function cannotStart(host: Host, hash: string): boolean {
 }
 
 /** Is this file of a release not what it should be? */
-export function damagedFile(host: Host, hash: string, name: (typeof releaseFiles)[number]): boolean {
+function damagedFile(host: Host, hash: string, name: (typeof releaseFiles)[number]): boolean {
   const file = releasesDir(host, 'entries').get(hash)?.entries.get(name);
   return file?.kind !== 'file' || file.text !== filesOf(hash)[name];
 }

@@ -105,7 +105,7 @@ export function createHeartbeat(options: HeartbeatOptions): Heartbeat {
 }
 
 /** Writes a node's record on its own lease. Throws ClusterError. */
-export async function putOnLease(store: Store, lease: NodeLease, record: NodeRecord): Promise<void> {
+async function putOnLease(store: Store, lease: NodeLease, record: NodeRecord): Promise<void> {
   try {
     const { id } = await lease.ensure();
     await store.put(keys.node(record.nodeId), JSON.stringify({ ...record, leaseId: id }), id);
@@ -231,7 +231,7 @@ export interface NodeLease {
   revoke(): Promise<void>;
 }
 
-export function createNodeLease(options: NodeLeaseOptions): NodeLease {
+function createNodeLease(options: NodeLeaseOptions): NodeLease {
   const { store, logger, nodeId, ttlMs, stopping } = options;
   const listeners = new Set<() => void>();
   let lease: Lease | null = null;
