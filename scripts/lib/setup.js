@@ -65,6 +65,7 @@ const programs = {
     { program: 'ssh', package: 'openssh-client' },
     { program: 'sshd', package: 'openssh-server' },
   ],
+  forFixtures: [{ program: 'curl', package: 'curl' }],
   forHistory: [{ program: 'git', package: 'git' }],
   forHosts: [
     { program: 'debootstrap', package: 'debootstrap' },
@@ -108,6 +109,7 @@ export async function setup(purpose) {
     installPrograms([...programs.forServices, ...programs.forSsh], { optional: false });
   if (['cluster', 'hosts', 'apps', 'ci'].includes(purpose))
     installPrograms([...programs.forCertificates, ...programs.forImages], { optional: false });
+  if (['versions', 'ci'].includes(purpose)) installPrograms(programs.forFixtures, { optional: false });
   if (purpose === 'bench') installPrograms([...programs.forProxyBench, ...programs.forTests], { optional: true });
   // CI goes on without a suite's programs. That suite then fails, unless the caller has excluded it.
   if (forHosts) installPrograms(programs.forHosts, { optional: purpose === 'ci' });

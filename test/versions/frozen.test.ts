@@ -1,0 +1,117 @@
+/**
+ * This build opens what each release has stored (P11): the directories of a voter and a worker, a backup of the store,
+ * a repository with its restore file, and releases with layers. freeze.ts has made the fixtures.
+ */
+import { readFileSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { readLinkHash } from '../../src/base/files.ts';
+import { findReleaseDamage } from '../../src/guard/trial/release-integrity.ts';
+import { readLayers } from '../../src/release/layers.ts';
+import { createLocator } from '../../src/release/stored-list.ts';
+import { verifyRelease } from '../../src/release/verify.ts';
+import { eventually } from '../support/applications.ts';
+import { repoRoot } from '../support/cli.ts';
+import { longer } from '../support/longer.ts';
+import { findLosses } from './frozen/compare.ts';
+import { layeredDir, readPages, readReport, trustDomains, viewerFile, visit } from './frozen/content.ts';
+import { asVoter, inside, type Machine, startMachine } from './frozen/machine.ts';
+import { since } from './frozen/projects.ts';
+import { readContent, recoverFromBackup, thaw } from './frozen/thaw.ts';
+import { kinds, storeLayered } from './support/layered.ts';
+import { allReleases } from './support/select-releases.ts';
+import { loadStorage } from './support/storage.ts';
+
+const fixtures = allReleases().map((release) => ({ release, name: release.name, content: readContent(release) }));
+const fixturesWith = (first: number) => fixtures.filter(({ content }) => content.protocol >= first);
+
+const start = (machine: Machine, ...more: string[]) =>
+  machine.cli(`dev up --detach --timeout 3m --dir ${inside.cluster}`, { more });
+
+const expectShop = (machine: Machine, page: string | undefined) =>
+  expect.poll(() => visit(machine, 'shop'), { timeout: 90_000, interval: 500 }).toBe(page);
+
+// Each test continues from the one before.
+describe.for(fixtures)('the cluster of $name', ({ release, content }) => {
+  const { protocol, reports, pages } = content;
+  let machine: Machine;
+
+  /** The services need a moment to start and to be checked. */
+  async function expectContent(): Promise<void> {
+    const patiently = { timeout: 90_000, interval: 500 };
+    await expect.poll(() => readPages(machine, protocol), patiently).toEqual(pages);
+    for (const [command, lines] of Object.entries(reports)) {
+      const losses = async () => findLosses(command, lines, await readReport(machine, command));
+      await expect.poll(losses, patiently).toEqual([]);
+    }
+  }
+
+  beforeAll(async () => {
+    machine = await startMachine();
+    thaw(machine, release);
+  });
+  afterAll(() => machine?.[Symbol.asyncDispose]());
+
+  longer('reports and serves the same from the directories of its nodes', async () => {
+    await start(machine);
+    await expectContent();
+    await machine.cli(`dev down --dir ${inside.cluster}`);
+  });
+
+  it('reports and serves the same from those directories and its backup of the store', async () => {
+    await recoverFromBackup(machine);
+    await start(machine);
+    await expectContent();
+  });
+
+  if (protocol >= since.backups)
+    it('admits its users, and has an intact audit log and intact backups', async () => {
+      await machine.cli('status', { env: { CLAUDECLUSTER_CONFIG: viewerFile } });
+      for (const line of ['audit verify', 'backup verify']) await machine.cli(line, asVoter);
+    });
+
+  if (protocol >= since.snapshots)
+    longer('undoes its restore', async () => {
+      // A scheduled snapshot may be running.
+      await eventually('the undo', () => machine.cli('snapshots restore shop --undo --yes'));
+      await expectShop(machine, content.replaced);
+    });
+
+  if (protocol >= since.services)
+    longer('rolls back to its previous release, but not to the blocked one', async () => {
+      expect((await machine.cli('rollback shop 1.1.0 --yes', { code: 3 })).stdout).toContain('1.1.0 is blocked');
+      const page = await visit(machine, 'shop');
+      await machine.cli('rollback shop 1.0.0 --yes');
+      await expectShop(machine, page.replaceAll('2.0.0', '1.0.0'));
+    });
+});
+
+it.for(fixturesWith(since.snapshots))('a new cluster restores the snapshot of $name', async ({ release, content }) => {
+  await using machine = await startMachine();
+  thaw(machine, release);
+  rmSync(machine.outside(inside.cluster), { recursive: true });
+  await start(machine, '--nodes=1', '--heartbeat=1s');
+  await machine.cli(`snapshots restore shop --yes --from ${inside.restoreFile}`);
+  await trustDomains(machine);
+  await expectShop(machine, content.saved);
+});
+
+it.for(fixturesWith(since.images))(
+  'the layers of $name are intact, also beside the next release',
+  async ({ release }) => {
+    await using machine = await startMachine();
+    thaw(machine, release);
+    const code = await loadStorage(repoRoot);
+    for (const { kind, layer, file, pack } of kinds) {
+      const base = machine.outside(join(layeredDir, kind, 'shop'));
+      const frozen = readLinkHash(join(base, 'dist')) ?? '';
+      using packed = await pack(code, '2.0.0');
+      for (const hash of [frozen, await storeLayered(base, packed, code)]) {
+        expect(readLayers(base, hash)).toMatchObject([{ path: layer }]);
+        expect(readFileSync(createLocator(base, hash)(file), 'utf8')).toBe('file 7');
+        expect(findReleaseDamage(base, hash)).toBe('');
+        await verifyRelease(base, hash);
+      }
+    }
+  },
+);
