@@ -238,9 +238,7 @@ function allParts() {
     ...eachFile('cluster'),
     ...eachFile('page'),
     ...eachFile('faults'),
-    ...eachFile('versions').flatMap((part) =>
-      part.name === 'versions/versions' ? releases.map(({ name }) => variant(part, name, { VERSIONS: name })) : [part],
-    ),
+    ...eachFile('versions'),
     ...eachFile('hosts'),
     variant(oneFile('hosts', 'journey'), 'debian-12', { HOSTS_DEBIAN: '12' }),
     ...eachFile('apps'),

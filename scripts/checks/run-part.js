@@ -50,7 +50,7 @@ export async function runPart(part, { log, signal }) {
     const report = join(scratch, 'report.json');
     const reporters = ['--reporter=verbose', '--reporter=json', `--outputFile.json=${report}`];
     // The caller's variables must not narrow down what a part proves.
-    const { HOSTS_DEBIAN, HOSTS_DEB_ONLY, VERSIONS, CLUSTER_ETCD, MODE, ...inherited } = process.env;
+    const { HOSTS_DEBIAN, HOSTS_DEB_ONLY, CLUSTER_ETCD, MODE, ...inherited } = process.env;
     const own = {
       CI: 'true',
       NO_COLOR: '1',

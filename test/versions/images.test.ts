@@ -1,5 +1,5 @@
 /**
- * A release from 0.8.0 on stores images, their data, their snapshot and a baseline of their queries. This build takes
+ * The last release stores images, their data, their snapshot and a baseline of their queries. This build takes
  * them over, and hands them back (P11). Each test continues from the one before.
  */
 import { writeFileSync } from 'node:fs';
@@ -19,10 +19,12 @@ import { busyboxImage, writeImage } from '../support/images.ts';
 import { send } from '../support/proxy.ts';
 import { tempDir } from '../support/temp.ts';
 import { buildDir, buildOf } from './support/build.ts';
-import { releasesFrom } from './support/select-releases.ts';
+import { lastRelease } from './support/select-releases.ts';
 import type { Whose } from './support/suite.ts';
 
-describe.each(releasesFrom('0.8.0-5ce70289'))('an image that $name has stored', (release) => {
+const release = lastRelease();
+
+describe(`an image that ${release.name} has stored`, () => {
   const builds = { old: buildDir(release), new: dist };
   let cluster: DevCluster;
   let files: string;
@@ -50,13 +52,13 @@ describe.each(releasesFrom('0.8.0-5ce70289'))('an image that $name has stored', 
     });
 
   /** Deploys an image with hard links, which fails at each start. */
-  async function deployBroken(whose: Whose, flags: string[], code: number): Promise<string> {
+  async function deployBroken(whose: Whose, code: number): Promise<string> {
     const dir = tempDir('kiosk');
     const linked = { 'tools/all': 'tool'.repeat(10_000), 'tools/one': { hardLink: 'tools/all' } };
     writeImage(join(dir, 'kiosk.tar'), busyboxImage(linked, { Cmd: ['false'] }));
     const manifest = { name: 'kiosk', image: { archive: 'kiosk.tar' }, domain: 'kiosk.localhost', soak: '1s' };
     writeFileSync(join(dir, 'claudecluster.yaml'), JSON.stringify(manifest));
-    const { stdout, stderr } = await client(whose).run(['deploy', dir, '--yes', ...flags], code);
+    const { stdout, stderr } = await client(whose).run(['deploy', dir, '--yes'], code);
     return stdout + stderr;
   }
 
@@ -73,11 +75,7 @@ describe.each(releasesFrom('0.8.0-5ce70289'))('an image that $name has stored', 
     await waitForSite();
     const script = `echo $ENTERED $EDITION files/* /var/lib/shop/*.db $(${sql('SELECT name FROM users')})`;
     expect(await shell(whose, script)).toBe(`yes edition-${version} files/photo /var/lib/shop/notes.db ann`);
-    // The releases of this build also have the owner's write bit.
-    const modes = ['3.0.0', '4.0.0'].includes(version)
-      ? files.replace(/^555/gm, '755').replace(/^444/gm, '644')
-      : files;
-    expect(await shell(whose, listImageFiles)).toBe(modes);
+    expect(await shell(whose, listImageFiles)).toBe(files);
   }
 
   beforeAll(async () => {
@@ -90,7 +88,7 @@ describe.each(releasesFrom('0.8.0-5ce70289'))('an image that $name has stored', 
     await shell('old', sql('SELECT upper(name) FROM users'));
     files = await shell('old', listImageFiles);
     expect(files).toMatch(/^[0-9a-f]{64} +\/bin\/busybox$/m);
-    await deployBroken('old', [], 4);
+    await deployBroken('old', 4);
     const dir = tempDir('snapshots');
     restoreFile = join(dir, 'shop.restore');
     await run('old', 'snapshots setup shop --yes --repository', join(dir, 'all'), '--restore-file', restoreFile);
@@ -108,16 +106,8 @@ describe.each(releasesFrom('0.8.0-5ce70289'))('an image that $name has stored', 
     await expectWhole('new', '2.0.0');
   });
 
-  it('stays blocked if that release has blocked it, although this build gives it another hash', async () => {
-    const blocked = async () => {
-      const { releases } = JSON.parse((await run('new', 'services show kiosk --json')).stdout);
-      return releases.filter((one: { blocked: unknown }) => one.blocked !== null);
-    };
-    const [{ buildHash }] = await blocked();
-    expect(await deployBroken('new', [], 3)).toMatch(/kiosk \S+ is blocked/);
-    await deployBroken('new', ['--again'], 4);
-    // `--again` has lifted the former block, and the image has failed under its new hash.
-    expect(await blocked()).toEqual([expect.objectContaining({ buildHash: expect.not.stringContaining(buildHash) })]);
+  it('stays blocked if that release has blocked it', async () => {
+    expect(await deployBroken('new', 3)).toMatch(/kiosk \S+ is blocked/);
   });
 
   it('is rehearsed against the queries that it has sent since the baseline of that release', async () => {

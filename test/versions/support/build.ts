@@ -20,10 +20,6 @@ export interface Release {
   name: string;
   /** All 40 digits. */
   commit: string;
-  /** True if this build refuses to start with unknown configuration keys. Later builds only warn. Default false. */
-  strictConfig?: boolean;
-  /** True if it runs services and knows the role app-deployer. Default false. */
-  hasServices?: boolean;
 }
 
 /** The cache directory of a built release. */

@@ -1,5 +1,5 @@
 /**
- * Sets up the suite for one earlier release, whose CLI creates a cluster of three voters and a worker. In every case a
+ * Sets up the suite for the last release, whose CLI creates a cluster of three voters and a worker. In every case a
  * client writes throughout and must lose no write, and the cluster must end healthy. Each case names the build that it
  * starts from, and reuses the previous case's state if that matches.
  */
@@ -23,7 +23,7 @@ import { startWriteProbe, type WriteProbe } from '../../support/write-probe.ts';
 import { type Agent, startAgent } from './agent.ts';
 import { buildDir, type Release } from './build.ts';
 
-/** Selects the CLI or MCP server of the earlier release or of this checkout. */
+/** Selects the CLI or MCP server of the last release or of this checkout. */
 export type Whose = 'old' | 'new';
 
 export interface VersionCase extends FaultInjector {
