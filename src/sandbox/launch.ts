@@ -22,6 +22,7 @@ import { installedPath, memberVariables, packagedNodeDir, serviceEnvironment } f
 import { expandArgv } from '../services/expand.ts';
 import { hasAssignedPort, packagedKeeper, planNetwork } from '../services/network.ts';
 import { specOfProcess, startDirectory } from '../services/spec.ts';
+import { rulesOf } from '../services/spec-format.ts';
 import { readCredential, readDatabaseCredentials } from '../systemd/credentials.ts';
 import { readUnitStart } from '../systemd/events.ts';
 import type { HostPaths } from '../systemd/host-paths.ts';
@@ -144,7 +145,7 @@ export const whyNotLaunchable = ([program = '']: string[], launch: Pick<Launch, 
 /** Expands a command of the release. Throws if its program or its database cannot be started. */
 export function resolveCommand(command: string[], launch: Launch): string[] {
   const { spec, env, image } = launch;
-  const argv = expandArgv(command, env, spec.v);
+  const argv = expandArgv(command, env, rulesOf(spec));
   const why = whyNotLaunchable(argv, launch);
   if (why !== '') throw new Error(`cannot run ${command[0]}: ${why}`);
   // The application itself would report only a missing socket.

@@ -10,6 +10,7 @@ import { expandArgv } from '../services/expand.ts';
 import { endFamily, markVariable } from '../services/process-tracking.ts';
 import { createMask } from '../services/secrets/mask.ts';
 import { type QuorumRequest, type QuorumResult, quorumLimitsMs } from '../services/service-host.ts';
+import { rulesOf } from '../services/spec-format.ts';
 import { rootClock } from '../systemd/program-ports.ts';
 import { invocationOf } from './image/enter.ts';
 import { type Launch, throughPipe, whyNotLaunchable } from './launch.ts';
@@ -89,7 +90,7 @@ async function runCommand(
     ...(successor && { CLAUDECLUSTER_SUCCESSOR: successor.nodeId, CLAUDECLUSTER_SUCCESSOR_ADDRESS: successor.host }),
     [markVariable]: mark,
   };
-  const argv = [...expandArgv(written, env, spec.v), ...(successor ? [successor.nodeId] : [])];
+  const argv = [...expandArgv(written, env, rulesOf(spec)), ...(successor ? [successor.nodeId] : [])];
   const why = whyNotLaunchable(argv, launch);
   if (why !== '') return noResult(`cannot be run: ${why}`.slice(0, 300));
 

@@ -27,6 +27,7 @@ import { readEnvFile } from './env-file.ts';
 import { expandValues } from './expand.ts';
 import { innerTargetVariables } from './network.ts';
 import { postgresVariables } from './postgres.ts';
+import { rulesOf } from './spec-format.ts';
 
 export type Variables = Record<string, string>;
 
@@ -103,7 +104,7 @@ const directoryDefaults = (host: Variables, spec: ServiceSpec, state: string): V
   HOME: state,
   // Python would write __pycache__ into the release, and hold back its output. An adopted unit has the same path for
   // all releases, so a cache could confuse them.
-  ...(spec.v === 1 || spec.unit !== undefined
+  ...(!rulesOf(spec).cachesBytecode || spec.unit !== undefined
     ? { PYTHONDONTWRITEBYTECODE: '1' }
     : { PYTHONPYCACHEPREFIX: bytecodeRoot(state) }),
   PYTHONUNBUFFERED: '1',

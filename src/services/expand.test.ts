@@ -2,12 +2,13 @@
 import { execFileSync } from 'node:child_process';
 import { describe, expect, it } from 'vitest';
 import { expandArgv, expandValues, findScript } from './expand.ts';
+import { rulesOf } from './spec-format.ts';
 
 const value = `a$b & 'c' "d" \\ \`exit\` $(exit)  *`;
 const env = { PATH: '/usr/bin:/bin', A: value };
 
 function output(script: string, format: 1 | 2): string {
-  const [shell = '', ...args] = expandArgv(['sh', '-c', script], env, format);
+  const [shell = '', ...args] = expandArgv(['sh', '-c', script], env, rulesOf({ v: format }));
   return execFileSync(shell, args, { env, encoding: 'utf8' }).trimEnd();
 }
 
@@ -29,7 +30,12 @@ describe('the script of a shell', () => {
     for (const reference of ['"$A"', '"${A}"', '"$$A"', '"$(printf %s "$A")"'])
       expect(output(`printf %s ${reference}`, format)).toBe(value);
     expect(output(`printf %s "'$A'" '$$A' '$UNSET'`, format)).toBe(`'${value}'$A$UNSET`);
-    expect(expandArgv(['sh', '-c', 'echo "$A"', '$A'], env, format)).toEqual(['sh', '-c', 'echo "$A"', value]);
+    expect(expandArgv(['sh', '-c', 'echo "$A"', '$A'], env, rulesOf({ v: format }))).toEqual([
+      'sh',
+      '-c',
+      'echo "$A"',
+      value,
+    ]);
   });
 
   it('expands nothing in single quotes in format 2', () => expect(output(`echo '$A'`, 2)).toBe('$A'));

@@ -1,9 +1,11 @@
 /** Expands the variables in a release's commands and values. Root's programs use this file, so it has no dependencies. */
 import { basename } from 'node:path';
-import type { ServiceSpec } from '../ports/services.ts';
+import type { FormatRules } from './spec-format.ts';
 
 type Variables = Readonly<Record<string, string | undefined>>;
 type LookUp = (name: string) => string | undefined;
+/** Default: as a shell would. */
+export type Expansion = Partial<Pick<FormatRules, 'expandsInQuotes'>>;
 
 const reference = /\$(?:\$|([A-Za-z_]\w*)|\{([A-Za-z_]\w*)\})/g;
 const lookUpIn =
@@ -23,13 +25,13 @@ function expandText(text: string, lookUp: LookUp): string {
  * Expands the arguments of a command. A value never splits an argument. The script of a shell only has `$$` replaced,
  * because the shell would read a pasted value as code.
  */
-export function expandArgv(argv: readonly string[], env: Variables, format: ServiceSpec['v'] = 2): string[] {
+export function expandArgv(argv: readonly string[], env: Variables, { expandsInQuotes }: Expansion = {}): string[] {
   const lookUp = lookUpIn(env);
   const expanded = argv.map((word) => expandText(word, lookUp));
   const at = findScript(expanded);
   const script = argv[at];
   if (script === undefined) return expanded;
-  return expanded.with(at, format === 1 ? expandInQuotes(script, lookUp) : expandText(script, () => undefined));
+  return expanded.with(at, expandsInQuotes ? expandInQuotes(script, lookUp) : expandText(script, () => undefined));
 }
 
 /** The index of the script after `-c` of sh, bash or dash, or -1. The shell may follow a wrapper such as `env`. */
@@ -59,8 +61,8 @@ export function ignoresArguments(argv: readonly string[]): boolean {
 const shellTokens = /\\.|\$\$?\(|<<<|<<-?[ \t]*(['"\\]?)([\w.-]+)['"]?|(?<![^\s;&|(])#|["'`()\n]/gs;
 
 /**
- * Format 1 pasted values into its scripts, so they may have references where a shell expands nothing. One in single
- * quotes becomes `'"${NAME}"'`. A quoted here-document is not code, so it still gets the value.
+ * Expands the references that a shell would not. One in single quotes becomes `'"${NAME}"'`. A quoted here-document is
+ * not code, so it gets the value.
  */
 function expandInQuotes(script: string, lookUp: LookUp): string {
   const forShell: LookUp = (name) => (lookUp(name) === undefined ? undefined : `'"\${${name}}"'`);

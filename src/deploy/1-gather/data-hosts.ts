@@ -1,6 +1,6 @@
 /**
  * Gives a service with `data`, but without `hosts`, one host, and keeps it on the hosts that have its data. Its placement
- * then names these hosts, so everything that follows a placement obeys, and so does an older leader. Pure.
+ * then names these hosts, so everything that follows a placement obeys. Pure.
  * - data-refusals.ts: stops a deployment that would split the data, or leave it behind
  * - data-notes.ts: what plans and `services` say about it
  * - record-data-hosts.ts: corrects the definition between deployments
@@ -12,22 +12,19 @@ import { emptyRelease } from '../../services/base-directory.ts';
 import { matchesAll, matchesPlacement } from '../../services/spec.ts';
 import { isForeign } from '../2-preflight/host-system.ts';
 import { isOnline, summaryOf } from '../hosts.ts';
-import { type Definition, findRelease } from '../model/definition.ts';
+import type { Definition } from '../model/definition.ts';
 import { processesOf, selects } from '../model/processes.ts';
+import { currentData } from '../model/recorded-data.ts';
 import { type DeployInput, isUsersDeploy } from './input.ts';
 
 export const pinnedTo = (names: string[]): Placement => ({ names: names.toSorted(), roles: [], byData: true });
 
-/** Returns undefined if an older leader recorded the committed release. */
-export const currentHasData = (definition: Definition | null): boolean | undefined =>
-  definition?.current == null ? false : findRelease(definition, definition.current)?.settings.hasData;
-
-/** An older leader placed it on all nodes, and it may have data. Until that is settled, no further host gets it. */
+/** It was placed on all nodes without `hosts`, and it may have data. Until that is settled, no further host gets it. */
 export const awaitsPin = (definition: Definition | null): boolean =>
   definition?.domains !== undefined &&
   definition.adopted === undefined &&
   matchesAll(definition.hosts) &&
-  currentHasData(definition) !== false;
+  currentData(definition) !== 'none';
 
 export function stillMembers(names: string[], members: NodeInfo[]): string[] {
   const known = new Set(members.map(({ nodeId }) => nodeId));
@@ -48,7 +45,7 @@ export function dataHostsOf(definition: Definition | null, members: NodeInfo[]):
   if (definition === null) return [];
   const { current, hosts, dataOn, installedOn = [] } = definition;
   if (current !== null && hosts.byData) return hosts.names;
-  if (currentHasData(definition) === false) return dataOn ?? [];
+  if (currentData(definition) === 'none') return dataOn ?? [];
   const installed = installedHosts(definition, members);
   return installed.length > 0 ? installed : (dataOn ?? installedOn);
 }
@@ -58,7 +55,7 @@ function followsData(input: DeployInput): boolean {
   const { request, hosts, definition, domains } = input;
   const hasDomain = domains !== undefined;
   if (!isUsersDeploy(input))
-    return request.action === 'rollback' && matchesAll(hosts) && (hasDomain || currentHasData(definition) === false);
+    return request.action === 'rollback' && matchesAll(hosts) && (hasDomain || currentData(definition) === 'none');
   // For a client of 0.9.0, a manifest without `hosts` and `domain` means all nodes.
   const meansAll = request.isOlderClient === true && !hasDomain && definition?.hosts.byData !== true;
   return hosts.byData === true || (matchesAll(hosts) && !meansAll);
@@ -106,7 +103,7 @@ export const withoutMark = (name: string): string => name.replace(removedMark, '
 /** Returns the placement that the definition should have between deployments, or null if it has it. */
 export function correctedPlacement(definition: Definition, members: NodeInfo[], generation: number): Placement | null {
   const { current, hosts } = definition;
-  if (awaitsPin(definition) && currentHasData(definition)) {
+  if (awaitsPin(definition) && currentData(definition) === 'some') {
     const names = dataHostsOf(definition, members);
     return names.length > 0 ? pinnedTo(names) : null;
   }

@@ -7,11 +7,12 @@ import { webProcess } from '../../ports/services.ts';
 import { fieldsFor } from '../../services/databases.ts';
 import { describeMissing, remedyOfMissing } from '../../services/known-data.ts';
 import { matchesPlacement } from '../../services/spec.ts';
-import { awaitsPin, currentHasData, dataHostsOf, stillMembers, withoutMark } from '../1-gather/data-hosts.ts';
+import { awaitsPin, dataHostsOf, stillMembers, withoutMark } from '../1-gather/data-hosts.ts';
 import { type DeployInput, givesUpMissingData, isUsersDeploy } from '../1-gather/input.ts';
 import { summaryOf } from '../hosts.ts';
 import { currentEngines, type Definition, findRelease } from '../model/definition.ts';
 import { selects } from '../model/processes.ts';
+import { currentData } from '../model/recorded-data.ts';
 import { nameSome } from '../model/task-rules.ts';
 import type { DeployPlan, PlannedHost, ServiceView } from '../service-api.ts';
 import { awaitsFirstStart, forwardersOf, isMoving, moveCommand, oldCopyAdvice } from '../snapshots/move/state.ts';
@@ -44,7 +45,7 @@ export const lostText = (service: string, names: string[]): string =>
 /** Returns undefined for a service without data. */
 export function dataViewOf(definition: Definition, members: NodeInfo[]): ServiceView['data'] {
   const { current, hosts } = definition;
-  if (current === null || !(hosts.byData || currentHasData(definition))) return undefined;
+  if (current === null || !(hosts.byData || currentData(definition) === 'some')) return undefined;
   const webHosts = findRelease(definition, current)?.settings.processes?.[webProcess]?.hosts;
   return {
     hosts: stillMembers(dataHostsOf(definition, members), members),
@@ -81,7 +82,7 @@ function separateNotes(service: string, names: string[]): string[] {
 export function dataPlanNotes(input: DeployInput, { service, action, order }: DeployPlan): string[] {
   const { definition, target, members } = input;
   if (!['deploy', 'rollback', 'start'].includes(action) || definition?.adopted !== undefined) return [];
-  const isUnknown = currentHasData(definition) === undefined && !target.settings.hasData;
+  const isUnknown = currentData(definition) === 'unknown' && !target.settings.hasData;
   const recorded = isUnknown ? [] : dataHostsOf(input.tombstone ?? definition, members);
   const kept = new Set(stillMembers(recorded, members));
   const notes = isUsersDeploy(input)

@@ -5,6 +5,7 @@ import { publicNames } from '../../release/parts.ts';
 import type { DeployInput } from '../1-gather/input.ts';
 import { droppedPaths, layoutOfKnown } from '../1-gather/left-data.ts';
 import { findRelease } from '../model/definition.ts';
+import { knowsDataPaths } from '../model/recorded-data.ts';
 import { acceptedLossNotes } from './data-refusals.ts';
 
 export const lossNotes = (input: DeployInput): string[] => [
@@ -21,8 +22,7 @@ function rollbackNotes({ request, stragglers, definition, target, reports }: Dep
   const inUse = new Set([definition?.current, ...[...reports.values()].map(({ installed }) => installed)]);
   const replaced = [...inUse].flatMap((hash) => findRelease(definition, hash) ?? []);
   const left = new Set(replaced.flatMap((one) => droppedPaths(layoutOfKnown(one), layoutOfKnown(target))));
-  // A leader before 0.7.0 recorded no paths.
-  if (left.size === 0 || (target.settings.hasData !== false && target.settings.data === undefined)) return [];
+  if (left.size === 0 || !knowsDataPaths(target.settings)) return [];
   const names = [...left].map(withoutImageRoot).join(', ');
   return [
     `${request.service} no longer sees its files in ${names}. They return with a release that lists them in \`data\``,

@@ -9,7 +9,7 @@ import { createFence } from '../../rollout/journal/fence.ts';
 import type { StepOutcome } from '../../rollout/record.ts';
 import { enginesOf } from '../../services/databases.ts';
 import { matchesAll, matchesPlacement } from '../../services/spec.ts';
-import { currentHasData, pinnedTo } from '../1-gather/data-hosts.ts';
+import { pinnedTo } from '../1-gather/data-hosts.ts';
 import { type GatherDeps, gather, inspectTimeoutMs } from '../1-gather/gather.ts';
 import type { DeployInput } from '../1-gather/input.ts';
 import { preflight } from '../2-preflight/preflight.ts';
@@ -28,6 +28,7 @@ import {
 } from '../model/definition.ts';
 import { withRollbacks } from '../model/local-rollbacks.ts';
 import type { DeploymentRecord } from '../model/record.ts';
+import { currentData } from '../model/recorded-data.ts';
 import { cleanForRemoval, cleanHosts } from './clean.ts';
 import { type Correction, findCorrection } from './drift.ts';
 import { changedAdoptions, recordAdoptions } from './record-adoptions.ts';
@@ -203,7 +204,7 @@ function placementOfFound(
   if (!spec.data?.length || !matchesAll(spec.hosts) || spec.unit !== undefined) return spec.hosts;
   if (hosts.byData && confirmed.some((node) => matchesPlacement(hosts, node))) return hosts;
   // With a domain, record-data-hosts.ts follows. Without one, 0.9.0 has placed such a service on all nodes.
-  if (spec.domain !== undefined || (matchesAll(hosts) && currentHasData(definition))) return spec.hosts;
+  if (spec.domain !== undefined || (matchesAll(hosts) && currentData(definition) === 'some')) return spec.hosts;
   return pinnedTo(members.filter((node) => hasInstance(node, name)).map(({ nodeId }) => nodeId));
 }
 

@@ -1,13 +1,14 @@
-/** Records the hosts with a service's data after an older leader has deployed it, and after one of them was removed. */
+/** Records the hosts with a service's data if its definition lacks them, and after one of them was removed. */
 
 import { generationOfEpoch } from '../../cluster/complete-recovery.ts';
 import { asClusterError } from '../../errors.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
-import { correctedPlacement, currentHasData, dataHostsOf, withoutMark } from '../1-gather/data-hosts.ts';
+import { correctedPlacement, dataHostsOf, withoutMark } from '../1-gather/data-hosts.ts';
 import { type GatherDeps, inspectTimeoutMs } from '../1-gather/gather.ts';
 import { amendDefinition } from '../5-record/amend-definition.ts';
 import { isOnline, readMembers, summaryOf } from '../hosts.ts';
 import { asKnownRelease, type Definition } from '../model/definition.ts';
+import { currentData } from '../model/recorded-data.ts';
 import type { Snapshot } from './reconcile.ts';
 
 export interface DataHostRecorder {
@@ -26,7 +27,7 @@ export function createDataHostRecorder(deps: GatherDeps, service: string): DataH
   let askAtMs = Number.NEGATIVE_INFINITY;
 
   const mustAsk = (definition: Definition): boolean =>
-    currentHasData(definition) === undefined && definition.adopted === undefined && clock.nowMs() >= askAtMs;
+    currentData(definition) === 'unknown' && definition.adopted === undefined && clock.nowMs() >= askAtMs;
 
   /** Asks voters first, and only those workers to which the leader has deployed. Returns undefined without an answer. */
   const askHasData = async (
@@ -75,7 +76,7 @@ export function createDataHostRecorder(deps: GatherDeps, service: string): DataH
   };
 }
 
-/** The older leader has not kept `dataOn` up to date. */
+/** A leader that recorded no `hasData` has not kept `dataOn` up to date. */
 function withAnswer({ dataOn: _, ...definition }: Definition, hasData: boolean, members: NodeInfo[]): Definition {
   const releases = definition.releases.map((one) =>
     one.version.buildHash === definition.current ? { ...one, settings: { ...one.settings, hasData } } : one,

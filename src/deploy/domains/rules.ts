@@ -10,6 +10,7 @@ import { type DeployInput, isUsersDeploy, startsRestored } from '../1-gather/inp
 import type { Definition } from '../model/definition.ts';
 import { findRelease } from '../model/definition.ts';
 import { hasWeb } from '../model/processes.ts';
+import { currentData } from '../model/recorded-data.ts';
 import { strictestOf } from './access.ts';
 import { deployedPublicPorts, publicPortsNow } from './public-ports.ts';
 
@@ -135,7 +136,7 @@ function moveAdvice(owner: string, { request: { service }, others, definition }:
   const { copyOf, isRename, phase } = definition?.restore?.latest ?? {};
   if (old?.stopped && copyOf === owner && isRename && phase === 'restored') return `to finish the rename, run ${take}`;
   const settings = findRelease(old, old?.current)?.settings;
-  if (settings?.hasData === false && !settings.database) return `to move it without a gap, run ${take}`;
+  if (settings && currentData(old) === 'none' && !settings.database) return `to move it without a gap, run ${take}`;
   const needs = old?.snapshots ? '' : ` once it has snapshots (\`claudecluster snapshots setup ${owner}\`)`;
   return `to rename ${owner} with its data${needs}, run \`claudecluster stop ${owner}\`, \`claudecluster snapshots restore ${service} --copy-of ${owner} --rename\` and ${take} (docs/guides/snapshots.md#rename-a-service). The last command alone moves the name without a gap, but no data`;
 }

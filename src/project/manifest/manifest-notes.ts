@@ -29,13 +29,14 @@ function notesOnCommand({ field, argv, variables }: Command, { requires }: Manif
       ? []
       : [`\`${field}\` passes ${options} as one argument, even if it is empty. ${remedy}.`];
   }
-  // Format 1 expands a reference in single quotes, so a manifest may rely on that. Names such as awk's $NF do not count.
+  // Names such as awk's $NF do not count.
   const known = [...variables, ...requires, 'PORT', 'HOME'];
   const mentioned = [...new Set(script.match(/(?<=\$\{?)\w+/g))];
+  const expanded = (env: Record<string, string>): string => String(expandArgv(argv, env, { expandsInQuotes: true }));
   const quoted = mentioned
     .filter((name) => known.includes(name) || /^[A-Z]+_[A-Z_]+$/.test(name))
     .slice(0, 50)
-    .find((name) => String(expandArgv(argv, { [name]: '' }, 1)) !== String(expandArgv(argv, {}, 1)));
+    .find((name) => expanded({ [name]: '' }) !== expanded({}));
   return quoted === undefined
     ? []
     : [`The script of \`${field}\` has $${quoted} in single quotes, where a shell expands nothing. Use double quotes.`];

@@ -33,6 +33,7 @@ import { promisedVariables } from '../../services/environment.ts';
 import { hasAssignedPort, hasLostNetwork } from '../../services/network.ts';
 import { claimedPort } from '../../services/port-claims.ts';
 import { childrenStopMs, hasPort } from '../../services/spec.ts';
+import { rulesOf } from '../../services/spec-format.ts';
 import { copyOf, ensureCopy } from '../../services/writable.ts';
 import { readDatabaseCredentials, writeCredential } from '../../systemd/credentials.ts';
 import { dataPlaceOf } from '../../systemd/data-place.ts';
@@ -321,8 +322,9 @@ export function recordNextStart(guard: SystemdGuard, replica?: string): StartPla
 /** Tells `service-stop` how to stop the next process. */
 export function writeStop({ disk }: SystemdGuard, events: string, spec: ServiceSpec | null): void {
   const stop = eventFile(events, 'stop');
-  if (spec?.v !== 2) rmSync(stop, { force: true });
-  else writeTextAtomic(stop, `${(spec.stopSignal ?? 'SIGTERM').slice(3)} ${childrenStopMs(spec.stopMs)}\n`, disk);
+  const signal = spec && rulesOf(spec).firstSignal;
+  if (!signal) rmSync(stop, { force: true });
+  else writeTextAtomic(stop, `${signal.slice(3)} ${childrenStopMs(spec.stopMs)}\n`, disk);
 }
 
 /** Records the last exit, runs the guard, and writes its plan. The old process has ended. */

@@ -3,7 +3,8 @@ import { existsSync, readFileSync } from 'node:fs';
 import { totalmem } from 'node:os';
 import { join } from 'node:path';
 import { createDisk, readOrEmpty, writeTextAtomic } from '../../base/files.ts';
-import type { Programs } from './programs.ts';
+import { postgresRoot } from '../../services/postgres.ts';
+import { type Programs, programsFor } from './programs.ts';
 
 /** A new database gets these at the end of postgresql.conf, where they replace the choices of initdb. */
 export const initialSettings = `
@@ -46,8 +47,7 @@ function defaultsFor(programs: Programs, memoryBytes: number): Record<string, st
 
 const hostMemoryBytes = (): number => Math.min(totalmem(), process.constrainedMemory() || Number.POSITIVE_INFINITY);
 
-/** A database of 0.7.0 has none at first. */
-export const hasDefaults = (root: string): boolean =>
+const hasDefaults = (root: string): boolean =>
   (readOrEmpty(join(root, 'postgresql.conf')) ?? '').includes(defaultsFile);
 
 /** Writes only the files that differ. `root` is the database's directory. Throws errno errors. */
@@ -61,4 +61,15 @@ export function writeDefaults(root: string, programs: Programs, memoryBytes: num
   const main = readFileSync(join(root, 'postgresql.conf'), 'utf8');
   const own = generatedLines.reduce((text, line) => text.replace(line, '#$&'), main);
   write('postgresql.conf', `include_if_exists = '${defaultsFile}'\n${own}`);
+}
+
+/**
+ * A server that a release up to 0.7.0 has started may keep running for months without them. Returns whether it must
+ * reload its settings. Throws ClusterError or errno errors.
+ */
+export function addMissingDefaults(state: string): boolean {
+  const root = postgresRoot(state);
+  if (hasDefaults(root)) return false;
+  writeDefaults(root, programsFor(state));
+  return true;
 }

@@ -12,6 +12,7 @@ import { expandArgv } from '../../services/expand.ts';
 import { createNetworkFinder } from '../../services/inner-network.ts';
 import { createMask } from '../../services/secrets/mask.ts';
 import { isSlot } from '../../services/spec.ts';
+import { rulesOf } from '../../services/spec-format.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
 import { serveOnDemand } from '../../systemd/on-demand.ts';
 import { replicaUnit, servicePaths, serviceUnit } from '../../systemd/service-paths.ts';
@@ -40,7 +41,7 @@ async function check(timeoutMs: number, replica: string | undefined): Promise<st
   if (spec.health.kind !== 'exec') return 'the running release has no check command';
   const pid = spec.network ? findInNetwork(replica === undefined ? serviceUnit(name) : replicaUnit(name, replica)) : 0;
   if (pid === null) return 'the process has no network yet';
-  const command = expandArgv(spec.health.argv, launch.env, spec.v);
+  const command = expandArgv(spec.health.argv, launch.env, rulesOf(spec));
   const { argv, env } = invocationOf(command, besideProcess(launch, pid), 'direct');
   const why = whyNotLaunchable(argv, launch);
   if (why !== '') return `cannot be run: ${why}`.slice(0, 300);

@@ -42,7 +42,7 @@ export function createAssetsServer({ base, argv, clock, logger, env }: AssetsSer
     const launched = launch({
       // The whole path may be too long for a socket.
       argv: [...argv(), 'assets', root, assetsSocket],
-      ...{ format: 1, cwd: paths.dir, env, limits: {}, mark: supervisorPaths(base).assetsMark, clock },
+      ...{ cwd: paths.dir, env, limits: {}, mark: supervisorPaths(base).assetsMark, clock },
       onLines: (lines) => logger.info({ lines }, 'assets server'),
     });
     running = launched;

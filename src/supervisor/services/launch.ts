@@ -11,11 +11,11 @@ import { readBootId, readStat } from '../../base/boot.ts';
 import { errno, quietly } from '../../base/files.ts';
 import { within } from '../../base/within.ts';
 import type { Clock } from '../../ports/clock.ts';
-import type { ServiceLimits, ServiceSpec } from '../../ports/services.ts';
+import type { ServiceLimits } from '../../ports/services.ts';
 import { type Destination, type Entry, invocationOf } from '../../sandbox/image/enter.ts';
 import { explain } from '../../sandbox/launch.ts';
 import { readLines } from '../../sandbox/read-lines.ts';
-import { expandArgv } from '../../services/expand.ts';
+import { type Expansion, expandArgv } from '../../services/expand.ts';
 import { endFamily, type Family, markVariable } from '../../services/process-tracking.ts';
 import type { Exit } from '../node/daemon-process.ts';
 
@@ -23,7 +23,7 @@ export interface LaunchOptions extends Partial<Destination> {
   argv: string[];
   /** For an image. Default: 'entrypoint'. */
   entry?: Entry;
-  format: ServiceSpec['v'];
+  expansion?: Expansion;
   cwd: string;
   env: Record<string, string>;
   limits: ServiceLimits;
@@ -60,7 +60,7 @@ export function launch(options: LaunchOptions): Launched {
   const pipe = openPipe();
   const streams: Readable[] = pipe === null ? [] : [pipe.reader];
   const exited = new Promise<Exit>((resolve, reject) => {
-    const invocation = invocationOf(expandArgv(options.argv, env, options.format), { spec, env, image }, entry);
+    const invocation = invocationOf(expandArgv(options.argv, env, options.expansion), { spec, env, image }, entry);
     const [file = '', ...args] = [...prefix, ...invocation.argv];
     const child = spawn(file, args, {
       cwd,

@@ -93,7 +93,7 @@ export function createSupervisedProxy({ base, clock, logger, env }: ProxyDeps): 
     const argv = [program, ...haproxyArguments];
     const { proxyMark: mark } = supervisorPaths(base);
     const socket = openLogPipe(paths);
-    const launched = launch({ argv, format: 1, cwd: paths.dir, env, limits: {}, mark, socket, clock, onLines });
+    const launched = launch({ argv, cwd: paths.dir, env, limits: {}, mark, socket, clock, onLines });
     closeSync(socket);
     running = launched;
     void untilListening(settings.http, () => running === launched).then(onStart);

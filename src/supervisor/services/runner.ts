@@ -54,6 +54,7 @@ import { createMask } from '../../services/secrets/mask.ts';
 import type { QuorumRequest, QuorumResult } from '../../services/service-host.ts';
 import { takenPortError } from '../../services/sockets.ts';
 import { isSlot, specOfProcess, startDirectory } from '../../services/spec.ts';
+import { rulesOf } from '../../services/spec-format.ts';
 import { copyOf, ensureCopy } from '../../services/writable.ts';
 import { type HeldSocket, holdSocket } from './held-socket.ts';
 import { type Launched, type LaunchOptions, launch } from './launch.ts';
@@ -180,7 +181,17 @@ export class Runner {
     const own = serviceEnvironment({ ...paths, ...ofRelease, proxyHttp, port, secrets, access, host });
     const env = { ...own, ...this.deps.env };
     const { mark } = this.files;
-    const options = { argv: spec.run, format: spec.v, spec, cwd, env, limits: spec.limits, mark, clock, onLines };
+    const options = {
+      argv: spec.run,
+      expansion: rulesOf(spec),
+      spec,
+      cwd,
+      env,
+      limits: spec.limits,
+      mark,
+      clock,
+      onLines,
+    };
     if (settings) {
       // The domains of a local cluster lead to loopback.
       const furtherPorts = [proxy?.http, proxy?.https].flatMap((one) => (one ? [hostAndPort(one).port] : []));
@@ -324,7 +335,7 @@ export class Runner {
       ended({ how: 'itself', ...exit, ranMs, ...run.exceeded });
     }
     const graceMs = exit === null ? run.spec.stopMs : Math.min(run.spec.stopMs, leftoverGraceMs);
-    const first = run.spec.v === 1 ? undefined : (run.spec.stopSignal ?? 'SIGTERM');
+    const first = rulesOf(run.spec).firstSignal;
     const toldAtMs = guard.clock.nowMs();
     const hasForked = exit?.exitCode === 0 && membersOf(run.launched.family, scanProcesses()).some(isOfApplication);
     await run.launched.end(() => (this.closed ? Math.min(graceMs, shutdownGraceMs) : graceMs), first);

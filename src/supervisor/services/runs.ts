@@ -115,7 +115,7 @@ async function runOneOff(run: Run, daemon: Promise<Socket | null>, importProgram
   if (run.over.signal.aborted) return run.over.signal.reason;
   // `launch` expands variables, and reads `$$` as a dollar sign.
   const literal = result.argv.map((word) => word.split('$').join('$$'));
-  return runLogged(run, literal, { format: 2, entry: result.entry });
+  return runLogged(run, literal, { expansion: {}, entry: result.entry });
 }
 
 /** Enforces the timeout and the limits, and ends all processes of the run. */

@@ -10,6 +10,7 @@ import { checkedHost } from '../../../release/parts.ts';
 import { keepersPorts } from '../../../services/network.ts';
 import type { ServiceHost } from '../../../services/service-host.ts';
 import { isOnLoopback } from '../../../services/sockets.ts';
+import { rulesOf } from '../../../services/spec-format.ts';
 import type { SmokeTests } from '../pages/smoke.ts';
 import type { InstanceStatus } from './instance-status.ts';
 import { type CheckOutcome, checkTimeoutMs, failedCheck, type Probe, passedCheck } from './probe.ts';
@@ -68,8 +69,9 @@ interface Checker {
  * The check of a release, with the defaults of its format. Applications behind a proxy redirect without these headers.
  * @param domains those of the host's site. A release without `domain` may not know them, so it keeps its Host.
  */
-export function healthOf({ v, name, health, domain }: ServiceSpec, domains: string[] = []): HealthCheckSpec {
-  if (v === 1 || health.kind !== 'http') return health;
+export function healthOf(spec: ServiceSpec, domains: string[] = []): HealthCheckSpec {
+  const { name, health, domain } = spec;
+  if (!rulesOf(spec).checksAsProxy || health.kind !== 'http') return health;
   const host = domain && checkedHost(name, [...domains, ...domain]);
   return { ...health, headers: { ...(host && { Host: host }), 'X-Forwarded-Proto': 'https', ...health.headers } };
 }

@@ -7,7 +7,7 @@ import { createDisk, quietly, writeJsonAtomic } from '../../../base/files.ts';
 import { isCount, readFields } from '../../../base/strict-fields.ts';
 import type { Unrecorded } from '../../../ports/rehearsal.ts';
 import { applicationName, postgresRoot } from '../../../services/postgres.ts';
-import { canRecordQueries, hasDefaults, writeDefaults } from '../defaults.ts';
+import { addMissingDefaults, canRecordQueries } from '../defaults.ts';
 import { type Client, createClient } from '../load/client.ts';
 import { programsFor } from '../programs.ts';
 import { type ColumnNumbers, firstMergingMajor } from './merged.ts';
@@ -93,10 +93,7 @@ export async function takeBaseline(state: string, signal: AbortSignal): Promise<
   const counters = statistics?.entries.map(({ id, calls }) => `${id} ${calls}`) ?? null;
   writeJsonAtomic(baselineFile(state), { v: 1, atMs, counters }, createDisk());
   if (statistics !== null) await noteNamesFor(state, server, statistics);
-  // The first baseline follows the upgrade from 0.7.0, whose server may keep running for months.
-  if (hasDefaults(postgresRoot(state))) return;
-  writeDefaults(postgresRoot(state), programsFor(state));
-  await server.sql('SELECT pg_reload_conf()');
+  if (addMissingDefaults(state)) await server.sql('SELECT pg_reload_conf()');
 }
 
 async function explainMissingModule(state: string, server: Client): Promise<Unrecorded> {
