@@ -31,6 +31,9 @@ const start = (machine: Machine, ...more: string[]) =>
 const expectShop = (machine: Machine, page: string | undefined) =>
   expect.poll(() => visit(machine, 'shop'), { timeout: 90_000, interval: 500 }).toBe(page);
 
+/** An aged cluster deletes the frozen snapshot after its next one, so only an untouched repository has the same list. */
+const listSnapshots = 'snapshots list shop';
+
 // Each test continues from the one before.
 describe.for(fixtures)('the cluster of $name', ({ release, content }) => {
   const { protocol, reports, pages } = content;
@@ -41,6 +44,7 @@ describe.for(fixtures)('the cluster of $name', ({ release, content }) => {
     const patiently = { timeout: 90_000, interval: 500 };
     await expect.poll(() => readPages(machine, protocol), patiently).toEqual(pages);
     for (const [command, lines] of Object.entries(reports)) {
+      if (command === listSnapshots) continue;
       const losses = async () => findLosses(command, lines, await readReport(machine, command));
       await expect.poll(losses, patiently).toEqual([]);
     }
@@ -94,6 +98,8 @@ it.for(fixturesWith(since.snapshots))('a new cluster restores the snapshot of $n
   await machine.cli(`snapshots restore shop --yes --from ${inside.restoreFile}`);
   await trustDomains(machine);
   await expectShop(machine, content.saved);
+  const frozen = content.reports[listSnapshots] ?? expect.unreachable();
+  expect(findLosses(listSnapshots, frozen, await readReport(machine, listSnapshots))).toEqual([]);
 });
 
 it.for(fixturesWith(since.images))(

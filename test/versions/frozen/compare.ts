@@ -7,6 +7,12 @@ const changing = [
   /^\/status\/0\/nodes\/\w+\/(release|incarnation|lastSeenMsAgo)$/,
   /^\/services show \w+\/0\/(traffic|nodes\/\w+\/url)$/,
   /\/(elapsedMs|commandMs|daysLeft|nextAt)$/,
+  // A fixture ages. The leader then renews certificates, runs schedules, saves and tests snapshots, and reports that.
+  /\/certificates?(\/\d+)?\/(expiresAt|renewsAt)$/,
+  /\/snapshots\/hosts\/\w+\/(isLate|isTestLate|last|lastTest)$/,
+  /\/tidy\/(totals\/succeeded|lastSuccessAt)$/,
+  /^\/services show shop\/0\/schedules\/tidy\/runs$/,
+  /^\/notify list\/0\/\w+\/after$/,
   // Each daemon makes backups.
   /^\/status\/0\/backup$/,
   // A fixture has no builds of claudecluster.
