@@ -11,7 +11,7 @@ import { patience } from '../support/patience.ts';
 import { waitFor } from '../support/wait.ts';
 import { clientOf, packageOf } from '../versions/support/build.ts';
 import { lastRelease } from '../versions/support/select-releases.ts';
-import { installedOn, statusOf, update, waitUntilHealthy } from './support/cluster.ts';
+import { installedOn, statusOf, waitUntilHealthy } from './support/cluster.ts';
 import { behindProxy, expectNoFailure, fetchFrom, localSite, type Site, waitForSite } from './support/domains.ts';
 import type { Fleet } from './support/fleet.ts';
 import type { Host } from './support/host.ts';
@@ -133,8 +133,8 @@ describe(`three servers of ${from} with a domain, a worker, a schedule and a bui
 
   it(`an update that crashes rolls back to ${from}, and a good one needs no newer package`, async () => {
     await underRequests(async () => {
-      const { ran } = await update(host1, 'crash');
-      expect([ran.code, daemons()], ran.stdout.slice(-2_000) + ran.stderr).toEqual([4, [olderDaemon]]);
+      const ran = await host1.run(['claudecluster', 'update', '/packages/crash.tar.gz', '--yes'], { timeoutMs });
+      expect([ran.code, daemons()], ran.stdout + ran.stderr).toEqual([4, [olderDaemon]]);
       await waitUntilHealthy(host1, 3);
       await run('ssh', 'root@host1', 'claudecluster update /packages/this-release.tar.gz --yes');
       await expectServed(await deploy(client));
