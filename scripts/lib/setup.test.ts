@@ -36,6 +36,7 @@ function runSetup(...args: string[]): { code: number | null; output: string } {
 const everything = {
   npm: 'exit 0',
   git: '',
+  curl: '',
   openssl: '',
   restic: '',
   postgres: '',

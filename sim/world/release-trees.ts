@@ -44,12 +44,6 @@ export function cannotStart(host: Host, hash: string): boolean {
   return file?.kind === 'file' && file.text === truncatedEntryPoint;
 }
 
-/** Is this file of a release not what it should be? */
-function damagedFile(host: Host, hash: string, name: (typeof releaseFiles)[number]): boolean {
-  const file = releasesDir(host, 'entries').get(hash)?.entries.get(name);
-  return file?.kind !== 'file' || file.text !== filesOf(hash)[name];
-}
-
 /** Writes an intact release durably. Used for the initial state. */
 export function install(host: Host, hash: string): void {
   const dir = `${host.base}/releases/${hash}`;

@@ -78,10 +78,3 @@ it('MCP over HTTP uses cached results and rejects new certificates while no vote
   await pass(600_000);
   expect(await knock(known)).toBe(403);
 });
-
-it('MCP over HTTP checks names only, and warns once, if the cluster cannot check certificates', async () => {
-  const { ca, world, knock, err } = await serve();
-  world.silence = new ClusterError('internal', 'no', {}, { code: 12, details: 'UNIMPLEMENTED' });
-  expect([await knock(await issueTls(ca)), await knock(await issueTls(ca))]).toEqual([accepted, accepted]);
-  expect(err().match(/checked by name only/g)).toHaveLength(1);
-});

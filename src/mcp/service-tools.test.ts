@@ -19,6 +19,7 @@ import { fakeSession, fakeWorld } from '../client/testing/world.ts';
 import { waitReason } from '../deploy/4-plan/waits.ts';
 import type { DeploymentSummary } from '../deploy/service-api.ts';
 import { ClusterError } from '../errors.ts';
+import { isSelected } from '../services/log-sources.ts';
 import { endedResult } from './rollout-tool.ts';
 import { createMcpServer } from './server.ts';
 import { deployOutput } from './service-schemas.ts';
@@ -230,7 +231,10 @@ it('list_services and service_logs return processes, singletons, schedules and j
   expect(text).toContain('singleton beat unknown');
   const entry = { at: '2026-01-01T00:00:00Z', release: '', version: '1.8.0', text: 'done' };
   const writers = [{ process: 'worker.1' }, { job: 'cleanup' }];
-  session.serviceLogs = async () => ({ lines: writers.map((one) => ({ ...entry, ...one })), cursor: '', more: false });
+  session.serviceLogs = async (_, query) => {
+    const lines = writers.filter((one) => isSelected(query, one)).map((one) => ({ ...entry, ...one }));
+    return { lines, cursor: '', more: false };
+  };
   for (const writer of writers) {
     const logs = await call('service_logs', { service: 'shop', node: 'n1', ...writer });
     expect(logs.output).toMatchObject({ lines: [writer] });
