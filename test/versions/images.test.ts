@@ -52,13 +52,13 @@ describe(`an image that ${release.name} has stored`, () => {
     });
 
   /** Deploys an image with hard links, which fails at each start. */
-  async function deployBroken(whose: Whose, code: number): Promise<string> {
+  async function deployBroken(code: number): Promise<string> {
     const dir = tempDir('kiosk');
     const linked = { 'tools/all': 'tool'.repeat(10_000), 'tools/one': { hardLink: 'tools/all' } };
     writeImage(join(dir, 'kiosk.tar'), busyboxImage(linked, { Cmd: ['false'] }));
     const manifest = { name: 'kiosk', image: { archive: 'kiosk.tar' }, domain: 'kiosk.localhost', soak: '1s' };
     writeFileSync(join(dir, 'claudecluster.yaml'), JSON.stringify(manifest));
-    const { stdout, stderr } = await client(whose).run(['deploy', dir, '--yes'], code);
+    const { stdout, stderr } = await client('old').run(['deploy', dir, '--yes'], code);
     return stdout + stderr;
   }
 
@@ -88,7 +88,7 @@ describe(`an image that ${release.name} has stored`, () => {
     await shell('old', sql('SELECT upper(name) FROM users'));
     files = await shell('old', listImageFiles);
     expect(files).toMatch(/^[0-9a-f]{64} +\/bin\/busybox$/m);
-    await deployBroken('old', 4);
+    await deployBroken(4);
     const dir = tempDir('snapshots');
     restoreFile = join(dir, 'shop.restore');
     await run('old', 'snapshots setup shop --yes --repository', join(dir, 'all'), '--restore-file', restoreFile);
@@ -107,7 +107,8 @@ describe(`an image that ${release.name} has stored`, () => {
   });
 
   it('stays blocked if that release has blocked it', async () => {
-    expect(await deployBroken('new', 3)).toMatch(/kiosk \S+ is blocked/);
+    // This build's client has other defaults, so it would pack another release.
+    expect(await deployBroken(3)).toMatch(/kiosk \S+ is blocked/);
   });
 
   it('is rehearsed against the queries that it has sent since the baseline of that release', async () => {

@@ -1,8 +1,10 @@
 /** Puts a fixture on a machine, and gives its nodes this build. */
+import { fail } from 'node:assert';
 import { cpSync, existsSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { parseDocument } from 'yaml';
 import { switchLink } from '../../../src/base/files.ts';
+import { completeCertificates, readDevCluster } from '../../../src/cli/dev/create.ts';
 import { prepareRecovery, switchOver } from '../../../src/cli/host/recover.ts';
 import { loadNodeConfig } from '../../../src/config/node.ts';
 import { requireSnapshotTool } from '../../../src/operator/recover/restore.ts';
@@ -55,6 +57,9 @@ function providePostgres(machine: Machine): void {
  * runs between the stop and the start of the daemon.
  */
 export async function recoverFromBackup(machine: Machine): Promise<void> {
+  // Every installed voter has the issuing keys. A local cluster of 0.1.0 gets them from `dev up`.
+  const dir = machine.outside(inside.cluster);
+  await completeCertificates(readDevCluster(dir) ?? fail('no local cluster'), dir);
   const nodeConfig = machine.outside(`${inside.cluster}/n1/config.yaml`);
   const config = loadNodeConfig(nodeConfig);
   if (config.etcd === undefined || 'endpoints' in config.etcd) throw new Error('n1 has no etcd member');
