@@ -150,6 +150,9 @@ describe.each(['0.5.0-0c338abc', '0.8.0-5ce70289'])('a server of %s', { timeout:
       await expectIntact(second);
       await type('claudecluster rollback shop --yes');
     });
+    // The next test compares the processes, so the replaced one must have ended.
+    const processes = (): Promise<string> => host.ok(['pgrep', '--count', '--full', 'node [s]erver.js']);
+    await expect.poll(processes, { timeout: 60_000 * patience, interval: 500 }).toBe('1\n');
     await expectIntact(first);
   });
 
