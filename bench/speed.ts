@@ -1,4 +1,4 @@
-/** Alternates updates in a cluster of an earlier release and in one of this build, and prints a process trace of each. */
+/** Alternates updates in a cluster of the last release and in one of this build, and prints a process trace of each. */
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { makeBuild } from '../test/support/builds.ts';
@@ -7,13 +7,12 @@ import { type DevCluster, startDevCluster, stopDevCluster } from '../test/suppor
 import { processesUsing } from '../test/support/processes.ts';
 import { nowMs } from '../test/support/wait.ts';
 import { buildOf } from '../test/versions/support/build.ts';
-import { allReleases } from '../test/versions/support/select-releases.ts';
+import { lastRelease } from '../test/versions/support/select-releases.ts';
 import type { BenchContext, Benchmark } from './harness.ts';
 import { formatTrace, type TracedProcess, traceProcesses } from './process-trace.ts';
 import { timesOf } from './updates.ts';
 
-/** The first release with services. */
-const baseline = '5aa8a9fa';
+const baseline = lastRelease().name;
 /** A node verifies its release within 15 s of its start. */
 const warmUpMs = 16_000;
 /** An error in the idle rate counts for the whole update. */
@@ -43,9 +42,7 @@ export const speed: Benchmark = {
     startsRatio: { what: `the same, as a multiple of release ${baseline}`, unit: 'x' },
   },
   async open(bench) {
-    const release = allReleases().find(({ commit }) => commit.startsWith(baseline));
-    if (release === undefined) throw new Error(`test/versions/releases.json lacks ${baseline}`);
-    const before = await startSide(bench, baseline, (await buildOf(release)).dir);
+    const before = await startSide(bench, baseline, (await buildOf(lastRelease())).dir);
     const now = await startSide(bench, 'this-build', dist);
     await sleep(warmUpMs, undefined, { signal: bench.signal });
     return async (n) => {

@@ -10,12 +10,12 @@ import { memoryOf } from '../../test/hosts/support/memory.ts';
 import { repoRoot } from '../../test/support/cli.ts';
 import { waitFor } from '../../test/support/wait.ts';
 import { packageOf } from '../../test/versions/support/build.ts';
-import { releaseNamed } from '../../test/versions/support/select-releases.ts';
+import { lastRelease, releaseNamed } from '../../test/versions/support/select-releases.ts';
 import { median } from '../harness.ts';
 import { type Comparison, measuredOn, packageInto } from './comparison.ts';
 import { writeInto } from './table.ts';
 
-const defaultBaseline = '0.8.0-5ce70289';
+const defaultBaseline = lastRelease().name;
 
 const help = `Usage: npm run bench:hosts -- --boot [--services N]… [--runs N] [--against RELEASE] [--verbose] [--write]
 
