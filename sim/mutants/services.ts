@@ -74,7 +74,7 @@ const deploymentMutants: Mutant[] = [
     'atOnce takes out the last host in rotation',
     'minimum in rotation',
     ['deploy/2-preflight/preflight.ts', 'Math.min(wanted, placed - 1)', 'wanted'],
-    ['deploy/4-plan/plan-deployment.ts', ' || isLastInRotation(observation, record, task)', ''],
+    ['deploy/4-plan/plan-next-host.ts', 'facts.isLastInRotation || ', ''],
   ),
   mutant('the leader names no last resort', 'convergence', [
     'deploy/7-reconcile/last-resort.ts',
@@ -93,8 +93,8 @@ const deploymentMutants: Mutant[] = [
     "'by-hand') return { state: 'succeeded'",
   ]),
   mutant('atOnce begins a host before the releaseCommand', 'job order', [
-    'deploy/4-plan/plan-deployment.ts',
-    'if (awaitsFirstJob(record))',
+    'deploy/4-plan/plan-next-host.ts',
+    'if (facts.lacksFirstJob)',
     'if (false)',
   ]),
   mutant('a migration does not wait for its snapshot', 'job order', [
