@@ -284,12 +284,12 @@ const domainMutants: Mutant[] = [
     'if (true || ',
   ]),
   mutant('a retiring process is stored as one that no revert can recall', 'slot states', [
-    'guard/service/slots/slot-states.ts',
+    'guard/service/slots/stored-slots.ts',
     'stored.mayReturn = true',
     '{}',
   ]),
   mutant('a rollback restarts the old release instead of moving the traffic', 'old process', [
-    'guard/service/slots/slots.ts',
+    'guard/service/slots/slot-choice.ts',
     'if (former === null || !isSameVersion(former, target)) return inPlace;',
     'return inPlace;',
   ]),

@@ -4,7 +4,7 @@ import { readProcess } from '../../src/guard/service/files.ts';
 import type { ServiceGuardDeps } from '../../src/guard/service/ports.ts';
 import { followWeb } from '../../src/guard/service/requests/replica-requests.ts';
 import { followSlot } from '../../src/guard/service/slots/slot-requests.ts';
-import { placeOf } from '../../src/guard/service/slots/slot-states.ts';
+import { placeOf } from '../../src/guard/service/slots/stored-slots.ts';
 import { afterExit, type ServiceExit } from '../../src/guard/service/start/exit.ts';
 import { beforeReplicaStart } from '../../src/guard/service/start/replica-start.ts';
 import { beforeStart } from '../../src/guard/service/start/start.ts';

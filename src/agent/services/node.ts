@@ -21,7 +21,7 @@
  *    6. agent/services/health/beside-monitor.ts  checks it before it gets traffic, with smoke.ts
  *    7. agent/services/commands/commands.ts      takes the host hold, and requests the switch
  *    8. guard/commands/activate.ts               begins the trial, and switches the installed release
- *    9. guard/service/start/start.ts             counts the start; slots.ts selects the slot that has the release
+ *    9. guard/service/start/start.ts             counts the start; slot-choice.ts selects the slot with the release
  *   10. guard/service/slots/traffic.ts           derives the route, which guard/proxy/route.ts gives to HAProxy
  *   11. agent/services/health/monitor.ts         checks the process; the guard's watch.ts watches deadlines and requests
  *   12. guard/commands/commit.ts                 ends the trial

@@ -18,8 +18,8 @@ import { isStopped, readProcess, readProgress, readRecord, readRevisions, runFil
 import type { InstanceFiles, UnitFacts } from './ports.ts';
 import { readVerdict } from './releases/damage.ts';
 import { replicasOnTrial } from './replicas.ts';
-import { placeOf } from './slots/slot-states.ts';
 import { readTrialProcess } from './slots/slots.ts';
+import { placeOf } from './slots/stored-slots.ts';
 import { isBarred, readFloor } from './start/floor.ts';
 import { readSeal } from './start/seal.ts';
 import { reportCounts } from './verdict/counts.ts';

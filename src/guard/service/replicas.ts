@@ -19,7 +19,7 @@ import type { ServiceProcess } from '../../services/service-host.ts';
 import { isSlot, type Replica, selectProcesses } from '../../services/spec.ts';
 import { type ProcessRecord, readProcess, runFile, specOf } from './files.ts';
 import type { InstanceFiles } from './ports.ts';
-import { placeOf } from './slots/slot-states.ts';
+import { placeOf } from './slots/stored-slots.ts';
 import { asOneProcess } from './start/recycling.ts';
 
 export interface SelectedReplica extends Replica {

@@ -10,9 +10,10 @@ import { addMarks, changeProgress, hasInstalledSecrets, type ProcessRecord, read
 import { readServiceRollback } from '../instance.ts';
 import type { ServiceGuardDeps } from '../ports.ts';
 import { hasWebMoved, isCurrent, readInstanceStart, readSelection, recordedReplicas } from '../replicas.ts';
+import { chooseSlot, isOutgoing, readTarget } from '../slots/slot-choice.ts';
 import { outdatedSlots, unwantedSlots } from '../slots/slot-requests.ts';
-import { placeOf } from '../slots/slot-states.ts';
-import { chooseSlot, isOutgoing, isSameVersion, readTarget } from '../slots/slots.ts';
+import { isSameVersion } from '../slots/slots.ts';
+import { placeOf } from '../slots/stored-slots.ts';
 import { drainMs, restartInstance, tryRouting } from '../slots/traffic.ts';
 
 async function restart({ unit }: ServiceGuardDeps, names: string[]): Promise<void> {

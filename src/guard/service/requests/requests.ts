@@ -54,6 +54,7 @@ import {
 } from '../releases/verify.ts';
 import { readInstanceStart, readReplicas } from '../replicas.ts';
 import { requireSoundShare, setShare } from '../slots/share.ts';
+import { isOutgoing, readTarget } from '../slots/slot-choice.ts';
 import {
   chooseBeside,
   endBeforeRemoval,
@@ -64,7 +65,7 @@ import {
   stopBeside,
   undoRestart,
 } from '../slots/slot-requests.ts';
-import { isOutgoing, readBeside, readSlots, readTarget, versionsInSlots } from '../slots/slots.ts';
+import { readBeside, readSlots, versionsInSlots } from '../slots/slots.ts';
 import { drainMs, hasExecTrial, markOutgoing, restartInstance, routeTraffic, tryRouting } from '../slots/traffic.ts';
 import { raiseFloor } from '../start/floor.ts';
 import { requireNotForbidden } from '../start/start-plan.ts';

@@ -14,8 +14,9 @@ import { beginCounting } from '../verdict/counting.ts';
 import { findErrors, isAbout, readCounted } from '../verdict/counts.ts';
 import { findUnhealthy, recordBesideFailure } from '../verdict/run.ts';
 import { endBeside, notBesideError, writeOrder } from './slot-requests.ts';
-import { asCanary, type BesideOrder } from './slot-states.ts';
+import type { BesideOrder } from './slot-states.ts';
 import { readBeside, readOpenOrder, readShare, recordOf, type Share } from './slots.ts';
+import { asCanary } from './stored-slots.ts';
 import { drain, routeTraffic, tryRouting } from './traffic.ts';
 
 /** See the command `share`. Throws ClusterError, and errno errors. */

@@ -26,13 +26,11 @@ import { requireNotForbidden } from '../start/start-plan.ts';
 import { endCounting } from '../verdict/counting.ts';
 import { readCounted } from '../verdict/counts.ts';
 import { recordBesideFailure } from '../verdict/run.ts';
+import { chooseSlot, readTarget } from './slot-choice.ts';
 import {
-  asChosen,
-  asEnding,
   type BesideOrder,
   type Health,
   otherSlot,
-  placeOf,
   type SlotOrder,
   type SlotState,
   type SlotStates,
@@ -40,7 +38,6 @@ import {
 } from './slot-states.ts';
 import {
   besideOf,
-  chooseSlot,
   isSameVersion,
   mayHaveShare,
   orderFor,
@@ -48,11 +45,11 @@ import {
   readOpenOrder,
   readOrder,
   readSlotStates,
-  readTarget,
   recordedSlots,
   recordOf,
   unorderedSlots,
 } from './slots.ts';
+import { asChosen, asEnding, placeOf } from './stored-slots.ts';
 import { drain, routeTraffic, tryRouting } from './traffic.ts';
 
 type Request<V> = HostRequest & { verb: V };

@@ -1,10 +1,11 @@
 /**
- * Translates between the slots' files and their named states (design/traffic.md). Pure. No other module interprets the
- * stored flags, which stay as they are because a host's daemon and its package can be of different releases.
+ * Decides the named state of one slot of `web` from plain facts (design/traffic.md). Pure. stored-slots.ts derives the
+ * facts from the files.
+ *
+ * A new state gets its name and its transitions in services/slot-transitions.ts, and its rule in `decideState`.
  */
 import type { Slot } from '../../../ports/services.ts';
 import type { ServiceProcess } from '../../../services/service-host.ts';
-import type { SlotStateName } from '../../../services/slot-transitions.ts';
 import type { ProcessRecord } from '../files.ts';
 import type { Holdings } from '../ports.ts';
 
@@ -30,33 +31,30 @@ export interface BesideOrder extends SlotOrder {
   heldBefore?: Holdings | undefined;
 }
 
-/** `beside.json`. The type is private, so that the compiler keeps callers from reading its flags. */
-interface StoredOrder extends BesideOrder {
-  vouched?: {
-    updateId: string;
-    incarnation: string;
-    crashes: number;
-    isUnchecked?: true;
-    replaces: string;
-    replacesChecked?: boolean;
-  };
-  endingSinceMs?: number;
-  isStopping?: true;
-  mayReturn?: true;
-  wasShared?: true;
-}
-
-/** The files of this boot. A missing or corrupt one is null. */
-export interface SlotFiles {
-  /** process.json, which `beforeStart` writes. It names the slot that serves. */
-  start: ProcessRecord | null;
-  /** beside.json, which the request queue writes. It stays after its order has been carried out. */
-  order: StoredOrder | null;
-  /** replica-web.N.json, which the slot's own starts and exits write. */
-  records: Record<Slot, ProcessRecord | null>;
+/** One slot as the files of this boot describe it. */
+export interface StateFacts {
+  slot: Slot;
+  /** The slot's latest start. */
+  record: ProcessRecord | null;
+  /** Null unless the latest start of the instance has given this slot the traffic. */
+  main: MainRole | null;
+  /** Null unless the open order is for this slot. */
+  asked: Asked | null;
   /** Whether the release of the open order runs `web` on this host. */
   hasWeb: boolean;
+  /** The instance has given one of the slots the traffic, and is not leaving it. */
+  isInstanceInSlot: boolean;
+  /** How the slot's running process lost the traffic. Null if it never had it, or has been told to stop. */
+  lostTrafficBy: 'switch' | 'rollback' | null;
 }
+
+export type MainRole = { kind: 'serve'; order: SlotOrder; checked: string | undefined } | { kind: 'leave' };
+
+/** The latest request for the process beside. */
+export type Asked =
+  | { kind: 'run' | 'share' | 'choose'; order: BesideOrder }
+  /** With `mayReturn`, the process was retiring, and a revert could recall it until it is told to stop. */
+  | { kind: 'finish' | 'stop'; sinceMs: number; mayReturn: boolean };
 
 /**
  * `record` is the slot's latest start. Until the slot has restarted, it can be older than the order. `checked` is the
@@ -70,6 +68,42 @@ export type SlotState = { slot: Slot; record: ProcessRecord | null } & (
   | { name: 'stopping'; record: ProcessRecord; sinceMs: number; cause: 'replaced' | 'discarded' }
   | { name: 'standby' | 'rejected' | 'exited' | 'unwanted'; record: ProcessRecord }
 );
+
+/** The first rule that applies decides. */
+export function decideState(facts: StateFacts): SlotState {
+  const { slot, record, main, asked, lostTrafficBy } = facts;
+  const hasServed = lostTrafficBy !== null;
+
+  // The instance has given this slot the traffic.
+  if (main?.kind === 'leave') return { name: 'leaving', slot, record };
+  if (main?.kind === 'serve') return { name: 'serving', slot, record, order: main.order, checked: main.checked };
+
+  // A deployment wants a process here. These states need no record, because the slot may not have started yet.
+  if (facts.hasWeb) {
+    if (asked?.kind === 'choose') return { name: 'chosen', slot, record, order: asked.order };
+    if (asked?.kind === 'share') return { name: 'canary', slot, record, order: asked.order };
+    if (asked?.kind === 'run') return { name: hasServed ? 'recalled' : 'candidate', slot, record, order: asked.order };
+  }
+
+  if (record === null) return { name: 'empty', slot, record };
+
+  // A deployment ends the process.
+  if (asked?.kind === 'stop') {
+    const cause = asked.mayReturn ? 'replaced' : 'discarded';
+    return { name: 'stopping', slot, record, sinceMs: asked.sinceMs, cause };
+  }
+  if (asked?.kind === 'finish') {
+    const name = asked.mayReturn && hasServed ? 'retiring' : 'draining';
+    return { name, slot, record, sinceMs: asked.sinceMs };
+  }
+
+  // An assignment has taken `web` from this host, or the instance no longer uses the slots.
+  if (asked !== null || !facts.isInstanceInSlot) return { name: 'unwanted', slot, record };
+
+  if (lostTrafficBy === 'switch') return { name: 'standby', slot, record };
+  if (lostTrafficBy === 'rollback') return { name: 'rejected', slot, record };
+  return { name: record.state === 'running' ? 'unwanted' : 'exited', slot, record };
+}
 
 /** The proxy gives a checked incarnation traffic at once, and checks any other one first. */
 export type Health = 'checked' | 'unchecked';
@@ -94,143 +128,7 @@ export interface SlotStates extends Record<Slot, SlotState> {
 
 export const otherSlot = (slot: Slot): Slot => (slot === 'web.1' ? 'web.2' : 'web.1');
 
-/** Where a start of the instance runs `web`. While it is 'leaving', the next start waits until the slots have ended. */
-export function placeOf(start: ProcessRecord | null): 'in-place' | 'in-slot' | 'leaving' {
-  if (start?.isLeaving) return 'leaving';
-  return start?.slot === undefined ? 'in-place' : 'in-slot';
-}
-
 /** The slot that the latest start of the instance has given the traffic. It is serving or leaving. */
 export function mainSlotOf(states: SlotStates): SlotState | undefined {
   return [states['web.1'], states['web.2']].find(({ name }) => name === 'serving' || name === 'leaving');
-}
-
-export function openOrderOf({ start, order }: Pick<SlotFiles, 'start' | 'order'>): BesideOrder | null {
-  return order === null || order.id === start?.taken || order.slot === start?.slot ? null : order;
-}
-
-export function slotStatesOf(files: SlotFiles): SlotStates {
-  const former = formerOf(files);
-  return {
-    'web.1': stateOf(files, 'web.1', former),
-    'web.2': stateOf(files, 'web.2', former),
-    start: files.start,
-    openOrder: openOrderOf(files),
-    former,
-    handover: handoverOf(files),
-  };
-}
-
-function stateOf(files: SlotFiles, slot: Slot, former: SlotOrder | null): SlotState {
-  const { start } = files;
-  const record = files.records[slot];
-  if (start?.slot === slot) {
-    if (start.isLeaving) return { name: 'leaving', slot, record };
-    const { release, secrets = '', slotSeries: series = '' } = start;
-    return { name: 'serving', slot, record, order: { slot, release, secrets, series }, checked: start.checked };
-  }
-
-  const order = openOrderOf(files)?.slot === slot ? files.order : null;
-  const hasServed = former?.slot === slot;
-  if (order !== null && order.endingSinceMs === undefined && files.hasWeb) {
-    if (order.vouched !== undefined) return { name: 'chosen', slot, record, order };
-    if (order.wasShared) return { name: 'canary', slot, record, order };
-    return { name: hasServed ? 'recalled' : 'candidate', slot, record, order };
-  }
-
-  if (record === null) return { name: 'empty', slot, record };
-  if (order?.endingSinceMs !== undefined) {
-    const sinceMs = order.endingSinceMs;
-    if (order.isStopping)
-      return { name: 'stopping', slot, record, sinceMs, cause: order.mayReturn ? 'replaced' : 'discarded' };
-    return { name: order.mayReturn && hasServed ? 'retiring' : 'draining', slot, record, sinceMs };
-  }
-  if (order !== null || placeOf(start) !== 'in-slot') return { name: 'unwanted', slot, record };
-  if (!hasServed) return { name: record.state === 'running' ? 'unwanted' : 'exited', slot, record };
-  // The latest order brought this process the traffic, and now the other slot has it again.
-  const hasLostTraffic = files.order?.id === start?.taken && files.order?.series === former.series;
-  return { name: hasLostTraffic ? 'rejected' : 'standby', slot, record };
-}
-
-function formerOf(files: SlotFiles): SlotStates['former'] {
-  const { start } = files;
-  if (start?.slot === undefined || start.formerSeries === undefined || start.isLeaving) return null;
-  const slot = otherSlot(start.slot);
-  const series = start.formerSeries;
-  const order: StoredOrder | null = openOrderOf(files);
-  if (order !== null && (order.series !== series || order.isStopping)) return null;
-  const record = files.records[slot];
-  return record?.series === series && record.state === 'running' ? { ...record, slot, series } : null;
-}
-
-function handoverOf({ order, records }: SlotFiles): Handover | null {
-  if (order?.vouched === undefined) return null;
-  const { updateId, incarnation, crashes, isUnchecked, replaces, replacesChecked } = order.vouched;
-  const replaced = { incarnation: replaces, health: replacesChecked ? 'checked' : 'unchecked' } as const;
-  const choice = { order, updateId, crashes, replaced };
-  const process = records[order.slot];
-  const runs = process?.series === order.series && process.state === 'running' && process.incarnation === incarnation;
-  return runs ? { ...choice, name: isUnchecked ? 'unchecked' : 'checked', process } : { ...choice, name: 'lost' };
-}
-
-// The functions below return the file that stores a state.
-
-/** The slot that a start of the instance gives the traffic. */
-export interface ServingSlot {
-  slot: Slot;
-  series: string;
-  checked: string | undefined;
-}
-
-/** The fields of the next process.json that concern the slots. `serving` is null if `web` runs in no slot. */
-export function slotFieldsOf(
-  previous: ProcessRecord | null,
-  order: BesideOrder | null,
-  serving: ServingSlot | null,
-): Partial<ProcessRecord> {
-  const fields: Partial<ProcessRecord> = {};
-  if (serving !== null) {
-    fields.slot = serving.slot;
-    fields.slotSeries = serving.series;
-    const formerSeries = previous?.slot === serving.slot ? previous.formerSeries : previous?.slotSeries;
-    if (formerSeries !== undefined && placeOf(previous) === 'in-slot') fields.formerSeries = formerSeries;
-    if (serving.checked !== undefined) fields.checked = serving.checked;
-  }
-  // An order is closed for good once its slot has served.
-  const taken = order !== null && order.slot === serving?.slot ? order.id : previous?.taken;
-  if (taken !== undefined) fields.taken = taken;
-  return fields;
-}
-
-export const asLeaving = (start: ProcessRecord): ProcessRecord => ({ ...start, isLeaving: true });
-
-export function asCanary(order: BesideOrder): BesideOrder {
-  const stored: StoredOrder = { ...order, wasShared: true };
-  return stored;
-}
-
-export function asChosen(
-  order: BesideOrder,
-  choice: { updateId: string; process: ProcessRecord; health: Health; serving: ProcessRecord | null },
-): BesideOrder {
-  const { incarnation, crashes } = choice.process;
-  const { incarnation: replaces = '', checked } = choice.serving ?? {};
-  const vouched = { updateId: choice.updateId, incarnation, crashes, replaces, replacesChecked: checked === replaces };
-  const stored: StoredOrder = {
-    ...order,
-    vouched: choice.health === 'checked' ? vouched : { ...vouched, isUnchecked: true },
-  };
-  return stored;
-}
-
-export function asEnding(
-  order: StoredOrder,
-  state: Extract<SlotStateName, 'retiring' | 'draining' | 'stopping'>,
-  sinceMs: number,
-): BesideOrder {
-  const { vouched: _vouched, ...rest } = order;
-  const stored: StoredOrder = { ...rest, endingSinceMs: sinceMs };
-  if (state === 'retiring') stored.mayReturn = true;
-  if (state === 'stopping') stored.isStopping = true;
-  return stored;
 }

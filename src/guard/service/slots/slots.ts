@@ -1,10 +1,13 @@
 /**
- * Reads what the two slots of `web` should run, and what they do run (design/traffic.md). It changes nothing, so the
- * daemon uses it too. Its siblings:
- * - services/slot-transitions.ts names the states of a slot, and has the table of their transitions
- * - slot-states.ts derives those states from the files
- * - slot-requests.ts and share.ts carry out the daemon's requests
- * - slot-start.ts decides what a slot runs when it starts
+ * Reads the files of the two slots of `web`, and answers questions about them (design/traffic.md). It changes nothing, so
+ * the daemon uses it too. Data flows through its siblings in this order:
+ * - stored-slots.ts turns the files' flags into plain facts
+ * - slot-states.ts decides each slot's named state from those facts
+ * - slot-choice.ts decides from the states which version should run, and in which slot
+ *
+ * These have the effects:
+ * - slot-requests.ts and share.ts carry out the daemon's requests, by the table in services/slot-transitions.ts
+ * - ../start/slot-start.ts starts a slot, and traffic.ts routes the requests
  * - old-process.ts follows the old process after its deployment
  */
 import { existsSync } from 'node:fs';
@@ -12,39 +15,24 @@ import { join } from 'node:path';
 import { isBuildHash } from '../../../base/build-hash.ts';
 import { nodePaths } from '../../../base/paths.ts';
 import { isCount, isRevision, isText, readFields } from '../../../base/strict-fields.ts';
-import { type ServiceSpec, type Slot, slots } from '../../../ports/services.ts';
+import { type Slot, slots } from '../../../ports/services.ts';
 import { isWebHere } from '../../../services/assignment.ts';
-import { emptyRelease } from '../../../services/base-directory.ts';
-import type { BesideProcess, ServiceProcess } from '../../../services/service-host.ts';
+import type { BesideProcess } from '../../../services/service-host.ts';
 import { allows } from '../../../services/slot-transitions.ts';
-import { isSlot, overlaps } from '../../../services/spec.ts';
+import { isSlot } from '../../../services/spec.ts';
 import { endedTrialFile, type Trial } from '../../trial/trial-file.ts';
-import { openTrial, readInstalled } from '../../trial/trial-view.ts';
-import {
-  isStopped,
-  type ProcessRecord,
-  processFile,
-  readProcess,
-  readRecord,
-  readRevisions,
-  runFile,
-  specOf,
-} from '../files.ts';
+import { type ProcessRecord, processFile, readProcess, readRecord, runFile, specOf } from '../files.ts';
 import type { InstanceFiles } from '../ports.ts';
-import { isBarred } from '../start/floor.ts';
 import {
   type BesideOrder,
   type Handover,
   mainSlotOf,
-  openOrderOf,
-  otherSlot,
-  placeOf,
   type SlotOrder,
   type SlotState,
   type SlotStates,
-  slotStatesOf,
   type Version,
 } from './slot-states.ts';
+import { openOrderOf, placeOf, slotStatesOf } from './stored-slots.ts';
 
 /** `share.json`. */
 export interface Share {
@@ -163,26 +151,33 @@ export function readBeside(files: InstanceFiles): BesideProcess | null {
   const states = readSlotStates(files);
   const state = besideOf(states);
   if (state === undefined) return null;
-  const { slot, name: slotState } = state;
-  if (state.name !== 'serving' && 'order' in state) {
-    const { series, release, secrets = '', updateId, askedAtMs, crashesBefore } = state.order;
-    const record = state.record?.series === series ? state.record : null;
-    const waiting = { incarnation: '', release, secrets, state: 'exited', why: 'restarting', port: null } as const;
-    const crashes = Math.max(0, (record?.crashes ?? 0) - crashesBefore);
-    const share = mayHaveShare(state) ? readLiveShare(files) : null;
-    const asked = { slot, slotState, updateId, askedAtMs, crashes, ...(share && { share: share.percent }) };
-    return { ...(record ?? { ...waiting, startedAtMs: askedAtMs }), ...asked };
-  }
-  if (state.record === null) return null;
-  const order = states.openOrder?.slot === slot ? states.openOrder : null;
-  const asked = { updateId: order?.updateId ?? '', askedAtMs: order?.askedAtMs ?? state.record.startedAtMs };
-  return {
-    ...state.record,
-    slot,
-    slotState,
-    ...asked,
-    ...(state.name === 'stopping' && { stoppingSinceMs: state.sinceMs }),
-  };
+  if (!isOrderedBeside(state)) return endingProcessOf(state, states.openOrder);
+  const share = mayHaveShare(state) ? readLiveShare(files) : null;
+  return { ...orderedProcessOf(state), ...(share && { share: share.percent }) };
+}
+
+type OrderedBeside = Extract<SlotState, { order: BesideOrder }>;
+
+const isOrderedBeside = (state: SlotState): state is OrderedBeside => state.name !== 'serving' && 'order' in state;
+
+/** The process that a deployment wants. Until the slot has started for this order, it counts as restarting. Pure. */
+function orderedProcessOf({ slot, name, order, record: latest }: OrderedBeside): BesideProcess {
+  const { series, release, secrets = '', updateId, askedAtMs, crashesBefore } = order;
+  const record = latest?.series === series ? latest : null;
+  const restarting = { incarnation: '', state: 'exited', why: 'restarting', port: null } as const;
+  const process = record ?? { ...restarting, release, secrets, startedAtMs: askedAtMs };
+  const crashes = Math.max(0, (record?.crashes ?? 0) - crashesBefore);
+  return { ...process, slot, slotState: name, updateId, askedAtMs, crashes };
+}
+
+/** A process that will not be started again. It belongs to a deployment only if that has asked for its end. Pure. */
+function endingProcessOf(state: SlotState, openOrder: BesideOrder | null): BesideProcess | null {
+  const { slot, name, record } = state;
+  if (record === null) return null;
+  const { updateId, askedAtMs } =
+    openOrder?.slot === slot ? openOrder : { updateId: '', askedAtMs: record.startedAtMs };
+  const stopping = state.name === 'stopping' && { stoppingSinceMs: state.sinceMs };
+  return { ...record, slot, slotState: name, updateId, askedAtMs, ...stopping };
 }
 
 /** A canary keeps its share while it is chosen. */
@@ -190,118 +185,44 @@ export const mayHaveShare = ({ name }: SlotState): boolean => name === 'canary' 
 
 /** The handover with which this trial has moved the traffic. Null for a trial that starts its own process. */
 export function readSwitch(files: InstanceFiles, trial: Trial): Handover | null {
-  const states = readSlotStates(files);
+  const handover = switchOf(readSlotStates(files), trial);
+  if (handover === null) return null;
+  const spec = specOf(files.base, trial.release);
+  return spec === null || isWebHere(files.base, spec) ? handover : null;
+}
+
+/** Pure. */
+function switchOf(states: SlotStates, trial: Trial): Handover | null {
   const { start, handover } = states;
   if (handover?.updateId !== trial.updateId || handover.order.release !== trial.release) return null;
+  const hasTrialStarted = start?.trialId === trial.id;
+  if (!hasTrialStarted) return handover;
   // An assignment may take `web` away during the trial, and bring it back.
   const main = mainSlotOf(states);
   const serves = main?.name === 'serving' && main.order.series === handover.order.series;
-  if (start?.trialId === trial.id && !serves) return null;
-  const spec = specOf(files.base, trial.release);
-  return spec === null || isWebHere(files.base, spec) ? handover : null;
+  return serves ? handover : null;
 }
 
 /** The `web` that a trial is about, with its crashes in that trial. A switch has one before `beforeStart` has run. */
 export function readTrialProcess(files: InstanceFiles, trial: Trial): ProcessRecord | null {
   const handover = readSwitch(files, trial);
-  const record = handover === null ? readProcess(files) : recordOf(files, handover.order);
-  if (handover === null || record === null) return record?.trialId === trial.id ? record : null;
-  const crashes = record.crashes - handover.crashes;
-  const startedAtMs = Math.max(record.startedAtMs, trial.startedAtMs);
-  const history = { crashes, byHand: record.byHand && handover.name === 'lost', portWasTaken: false };
-  return { ...record, ...history, slot: handover.order.slot, trialId: trial.id, startedAtMs };
-}
-
-/** What `web` should run on this host. */
-export interface Target extends Version {
-  /** null: it runs nothing. */
-  spec: ServiceSpec | null;
-}
-
-export function targetOf(base: string, release: string, secrets: string): Target {
-  const spec = isStopped(base, release, secrets) ? null : specOf(base, release);
-  return { release, secrets, spec: spec !== null && isWebHere(base, spec) ? spec : null };
-}
-
-/** The installed version, or the known-good one as soon as the trial cannot be committed any more, unless it is barred. */
-export function readTarget(files: InstanceFiles): Target {
-  const { base } = files;
-  const start = readRecord(files);
-  const trial = openTrial(base);
-  const isLost =
-    trial !== null &&
-    (existsSync(nodePaths(base).trialEnding) ||
-      start?.fellBackFrom === trial.id ||
-      readSwitch(files, trial)?.name === 'lost');
-  const { installed, committed } = readRevisions(base);
-  if (isLost && trial.release !== trial.knownGood && isBarred(base, trial.knownGood))
-    return targetOf(base, trial.release, trial.secrets ?? committed);
-  if (isLost) return targetOf(base, trial.knownGood, committed);
-  return targetOf(base, readInstalled(base) ?? start?.release ?? emptyRelease, installed);
-}
-
-export function isOnTrial({ base }: InstanceFiles, { release, secrets }: Target): boolean {
-  const trial = openTrial(base);
-  return trial?.release === release && (trial.secrets ?? secrets) === secrets;
-}
-
-/** The slot that serves a target. `checked` is the incarnation that is known to be healthy. */
-export type SlotChoice =
-  /** The slot starts a new process, after its present one has stopped. */
-  | { kind: 'restart'; slot: Slot }
-  /** The chosen process gets the traffic, the serving one keeps it, or the former one gets it back. */
-  | { kind: 'switch' | 'keep' | 'rollback'; slot: Slot; series: string; checked: string | undefined };
-
-/** Whether a restart has been requested for this start of `web`. See `markOutgoing`. */
-export const isOutgoing = (files: InstanceFiles, web: ServiceProcess | null): boolean =>
-  web?.state === 'running' && readFields(runFile(files, 'restarts.json')).outgoing === web.incarnation;
-
-/** Prefers a process that already runs the target. Returns null if the target runs in no slot. */
-export function chooseSlot(files: InstanceFiles, target: Target): SlotChoice | null {
-  if (target.spec === null || !overlaps(target.spec)) return null;
-  const states = readSlotStates(files);
-  const mustRestart = isOutgoing(files, readProcess(files));
-  const onTrial = isOnTrial(files, target);
-  return decideSlot({ states, target, mustRestart, onTrial });
-}
-
-export interface SlotFacts {
-  states: SlotStates;
-  target: Version;
-  /** A restart has been requested for the process that serves. */
-  mustRestart: boolean;
-  /** The target is the version of the open trial. */
-  onTrial: boolean;
-}
-
-/** The first rule that applies decides. Pure. */
-export function decideSlot({ states, target, mustRestart, onTrial }: SlotFacts): SlotChoice {
-  const { openOrder, handover, former } = states;
-  const beside = besideOf(states)?.name;
-  const main = mainSlotOf(states);
-
-  if (beside === 'chosen' && handover !== null && handover.name !== 'lost' && isSameVersion(handover.order, target)) {
-    const checked = handover.name === 'checked' ? handover.process.incarnation : undefined;
-    return { kind: 'switch', slot: handover.order.slot, series: handover.order.series, checked };
+  if (handover === null) {
+    const web = readProcess(files);
+    return web?.trialId === trial.id ? web : null;
   }
+  const record = recordOf(files, handover.order);
+  return record === null ? null : sinceSwitch(record, handover, trial);
+}
 
-  if (main === undefined) {
-    const freeSlot = openOrder === null ? 'web.1' : otherSlot(openOrder.slot);
-    return { kind: 'restart', slot: freeSlot };
-  }
-
-  const inPlace: SlotChoice = { kind: 'restart', slot: main.slot };
-  if (main.name !== 'serving') return inPlace;
-  if (isSameVersion(main.order, target)) {
-    // Only a damaged record lacks the series.
-    if (mustRestart || main.order.series === '') return inPlace;
-    return { kind: 'keep', slot: main.slot, series: main.order.series, checked: main.checked };
-  }
-
-  // A trial gets a running process only if that process is chosen.
-  if (onTrial || beside === 'rejected') return inPlace;
-  if (former === null || !isSameVersion(former, target)) return inPlace;
-  // One that was restarted in its slot may never have been healthy, so the proxy checks it first.
-  const checked = handover?.replaced.health === 'checked' ? handover.replaced.incarnation : undefined;
-  return { kind: 'rollback', slot: former.slot, series: former.series, checked };
+/** The process has run before the trial, and nothing from that time counts against it. Pure. */
+function sinceSwitch(record: ProcessRecord, handover: Handover, trial: Trial): ProcessRecord {
+  return {
+    ...record,
+    slot: handover.order.slot,
+    trialId: trial.id,
+    startedAtMs: Math.max(record.startedAtMs, trial.startedAtMs),
+    crashes: record.crashes - handover.crashes,
+    byHand: record.byHand && handover.name === 'lost',
+    portWasTaken: false,
+  };
 }

@@ -13,17 +13,9 @@ import { readHealthyMarker } from '../../trial/trial-view.ts';
 import { addMarks, type ProcessRecord, readProcess, readRecord, specOf } from '../files.ts';
 import type { Listener, Route, ServedRelease, ServiceGuardDeps } from '../ports.ts';
 import { awaitsSmoke, withholdVisitors } from '../verdict/smoke.ts';
-import { placeOf } from './slot-states.ts';
-import {
-  chooseSlot,
-  isOnTrial,
-  isOutgoing,
-  isSameVersion,
-  orderFor,
-  readLiveShare,
-  readTarget,
-  type Target,
-} from './slots.ts';
+import { chooseSlot, isOnTrial, isOutgoing, readTarget, type Target } from './slot-choice.ts';
+import { isSameVersion, orderFor, readLiveShare } from './slots.ts';
+import { placeOf } from './stored-slots.ts';
 
 /** A start waits at most this long for an answer of the proxy, ms. */
 const proxyWaitMs = 3_000;

@@ -7,15 +7,9 @@ import { assignmentFile } from '../../../services/assignment.ts';
 import { emptyRelease } from '../../../services/base-directory.ts';
 import { addServiceRelease } from '../../../services/testing/service-tree.ts';
 import { type ProcessRecord, readRecord } from '../files.ts';
-import {
-  asChosen,
-  asLeaving,
-  type BesideOrder,
-  type SlotFiles,
-  type SlotStates,
-  slotStatesOf,
-} from '../slots/slot-states.ts';
-import { decideSlot, type SlotChoice, type SlotFacts, type Target } from '../slots/slots.ts';
+import { decideSlot, type SlotChoice, type SlotFacts, type Target } from '../slots/slot-choice.ts';
+import type { BesideOrder, SlotStates } from '../slots/slot-states.ts';
+import { asChosen, asLeaving, type SlotFiles, slotStatesOf } from '../slots/stored-slots.ts';
 import { decideRestart, type OrderedSlot, type RestartFacts } from './slot-start.ts';
 import { beforeStart, decideStart, isFreeStart, mustLeaveSlots, type StartFacts } from './start.ts';
 import { type InstanceStart, recordOfStart, type StartHistory } from './start-record.ts';

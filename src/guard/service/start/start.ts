@@ -35,17 +35,10 @@ import {
 import { stopDelayMs } from '../instance.ts';
 import type { ServiceGuardDeps } from '../ports.ts';
 import { hasWebMoved, readSelection } from '../replicas.ts';
-import { asLeaving, mainSlotOf, placeOf, type SlotStates } from '../slots/slot-states.ts';
-import {
-  chooseSlot,
-  isSameVersion,
-  readSlotStates,
-  readTarget,
-  type SlotChoice,
-  type Target,
-  targetOf,
-  unorderedSlots,
-} from '../slots/slots.ts';
+import { chooseSlot, readTarget, type SlotChoice, type Target, targetOf } from '../slots/slot-choice.ts';
+import { mainSlotOf, type SlotStates } from '../slots/slot-states.ts';
+import { isSameVersion, readSlotStates, unorderedSlots } from '../slots/slots.ts';
+import { asLeaving, placeOf } from '../slots/stored-slots.ts';
 import { environmentCause } from '../verdict/external-cause.ts';
 import { factsOf, isSwitched, markHealthy, runServiceGuard } from '../verdict/run.ts';
 import { withholdVisitors } from '../verdict/smoke.ts';

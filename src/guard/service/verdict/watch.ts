@@ -16,8 +16,9 @@ import { hashFailedRelease, hasUnverifiedTrial, verifiesQuickly, verifyRollbackT
 import { replicasOnTrial } from '../replicas.ts';
 import { isKept, restartAfterTrial } from '../requests/replica-requests.ts';
 import { followShare } from '../slots/share.ts';
-import { placeOf } from '../slots/slot-states.ts';
-import { isSameVersion, readRejected, readTarget, readTrialProcess } from '../slots/slots.ts';
+import { readTarget } from '../slots/slot-choice.ts';
+import { isSameVersion, readRejected, readTrialProcess } from '../slots/slots.ts';
+import { placeOf } from '../slots/stored-slots.ts';
 import { drain, hasExecTrial, routeTraffic } from '../slots/traffic.ts';
 import { createCounter } from './counting.ts';
 import { createProxyVerdict } from './proxy-verdict.ts';
