@@ -1,6 +1,8 @@
 /** What the receiver of a service's release leaves in `releases/<hash>.incoming`. Root parses it, and trusts none of it. */
 
+import { fstatSync, readSync } from 'node:fs';
 import { join } from 'node:path';
+import { ownDescriptor } from '../base/open-file.ts';
 import { ClusterError } from '../errors.ts';
 import { bytesOfEntries, pushLimitError } from './disk-space.ts';
 import { storedSizes } from './hard-links.ts';
@@ -64,4 +66,23 @@ export function admitList(bytes: Buffer, hash: string, bytesMax: number): Releas
   const over = pushLimitError(bytesOfEntries(storedSizes(list)), bytesMax);
   if (over !== null) throw over;
   return list;
+}
+
+/** What the receiver has written for one release. */
+export interface Received {
+  list: ReleaseList;
+  /** The files whose contents it has fetched. */
+  files: ListEntry[];
+  /** The descriptor of those contents, and where each one begins. */
+  contents: number;
+  offsets: Map<string, number>;
+  /** Any reader of the contents may overwrite it. */
+  buffer: Buffer;
+}
+
+/** Closes the file. A longer one is cut, which its parser refuses. */
+export function readAtMost(fd: number, bytesMax: number): Buffer {
+  using file = ownDescriptor(fd);
+  const bytes = Buffer.alloc(Math.min(fstatSync(file.fd).size, bytesMax + 1));
+  return bytes.subarray(0, readSync(file.fd, bytes, 0, bytes.length, 0));
 }

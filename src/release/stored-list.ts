@@ -1,5 +1,14 @@
 /** Uses the lists of the releases on this disk: to send one, to find its contents, and to notice changes by lstat. */
-import { fstatSync, lstatSync, readdirSync, readFileSync, readlinkSync } from 'node:fs';
+import {
+  chmodSync,
+  fstatSync,
+  lstatSync,
+  readdirSync,
+  readFileSync,
+  readlinkSync,
+  utimesSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { orElse, readLinkHash } from '../base/files.ts';
 import { openFile } from '../base/open-file.ts';
@@ -138,4 +147,12 @@ export function* compareInSteps(base: string, list: ReleaseList, scope: Scope): 
 export async function compareRelease(base: string, hash: string, scope: Scope = 'own'): Promise<void> {
   const list = scope === 'own' ? readOwnList(base, hash) : readList(base, hash);
   if (list === null || !(await matchesList(base, list, scope))) await verifyRelease(base, hash);
+}
+
+/** The stamp is never shared: views of adopted units notice a repair by its inode. */
+export function writeStamp(file: string, { stamp, entries }: ReleaseList): void {
+  const newestS = entries.reduce((newest, { mtimeS }) => Math.max(newest, mtimeS), 0);
+  writeFileSync(file, stamp, { flag: 'wx' });
+  chmodSync(file, 0o444);
+  utimesSync(file, newestS, newestS);
 }
