@@ -29,7 +29,9 @@ export class OldExitChecker {
     const { world } = this;
     const { id, outcome, deployment, failure } = record;
     if (outcome !== 'committed' || failure !== null) return;
-    const hasMoreToDo = deployment?.jobs !== undefined || deployment?.oneWay !== undefined;
+    // A rollback across a migration requests the pages at its end, and repeats one that fails.
+    const checksPages = deployment?.action === 'rollback' && deployment.pages !== undefined;
+    const hasMoreToDo = deployment?.jobs !== undefined || deployment?.oneWay !== undefined || checksPages;
     const sinceMs = world.sched.now() - (this.toldAtMs.get(id) ?? Infinity);
     if (!hasMoreToDo && sinceMs > noticeMs)
       world.violateIfCalm(record, 'old exit', `${id} ends ${sinceMs} ms after its last stop`);
