@@ -11,6 +11,16 @@ export interface Seal {
   to: string;
 }
 
+/** A move that has given `to` all the data that `from` had. `at` is the time of its switch, ISO 8601. */
+export interface PastMove {
+  from: string;
+  to: string;
+  at: string;
+}
+
+/** Bounds the size of a definition and of a snapshot's settings. */
+export const pastMovesMax = 20;
+
 /** The source serves during a 'hot' pass, so that copy is inconsistent. It is sealed during the 'last' one. */
 export type Pass = 'hot' | 'last';
 

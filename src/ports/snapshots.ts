@@ -3,7 +3,7 @@
  * that comes from a repository is untrusted.
  */
 import type { Platform } from './membership.ts';
-import type { MoveOrder, MoveResults } from './moves.ts';
+import type { MoveOrder, MoveResults, PastMove } from './moves.ts';
 import type { Gate, SealedCertificate } from './proxy.ts';
 import type { RehearsalOrder, RehearsalResult } from './rehearsal.ts';
 import type { VersionInfo } from './release-info.ts';
@@ -82,6 +82,8 @@ export interface ServiceSettings extends Gate {
   /** The buildHashes of its blocked releases. */
   blocked: string[];
   pausedSchedules: string[];
+  /** Oldest first. Not from 0.9.0. */
+  moves?: PastMove[];
   /** Five fields of cron, in UTC. */
   at: string;
   keep: Retention;

@@ -10,6 +10,7 @@ import type { Definition } from '../model/definition.ts';
 import { schedulesOf } from '../schedules/views.ts';
 import type { SnapshotSettings } from './api.ts';
 import type { TaskHost } from './keys.ts';
+import { pastMovesOf } from './move/state.ts';
 import { pruningScope } from './restore/state.ts';
 import { throwFirst, whyUnsupported } from './rules.ts';
 import { changeRecord, recordFor, rememberSave, withResult } from './stored.ts';
@@ -91,6 +92,7 @@ async function composeOrder(
 async function readSettings(deps: GatherDeps, definition: Definition): Promise<ServiceSettings> {
   const { name, hosts, domains = [], floor } = definition;
   const { at, keep } = snapshotsOf(definition);
+  const moves = pastMovesOf(definition);
   const [blocked, schedules, certificates] = await Promise.all([
     deps.journalOf(name).quarantined(),
     deps.schedules(),
@@ -104,6 +106,7 @@ async function readSettings(deps: GatherDeps, definition: Definition): Promise<S
     ...(floor && { floor }),
     blocked: blocked.map(({ buildHash }) => buildHash),
     pausedSchedules: [...schedulesOf(definition).keys()].filter((one) => schedules.get(`${name}/${one}`)?.paused),
+    ...(moves.length > 0 && { moves }),
     at,
     keep,
   };

@@ -1,6 +1,7 @@
 /** The schemas of a host's answers in ports/snapshots.ts. They repeat what a repository says, so nothing is trusted. */
 
 import { z } from 'zod';
+import { pastMovesMax } from '../../ports/moves.ts';
 import type { Access, SealedCertificate } from '../../ports/proxy.ts';
 import { lossesMax, queryErrorsMax } from '../../ports/rehearsal.ts';
 import type { SealedSecret } from '../../ports/services.ts';
@@ -50,6 +51,10 @@ const contents = z.object({
     floor: z.string().refine(isFloor).exactOptional(),
     blocked: z.array(hash).max(10_000),
     pausedSchedules: z.array(partNameSchema).max(1_000),
+    moves: z
+      .array(z.object({ from: nodeId, to: nodeId, at: word }))
+      .max(pastMovesMax)
+      .exactOptional(),
     at: word,
     keep: z.object({ daily: count, weekly: count, monthly: count, days: count }),
   }),

@@ -127,6 +127,7 @@ describe('a move', () => {
     expect(data.get(`h2 shop ${id}`)).toEqual([1, 2, 3]);
     expect(world.host('h2').instance('shop').sealed).toEqual({ move: id, to: 'h3' });
     expect((await definition())?.hosts).toEqual(on('h3').hosts);
+    expect((await definition())?.move?.past).toEqual([{ from: 'h2', to: 'h3', at: expect.any(String) }]);
   });
 
   it('does not wait for a sender whose receiver has the last copy already', async () => {
@@ -442,7 +443,7 @@ describe('after the switch', () => {
   });
 
   it('starts on the old copy only after the loss of the new host, and with consent', async () => {
-    const { world, data, move, plan } = await setUp();
+    const { world, data, move, plan, definition } = await setUp();
     await move();
     data.get('h3 shop')?.push(3);
     expect((await plan({ to: 'h2', acceptLoss: true })).refusals[0]?.next).toContain('nodes remove h3 --dead');
@@ -451,6 +452,8 @@ describe('after the switch', () => {
     expect((await plan({ to: 'h2' })).refusals[0]?.next).toContain('--accept-loss');
     expect(await move({ to: 'h2', acceptLoss: true })).toMatchObject({ phase: 'moved', usesOldCopy: true });
     expect(data.get('h2 shop')).toEqual([1, 2]);
+    // A restore must still warn of the snapshots of h3.
+    expect((await definition())?.move?.past).toMatchObject([{ from: 'h2', to: 'h3' }]);
   });
 });
 

@@ -24,7 +24,7 @@ import { doChore, findChore } from './copies.ts';
 import { gatherPlan } from './gather.ts';
 import { continueMove, recordOutcome, type Watch } from './mover.ts';
 import { withPartialCopy } from './phases.ts';
-import { isBeforeSwitch, type Move, moveCommand, runningMove } from './state.ts';
+import { isBeforeSwitch, type Move, moveCommand, pastMovesOf, runningMove } from './state.ts';
 
 export interface LeaderMoves {
   /** They throw ClusterError. */
@@ -142,7 +142,10 @@ async function begin(deps: RestoreDeps, request: SnapshotRequest<'move'>, epoch:
     const changed = stored.find((one, at) => !isDeepStrictEqual(versionOf(one), versionOf(parts[at]?.definition)));
     if (changed)
       throw new ClusterError('conflict', `${changed.name} has just changed`, { next: 'run the command again' });
-    const definitions = stored.map((one) => ({ ...one, move: { formerHosts: [], copies: [], ...one.move, latest } }));
+    const definitions = stored.map((one) => ({
+      ...one,
+      move: { formerHosts: [], copies: [], ...one.move, past: pastMovesOf(one), latest },
+    }));
     return {
       definitions: usesOldCopy ? definitions : definitions.map((one) => withPartialCopy(one, to, latest.startedAt)),
     };

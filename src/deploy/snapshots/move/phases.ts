@@ -1,8 +1,8 @@
 /** How a move goes from phase to phase, and what that does to the definition of each of its services. Pure. */
-import { partialCopyId } from '../../../ports/moves.ts';
+import { partialCopyId, pastMovesMax } from '../../../ports/moves.ts';
 import type { Definition } from '../../model/definition.ts';
 import { heldMsMax, type MoveFigures } from './api.ts';
-import { type LeftCopy, type Move, type Moves, moveCommand } from './state.ts';
+import { type LeftCopy, type Move, type Moves, moveCommand, pastMovesOf } from './state.ts';
 
 export type Moving = Definition & { move: Moves };
 
@@ -142,6 +142,7 @@ export function afterSwitch(before: Moving, move: Move, at: string): Moving {
     ...earlier.filter((host) => !forgotten.includes(host)),
     { nodeId: from, state: usesOldCopy ? 'left' : 'forwards' },
   ];
+  const past = [...pastMovesOf(before), ...(usesOldCopy ? [] : [{ from, to, at }])].slice(-pastMovesMax);
   return {
     ...before,
     hosts: { names: [to], roles: [], ...(hosts.byData && { byData: true }) },
@@ -149,6 +150,6 @@ export function afterSwitch(before: Moving, move: Move, at: string): Moving {
     ...(databaseOn !== undefined && { databaseOn: to }),
     installedOn: [...new Set([...installedOn, to])],
     ...awaitingStart(move, name, to),
-    move: { latest: move, formerHosts, copies },
+    move: { latest: move, formerHosts, copies, past },
   };
 }

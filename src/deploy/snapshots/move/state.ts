@@ -4,6 +4,7 @@
  */
 import { z } from 'zod';
 import { type Refusal, refusal } from '../../../base/refusal.ts';
+import type { PastMove } from '../../../ports/moves.ts';
 import { type MovePhase, type MoveView, runningPhases } from './api.ts';
 
 export interface Move extends Omit<MoveView, 'progress'> {
@@ -43,6 +44,8 @@ export interface Moves {
   /** Both lists have the oldest entry first. */
   formerHosts: FormerHost[];
   copies: LeftCopy[];
+  /** Oldest first. Not from 0.9.0. */
+  past?: PastMove[];
 }
 
 /** Moves that this build cannot read must not make the service unreadable. */
@@ -77,6 +80,16 @@ export function isPaused(definition: Moved): boolean {
 /** The former hosts whose proxies forward the domains. */
 export const forwardersOf = (definition: Moved): string[] =>
   definition?.move?.formerHosts.flatMap(({ nodeId, state }) => (state === 'forwards' ? nodeId : [])) ?? [];
+
+/** The moves that have carried the service's data, oldest first. A start on an old copy is none of them. */
+export function pastMovesOf(definition: Moved): PastMove[] {
+  if (definition?.move === undefined) return [];
+  const { past, latest } = definition.move;
+  if (past !== undefined) return past;
+  // 0.9.0 has recorded only the latest one.
+  const { from, to, phase, usesOldCopy, startedAt, pausedAt = startedAt } = latest;
+  return (phase === 'moved' || phase === 'unhealthy') && !usesOldCopy ? [{ from, to, at: pausedAt }] : [];
+}
 
 /** The node that a running move may give the service. It gets release, secrets and site before it is a host. */
 export function upcomingHostOf(definition: Moved): string | undefined {

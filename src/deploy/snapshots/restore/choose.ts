@@ -1,6 +1,7 @@
 /** Chooses the host and the snapshot of a restore. Pure. */
 import { ClusterError } from '../../../errors.ts';
 import type { NodeInfo } from '../../../ports/membership.ts';
+import type { PastMove } from '../../../ports/moves.ts';
 import type { SnapshotInfo } from '../../../ports/snapshots.ts';
 import { matchesPlacement } from '../../../services/spec.ts';
 import type { Definition } from '../../model/definition.ts';
@@ -15,6 +16,8 @@ export interface Cluster {
 }
 
 export const idsOf = (all: { nodeId: string }[]): string[] => [...new Set(all.map(({ nodeId }) => nodeId))];
+
+const nameAnId = (service: string): string => `name an id that \`claudecluster snapshots list ${service}\` shows`;
 
 /** The nodes that could get the data. */
 export const candidatesOf = ({ definition, members }: Cluster): NodeInfo[] =>
@@ -34,7 +37,10 @@ export function chooseHost(cluster: Cluster, nodeId: string | undefined): NodeIn
   throw new ClusterError('usage', problem, { next: `add --host with one of ${nameSome(idsOf(all))}` });
 }
 
-/** `all` has the newest first. Throws ClusterError 'not-found', or 'usage' if the user has to pick. */
+/**
+ * `all` has the newest first. `rivals` are the older snapshots of other hosts, which the user must decide against. Throws
+ * ClusterError 'not-found', or 'usage' for an ambiguous prefix.
+ */
 export function chooseSnapshot(
   all: SnapshotInfo[],
   {
@@ -43,8 +49,8 @@ export function chooseSnapshot(
     cluster,
     nodeId,
   }: { service: string; prefix?: string | undefined; cluster: string; nodeId: string },
-): SnapshotInfo {
-  const next = `name an id that \`claudecluster snapshots list ${service}\` shows`;
+): { snapshot: SnapshotInfo; rivals: SnapshotInfo[] } {
+  const next = nameAnId(service);
   const own = all.filter((one) => one.cluster === cluster && one.nodeId === nodeId);
   const [newest, ...older] = prefix ? all.filter(({ id }) => id.startsWith(prefix)) : own.length > 0 ? own : all;
   if (newest === undefined)
@@ -56,9 +62,26 @@ export function chooseSnapshot(
   const rivals = older
     .slice(0, older.findLastIndex((one) => one.cluster === newest.cluster) + 1)
     .filter((one) => one.cluster !== newest.cluster || one.nodeId !== newest.nodeId);
-  if (rivals.length === 0) return newest;
-  const seen = `snapshots of ${nameSome(idsOf([newest, ...rivals]))}`;
-  throw new ClusterError('usage', `several hosts have snapshots of ${service}, each of its own data`, { seen, next });
+  return { snapshot: newest, rivals };
+}
+
+/** Throws ClusterError 'usage' if the user has to pick. */
+export function requireNoRivals(service: string, chosen: SnapshotInfo, rivals: SnapshotInfo[]): void {
+  if (rivals.length === 0) return;
+  const detail = { seen: `snapshots of ${nameSome(idsOf([chosen, ...rivals]))}`, next: nameAnId(service) };
+  throw new ClusterError('usage', `several hosts have snapshots of ${service}, each of its own data`, detail);
+}
+
+/**
+ * Whether moves have carried the data of `earlier` to the host of `chosen`, which therefore has all its writes.
+ * @param moves those before `chosen` in its cluster, oldest first
+ */
+export function hasMovedInto(chosen: SnapshotInfo, earlier: SnapshotInfo, moves: PastMove[]): boolean {
+  if (earlier.cluster !== chosen.cluster) return false;
+  const reached = new Set([earlier.nodeId]);
+  for (const { from, to, at } of moves)
+    if (reached.has(from) && Date.parse(earlier.at) <= Date.parse(at)) reached.add(to);
+  return earlier.nodeId !== chosen.nodeId && reached.has(chosen.nodeId);
 }
 
 /** A snapshot that may have writes which the chosen one lacks, and which no host of the service has. */

@@ -9,11 +9,12 @@ import { readMembers } from '../../hosts.ts';
 import { type Definition, readDefinition, unlessRemoved } from '../../model/definition.ts';
 import { readSecrets } from '../../secrets/sets.ts';
 import type { RepositoryAccess, RestoreChoice, RestorePlan } from '../api.ts';
+import { pastMovesOf } from '../move/state.ts';
 import { snapshotHostsOf, throwFirst, whyUnsupported } from '../rules.ts';
 import { readLastSaves } from '../stored.ts';
 import { snapshotsOf } from '../take.ts';
 import { listOnHost, runTask } from '../tasks.ts';
-import { type Cluster, chooseHost, chooseSnapshot, findPassedOver } from './choose.ts';
+import { type Cluster, chooseHost, chooseSnapshot, findPassedOver, hasMovedInto, requireNoRivals } from './choose.ts';
 import { additionsOf, type RestoreInput, restoredEngines } from './input.ts';
 import { newestByCluster } from './other-clusters.ts';
 import { chooseRelease, planRestore, type ReleaseChoice } from './plan-restore.ts';
@@ -163,13 +164,18 @@ async function describe(
   };
   const lackedByEmpty = snapshots.length === 0 ? await lackingAfter() : undefined;
   if (lackedByEmpty) throw new ClusterError('refused', lackingText(lackedByEmpty), { next: copyAgain(lackedByEmpty) });
-  const snapshot = chooseSnapshot(snapshots, { ...order, service: copyOf ?? service, prefix });
+  const { snapshot, rivals } = chooseSnapshot(snapshots, { ...order, service: copyOf ?? service, prefix });
   const lacking = await lackingAfter(snapshot);
   const writer = copyOf ? unlessRemoved((await readDefinition(deps.store, copyOf)).definition) : host.definition;
-  const passedOver = findPassedOver(snapshots, snapshot, { ...host, ...order, definition: writer });
   const read = ({ id }: SnapshotInfo): Promise<TaskResults['describe']> =>
     runTask(deps, host, deps.clock.randomId(8), { ...order, does: 'describe', snapshot: id }, awaited);
   const found = await read(snapshot);
+  // A snapshot of 0.9.0 does not list the moves before it.
+  const recorded = snapshot.cluster === order.cluster ? pastMovesOf(writer) : [];
+  const { moves = recorded.filter(({ at }) => Date.parse(at) <= Date.parse(snapshot.at)) } = found.contents.settings;
+  const mayDiffer = (other: SnapshotInfo): boolean => !hasMovedInto(snapshot, other, moves);
+  requireNoRivals(copyOf ?? service, snapshot, rivals.filter(mayDiffer));
+  const passedOver = findPassedOver(snapshots.filter(mayDiffer), snapshot, { ...host, ...order, definition: writer });
   const [newest = snapshot] = snapshots;
   // The retention of an old snapshot could delete snapshots that the user has since decided to keep.
   if (newest !== snapshot && copyOf === undefined && host.definition?.snapshots === undefined) {

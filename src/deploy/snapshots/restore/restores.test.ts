@@ -15,7 +15,7 @@ import { definitionOp, readDefinition } from '../../model/definition.ts';
 import { readSecrets } from '../../secrets/sets.ts';
 import { serviceConditions } from '../../views/conditions.ts';
 import type { RestoreView } from '../api.ts';
-import { chooseSnapshot } from './choose.ts';
+import { chooseSnapshot, requireNoRivals } from './choose.ts';
 import { pruningScope, workersWait } from './state.ts';
 
 const info = (digit: string, cluster = 'old', nodeId = 'gone'): SnapshotInfo => ({
@@ -938,9 +938,43 @@ describe('the plan of a restore', () => {
     expect((await plan()).refusals[0]?.next).toMatch(/bbbbbbbb.*cccccccc/);
   });
 
+  const moved = (from: string, to: string, day: number) => ({ from, to, at: `2026-01-0${day}T12:00:00.000Z` });
+  it.each([
+    ['that a move has followed', [moved('h1', 'h2', 2)], false],
+    ['that two moves have followed', [moved('h1', 'h3', 2), moved('h3', 'h2', 3)], false],
+    ['from after the move', [moved('h1', 'h2', 1)], true],
+    ['whose data has moved to another host', [moved('h3', 'h2', 2), moved('h1', 'h3', 3)], true],
+    ['without a move', [], true],
+  ])("judges a former host's snapshot %s", async (_, moves, warns) => {
+    const { plan, snapshots, contents } = await setUp({ runs: '2' });
+    contents.settings.moves = moves;
+    snapshots.splice(0, 1, at(4, info('b', '', 'h2')), at(2, info('c', '', 'h1')));
+    expect((await plan()).notes.some((note) => note.includes('passes over snapshot cccccccc'))).toBe(warns);
+  });
+
+  it("still names another cluster's snapshot behind one that a move has followed", async () => {
+    const { plan, snapshots, contents } = await setUp({ runs: '2' });
+    contents.settings.moves = [moved('h1', 'h2', 3)];
+    snapshots.splice(0, 1, at(4, info('b', '', 'h2')), at(3, info('c', '', 'h1')), at(2, info('d', 'other', 'h1')));
+    expect((await plan()).notes.join()).toContain('passes over snapshot dddddddd');
+  });
+
+  it('takes the newest snapshot of a moved service on a new cluster, without a question', async () => {
+    const { plan, snapshots, contents } = await setUp();
+    snapshots.splice(0, 1, at(4, info('b', 'old', 'second')), at(2, info('c', 'old', 'first')));
+    await expect(plan()).rejects.toThrow('several hosts');
+    contents.settings.moves = [moved('first', 'second', 2)];
+    const { snapshot, notes } = await plan();
+    expect(snapshot.id[0]).toBe('b');
+    expect(notes.join()).not.toContain('passes over');
+  });
+
   it("takes the host's newest snapshot, and lets the user pick among other hosts", () => {
-    const choose = (...all: SnapshotInfo[]) =>
-      chooseSnapshot(all, { service: 'shop', cluster: 'new', nodeId: 'h2' }).id[0];
+    const choose = (...all: SnapshotInfo[]) => {
+      const { snapshot, rivals } = chooseSnapshot(all, { service: 'shop', cluster: 'new', nodeId: 'h2' });
+      requireNoRivals('shop', snapshot, rivals);
+      return snapshot.id[0];
+    };
     expect(choose(info('a'), info('b', 'new', 'h2'))).toBe('b');
     expect(choose(info('a'), info('b'), info('c', 'older'))).toBe('a');
     expect(() => choose(info('a'), info('b', 'drill'), info('c'))).toThrow('several hosts');
