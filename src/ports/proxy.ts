@@ -79,7 +79,7 @@ export interface Site extends Omit<Gate, 'publicPorts'> {
   challenges: Challenge[];
   /** The proxy answers clients with 503 and this plain text. '' selects its own text. */
   maintenance?: { message: string };
-  /** A move has paused the service, so requests wait although no instance is going to start here. */
+  /** A move or a restore has paused the service, so requests wait although no instance is going to start here. */
   hold?: true;
   /** Protocol 9. null opens the ports. A leader of 0.9.0 sends neither, and the host then keeps its rule. */
   portRule?: PortRule | null;

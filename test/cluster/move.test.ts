@@ -18,6 +18,8 @@ let client: Client;
 let visit: (path: string) => Promise<string | null>;
 /** While it exists, the service does not exit. */
 const hold = join(tempDir('move'), 'hold');
+/** The service writes it when it gets SIGTERM. */
+const signalled = `${hold}.signalled`;
 
 /** A request for /order/ID stores that ID before it answers, and /orders returns all of them. */
 const shop = (host: string) =>
@@ -30,6 +32,7 @@ const shop = (host: string) =>
       response.end(url.endsWith('/orders') ? fs.readFileSync('db/orders') : 'ok');
     });
     process.removeAllListeners('SIGTERM').on('SIGTERM', () => {
+      fs.writeFileSync('${signalled}', '');
       setInterval(() => fs.existsSync('${hold}') || server.close(() => process.exit(0)), 20);
     });`,
   });
@@ -102,6 +105,37 @@ it('a service moves there and back under writes, loses no request and no write, 
   await type(guideBlock('move.md', 'Afterwards'));
   expect(paths.filter((path) => existsSync(path))).toEqual([]);
   await expectAllOrdersOn('n1');
+});
+
+longer('requests wait during a restore and during its undo', async () => {
+  const dir = tempDir('move-snapshots');
+  const snapshots = (...words: string[]) => client.run(['snapshots', ...words, '--yes']);
+  await snapshots(
+    'setup',
+    'shop',
+    '--repository',
+    join(dir, 'repository'),
+    '--restore-file',
+    join(dir, 'shop.restore'),
+  );
+  await snapshots('save', 'shop');
+  const saved = await visit('/orders');
+  expect(await visit('/order/later')).toBe('ok');
+
+  async function visitDuring(...flags: string[]): Promise<string | null> {
+    writeFileSync(hold, '');
+    const restoring = snapshots('restore', 'shop', ...flags);
+    await eventually('the stop', () => existsSync(signalled));
+    const answer = visit('/orders');
+    rmSync(hold);
+    await restoring;
+    rmSync(signalled);
+    return answer;
+  }
+
+  rmSync(signalled, { force: true });
+  expect(await visitDuring()).toBe(saved);
+  expect(await visitDuring('--undo')).toBe(`${saved}\nlater`);
 });
 
 longer('an abort during the stop gives the service back to its host', async () => {

@@ -218,16 +218,22 @@ async function stageSecrets(deps: GatherDeps, { record, task, limits }: Host, re
   await deliverSecrets(deps, { ...delivery, members: async () => members });
 }
 
-/** A revert keeps the site that the host has, so it depends on no delivery. */
+/**
+ * A revert keeps the site that the host has, so it depends on no delivery. Neither does the start of a restore on a host
+ * that has served: it would stay down for a site in which only the hold has changed.
+ */
 async function deliverSite({ sites }: GatherDeps, { record, task }: Host, isSwitch = false): Promise<void> {
   if (!shouldServe(record, task)) return;
-  if (task.direction === 'forward') {
-    const seen = await sites.beforeChange(record, task);
-    if (seen !== undefined && record.kind === 'update' && record.deployment.action === 'deploy') {
-      const next = `set that secret, then run ${deployCommand(record.service)} again`;
-      throw new ClusterError('refused', 'the proxy cannot enforce `access`', { seen, next });
-    }
-  } else if (!isSwitch) await bestEffort(() => sites.beforeChange(record, task));
+  const deliver = (): Promise<string | undefined> => sites.beforeChange(record, task);
+  const isRevert = task.direction !== 'forward';
+  if (isRevert && isSwitch) return;
+  const hasServed = task.from !== null && task.from.buildHash !== emptyRelease;
+  if (isRevert || (hasServed && record.deployment.restore !== undefined)) return void (await bestEffort(deliver));
+  const seen = await deliver();
+  if (seen !== undefined && record.kind === 'update' && record.deployment.action === 'deploy') {
+    const next = `set that secret, then run ${deployCommand(record.service)} again`;
+    throw new ClusterError('refused', 'the proxy cannot enforce `access`', { seen, next });
+  }
 }
 
 async function startBeside(

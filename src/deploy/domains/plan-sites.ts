@@ -11,7 +11,8 @@ import { matchesPlacement } from '../../services/spec.ts';
 import { hasInstance, summaryOf } from '../hosts.ts';
 import { type Definition, findRelease } from '../model/definition.ts';
 import { selects } from '../model/processes.ts';
-import { forwardersOf, isPaused, upcomingHostOf } from '../snapshots/move/state.ts';
+import { forwardersOf, upcomingHostOf } from '../snapshots/move/state.ts';
+import { holdsRequests } from '../snapshots/restore/state.ts';
 import { proxyOf, servesHttps } from './addresses.ts';
 import type { CertificateLookup } from './ports.ts';
 import { publicPortsNow } from './public-ports.ts';
@@ -201,7 +202,7 @@ function partsOf(definition: Definition): Gate & Pick<Site, 'secrets' | 'uses' |
     ...gateWithSecrets(definition),
     ...(uses.length > 0 && { uses }),
     ...(host && { host }),
-    ...(isPaused(definition) && { hold: true }),
+    ...(holdsRequests(definition) && { hold: true }),
   };
 }
 

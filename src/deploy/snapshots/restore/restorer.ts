@@ -21,7 +21,7 @@ import type { TaskHost } from '../keys.ts';
 import { isEntitled } from '../rules.ts';
 import { orderFor, pollTask, runTask, startTask, stopTask } from '../tasks.ts';
 import { advance, directionOf, isAbandoned, type Outcome, type Restoring } from './phases.ts';
-import { awaitedStart, isRestoring, type Restore } from './state.ts';
+import { awaitedStart, holdsRequests, isRestoring, type Restore } from './state.ts';
 import { addSecrets, takeOver } from './take-over.ts';
 
 export interface RestoreDeps extends GatherDeps {
@@ -69,22 +69,27 @@ export async function continueRestore(deps: RestoreDeps, service: string, watch:
 export async function recordOutcome(deps: RestoreDeps, seen: Restoring, epoch: number, outcome: Outcome) {
   const { name: service } = seen;
   const before = seen.restore.latest;
-  let after = before;
+  let after = seen;
   await amendDefinition(deps, service, epoch, (stored) => {
-    after = before;
+    after = seen;
     if (stored.restore?.latest.task !== before.task) return null;
-    const definition = advance(stored as Restoring, outcome, deps.clock.randomId(8));
-    after = definition.restore.latest;
-    return { definition };
+    after = advance(stored as Restoring, outcome, deps.clock.randomId(8));
+    return { definition: after };
   });
-  const { id, nodeId, phase, why } = after;
+  const { id, nodeId, phase, why } = after.restore.latest;
   deps.logger.info({ service, restoreId: id, nodeId, epoch, phase, why }, 'restore has advanced');
-  if (!isAbandoned(before, after)) return;
+  if (holdsRequests(seen) && !holdsRequests(after)) await deliverSites(deps, after, epoch);
+  if (!isAbandoned(before, after.restore.latest)) return;
   await bestEffort(async () => {
     const host = { service, node: await onlineNode(deps, nodeId), epoch };
     await stopTask(deps, host, before.aside);
     await startTask(deps, host, deps.clock.randomId(8), { does: 'discard', aside: before.aside });
   });
+}
+
+/** Requests must not wait for the leader's next round, which repeats a failed delivery. A broken proxy stops no restore. */
+async function deliverSites({ sites }: GatherDeps, { name, domains }: Restoring, epoch: number): Promise<void> {
+  if (domains !== undefined) await bestEffort(() => sites.deliver(name, epoch));
 }
 
 /** Throws ClusterError 'not-found' or 'unavailable'. */
@@ -240,6 +245,8 @@ async function deploy(deps: RestoreDeps, definition: Restoring, watch: Watch): P
   const report = isReverting ? null : await deps.agents(await onlineNode(deps, nodeId)).call(service, 'report', {});
   if (deployment === null) {
     watch.hasDeployed = true;
+    // Without the hold, a stopped service answers 503 at once.
+    if (phase === 'stopping' && holdsRequests(definition)) await deliverSites(deps, definition, watch.epoch);
     const request = requestOf(definition, phase === 'stopping' ? 'stop' : 'start');
     const refused = await firstRefusal(deps, request);
     if (refused === undefined) return deps.startDeployment(request).then(() => null);

@@ -1,8 +1,9 @@
 import { randomBytes } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { fakeServices, processSpec } from '../../../../test/support/fake-services.ts';
+import { fakeServices, intercept, processSpec } from '../../../../test/support/fake-services.ts';
 import { generationOfEpoch } from '../../../cluster/complete-recovery.ts';
 import { ClusterError } from '../../../errors.ts';
+import type { Site } from '../../../ports/proxy.ts';
 import type { ServiceSpec } from '../../../ports/services.ts';
 import {
   defaultRetention,
@@ -42,7 +43,7 @@ async function setUp({
 }: {
   runs?: string;
   spec?: Partial<ServiceSpec>;
-  hosts?: ReturnType<typeof on>;
+  hosts?: Partial<ServiceSpec>;
 } = {}) {
   const world = fakeServices();
   const h2 = world.host('h2');
@@ -365,6 +366,64 @@ describe('a restore of an existing service', () => {
   it('keeps the release of the other hosts', async () => {
     const { world, restore, starts } = await setUp({ runs: '2', hosts: on('h2', 'h3') });
     expect([(await restore()).phase, starts, world.runs()]).toEqual(['restored', ['2 on saved'], 'absent 2 2']);
+  });
+});
+
+describe('the requests during a restore', () => {
+  /** `events` has the changes of the hold on h2, its stops and the swaps, in order. */
+  async function withDomain() {
+    const all = await setUp({
+      runs: '1',
+      spec: { v: 2, domain: ['shop.localhost'] },
+      hosts: { ...on('h2'), v: 2, domain: ['shop.localhost'] },
+    });
+    const events: string[] = [];
+    let holds = false;
+    intercept(all.world, 'h2', 'site', (request) => {
+      const { hold = false } = (request as { site: Site }).site;
+      if (hold !== holds) events.push(hold ? 'hold' : `release while ${all.h2.report('shop').state}`);
+      holds = hold;
+    });
+    intercept(all.world, 'h2', 'operate', (request) => {
+      if ((request as { action: string }).action === 'stop') events.push('stop');
+    });
+    return { ...all, events };
+  }
+
+  it('wait from before the stop until the service is healthy, and so do those during its undo', async () => {
+    const { events, restore, undo } = await withDomain();
+
+    for (const command of [restore, undo]) {
+      expect((await command()).phase).toBe('restored');
+      expect([...new Set(events.splice(0))]).toEqual(['hold', 'stop', 'release while healthy']);
+    }
+  });
+
+  it('wait for the former data after a swap that has failed', async () => {
+    const { events, faults, restore } = await withDomain();
+    faults.swap = [failed];
+
+    expect((await restore()).phase).toBe('failed');
+    expect([...new Set(events)]).toEqual(['hold', 'stop', 'release while healthy']);
+  });
+
+  it('do not wait for a service that was stopped, or that the restore will not start', async () => {
+    const { world, events, choice, until, restore } = await withDomain();
+
+    await world.control.snapshots({ ...choice, action: 'restore', snapshot: 'a', id: newId(), noStart: true });
+    await until();
+    expect((await restore()).phase).toBe('restored');
+
+    expect(events).not.toContain('hold');
+  });
+
+  it('do not keep a host whose proxy is broken from its restore', async () => {
+    const { world, restore } = await withDomain();
+    intercept(world, 'h2', 'site', (request) => {
+      if ((request as { site: Site }).site.hold) throw new ClusterError('unavailable', 'the proxy does not respond');
+    });
+
+    expect((await restore()).phase).toBe('restored');
   });
 });
 

@@ -8,7 +8,7 @@ import { ClusterError } from '../../../errors.ts';
 import type { Gate } from '../../../ports/proxy.ts';
 import type { ServiceSettings, SnapshotInfo } from '../../../ports/snapshots.ts';
 import type { RepositoryAccess, RestoreView } from '../api.ts';
-import { isMoving, type Moves, refuseDuringMove } from '../move/state.ts';
+import { isMoving, isPaused, type Moves, refuseDuringMove } from '../move/state.ts';
 
 /** One restore, or the undoing of one. */
 export interface Restore extends Omit<RestoreView, 'progress' | 'isUndo' | 'replacedData'> {
@@ -136,6 +136,14 @@ export const isRestoring = (definition: Restored): boolean =>
 
 /** Whether a restore or a move runs. Only its own deployments may begin meanwhile. */
 export const isReplacingData = (definition: Restored): boolean => isRestoring(definition) || isMoving(definition);
+
+/** Whether a restore or a move has stopped the service, or is about to, and will start it again. Its sites then hold requests. */
+export function holdsRequests(definition: Restored): boolean {
+  const latest = definition?.restore?.latest;
+  if (latest === undefined || !isRestoring(definition)) return isPaused(definition);
+  const { phase, wasStopped, noStart, release } = latest;
+  return phase !== 'fetching' && !wasStopped && !noStart && release !== null;
+}
 
 export const awaitedStart = (definition: Restored): AwaitedStart | undefined =>
   definition?.restore?.unstarted?.awaitsStart;
