@@ -3,7 +3,7 @@ import type { CallToolResult, McpServer } from '@modelcontextprotocol/server';
 import { z } from 'zod';
 import type { Context } from '../client/context.ts';
 import { type Line, line } from '../client/render/text.ts';
-import { databaseMemoryOf } from '../client/services/traffic-text.ts';
+import { databaseMemoryOf, uncountedText } from '../client/services/traffic-text.ts';
 import { listText, versionText } from '../client/services/words.ts';
 import type { ServiceDetail } from '../deploy/service-api.ts';
 import { defaultErrorLimits, type Figures, type ReleaseTraffic, type TrafficView } from '../ports/traffic.ts';
@@ -45,6 +45,10 @@ const output = z.looseObject({
       databaseMemoryBytes: z.number().optional().describe('of its PostgreSQL, in addition'),
       redisMemoryBytes: z.number().optional(),
       silent: z.array(z.string()).describe('hosts that did not respond, so that the figures lack their part'),
+      uncounted: z
+        .array(z.looseObject({ nodeId: z.string(), forMs: z.number() }))
+        .optional()
+        .describe('hosts that did not count for part of the last hour'),
       trend: z.array(tally.nullable()).optional().describe('the last hour in steps of 5 minutes, oldest first'),
       comparison: z
         .looseObject({
@@ -82,6 +86,7 @@ export function registerTrafficTool(server: McpServer, ctx: Context, config: str
 function resultOf(views: TrafficView[], detail: ServiceDetail | null): CallToolResult {
   const services = views.map(({ service, lastMinute, lastHour, memoryBytes, silent, series, releases, ...view }) => ({
     ...{ service, lastMinute, lastHour, memoryBytes, silent },
+    ...(view.uncounted && { uncounted: view.uncounted }),
     ...(view.databaseMemoryBytes !== undefined && { databaseMemoryBytes: view.databaseMemoryBytes }),
     ...(view.redisMemoryBytes !== undefined && { redisMemoryBytes: view.redisMemoryBytes }),
     ...(detail?.urls?.length ? { trend: trendOf(series), comparison: compare(detail, releases) } : {}),
@@ -100,6 +105,7 @@ function resultOf(views: TrafficView[], detail: ServiceDetail | null): CallToolR
         ? [line('It has no domain, so no requests are counted.')]
         : []),
     ...(silent.length > 0 ? [line(`Without the figures of ${listText(silent)}, which did not respond.`)] : []),
+    ...(view.uncounted ? [line(`${uncountedText(view)}.`)] : []),
   ]);
   const { automatic } = detail?.deployment ?? {};
   if (automatic) rows.push(line(`The leader began an automatic rollback: ${automatic.why}.`));

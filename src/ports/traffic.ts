@@ -93,6 +93,8 @@ export interface TrafficView {
   hosts?: HostTraffic[];
   /** Of the members of a service with `quorum` whose `status` prints it. Absent without any. */
   lags?: { nodeId: string; lag: number }[];
+  /** The hosts that did not count for part of the last hour, and for how long. Absent without any. */
+  uncounted?: { nodeId: string; forMs: number }[];
   /** The hosts that did not respond, so that the figures lack their part. */
   silent: string[];
 }

@@ -14,6 +14,14 @@ const errorStyle = ({ errorPercent }: Figures): Style => (errorPercent >= 5 ? 'b
 const timeText = (ms: number): string => (ms < 1 ? '<1ms' : formatDuration(ms));
 const missingText = ({ silent }: TrafficView): string => `no figures from ${listText(silent)}`;
 
+/** "n1 did not count requests for 2m of the last hour", or '' if every host has counted throughout. */
+export function uncountedText({ uncounted = [] }: Pick<TrafficView, 'uncounted'>): string {
+  if (uncounted.length === 0) return '';
+  const hosts = [...new Set(uncounted.map(({ nodeId }) => nodeId))];
+  const longest = formatDuration(Math.max(...uncounted.map(({ forMs }) => forMs)));
+  return `${listText(hosts)} did not count requests for ${hosts.length === 1 ? '' : 'up to '}${longest} of the last hour`;
+}
+
 /** The databases that run, by the names that views give them. */
 export const databaseMemoryOf = (
   view: Pick<TrafficView, 'databaseMemoryBytes' | 'redisMemoryBytes'>,
@@ -67,5 +75,6 @@ export function trafficTable(view: TrafficView): Line[] {
   return [
     ...table(['FIGURES', ...columns, 'MEMORY'], rows, '  '),
     ...(silent.length === 0 ? [] : [line(`  ${missingText(view)}`, 'warn')]),
+    ...(view.uncounted ? [line(`  ${uncountedText(view)}`, 'dim')] : []),
   ];
 }

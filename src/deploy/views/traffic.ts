@@ -36,6 +36,7 @@ interface Sum extends Periods {
   databaseMemoryBytes: number;
   redisMemoryBytes: number;
   lags: NonNullable<TrafficView['lags']>;
+  uncounted: NonNullable<TrafficView['uncounted']>;
 }
 
 /** Callers share a round and its result. The function rejects only if the store does not respond. */
@@ -81,6 +82,7 @@ async function askHosts(deps: TrafficDeps, service?: string): Promise<{ views: T
       databaseMemoryBytes: 0,
       redisMemoryBytes: 0,
       lags: [],
+      uncounted: [],
     });
   }
   const ask = async (node: NodeInfo): Promise<void> => {
@@ -121,6 +123,7 @@ function addHost(sum: Sum, nodeId: string, reported: ServiceTraffic): void {
   if (reported.lag !== undefined) sum.lags.push({ nodeId, lag: reported.lag });
   // Its site only leads to its targets, so the proxy sees no requests for it.
   const isOnlyCaller = needsSite(sum.definition) && domainsOf(sum.definition).length === 0;
+  if (reported.uncountedMs && !isOnlyCaller) sum.uncounted.push({ nodeId, forMs: reported.uncountedMs });
   for (const [at, counts] of isOnlyCaller ? [] : reported.minutes.entries()) {
     const minute = minutesKept - reported.minutes.length + at;
     if (counts !== null) sum.minutes[minute] = addTo(sum.minutes[minute] ?? noCounts(), counts);
@@ -176,6 +179,7 @@ function viewOf(sum: Sum, at: string, withHosts: boolean): TrafficView {
       .map((one) => ({ ...one.release, ...bothOf(one) })),
     ...(withHosts && { hosts: sum.hosts.sort(byNode) }),
     ...(sum.lags.length > 0 && { lags: sum.lags.sort(byNode) }),
+    ...(sum.uncounted.length > 0 && { uncounted: sum.uncounted.sort(byNode) }),
     silent: [...sum.silent].sort(),
   };
 }

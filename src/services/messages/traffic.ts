@@ -33,6 +33,8 @@ const serviceTraffic = z.object({
   lag: amount.exactOptional(),
   lastMinute: counts,
   lastHour: counts,
+  /** The part of that hour in which the daemon did not count, as during its restart. Not from 0.9.0. */
+  uncountedMs: amount.max(minutesKept * minuteMs).exactOptional(),
   /** Oldest first, and the last one ends now. null if the node did not observe it. Empty without a domain. */
   minutes: z.array(counts.nullable()).max(minutesKept),
   /** `idleMs` is the age of a release's last request. */

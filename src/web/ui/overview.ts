@@ -1,6 +1,7 @@
 /** The first screen: one row for each service, those in trouble first. */
 import { html } from '../../client/render/html.ts';
 import type { Tree } from '../../client/render/tree.ts';
+import { uncountedText } from '../../client/services/traffic-text.ts';
 import { hasFailed, listText, runningVersion } from '../../client/services/words.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import type { ServiceView } from '../../deploy/service-api.ts';
@@ -94,5 +95,7 @@ function rowOf({ service, state, traffic, running }: Row, spanMs: number): Tree 
 /** Says what the figures lack. */
 export function gapsOf({ views, problem }: Traffic): Tree {
   const silent = listText([...new Set(views.flatMap((view) => view.silent))]);
-  return aside(problem || (silent && `The figures lack ${silent}, which did not respond.`));
+  const uncounted = uncountedText({ uncounted: views.flatMap((view) => view.uncounted ?? []) });
+  const lacking = silent && `The figures lack ${silent}, which did not respond.`;
+  return aside(problem || lacking || (uncounted && `${uncounted}.`));
 }

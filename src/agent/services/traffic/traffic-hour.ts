@@ -38,7 +38,9 @@ export const isEmpty = ({
 export function addPeriod(hour: Period[], next: Period): void {
   const last = hour.findLast(({ release }) => release === next.release);
   const staysIdle = last?.toMs === next.fromMs && isEmpty(last) && isEmpty(next);
-  if (last?.waiting === undefined || !(staysIdle || next.toMs - last.fromMs <= periodMs)) return void hour.push(next);
+  const followsGap = next.release === noRelease && last?.toMs !== next.fromMs;
+  if (followsGap || last?.waiting === undefined || !(staysIdle || next.toMs - last.fromMs <= periodMs))
+    return void hour.push(next);
   const sum = outcomesFrom((name) => (last[name] ?? 0) + (next[name] ?? 0), Math.max(last.waiting, next.waiting ?? 0));
   Object.assign(addTo(last, next), sum, { toMs: next.toMs });
 }
@@ -56,6 +58,13 @@ export function sumOf(hour: Period[], fromMs: number, toMs: number, release?: st
   if (sum === null) return null;
   const requests = Math.round(sum.requests);
   return { requests, failures: Math.min(requests, Math.round(sum.failures)), responses: sum.responses.map(Math.round) };
+}
+
+/** The time between the periods of the last hour, in which nothing counted the requests, ms. */
+export function uncountedMsOf(hour: Period[], nowMs: number): number {
+  const observed = hour.filter(({ release }) => release === noRelease);
+  const gapsMs = observed.map(({ fromMs }, at) => fromMs - Math.max(observed[at - 1]?.toMs ?? fromMs, nowMs - hourMs));
+  return Math.round(sumBy(gapsMs, (gapMs) => Math.max(gapMs, 0)));
 }
 
 /** Like `sumOf`. The periods that know all outcomes stand in for those that know only 5xx. */

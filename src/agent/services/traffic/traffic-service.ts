@@ -14,7 +14,16 @@ import type {
   ServiceProcess,
   Upstream,
 } from '../../../services/service-host.ts';
-import { addPeriod, hourMs, isEmpty, noRelease, outcomesOf, type Period, sumOf } from './traffic-hour.ts';
+import {
+  addPeriod,
+  hourMs,
+  isEmpty,
+  noRelease,
+  outcomesOf,
+  type Period,
+  sumOf,
+  uncountedMsOf,
+} from './traffic-hour.ts';
 
 export interface Sample {
   /** null if the time since the previous sample is unknown. The counters then only set the baseline. */
@@ -142,8 +151,10 @@ export class ServiceRecord {
     });
     const latest = new Map(this.hour.map(({ release, toMs }) => [release, toMs]));
     latest.delete(noRelease);
+    const uncountedMs = uncountedMsOf(this.hour, nowMs);
     return {
       ...periodsOf(),
+      ...(uncountedMs > 0 && { uncountedMs }),
       minutes: Array.from({ length: minutesKept }, (_, at) => {
         const fromMs = nowMs - hourMs + at * minuteMs;
         const counts = sumOf(this.hour, fromMs, fromMs + minuteMs);

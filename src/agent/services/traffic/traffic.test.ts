@@ -243,6 +243,23 @@ describe('the hour across a restart of the daemon', () => {
     expect([both()[0], recorder.recent('shop', old, 300_000)]).toEqual([tally(100, 10), tally(0)]);
   });
 
+  it.each([5_000, 600_000])('says that nothing has counted for %i ms', async (awayMs) => {
+    const before = await stopped();
+    const stepped = steppedClock();
+    const clock = { ...stepped, wallIso: () => new Date(Date.parse(stepped.wallIso()) + awayMs).toISOString() };
+    const { serve, sample, report } = await setUp({ ...before, clock });
+    serve(5);
+    await sample();
+    expect(((await report())?.uncountedMs ?? 0) / 10_000).toBeCloseTo(awayMs / 10_000, 1);
+  });
+
+  it('has no gap without a restart', async () => {
+    const { serve, clock, report } = await setUp();
+    serve(5);
+    await clock.pass(120_000);
+    expect(await report()).not.toHaveProperty('uncountedMs');
+  });
+
   it('begins again after a half-written file, and goes on if the file cannot be written', async () => {
     const { trafficFile } = await stopped();
     writeFileSync(trafficFile, readFileSync(trafficFile).subarray(0, 50));
