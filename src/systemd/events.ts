@@ -7,7 +7,8 @@
  * - marked: the release last announced in the journal
  * - held: the port that systemd holds for the service
  * - job, job-stopped: the job whose result is not recorded yet, and the last one that we stopped
- * - stop: the first signal of a stop, and the ms until the other processes get SIGTERM. `service-stop` reads it
+ * - stop: the first signal of a stop, the ms until the other processes get SIGTERM, and after a drain those until SIGKILL.
+ *   `service-stop` reads it
  * - unit: the adopted unit that runs the service
  */
 

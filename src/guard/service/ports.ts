@@ -178,7 +178,7 @@ export interface ServiceProxy {
   streams?(upstream: Upstream): Promise<WaitingStreams>;
   /** With a site, a release without `domain` gets a route too. Never throws. Default false. */
   hasSite?(): boolean;
-  /** Whether its site holds new requests for a move. Never throws. Default false. */
+  /** Whether its site holds new requests for a move or a restore. Never throws. Default false. */
   isHeld?(): boolean;
 }
 
@@ -196,6 +196,11 @@ export interface ServiceUnit {
    * of its starts. Default: releases have only `web`.
    */
   restartReplicas?(names: string[]): Promise<void>;
+  /**
+   * The next stop of the running `web`, in place or in this slot, gets `spec.stopMs` instead of the time with which it has
+   * started. Never throws. Default: it keeps that time.
+   */
+  shortenStop?(spec: ServiceSpec, slot?: Slot): void;
   /** Ensures that `watchTrial` runs. Throws ClusterError 'service-manager'. */
   watch(): Promise<void>;
   /** For a manager that polls for exits: calls `afterExit` for each process that has ended. */

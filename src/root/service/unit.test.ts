@@ -4,7 +4,7 @@ import { afterAll, expect, it } from 'vitest';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { createSystemdHost } from '../../agent/systemd/host.ts';
 import { switchLink } from '../../base/files.ts';
-import { readProcess } from '../../guard/service/files.ts';
+import { readProcess, specOf } from '../../guard/service/files.ts';
 import { readServiceRollback } from '../../guard/service/instance.ts';
 import { parseQueueRequest } from '../../guard/service/requests/host-request.ts';
 import { jobStatus } from '../../guard/service/requests/jobs.ts';
@@ -69,6 +69,18 @@ it('the daemon sees how a service ended before the guard runs again', async () =
     write('ended', ended);
     expect(latest()).toMatchObject({ state, why });
   }
+});
+
+it('`service-stop` kills at the end of a shortened stop, and the next process has all its time again', async () => {
+  const { guard, prepare, write, release } = await started('shortened', { v: 2, stopMs: 30_000 });
+  const plan = (): string => readFileSync(eventFile(guard.paths.events, 'stop'), 'utf8');
+
+  guard.unit.shortenStop?.({ ...(specOf(guard.base, release) as ServiceSpec), stopMs: 18_000 });
+  expect(plan()).toBe('TERM 9000 18000\n');
+
+  write('ended', 'inv requested signal killed KILL');
+  await prepare();
+  expect(plan()).toBe('TERM 15000\n');
 });
 
 it('`systemctl start` of a running service is no new start', async () => {

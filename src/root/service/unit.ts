@@ -130,6 +130,7 @@ export function createSystemdGuard(
     units: { service: serviceUnit(service), start: startUnit(service) },
     unit: {
       restart: (isDone) => restart(guard, isDone),
+      shortenStop: (spec, slot) => quietly(() => writeShortenedStop(guard, eventsOf(paths, slot), spec)),
       watch: async () => void (await run(['start', watchUnit(service)])),
       refresh: () => refresh(guard),
       logTail(release, process = webProcess) {
@@ -325,6 +326,13 @@ export function writeStop({ disk }: SystemdGuard, events: string, spec: ServiceS
   const signal = spec && rulesOf(spec).firstSignal;
   if (!signal) rmSync(stop, { force: true });
   else writeTextAtomic(stop, `${signal.slice(3)} ${childrenStopMs(spec.stopMs)}\n`, disk);
+}
+
+/** systemd's own limit would need a reload, so `service-stop` kills. The next start writes the usual plan again. */
+function writeShortenedStop({ disk }: SystemdGuard, events: string, spec: ServiceSpec): void {
+  const signal = rulesOf(spec).firstSignal;
+  const [first, othersMs] = signal ? [signal, childrenStopMs(spec.stopMs)] : ['SIGTERM', 0];
+  writeTextAtomic(eventFile(events, 'stop'), `${first.slice(3)} ${othersMs} ${spec.stopMs}\n`, disk);
 }
 
 /** Records the last exit, runs the guard, and writes its plan. The old process has ended. */

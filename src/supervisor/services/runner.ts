@@ -91,6 +91,8 @@ interface Run extends Planned {
   /** The limit that it is being killed for, or ''. */
   exceeded: ExceededLimit | null;
   lastCheck: string;
+  /** The time from its first signal to SIGKILL. */
+  stopMs: number;
 }
 
 const backoff = { minMs: 250, maxMs: 10_000, resetAfterMs: 10_000 };
@@ -133,6 +135,11 @@ export class Runner {
   restart(): void {
     this.interrupt.abort();
     this.loop ??= this.keepRunning();
+  }
+
+  /** See `ServiceUnit.shortenStop`. */
+  shortenStop(stopMs: number): void {
+    if (this.run !== null) this.run.stopMs = stopMs;
   }
 
   async close(): Promise<void> {
@@ -334,7 +341,7 @@ export class Runner {
       const ranMs = guard.clock.nowMs() - run.startedAtMs;
       ended({ how: 'itself', ...exit, ranMs, ...run.exceeded });
     }
-    const graceMs = exit === null ? run.spec.stopMs : Math.min(run.spec.stopMs, leftoverGraceMs);
+    const graceMs = exit === null ? run.stopMs : Math.min(run.spec.stopMs, leftoverGraceMs);
     const first = rulesOf(run.spec).firstSignal;
     const toldAtMs = guard.clock.nowMs();
     const hasForked = exit?.exitCode === 0 && membersOf(run.launched.family, scanProcesses()).some(isOfApplication);
@@ -390,6 +397,7 @@ export class Runner {
       startedAtMs: clock.nowMs(),
       exceeded: null,
       lastCheck: '',
+      stopMs: planned.spec.stopMs,
     };
   }
 }

@@ -158,6 +158,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
     proxy: createServiceProxy(proxy.host, service),
     restart: async () => runner.restart(),
     restartReplicas: async (names) => restartReplicas(names),
+    shortenStop: ({ stopMs }, slot) => runners.get(slot)?.shortenStop(stopMs),
     async watch() {
       void watchers
         .run(() => watchTrial(guard, { signal: closed.signal, log: (line) => logger.warn({}, line) }))

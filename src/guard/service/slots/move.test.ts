@@ -6,20 +6,24 @@ import { recordUnstarted } from '../data/unstarted.ts';
 
 describe('the stop on the source', () => {
   it.each([
-    ['waits for a slow request', true, 12_000, 12_000],
-    ['waits for at most 30 s', true, 100_000, 30_000],
-    ['does not wait longer for a WebSocket', true, 0, 5_000],
-    ['waits no longer than ever without a move', false, 12_000, 5_000],
-  ])('%s', async (_, isHeld, responseAfterMs, expectedMs) => {
-    const host = await createSlotHost({ stopMs: 60_000 });
+    ['waits for a slow request, and leaves the process the rest of `stop`', true, 30, 12, [12, 18]],
+    ['leaves the process half of `stop`', true, 30, 100, [15, 15]],
+    ['leaves the process half of a short `stop`', true, 4, 100, [2, 2]],
+    ['waits for at most 30 s', true, 90, 100, [30, 60]],
+    ['does not wait longer for a WebSocket', true, 30, 0, [5, 25]],
+    ['waits 5 s without a hold, and leaves the process all of `stop`', false, 30, 12, [5, 30]],
+  ])('%s', async (_, isHeld, stopSeconds, responseSeconds, expectedSeconds) => {
+    const host = await createSlotHost({ stopMs: 1_000 * stopSeconds });
     const { clock, unit } = host.deps;
     const startMs = clock.nowMs();
     const streams = async () => ({
-      waiting: Number(clock.nowMs() < startMs + responseAfterMs),
+      waiting: Number(clock.nowMs() < startMs + 1_000 * responseSeconds),
       silent: [],
       overdue: 0,
     });
     Object.assign(unit.proxy ?? {}, { isHeld: () => isHeld, streams });
+    const stopMs: Record<string, number> = { 'web.1': 1_000 * stopSeconds };
+    unit.shortenStop = (spec, slot = 'web.2') => Object.assign(stopMs, { [slot]: spec.stopMs });
     // A time limit must not move the clock.
     const { sleep } = clock;
     clock.sleep = (ms, signal) => (signal ? new Promise(() => {}) : sleep(ms));
@@ -27,7 +31,8 @@ describe('the stop on the source', () => {
 
     await host.ask('stop', 'd-2');
 
-    expect(Math.round((clock.nowMs() - startMs) / 1_000) * 1_000).toBe(expectedMs);
+    const timesMs = [clock.nowMs() - startMs, stopMs['web.1'] ?? 0];
+    expect(timesMs.map((ms) => Math.round(ms / 1_000))).toEqual(expectedSeconds);
   });
 });
 

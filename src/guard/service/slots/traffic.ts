@@ -23,7 +23,7 @@ const proxyWaitMs = 3_000;
 const launchMs = 5_000;
 const drainPollMs = 25;
 /** How long a restart in place waits for open requests, ms. New ones may be waiting too, and a WebSocket never ends. */
-export const drainMs = { request: 5_000, rollback: 250, move: 30_000 };
+export const drainMs = { request: 5_000, rollback: 250, held: 30_000 };
 const streamsPollMs = 250;
 
 /** Returns null for a service that is not behind the proxy. Throws if a port cannot be assigned. */
@@ -161,13 +161,27 @@ export async function drain({ unit, clock }: ServiceGuardDeps, upstream: Upstrea
   }
 }
 
-/** A move promises that no request fails, so it waits longer, but only for those without a response. Never rejects. */
+/** Waits only for the requests without a response, because a stream never ends. Never rejects. */
 async function awaitResponses({ unit, clock }: ServiceGuardDeps, upstream: Upstream, waitMs: number): Promise<void> {
   for (const untilMs = clock.nowMs() + waitMs; clock.nowMs() < untilMs;) {
     const streams = unit.proxy?.streams?.(upstream) ?? Promise.resolve(null);
     if (!(await within(clock, proxyWaitMs, streams).catch(() => null))?.waiting) return;
-    await clock.sleep(streamsPollMs);
+    await clock.sleep(Math.min(streamsPollMs, Math.max(untilMs - clock.nowMs(), 0)));
   }
+}
+
+/**
+ * In a move or a restore no request should fail, so the drain is longer than in a restart. All other visitors wait
+ * meanwhile, so it shares `stop` with the process, which keeps at least half. Returns the time that is left for the
+ * process, ms. Never rejects.
+ */
+async function drainWithinStop(deps: ServiceGuardDeps, upstream: Upstream, stopMs: number): Promise<number> {
+  const { clock } = deps;
+  const sinceMs = clock.nowMs();
+  const limitMs = Math.min(drainMs.held, Math.floor(stopMs / 2));
+  const isDrained = await drain(deps, upstream, Math.min(drainMs.request, limitMs));
+  if (!isDrained) await awaitResponses(deps, upstream, sinceMs + limitMs - clock.nowMs());
+  return stopMs - Math.min(Math.round(clock.nowMs() - sinceMs), limitMs);
 }
 
 /** Takes the traffic from this start of `web`, and makes the next start of the instance replace it even in a slot. */
@@ -191,10 +205,13 @@ export async function restartInstance(deps: ServiceGuardDeps, waitMs: number, is
   const choice = web?.slot === undefined ? null : chooseSlot(deps, readTarget(deps));
   const stays = choice !== null && choice.kind !== 'restart';
   if (web?.state === 'running' && !stays) {
-    const [upstream, stopMs] = [web.slot ?? 'web', specOf(deps.base, web.release)?.stopMs ?? 0] as const;
-    const isDrained = await drain(deps, upstream, Math.min(waitMs, stopMs));
-    if (!isDrained && waitMs === drainMs.request && deps.unit.proxy.isHeld?.())
-      await awaitResponses(deps, upstream, Math.min(drainMs.move, stopMs) - waitMs);
+    const upstream = web.slot ?? 'web';
+    const spec = specOf(deps.base, web.release);
+    if (spec !== null && waitMs === drainMs.request && deps.unit.proxy.isHeld?.()) {
+      const stopMs = await drainWithinStop(deps, upstream, spec.stopMs);
+      // A start during the drain has its own time.
+      if (readProcess(deps)?.incarnation === web.incarnation) deps.unit.shortenStop?.({ ...spec, stopMs }, web.slot);
+    } else await drain(deps, upstream, Math.min(waitMs, spec?.stopMs ?? 0));
   }
   if (isDone?.()) return tryRouting(deps);
   try {
