@@ -30,6 +30,8 @@ export interface WaitingStreams {
   silent: string[];
   /** The number that it has kept waiting for `silenceMs.overdue`. */
   overdue: number;
+  /** The ids of up to 200 open requests and WebSockets, also with a response. Not from the package of 0.9.0. */
+  open?: string[];
 }
 
 /** A release fails when its requests pass all four limits. */

@@ -155,6 +155,8 @@ export const instanceCommands = {
       withData: z.boolean().exactOptional(),
       withProxy: z.boolean().exactOptional(),
       withReachablePorts: z.boolean().exactOptional(),
+      /** A node of 0.9.0 ignores it. */
+      withLastingRequests: z.boolean().exactOptional(),
       /** The host may repeat the answer of a probe that has failed within this time. */
       withImage: z
         .object({ retryAfterMs: z.number().min(0), network: z.literal(true).exactOptional() })

@@ -271,6 +271,11 @@ export interface HostProxy {
    * call. The proxy drops entries rather than wait for a slow reader. Never throws.
    */
   followRequests(onEntry: (entry: RequestEntry) => void, signal: AbortSignal): void;
+  /**
+   * Changes whenever `followRequests` may have missed a request: the proxy has started again, or has dropped entries. A
+   * reload changes nothing. Returns null, the default, if the proxy does not run. Never throws.
+   */
+  logSeries?(): string | null;
 }
 
 /** What the daemon sees of the services' databases of one engine. No method throws, or starts a program. */

@@ -12,7 +12,7 @@
  * - unit: the adopted unit that runs the service
  */
 
-import { existsSync, lstatSync } from 'node:fs';
+import { existsSync, lstatSync, readlinkSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { isBuildHash } from '../base/build-hash.ts';
 import { orElse, readTextOrNull } from '../base/files.ts';
@@ -109,6 +109,10 @@ export const hasInvocation = (paths: Pick<ServicePaths, 'dropIns'>, unit: string
     () => lstatSync(join(invocationsOf(paths), `invocation:${unit}`), { throwIfNoEntry: false }) !== undefined,
     false,
   );
+
+/** Returns the id of the unit's current start, or null. */
+export const readInvocation = (paths: Pick<ServicePaths, 'dropIns'>, unit: string): string | null =>
+  orElse(() => readlinkSync(join(invocationsOf(paths), `invocation:${unit}`)), null);
 
 /** It spares the daemon a request to root, so false proves nothing. */
 export const isRunActive = (paths: ServicePaths, id: string): boolean =>

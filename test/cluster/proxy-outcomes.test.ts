@@ -125,7 +125,9 @@ for (const version of ['HTTP/1.1', 'HTTP/2'])
     for (const path of ['/hold', '/download', '/silent']) post(path).end();
     post('/unread').end(large);
     const list = () => service.streams?.('web.1');
-    await eventually(list).toEqual({ waiting: 4, silent: [expect.any(String), expect.any(String)], overdue: 2 });
+    await eventually(list).toMatchObject({ waiting: 4, silent: [expect.any(String), expect.any(String)], overdue: 2 });
+    // The download and the WebSocket have their response.
+    expect((await list())?.open?.length).toBeGreaterThanOrEqual(6);
     expect((await list())?.silent.sort()).toEqual((await list())?.silent.sort());
     socket.destroy();
   });

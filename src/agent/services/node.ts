@@ -68,6 +68,7 @@ import { createPagesCommand, noPages } from './pages/serving-pages.ts';
 import { createSmokeTests } from './pages/smoke.ts';
 import type { ServiceTransfers } from './releases/transfers.ts';
 import { createHeldRequests } from './traffic/held-requests.ts';
+import { findLastingRequests } from './traffic/lasting-requests.ts';
 import { createTrafficRecorder, type RecorderDeps, type TrafficRecorder } from './traffic/traffic.ts';
 
 export interface ServiceNodeDeps
@@ -123,7 +124,7 @@ const startingCommands: InstanceCommand[] = ['startJob', 'startRun', 'startSnaps
 
 export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
   const probeImage = createImageProbe(given);
-  const heldRequests = createHeldRequests();
+  const heldRequests = createHeldRequests(given.clock, given.host.proxy);
   const traffic: TrafficRecorder = createTrafficRecorder({
     ...given,
     summaries: () => monitors.summaries(),
@@ -245,6 +246,8 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
         ]);
       const takenPorts = facts.assignsPorts ? [] : ports.filter((_, at) => listeners[at]?.owner === 'other');
       const reachablePorts = request.withReachablePorts ? await findReachablePorts(deps, service) : [];
+      const stopMs = monitorOf(service)?.status().spec?.stopMs;
+      const lastingRequests = request.withLastingRequests && (await findLastingRequests(deps, service, stopMs));
       const lists = { ...(secrets.length > 0 && { secrets }), ...(missingPackages.length > 0 && { missingPackages }) };
       return {
         ...facts,
@@ -255,6 +258,7 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
         ...(leftData && { leftData }),
         ...(unreachable && { unreachable }),
         ...(localCopies && { localCopies }),
+        ...(lastingRequests && { lastingRequests }),
         ...(takenPorts.length > 0 && { takenPorts }),
         ...(reachablePorts.length > 0 && { reachablePorts }),
       };

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { orElse } from '../../base/files.ts';
 import { sumBy } from '../../base/sum.ts';
-import { createLogFollower } from '../../guard/proxy/access-log.ts';
+import { createLogReader, pipeBytes } from '../../guard/proxy/access-log.ts';
 import { createCountersReader } from '../../guard/proxy/counters-socket.ts';
 import { readSite } from '../../guard/proxy/files.ts';
 import type { QueueRequest } from '../../guard/service/requests/host-request.ts';
@@ -10,10 +10,11 @@ import type { ProxySettings } from '../../ports/proxy.ts';
 import type { WaitingStreams } from '../../ports/traffic.ts';
 import type { HostFacts, SiteCommands } from '../../services/messages.ts';
 import type { HostProxy } from '../../services/service-host.ts';
+import { readInvocation } from '../../systemd/events.ts';
 import type { HostPaths } from '../../systemd/host-paths.ts';
 import { installedProxy, type ProxyState, readProxyState } from '../../systemd/proxy.ts';
 import { addressesOf, checkHaproxy, checkPorts, type ProxyProblem } from '../../systemd/proxy-needs.ts';
-import { servicesSlice } from '../../systemd/service-paths.ts';
+import { proxyUnits, servicesSlice } from '../../systemd/service-paths.ts';
 import { showUnit, systemctl } from '../../systemd/systemctl.ts';
 import { processesOf } from '../../systemd/unit-processes.ts';
 
@@ -28,6 +29,7 @@ export interface HostProxyDeps {
 export function createHostProxy({ host, settings, send, unitOf }: HostProxyDeps): HostProxy {
   const proxy = installedProxy(host);
   const readCounters = createCountersReader(proxy.counters);
+  const readStart = (): string | null => readInvocation(host, proxyUnits.service);
   const findProblem = async (name: string): Promise<ProxyProblem | null> => {
     const held = proxy.isRunning() ? readProxyState(host).settings : null;
     const problem = held === null ? checkHaproxy() : null;
@@ -40,7 +42,7 @@ export function createHostProxy({ host, settings, send, unitOf }: HostProxyDeps)
     // A connection would have systemd start the proxy.
     counters: async () => (proxy.isRunning() ? readCounters() : {}),
     streams: (name, upstream) => send<WaitingStreams>(name, { verb: 'streams', upstream }),
-    followRequests: createLogFollower(proxy.accessLog, proxy.clock),
+    ...createLogReader({ ...proxy, pipeBytes: pipeBytes.installed, readStart }),
     async call(name, verb, request) {
       // Root refuses other fields, such as the caller's epoch.
       const { site, publicKey, peer } = request as Record<string, unknown>;

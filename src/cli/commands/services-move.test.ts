@@ -91,7 +91,8 @@ describe('services move', () => {
   it.each([
     [{ requests: { total: 40, failed: 2 } }, 'Requests waited 7s, and 2 of 40 failed.'],
     [{ requests: undefined }, 'The pause took 7s. Point'],
-    [{ requests: { total: 0, failed: 0 } }, 'The pause took 7s, and no request arrived during it.'],
+    [{ requests: { total: 0, failed: 0 } }, 'The pause took 7s, and no request failed.'],
+    [{ requests: undefined, uncountedOn: ['n1'] }, 'Requests may have failed, because n1 could not count all of them.'],
     [{ stopped: ['shop'], pausedMs: undefined }, 'shop is on n2, and still stopped. Point'],
   ])('claims no more than the leader has counted: %j', async (change, text) => {
     const { out } = await cluster({ moveStatus: [null, { ...moved, ...change }] }).cli(`${move} --yes`);

@@ -72,7 +72,7 @@ function outcomeLines(view: MoveView, dns: DnsChange | undefined): Line[] {
   const subject = `The move of ${names} to ${to}`;
   switch (phase) {
     case 'moved':
-      return [line([placeText(view), pauseText(view), dns && dnsText(dns, to)].filter(Boolean).join(' '), 'good')];
+      return [line([movedText(view), dns && dnsText(dns, to)].filter(Boolean).join(' '), 'good')];
     case 'too-slow':
       return [
         line(`${subject} has not switched: ${why}.`, 'warn'),
@@ -87,6 +87,9 @@ function outcomeLines(view: MoveView, dns: DnsChange | undefined): Line[] {
   }
 }
 
+/** Where the services of a finished move are, and what their pause has cost. */
+export const movedText = (view: MoveView): string => [placeText(view), pauseText(view)].filter(Boolean).join(' ');
+
 function placeText({ services, stopped, to }: MoveView): string {
   const running = services.filter((name) => !stopped.includes(name));
   return [
@@ -97,12 +100,15 @@ function placeText({ services, stopped, to }: MoveView): string {
     .join(' ');
 }
 
-/** It claims that no request has failed only if the source's proxy has counted them. */
-function pauseText({ pausedMs, requests }: MoveView): string {
+/** It claims that no request has failed only if all proxies have counted throughout the pause. */
+function pauseText({ pausedMs, requests, uncountedOn }: MoveView): string {
   if (pausedMs === undefined) return '';
   const time = secondsText(pausedMs);
+  if (uncountedOn !== undefined)
+    return `The pause took ${time}. Requests may have failed, because ${listText(uncountedOn)} could not count all of them.`;
   if (requests === undefined) return `The pause took ${time}.`;
-  if (requests.total === 0) return `The pause took ${time}, and no request arrived during it.`;
+  // A request counts when it ends, so some may still be open.
+  if (requests.total === 0) return `The pause took ${time}, and no request failed.`;
   const failed = requests.failed === 0 ? 'none' : `${requests.failed} of ${requests.total}`;
   return `Requests waited ${time}, and ${failed} failed.`;
 }

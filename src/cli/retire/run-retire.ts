@@ -18,7 +18,7 @@ import { line } from '../../client/render/text.ts';
 import { listSavedClusters, type SavedCluster } from '../../client/saved-clusters.ts';
 import type { MoveView } from '../../deploy/snapshots/move/api.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { reportOf } from '../move/report.ts';
+import { movedText, reportOf } from '../move/report.ts';
 import { readSudoPassword } from '../setup/logins.ts';
 import { openHosts } from '../setup/open-hosts.ts';
 import { commandOf, commandsIn, confirm, type SnapshotOptions } from '../snapshots/calls.ts';
@@ -145,13 +145,19 @@ function batchOf(steps: Step[]): Step[] {
 async function handOver(deps: RetireDeps, first: Round): Promise<ExitCode> {
   const { ctx, options } = deps;
   const { nodeId, to } = first.plan;
+  /** By id, because the steps of tied services may follow the same move. */
+  const moves = new Map<string, MoveView>();
   let round = first;
   while (round.plan.stage === 'hand-over') {
     if (round.plan.refusals.length > 0) return reportRefusal(round);
     const steps = batchOf(round.plan.steps);
     for (const step of steps) {
       const move = await runStep(round.run, step);
-      if (move !== undefined && move.phase !== 'moved') return reportMove(round, move);
+      if (move === undefined || moves.has(move.id)) continue;
+      if (move.phase !== 'moved') return reportMove(round, move);
+      moves.set(move.id, move);
+      // A later step may fail, so each pause is reported at once.
+      await (options.json ? jsonLine(ctx, { move }) : printLines(ctx, [line(movedText(move), 'good')]));
     }
     const wasChecked = !isHandingOver(round.situation);
     round = await nextRound({ ...deps, options: { ...options, to } }, nodeId);

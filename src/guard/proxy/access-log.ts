@@ -14,8 +14,8 @@ import { parseBackend } from './maps.ts';
 /** Reading in batches costs far less than waking up for each request. */
 const readEveryMs = 100;
 const openEveryMs = 1_000;
-/** The size of the pipe on an installed host. */
-const batchBytes = 1024 * 1024;
+/** The size of the pipe: as claudecluster-proxy.socket sets it, and as `openLogPipe` gets it from the kernel. */
+export const pipeBytes = { installed: 1024 * 1024, own: 64 * 1024 };
 
 /** Returns HAProxy's end of the pipe, where systemd does not provide it. Throws errno errors. */
 export function openLogPipe({ accessLog }: ProxyPaths): number {
@@ -66,13 +66,41 @@ export function parseEntry(line: string): RequestEntry | null {
   };
 }
 
-/** `HostProxy.followRequests`. A pipe gives each line to one reader, so all followers share one. */
-export function createLogFollower(path: string, clock: ProxyHost['clock']): HostProxy['followRequests'] {
+export interface LogSource extends Pick<ProxyHost, 'accessLog' | 'clock'> {
+  pipeBytes: number;
+  /** Names the current start of the proxy, which a reload continues. Returns null if it does not run. Never throws. */
+  readStart(): string | null;
+}
+
+/** The daemon's end of the access log. */
+export function createLogReader(source: LogSource): Required<Pick<HostProxy, 'followRequests' | 'logSeries'>> {
+  let overflows = 0;
+  return {
+    followRequests: createLogFollower(source.accessLog, source.clock, (bytes) => {
+      // The kernel splits no line over two pages, and a line takes at most half of one. So this pipe may have been full.
+      if (bytes >= source.pipeBytes / 2) overflows += 1;
+    }),
+    logSeries() {
+      const start = source.readStart();
+      return start === null ? null : `${start}/${overflows}`;
+    },
+  };
+}
+
+/**
+ * A pipe gives each line to one reader, so all followers share one.
+ * @param onBatch hears how many bytes each read has found in the pipe
+ */
+export function createLogFollower(
+  path: string,
+  clock: ProxyHost['clock'],
+  onBatch?: (bytes: number) => void,
+): HostProxy['followRequests'] {
   const followers = new Map<AbortSignal, ((entry: RequestEntry) => void)[]>();
   let reading: AbortController | null = null;
 
   const read = async (signal: AbortSignal): Promise<void> => {
-    const buffer = Buffer.allocUnsafe(batchBytes);
+    const buffer = Buffer.allocUnsafe(pipeBytes.installed);
     let fd: number | null = null;
     let rest = '';
     while (!signal.aborted) {
@@ -81,6 +109,7 @@ export function createLogFollower(path: string, clock: ProxyHost['clock']): Host
       const length: number = pipe === null ? 0 : orElse(() => readSync(pipe, buffer), -1);
       if (length === 0 && pipe !== null) closeSync(pipe);
       fd = length === 0 ? null : pipe;
+      if (length > 0) onBatch?.(length);
       const lines = (rest + buffer.toString('latin1', 0, Math.max(length, 0))).split('\n');
       rest = lines.pop() ?? '';
       const handlers = [...followers.values()].flat();

@@ -20,6 +20,7 @@ it.each([
 ])('in the streams of HAProxy 2.6 and 3.0, %s', (_, lines, silent, overdue) => {
   for (const line of lines) {
     const others = [line.replace('shop.web', 'shop.web.1'), line.replace('an=1400000h', 'an=4000000h')];
-    expect(streamsOf([line, ...others].join('\n'), 'shop.web')).toEqual({ waiting: 1, silent, overdue });
+    const open = ['7f32/0x2', '7f32/0x2'];
+    expect(streamsOf([line, ...others].join('\n'), 'shop.web')).toEqual({ waiting: 1, silent, overdue, open });
   }
 });

@@ -11,7 +11,7 @@ import { serverTimeout } from './sections.ts';
 const waitsForHeaders = 0x400000;
 /** CF_EOI of HAProxy 2.6: the whole request has arrived. */
 const endOfInput = 0x40000000;
-const idsMax = 1_000;
+const idsMax = { silent: 1_000, open: 200 };
 
 const fieldOf = (line: string, pattern: RegExp): string => pattern.exec(line)?.[1] ?? '';
 const hasFlag = (hex: string, flag: number): boolean => (Number.parseInt(hex, 16) & flag) !== 0;
@@ -38,15 +38,14 @@ const idOf = (line: string): string => `${fieldOf(line, /^0x(\w+)/)}/${fieldOf(l
 
 /** Parses the answer to `show sess`. */
 export function streamsOf(text: string, backend: string): WaitingStreams {
-  const waiting = text
-    .split('\n')
-    .filter((line) => line.includes(` be=${backend} srv=app `))
-    .filter((line) => hasFlag(fieldOf(line, / rp\[[^\]]*an=(\w+)h/), waitsForHeaders));
+  const open = text.split('\n').filter((line) => line.includes(` be=${backend} srv=app `));
+  const waiting = open.filter((line) => hasFlag(fieldOf(line, / rp\[[^\]]*an=(\w+)h/), waitsForHeaders));
   const silent = waiting.filter((line) => silentMsOf(line) >= silenceMs.abandoned);
   return {
     waiting: waiting.length,
-    silent: silent.slice(0, idsMax).map(idOf),
+    silent: silent.slice(0, idsMax.silent).map(idOf),
     overdue: silent.filter((line) => silentMsOf(line) >= silenceMs.overdue).length,
+    open: open.slice(0, idsMax.open).map(idOf),
   };
 }
 

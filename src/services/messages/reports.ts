@@ -284,8 +284,11 @@ export const report = z.object({
   /** As in `InstanceSummary`. */
   floor: word.exactOptional(),
   sealed: z.object({ move: word, to: word }).exactOptional(),
-  /** The requests that have ended since the host's site began to hold them. A restart of the daemon loses the count. */
-  heldRequests: z.object({ total: count, failed: count }).exactOptional(),
+  /**
+   * The visitors' requests that have ended here during the site's hold. The count has missed none since its `series` began.
+   * 0.9.0 sends no series, and starts again from zero without a sign.
+   */
+  heldRequests: z.object({ series: word.exactOptional(), total: count, failed: count }).exactOptional(),
   /** Absent once that process has ended for good. */
   beside: beside.exactOptional(),
   /** The evidence of the latest `stopBeside` with a `cause`. */
@@ -366,6 +369,8 @@ export const hostFacts = z.object({
   missingPackages: packageNames.exactOptional(),
   /** Those of the requested ports on which another program listens. */
   takenPorts: portsSchema.exactOptional(),
+  /** With `withLastingRequests`, if `web` has any. They can hold up its stop for `stopMs`. */
+  lastingRequests: z.object({ count, stopMs: count }).exactOptional(),
   /** With `nextData`, from 0.10.0 on. */
   leftData: leftData.exactOptional(),
   /** With `withReachablePorts`, from 0.10.0 on: where other machines reach the service, apart from assigned ports. */

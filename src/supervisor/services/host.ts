@@ -9,7 +9,7 @@ import { errno, makeDir, orElse, quietly, readOrEmpty } from '../../base/files.t
 import { exchangeLine } from '../../base/line-socket.ts';
 import { fieldsOf } from '../../base/strict-fields.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { createLogFollower } from '../../guard/proxy/access-log.ts';
+import { createLogReader, pipeBytes } from '../../guard/proxy/access-log.ts';
 import { createCountersReader } from '../../guard/proxy/counters-socket.ts';
 import { readSite } from '../../guard/proxy/files.ts';
 import { readStreams } from '../../guard/proxy/streams.ts';
@@ -121,7 +121,12 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
       site: (name) => readSite(proxyPaths(base), name),
       counters: createCountersReader(proxyPaths(base).counters),
       streams: (name, upstream) => readStreams({ ...proxyPaths(base), clock, isRunning: () => true }, name, upstream),
-      followRequests: createLogFollower(proxyPaths(base).accessLog, clock),
+      ...createLogReader({
+        ...proxyPaths(base),
+        clock,
+        pipeBytes: pipeBytes.own,
+        readStart: () => orElse(() => readOrEmpty(supervisorPaths(base).proxyMain), null) || null,
+      }),
       async facts(name) {
         const proxyProblem = findProxyProblem(base);
         const web = recordedFamily(pathsOf(name), readProcess({ base: pathsOf(name).base, bootId })?.slot);

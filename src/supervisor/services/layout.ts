@@ -22,6 +22,8 @@ export function supervisorPaths(nodeBase: string) {
     proxyMark: join(run, 'proxy'),
     /** The supervisor holds it from before HAProxy starts until it has ended. */
     proxyLock: join(run, 'proxy.lock'),
+    /** HAProxy's master process, while it runs. */
+    proxyMain: join(run, 'proxy-main.json'),
     assetsMark: join(run, 'assets'),
   };
 }

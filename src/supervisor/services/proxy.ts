@@ -1,5 +1,5 @@
 /** Runs the HAProxy of one node while it has a site, as the proxy's units do on an installed host. */
-import { closeSync, existsSync, rmSync } from 'node:fs';
+import { closeSync, existsSync, rmSync, writeFileSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { orElse, quietly } from '../../base/files.ts';
 import { lockHolder, tryLock } from '../../base/lock.ts';
@@ -91,14 +91,16 @@ export function createSupervisedProxy({ base, clock, logger, env }: ProxyDeps): 
       alert ||= lines.find((line) => line.includes('[ALERT]')) ?? '';
     };
     const argv = [program, ...haproxyArguments];
-    const { proxyMark: mark } = supervisorPaths(base);
+    const { proxyMark: mark, proxyMain } = supervisorPaths(base);
     const socket = openLogPipe(paths);
     const launched = launch({ argv, cwd: paths.dir, env, limits: {}, mark, socket, clock, onLines });
     closeSync(socket);
     running = launched;
+    quietly(() => writeFileSync(proxyMain, JSON.stringify(launched.family.main)));
     void untilListening(settings.http, () => running === launched).then(onStart);
     const exit = await Promise.race([launched.exited, whenAborted(signal).then(() => null)]);
     running = null;
+    quietly(() => rmSync(proxyMain));
     await launched.end(() => stopMs);
     return exit === null ? '' : [describeExit({ how: 'itself', ...exit }), alert].filter(Boolean).join(': ');
   };

@@ -35,7 +35,7 @@ export interface MovePlan {
   /** The service and those that `uses` or `routes` tie to it, in the order in which they start. */
   services: MovedService[];
   bytes: number;
-  /** The expected time for which requests wait, from sizes and earlier deployments. */
+  /** The expected time for which requests wait, from sizes, earlier deployments and the requests that are open. */
   pauseMs: number;
   /** Nothing is copied: the services start on the old copies that `to` has kept, and lose all later writes. */
   usesOldCopy?: true;
@@ -65,8 +65,10 @@ export interface MoveFigures {
   predictedMs?: number;
   /** From the stop until the last service was healthy on the target. */
   pausedMs?: number;
-  /** The requests that reached the source's proxy during the pause. Absent if that host could not count them. */
+  /** The requests that ended during the pause, on all hosts. Absent without a domain, and with `uncountedOn`. */
   requests?: { total: number; failed: number };
+  /** The hosts that have not counted their requests throughout the pause. */
+  uncountedOn?: string[];
 }
 
 export interface MoveView extends MoveFigures, Pick<MovePlan, 'from' | 'to' | 'usesOldCopy'> {

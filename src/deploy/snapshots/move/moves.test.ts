@@ -8,6 +8,7 @@ import { type DataSurvey, partialCopyId } from '../../../ports/moves.ts';
 import type { ServiceSpec } from '../../../ports/services.ts';
 import type { SnapshotTask } from '../../../ports/snapshots.ts';
 import { emptyRelease } from '../../../services/base-directory.ts';
+import type { InstanceReport } from '../../../services/messages.ts';
 import { readDefinition } from '../../model/definition.ts';
 import { finalPhases, type MoveChoice, type MovePhase, type MovePlan, type MoveView } from './api.ts';
 
@@ -111,6 +112,89 @@ async function setUp(spec: Partial<ServiceSpec> = {}) {
     definition: async () => (await readDefinition(world.memory.store, 'shop'))?.definition,
   };
 }
+
+describe('the pause of a move', () => {
+  /** Each host's proxy works, and reports its entry in `counts`. */
+  async function withDomain() {
+    const all = await setUp({ domain: ['shop.test'] });
+    const counts: Record<string, InstanceReport['heldRequests']> = {
+      h2: { series: 'a', total: 30, failed: 0 },
+      h3: { series: 'b', total: 10, failed: 1 },
+    };
+    for (const [nodeId, host] of all.world.hosts) {
+      const commands = host.commands.bind(host);
+      host.commands = (service) => ({
+        ...commands(service),
+        async report(request) {
+          const heldRequests = counts[nodeId];
+          return {
+            ...((await commands(service).report(request)) as InstanceReport),
+            ...(heldRequests && { heldRequests }),
+          };
+        },
+        site(request) {
+          const result = commands(service).site(request);
+          Object.assign(host.instance(service).site ?? {}, { peer: { ca: '', until: '2099-01-01T00:00:00.000Z' } });
+          return result;
+        },
+      });
+    }
+    await all.world.deploy('2', { ...on('h2'), domain: ['shop.test'] });
+    return { ...all, counts };
+  }
+
+  it('has the requests of both hosts, because visitors may reach either', async () => {
+    const { move } = await withDomain();
+
+    const view = await move();
+
+    expect(view).toMatchObject({ phase: 'moved', requests: { total: 40, failed: 1 } });
+    expect(view).not.toHaveProperty('uncountedOn');
+  });
+
+  it.each([
+    ['has begun again', { series: 'c', total: 0, failed: 0 }],
+    ['is lost', undefined],
+  ])('has no requests if a count %s', async (_, after) => {
+    const { world, counts, move } = await withDomain();
+    intercept(world, 'h2', 'seal', () => Object.assign(counts, { h2: after }));
+
+    const view = await move();
+
+    expect(view).toMatchObject({ phase: 'moved', uncountedOn: ['h2'] });
+    expect(view).not.toHaveProperty('requests');
+  });
+
+  it('does not trust the count of 0.9.0, which may have begun again', async () => {
+    const { counts, move } = await withDomain();
+    counts.h2 = { total: 30, failed: 0 };
+
+    expect(await move()).toMatchObject({ phase: 'moved', uncountedOn: ['h2'] });
+  });
+
+  it('is estimated with all of `stop` while a slow request is open', async () => {
+    const { world, plan } = await setUp();
+    const usual = await plan();
+    world.host('h2').facts.lastingRequests = { count: 1, stopMs: 30_000 };
+
+    const { pauseMs, notes } = await plan();
+
+    expect(pauseMs - usual.pauseMs).toBe(30_000);
+    expect(notes.join()).toContain('the estimate includes 30s');
+  });
+
+  it('does not begin if a request that has come during the copy could make it too long', async () => {
+    const { world, events, begin, until } = await setUp();
+    intercept(world, 'h3', 'stage', () =>
+      Object.assign(world.host('h2').facts, { lastingRequests: { count: 1, stopMs: 90_000 } }),
+    );
+
+    await begin();
+
+    expect((await until(...finalPhases)).phase).toBe('too-slow');
+    expect(events).toEqual([]);
+  });
+});
 
 describe('a move', () => {
   it('stops, seals, copies, swaps and starts, in that order, and keeps the old data', async () => {

@@ -5,6 +5,7 @@
  * - state.ts, phases.ts: the record in the definitions, and that record after each outcome (pure)
  * - mover.ts, steps.ts: repeats and records the phases, also those of a former leader; what each one does
  * - prepare.ts, passes.ts: release, secrets and sites for the target; the copy of the data
+ * - held-requests.ts: the count of the requests during the pause
  * - copies.ts, former-hosts.ts: the old data and the old host afterwards
  */
 import { isDeepStrictEqual } from 'node:util';
@@ -46,7 +47,14 @@ export function createMoves(deps: RestoreDeps): LeaderMoves {
   const statusOf = async (service: string): Promise<MoveView | null> => {
     const latest = (await existing(deps, service)).move?.latest;
     if (latest === undefined) return null;
-    const { generation: _generation, targetSeals: _seals, acceptDowntime: _accepts, pausedAt: _at, ...view } = latest;
+    const {
+      generation: _generation,
+      targetSeals: _seals,
+      acceptDowntime: _accepts,
+      pausedAt: _at,
+      countSeries: _series,
+      ...view
+    } = latest;
     const progress = watches.get(latest.id)?.progress;
     return { ...view, ...(progress && { progress }) };
   };

@@ -8,7 +8,7 @@ export type Moving = Definition & { move: Moves };
 
 /** How one phase has ended. */
 export type Outcome =
-  | ({ kind: 'done' } & MoveFigures & Partial<Pick<Move, 'deployments'>>)
+  | ({ kind: 'done' } & MoveFigures & Partial<Pick<Move, 'deployments' | 'countSeries'>>)
   | ({ kind: 'failed'; why: string; next: string } & Partial<Pick<Move, 'deployments'>>)
   /** The record comes from a backup, so the hosts may have got further. */
   | { kind: 'recovered' };
@@ -48,7 +48,7 @@ const isTooSlow = ({ predictedMs = 0, acceptDowntime, services, stopped }: Move)
 function asTooSlow(move: Move): Move {
   const { services, to, predictedMs = 0 } = move;
   const why = `requests would wait for about ${Math.round(predictedMs / 1000)}s, and most clients give up after ${heldMsMax / 1000}s`;
-  const next = `try again when it writes less, or run ${moveCommand(services.at(-1) ?? '', `--to ${to} --accept-downtime`)}`;
+  const next = `try again when it writes less and has no slow request open, or run ${moveCommand(services.at(-1) ?? '', `--to ${to} --accept-downtime`)}`;
   return { ...move, phase: 'too-slow', why, next };
 }
 

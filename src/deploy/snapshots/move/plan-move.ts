@@ -80,10 +80,7 @@ export function planMove({ service, from, target, parts }: MoveInput): MovePlan 
     address: hostAndPort(target.address).host,
     services,
     bytes: sum(services.map(({ bytes }) => bytes)),
-    pauseMs: pauseMsOf(
-      parts.map(({ definition, release }) => ({ definition, release })),
-      sum(copied.map(guessPassMs)),
-    ),
+    pauseMs: pauseMsOf(parts, sum(copied.map(guessPassMs))),
     ...(copied.length === 0 && { usesOldCopy: true }),
     missingPackages,
     notes: [...new Set(notes)],
@@ -114,16 +111,20 @@ const guessPassMs = ({ source: { survey } }: CopiedPart): number =>
 /** What a service's stop, its swap and the start of its databases take, beside its own start, ms. */
 const handOverMs = 3_000;
 
+type PausedPart = Pick<Part, 'definition' | 'release'> & { source?: Pick<SideWithFacts, 'facts'> };
+
 /**
- * The time for which requests wait. A host runs one trial at a time, so each service but the last adds its soak.
+ * The time for which requests wait. A host runs one trial at a time, so each service but the last adds its soak. Most
+ * applications finish their open requests before they exit, so a lasting one adds all of `stop`.
  * @param passMs what the last pass takes for all services together
  */
-export function pauseMsOf(parts: Pick<Part, 'definition' | 'release'>[], passMs: number): number {
+export function pauseMsOf(parts: PausedPart[], passMs: number): number {
   const startsMs = parts.map(
     ({ definition, release }) => (definition.pace ?? guessPace(release.settings)).startMs + handOverMs,
   );
   const soaksMs = parts.slice(0, -1).map(({ release }) => release.settings.soakMs);
-  return Math.round(passMs + sum(startsMs) + sum(soaksMs));
+  const stopsMs = parts.map(({ source }) => source?.facts.lastingRequests?.stopMs ?? 0);
+  return Math.round(sum(stopsMs) + passMs + sum(startsMs) + sum(soaksMs));
 }
 
 function refusePackages({ nodeId }: NodeInfo, missing: string[]): Refusal[] {
@@ -332,6 +333,13 @@ function writtenDirectories({ writable = { paths: [] } }: HostFacts): string[] {
   return paths.filter((dir) => unsearched.includes(dir) || files.some((file) => file.startsWith(`${dir}/`)));
 }
 
+function lastingNote(service: string, { lastingRequests }: HostFacts): string | undefined {
+  if (lastingRequests === undefined) return undefined;
+  const { count, stopMs } = lastingRequests;
+  const open = count === 1 ? 'a slow request or stream' : `${count} slow requests or streams`;
+  return `${service} has ${open} open, so the estimate includes ${stopMs / 1_000}s (\`stop\`). A request that takes longer fails`;
+}
+
 function notesOf({ definition, release: { settings }, source, target }: CopiedPart): string[] {
   const { name, domains, hosts, snapshots, stopped } = definition;
   const [from, to] = [source.node.nodeId, target.node.nodeId];
@@ -340,6 +348,7 @@ function notesOf({ definition, release: { settings }, source, target }: CopiedPa
   const written = writtenDirectories(source.facts).map((dir) => visible(dir));
   return [
     stopped && `${name} is stopped, and stays so. \`claudecluster start ${name}\` then starts it on ${to}`,
+    lastingNote(name, source.facts),
     isServing && domains && 'open WebSockets end at the stop, and their clients must connect again',
     isServing &&
       settings.port !== null &&

@@ -15,6 +15,8 @@ export interface Move extends Omit<MoveView, 'progress'> {
   acceptDowntime?: true;
   /** When the pause began, ISO 8601. */
   pausedAt?: string;
+  /** By service and nodeId: the series of the counts of held requests that ran before the stop. */
+  countSeries?: Record<string, Record<string, string>>;
 }
 
 /** Data that a move has left on a host. `id` names its directory aside. */

@@ -14,11 +14,13 @@ import { staysStopped } from '../../model/task-rules.ts';
 import { existing } from '../restore/gather.ts';
 import { firstRefusal, onlineNode, type RestoreDeps } from '../restore/restorer.ts';
 import { runTask } from '../tasks.ts';
-import type { MoveFigures, runningPhases } from './api.ts';
+import type { runningPhases } from './api.ts';
+import { countHeldRequests, readCountSeries } from './held-requests.ts';
 import { copyHot, type Route, runPass } from './passes.ts';
 import type { Outcome } from './phases.ts';
 import { moveBackAdvice, pauseMsOf } from './plan-move.ts';
 import { type Attempt, deliverSites, prepareTarget, requireForwarding, requireFreePort } from './prepare.ts';
+import type { Move } from './state.ts';
 
 export interface Step extends Attempt {
   deps: RestoreDeps;
@@ -81,10 +83,14 @@ async function copy(step: Step): Promise<Outcome> {
   for (const definition of definitions) await requireForwarding(step, definition);
   for (const node of [route.source, route.target]) await awaitFreeHost(step, node);
   for (const definition of definitions) await requireFreePort(step, definition);
-  const parts = definitions.map((definition) => ({
-    definition,
-    release: findRelease(definition, definition.current) ?? noRelease,
-  }));
+  const ofSource = { requires: [], withData: false, withLastingRequests: true };
+  const parts = await Promise.all(
+    definitions.map(async (definition) => ({
+      definition,
+      release: findRelease(definition, definition.current) ?? noRelease,
+      source: { facts: await deps.agents(route.source).call(definition.name, 'facts', ofSource) },
+    })),
+  );
   const predictedMs = pauseMsOf(parts, sum(copies.map(({ passMs }) => passMs)));
   return { kind: 'done', copiedBytes: sum(copies.map(({ bytes }) => bytes)), predictedMs };
 }
@@ -108,12 +114,14 @@ const isDown = (report: InstanceReport): boolean =>
 async function stop(step: Step): Promise<Outcome> {
   const { deps, move, definitions } = step;
   const source = await onlineNode(deps, move.from);
+  const countSeries: Move['countSeries'] = {};
   for (const definition of definitions.toReversed()) {
     const { name } = definition;
     await awaitIdle(step, name);
     if (isDown(await reportOf(step, name, source))) continue;
     // Without the hold, a stopped service answers 503 at once.
     await deliverSites(step, definition, [move.from]);
+    countSeries[name] = await readCountSeries(step, definition);
     const record = await deploy(step, name, 'stop');
     const report = await reportOf(step, name, source);
     if (isDown(report)) continue;
@@ -124,7 +132,7 @@ async function stop(step: Step): Promise<Outcome> {
       next: `\`claudecluster logs ${name}\``,
     };
   }
-  return { kind: 'done' };
+  return { kind: 'done', countSeries };
 }
 
 async function sealAndCopy(step: Step): Promise<Outcome> {
@@ -238,17 +246,7 @@ async function start(step: Step): Promise<Outcome> {
   }
   if (move.pausedAt === undefined || timesMs.length === 0) return { kind: 'done', deployments };
   const pausedMs = Math.max(0, Math.round(Math.max(...timesMs) - Date.parse(move.pausedAt)));
-  return { kind: 'done', deployments, pausedMs, ...(await countHeldRequests(step).catch(() => ({}))) };
-}
-
-async function countHeldRequests(step: Step): Promise<Pick<MoveFigures, 'requests'>> {
-  const { deps, move, definitions } = step;
-  const source = await onlineNode(deps, move.from);
-  const held = definitions.filter(({ name, domains }) => domains !== undefined && !move.stopped.includes(name));
-  const counts = await Promise.all(held.map(async ({ name }) => (await reportOf(step, name, source)).heldRequests));
-  const known = counts.filter((one) => one !== undefined);
-  if (known.length === 0 || known.length < counts.length) return {};
-  return { requests: { total: sum(known.map(({ total }) => total)), failed: sum(known.map(({ failed }) => failed)) } };
+  return { kind: 'done', deployments, pausedMs, ...(await countHeldRequests(step, step.definitions)) };
 }
 
 async function revert(step: Step): Promise<Outcome> {
