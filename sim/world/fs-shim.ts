@@ -381,6 +381,7 @@ export {
   notSimulated as realpathSync,
   notSimulated as cpSync,
   notSimulated as lutimesSync,
+  notSimulated as utimesSync,
   notSimulated as mkdtempSync,
   notSimulated as rmdirSync,
 };
