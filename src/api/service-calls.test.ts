@@ -284,6 +284,7 @@ it("the leader's commands and their results lose no field, and the audit log get
         furtherPorts: [9000],
         lackedPorts: { release: hash, ports: [9000] },
         failedSteps: { evidence: ['seteuid: Invalid argument'] },
+        survivedSteps: { evidence: ['harmless chown /srv'] },
         beside: {
           release: hash,
           secrets: '',

@@ -52,6 +52,8 @@ export interface Deployment {
   smokeTested?: (PageResult & { page: string })[];
   /** The log lines about start steps that have failed without failing the trial, unless the previous release had them too. */
   failedSteps?: { evidence: string[] };
+  /** After a failure: the names of the complaints that a healthy start on that host has logged too. */
+  survivedSteps?: { evidence: string[] };
   /** The jobs that this deployment has to run. */
   jobsDue?: JobKind[];
   /** The hosts that take a snapshot before the `releaseCommand`. Each gets restic's id when its snapshot is complete. */

@@ -41,11 +41,14 @@ const causeHeading = 'Caused by:';
 /** Takes a trimmed line without colours, as the signs do. */
 export const isNoise = (text: string): boolean => noise.some((pattern) => pattern.test(text));
 
+/** Takes such a line too. */
+export const isException = (text: string): boolean => exceptions.some((pattern) => pattern.test(text));
+
 type Sign = (text: string, previous?: string) => boolean;
 
 /** The most reliable sign comes first. */
 export const errorSigns: Sign[] = [
-  (text, previous) => previous !== causeHeading && exceptions.some((pattern) => pattern.test(text)),
+  (text, previous) => previous !== causeHeading && isException(text),
   (text) => errorWords.test(text),
 ];
 

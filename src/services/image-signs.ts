@@ -39,10 +39,14 @@ export const bindsForeignAddress = (text: string): boolean =>
     text.slice(0, lineLengthMax),
   );
 
-export function needsRoot(text: string): boolean {
+/** Returns the words by which a line says that it needs root, such as `su:` or `setgid`. */
+export function rootSignIn(text: string): string | undefined {
   const line = text.slice(0, lineLengthMax);
-  return wantsRoot.test(line) || ofNode.test(line) || (refused.test(line) && privileged.test(line));
+  const sign = wantsRoot.exec(line) ?? ofNode.exec(line) ?? (refused.test(line) ? privileged.exec(line) : null);
+  return sign?.[0].trim();
 }
+
+export const needsRoot = (text: string): boolean => rootSignIn(text) !== undefined;
 
 /** The first match counts. The warning of tini that it is not process 1 is harmless, and matches none. */
 const obstacles = {

@@ -1,7 +1,9 @@
 /** Recognises a step that has failed without ending its process, in output that is untrusted. Pure. */
 import { posix } from 'node:path';
+import { findMissingProgram } from '../base/missing-program.ts';
 import { parseDeniedWrite } from './denied-write.ts';
-import { bindsForeignAddress, needsRoot, obstacleIn, wantsLowPort } from './image-signs.ts';
+import { bindsForeignAddress, isImageSign, obstacleIn, rootSignIn, wantsLowPort } from './image-signs.ts';
+import { parseRefusedConnection } from './refused-connection.ts';
 import { isHarmless, isOpenPath, type ReleasePaths } from './release-writes.ts';
 
 export const failedStepsMax = 8;
@@ -54,7 +56,8 @@ export function nameFailedStep(text: string, paths: ReleasePaths): string | null
   const isImage = paths.workdir !== undefined;
   const obstacle = isImage ? obstacleIn(text) : undefined;
   if (obstacle !== undefined) return obstacle;
-  if (isImage && needsRoot(text)) return 'root';
+  const rootSign = isImage ? rootSignIn(text) : undefined;
+  if (rootSign !== undefined) return `root ${rootSign}`;
   if (isImage && wantsLowPort(text)) return 'low port';
   if (isImage && bindsForeignAddress(text)) return 'address';
 
@@ -62,6 +65,24 @@ export function nameFailedStep(text: string, paths: ReleasePaths): string | null
   if (write === null || (write.path !== null && isOpenPath(write.path, paths))) return null;
   if (/^\/(proc|sys|dev)\//.test(write.path ?? '') || /^sysctl: /.test(text)) return null;
   // A temporary file has another name each time.
-  const program = /[a-z]{2,}/i.exec(text)?.[0] ?? '';
-  return `${program} ${posix.dirname(write.path ?? '')}`.slice(0, 200);
+  return `${programIn(text)} ${posix.dirname(write.path ?? '')}`.slice(0, 200);
+}
+
+const programIn = (text: string): string => /[a-z]{2,}/i.exec(text)?.[0] ?? '';
+
+/**
+ * Like `nameFailedStep`, but it also names the lines that get no note, and that advice would take for the cause of a
+ * failure. A later release that fails is compared by these names with the one that serves.
+ */
+export function nameComplaint(text: string, paths: ReleasePaths): string | null {
+  const step = nameFailedStep(text, paths);
+  if (step !== null) return step;
+  const connection = parseRefusedConnection(text);
+  if (connection !== null) return `refused ${connection.to === 'loopback' ? connection.port : connection.to}`;
+  const missing = findMissingProgram(text);
+  if (missing !== undefined) return `missing ${missing}`;
+  if (!isImageSign(text) && parseDeniedWrite(text) === null) return null;
+  // A recursive step complains about each file, so only the top of the path counts.
+  const [top = ''] = /(?<=[\s'"‘])(\/[a-z.][\w.-]*){1,3}/i.exec(text) ?? [];
+  return `harmless ${programIn(text)} ${top}`.slice(0, 200);
 }

@@ -64,7 +64,7 @@ const shopApp = behindProxy('shop.localhost', {
 it('failed start steps of an image are notes of its first deployment only', async () => {
   const first = await cli(...deployWords(writeCart('1')), '--yes');
   expect(first).toMatch(
-    /Note: cart runs, but a step of its start failed: it cannot write \/app\/index\.html.*`writable/,
+    /Note: cart runs, but a step of its start failed with "sed: .*": it cannot write \/app\/index\.html.*`writable/,
   );
   expect(first).toMatch(/Note: .*cron.*`schedule`/);
   const second = await deploy(at(0), writeCart('2'));

@@ -374,6 +374,7 @@ function readReport(
   const localRollback = readLocalRollback(base, onDisk.installed);
   const smoke = deps.smoke?.report(service);
   const evidence = monitor?.log.reportSteps() ?? [];
+  const survived = monitor?.log.survivedSteps() ?? [];
   // The leader counts `ready` from when the last old process has ended.
   const outdated = now?.outdated;
   const trial = onDisk.trial && openTrial(base);
@@ -396,6 +397,7 @@ function readReport(
     ...(localRollback && { localRollback }),
     ...(smoke && { smoke }),
     ...(evidence.length > 0 && { failedSteps: { evidence } }),
+    ...(survived.length > 0 && { survivedSteps: { evidence: survived } }),
     ...(leftMs !== null && { soakLeftMs: leftMs }),
     ...(state === 'stopped' && !stopped && { startsAtBoot: true }),
   };

@@ -13,6 +13,7 @@ import { userCache } from '../../base/user-cache.ts';
 import { ClusterError } from '../../errors.ts';
 import { imagePlatformOf } from '../../ports/images.ts';
 import type { DockerfileBuild } from '../../project/image/image-source.ts';
+import { linesOfFailure } from '../../services/failure-lines.ts';
 import type { Context } from '../context.ts';
 import { clean } from '../render/text.ts';
 import type { BuildView } from './build.ts';
@@ -167,7 +168,7 @@ async function build(
   view.record({ state: failure ? 'failed' : 'built', nodeId: null, durationMs });
   await replaceImages(builder, service, steps, failure ? null : tag).catch(() => undefined);
   if (failure) {
-    const next = adviseOnBuild(failure.evidence.join('\n'), builder.program, arch);
+    const next = adviseOnBuild(linesOfFailure(failure.evidence).join('\n'), builder.program, arch);
     const message = `${builder.program} could not build ${clean(basename(path))}`;
     throw new ClusterError('release-invalid', message, { ...failure, next });
   }

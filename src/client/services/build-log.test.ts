@@ -18,3 +18,10 @@ it('an endless line and endless output take bounded memory', () => {
   log.add(Buffer.from(`${`${'y'.repeat(999)}\n\n`.repeat(50)}`));
   expect(log.last()).toEqual(Array(20).fill(`${'y'.repeat(400)}…`));
 });
+
+it('a complaint before an error in the code explains no failure', () => {
+  const log = createBuildLog();
+  const missing = "a.ts(1,1): error TS2307: Cannot find module './generated'";
+  log.add(Buffer.from(`.env not found\n${missing}\nb.ts(2,1): error TS2322: wrong type\n`));
+  expect(log.complaints()).toEqual([missing]);
+});

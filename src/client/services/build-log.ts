@@ -1,5 +1,6 @@
 /** Turns the raw output of a build into lines that are safe to show. The output comes from untrusted code. */
 import { stripVTControlCharacters } from 'node:util';
+import { isCodeError } from '../../services/failure-lines.ts';
 import { clean } from '../render/text.ts';
 
 const lineLengthMax = 2_000;
@@ -35,7 +36,11 @@ export function createBuildLog(): BuildLog {
       clean(stripVTControlCharacters(shorten(lastState(one), lineLengthMax)).replaceAll('\t', '    ')).trimEnd(),
     );
     last = [...last, ...lines.filter(Boolean)].slice(-lastLinesMax);
-    complaints = [...complaints, ...lines.filter((text) => complaint.test(text))].slice(-complaintsMax);
+    for (const text of lines) {
+      // The build has got past the steps before such an error.
+      if (isCodeError(text)) complaints = complaints.filter(isCodeError);
+      if (complaint.test(text)) complaints = [...complaints, text].slice(-complaintsMax);
+    }
     return lines;
   };
   return {

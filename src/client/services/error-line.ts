@@ -16,11 +16,16 @@ export const plainOutput = (text: string): string => clean(stripVTControlCharact
  * @param output the lines of a replica all begin with its name. So does the result, unless `seen` has that name
  */
 export function errorLine(output: readonly string[], seen = ''): string {
-  // The evidence in released records names the replica only in this prefix.
+  const { replica, lines } = splitReplica(output);
+  const found = findError(lines);
+  return replica === null || found === '' || seen.includes(replica) ? found : `${replica}: ${found}`;
+}
+
+/** The evidence in released records names a replica only in a prefix of each line. */
+export function splitReplica(output: readonly string[]): { replica: string | null; lines: readonly string[] } {
   const [prefix = '', replica = ''] = /^([a-z][\w-]*\.\d+): /.exec(output[0] ?? '') ?? [];
-  if (prefix === '' || !output.every((text) => text.startsWith(prefix))) return findError(output);
-  const found = findError(output.map((text) => text.slice(prefix.length)));
-  return found === '' || seen.includes(replica) ? found : prefix + found;
+  if (prefix === '' || !output.every((text) => text.startsWith(prefix))) return { replica: null, lines: output };
+  return { replica, lines: output.map((text) => text.slice(prefix.length)) };
 }
 
 /** Whether a line reads like an error. The last line of a process that still runs usually does not. */
@@ -37,8 +42,12 @@ function findError(output: readonly string[]): string {
   const [found = lines.at(-1) ?? ''] = errorSigns.flatMap(
     (sign) => lines.findLast((text, at) => sign(text, lines[at - 1])) ?? [],
   );
-  return paint(fit(line(found.replace(/^Error: /, '').replace(releaseDirectory, '')), maxLength), false);
+  return quoteOf(found.replace(/^Error: /, ''));
 }
+
+/** A line of an application, short enough for a sentence. */
+export const quoteOf = (text: string): string =>
+  paint(fit(line(plainOutput(text).trim().replace(releaseDirectory, '')), maxLength), false);
 
 /**
  * Keeps only the last of several starts that wrote the same lines, apart from numbers such as times and pids. The

@@ -4,7 +4,9 @@ import { isWithin } from '../../base/paths.ts';
 import type { KnownImage } from '../../ports/images.ts';
 import { dataRoot } from '../../services/data.ts';
 import { type DeniedWrite, findDeniedWrite, parseDeniedWrite } from '../../services/denied-write.ts';
+import { linesOfFailure } from '../../services/failure-lines.ts';
 import { adviseOnImage } from '../../services/image-advice.ts';
+import { needsRoot } from '../../services/image-signs.ts';
 import { failsMigration, missingProgramIn, startsCron, usesSnap } from '../../services/start-steps.ts';
 import { isCache } from '../../services/writable-paths.ts';
 import { plainOutput } from './error-line.ts';
@@ -82,8 +84,12 @@ function adviseOnWrite({ path, target }: DeniedWrite, { isAdopted, hidesPath }: 
   return `${problem}. It must be a directory, or in one, that you list ${fields}.`;
 }
 
-/** Returns sentences for notes. */
-export function adviseOnOutput(all: readonly string[], options: AdviceOptions = {}): string[] {
+/** Returns sentences for notes, from the whole output of a program that has ended with a failure. */
+export const adviseOnOutput = (output: readonly string[], options: AdviceOptions = {}): string[] =>
+  adviseOnLines(linesOfFailure(output), options);
+
+/** Like `adviseOnOutput`, for lines that are known to matter. */
+export function adviseOnLines(all: readonly string[], options: AdviceOptions): string[] {
   // Neither root nor a writable directory would help cron.
   const output = all.filter((text) => !startsCron(plainOutput(text)));
   const { image, hidesPath = false } = options;
@@ -99,13 +105,20 @@ export function adviseOnOutput(all: readonly string[], options: AdviceOptions = 
   ];
 }
 
-/** Returns the remedy for a line that needs one only because the process has gone on. A failure quotes the line itself. */
-export function adviseOnIgnoredFailure(text: string, service: string): string[] {
+/** Returns the remedies for the lines of one step, after which the process has gone on. */
+export function adviseOnIgnoredStep(lines: readonly string[], service: string, options: AdviceOptions): string[] {
+  const text = lines.at(-1) ?? '';
+  if (startsCron(text)) return [cronAdvice];
   if (failsMigration(text))
     return [
       `a migration logged an error, so the schema may be incomplete. Read \`claudecluster logs ${service}\`. Move the migration to \`releaseCommand\`, where a failure stops the deployment.`,
     ];
-  const missing = startsCron(text) ? undefined : missingProgramIn(text);
-  if (missing === undefined) return [];
-  return [`${missing} is not installed. Install it or remove that step, and begin the script with \`set -e\`.`];
+  const missing = missingProgramIn(text);
+  if (missing !== undefined)
+    return [`${missing} is not installed. Install it or remove that step, and begin the script with \`set -e\`.`];
+  if (options.image && needsRoot(text))
+    return [
+      'it needs root, but an image runs as one ordinary user. If that step starts a program, such as a worker, the program does not run. Start it without a change of user, or list it under `processes`.',
+    ];
+  return adviseOnLines(lines, options);
 }

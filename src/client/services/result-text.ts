@@ -25,7 +25,7 @@ import { jobStateLine, outputLines, restoreLines, schemaNote, snapshotsBefore } 
 import { noteLine } from './plan-text.ts';
 import { furtherPortNotes, openPortWarnings, sharedPortWarnings } from './port-text.ts';
 import { shareLines, trialLines } from './requests-text.ts';
-import { adviceOf, deployReportOf, droppedHosts, healthNotes, startStepNotes } from './result.ts';
+import { adviceOf, deployReportOf, droppedHosts, healthNotes, linesBehindFailure, startStepNotes } from './result.ts';
 import { actionText, hostsText, listText, realRelease, secondsText, shareOfHosts, versionText } from './words.ts';
 
 export interface ResultOptions {
@@ -317,10 +317,12 @@ function summaryLines(record: UpdateRecord, now: ServiceView | null, commandMs: 
   return operatorMust === null ? rows : [...rows, [span('Action required: ', 'bad'), span(operatorMust)]];
 }
 
-function missingProgramLines({ failure, deployment }: UpdateRecord): Line[] {
+function missingProgramLines(record: UpdateRecord): Line[] {
+  const { failure, deployment } = record;
   // A process that still runs may have logged a program that it only tried.
   if (failure === null || !/\bexit code/.test(failure.seen)) return [];
-  const program = findMissingProgram(failure.evidence.join('\n')) ?? (/code 127\b/.test(failure.seen) && 'a program');
+  const program =
+    findMissingProgram(linesBehindFailure(record).join('\n')) ?? (/code 127\b/.test(failure.seen) && 'a program');
   if (program && deployment?.settings?.image)
     return [noteLine(`If the image lacks ${program}, add it in its Dockerfile.`)];
   const remedy = 'add its Debian package to `packages` in the manifest, and run `claudecluster setup`';

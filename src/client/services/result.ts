@@ -6,9 +6,16 @@ import { failingPages, findBreakage, redirectedCall } from '../../deploy/model/p
 import type { Deployment } from '../../ports/deployment.ts';
 import type { FailingPage, PageResult } from '../../ports/smoke.ts';
 import type { Comparison } from '../../ports/traffic.ts';
+import { parseDeniedWrite } from '../../services/denied-write.ts';
+import { linesOfFailure } from '../../services/failure-lines.ts';
 import { adviseOnImagePort } from '../../services/image-advice.ts';
+import { needsRoot } from '../../services/image-signs.ts';
+import { messageIn } from '../../services/logged-write.ts';
+import type { ReleasePaths } from '../../services/release-writes.ts';
+import { nameComplaint, nameFailedStep, startsCron } from '../../services/start-steps.ts';
 import { refusedReport, reportOf, type UpdateReport } from '../report.ts';
-import { adviseOnIgnoredFailure, adviseOnOutput } from './output-advice.ts';
+import { quoteOf, splitReplica } from './error-line.ts';
+import { adviseOnIgnoredStep, adviseOnLines } from './output-advice.ts';
 import { problemsAfterRepair, type ShownPlan } from './plan-text.ts';
 import { furtherPortNotes, openPortWarnings, sharedPortWarnings } from './port-text.ts';
 import { findLostPages, hadTooFew, judgedRequests, lackedPrevious } from './requests-text.ts';
@@ -105,12 +112,29 @@ export function deployReportOf(record: UpdateRecord, pushedBytes: number, elapse
   };
 }
 
-export function adviceOf({ service, failure, deployment }: UpdateRecord): string[] {
+/** The lines of the failure's evidence that can explain it. */
+export function linesBehindFailure({ failure, deployment }: UpdateRecord): string[] {
+  if (failure === null) return [];
+  // After any other failure the process still ran, or had been healthy.
+  const hasEnded = failure.kind === 'start' || failure.kind === 'job';
+  const { replica, lines } = splitReplica(failure.evidence);
+  // The guard ends the output of a replica with its exit.
+  const output = replica !== null && hasEnded ? lines.slice(0, -1) : lines;
+  const survived = new Set<string | null>(deployment?.survivedSteps?.evidence);
+  const paths = pathsOf(deployment);
+  return linesOfFailure(output, {
+    hasEnded,
+    wasSurvived: (text) => survived.has(nameComplaint(messageIn(text), paths)),
+  });
+}
+
+export function adviceOf(record: UpdateRecord): string[] {
+  const { service, failure, deployment } = record;
   // The evidence of other failures is our own, as when a host's disk has become read-only.
   if (failure === null || ['internal', 'operator'].includes(failure.kind) || failure.phase === 'pending') return [];
   const { unit, image, data = [] } = deployment?.settings ?? {};
   const options = { isAdopted: unit !== undefined, image, data: { service, paths: image?.data ?? data } };
-  const ofOutput = adviseOnOutput(failure.evidence, options);
+  const ofOutput = adviseOnLines(linesBehindFailure(record), options);
   // A process that was healthy has found its port.
   const ofPort = failure.kind === 'stability' ? [] : adviseOnImagePort(failure.seen, deployment?.settings ?? {});
   return [...ofOutput, ...ofPort];
@@ -123,14 +147,24 @@ export function startStepNotes({ service, deployment, outcome }: UpdateRecord): 
   if (evidence.length === 0)
     return [`${seen}. \`claudecluster logs ${service}\` shows it to a role that may read logs.`];
   const { unit, image } = deployment.settings ?? {};
-  const options = { isAdopted: unit !== undefined, image };
-  // The advice for an image covers all of its directories at once.
-  const groups = image ? [evidence] : evidence.map((text) => [text]);
-  const remedies = [
-    ...evidence.flatMap((text) => adviseOnIgnoredFailure(text, service)),
-    ...groups.flatMap((lines) => adviseOnOutput(lines, options)),
-  ];
-  return [...new Set(remedies)].map((advice) => `${seen}: ${advice}`);
+  const paths = pathsOf(deployment);
+  // Each host reports its own line of a step. The advice for an image covers all of its directories at once.
+  const steps = Map.groupBy(evidence, (text) =>
+    image && isPlainWrite(text) ? 'writes' : (nameFailedStep(text, paths) ?? text),
+  );
+  return [...steps.values()].flatMap((lines) => {
+    const quote = quoteOf(lines.at(-1) ?? '');
+    const remedies = adviseOnIgnoredStep(lines, service, { isAdopted: unit !== undefined, image });
+    return remedies.map((advice) => `${seen} with "${quote}": ${advice}`);
+  });
+}
+
+const isPlainWrite = (text: string): boolean =>
+  parseDeniedWrite(text, 'image') !== null && !needsRoot(text) && !startsCron(text);
+
+function pathsOf(deployment: Deployment | undefined): ReleasePaths {
+  const { image, data = [] } = deployment?.settings ?? {};
+  return image ? { ...image, workdir: image.workdir ?? '/' } : { writable: [], data };
 }
 
 /** Many images open their port long before they can answer, and then get requests too early. */

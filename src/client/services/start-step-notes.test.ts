@@ -83,6 +83,13 @@ it('a failed migration gets its note beside that of another step', () => {
   expect(notes).toEqual([expect.stringContaining('`releaseCommand`'), expect.stringContaining('`schedule`')]);
 });
 
+it('each step that needs root gets a note that quotes its line', () => {
+  const lines = ['su: cannot set groups: Operation not permitted', "Error: Can't drop privilege as nonroot user"];
+  const notes = startStepNotes(recordWith(lines));
+  expect(notes).toEqual(lines.map((text) => expect.stringContaining(`failed with "${text}": it needs root`)));
+  expect(notes.join()).not.toMatch(/entrypoint/i);
+});
+
 it('a reader without the lines gets the logs command, and a failed deployment gets no such note', () => {
   expect(startStepNotes(recordWith([])).join()).toContain('claudecluster logs shop');
   expect(startStepNotes(recordWith(['seteuid: Invalid argument'], 'reverted'))).toEqual([]);

@@ -41,8 +41,10 @@ export const deploymentChangeRules: ChangeRules<DeploymentRecord, ServiceObserva
     if (step.kind === 'overlap' && step.failure !== undefined)
       return record.state === 'running' ? stopFor(record, step.failure) : withoutEvents(record);
     if (step.kind === 'overlap') return withoutEvents(noteOverlap(record, step, observation));
-    if (step.kind !== 'job')
-      return withoutEvents(noteInstances(noteRequests(record, step, observation), step, observation));
+    if (step.kind !== 'job') {
+      const noted = noteInstances(noteRequests(record, step, observation), step, observation);
+      return withoutEvents(noteSurvivedSteps(noted, step, observation));
+    }
     return recordJob(record, step, step.does === 'record' ? step.status : notStarted);
   },
   afterStep(record, step, outcome, durations) {
@@ -155,6 +157,17 @@ function noteRequests(
     requests,
     ...(failed?.servedMs !== undefined && { servedMs: failed.servedMs }),
   });
+}
+
+/** The advice on a failure passes over the lines that the serving release has logged too. */
+function noteSurvivedSteps(
+  record: DeploymentRecord,
+  step: DeploymentStep,
+  observation: ServiceObservation,
+): DeploymentRecord {
+  const failure = step.kind === 'finish' ? (step.failure ?? record.failure) : null;
+  const survivedSteps = failure && findNode(observation, failure.nodeId)?.instance?.survivedSteps;
+  return survivedSteps ? { ...record, deployment: { ...record.deployment, survivedSteps } } : record;
 }
 
 /** A health check may pass while pages fail, or while queries wait for a lock or a connection. */

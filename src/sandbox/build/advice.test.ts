@@ -45,6 +45,7 @@ it.each([
   ],
   [1, 'Current Python version (3.11.2) is not allowed by the project (>=3.14).', '`requires-python`'],
   [2, 'error TS2322', 'fix the cause'],
+  [2, 'fatal: not a git repository\nsrc/a.ts(3,1): error TS2322: wrong type', 'fix the cause'],
 ])('a build that exits with %i after %j gets the advice %j', (exitCode, output, advice) => {
   expect(adviseOn({ exitCode, output: `${output}\n`, hasNode: false })).toContain(advice);
 });

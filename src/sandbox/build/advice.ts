@@ -1,5 +1,6 @@
 /** Finds the next step for a script that failed, from the end of its output. Pure. */
 import { findMissingProgram } from '../../base/missing-program.ts';
+import { linesOfFailure } from '../../services/failure-lines.ts';
 
 export interface Failure {
   /** As a shell reports it. */
@@ -125,7 +126,8 @@ function adviseOnHeap(output: string): string {
   return `the heap of Node.js is full: begin \`build\` with \`${line}\`, and set \`buildMemory: ${(heapMiB / 3) * 4}M\` or more in the manifest. A host with less available memory needs swap`;
 }
 
-export function adviseOn({ exitCode, output, hasNode }: Failure): string {
+export function adviseOn({ exitCode, output: all, hasNode }: Failure): string {
+  const output = linesOfFailure(all.split('\n')).join('\n');
   if (output.includes('JavaScript heap out of memory')) return adviseOnHeap(output);
   if (exitCode === 137) return moreMemory;
   const missing = findMissingProgram(output);

@@ -302,6 +302,8 @@ export const report = z.object({
   furtherPorts: portsSchema.exactOptional(),
   /** The lines about start steps that have failed on trial, and not with the committed release. */
   failedSteps: z.object({ evidence: tail }).exactOptional(),
+  /** The names from `nameComplaint` for the healthy start of the committed release. They quote its log. */
+  survivedSteps: z.object({ evidence: tail }).exactOptional(),
 });
 export type InstanceReport = z.infer<typeof report>;
 

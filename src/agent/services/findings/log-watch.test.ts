@@ -77,6 +77,7 @@ function setUp() {
     },
     request: (entry: Partial<RequestEntry>) =>
       watch.hear({ handledBy: 'instance', status: 200, atMs: nowMs, durationMs: 5, ...entry } as RequestEntry),
+    survived: () => watch.survivedSteps(),
     restartDaemon() {
       watch = new LogWatch(deps, 'shop');
     },
@@ -91,6 +92,15 @@ describe('a failed start step', () => {
     expect(await deploy(one, sed('C'), 'seteuid: Invalid argument')).toEqual(['seteuid: Invalid argument']);
     expect(await deploy(two)).toEqual([]);
     expect(await deploy(one, sed('D'))).toEqual([sed('D')]);
+  });
+
+  it('is remembered with the harmless complaints of the committed release, and not of one on trial', async () => {
+    const { deploy, tryOut, restartDaemon, survived } = setUp();
+    const refused = 'connect ECONNREFUSED 127.0.0.1:8126';
+    expect(await deploy(two, sed('A'), 'chown: /srv: Invalid argument', refused)).toEqual([sed('A')]);
+    restartDaemon();
+    await tryOut(one, 'chown: /data: Invalid argument');
+    expect(survived()).toEqual(['sed public', 'harmless chown /srv', 'refused 8126']);
   });
 
   it('is reported again if its trial was rolled back', async () => {

@@ -22,7 +22,7 @@ import { logLineSchema } from '../../../services/messages/logs.ts';
 import type { LogLine } from '../../../services/messages.ts';
 import type { ReleasePaths } from '../../../services/release-writes.ts';
 import type { RequestEntry, ServiceHost } from '../../../services/service-host.ts';
-import { failedStepsMax, nameFailedStep } from '../../../services/start-steps.ts';
+import { failedStepsMax, nameComplaint, nameFailedStep } from '../../../services/start-steps.ts';
 import { nameInManifest } from '../../../services/writable-paths.ts';
 import { type InstanceStatus, never } from '../health/instance-status.ts';
 import { VisitorText } from './visitor-text.ts';
@@ -50,18 +50,21 @@ interface Start {
   searched: 'never' | 'early' | 'late';
   /** A line for each step, by the step's name. */
   steps: Map<string, string>;
+  /** The names of its other complaints, which get no note. */
+  complaints: Set<string>;
   /** The names that a report has had. */
   reported: string[];
 }
 
 const savedSchema = z.object({
-  /** The failed start steps of the committed release. */
+  /** The failed start steps of the committed release, and its other complaints. */
   steps: z.array(z.string()),
   denied: logLineSchema.optional(),
 });
 type Saved = z.infer<typeof savedSchema>;
 
 const searchedLines = 500;
+const complaintsMax = 16;
 /** The search runs during the last second of the soak, so that the commit need not wait for it. */
 const searchAheadMs = 1_000;
 /** A known step that fails this soon after a start has had its note. */
@@ -118,7 +121,12 @@ export class LogWatch {
   reportSteps(): string[] {
     if (this.start === null) return [];
     this.start.reported = [...this.start.steps.keys()];
-    return [...this.start.steps].flatMap(([step, line]) => (this.saved.steps.includes(step) ? [] : line));
+    return [...this.start.steps].flatMap(([step, line]) => (this.isKnown(step) ? [] : line));
+  }
+
+  /** The names of all that the committed release has complained about during its start, which was healthy. */
+  survivedSteps(): string[] {
+    return this.saved.steps;
   }
 
   /** The line behind the condition. Only readers of the log may get it. */
@@ -138,6 +146,12 @@ export class LogWatch {
     this.save({ steps: [] });
   }
 
+  /** 0.9.0 has saved one name for all steps that need root. */
+  private isKnown(step: string): boolean {
+    const { steps } = this.saved;
+    return steps.includes(step) || (step.startsWith('root ') && steps.includes('root'));
+  }
+
   private followTrial({ state, spec, process, isPrevious, installed, secrets, healthyForMs }: Watched): void {
     if (spec === null || process === null || isPrevious) return;
     const { incarnation, startedAtMs: sinceMs } = process;
@@ -149,6 +163,7 @@ export class LogWatch {
         sinceMs,
         searched: 'never',
         steps: new Map(),
+        complaints: new Set(),
         reported: [],
       };
     const { start } = this;
@@ -164,7 +179,7 @@ export class LogWatch {
     this.start = null;
     // After a rollback, the former release or secrets are installed again.
     if (start?.release === installed && start.secrets === secrets && start.incarnation === process?.incarnation) {
-      this.save({ steps: start.reported });
+      this.save({ steps: [...new Set([...start.reported, ...start.complaints])] });
       this.searchedAtMs = never;
     }
 
@@ -200,11 +215,14 @@ export class LogWatch {
     const lines = await this.read(start.release, startSigns, this.deps.clock.nowMs() - start.sinceMs + 1_000);
     const paths = this.pathsOf(start.release, spec);
     start.steps = new Map();
+    start.complaints = new Set();
     for (const { at, job, text: raw } of lines) {
       const text = messageIn(raw);
       if (job !== undefined || quotesRequest(text) || this.visitors.wasQuotedAt(Date.parse(at))) continue;
       const step = nameFailedStep(text, paths);
       if (step !== null && start.steps.size < failedStepsMax) start.steps.set(step, text.slice(0, 500));
+      const complaint = step === null ? nameComplaint(text, paths) : null;
+      if (complaint !== null && start.complaints.size < complaintsMax) start.complaints.add(complaint);
     }
     this.judgedUntilMs = untilMs;
   }
@@ -218,7 +236,7 @@ export class LogWatch {
     const paths = this.pathsOf(installed, spec);
     const replicas = host.replicas?.(this.name);
     const isStartStep = (line: LogLine, message: string): boolean => {
-      if (!this.saved.steps.includes(nameFailedStep(message, paths) ?? '')) return false;
+      if (!this.isKnown(nameFailedStep(message, paths) ?? '')) return false;
       const writer = line.process === undefined ? process : replicas?.get(line.process);
       const lineMs = clock.nowMs() - (this.wallMs() - Date.parse(line.at));
       // Each job passes through the same entrypoint.
