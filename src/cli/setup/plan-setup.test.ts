@@ -301,6 +301,21 @@ describe('the plan of setup for a running cluster', () => {
     expect(planOf(survey).problems).toMatchObject([{ next: expect.stringContaining('nodes remove host3') }]);
   });
 
+  it.each([
+    ['offline', 'nodes remove host2 --cluster prod'],
+    ['active', 'nodes remove host2 --dead --cluster prod'],
+  ])('refuses a reinstalled worker whose node is %s, and joins it after its removal', (status, command) => {
+    const survey = running('voter', 'worker');
+    Object.assign(survey.hosts[1] ?? {}, { node: null });
+    Object.assign(survey.cluster.nodes[1] ?? {}, { status });
+    survey.cluster.labels = { host2: { tier: 'jobs' } };
+    const relabel = 'run `claudecluster nodes label host2 tier=jobs --cluster prod`';
+    const next = `run \`claudecluster ${command}\`, then repeat this command, then ${relabel}`;
+    expect(planOf(survey)).toMatchObject({ steps: [], problems: [{ host: 'root@host2', next }] });
+    survey.cluster.nodes.pop();
+    expect(stepsOf(planOf(survey))).toContain('join host2');
+  });
+
   it('installs passt, restic and skopeo on a host that has the package without them', () => {
     const survey = running('voter');
     Object.assign(survey.hosts[0] ?? {}, { debianPackages: [] });

@@ -32,7 +32,8 @@ const votersFor = (nodes: number): number => (nodes >= 3 ? 3 : 1);
 const etcdOf = ({ etcdVersion, system }: HostFacts): string =>
   etcdVersion ?? (['12', '24.04'].includes(system.version) ? '3.4.0' : '3.5.16');
 
-export function assignRoles({ hosts, cluster, needs }: Survey): Roles {
+export function assignRoles(survey: Survey): Roles {
+  const { hosts, cluster, needs } = survey;
   const records = cluster?.nodes ?? [];
   const problems: Problem[] = [];
   const members: Member[] = [];
@@ -40,7 +41,8 @@ export function assignRoles({ hosts, cluster, needs }: Survey): Roles {
   for (const host of [...hosts.filter(({ node }) => node !== null), ...hosts.filter(({ node }) => node === null)]) {
     const nodeId = host.node?.nodeId ?? nodeIdOf(host.hostname);
     const record = records.find((one) => one.nodeId === nodeId);
-    const problem = nameProblem(host, nodeId, record, members) ?? demotionProblem(host, nodeId);
+    const problem =
+      nameProblem(host, nodeId, members) ?? takenProblem(survey, host, record) ?? demotionProblem(host, nodeId);
     if (problem !== null) problems.push({ host: host.destination, ...problem });
     else if (host.node === null || record === undefined)
       members.push({ host, nodeId, record, role: record?.role ?? 'worker', change: 'join' });
@@ -101,24 +103,44 @@ function demotionProblem({ node, retirement }: HostFacts, nodeId: string): Omit<
   return { seen: `the demotion of ${nodeId} to a worker was interrupted`, next };
 }
 
-function nameProblem(
-  host: HostFacts,
-  nodeId: string,
-  record: NodeView | undefined,
-  members: Member[],
-): Omit<Problem, 'host'> | null {
-  const next = 'give it another name: hostnamectl set-hostname NAME';
+const rename = 'give it another name: hostnamectl set-hostname NAME';
+
+function nameProblem(host: HostFacts, nodeId: string, members: Member[]): Omit<Problem, 'host'> | null {
   const same = members.find((one) => one.nodeId === nodeId);
-  if (!nodeIdPattern.test(nodeId)) return { seen: `its hostname "${host.hostname}" is not a valid node name`, next };
-  if (same !== undefined) return { seen: `it has the same name as ${same.host.destination}: ${nodeId}`, next };
+  if (!nodeIdPattern.test(nodeId))
+    return { seen: `its hostname "${host.hostname}" is not a valid node name`, next: rename };
+  if (same !== undefined) return { seen: `it has the same name as ${same.host.destination}: ${nodeId}`, next: rename };
+  return null;
+}
+
+/**
+ * A bare host must not join under the name of a node that has run. The cluster would keep that node's host key, and so give
+ * it no secrets, and would take it for the host of that node's data.
+ */
+function takenProblem(survey: Survey, host: HostFacts, record: NodeView | undefined): Omit<Problem, 'host'> | null {
   if (host.node !== null || record === undefined) return null;
-  const isHere = candidatesOf(host).includes(hostAndPort(record.address).host);
-  // Either its join was interrupted before it started, or it is a worker that was installed again.
-  if (record.status === 'offline' && isHere && (record.role === 'worker' || record.release === null)) return null;
+  const { nodeId, role, address, status } = record;
+  const isHere = candidatesOf(host).includes(hostAndPort(address).host);
+  const hasInterruptedJoin = status === 'offline' && isHere && record.release === null;
+  if (hasInterruptedJoin) return null;
+
+  // A node counts as alive for some seconds after its host has gone.
+  const remove = clusterCommand(survey, `nodes remove ${nodeId}${isHere && status !== 'offline' ? ' --dead' : ''}`);
+  const labels = Object.entries(survey.cluster?.labels[nodeId] ?? {}).map(([key, value]) => `${key}=${value}`);
+  const relabel = clusterCommand(survey, `nodes label ${nodeId} ${labels.join(' ')}`);
+  const steps = [remove, 'repeat this command', ...(labels.length > 0 ? [relabel] : [])].join(', then ');
+  if (isHere)
+    return { seen: `it was installed again, and the cluster still has its former ${role} ${nodeId}`, next: steps };
   return {
-    seen: `the cluster already has a ${record.role} ${nodeId}, at ${record.address}`,
-    next: `if this host replaces it: claudecluster nodes remove ${nodeId}; otherwise ${next}`,
+    seen: `the cluster already has a ${role} ${nodeId}, at ${address}`,
+    next: `if this host replaces it: ${steps}. Otherwise ${rename}`,
   };
+}
+
+/** Another cluster may be the selected one, and have a node of the same name. */
+function clusterCommand({ name, saved }: Survey, words: string): string {
+  const isSaved = saved !== null && !saved.isRejected;
+  return isSaved ? `run \`claudecluster ${words} --cluster ${name}\`` : `run \`claudecluster ${words}\` on a voter`;
 }
 
 /** The only host of a cluster listens on loopback, and gets an address when it gets company. */

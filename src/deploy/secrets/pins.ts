@@ -24,7 +24,7 @@ export async function pinHostKey(store: Store, nodeId: string, publicKey: string
       throw new ClusterError('refused', `the host key of ${nodeId} has changed, so it gets no secrets`, {
         nodeId,
         wanted: 'the key that the node presented first',
-        next: `if the host was reinstalled: claudecluster nodes remove ${nodeId}, then join it again`,
+        next: `if the host was reinstalled: run \`systemctl stop claudecluster\` there, and \`claudecluster nodes remove ${nodeId}\` once it is offline. Then add it again with \`claudecluster setup\``,
       });
     }
     if (!isPublicKey(publicKey)) throw new ClusterError('refused', `${nodeId} has an invalid host key`, { nodeId });
