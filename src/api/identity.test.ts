@@ -77,7 +77,7 @@ describe('a page session', () => {
     expect(refusedTo(session)).toEqual([
       ...['Transfer', 'TransferService', 'ReadServiceLog', 'GetDiskUsage', 'RunBuild'],
       ...['StartUpdate', 'SetQuarantine', 'OpenSession'],
-      ...['CheckCertificate', 'Tunnel', 'AdmitBuild', 'FinishBuild'],
+      ...['CheckCertificate', 'Tunnel', 'AdmitBuild', 'AdmitLocalBuild', 'FinishBuild'],
       ...['PlanDeployment', 'StartRehearsal', 'GetRehearsal', 'StartDeployment', 'GetStaging', 'ListSecrets'],
       ...['ListEnvNames', 'GetShownNotes', 'SetShownNotes', 'ListPublishedFiles'],
       ...['ListLabels', 'ListSchedules', 'ChangeSchedule', 'ChangeMaintenance', 'AskMembers'],
@@ -237,6 +237,7 @@ describe('authorise', () => {
         'GetTraffic',
         'CreateService',
         'AdmitBuild',
+        'AdmitLocalBuild',
         'FinishBuild',
         'PlanDeployment',
         'StartRehearsal',

@@ -6,7 +6,7 @@ import { serviceOfId } from '../base/service-names.ts';
 import type { ControlAction, StartRequest } from '../cluster/control/control-api.ts';
 import { parseUpdateOptions } from '../cluster/control/update-options.ts';
 import type { RequestedOptions } from '../cluster/update/options.ts';
-import type { AdmitRequest } from '../deploy/builds/api.ts';
+import type { AdmitRequest, LocalAdmitRequest } from '../deploy/builds/api.ts';
 import { type DeployRequest, deployRequestSchema } from '../deploy/service-api.ts';
 import { ClusterError } from '../errors.ts';
 import { labelsMax, readsAllFields, specPatterns } from '../release/service-spec.ts';
@@ -16,6 +16,7 @@ import {
   type InstanceCommand,
   type InstanceCommands,
   instanceCommands,
+  localBuildRequestSchema,
   runIdSchema,
   serviceNameSchema,
 } from '../services/messages.ts';
@@ -111,6 +112,13 @@ export function parseBuild(json: string, caller: Identity): AdmitRequest {
     isOperator: caller.role === 'operator',
     ...(!readsAllFields(clientProtocol) && { isOlderClient: true }),
   };
+}
+
+/** Throws like `parseBuild`. */
+export function parseLocalBuild(json: string, caller: Identity): LocalAdmitRequest {
+  const request = parseRequest(json, localBuildRequestSchema, 'build', maxLength);
+  needAction(caller, { service: request.spec.name, action: 'deploy', by: '' });
+  return { ...request, isOperator: caller.role === 'operator' };
 }
 
 /** The first message of RunBuild. */

@@ -100,6 +100,16 @@ export const serviceMethods = {
     serve: ({ json }, { services, caller }) => services.admitBuild(requests.parseBuild(json, caller)),
     reply: documents.readBuildAdmission,
   },
+  AdmitLocalBuild: {
+    port: 'services.admitLocalBuild',
+    roles: serviceDeployers,
+    audit: 'read-only',
+    timeoutMs: preflightMs,
+    outlastsStall: true,
+    send: asJson,
+    serve: ({ json }, { services, caller }) => services.admitLocalBuild(requests.parseLocalBuild(json, caller)),
+    reply: ignore,
+  },
   FinishBuild: {
     port: 'services.finishBuild',
     roles: serviceDeployers,

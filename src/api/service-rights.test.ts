@@ -115,6 +115,8 @@ const table: Row[] = [
   ['AskMembers', { service: 'blog' }, ''],
   ['AdmitBuild', build('shop'), 'ci'],
   ['AdmitBuild', build('blog'), ''],
+  ['AdmitLocalBuild', build('shop'), 'ci'],
+  ['AdmitLocalBuild', build('blog'), ''],
   ['FinishBuild', json({ service: 'shop', id: buildId, nodeId: 'n2' }), 'ci'],
   ['FinishBuild', json({ service: 'blog', id: buildId, nodeId: 'n2' }), ''],
   ['RunBuild', { request: JSON.stringify({ service: 'blog', id: buildId }) }, ''],

@@ -35,7 +35,7 @@ import {
   sitePaths,
 } from '../services/messages.ts';
 import { isSealedSecret, maxSecrets } from '../services/secrets/format.ts';
-import type { AdmitRequest, FinishedBuild } from './builds/api.ts';
+import type { AdmitRequest, FinishedBuild, LocalAdmitRequest } from './builds/api.ts';
 import type { CertificateView, DomainsChange, DomainsView } from './domains/certificates/api.ts';
 import type { MaintenanceRequest, MaintenanceResult } from './domains/maintenance-api.ts';
 import type { HostFailure } from './model/record.ts';
@@ -50,6 +50,16 @@ import type { CallSnapshots, RestoreView, SnapshotsView } from './snapshots/api.
 import type { MoveView } from './snapshots/move/api.ts';
 
 const count = z.int().nonnegative();
+
+/** The options with which a user overrides a refusal. A check that precedes the plan assumes them all. */
+export const acceptingOptions = {
+  acceptDowntime: true,
+  acceptEmptyData: true,
+  acceptHidden: true,
+  membersChanged: true,
+  skipRehearsal: true,
+  skipSnapshot: true,
+} as const;
 
 /** An unknown option is refused, because the caller relies on its effect. */
 const optionsSchema = z.strictObject({
@@ -465,9 +475,9 @@ export const stagingViewSchema = z.object({
 export type StagingView = z.infer<typeof stagingViewSchema>;
 
 /**
- * All methods throw ClusterError. Only the leader serves `admitBuild`, `finishBuild`, `plan`, `start`, `staging`,
- * `recipients`, `askMembers`, `publishedFiles`, `changeSchedule`, `changeDomains` and `changeMaintenance`; other voters
- * throw 'not-leader'.
+ * All methods throw ClusterError. Only the leader serves `admitBuild`, `admitLocalBuild`, `finishBuild`, `plan`,
+ * `start`, `staging`, `recipients`, `askMembers`, `publishedFiles`, `changeSchedule`, `changeDomains` and
+ * `changeMaintenance`; other voters throw 'not-leader'.
  */
 export interface ServiceControl {
   list(): Promise<ServiceView[]>;
@@ -484,6 +494,8 @@ export interface ServiceControl {
   create(name: string, by: string): Promise<void>;
   /** Throws 'refused' if a deployment of the release would be refused. */
   admitBuild(request: AdmitRequest): Promise<BuildAdmission>;
+  /** The same for an image that the client builds. */
+  admitLocalBuild(request: LocalAdmitRequest): Promise<void>;
   /** Returns the release to deploy, which the leader then has. It may be that of an equal build that finished first. */
   finishBuild(build: FinishedBuild): Promise<{ release: string }>;
   plan(request: DeployRequest): Promise<DeployPlan>;

@@ -40,6 +40,9 @@ export interface BuildRequest {
   takeDomain?: boolean;
 }
 
+/** What a client asks before it builds an image on its own machine. */
+export type LocalBuildRequest = Pick<BuildRequest, 'spec' | 'source' | 'takeDomain'>;
+
 /** A build that the leader has admitted. Its id is random, and lets one client run it. */
 export interface BuildTicket {
   id: string;

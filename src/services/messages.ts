@@ -57,7 +57,7 @@ import { isPublicKey, isSealedSecrets, isWrappedKey, maxSecrets } from './secret
 import { isHost, isPeerCertificate, isSite } from './site.ts';
 import { isSnapshotTask } from './snapshots/format.ts';
 
-export { buildIdSchema, buildOrderSchema, buildRequestSchema } from './messages/builds.ts';
+export { buildIdSchema, buildOrderSchema, buildRequestSchema, localBuildRequestSchema } from './messages/builds.ts';
 export { partNameSchema, progressSchema, runIdSchema, secretNameSchema, serviceNameSchema } from './messages/fields.ts';
 export { type LogLine, type LogPage, type LogQuery, logPageSchema, logQuerySchema } from './messages/logs.ts';
 export {

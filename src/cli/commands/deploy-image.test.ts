@@ -2,11 +2,13 @@
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { status } from '@grpc/grpc-js';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { writeImage } from '../../../test/support/images.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import type { Context } from '../../client/context.ts';
 import { fakeServices } from '../../client/testing/services.ts';
+import { ClusterError } from '../../errors.ts';
 import type { TargetNode } from '../../project/pack.ts';
 import { fakeSession, fakeWorld, run } from '../testing/fakes.ts';
 
@@ -40,10 +42,18 @@ afterEach(() => removeDir(root));
 const node = (arch: string, outdatedFor9: 'package' | null = null): TargetNode =>
   ({ nodeId: `on-${arch}`, role: 'voter', platform: { arch }, outdatedFor9 }) as TargetNode;
 
-async function cli(args: string[], nodes = [node('arm64')], change: Partial<Context> = {}) {
+async function cli(
+  args: string[],
+  nodes = [node('arm64')],
+  change: Partial<Context> = {},
+  admitLocalBuild = async () => {},
+) {
   const upload = vi.fn(async () => ({ bytesTransferred: 1 }));
   const admitBuild = vi.fn(async () => ({ reuse: { release: 'b'.repeat(64), builtAt: '2027-01-01' } }));
-  const session = fakeSession({ targets: async () => nodes }, { upload, services: fakeServices({ admitBuild }) });
+  const session = fakeSession(
+    { targets: async () => nodes },
+    { upload, services: fakeServices({ admitBuild, admitLocalBuild }) },
+  );
   const world = fakeWorld(session, { cwd: at('app'), ...change });
   Object.assign(world.ctx.env, { PATH: at('bin'), TMPDIR: at('tmp') });
   return { ...(await run(args, world)), upload, admitBuild };
@@ -69,6 +79,14 @@ it('deploy passes over a docker without its daemon, and names the other sources 
   builder('podman');
   expect((await cli(dryRun)).code).toBe(0);
   expect(calls()).toContain('podman save');
+});
+
+it('a Dockerfile is not built if the leader refuses it, but for a leader that lacks the call', async () => {
+  manifest('image: {dockerfile: Dockerfile}\nrequires: [TOKEN]');
+  const refused = await cli(dryRun, undefined, {}, () => Promise.reject(new ClusterError('refused', 'not set: TOKEN')));
+  expect([refused.code, refused.err(), calls()]).toEqual([3, expect.stringContaining('TOKEN'), '']);
+  const unknown = new ClusterError('refused', 'unknown method', {}, { code: status.UNIMPLEMENTED, details: '' });
+  expect((await cli(dryRun, undefined, {}, () => Promise.reject(unknown))).upload).toHaveBeenCalledOnce();
 });
 
 it('a failed build of a Dockerfile reports its last output, and uploads nothing', async () => {

@@ -30,10 +30,25 @@ it('services check takes a manifest from elsewhere, and the limit of a cluster',
 it.each([
   ['', true],
   ['access: public', false],
-])('services check announces the refusal of a name under .internal with %j: %s', async (access, isRefused) => {
+])('services check refuses a name under .internal with %j: %s', async (access, isRefused) => {
   const manifest = `name: wiki\nrun: node a.js\ndomain: wiki.internal\n${access}`;
-  const { code, out } = await check(writeProject(root, { 'claudecluster.yaml': manifest, 'a.js': '' }));
-  expect([code, out().includes('could visit wiki.internal')]).toEqual([0, isRefused]);
+  const { code, err } = await check(writeProject(root, { 'claudecluster.yaml': manifest, 'a.js': '' }));
+  expect([code, err().includes('could visit wiki.internal')]).toEqual([isRefused ? 3 : 0, isRefused]);
+});
+
+it('services check refuses an environment with a database on two hosts', async () => {
+  const manifest = 'name: shop\nrun: node a.js\ndatabase: postgres\nenvironments: {demo: {hosts: [n1, n2]}}';
+  const { code, err } = await check(writeProject(root, { 'claudecluster.yaml': manifest, 'a.js': '' }));
+  expect([code, err()]).toEqual([
+    3,
+    expect.stringMatching(/with --env demo: every cluster .*n1, n2.*`hosts: \[n1\]`/s),
+  ]);
+});
+
+it('services check refuses an inherited address only with the --env that `deploy` refuses', async () => {
+  const manifest = 'name: shop\nrun: node a.js\nenv: {API_URL: "https://a.example"}\nenvironments: {demo: {}}';
+  const cwd = writeProject(root, { 'claudecluster.yaml': manifest, 'a.js': '' });
+  expect([(await check(cwd)).code, (await check(cwd, '--env', 'demo')).code]).toEqual([0, 3]);
 });
 
 const withParts = `name: shop

@@ -13,9 +13,8 @@ import { ClusterError } from '../../errors.ts';
 import type { BuildRecipe } from '../../ports/builds.ts';
 import { type ImageSource, imageCommand } from '../../ports/images.ts';
 import { type ProcessSpec, type ServiceSpec, webProcess } from '../../ports/services.ts';
-import { announceRefusal } from '../../project/manifest/inherited-addresses.ts';
+import { announceRefusal, refuseInheritedAddresses } from '../../project/manifest/inherited-addresses.ts';
 import type { PackedService } from '../../project/pack.ts';
-import { describeOpenNames } from '../../release/parts.ts';
 import type { CliCommand } from '../register.ts';
 import { withGlobals, withVia } from '../register.ts';
 import { manifestHelp, versionHelp } from '../services/flags.ts';
@@ -59,6 +58,7 @@ async function check(ctx: Context, given: string | undefined, options: CheckOpti
   const pack = async (environment: string | undefined): Promise<PackedService> => {
     const one = await packApplication(ctx, { ...request, environment }, meter);
     await one.done();
+    await refuseUndeployable(one.spec);
     return one;
   };
   const packed = await pack(options.env);
@@ -68,6 +68,7 @@ async function check(ctx: Context, given: string | undefined, options: CheckOpti
     const next = 'save the proposal as that file, or let `claudecluster deploy` save it';
     throw new ClusterError('release-invalid', `${proposal.file} does not exist`, { next });
   }
+  refuseInheritedAddresses(packed.spec.name, packed.inherited);
   if (options.live) return checkLive(ctx, await reportOf(ctx, packed), options);
   const environments = new Map<string, PackedService>();
   for (const name of options.env === undefined ? packed.environments : []) {
@@ -83,6 +84,14 @@ async function check(ctx: Context, given: string | undefined, options: CheckOpti
   );
   const rows = [...reportLines(report, []), ...others.flatMap((one) => [[], ...reportLines(one, report.notes)])];
   return printResult(ctx, options, { ...report, ...(others.length > 0 && { environments: others }) }, rows);
+}
+
+async function refuseUndeployable(spec: ServiceSpec): Promise<void> {
+  const { refuseOnAnyCluster } = await import('../../deploy/2-preflight/any-cluster.ts');
+  const [refusal] = refuseOnAnyCluster(spec);
+  if (refusal === undefined) return;
+  const { seen, wanted, next } = refusal;
+  throw new ClusterError('release-invalid', `every cluster would refuse this manifest: ${seen}`, { wanted, next });
 }
 
 async function checkLive(ctx: Context, report: Report, options: CheckOptions): Promise<ExitCode> {
@@ -106,17 +115,12 @@ interface Report extends Pick<PackedService, 'sizeBytes' | 'spec' | 'notes'> {
 async function reportOf({ clock }: Context, packed: PackedService): Promise<Report> {
   const { spec, sizeBytes, notes, inherited, recipe, image } = packed;
   const { version, buildHash, gitCommit } = packed.version;
-  const open = describeOpenNames(spec);
-  const refusals = [
-    ...(inherited ? [announceRefusal(inherited)] : []),
-    ...(open ? [`\`deploy\` is refused, because ${open.seen}: ${open.next}`] : []),
-  ];
   const report = {
     service: spec.name,
     target: { version, buildHash, gitCommit },
     sizeBytes,
     spec,
-    notes: [...refusals, ...notes],
+    notes: inherited ? [announceRefusal(inherited), ...notes] : notes,
     ...(recipe && { build: recipe }),
     ...(image && { image }),
   };

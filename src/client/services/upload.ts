@@ -82,7 +82,10 @@ export async function deliverApplication(
   if (recipe !== undefined)
     return (await import('./build.ts')).buildApplication(ctx, session, packed, { recipe, rebuild, takeDomain }, view);
   if (dockerfile !== undefined) {
-    const { withBuiltImage } = await import('./build-dockerfile.ts');
+    const [{ withBuiltImage }] = await Promise.all([
+      import('./build-dockerfile.ts'),
+      admitLocalBuild(session, packed, takeDomain, view.meter),
+    ]);
     const request = { ...dockerfile, service: packed.spec.name, rebuild: rebuild === true };
     return withBuiltImage(ctx, request, view, async (archive) => {
       const image = await view.meter.during({ verb: 'packing', subject: 'the image' }, (show) =>
@@ -99,6 +102,21 @@ export async function deliverApplication(
   }
   const bytesTransferred = await pushApplication(ctx, session, packed, view.report, view.meter);
   return { release: packed.version.buildHash, bytesTransferred, notes: [] };
+}
+
+/** A leader of 0.9.0 lacks the call, and refuses only in the plan. */
+async function admitLocalBuild(
+  { services }: Session,
+  { spec, version }: PackedService,
+  takeDomain: boolean | undefined,
+  meter: Meter,
+): Promise<void> {
+  const request = { spec, source: version.buildHash, ...(takeDomain && { takeDomain }) };
+  try {
+    await meter.during({ verb: 'preparing', subject: 'the build' }, () => services.admitLocalBuild(request));
+  } catch (error) {
+    if (!(error instanceof ClusterError && isUnknownCall(error))) throw error;
+  }
 }
 
 /** Returns the bytes transferred. */

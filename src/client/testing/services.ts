@@ -200,6 +200,7 @@ export function fakeServices(change: Partial<ServiceControl> = {}): ServiceContr
     recipients: async () => [],
     domains: async () => ({ domains: [], settings: {}, defaultDirectory: null, localCa: null }),
     admitBuild: async ({ source }) => ({ reuse: { release: source, builtAt: '2026-01-01T00:00:00.000Z' } }),
+    admitLocalBuild: async () => {},
     startRehearsal: async () => {},
     followRehearsal: async () => ({ step: null, output: [] }),
     finishBuild: () => Promise.reject(new Error('no build was admitted')),

@@ -16,11 +16,8 @@ import { bringsNewFields } from '../2-preflight/format.ts';
 import { findBusyHosts } from '../3-observe/observe-requests.ts';
 import { checkOwnUpdate, type ServiceJournal } from '../5-record/service-journal.ts';
 import type { Assignments } from '../assignments/stored.ts';
-import { planMoves } from '../domains/move.ts';
 import type { Sites } from '../domains/ports.ts';
 import { mayClosePorts } from '../domains/public-ports.ts';
-import { namesAfter } from '../domains/rules.ts';
-import { placementWithTargets } from '../domains/targets.ts';
 import {
   concurrency,
   type DeploymentsDeps,
@@ -51,14 +48,12 @@ import { changeSecrets, readSecrets, type SecretSet } from '../secrets/sets.ts';
 import type { DeployRequest } from '../service-api.ts';
 import type { createDueTimes } from '../snapshots/due.ts';
 import { openAttempts } from '../snapshots/first-attempt.ts';
-import { placementAfterMove } from '../snapshots/move/former-hosts.ts';
 import { questionAboutCopies } from '../snapshots/plan-local-copies.ts';
 import { omittedStart, refuseDuringRestore } from '../snapshots/restore/state.ts';
 import type { HostRecord } from '../snapshots/stored.ts';
-import { placementAfter } from './data-hosts.ts';
-import { placementWithDatabase } from './database-host.ts';
 import { changesRelease, type DeployInput, isUsersDeploy, judgesRequests, startsRestored } from './input.ts';
 import { nextLayoutOn } from './left-data.ts';
+import { withPlacement } from './placement.ts';
 
 export interface GatherDeps extends DeploymentsDeps {
   definitions(): Promise<Definition[]>;
@@ -135,11 +130,8 @@ export async function gather(
     input.unblocks.push(findRelease(definition, buildHash)?.version.version ?? buildHash.slice(0, 12));
   if (singletonsOf(found.target.settings).length > 0) input.assignments = (await deps.assignments()).get(service);
   const blocked = await journal.quarantine(found.target.version.buildHash);
-  Object.assign(input, namesAfter({ ...input, ...found }));
-  Object.assign(input, planMoves(input));
-  const usual = placementWithTargets({ ...input, ...found }, (one) => placementWithDatabase(one, placementAfter(one)));
-  const hosts = placementAfterMove({ ...input, ...found }, usual);
-  const asked = await withFreshMembers(deps, await askHosts(deps, { ...input, ...found, hosts, blocked }));
+  const placed = withPlacement({ ...input, ...found, blocked });
+  const asked = await withFreshMembers(deps, await askHosts(deps, placed));
   if (isUsersDeploy(asked) && asked.target.settings.rehearse && !unbuilt)
     asked.rehearsal = await gatherRehearsal(deps, asked);
   asked.hiddenChanges = await findHiddenChanges(deps, asked, asked.comparison?.spec);

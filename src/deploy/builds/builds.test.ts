@@ -103,6 +103,16 @@ it('a built release is reused for the same `install`, and for no other', async (
     expect(await admit(world, { recipe: { install: { ...install, ...other } } })).toHaveProperty('ticket');
 });
 
+it('an image is refused before the client builds it if a host lacks a variable, until that is a secret', async () => {
+  const world = await runningShop();
+  world.host('h2').unset.add('TOKEN');
+  const admitLocal = () =>
+    world.control.admitLocalBuild({ spec: shopSpec('2', { v: 2, requires: ['TOKEN'] }), source: sourceOf(1) });
+  await expect(admitLocal()).rejects.toThrow('h2: requires: not set: TOKEN');
+  await setSecret(world, 'TOKEN');
+  await expect(admitLocal()).resolves.toBeUndefined();
+});
+
 describe('a build is refused before it begins', () => {
   const deployer = { isOperator: false };
 

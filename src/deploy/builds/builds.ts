@@ -15,8 +15,9 @@ import { type GatherDeps, gather, inspectTimeoutMs } from '../1-gather/gather.ts
 import { isOnline, pollReports, readNodes, summaryOf } from '../hosts.ts';
 import { findHiddenChanges } from '../secrets/hidden-variables.ts';
 import { deliverSecrets } from '../secrets/hosts.ts';
-import type { AdmitRequest, FinishedBuild } from './api.ts';
-import { type BuildPlan, noBuildHost, planBuild, specDigest, unbuiltRelease } from './plan-build.ts';
+import { acceptingOptions } from '../service-api.ts';
+import type { AdmitRequest, FinishedBuild, LocalAdmitRequest } from './api.ts';
+import { type BuildPlan, noBuildHost, planBuild, refuseUnbuilt, specDigest, unbuiltRelease } from './plan-build.ts';
 import { type Builds, changeBuilds, notesToKeep, readBuilds, type StoredResult, type StoredTicket } from './stored.ts';
 
 /** How many hosts are asked to build, and how many whether they have a release (P12). */
@@ -30,7 +31,7 @@ export async function admitBuild(deps: GatherDeps, request: AdmitRequest): Promi
   // Only the registry knows what a tag means now. An unchanged image gives the same release again, so its block holds.
   const rebuild = request.rebuild === true || request.recipe.image !== undefined;
   const epoch = await ownEpoch(deps);
-  const unbuilt = { target: unbuiltRelease(request), hosts: spec.hosts, sources: [deps.selfNodeId] };
+  const unbuilt = { target: unbuiltRelease(request, ''), hosts: spec.hosts, sources: [deps.selfNodeId] };
   const deploy = { service, action: 'deploy', release: source, by: '', isOperator, options: { takeDomain } } as const;
   const input = await gather(deps, { ...deploy, ...(isOlderClient && { isOlderClient }) }, null, unbuilt);
   input.hiddenChanges = await findHiddenChanges(deps, input, spec);
@@ -54,6 +55,19 @@ export async function admitBuild(deps: GatherDeps, request: AdmitRequest): Promi
   await change(deps, service, epoch, (builds) => ({ ...builds, tickets: [stored, ...builds.tickets] }));
   deps.logger.info({ service, nodeId: node.nodeId, source, epoch }, 'build admitted');
   return { ticket };
+}
+
+/**
+ * Throws ClusterError 'refused' if a deployment would be refused whatever the client builds. It changes nothing. The
+ * flags that accept something are left to the plan that follows.
+ */
+export async function admitLocalBuild(deps: GatherDeps, request: LocalAdmitRequest): Promise<void> {
+  const { spec, source, takeDomain = false, isOperator = false } = request;
+  const unbuilt = { target: unbuiltRelease(request), hosts: spec.hosts, sources: [deps.selfNodeId] };
+  const options = { ...acceptingOptions, takeDomain };
+  const deploy = { service: spec.name, action: 'deploy', release: source, by: '', isOperator, options } as const;
+  const refusals = refuseUnbuilt(await gather(deps, deploy, null, unbuilt));
+  if (refusals.length > 0) throw refusedBy({ refusals });
 }
 
 /** It can be repeated, also on another leader. Throws ClusterError 'not-found', 'release-invalid' or 'transfer-failed'. */

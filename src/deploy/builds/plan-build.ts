@@ -32,9 +32,10 @@ export interface BuildPlan {
 }
 
 /** Stands in for the release in preflight. Its architecture is known only when the hosts are. */
-export function unbuiltRelease({ spec, source }: BuildRequest, arch = ''): KnownRelease {
+export function unbuiltRelease({ spec, source }: Pick<BuildRequest, 'spec' | 'source'>, arch?: string): KnownRelease {
   const version = { ...noRelease.version, buildHash: source, version: spec.version };
-  return asKnownRelease({ version, spec: { ...spec, built: { arch } }, sizeBytes: 0, inodes: 0 });
+  const built = arch === undefined ? spec : { ...spec, built: { arch } };
+  return asKnownRelease({ version, spec: built, sizeBytes: 0, inodes: 0 });
 }
 
 /**
@@ -47,7 +48,7 @@ export function planBuild(request: BuildRequest, input: DeployInput, lastHost?: 
   const placed = manageable(scopeOfInput(input), input.members).filter((node) => matchesPlacement(input.hosts, node));
   const targets = placed.flatMap(({ nodeId, platform }) => (platform ? [{ ...platform, nodeId }] : []));
   const arch = targets[0]?.arch;
-  const refusals = refuseDeployment({ ...input, target: unbuiltRelease(request, arch) });
+  const refusals = refuseUnbuilt({ ...input, target: unbuiltRelease(request, arch ?? '') });
   if (input.obstacles.length > 0) return refusals;
   if (arch === undefined) return refusals.length > 0 ? refusals : [noBuildHost(request.spec.name, [])];
   const lacking = [...refuseMixed(request.spec.name, targets), ...refuseSecrets(request, input)];
@@ -94,7 +95,7 @@ export function planBuild(request: BuildRequest, input: DeployInput, lastHost?: 
  * A running deployment may end during the build, and the answer about a `releaseCommand` comes with the deployment. Both
  * are left to the plan that follows, because their refusals hide all others.
  */
-function refuseDeployment(input: DeployInput): Refusal[] {
+export function refuseUnbuilt(input: DeployInput): Refusal[] {
   const definition = input.definition && { ...input.definition };
   delete definition?.unanswered;
   return preflight({ ...input, definition, running: null }).refusals;

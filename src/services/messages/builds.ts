@@ -1,7 +1,7 @@
 /** The schemas of the types in ports/builds.ts. */
 import { z } from 'zod';
 import { nodeIdPattern } from '../../base/address.ts';
-import type { BuildOrder, BuildRecipe, BuildRequest } from '../../ports/builds.ts';
+import type { BuildOrder, BuildRecipe, BuildRequest, LocalBuildRequest } from '../../ports/builds.ts';
 import { isDataPath } from '../../release/service-spec.ts';
 import { parseReference, referenceForm } from '../image-reference.ts';
 import { maxSecrets } from '../secrets/format.ts';
@@ -43,15 +43,18 @@ const recipe: z.ZodType<BuildRecipe> = z
     '`install` or `script`, or else `image`',
   );
 
-export const buildRequestSchema: z.ZodType<BuildRequest> = z.object({
+const unbuilt = z.object({
   spec: specSchema.refine(
     ({ v, built, dataDirectories }) => v === 2 && built === undefined && dataDirectories === undefined,
     'a manifest of format 2 without `built` and `dataDirectories`',
   ),
-  recipe,
   source: hash,
-  rebuild: z.boolean().exactOptional(),
   takeDomain: z.boolean().exactOptional(),
+});
+export const localBuildRequestSchema: z.ZodType<LocalBuildRequest> = unbuilt;
+export const buildRequestSchema: z.ZodType<BuildRequest> = unbuilt.extend({
+  recipe,
+  rebuild: z.boolean().exactOptional(),
 });
 
 const version = z.string().max(100);
