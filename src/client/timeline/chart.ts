@@ -1,4 +1,5 @@
 /** Draws the timeline as an SVG with one lane per node, in light and dark mode. No state is shown by colour alone. */
+import { shorten } from '../../base/shorten.ts';
 import { formatDuration } from '../duration.ts';
 import { html, styleElement } from '../render/html.ts';
 import type { Tree } from '../render/tree.ts';
@@ -102,7 +103,4 @@ function markOf({ kind, text }: Mark, at: number, bottom: number): Tree {
 const legendEntry = (part: SegmentKind, x: number, y: number): Tree =>
   html`<rect class="${part}" x="${x}" y="${y}" width="10" height="10"/><text x="${x + 16}" y="${y + 9}">${names[part]}</text>`;
 
-function cut(text: string, px: number): string {
-  const most = Math.floor(px / charWidth);
-  return text.length <= most ? text : `${text.slice(0, most - 1)}…`;
-}
+const cut = (text: string, px: number): string => shorten(text, Math.floor(px / charWidth));

@@ -3,6 +3,7 @@
 import { z } from 'zod';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { deployCommand, isPartName, isServiceName } from '../../base/service-names.ts';
+import { shorten } from '../../base/shorten.ts';
 import { ClusterError } from '../../errors.ts';
 import { missingPathsMax } from '../../ports/conditions.ts';
 import { crashCounting, type InstanceSummary, instanceStates, webProcess } from '../../ports/services.ts';
@@ -164,7 +165,7 @@ const bytesOf = (value: unknown): number => Buffer.byteLength(JSON.stringify(val
 
 function withoutReasons({ reason: _, lastCrash: _why, damage: _how, ...summary }: InstanceSummary): InstanceSummary {
   const processes = summary.processes?.map(({ reason: _reason, lastCrash: _crash, ...process }) => process);
-  const site = summary.site?.problem && { ...summary.site, problem: summary.site.problem.slice(0, 40) };
+  const site = summary.site?.problem && { ...summary.site, problem: shorten(summary.site.problem, 40) };
   return { ...summary, ...(processes && { processes }), ...(site && { site }) };
 }
 
@@ -182,10 +183,10 @@ export function servicesField(instances: Instances, recordBytes: number): { serv
   if (Object.keys(instances).length === 0) return {};
   let leftBytes = recordBytes - otherFieldsBytes;
   let entries = Object.entries(instances);
-  for (const shorten of [withoutReasons, withoutWorkers]) {
+  for (const reduce of [withoutReasons, withoutWorkers]) {
     const services = Object.fromEntries(entries);
     if (bytesOf(services) <= leftBytes) return { services };
-    entries = entries.map(([name, summary]) => [name, shorten(summary)]);
+    entries = entries.map(([name, summary]) => [name, reduce(summary)]);
   }
   const services: Instances = {};
   entries.sort(([, one], [, two]) => Number(one.state === 'absent') - Number(two.state === 'absent'));

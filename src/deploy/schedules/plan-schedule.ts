@@ -1,5 +1,6 @@
 /** Decides what happens to the runs and the due times of one schedule. Pure. Its points in time are wall-clock ms. */
 
+import { shorten } from '../../base/shorten.ts';
 import { ClusterError } from '../../errors.ts';
 import type { ScheduleSpec } from '../../ports/services.ts';
 import { dueTimes } from '../../services/cron.ts';
@@ -126,7 +127,7 @@ function planRun(plan: Draft, run: ActiveRun, input: ScheduleInput): void {
   const { nowMs, host } = input;
   const { status = null, knownForMs = 0, isOverdue = false } = input.runs.get(id) ?? {};
   const end = (state: HistoryEntry['state'], why: string, times: { startedAt?: string; endedAt?: string }): void =>
-    addEntry(plan, { id, dueAt, state, why: why.slice(0, 200), nodeId, ...times, ...(by !== undefined && { by }) });
+    addEntry(plan, { id, dueAt, state, why: shorten(why, 200), nodeId, ...times, ...(by !== undefined && { by }) });
   // A run that a later due time has overtaken would be a second catch-up.
   const isLatest = by !== undefined || (Date.parse(dueAt) === record.cursorMs && !isDue(record, nowMs));
   const mayStart =

@@ -2,6 +2,7 @@
 
 import type { Refusal } from '../../base/refusal.ts';
 import { deployCommand } from '../../base/service-names.ts';
+import { shorten } from '../../base/shorten.ts';
 import type { HostSnapshot, SnapshotList, SnapshotStep } from '../../ports/deployment.ts';
 import type { JobKind } from '../../ports/services.ts';
 import type { TaskProgress } from '../../ports/snapshots.ts';
@@ -146,7 +147,7 @@ export function planSnapshots(
     else if (status?.state === 'succeeded') {
       const { snapshot, notes } = status.result;
       const saved = snapshot === null ? { empty: true as const } : { id: snapshot.id };
-      hosts.push({ nodeId, ...saved, ...(notes[0] && { note: notes[0].slice(0, maxWhyLength) }) });
+      hosts.push({ nodeId, ...saved, ...(notes[0] && { note: shorten(notes[0], maxWhyLength) }) });
     } else if (!begun || (status?.state === 'none' && isDue(waited(observation, 'last:snapshot:'))))
       hosts.push({ nodeId, begun: true });
   }
@@ -174,7 +175,7 @@ export function recordSnapshots(
     const after = hosts.find(({ nodeId }) => nodeId === before.nodeId);
     if (after === undefined || isSettled(before)) return before;
     if (after.why !== undefined) {
-      const why = after.why.slice(0, maxWhyLength);
+      const why = shorten(after.why, maxWhyLength);
       texts.push(`the ${noun} of ${after.nodeId} failed: ${why}`);
       return { ...after, why };
     }

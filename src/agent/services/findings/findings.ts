@@ -2,11 +2,13 @@
  * Keeps the `InstanceFindings` of one instance, with their margins against flapping. The rounds of its monitor drive it,
  * so it needs no timer.
  */
+
 import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { orElse, quietly } from '../../../base/files.ts';
 import { parseOrNull } from '../../../base/parse-as.ts';
+import { shorten } from '../../../base/shorten.ts';
 import type { Clock } from '../../../ports/clock.ts';
 import type { InstanceFindings } from '../../../ports/conditions.ts';
 import { byKind, type Engine, engines } from '../../../services/databases.ts';
@@ -70,7 +72,7 @@ export function createFindings({ host, clock, findingsDir }: FindingsDeps, name:
   const noteExit = (process: string, why: string, atMs: number): void => {
     if (atMs <= killedMs || !saysOutOfMemory(why)) return;
     killedMs = atMs;
-    kill = { process: process.slice(0, 40), why: why.slice(0, 120), wallMs: wallMs() - (clock.nowMs() - atMs) };
+    kill = { process: process.slice(0, 40), why: shorten(why, 120), wallMs: wallMs() - (clock.nowMs() - atMs) };
   };
   const watchDatabase = ({ kind, noun }: Engine, problem?: string): DatabaseWatch | undefined =>
     databases &&

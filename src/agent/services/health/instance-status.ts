@@ -1,5 +1,6 @@
 /** Judges an instance from its files and its health checks. It reads nothing itself: monitor.ts gathers both. */
 
+import { shorten } from '../../../base/shorten.ts';
 import { longestStallMs } from '../../../base/stall.ts';
 import { describeExit } from '../../../guard/service/start/exit.ts';
 import type { SiteSummary } from '../../../ports/services.ts';
@@ -249,7 +250,7 @@ export function countRestarts(
   nowMs: number,
 ): Pick<InstanceSummary, 'restarts' | 'lastCrash'> {
   const restarts = crashes?.atMs.filter((atMs) => nowMs - atMs < crashCounting.windowMs).length;
-  return crashes && restarts ? { restarts, lastCrash: crashes.why.slice(0, 120) } : {};
+  return crashes && restarts ? { restarts, lastCrash: shorten(crashes.why, 120) } : {};
 }
 
 /** A start passes through several reasons, which travel with the regular heartbeats. */
@@ -267,7 +268,7 @@ export function summarise(now: InstanceStatus, lastResort: boolean): InstanceSum
     release: installed,
     version: spec?.version ?? '',
     state,
-    ...(reason === '' || state === 'absent' ? {} : { reason: reason.slice(0, 120) }),
+    ...(reason === '' || state === 'absent' ? {} : { reason: shorten(reason, 120) }),
     ...(spec !== null && now.processes && { processes: now.processes }),
     ...(port === null ? {} : { port }),
     ...(onTrial ? { onTrial } : {}),

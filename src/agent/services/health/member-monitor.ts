@@ -2,6 +2,7 @@
  * Follows the member of a service with `quorum` by its `status` command. It has its own loop, so a command that hangs
  * delays no health check. For other services it runs nothing and sets no timer.
  */
+import { shorten } from '../../../base/shorten.ts';
 import { asClusterError } from '../../../errors.ts';
 import { specOf } from '../../../guard/service/files.ts';
 import type { Clock } from '../../../ports/clock.ts';
@@ -200,7 +201,7 @@ function record(answers: Answers, result: QuorumResult, beganMs: number, endedMs
 }
 
 function summarise({ status, problem }: MemberReport): MemberSummary {
-  if (status === null) return { problem: problem.slice(0, 120) };
+  if (status === null) return { problem: shorten(problem, 120) };
   const { lag: _lag, ...role } = status;
   return role;
 }

@@ -1,5 +1,6 @@
 /** Judges the replicas of an instance, and combines them with `web`. It reads nothing: replica-monitor.ts gathers. */
 
+import { shorten } from '../../../base/shorten.ts';
 import { isCurrent, type SelectedReplica } from '../../../guard/service/replicas.ts';
 import {
   crashCounting,
@@ -119,7 +120,7 @@ function summariseProcesses(webPart: Part[], replicas: ReplicaStatus[]): Process
   const summarise = (name: string, parts: Part[], singleton?: true): ProcessSummary => {
     const [state, reason] = verdictOf(parts, parts.length === 1 ? (parts[0]?.[0] ?? '') : '');
     const healthy = parts.filter(([, verdict]) => verdict[0] === 'healthy').length;
-    const optional = { ...(singleton && { singleton }), ...(reason !== '' && { reason: reason.slice(0, 120) }) };
+    const optional = { ...(singleton && { singleton }), ...(reason !== '' && { reason: shorten(reason, 120) }) };
     return { name, state, count: parts.length, healthy, ...optional };
   };
   const others = [...new Set(replicas.map(({ process }) => process))].map((name) => {
