@@ -7,7 +7,7 @@ import { type Condition, needsAction } from '../ports/conditions.ts';
 import { conditionLines } from './render/conditions.ts';
 import { statusLines } from './render/status.ts';
 import { type Line, line } from './render/text.ts';
-import { servicesTable, todoLines } from './services/service-state.ts';
+import { servicesTable, todoLines, todosOf } from './services/service-state.ts';
 import type { Session } from './session.ts';
 
 export interface Overview {
@@ -19,17 +19,27 @@ export interface Overview {
 /** The status is shown whatever else fails. Throws ClusterError. */
 export async function readOverview(session: Session): Promise<Overview> {
   const status = await session.control.status();
-  const listed = await session.services.list().catch(asClusterError);
+  return overviewOf(status, await session.services.list().catch(asClusterError));
+}
+
+export function overviewOf(status: ClusterStatus, listed: ServiceView[] | Error): Overview {
   const services = Array.isArray(listed) ? listed : [];
   const problem = !Array.isArray(listed) && { servicesProblem: listed.message };
   return { status: { ...status, conditions: conditionsOf(status, services), ...problem }, services };
 }
 
-function nobodyText({ webhooks, pings }: Audience): string {
+export function nobodyText({ webhooks, pings }: Audience): string {
   if (webhooks > 0) return 'Nobody would be notified: no webhook works. As an operator, run: claudecluster notify list';
   const of = pings > 0 ? 'while the pings continue' : 'of a problem';
   return `Nobody would be notified ${of}. As an operator, run: claudecluster notify add NAME URL`;
 }
+
+/** Whether the cluster and its services wait for nothing from an operator. */
+export const needsNoAction = ({ status, services }: Overview): boolean =>
+  !status.conditions.some(needsAction) &&
+  !status.servicesProblem &&
+  !status.notified?.nobody &&
+  todosOf(services).length === 0;
 
 /** What needs action, then the services, then the nodes. Uses at most `maxRows` lines if possible. */
 export function overviewLines(overview: Overview, maxRows = Number.POSITIVE_INFINITY): Line[] {
@@ -42,7 +52,8 @@ export function overviewLines(overview: Overview, maxRows = Number.POSITIVE_INFI
 }
 
 /** @param max how many problems of each kind it names */
-function actionLines({ status, services }: Overview, max: number): Line[] {
+function actionLines(overview: Overview, max: number): Line[] {
+  const { status, services } = overview;
   const { conditions, servicesProblem, notified } = status;
   const urgent = conditions.filter(needsAction);
   const expected = conditions.filter((one) => !needsAction(one));
@@ -53,7 +64,7 @@ function actionLines({ status, services }: Overview, max: number): Line[] {
     ...(notified?.nobody ? [line(nobodyText(notified))] : []),
   ];
   return [
-    ...(actions.length > 0 ? actions : [line('No action required.', 'good')]),
+    ...(needsNoAction(overview) ? [line('No action required.', 'good')] : actions),
     ...(urgent.length > max ? [] : conditionLines(expected, { max: max - urgent.length })),
   ];
 }

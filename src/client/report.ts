@@ -4,7 +4,7 @@ import type { Refusal } from '../base/refusal.ts';
 import { sumBy } from '../base/sum.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import type { ReleaseRef } from '../ports/release-info.ts';
-import type { Failure, Outcome } from '../rollout/record.ts';
+import { type Failure, type Outcome, wasAborted } from '../rollout/record.ts';
 
 interface NodeReport {
   nodeId: string;
@@ -22,6 +22,8 @@ export interface UpdateReport {
   kind?: 'reboot';
   /** Null if the update is still running, or the command detached from it. */
   outcome: Outcome | null;
+  /** An operator has ended it. */
+  aborted?: true;
   updateId: string | null;
   target: ReleaseRef | null;
   nodes: NodeReport[];
@@ -65,6 +67,7 @@ export function reportOf(record: UpdateRecord, pushedBytes: number, elapsedMs: n
   return {
     ...(record.kind === 'reboot' && { kind: record.kind }),
     outcome: record.outcome,
+    ...(wasAborted(record) && { aborted: true }),
     updateId: record.id,
     target,
     nodes: rows,

@@ -434,6 +434,8 @@ export interface ServiceView extends Gate {
   nodes: InstanceView[];
   /** The running deployment, or else the last one. */
   deployment: DeploymentSummary | null;
+  /** Its running move or restore, or else the last one. */
+  dataChange?: DataChange;
   /** What its deployments wait for: `services answer`, `services approve` or `deployments resume`. */
   awaits?: 'answer' | 'approval' | 'resume';
   /** Of the committed release. Both are absent without any. */
@@ -446,9 +448,15 @@ export interface ServiceView extends Gate {
   notes?: string[];
 }
 
-export interface DeploymentSummary extends UpdateSummary, Pick<Deployment, 'automatic'> {
+export interface DeploymentSummary extends UpdateSummary, Pick<Deployment, 'automatic' | 'partOf'> {
   action: Deployment['action'];
 }
+
+/** A move or a restore. The deployments that are its steps name it in `partOf`. */
+export type DataChange = Pick<DeploymentSummary, 'id' | 'startedAt' | 'endedAt' | 'startedBy'> & {
+  /** null while it runs. After 'unhealthy', the data has changed and the service did not start on it. */
+  outcome: 'done' | 'unhealthy' | 'aborted' | 'failed' | null;
+} & ({ kind: 'move'; from: string; to: string } | { kind: 'restore'; snapshot: string; isUndo?: true });
 
 export interface ServiceReleaseRow extends ReleaseRef {
   role: 'current' | 'previous' | 'other';
@@ -461,6 +469,8 @@ export interface ServiceDetail extends ServiceView {
   /** Both lists have the newest entry first. */
   releases: ServiceReleaseRow[];
   deployments: DeploymentSummary[];
+  /** Newest first. Absent without any. */
+  dataChanges?: DataChange[];
   /** The hosts of its recent builds, the latest first. Absent without any. */
   buildHosts?: string[];
 }

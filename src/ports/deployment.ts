@@ -25,6 +25,8 @@ export interface Deployment {
   soakMs: number;
   /** The id of the restore that it stops or starts the service for. A failure blocks no release. */
   restore?: string;
+  /** The move or restore of which it is a step. That includes the retirement of a move's source. Not from 0.9.0. */
+  partOf?: { kind: 'move' | 'restore'; id: string };
   /** The target was quarantined by this deployment. */
   blocked?: true;
   /** The target was the service's release already. A failure never blocks it. */

@@ -150,6 +150,10 @@ export function isEnded(record: Rollout): boolean {
   return endedStates.includes(record.state);
 }
 
+/** Whether an operator has ended it, and no failure. Its `outcome` says only what became of the host on trial. */
+export const wasAborted = ({ state, failure }: Pick<Rollout, 'state' | 'failure'>): boolean =>
+  state === 'aborted' && failure?.kind === 'operator';
+
 /** The phase of a node in a rollout. `taskTransitions` has the legal transitions. */
 export type TaskPhase =
   | 'pending' // nothing done yet

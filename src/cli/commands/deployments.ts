@@ -1,10 +1,13 @@
 /** `claudecluster deployments …`: the subcommands of `updates`, for the deployments of one service. */
+
 import { checkServiceName, serviceOfId } from '../../base/service-names.ts';
 import { type Context, printResult, withSession } from '../../client/context.ts';
 import { parseCount } from '../../client/duration.ts';
 import type { ExitCode } from '../../client/exit-codes.ts';
+import { type HistoryEntry, latestEntryOf } from '../../client/services/history.ts';
 import { deploymentsTable } from '../../client/services/service-text.ts';
 import type { ControlAction } from '../../cluster/control/control-api.ts';
+import type { ServiceView } from '../../deploy/service-api.ts';
 import { ClusterError } from '../../errors.ts';
 import { type CliCommand, type Register, refuseUnknownSubcommand, withGlobals } from '../register.ts';
 import { type EnvOption, envOption, serviceOf } from '../services/service-argument.ts';
@@ -21,7 +24,7 @@ import {
 } from './updates.ts';
 
 const actions: Record<ControlAction, string> = {
-  pause: 'pause before the next host; a host on trial finishes first',
+  pause: 'pause before the next host; refused once the last host has begun',
   resume: 'resume a paused deployment, or end its canary',
   abort: 'stop now: a host on trial rolls back, and changed hosts keep the new release',
   revert: 'return the changed hosts to their previous release, in reverse order',
@@ -98,9 +101,15 @@ async function listDeployments(
   if (given !== undefined || options.env !== undefined)
     return list(ctx, { ...options, service: checkServiceName(await serviceOf(ctx, given, options)) });
   const limit = options.limit === undefined ? undefined : parseCount(options.limit, '--limit');
-  const latest = (await withSession(ctx, options, ({ services }) => services.list()))
-    .flatMap(({ name, deployment }) => (deployment === null ? [] : { service: name, ...deployment }))
-    .sort((one, other) => Date.parse(other.startedAt) - Date.parse(one.startedAt))
-    .slice(0, limit);
-  return printResult(ctx, options, latest, deploymentsTable(latest));
+  const all = await withSession(ctx, options, ({ services }) => services.list());
+  const newestOf = <T extends HistoryEntry>(pick: (view: ServiceView) => T | null): (T & { service: string })[] =>
+    all
+      .flatMap((view) => {
+        const entry = pick(view);
+        return entry === null ? [] : [{ service: view.name, ...entry }];
+      })
+      .sort((one, other) => Date.parse(other.startedAt) - Date.parse(one.startedAt))
+      .slice(0, limit);
+  const deployments = newestOf(({ deployment }) => deployment);
+  return printResult(ctx, options, deployments, deploymentsTable(newestOf(latestEntryOf)));
 }

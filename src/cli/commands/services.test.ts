@@ -66,7 +66,7 @@ it("a service with a quorum shows its leader, and each member's role and lag", a
       n2    1.8.0 8888888888  healthy  leader    -    http://n2:3000
       n3    1.8.0 8888888888  healthy  behind    412  http://n3:3000
       ! service.member-missing  kv: n3 not caught up (2 of 3 members are up, and it needs 2)
-        next: claudecluster services show kv
+        next: claudecluster logs kv --node n3
     "
   `);
   const nodes = [{ member: { role: 'follower', up: true } }, {}, { member: { role: 'behind', up: false, lag: 412 } }];

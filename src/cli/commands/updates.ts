@@ -17,6 +17,7 @@ import { failureLines, nodesTable, recordHead, reportLines, updatesTable } from 
 import { type Line, line } from '../../client/render/text.ts';
 import { reportOf } from '../../client/report.ts';
 import { deploymentOf, updateToControl, updateToShow } from '../../client/select-update.ts';
+import { historyOf } from '../../client/services/history.ts';
 import { waitText } from '../../client/services/progress.ts';
 import { deployReportOf } from '../../client/services/result.ts';
 import { deployResultLines } from '../../client/services/result-text.ts';
@@ -129,8 +130,9 @@ export async function list(ctx: Context, options: ListOptions): Promise<ExitCode
   const limit = parseCount(options.limit ?? '20', '--limit');
   return withSession(ctx, options, async (session) => {
     if (options.service !== undefined) {
-      const deployments = (await session.services.show(checkServiceName(options.service))).deployments.slice(0, limit);
-      return printResult(ctx, options, deployments, deploymentsTable(deployments));
+      const service = await session.services.show(checkServiceName(options.service));
+      const table = deploymentsTable(historyOf(service).slice(0, limit));
+      return printResult(ctx, options, service.deployments.slice(0, limit), table);
     }
     const rows = await session.control.listUpdates(limit);
     return printResult(ctx, options, rows, updatesTable(rows));

@@ -37,10 +37,14 @@ function rebootSummary({ updateId, outcome, nodes, updateMs }: UpdateReport): Li
   ];
 }
 
+function outcomeLabelOf({ outcome, aborted }: UpdateReport): { text: string; style: Style } {
+  if (outcome === null) return { text: 'still in progress', style: 'warn' };
+  if (aborted) return { text: 'aborted: committed nodes keep the new release', style: 'warn' };
+  return outcomeText[outcome] ?? unknownOutcome(outcome);
+}
+
 function updateSummary(report: UpdateReport): Line[] {
-  const outcomeLabel = report.outcome
-    ? (outcomeText[report.outcome] ?? unknownOutcome(report.outcome))
-    : { text: 'still in progress', style: 'warn' as const };
+  const outcomeLabel = outcomeLabelOf(report);
   const allRan = ranBefore(report.nodes);
   return [
     [span(`update ${report.updateId ?? '(none)'} `), span(outcomeLabel.text, outcomeLabel.style)],
@@ -95,9 +99,13 @@ export function stepsText(durationsMs: Record<string, number>): string {
     .join(', ');
 }
 
+/** "host1 failed". A host at which an operator has stopped a rollout has not failed. */
+export const failureTitle = ({ nodeId, kind }: Failure): string =>
+  `${nodeId} ${kind === 'operator' ? 'was interrupted' : 'failed'}`;
+
 export function failureLines(failure: Failure): Line[] {
   const rows: Line[] = [
-    [span(`${failure.nodeId} failed`, 'bad'), span(` (${failure.kind}, in phase ${failure.phase}): ${failure.seen}`)],
+    [span(failureTitle(failure), 'bad'), span(` (${failure.kind}, in phase ${failure.phase}): ${failure.seen}`)],
     // The release's own output is the most useful part, so it comes before our advice.
     ...failure.evidence.map((text) => [span('  | ', 'dim'), span(text)]),
     [span('  wanted: ', 'dim'), span(failure.wanted)],
@@ -136,9 +144,10 @@ export function updatesTable(updates: UpdateSummary[]): Line[] {
   );
 }
 
-export function outcomeCell({ kind, state, outcome }: UpdateSummary): Line {
+export function outcomeCell({ kind, state, outcome, aborted }: UpdateSummary): Line {
   const of = kind === 'straggler' ? ' (straggler)' : '';
   if (outcome === null) return line(`${state}${of}`);
+  if (aborted) return line(`aborted${of}`, 'warn');
   return line(`${outcome}${of}`, (outcomeText[outcome] ?? unknownOutcome(outcome)).style);
 }
 

@@ -4,6 +4,7 @@ import { findMissingProgram } from '../../base/missing-program.ts';
 import { shellWord } from '../../base/shell.ts';
 import { sumBy } from '../../base/sum.ts';
 import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
+import { crossesFloor } from '../../deploy/4-plan/plan-one-way.ts';
 import { describePublicAgain } from '../../deploy/domains/access.ts';
 import { isUnfinished, type JobMoment, jobRules, recordedJobs, runsAt } from '../../deploy/model/jobs.ts';
 import { describeFailingPages, failingPages, hasHangingPage, redirectedCall } from '../../deploy/model/pages.ts';
@@ -15,6 +16,7 @@ import { unsavedTexts } from '../../deploy/snapshots/removal.ts';
 import type { RecordedJob } from '../../ports/deployment.ts';
 import { checkResponseMark, type JobKind } from '../../ports/services.ts';
 import { publicNames } from '../../release/parts.ts';
+import { wasAborted } from '../../rollout/record.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { minuteOf } from '../render/report.ts';
 import { type Line, line, short, span } from '../render/text.ts';
@@ -247,14 +249,21 @@ const responseLines = ({ evidence, smoke }: HostFailure): Line[] =>
     .slice(-2)
     .map((text) => line(plainOutput(smoke ? text.slice(checkResponseMark.length) : text), 'dim'));
 
-/** "failed: started 3 times, exit code 1: Cannot find module 'pg'" */
-export function failureLine({ kind, seen, evidence, excused, errors, smoke, outOfMemory }: HostFailure): Line {
-  if (kind === 'operator') return [span('interrupted: ', 'warn'), span(seen)];
+/** The line of the application's output that says why it failed, or '' if `seen` says all. */
+export function failureCause({ kind, seen, evidence, excused, errors, smoke, outOfMemory }: HostFailure): string {
+  if (excused || errors || outOfMemory || kind === 'internal' || kind === 'operator') return '';
   const output = evidence.filter((one) => !isResponse(one) && (!smoke || isErrorLine(one)));
-  const cause = excused || errors || outOfMemory || kind === 'internal' ? '' : errorLine(output, seen);
+  const cause = errorLine(output, seen);
   // The evidence of a refusal repeats its message.
-  const isKnown = seen.includes(cause.replace(/^refused: /, ''));
-  return [span(kind === 'job' ? '' : 'failed: ', 'bad'), span(isKnown ? seen : `${seen}: ${cause}`)];
+  return seen.includes(cause.replace(/^refused: /, '')) ? '' : cause;
+}
+
+/** "failed: started 3 times, exit code 1: Cannot find module 'pg'" */
+export function failureLine(failure: HostFailure): Line {
+  const { kind, seen } = failure;
+  if (kind === 'operator') return [span('interrupted: ', 'warn'), span(seen)];
+  const cause = failureCause(failure);
+  return [span(kind === 'job' ? '' : 'failed: ', 'bad'), span(cause === '' ? seen : `${seen}: ${cause}`)];
 }
 
 function untouchedLines(record: UpdateRecord, width: number): Line[] {
@@ -410,6 +419,20 @@ function successText(record: UpdateRecord, now: ServiceView | null): string {
   return `${service} ${targetText(record)} runs on ${hosts}${url === undefined ? '.' : `: ${url}`}`;
 }
 
+/** The hosts that an unsuccessful deployment or rollback has left on its release. */
+export function hostsLeftOnTarget(record: UpdateRecord): string[] {
+  const { action, outcome, nodes } = deployReportOf(record, 0, 0);
+  if (outcome === null || outcome === 'committed' || (action !== 'deploy' && action !== 'rollback')) return [];
+  return nodes.filter(({ after }) => after?.buildHash === record.target.buildHash).map(({ nodeId }) => nodeId);
+}
+
+/** The service has a committed release other than the target, and no minimum version forbids it. */
+const canReturn = ({ tasks, deployment }: UpdateRecord): boolean =>
+  deployment?.action === 'deploy' &&
+  !deployment.isFirst &&
+  !deployment.isCurrent &&
+  !crossesFloor({ tasks, deployment });
+
 function setbackLines(record: UpdateRecord): Line[] {
   const { service, failure, target, tasks } = record;
   const { action, blocked, nodes, brokenByMigration } = deployReportOf(record, 0, 0);
@@ -420,8 +443,10 @@ function setbackLines(record: UpdateRecord): Line[] {
   if (failure !== null && !tasks.some((task) => task.failure?.seen === failure.seen)) {
     rows.push(labelled(failure.nodeId, labelWidth(record), failureLine(failure)));
   }
-  const kept = nodes.filter(({ after }) => after?.buildHash === target.buildHash).map(({ nodeId }) => nodeId);
-  if (switches && kept.length > 0) rows.push(line(`${version} still runs on ${listText(kept)}.`, 'warn'));
+  const kept = hostsLeftOnTarget(record);
+  if (kept.length > 0) rows.push(line(`${version} still runs on ${listText(kept)}.`, 'warn'));
+  if (kept.length > 0 && wasAborted(record) && canReturn(record))
+    rows.push(line(`To return to the previous release, run \`claudecluster rollback ${service}\`.`));
   const everywhere = nodes.length > 1 ? ' on all hosts' : '';
   let verdict = `Could not ${actionText(action)} ${service}${everywhere}.`;
   if (blocked) verdict = `${version} is blocked${everywhere}.`;

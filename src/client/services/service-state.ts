@@ -1,12 +1,13 @@
 /** Says in a few words how each service is doing: in the rows of `status`, and in the headlines of `services`. */
 import { approveCommand } from '../../deploy/2-preflight/one-way.ts';
 import { answerCommands } from '../../deploy/model/jobs.ts';
-import type { DeploymentSummary, ServiceView } from '../../deploy/service-api.ts';
+import type { ServiceView } from '../../deploy/service-api.ts';
 import { resumeCommand, startAdvice } from '../../deploy/snapshots/restore/state.ts';
-import { hasCode, isDeploying, serviceConditions } from '../../deploy/views/conditions.ts';
+import { hasCode, isDeploying, isDown, serviceConditions } from '../../deploy/views/conditions.ts';
 import { needsAction } from '../../ports/conditions.ts';
 import { fit, type Line, line, type Span, type Style, span, table } from '../render/text.ts';
-import { changeText, hasFailed, listText, moveText, runningVersion } from './words.ts';
+import { attemptText, entryText, type HistoryEntry, isAborted, isDeployment, latestEntryOf } from './history.ts';
+import { dataActivityText, hasFailed, listText, runningVersion } from './words.ts';
 
 /** Longer cells would push the URLs off the screen. The conditions above the table have the whole text. */
 const maxCellWidth = 48;
@@ -38,9 +39,13 @@ function urlText({ internal, urls = [], nodes }: ServiceView): string {
   return others.length === 0 ? first : `${first} and ${others.length} more`;
 }
 
-/** Names at most `max` services that wait for their user. That is no condition, because nothing has stopped working. */
+/** What services wait for from their user. That is no condition, because nothing has stopped working. */
+export const todosOf = (services: ServiceView[]): { what: string; next: string }[] =>
+  services.flatMap((service) => todoOf(service) ?? []);
+
+/** Names at most `max` of them. */
 export function todoLines(services: ServiceView[], max: number): Line[] {
-  const todos = services.flatMap((service) => todoOf(service) ?? []);
+  const todos = todosOf(services);
   const rows = todos.slice(0, max).flatMap(({ what, next }) => [
     [span('! ', 'warn'), span(what)],
     [span('  next: ', 'dim'), span(next)],
@@ -102,22 +107,26 @@ function healthSpan(service: ServiceView): Span {
   }
   const style = healthy === nodes.length ? 'good' : 'warn';
   if (nodes.length > 1) return span(`${healthy} of ${nodes.length} healthy`, style);
+  // The guard keeps it from starting, and no user has stopped it.
+  if (nodes[0]?.missingData && isDown(service)) return span('down', 'bad');
   const state = nodes[0]?.state ?? 'absent';
   return span(state === 'absent' ? 'not running' : state, style);
 }
 
 /** Empty if the latest change has ended as its user wanted. */
-function changeRemark({ deployment, awaits, move }: ServiceView): string {
-  if (move?.isRunning) return moveText(move);
-  if (deployment === null) return '';
-  if (deployment.outcome === null) return `${deployment.action} ${awaits ? 'paused' : 'in progress'}`;
-  if (hasFailed(deployment)) return failureText(deployment);
-  return deployment.automatic ? 'rolled back automatically' : '';
+function changeRemark(service: ServiceView): string {
+  const activity = dataActivityText(service);
+  const latest = latestEntryOf(service);
+  if (activity !== '' || latest === null) return activity;
+  if (hasFailed(latest)) return failureText(latest);
+  if (!isDeployment(latest)) return '';
+  if (latest.outcome === null) return `${latest.action} ${service.awaits ? 'paused' : 'in progress'}`;
+  return latest.automatic ? 'rolled back automatically' : '';
 }
 
 /** "deployment of 1.9.0 failed" */
-function failureText(deployment: DeploymentSummary): string {
-  const change = changeText(deployment).replace(/^./, (letter) => letter.toLowerCase());
-  const { outcome } = deployment;
-  return `${change} ${outcome === 'reverted' || outcome === 'refused' ? `was ${outcome}` : 'failed'}`;
+function failureText(entry: HistoryEntry): string {
+  // Beside the version that runs, "was rolled back" would say nothing new.
+  const text = entry.outcome === 'rolled-back' && !isAborted(entry) ? `${attemptText(entry)} failed` : entryText(entry);
+  return text.replace(/^./, (letter) => letter.toLowerCase());
 }

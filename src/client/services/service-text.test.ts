@@ -26,9 +26,9 @@ it('the list of services shows the replicas of each host, singletons and schedul
       ! service.unhealthy  shop: unhealthy on n2 (worker.2: exit code 1)
         next: claudecluster logs shop --node n2
       ! service.missing  shop: missing on n3 (the node is offline)
-        next: claudecluster services show shop
+        next: on n3: journalctl -u claudecluster
       ! service.singleton-unknown  shop: singleton beat unknown
-        next: claudecluster services show shop
+        next: on n3: journalctl -u claudecluster
       ! job.failed  shop: job cleanup failed (exit code 2)
         next: claudecluster jobs shop
     "
@@ -60,9 +60,9 @@ it('the details of a service have a row for each process on each host', () => {
       ! service.unhealthy  shop: unhealthy on n2 (worker.2: exit code 1)
         next: claudecluster logs shop --node n2
       ! service.missing  shop: missing on n3 (the node is offline)
-        next: claudecluster services show shop
+        next: on n3: journalctl -u claudecluster
       ! service.singleton-unknown  shop: singleton beat unknown
-        next: claudecluster services show shop
+        next: on n3: journalctl -u claudecluster
       ! job.failed  shop: job cleanup failed (exit code 2)
         next: claudecluster jobs shop
 

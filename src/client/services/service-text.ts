@@ -1,6 +1,7 @@
 /** Renders services: their list, and one service in detail. */
+
 import type {
-  DeploymentSummary,
+  DataChange,
   InstanceView,
   ServiceDetail,
   ServiceReleaseRow,
@@ -13,6 +14,7 @@ import { formatLabels } from '../../services/labels.ts';
 import { conditionLines } from '../render/conditions.ts';
 import { minuteOf, outcomeCell, userOf } from '../render/report.ts';
 import { type Line, line, releaseText, short, span, table } from '../render/text.ts';
+import { deploymentIdOf, type HistoryEntry, historyOf, isDeployment } from './history.ts';
 import { maintenanceNote } from './maintenance-text.ts';
 import { imageLines, noteLine } from './plan-text.ts';
 import {
@@ -66,7 +68,8 @@ export function servicesLines(services: WithTraffic<ServiceView>[], now: string)
 }
 
 export function serviceDetailLines(service: WithTraffic<ServiceDetail>, now: string): Line[] {
-  const { hosts, nodes, releases, deployments } = service;
+  const { hosts, nodes, releases } = service;
+  const history = historyOf(service);
   const sections = [
     instancesTable(service, nodes, { withProcesses: false }),
     service.traffic ? trafficTable(service.traffic) : [],
@@ -77,7 +80,7 @@ export function serviceDetailLines(service: WithTraffic<ServiceDetail>, now: str
     adoptionTable(nodes),
     notesOf(service),
     section(['RELEASE', 'VERSION', ''], releases.map(releaseRow)),
-    deployments.length === 0 ? [] : deploymentsTable(deployments.slice(0, maxShownDeployments), '  '),
+    history.length === 0 ? [] : deploymentsTable(history.slice(0, maxShownDeployments), '  '),
   ];
   const body = sections.flatMap((rows) => (rows.length === 0 ? [] : [[], ...rows]));
   return [
@@ -95,23 +98,32 @@ export function placementText({ names, roles, labels = [] }: Placement): string 
   return [...names, ...roles.map((role) => `all ${role}s`), ...labelled].join(', ') || 'all nodes';
 }
 
-/** Deployments that name their service get a column for it. */
-export function deploymentsTable(deployments: (DeploymentSummary & { service?: string })[], indent = ''): Line[] {
-  if (deployments.length === 0) return [line('No deployments recorded.')];
-  const hasServices = deployments.some(({ service }) => service !== undefined);
-  const hasReasons = deployments.some(({ automatic }) => automatic !== undefined);
-  const rows = deployments.map((one) => [
+/** Entries that name their service get a column for it. */
+export function deploymentsTable(entries: (HistoryEntry & { service?: string })[], indent = ''): Line[] {
+  if (entries.length === 0) return [line('No deployments recorded.')];
+  const whyOf = (one: HistoryEntry): string => (isDeployment(one) && one.automatic?.why) || '';
+  const hasServices = entries.some(({ service }) => service !== undefined);
+  const hasReasons = entries.some(whyOf);
+  const rows = entries.map((one) => [
     ...(hasServices ? [line(one.service ?? '-', 'bold')] : []),
-    line(one.id, 'bold'),
-    line(one.action),
-    outcomeCell(one),
-    line(releaseText(realRelease(one.target))),
+    line(deploymentIdOf(one) ?? '-', 'bold'),
+    ...(isDeployment(one)
+      ? [line(one.action), outcomeCell(one), line(releaseText(realRelease(one.target)))]
+      : dataChangeCells(one)),
     line(userOf(one.startedBy) || '-'),
     line(minuteOf(one.startedAt)),
-    ...(hasReasons ? [line(one.automatic?.why ?? '')] : []),
+    ...(hasReasons ? [line(whyOf(one))] : []),
   ]);
   const head = [...(hasServices ? ['SERVICE'] : []), 'DEPLOYMENT', 'ACTION', 'OUTCOME', 'RELEASE', 'BY', 'STARTED'];
   return table(hasReasons ? [...head, 'WHY'] : head, rows, indent);
+}
+
+function dataChangeCells(change: DataChange): Line[] {
+  const { outcome } = change;
+  const restore = change.kind === 'restore' && (change.isUndo ? 'undo' : change.snapshot.slice(0, 8));
+  const action = change.kind === 'move' ? `move to ${change.to}` : `restore ${restore}`;
+  const style = outcome === 'done' ? 'good' : outcome === 'aborted' ? 'warn' : 'bad';
+  return [line(action), outcome === null ? line('running') : line(outcome, style), line('-')];
 }
 
 function urlLines(view: ServiceView, indent: string): Line[] {

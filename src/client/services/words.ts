@@ -1,7 +1,7 @@
 /** How texts about services name releases, hosts and times. */
 
 import { describeAccess } from '../../deploy/domains/access.ts';
-import type { DeploymentSummary, InstanceView, ServiceView } from '../../deploy/service-api.ts';
+import type { DataChange, DeploymentSummary, InstanceView, ServiceView } from '../../deploy/service-api.ts';
 import type { Deployment } from '../../ports/deployment.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
 import { crashCounting } from '../../ports/services.ts';
@@ -69,34 +69,18 @@ export function runningVersion(service: ServiceView): string {
   return mixedReleasesText(service) || versionText(release);
 }
 
-const changeWords = (version: string): Record<DeploymentSummary['action'], [done: string, attempt: string]> => ({
-  deploy: [`Deployed ${version}`, `Deployment of ${version}`],
-  rollback: [`Rolled back to ${version}`, `Rollback to ${version}`],
-  restart: ['Restarted', 'Restart'],
-  stop: ['Stopped', 'Stop'],
-  start: ['Started', 'Start'],
-  remove: ['Removed', 'Removal'],
-  secrets: ['Changed secrets', 'Change of secrets'],
-});
-
-/** "Deployed 1.9.0", "Deployment of 1.9.0", "Restart" */
-export function changeText({ action, target, outcome, kind }: DeploymentSummary): string {
-  const version = versionText(target);
-  if (kind === 'straggler') return `Catch-up to ${version}`;
-  const [done, attempt] = changeWords(version)[action] ?? [action, action];
-  return outcome === 'committed' ? done : attempt;
-}
-
-export const hasFailed = (deployment: Pick<DeploymentSummary, 'outcome'> | null): boolean =>
-  (deployment?.outcome ?? 'committed') !== 'committed';
+export const hasFailed = (change: Pick<DeploymentSummary | DataChange, 'outcome'> | null): boolean =>
+  !['committed', 'done'].includes(change?.outcome ?? 'done');
 
 /** The public names of a service, also those that redirect. */
 export const domainsOf = ({ internal, urls = [], redirects = [] }: ServiceView): string[] =>
   internal ? [] : [...urls.map((url) => new URL(url).hostname), ...redirects];
 
-/** For a move that is running. */
-export const moveText = ({ from, to, phase }: NonNullable<ServiceView['move']>): string =>
-  phase === 'reverting' ? `staying on ${from}` : `moving to ${to}`;
+/** What a running move or restore does, or ''. */
+export function dataActivityText({ move, restore }: ServiceView): string {
+  if (move?.isRunning) return move.phase === 'reverting' ? `staying on ${move.from}` : `moving to ${move.to}`;
+  return restore?.isRunning ? 'restoring' : '';
+}
 
 /** One phrase for each of `internal`, `access`, `publicPorts`, `routes`, `uses` and `forwardedBy` that the service has. */
 export function describeParts({

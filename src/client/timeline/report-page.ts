@@ -8,7 +8,7 @@ import { formatBytes, formatDuration } from '../duration.ts';
 import { eventText } from '../live-view.ts';
 import { documentOf, html, styleElement } from '../render/html.ts';
 import { rebootPhaseLabel } from '../render/reboot.ts';
-import { stepsText } from '../render/report.ts';
+import { failureTitle, stepsText } from '../render/report.ts';
 import { paint, paintAll, releaseText } from '../render/text.ts';
 import type { Tree } from '../render/tree.ts';
 import type { UpdateReport } from '../report.ts';
@@ -39,7 +39,7 @@ export function reportTitle({ id, service, deployment, reboot }: UpdateRecord): 
 
 /** The page's Content-Security-Policy forbids all scripts and requests. */
 export function reportPage({ record, events, timeline, report }: ReportInput): string {
-  const outcome = record.outcome ?? record.state;
+  const outcome = report.aborted ? 'aborted' : (record.outcome ?? record.state);
   const title = `${reportTitle(record)}: ${outcome}`;
   const noRelease = record.deployment ? '-' : 'unknown';
   const rows = report.nodes.map(
@@ -74,12 +74,13 @@ export function jobsSection(record: UpdateRecord): Tree {
   ];
 }
 
-function failureOf({ nodeId, kind, phase, seen, wanted, next, evidence }: Failure): Tree {
+function failureOf(failure: Failure): Tree {
+  const { kind, phase, seen, wanted, next, evidence } = failure;
   const lines =
     evidence.length === 0
       ? null
       : html`<p>Last output of the release (untrusted text):</p><pre>${evidence.join('\n')}</pre>`;
-  return html`<h2>${nodeId} failed</h2><p>${kind}, in phase ${phase}: ${seen}. Wanted: ${wanted}.${next === '' ? '' : ` Next: ${next}.`}</p>${lines}`;
+  return html`<h2>${failureTitle(failure)}</h2><p>${kind}, in phase ${phase}: ${seen}. Wanted: ${wanted}.${next === '' ? '' : ` Next: ${next}.`}</p>${lines}`;
 }
 
 const eventRow = (event: UpdateEvent): Tree =>

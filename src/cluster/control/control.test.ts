@@ -40,6 +40,12 @@ describe('revert', () => {
   });
 });
 
+it('a pause is refused once the last node of an update has begun', async () => {
+  const { journal, control } = operated();
+  await journal.create(aRecord({ n2: 'committed', n3: 'committed', n1: 'trial' }), 'an update');
+  await expect(control.controlUpdate('', 'pause', 'operator/ann', '')).rejects.toThrow('cannot be paused');
+});
+
 describe('resume', () => {
   it('approves an updated canary, even if the update was paused there', async () => {
     const phases = { n2: 'committed', n3: 'staged', n1: 'staged' } as const;

@@ -22,6 +22,7 @@ import type { RollingUpdater } from '../updater.ts';
 import { withGap, withGaps } from '../write-gaps.ts';
 import type { Control, ControlAction } from './control-api.ts';
 import { endpointsOf } from './endpoints.ts';
+import { refuseLatePause } from './late-pause.ts';
 import { listReleases, readStatus } from './read-status.ts';
 import { readTargets } from './targets.ts';
 
@@ -47,7 +48,11 @@ export function createControl(deps: ControlDeps): Control {
 
   const controlUpdate = async (id: string, action: ControlAction, by: string, why: string): Promise<UpdateRecord> => {
     const update = await resolveId(journal, id);
-    const asked = journal.request(update, (now) => recordRequest(now, action, by, why));
+    const asked = journal.request(update, (now) => {
+      const refusal = action === 'pause' ? refuseLatePause(now) : null;
+      if (refusal !== null) throw refusal;
+      return recordRequest(now, action, by, why);
+    });
     const record = await asked.catch(async (thrown) => {
       throw action === 'revert' ? await explainLateRevert(journal, update, asClusterError(thrown)) : thrown;
     });

@@ -25,6 +25,7 @@ import { plannedAccess } from '../domains/access.ts';
 import { plannedAssets } from '../domains/assets.ts';
 import { namesOf } from '../domains/rules.ts';
 import { isOnline, summaryOf } from '../hosts.ts';
+import { partOf } from '../model/data-changes.ts';
 import { findRelease } from '../model/definition.ts';
 import { breaksOlderReleases } from '../model/jobs.ts';
 import { plannedRollbacks } from '../model/local-rollbacks.ts';
@@ -101,6 +102,10 @@ function optionalPartsOf(input: DeployInput, plan: DeployPlan): Partial<Deployme
   Object.assign(parts, namesOf(input), plannedAssets(input, plan), plannedPages(input, plan), plannedAccess(input));
   if (plan.urls !== undefined) parts.urls = plan.urls;
   if (input.request.restore !== undefined) parts.restore = input.request.restore;
+  const caughtUp = input.stragglers === null ? [] : order.filter(({ does }) => does === 'retire' || does === 'change');
+  const seals = caughtUp.map(({ nodeId }) => input.reports.get(nodeId)?.sealed?.move);
+  const whole = partOf(input.definition, input.request.restore, seals);
+  if (whole !== undefined) parts.partOf = whole;
   if (plan.moves) parts.moves = plan.moves;
   if (plan.overlap) parts.overlap = true;
   if (plan.urgent) parts.urgent = true;

@@ -134,7 +134,11 @@ function planAfterHosts(observation: ServiceObservation, record: DeploymentRecor
     planFloorAtEnd(observation, record) ??
     planClean(observation, record) ??
     planLastJob(observation, record, stopping.left);
-  return remaining ?? { kind: 'finish', outcome: 'committed', operatorMust: null };
+  if (remaining !== null) return remaining;
+  // A pause may have been accepted while the last host was about to begin. The user can then still revert.
+  if (record.requested === 'pause')
+    return waitFor(observation, 'pause', null, waitReason('operator'), 'paused before the end', 0);
+  return { kind: 'finish', outcome: 'committed', operatorMust: null };
 }
 
 /**

@@ -1,9 +1,11 @@
 /** Changes a definition outside a deployment, in one transaction with the notification about that. */
+
 import type { NotificationDraft } from '../../cluster/notifications/notification.ts';
 import { append, readState } from '../../cluster/notifications/outbox.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Op } from '../../ports/store.ts';
 import type { GatherDeps } from '../1-gather/gather.ts';
+import { withEndedChange } from '../model/data-changes.ts';
 import { type Definition, definitionOp, readDefinition, unlessRemoved } from '../model/definition.ts';
 
 export interface Amendment {
@@ -46,7 +48,10 @@ export async function amendDefinitions(
     if (amendment === null) return;
     const { notification, ops = [] } = amendment;
     const compares = [await journalOf(service).fence(epoch), ...stored.map(({ unchanged }) => unchanged)];
-    const write = { compares, ops: [...amendment.definitions.map(definitionOp), ...ops] };
+    const definitions = amendment.definitions.map((one, at) =>
+      withEndedChange(existing[at] ?? null, one, clock.wallIso()),
+    );
+    const write = { compares, ops: [...definitions.map(definitionOp), ...ops] };
     // A cluster has no outbox in its first seconds.
     const outbox = notification && (await readState(store));
     const written = outbox

@@ -23,11 +23,12 @@ import { emptyReleaseRef } from '../../services/base-directory.ts';
 import { type Engine, engines, enginesOf } from '../../services/databases.ts';
 import type { ServiceRelease } from '../../services/messages.ts';
 import { overlaps } from '../../services/spec.ts';
-import type { DeploymentSummary, ServiceView } from '../service-api.ts';
+import type { DataChange, DeploymentSummary, ServiceView } from '../service-api.ts';
 import type { SnapshotSettings } from '../snapshots/api.ts';
 import { type Moves, storedMovesSchema } from '../snapshots/move/state.ts';
 import { awaitedStart, type Restores, storedRestoresSchema } from '../snapshots/restore/state.ts';
 import { storedWatchSchema, type Watch } from '../watch/state.ts';
+import { storedDataChangesSchema } from './data-changes.ts';
 import type { LocalRollback } from './local-rollbacks.ts';
 import { type Pace, paceSchema } from './pace.ts';
 import { hasWeb, partsOf } from './processes.ts';
@@ -125,6 +126,8 @@ export interface Definition extends Gate {
   watch?: Watch;
   restore?: Restores;
   move?: Moves;
+  /** The ended moves and restores, newest first. */
+  dataChanges?: DataChange[];
   /** No version below this starts. Only the removal of the service lifts it. */
   floor?: string;
   /** Only with a domain. */
@@ -201,6 +204,7 @@ const schema = z.looseObject({
   watch: storedWatchSchema,
   restore: storedRestoresSchema,
   move: storedMovesSchema,
+  dataChanges: storedDataChangesSchema,
   floor: z.string().optional(),
   maintenance: z.looseObject({ message: z.string() }).optional(),
   snapshots: z.looseObject({ repository: z.string(), at: z.string(), since: z.string() }).optional(),
@@ -226,6 +230,7 @@ export function newDefinition(name: string, createdBy: string, tombstone: Defini
     installedOn: tombstone?.installedOn ?? [],
     ...(tombstone?.restore && { restore: tombstone.restore }),
     ...(tombstone?.move && { move: tombstone.move }),
+    ...(tombstone?.dataChanges && { dataChanges: tombstone.dataChanges }),
     ...(tombstone?.dataOn && { dataOn: tombstone.dataOn }),
     ...(tombstone?.formerSnapshots && { formerSnapshots: tombstone.formerSnapshots }),
     ...(tombstone?.databaseOn && { databaseOn: tombstone.databaseOn }),
@@ -347,6 +352,7 @@ export const summariseDeployment = (record: DeploymentRecord): DeploymentSummary
   ...summarise(record),
   action: record.deployment.action,
   ...(record.deployment.automatic && { automatic: record.deployment.automatic }),
+  ...(record.deployment.partOf && { partOf: record.deployment.partOf }),
 });
 
 export const definitionOp = (definition: Definition): Op => ({

@@ -6,6 +6,7 @@
 import { shareText } from '../../base/share-text.ts';
 import type { NotificationDraft } from '../../cluster/notifications/notification.ts';
 import { crashCounting } from '../../ports/services.ts';
+import { wasAborted } from '../../rollout/record.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { awaitedAction, crossesFloor } from '../4-plan/plan-one-way.ts';
 import { describePublicAgain } from '../domains/access.ts';
@@ -71,7 +72,12 @@ export function deploymentEnded(record: DeploymentRecord): NotificationDraft[] {
   const pages = breakage ? 'broken-by-migration' : failingPages(record).length > 0 && 'failing';
   const data = { ...about, outcome, ...(pages && { pages }) };
   const drafts: NotificationDraft[] = [
-    { type: 'deployment.ended', subject, text: `${title}: ${outcome}${warning}`, data },
+    {
+      type: 'deployment.ended',
+      subject,
+      text: `${title}: ${wasAborted(record) ? 'aborted' : outcome}${warning}`,
+      data,
+    },
   ];
   const hostFailed = failure !== null && failure.kind !== 'operator';
   // A user's deployment ends that of a straggler without a failure.
@@ -79,7 +85,7 @@ export function deploymentEnded(record: DeploymentRecord): NotificationDraft[] {
   if ((outcome === 'failed' && !wasReplaced) || (outcome !== 'committed' && hostFailed) || failure?.kind === 'job') {
     const where = hostFailed ? ` on ${failure.nodeId} (${failure.kind})` : '';
     const what = outcome === 'committed' ? `the afterCommand of the ${title}` : title;
-    const text = `${what} failed${where}${warning}. Details: claudecluster updates show ${subject}`;
+    const text = `${what} ${wasAborted(record) ? 'was aborted' : 'failed'}${where}${warning}. Details: claudecluster updates show ${subject}`;
     const cause = { nodeId: failure?.nodeId ?? null, kind: failure?.kind ?? null };
     drafts.push({ type: 'deployment.failed', subject, text, data: { ...data, ...cause } });
   }

@@ -20,6 +20,7 @@ import { remedyOfReplaced } from '../../services/data-faults.ts';
 import { byKind, type Engine, engines, tooManyConnections, unitOf } from '../../services/databases.ts';
 import { percentOf } from '../../services/errors.ts';
 import { describeMissing, remedyOfMissing } from '../../services/known-data.ts';
+import { isBelowFloor } from '../2-preflight/one-way.ts';
 import { connectionsAdvice } from '../model/database-trouble.ts';
 import { describeOpenPorts, isExposed, remedyOfImagePorts, remedyOfOpenPorts } from '../model/open-ports.ts';
 import { nameSome } from '../model/task-rules.ts';
@@ -67,13 +68,16 @@ export const isMeantToRun = (view: ServiceView): boolean =>
   !view.stopped &&
   !(isDeploying(view) && ['stop', 'start', 'remove'].includes(view.deployment?.action ?? ''));
 
+/** No host answers its visitors, although it should run. */
+export const isDown = (view: ServiceView): boolean => isMeantToRun(view) && !view.nodes.some(({ healthy }) => healthy);
+
 /** Returns its quorum unless the service is not meant to have one now. */
 export const expectedQuorum = (view: ServiceView): QuorumView | undefined =>
   view.quorum?.hasQuorum || (view.release !== null && isMeantToRun(view)) ? view.quorum : undefined;
 
 const idsOf = (hosts: { nodeId: string }[]): string[] => hosts.map(({ nodeId }) => nodeId);
 const namesOf = (hosts: { nodeId: string }[]): string => nameSome(idsOf(hosts), 5);
-const show = ({ name }: ServiceView): string => `claudecluster services show ${name}`;
+const daemonLog = (nodeId: string): string => `on ${nodeId}: journalctl -u claudecluster`;
 const logs = ({ name }: ServiceView, { nodeId }: InstanceView): string => `claudecluster logs ${name} --node ${nodeId}`;
 
 /** Only its move may start a service that is moving, and the same command follows that. */
@@ -117,18 +121,28 @@ function* ofHealth(view: ServiceView): Generator<Condition> {
   if (isMeantToRun(view) && (missing.length > 0 || nodes.length === 0)) {
     const summary = nodes.length === 0 ? 'no host runs it' : `missing on ${namesOf(missing)}`;
     const parts = { nodeIds: idsOf(missing), detail: missing[0]?.reason ?? '', values };
-    yield condition('service.missing', severityUnless(false), summary, show(view), parts);
+    yield condition('service.missing', severityUnless(false), summary, remedyOfAbsence(view, missing[0]), parts);
   }
+}
+
+function remedyOfAbsence(view: ServiceView, node: InstanceView | undefined): string {
+  if (node === undefined)
+    return `set \`hosts\` in the manifest to nodes of the cluster, and run ${deployCommand(view.name)}`;
+  return node.state === 'offline' ? daemonLog(node.nodeId) : startCommand(view);
+}
+
+/** The next step for the members of a service with `quorum`. */
+function checkMember(view: ServiceView): string {
+  const node = view.nodes.find(({ member }) => !member?.up);
+  if (node === undefined) return `claudecluster logs ${view.name}`;
+  return node.state === 'offline' ? daemonLog(node.nodeId) : logs(view, node);
 }
 
 /** `of` returns nothing for an instance without the condition. The names of the hosts follow `what`. */
 interface InstanceRule {
   code: ConditionCode;
   severity: Severity;
-  of(
-    node: InstanceView,
-    view: ServiceView,
-  ): (ConditionParts & { what: string; next?: string }) | undefined | false | '';
+  of(node: InstanceView, view: ServiceView): (ConditionParts & { what: string; next: string }) | undefined | false | '';
 }
 
 const instanceRules: InstanceRule[] = [
@@ -211,8 +225,13 @@ const instanceRules: InstanceRule[] = [
   {
     code: 'service.out-of-memory',
     severity: 'warning',
-    of: ({ memoryKill: kill }) =>
-      kill && { what: `${kill.process} was killed for memory`, detail: kill.why, values: { process: kill.process } },
+    of: ({ nodeId, memoryKill: kill }) =>
+      kill && {
+        what: `${kill.process} was killed for memory`,
+        detail: kill.why,
+        values: { process: kill.process },
+        next: `raise its \`limits.memory\` if it has one, add memory on ${nodeId}, or make it use less`,
+      },
   },
   { code: 'service.stop-failed', severity: 'warning', of: findFailedStop },
   {
@@ -244,26 +263,59 @@ const instanceRules: InstanceRule[] = [
         what: `left on ${node.release?.version}`,
         detail: `${node.rolledBackLocally ? 'by a local rollback; ' : ''}the committed release is ${view.release?.version}`,
         values: { version: node.release?.version ?? null, committed: view.release?.version ?? null },
+        next: remedyOfOtherRelease(view),
       },
   },
   {
     code: 'service.proxy',
     severity: 'warning',
-    of({ proxyProblem = '' }) {
+    of({ nodeId, proxyProblem = '' }) {
       // A host reports the problem and its advice as one text.
-      const [, detail = proxyProblem, next] = /^(.*); (on that host, .*)$/.exec(proxyProblem) ?? [];
-      return detail && { what: 'proxy problem', detail, ...(next && { next }) };
+      const [, detail = proxyProblem, next = daemonLog(nodeId)] = /^(.*); (on that host, .*)$/.exec(proxyProblem) ?? [];
+      return detail && { what: 'proxy problem', detail, next };
     },
   },
   {
     code: 'service.guard-bypassed',
     severity: 'warning',
-    of: ({ adopted }) => adopted?.bypassed && { what: 'guard bypassed', detail: adopted.bypassed },
+    of: ({ nodeId, adopted }) =>
+      adopted?.bypassed && {
+        what: 'guard bypassed',
+        detail: adopted.bypassed,
+        next: `on ${nodeId}: systemctl cat ${adopted.unit}`,
+      },
   },
   // An application can name files, so this has no detail.
-  { code: 'service.damaged', severity: 'warning', of: ({ damaged }) => damaged && { what: 'damaged release' } },
-  { code: 'service.unplaced', severity: 'warning', of: ({ unplaced }) => unplaced && { what: 'runs outside `hosts`' } },
+  {
+    code: 'service.damaged',
+    severity: 'warning',
+    of: ({ nodeId, damaged }) =>
+      damaged && {
+        what: 'damaged release',
+        next: `check the disk of ${nodeId}. If the leader has not repaired it in a minute, deploy that version again`,
+      },
+  },
+  {
+    code: 'service.unplaced',
+    severity: 'warning',
+    of: ({ nodeId, unplaced }, { name }) =>
+      unplaced && {
+        what: 'runs outside `hosts`',
+        next: `make \`hosts\` match ${nodeId} again, or retire it there with ${deployCommand(name)}`,
+      },
+  },
 ];
+
+/** Whether a host runs another release than the committed one, as after an abort, and no user has chosen that. */
+export const hasStrayHost = (view: ServiceView): boolean =>
+  view.nodes.some((node) => isLeftBehind(node, view) && !node.rolledBackLocally);
+
+function remedyOfOtherRelease(view: ServiceView): string {
+  const { name, release, minimumVersion } = view;
+  const deploy = `run ${deployCommand(name)}`;
+  if (release === null || !hasStrayHost(view) || isBelowFloor(release, minimumVersion)) return deploy;
+  return `bring all hosts to ${release.version} with \`claudecluster rollback ${name} ${release.buildHash.slice(0, 12)}\`, or ${deploy}`;
+}
 
 function findFailedStop({ nodeId, oldProcess }: InstanceView, { name }: ServiceView): ReturnType<InstanceRule['of']> {
   if (oldProcess === undefined || oldProcess.state === 'stopping') return undefined;
@@ -296,7 +348,7 @@ function* ofInstances(view: ServiceView): Generator<Condition> {
     const hosts = view.nodes.filter((node) => of(node, view));
     const found = hosts[0] && of(hosts[0], view);
     if (found)
-      yield condition(code, severity, `${found.what} on ${namesOf(hosts)}`, found.next ?? show(view), {
+      yield condition(code, severity, `${found.what} on ${namesOf(hosts)}`, found.next, {
         ...found,
         nodeIds: idsOf(hosts),
       });
@@ -317,19 +369,23 @@ function* ofQuorum(view: ServiceView): Generator<Condition> {
       'service.quorum-lost',
       'critical',
       `quorum ${hasQuorum === null ? 'unknown' : 'lost'}`,
-      show(view),
+      checkMember(view),
       parts,
     );
     return;
   }
   // A deployment restarts members on purpose.
   if (isDeploying(view)) return;
-  if (hasQuorum === null) yield condition('service.member-missing', 'warning', 'quorum unknown', show(view), parts);
+  if (hasQuorum === null)
+    yield condition('service.member-missing', 'warning', 'quorum unknown', checkMember(view), parts);
   for (const role of ['behind', 'unknown']) {
     const hosts = view.nodes.filter(({ healthy, member }) => healthy && member?.role === role);
     const summary = role === 'behind' ? `${namesOf(hosts)} not caught up` : `no status from ${namesOf(hosts)}`;
     if (hosts.length > 0)
-      yield condition('service.member-missing', 'warning', summary, show(view), { ...parts, nodeIds: idsOf(hosts) });
+      yield condition('service.member-missing', 'warning', summary, checkMember(view), {
+        ...parts,
+        nodeIds: idsOf(hosts),
+      });
   }
 }
 
@@ -338,9 +394,21 @@ function* ofProcesses(view: ServiceView): Generator<Condition> {
   for (const { name, nodeId, state } of singletons) {
     const parts = { nodeIds: nodeId === null ? [] : [nodeId], values: { process: name } };
     if (state === 'unknown')
-      yield condition('service.singleton-unknown', 'warning', `singleton ${name} unknown`, show(view), parts);
+      yield condition(
+        'service.singleton-unknown',
+        'warning',
+        `singleton ${name} unknown`,
+        daemonLog(nodeId ?? 'its host'),
+        parts,
+      );
     else if (nodeId === null && !stopped)
-      yield condition('service.singleton-down', 'warning', `singleton ${name} not running`, show(view), parts);
+      yield condition(
+        'service.singleton-down',
+        'warning',
+        `singleton ${name} not running`,
+        `claudecluster logs ${view.name}`,
+        parts,
+      );
   }
   for (const { name, paused, stalled, runs } of schedules) {
     if (stopped || paused) continue;

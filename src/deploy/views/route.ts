@@ -6,12 +6,11 @@ import type { Control, ControlAction } from '../../cluster/control/control-api.t
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { isInternalName } from '../../release/parts.ts';
+import { wasAborted } from '../../rollout/record.ts';
 import type { GatherDeps } from '../1-gather/gather.ts';
-import { approveCommand } from '../2-preflight/one-way.ts';
-import { awaitsApproval, crossesFloor } from '../4-plan/plan-one-way.ts';
 import { storedForm } from '../5-record/stored-form.ts';
 import type { DeploymentRecord } from '../model/record.ts';
-import { allowsRevert } from '../model/task-rules.ts';
+import { refuseControl } from './controls.ts';
 
 export function routeDeployments(deps: GatherDeps, control: Control, wake: (service: string) => void): Control {
   const get = async (service: string, id: string): Promise<DeploymentRecord & UpdateRecord> => {
@@ -39,8 +38,8 @@ export function routeDeployments(deps: GatherDeps, control: Control, wake: (serv
       if (service === null) return control.controlUpdate(id, action, by, why);
       try {
         const record = await deps.journalOf(service).request(id, (now) => {
-          if (action === 'revert') checkRevertible(now);
-          if (action === 'resume') checkResumable(now);
+          const refusal = refuseControl(now, action);
+          if (refusal !== null) throw refusal;
           return recordRequest(now, action, by, why);
         });
         wake(service);
@@ -60,15 +59,6 @@ function withoutInternalName(record: DeploymentRecord): DeploymentRecord {
   return { ...record, deployment };
 }
 
-/** Deployers and page sessions may resume, so that is no approval. */
-function checkResumable(record: DeploymentRecord): void {
-  if (!awaitsApproval(record) || record.requested !== null) return;
-  throw new ClusterError('refused', `${record.id} waits for the approval of a one-way upgrade`, {
-    wanted: 'a pause or a canary',
-    next: `an operator continues it with \`${approveCommand(record.service)}\``,
-  });
-}
-
 /** The leader records a wait only when it changes, so a countdown must not begin at the recorded time. */
 function withCurrentWait(record: DeploymentRecord, now: string): DeploymentRecord {
   if (record.waiting?.notedAt === undefined) return record;
@@ -77,25 +67,10 @@ function withCurrentWait(record: DeploymentRecord, now: string): DeploymentRecor
   return { ...record, waiting: { ...waiting, waitedMs: waiting.waitedMs + Math.max(0, ageMs) } };
 }
 
-function checkRevertible(record: DeploymentRecord): void {
-  const { action, floor } = record.deployment;
-  if (crossesFloor(record)) {
-    throw new ClusterError('refused', `${record.id} cannot be reverted`, {
-      seen: `it replaces a version below the minimum version ${floor}`,
-      next: `\`claudecluster updates abort ${record.id}\`, then deploy a fixed release`,
-    });
-  }
-  if (record.kind === 'update' && allowsRevert(action)) return;
-  throw new ClusterError('refused', `${record.id} cannot be reverted`, {
-    seen: record.kind === 'update' ? `its action is ${action}` : 'it brings stragglers up to date',
-    wanted: 'the deployment of another release',
-    next: `\`claudecluster updates abort ${record.id}\``,
-  });
-}
-
-function endedError({ id, service, outcome }: DeploymentRecord, action: ControlAction): ClusterError {
+function endedError(record: DeploymentRecord, action: ControlAction): ClusterError {
+  const { id, service, outcome } = record;
   return new ClusterError('not-found', `deployment ${id} has ended`, {
-    seen: `it has ended: ${outcome}`,
+    seen: `it has ended: ${wasAborted(record) ? 'aborted' : outcome}`,
     wanted: 'a running deployment',
     next:
       action === 'revert'

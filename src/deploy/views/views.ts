@@ -24,6 +24,7 @@ import { missingTargets } from '../domains/targets.ts';
 import { keptDomainNotes, proxyNotes } from '../domains/views.ts';
 import { hasInstance, isOnline, readMembers, summaryOf } from '../hosts.ts';
 import { adoptionNotes, manageable, scopeOf } from '../model/adopted.ts';
+import { dataChangesOf } from '../model/data-changes.ts';
 import { type Definition, findRelease, refOf, summariseDeployment } from '../model/definition.ts';
 import { answerAdvice } from '../model/jobs.ts';
 import { isRolledBackLocally, localRollbackNotes } from '../model/local-rollbacks.ts';
@@ -104,6 +105,7 @@ export async function showService(deps: GatherDeps, definition: Definition): Pro
     ...view,
     releases,
     deployments: records.map(summariseDeployment),
+    ...(view.dataChange && { dataChanges: dataChangesOf(definition) }),
     ...(buildHosts.length > 0 && { buildHosts }),
   };
 }
@@ -121,6 +123,7 @@ export function viewOf(
   const { byData: _, ...hosts } = definition.hosts;
   const data = dataViewOf(definition, members);
   const until = watchedUntil(definition);
+  const [dataChange] = dataChangesOf(definition);
   const awaited = awaitedStart(definition);
   const waitsAsCopyOf = awaitedCopyOf(definition);
   const savedElsewhere = definition.restore?.otherClusters?.saved;
@@ -190,6 +193,7 @@ export function viewOf(
         };
       }),
     deployment: running === null ? last : summariseDeployment(running),
+    ...(dataChange && { dataChange }),
     ...(awaits && { awaits }),
     ...(singletons.length > 0 && { singletons }),
     ...(definition.restore && {

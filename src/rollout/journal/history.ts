@@ -5,7 +5,7 @@ import { parseAs } from '../../base/parse-as.ts';
 import type { JournalKeys } from '../../base/store-keys.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Store } from '../../ports/store.ts';
-import type { Rollout, RolloutEvent } from '../record.ts';
+import { type Rollout, type RolloutEvent, wasAborted } from '../record.ts';
 import { parseEvent, parseRecord, type RunningRecord, unlessUnreadable } from './stored-record.ts';
 
 interface Place {
@@ -25,6 +25,8 @@ export interface RolloutSummary {
   /** If this release cannot read the record: the state as stored, or 'unreadable'. */
   state: Rollout['state'] | 'unreadable';
   outcome: Rollout['outcome'];
+  /** An operator has ended it. */
+  aborted?: true;
   target: { buildHash: string; version: string; gitCommit: string };
   startedAt: string;
   endedAt: string;
@@ -119,6 +121,7 @@ export function summarise(record: Rollout): RolloutSummary {
     kind: record.kind ?? 'update',
     state,
     outcome,
+    ...(wasAborted(record) && { aborted: true }),
     target: { buildHash, version, gitCommit },
     startedAt,
     endedAt,

@@ -3,6 +3,7 @@
 import { z } from 'zod';
 import { formatBytes, formatDuration } from '../../client/duration.ts';
 import type { LastChanges } from '../../client/last-changes.ts';
+import { needsNoAction, nobodyText, type Overview, overviewOf } from '../../client/overview.ts';
 import { html } from '../../client/render/html.ts';
 import { scheduleText } from '../../client/render/reboot.ts';
 import { targetText } from '../../client/render/report.ts';
@@ -10,6 +11,7 @@ import { votersText } from '../../client/render/status.ts';
 import { releaseText, short } from '../../client/render/text.ts';
 import type { Tree } from '../../client/render/tree.ts';
 import { durationMs } from '../../client/report.ts';
+import { todosOf } from '../../client/services/service-state.ts';
 import type { ReleaseRow, UpdateSummary } from '../../cluster/control/control-api.ts';
 import type { ClusterStatus, NodeStatusView } from '../../cluster/control/status.ts';
 import type { ClusterNotification } from '../../cluster/notifications/notification.ts';
@@ -17,6 +19,7 @@ import type { UpdateRecord } from '../../cluster/update/record.ts';
 import type { UpdatePlan } from '../../cluster/update/request.ts';
 import { conditionsOf } from '../../deploy/views/conditions.ts';
 import { type Condition, describeCondition, needsAction } from '../../ports/conditions.ts';
+import { wasAborted } from '../../rollout/record.ts';
 import { plot } from './charts.ts';
 import {
   type Access,
@@ -26,6 +29,7 @@ import {
   facts,
   folded,
   form,
+  nextStep,
   notice,
   type Parts,
   table,
@@ -35,9 +39,10 @@ import type { PageSnapshot } from './live-feed.ts';
 import { controlButtons, failureOf, requiredAction, timelineSection, waitOf } from './rollout.ts';
 
 export function clusterParts(snapshot: PageSnapshot, access: Access | null): Parts {
-  const { status, record, timeline, updates, notifications, releases } = snapshot;
+  const { status, services, record, timeline, updates, notifications, releases } = snapshot;
+  const listed = services.list instanceof Error ? services.list : services.list?.all;
   return {
-    now: () => statusSection(status, record),
+    ...(listed && { now: () => statusSection(overviewOf(status, listed), record) }),
     update: () =>
       record &&
       card(
@@ -75,17 +80,25 @@ export function clusterLine(status: ClusterStatus, last: UpdateRecord | null): T
   );
 }
 
+/** The same list as `claudecluster status` begins with. */
+function actionsOf(overview: Overview, last: UpdateRecord | null): Tree {
+  const { status, services } = overview;
+  const { conditions, servicesProblem, notified } = status;
+  const allWell = conditions.length === 0 ? '✓ All healthy. No action required.' : '✓ No action required.';
+  return [
+    needsNoAction(overview) ? notice('good', allWell) : null,
+    ...requiredActions(status, last, conditions).map((text) => notice('bad', text)),
+    ...conditions.map(conditionNotice),
+    servicesProblem ? notice('bad', `Cannot list services: ${servicesProblem}.`) : null,
+    ...todosOf(services).map(({ what, next }) => notice('warn', html`${what}. Next: ${nextStep(next)}`)),
+    notified?.nobody ? notice('idle', nobodyText(notified)) : null,
+  ];
+}
+
 /** @param last the running update, or else the latest one */
-export function statusSection(status: ClusterStatus, last: UpdateRecord | null): Tree {
+export function statusSection(overview: Overview, last: UpdateRecord | null): Tree {
+  const { status } = overview;
   const { cluster, nodes, release } = status;
-  const conditions = conditionsOf(status, []);
-  const list =
-    conditions.length === 0
-      ? notice('good', '✓ All healthy. No action required.')
-      : [
-          ...requiredActions(status, last, conditions).map((text) => notice('bad', text)),
-          ...conditions.map(conditionNotice),
-        ];
   const figures = facts([
     [cluster.voters === 1 ? 'Voters' : 'Quorum', votersText(cluster)],
     ['Leader', cluster.leader ?? 'none'],
@@ -97,7 +110,7 @@ export function statusSection(status: ClusterStatus, last: UpdateRecord | null):
     ['Node', 'Role', 'Status', 'Health', 'Release', 'Trial', 'Raft lag', 'Certificate', 'Last seen'],
     nodes.map((node) => nodeRow(node, cluster.leader)),
   );
-  return html`<div class="title"><h1>Cluster</h1></div>${list}${card('Status', html`<div class="plain">${figures}</div>${rows}`)}`;
+  return html`<div class="title"><h1>Cluster</h1></div>${actionsOf(overview, last)}${card('Status', html`<div class="plain">${figures}</div>${rows}`)}`;
 }
 
 /** Younger heartbeats show as "just now". An exact age would resend the section to every user each second. */
@@ -128,7 +141,7 @@ function nodeRow(node: NodeStatusView, leader: string | null): Tree {
 
 export function updateSection(record: UpdateRecord): Tree {
   const { id, state, outcome, target, requested } = record;
-  return html`<p data-event="${record.lastEvent}"><strong>${id}</strong>${record.reboot ? '' : ` to ${releaseText(target)}`}: ${outcome ?? state}${requested === null ? '' : `, ${requested} requested`}</p>${waitOf(record)}${requiredAction(record)}${failureOf(record)}`;
+  return html`<p data-event="${record.lastEvent}"><strong>${id}</strong>${record.reboot ? '' : ` to ${releaseText(target)}`}: ${wasAborted(record) ? 'aborted' : (outcome ?? state)}${requested === null ? '' : `, ${requested} requested`}</p>${waitOf(record)}${requiredAction(record)}${failureOf(record.failure)}`;
 }
 
 function historySection(updates: readonly UpdateSummary[], notifications: readonly ClusterNotification[]): Tree {
@@ -137,8 +150,9 @@ function historySection(updates: readonly UpdateSummary[], notifications: readon
   return [updatesTable(updates), folded('Notifications', list)];
 }
 
-function outcomeOf(outcome: UpdateSummary['outcome']): Tree | null {
+function outcomeOf({ outcome, aborted }: UpdateSummary): Tree | null {
   if (outcome === null) return null;
+  if (aborted) return 'aborted';
   return outcome === 'committed'
     ? html`<span class="good">✓ committed</span>`
     : html`<span class="bad">✗ ${outcome}</span>`;
@@ -147,11 +161,11 @@ function outcomeOf(outcome: UpdateSummary['outcome']): Tree | null {
 function updatesTable(updates: readonly UpdateSummary[]): Tree {
   if (updates.length === 0) return html`<p>No updates yet.</p>`;
   const row = (update: UpdateSummary): Tree => {
-    const { id, outcome, state, startedBy, startedAt, endedAt, writeGapMs } = update;
+    const { id, state, startedBy, startedAt, endedAt, writeGapMs } = update;
     const [took, gap] = [endedAt === '' ? undefined : durationMs(update), writeGapMs].map((ms) =>
       ms === undefined ? '-' : formatDuration(ms),
     );
-    return html`<tr><th scope="row"><a href="/updates/${id}">${id}</a></th><td>${outcomeOf(outcome) ?? state}</td><td>${targetText(update)}</td><td>${startedBy || '-'}</td><td>${whenOf(startedAt)}</td><td>${took}</td><td>${gap}</td></tr>`;
+    return html`<tr><th scope="row"><a href="/updates/${id}">${id}</a></th><td>${outcomeOf(update) ?? state}</td><td>${targetText(update)}</td><td>${startedBy || '-'}</td><td>${whenOf(startedAt)}</td><td>${took}</td><td>${gap}</td></tr>`;
   };
   return html`${table(['Update', 'Outcome', 'Release', 'By', 'Started', 'Duration', 'Write gap'], updates.map(row))}${plotOf(updates)}`;
 }

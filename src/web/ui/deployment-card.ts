@@ -1,43 +1,78 @@
 /** One deployment on the page of its service or in its report: how far it is, what its requests say, and why it failed. */
+
 import { html } from '../../client/render/html.ts';
 import type { Tree } from '../../client/render/tree.ts';
+import { entryText, isDeployment, latestEntryOf } from '../../client/services/history.ts';
 import { liveShareOf, previousOf } from '../../client/services/requests-text.ts';
-import { changeText, hasFailed, versionText } from '../../client/services/words.ts';
+import { adviceOf } from '../../client/services/result.ts';
+import { failureCause, hostsLeftOnTarget } from '../../client/services/result-text.ts';
+import { hasFailed, listText, versionText } from '../../client/services/words.ts';
 import { jobsSection } from '../../client/timeline/report-page.ts';
 import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
+import { summariseDeployment } from '../../deploy/model/definition.ts';
+import type { ServiceDetail } from '../../deploy/service-api.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
 import type { TrafficView } from '../../ports/traffic.ts';
-import { aside, badge, facts, notice, tableOf } from './elements.ts';
-import {
-  controlButtons,
-  failureOf,
-  latestTasks,
-  outcomeText,
-  phaseOf,
-  progressOf,
-  requiredAction,
-  waitOf,
-} from './rollout.ts';
+import { type Access, aside, badge, facts, notice, type Tone, tableOf } from './elements.ts';
+import { rollbackOffer } from './rollback.ts';
+import { controlButtons, failureOf, latestTasks, phaseOf, progressOf, requiredAction, waitOf } from './rollout.ts';
 import { countText, errorShare, responseText, whoAndWhen } from './service-state.ts';
 
 /** The progress bar counts all hosts, and the timeline of the report shows them. */
 const hostsShown = 10;
 
-/** @param token the CSRF token, or null if the user may not control the deployment */
-export function deploymentCard(record: UpdateRecord, token: string | null, traffic?: TrafficView): Tree {
-  const { id, outcome, requested, deployment, endedAt } = record;
-  const change = changeText({ ...record, action: deployment?.action ?? 'deploy', nodes: 0 });
-  const tone = hasFailed(record) || record.failure !== null ? 'bad' : outcome === null ? 'busy' : 'good';
+/** What the page of a service knows beside the record. A report has only the record. */
+export interface LiveContext {
+  service: ServiceDetail;
+  access: Access | null;
+  traffic: TrafficView | undefined;
+}
+
+export function deploymentCard(record: UpdateRecord, live?: LiveContext): Tree {
+  const { id, requested, deployment, endedAt, failure } = record;
+  const summary = deployment ? summariseDeployment({ ...record, deployment }) : undefined;
+  const latest = live && latestEntryOf(live.service);
+  // The record may be newer than the view of its service.
+  const entry = latest && !isDeployment(latest) ? latest : summary;
   const asked = requested !== null && endedAt === '' ? `, ${requested} requested` : '';
-  return html`<div class="card edged ${tone}">
+  const withAdvice = live === undefined || hasLastingCause(record);
+  const advice = withAdvice ? adviceOf(record).map((text) => html`<p>Note: ${text}</p>`) : null;
+  return html`<div class="card edged ${toneOf(record, withAdvice)}">
     <div class="heading">
-      <div><h2>${change}${outcome !== null && hasFailed(record) ? ` ${outcomeText(outcome)}` : ''}</h2><small>${whoAndWhen(record)}${asked} · <a href="/updates/${id}">Report</a></small></div>
-      ${controlButtons(record, token)}
+      <div><h2>${entry && entryText(entry)}</h2><small>${whoAndWhen(entry ?? record)}${asked} · <a href="/updates/${id}">Report</a></small></div>
+      ${controlButtons(record, live?.access?.token ?? null)}
     </div>
     ${deployment?.automatic && notice('warn', `Automatic rollback: ${deployment.automatic.why}`)}${requiredAction(record)}
-    ${endedAt === '' ? [progressOf(record), waitOf(record), sideBySide(record, traffic)] : null}
-    ${failureOf(record)}${hostsOf(record)}${jobsSection(record)}
+    ${endedAt === '' ? [progressOf(record), waitOf(record), sideBySide(record, live?.traffic)] : leftHosts(record, live)}
+    ${failureOf(failure, withAdvice)}${advice}${hostsOf(record)}${jobsSection(record)}
   </div>`;
+}
+
+/**
+ * A release never changes, so advice about it stays true. A cause on a host may have ended, and the conditions of the
+ * service advise for as long as it lasts.
+ */
+function hasLastingCause({ endedAt, failure, deployment }: UpdateRecord): boolean {
+  if (endedAt === '' || failure === null || failure.kind === 'operator' || deployment?.blocked) return true;
+  return failure.phase !== 'pending' && failureCause(failure) !== '';
+}
+
+function toneOf(record: UpdateRecord, isLasting: boolean): Tone {
+  if (record.failure?.kind === 'operator' || !isLasting) return 'warn';
+  if (hasFailed(record) || record.failure !== null) return 'bad';
+  return record.outcome === null ? 'busy' : 'good';
+}
+
+/** Where the release of an unsuccessful deployment still runs, and the rollback for those hosts. */
+function leftHosts(record: UpdateRecord, live: LiveContext | undefined): Tree {
+  const { target } = record;
+  const runsTarget = (nodeId: string): boolean =>
+    live?.service.nodes.some((node) => node.nodeId === nodeId && node.release?.buildHash === target.buildHash) ?? true;
+  const hosts = hostsLeftOnTarget(record).filter(runsTarget);
+  if (hosts.length === 0) return null;
+  const committed = live?.service.release;
+  const offer = live && committed && rollbackOffer(live.service, committed.buildHash, live.access);
+  return html`<div class="actions"><p><strong>${versionText(target, committed)} still runs on ${listText(hosts)}.</strong></p>${offer}</div>`;
 }
 
 function hostsOf(record: UpdateRecord): Tree {

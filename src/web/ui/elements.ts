@@ -30,9 +30,9 @@ export function marked(text: string, style: Style): Tree {
 /** A line of secondary text, or null without text. */
 export const aside = (text: Tree | undefined): Tree => (text ? html`<small>${text}</small>` : null);
 
-/** Shows the commands that a text has in backticks as code. */
-export const withCode = (text: string): Tree =>
-  text.split(/`([^`]+)`/).map((part, at) => (at % 2 === 0 ? html`${part}` : html`<code>${part}</code>`));
+/** A step that is only a command has no backticks. */
+export const nextStep = (text: string): Tree =>
+  /^claudecluster [^`]*$/.test(text) ? html`<code>${text}</code>` : text;
 
 export const notice = (tone: Tone, text: Tree): Tree => html`<p class="notice ${tone}">${text}</p>`;
 
@@ -41,7 +41,7 @@ const conditionTones: Record<Severity, Tone> = { critical: 'bad', warning: 'warn
 export const conditionNotice = (one: Condition): Tree =>
   notice(
     conditionTones[one.severity],
-    html`<strong>${one.code}</strong> ${describeCondition(one)}. Next: <code>${one.next}</code>`,
+    html`<strong>${one.code}</strong> ${describeCondition(one)}. Next: ${nextStep(one.next)}`,
   );
 
 /** Returns null without a body. */

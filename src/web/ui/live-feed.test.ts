@@ -58,9 +58,10 @@ function overview() {
   /** Returns the function that closes the tab. */
   const look = (page: 'overview' | 'cluster'): (() => void) => {
     const once = vi.fn();
-    live.follow({ ...response, once } as never, { page }, ({ services }) => ({
-      figures: `${services.list?.traffic.views.length} views`,
-    }));
+    live.follow({ ...response, once } as never, { page }, (polled) => {
+      const list = polled instanceof Error ? polled : polled.services.list;
+      return { figures: list instanceof Error ? list.message : `${list?.traffic.views.length} views` };
+    });
     return once.mock.calls[0]?.[1];
   };
   return { clock, traffic, look, output };

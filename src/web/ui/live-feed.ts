@@ -14,6 +14,8 @@ import type { Clock } from '../../ports/clock.ts';
 import { createServiceReader, type ServiceSource, type ServicesSnapshot, type Topic } from './service-feed.ts';
 
 export interface PageSnapshot {
+  /** ISO 8601. */
+  at: string;
   status: ClusterStatus;
   services: ServicesSnapshot;
   record: UpdateRecord | null;
@@ -50,12 +52,12 @@ export interface LiveFeed {
   poll(topics: Topic[]): Promise<PageSnapshot>;
   /**
    * Streams changes to a user until the connection closes or `isOver` reports that the login has ended.
-   * @param render returns the user's messages by section ID
+   * @param render returns the user's messages by section ID, also after a poll that has failed
    */
   follow(
     response: ServerResponse,
     topic: Topic,
-    render: (snapshot: PageSnapshot) => Record<string, string>,
+    render: (polled: PageSnapshot | ClusterError) => Record<string, string>,
     isOver?: () => boolean,
   ): void;
   /** Polls until `signal` aborts. Never rejects. */
@@ -64,10 +66,12 @@ export interface LiveFeed {
 
 export function createLiveFeed(client: LiveClient, clock: Clock): LiveFeed {
   const { control } = client;
-  const visitors = new Map<ServerResponse, { topic: Topic; send(snapshot: PageSnapshot): void }>();
+  const visitors = new Map<ServerResponse, { topic: Topic; send(polled: PageSnapshot | ClusterError): void }>();
   const readServices = createServiceReader(client, clock);
   let eventCache: { id: string; events: UpdateEvent[] } = { id: '', events: [] };
   let slow: (Pick<PageSnapshot, 'updates' | 'releases' | 'record'> & { running: string; atMs: number }) | null = null;
+  /** When the services were last read. A new user may need another topic, and resets it. */
+  let listedMs = Number.NEGATIVE_INFINITY;
   /** Ends the pause between two polls. */
   let wake = new AbortController();
   let watched: { id: string; stop: AbortController } | null = null;
@@ -89,21 +93,12 @@ export function createLiveFeed(client: LiveClient, clock: Clock): LiveFeed {
     }
     const { updates, releases } = slow;
     const record = status.update ?? slow.record;
-    const made = new Map<string, string>();
-    if (record === null)
-      return { status, services, updates, notifications, releases, record, timeline: null, rendered: made };
+    const rendered = new Map<string, string>();
+    const snapshot = { at: clock.wallIso(), status, services, updates, notifications, releases, record, rendered };
+    if (record === null) return { ...snapshot, timeline: null };
     const events = await readUpdateEvents({ control }, record, eventCache.id === record.id ? eventCache.events : []);
     eventCache = { id: record.id, events };
-    return {
-      status,
-      services,
-      updates,
-      notifications,
-      releases,
-      record,
-      timeline: timelineOf(record, events),
-      rendered: made,
-    };
+    return { ...snapshot, timeline: timelineOf(record, events) };
   };
 
   /** Triggers a poll at each event of the update. A broken watch restarts at the next poll. */
@@ -127,11 +122,11 @@ export function createLiveFeed(client: LiveClient, clock: Clock): LiveFeed {
     follow(response, topic, render, isOver = () => false) {
       const sent = new Map<string, string>();
       response.once('close', () => visitors.delete(response));
-      const send = (snapshot: PageSnapshot): void => {
+      const send = (polled: PageSnapshot | ClusterError): void => {
         if (isOver()) return void response.end(reloadMessage);
         // A slow client gets no more data until it has caught up.
         if (response.writableNeedDrain) return;
-        for (const [id, message] of Object.entries(render(snapshot))) {
+        for (const [id, message] of Object.entries(render(polled))) {
           if (sent.get(id) === message) continue;
           sent.set(id, message);
           response.write(message);
@@ -139,6 +134,7 @@ export function createLiveFeed(client: LiveClient, clock: Clock): LiveFeed {
         response.write('data: \n\n');
       };
       visitors.set(response, { topic, send });
+      listedMs = Number.NEGATIVE_INFINITY;
       wake.abort();
     },
     async run(signal) {
@@ -146,18 +142,19 @@ export function createLiveFeed(client: LiveClient, clock: Clock): LiveFeed {
       signal.addEventListener('abort', end, { once: true });
       let isBusy = false;
       let services: ServicesSnapshot | undefined;
-      let listedMs = 0;
       while (!signal.aborted) {
         wake = new AbortController();
         if (visitors.size > 0) {
           // Polls that the events of an update trigger reuse the list of services, which can be large.
           const isDue = clock.nowMs() - listedMs >= pollMs.busy;
           if (isDue) listedMs = clock.nowMs();
-          // If the cluster does not respond, the page shows its own warning about stale data.
           const topics = [...visitors.values()].map(({ topic }) => topic);
-          const snapshot: PageSnapshot | null = await poll(topics, isDue ? undefined : services).catch(() => null);
+          const polled: PageSnapshot | ClusterError = await poll(topics, isDue ? undefined : services).catch(
+            asClusterError,
+          );
+          for (const { send } of visitors.values()) send(polled);
+          const snapshot: PageSnapshot | null = polled instanceof ClusterError ? null : polled;
           services = snapshot?.services;
-          if (snapshot !== null) for (const { send } of visitors.values()) send(snapshot);
           isBusy = snapshot?.record?.endedAt === '';
           if (isBusy && snapshot?.record) watch(snapshot.record);
           isBusy ||= services !== undefined && isDeploying(services);
@@ -172,8 +169,10 @@ export function createLiveFeed(client: LiveClient, clock: Clock): LiveFeed {
 }
 
 const isDeploying = ({ list, byName }: ServicesSnapshot): boolean =>
-  Boolean(list?.running.length) ||
-  [...byName.values()].some((one) => !(one instanceof Error) && one.record?.endedAt === '');
+  (!(list instanceof Error) && Boolean(list?.running.length)) ||
+  [...byName.values()].some(
+    (one) => !(one instanceof Error) && (one.record?.endedAt === '' || one.service.dataChange?.outcome === null),
+  );
 
 export interface SharedFeeds {
   /** @param role alone determines what the user may see */

@@ -1,10 +1,13 @@
 /** The first screen: one row for each service, those in trouble first. */
+
 import { html } from '../../client/render/html.ts';
 import type { Tree } from '../../client/render/tree.ts';
+import { latestEntryOf } from '../../client/services/history.ts';
 import { uncountedText } from '../../client/services/traffic-text.ts';
 import { hasFailed, listText, runningVersion } from '../../client/services/words.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import type { ServiceView } from '../../deploy/service-api.ts';
+import type { ClusterError } from '../../errors.ts';
 import type { TrafficView } from '../../ports/traffic.ts';
 import { spanMsOf, sparkline } from './charts.ts';
 import { clusterLine } from './cluster-page.ts';
@@ -24,15 +27,20 @@ interface Row {
 const urgency: Record<Tone, number> = { bad: 0, warn: 1, busy: 2, good: 3, idle: 4 };
 
 /** A service whose last deployment failed comes before the other healthy ones. */
-const rankOf = ({ state, service }: Row): number => urgency[state.tone] - (hasFailed(service.deployment) ? 0.5 : 0);
+const rankOf = ({ state, service }: Row): number => urgency[state.tone] - (hasFailed(latestEntryOf(service)) ? 0.5 : 0);
 
 export const overviewParts = ({ status, record, services: { list } }: PageSnapshot): Parts => ({
   cluster: () => clusterLine(status, record),
   ...(list && { services: () => servicesOf(list) }),
 });
 
-function servicesOf({ all, running, traffic, problem }: ServiceList): Tree {
-  if (problem !== '') return html`<h1>Services</h1>${notice('bad', problem)}`;
+function servicesOf(list: ServiceList | ClusterError): Tree {
+  if (list instanceof Error) {
+    const { message, detail } = list;
+    const problem = `Cannot list services: ${message}.${detail.next ? ` Next: ${detail.next}` : ''}`;
+    return html`<h1>Services</h1>${notice('bad', problem)}`;
+  }
+  const { all, running, traffic } = list;
   if (all.length === 0) return emptyState;
   const rows = all
     .map((service): Row => {
@@ -44,7 +52,7 @@ function servicesOf({ all, running, traffic, problem }: ServiceList): Tree {
     })
     .sort((one, other) => rankOf(one) - rankOf(other));
   const spanMs = spanMsOf(traffic.views);
-  const heads = ['Service', 'State', 'Version', 'Requests', 'Last deployment'];
+  const heads = ['Service', 'State', 'Version', 'Requests', 'Last change'];
   return html`<div class="title"><h1>Services</h1><p>${summaryOf(rows)}</p></div>
     <div class="card flush"><table class="services">
       <thead><tr>${heads.map((head) => html`<th scope="col">${head}</th>`)}</tr></thead>
@@ -75,7 +83,8 @@ function summaryOf(rows: Row[]): string {
 }
 
 function rowOf({ service, state, traffic, running }: Row, spanMs: number): Tree {
-  const { name, urls = [], nodes, deployment } = service;
+  const { name, urls = [], nodes } = service;
+  const latest = latestEntryOf(service);
   const [url, ...moreUrls] = urls.length > 0 ? urls : nodes.flatMap((node) => node.url ?? []);
   const [problem, ...moreProblems] = state.problems.map(({ summary }) => summary);
   const more = ({ length }: string[]): string => (length === 0 ? '' : ` +${length} more`);
@@ -88,7 +97,7 @@ function rowOf({ service, state, traffic, running }: Row, spanMs: number): Tree 
     <td>${badge(state.tone, state.label)}${aside(problem ? `${problem}${more(moreProblems)}` : state.remarks.join(', '))}</td>
     <td class="version">${runningVersion(service)}</td>
     <td>${requests}</td>
-    <td>${deployment && [changeOf(deployment), aside(whoAndWhen(deployment))]}${running && progressOf(running)}</td>
+    <td>${latest && [changeOf(latest), aside(whoAndWhen(latest))]}${running && running.id === latest?.id && progressOf(running)}</td>
   </tr>`;
 }
 

@@ -2,6 +2,7 @@
  * The static frame of the page: the HTML documents around the sections, which are readable without JavaScript, and the
  * script and style sheet that scripts/build.js builds from in-browser/ into the release.
  */
+
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -9,14 +10,17 @@ import { documentOf, html } from '../../client/render/html.ts';
 import type { Tree } from '../../client/render/tree.ts';
 import { chartStyle } from '../../client/timeline/chart.ts';
 import type { Parts } from './elements.ts';
+import { withCode } from './with-code.ts';
 
 /** The Content-Security-Policy: scripts, styles and requests are limited to this server, and framing is forbidden. */
 export const policy =
   "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
 const page = (title: string, body: Tree): string =>
-  documentOf(html`<html lang="en"><head><meta charset="utf-8" /><meta name="viewport" content="width=device-width, initial-scale=1" /><title>${title}</title><link rel="icon" href="data:," /><link rel="stylesheet" href="/app.css" /><script src="/app.js" defer></script></head>
-<body>${body}</body></html>`);
+  documentOf(
+    withCode(html`<html lang="en"><head><meta charset="utf-8" /><meta name="viewport" content="width=device-width, initial-scale=1" /><title>${title}</title><link rel="icon" href="data:," /><link rel="stylesheet" href="/app.css" /><script src="/app.js" defer></script></head>
+<body>${body}</body></html>`),
+  );
 
 export const loginPage = (message: string): string =>
   page(
@@ -31,7 +35,7 @@ export interface Frame {
   /** The identity of the user, such as "operator/ann". */
   who: string;
   mayLeave: boolean;
-  /** The cluster's name. A page that has it follows the event stream. */
+  /** The cluster's name, or '' if it did not answer. A page that has it follows the event stream. */
   liveIn?: string;
 }
 
@@ -40,9 +44,9 @@ export function framedPage({ title, under, who, mayLeave, liveIn }: Frame, parts
     ([name, path]) => html`<a href="${path}" aria-current="${name === under ? 'true' : null}">${name}</a>`,
   );
   const [name, role] = who.split('/').reverse();
-  const stale = html`<p id="stale" class="notice bad" role="alert" hidden>No data received for 15 seconds. This page may be out of date.</p>`;
+  const stale = html`<p id="stale" class="notice bad outdated" role="alert" hidden>No data received for 15 seconds. This page may be out of date.</p>`;
   return page(
-    `${title} · ${liveIn ?? 'claudecluster'}`,
+    `${title} · ${liveIn || 'claudecluster'}`,
     html`<header><div><span class="brand">claudecluster</span><nav>${links}</nav>
       <p class="user"><span>${name}</span><small>${[role, liveIn].filter(Boolean).join(' in ')}</small></p>
       ${mayLeave && html`<form method="post" action="/logout"><button>Log out</button></form>`}</div></header>

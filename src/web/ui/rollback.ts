@@ -1,41 +1,45 @@
 /** A rollback from the page: the offer in the history, and the question with its plan. */
+
 import { html } from '../../client/render/html.ts';
 import type { Tree } from '../../client/render/tree.ts';
 import { deployPlanLines } from '../../client/services/plan-text.ts';
-import { versionText } from '../../client/services/words.ts';
+import { dataActivityText, versionText } from '../../client/services/words.ts';
 import { isBelowFloor } from '../../deploy/2-preflight/one-way.ts';
 import type { DeployPlan, ServiceDetail } from '../../deploy/service-api.ts';
-import { type Access, aside, form, notice, withCode } from './elements.ts';
+import { hasStrayHost } from '../../deploy/views/conditions.ts';
+import { type Access, aside, form, nextStep, notice } from './elements.ts';
 
 /** The release chooses its version, and the user pastes the command into a shell. */
 const isPlainWord = (version: string): boolean => /^\w[\w.+-]*$/.test(version);
 
 /** A button, or on a voter's page the command. Returns null if the rollback does not apply or is not permitted. */
-export function rollbackOffer(
-  { name, releases, deployment, minimumVersion }: ServiceDetail,
-  hash: string,
-  access: Access | null,
-): Tree {
+export function rollbackOffer(service: ServiceDetail, hash: string, access: Access | null): Tree {
+  const { name, releases, deployment, minimumVersion } = service;
   const release = releases.find(({ buildHash }) => buildHash === hash);
-  if (access === null || release === undefined || deployment?.endedAt === '') return null;
-  if (release.role === 'current' || release.blocked !== null || isBelowFloor(release, minimumVersion)) return null;
+  const isChanging = deployment?.endedAt === '' || dataActivityText(service) !== '';
+  if (access === null || release === undefined || isChanging) return null;
+  if (release.blocked !== null || isBelowFloor(release, minimumVersion)) return null;
+  if (release.role === 'current' && !hasStrayHost(service)) return null;
   const { version } = release;
+  const namesake = releases.find((one) => one !== release && one.version === version);
   if (access.isLocal)
-    return html`<a class="button" href="/services/${name}/rollback/${hash}">Roll back to ${versionText(release)}</a>`;
-  const isUnique = releases.every((one) => one === release || one.version !== version);
-  return html`<code>claudecluster rollback ${name} ${isUnique && isPlainWord(version) ? version : hash.slice(0, 12)}</code>`;
+    return html`<a class="button" href="/services/${name}/rollback/${hash}">Roll back to ${versionText(release, namesake)}</a>`;
+  return html`<code>claudecluster rollback ${name} ${!namesake && isPlainWord(version) ? version : hash.slice(0, 12)}</code>`;
 }
 
 /** The button starts exactly this plan. */
 export function rollbackQuestion(plan: DeployPlan, token: string): Tree {
   const { service, target, planHash, refusals } = plan;
-  const version = versionText(target);
+  const namesake = plan.order.find(
+    ({ from }) => from?.version === target.version && from.buildHash !== target.buildHash,
+  );
+  const version = versionText(target, namesake?.from);
   const back = (text: string): Tree => html`<a class="button" href="/services/${service}">${text}</a>`;
   if (refusals.length > 0) {
     const reasons = refusals.map(({ nodeId, seen, wanted, next }) =>
       notice(
         'bad',
-        html`<strong>${nodeId ? `${nodeId}: ` : ''}${seen}.</strong> Wanted: ${wanted}.${next && ` Next: ${withCode(next)}`}`,
+        html`<strong>${nodeId ? `${nodeId}: ` : ''}${seen}.</strong> Wanted: ${wanted}.${next && html` Next: ${nextStep(next)}`}`,
       ),
     );
     return html`<div class="card question"><h1>Cannot roll back ${service} to ${version}</h1><p>Nothing was changed.</p>${reasons}<div class="actions">${back(`Back to ${service}`)}</div></div>`;

@@ -1,17 +1,22 @@
 /** The parts that deployments and updates share: progress, the current wait, the buttons, a failure and the timeline. */
+
 import { formatDuration } from '../../client/duration.ts';
 import { html } from '../../client/render/html.ts';
-import { userOf } from '../../client/render/report.ts';
+import { failureTitle, userOf } from '../../client/render/report.ts';
 import type { Tree } from '../../client/render/tree.ts';
+import { failureCause } from '../../client/services/result-text.ts';
 import { laneName, timelineChart } from '../../client/timeline/chart.ts';
 import type { Timeline } from '../../client/timeline/timeline.ts';
 import { describeWait, waitCode } from '../../client/waits.ts';
 import type { ControlAction } from '../../cluster/control/control-api.ts';
+import { refuseLatePause } from '../../cluster/control/late-pause.ts';
 import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
-import { awaitsApproval, crossesFloor } from '../../deploy/4-plan/plan-one-way.ts';
-import { allowsRevert, releaseNamesOf } from '../../deploy/model/task-rules.ts';
-import type { Outcome, TaskPhase } from '../../rollout/record.ts';
-import { countDown, folded, form, notice, type Tone, whenOf, withCode } from './elements.ts';
+import { awaitsApproval } from '../../deploy/4-plan/plan-one-way.ts';
+import type { HostFailure } from '../../deploy/model/record.ts';
+import { releaseNamesOf } from '../../deploy/model/task-rules.ts';
+import { refuseControl } from '../../deploy/views/controls.ts';
+import type { TaskPhase } from '../../rollout/record.ts';
+import { countDown, folded, form, nextStep, notice, type Tone, whenOf } from './elements.ts';
 
 /** A pause, or a canary. */
 const isHeld = ({ waiting }: UpdateRecord): boolean => waiting !== null && waitCode(waiting) === 'operator';
@@ -32,20 +37,12 @@ const activities = {
 
 /** What a running deployment does now. */
 export function activityOf(record: UpdateRecord): string {
+  if (record.requested === 'abort') return 'Aborting';
   if (record.state !== 'running') return 'Rolling back';
-  if (record.requested === 'pause') return 'Paused';
+  if (record.requested === 'pause') return isHeld(record) ? 'Paused' : 'Pausing';
   if (awaitsApproval(record)) return 'Awaiting approval';
   return isHeld(record) ? 'Canary' : (activities[record.deployment?.action ?? 'deploy'] ?? 'Changing');
 }
-
-export const outcomeText = (outcome: Outcome): string =>
-  ({
-    committed: 'succeeded',
-    refused: 'was refused',
-    'rolled-back': 'was rolled back',
-    reverted: 'was reverted',
-    failed: 'failed',
-  })[outcome] ?? outcome;
 
 const phases: Record<TaskPhase, [Tone, string]> = {
   pending: ['idle', 'waiting'],
@@ -60,7 +57,9 @@ const phases: Record<TaskPhase, [Tone, string]> = {
   skipped: ['good', 'unchanged'],
 };
 
-export function phaseOf({ phase, direction }: NodeTask): [Tone, string] {
+export function phaseOf({ phase, direction, failure }: NodeTask): [Tone, string] {
+  if (failure?.kind === 'operator' && (phase === 'failed' || phase === 'rolled-back'))
+    return ['warn', phase === 'failed' ? 'interrupted' : 'interrupted, rolled back'];
   const [tone, text] = phases[phase] ?? ['idle', phase];
   if (direction !== 'back') return [tone, text];
   return phase === 'committed' ? ['warn', 'reverted'] : [tone, `${text} (revert)`];
@@ -92,6 +91,7 @@ export function waitOf(record: UpdateRecord): Tree {
   return html`<p>Waiting for ${describeWait(waiting, releaseNamesOf(record))}: ${waiting.seen}${limit}.</p>`;
 }
 
+/** `applies` leaves out what is requested already. `isRefused` leaves out what would have no effect. */
 const controls: Record<ControlAction, { label: string; question: string; applies(record: UpdateRecord): boolean }> = {
   pause: {
     label: 'Pause',
@@ -111,14 +111,16 @@ const controls: Record<ControlAction, { label: string; question: string; applies
   revert: {
     label: 'Revert',
     question: 'Return the changed hosts to their previous releases',
-    applies: ({ requested, revertBegun, deployment, kind, tasks }) =>
-      requested !== 'revert' &&
-      kind !== 'reboot' &&
-      !revertBegun &&
-      (deployment === undefined ||
-        (kind === 'update' && allowsRevert(deployment.action) && !crossesFloor({ tasks, deployment }))),
+    applies: ({ requested, revertBegun, kind }) => requested !== 'revert' && kind !== 'reboot' && !revertBegun,
   },
 };
+
+/** Asks the rules of the leader. */
+function isRefused(record: UpdateRecord, action: ControlAction): boolean {
+  const { deployment } = record;
+  if (deployment !== undefined) return refuseControl({ ...record, deployment }, action) !== null;
+  return action === 'pause' && refuseLatePause(record) !== null;
+}
 
 export const isControlAction = (name: string): name is ControlAction => Object.hasOwn(controls, name);
 
@@ -127,7 +129,7 @@ export function controlButtons(record: UpdateRecord, token: string | null): Tree
   if (token === null || record.endedAt !== '') return null;
   const subject = record.deployment === undefined ? '' : `${record.service}: `;
   const buttons = Object.entries(controls)
-    .filter(([, { applies }]) => applies(record))
+    .filter(([action, { applies }]) => isControlAction(action) && applies(record) && !isRefused(record, action))
     .map(([action, { label, question: usual }]) => {
       const question = record.reboot && action === 'abort' ? 'Reboot no further host' : usual;
       return html`<button key="${action}" name="action" value="${action}" title="${question}" data-ask="${subject}${question}?">${label}</button>`;
@@ -135,14 +137,18 @@ export function controlButtons(record: UpdateRecord, token: string | null): Tree
   return form('/steer', { token, update: record.id }, buttons);
 }
 
-export function failureOf({ failure }: Pick<UpdateRecord, 'failure'>): Tree {
+/** @param withAdvice false if its cause may have ended since */
+export function failureOf(failure: HostFailure | null, withAdvice = true): Tree {
   if (failure === null) return null;
-  const { nodeId, kind, seen, next, evidence } = failure;
+  const { kind, seen, next, evidence } = failure;
+  const cause = failureCause(failure);
   const lines =
     evidence.length === 0
       ? null
       : html`<small>Last output of the release (untrusted text):</small><pre tabindex="0"><span>${evidence.join('\n')}</span></pre>`;
-  return html`<div class="failure"><p><strong>${nodeId} failed (${kind}):</strong> ${seen}.</p>${next && html`<p>Next: ${withCode(next)}</p>`}${lines}</div>`;
+  return html`<div class="failure">
+    <p><strong>${failureTitle(failure)}${kind === 'operator' ? '' : ` (${kind})`}:</strong> ${seen}${cause ? html`: <samp>${cause}</samp>` : '.'}</p>
+    ${withAdvice && next && html`<p>Next: ${nextStep(next)}</p>`}${lines}</div>`;
 }
 
 export const requiredAction = ({ operatorMust }: UpdateRecord): Tree =>

@@ -19,8 +19,6 @@ export interface ServiceList {
   /** The records of the running deployments. */
   running: UpdateRecord[];
   traffic: Traffic;
-  /** Why services cannot be listed; '' if they can. */
-  problem: string;
 }
 
 export interface ServiceReading {
@@ -32,7 +30,8 @@ export interface ServiceReading {
 
 /** Has only the topics that were asked for. */
 export interface ServicesSnapshot {
-  list: ServiceList | undefined;
+  /** Only the first screen needs its `running` and `traffic`. */
+  list: ServiceList | ClusterError | undefined;
   byName: Map<string, ServiceReading | ClusterError>;
 }
 
@@ -87,23 +86,12 @@ export function createServiceReader(
   const trafficOf = createTrafficReader(source, clock);
   const recordOf = (id: string): Promise<UpdateRecord | null> => control.getUpdate(id).catch(() => null);
 
-  const readList = async (): Promise<ServiceList> => {
-    const empty = { all: [], running: [], traffic: { views: [], problem: '' }, problem: '' };
-    try {
-      const all = await services.list();
-      if (all.length === 0) return empty;
-      const ids = all.flatMap(({ deployment }) => (deployment?.endedAt === '' ? [deployment.id] : []));
-      const [traffic, records] = await Promise.all([trafficOf(), Promise.all(ids.map(recordOf))]);
-      return {
-        all,
-        running: records.flatMap((record) => (record?.endedAt === '' ? record : [])),
-        traffic,
-        problem: '',
-      };
-    } catch (thrown) {
-      const { message, detail } = asClusterError(thrown);
-      return { ...empty, problem: `Cannot list services: ${message}.${detail.next ? ` Next: ${detail.next}` : ''}` };
-    }
+  const readList = async (isWhole: boolean): Promise<ServiceList> => {
+    const all = await services.list();
+    if (all.length === 0 || !isWhole) return { all, running: [], traffic: { views: [], problem: '' } };
+    const ids = all.flatMap(({ deployment }) => (deployment?.endedAt === '' ? [deployment.id] : []));
+    const [traffic, records] = await Promise.all([trafficOf(), Promise.all(ids.map(recordOf))]);
+    return { all, running: records.flatMap((record) => (record?.endedAt === '' ? record : [])), traffic };
   };
 
   const readOne = async (name: string): Promise<ServiceReading> => {
@@ -119,8 +107,9 @@ export function createServiceReader(
 
   return async (topics) => {
     const names = new Set(topics.flatMap((topic) => (topic.page === 'service' ? topic.name : [])));
+    const pages = new Set(topics.map(({ page }) => page));
     const [list, each] = await Promise.all([
-      topics.some(({ page }) => page === 'overview') ? readList() : undefined,
+      pages.has('overview') || pages.has('cluster') ? readList(pages.has('overview')).catch(asClusterError) : undefined,
       Promise.all([...names].map(async (name) => [name, await readOne(name).catch(asClusterError)] as const)),
     ]);
     return { list, byName: new Map(each) };

@@ -1,11 +1,15 @@
 /** The page of one service: its state, what is changing, its last hour, and then its parts (service-tables.ts). */
+import { shorten } from '../../base/shorten.ts';
 import { formatBytes } from '../../client/duration.ts';
 import { html } from '../../client/render/html.ts';
 import { userOf } from '../../client/render/report.ts';
 import type { Tree } from '../../client/render/tree.ts';
+import { type HistoryEntry, historyOf, isAborted, isDeployment, latestEntryOf } from '../../client/services/history.ts';
 import { databaseMemoryOf } from '../../client/services/traffic-text.ts';
 import { describeParts, hasFailed, runningVersion, versionText } from '../../client/services/words.ts';
-import type { DeploymentSummary } from '../../deploy/service-api.ts';
+import type { UpdateRecord } from '../../cluster/update/record.ts';
+import type { ServiceView } from '../../deploy/service-api.ts';
+import type { ClusterError } from '../../errors.ts';
 import { percentOf } from '../../services/errors.ts';
 import { hourCharts } from './charts.ts';
 import { deploymentCard } from './deployment-card.ts';
@@ -28,18 +32,50 @@ import type { ServiceReading } from './service-feed.ts';
 import { countText, errorShare, responseText, stateOf } from './service-state.ts';
 import { certificatesCard, historyCard, hostsCard, jobsCard, snapshotsCard } from './service-tables.ts';
 
-export function serviceParts(name: string, reading: ServiceReading | Error, given: Access | null): Parts {
-  // The other sections keep what they showed last.
-  if (reading instanceof Error)
-    return { service: () => html`<h1>${name}</h1>${notice('bad', `Cannot read ${name}: ${reading.message}.`)}` };
+const sections = [
+  'service',
+  'deployment',
+  'traffic',
+  'deployments',
+  'hosts',
+  'logs',
+  'jobs',
+  'snapshots',
+  'certificates',
+] as const;
+
+/** The other sections keep what they showed last, unless the service is gone. */
+function unreadableParts(name: string, { code, message }: ClusterError): Parts {
+  if (code !== 'not-found') {
+    const problem = html`<p class="notice bad outdated">Cannot read ${name}: ${message}.</p>`;
+    return { service: () => html`<div class="title"><h1>${name}</h1></div>${problem}` };
+  }
+  const gone = html`<div class="card empty gone"><h1>${name} has been removed</h1><p><a href="/">Back to the services</a></p></div>`;
+  return { ...Object.fromEntries(sections.map((id) => [id, () => null])), service: () => gone };
+}
+
+/** Whether the deployment says something that the state of the service and its history do not. */
+function isNotable(service: ServiceView, record: UpdateRecord): boolean {
+  const { id, kind, outcome, deployment } = record;
+  const latest = latestEntryOf(service);
+  if (latest !== null && !isDeployment(latest)) return latest.lastStep === id && hasFailed(latest) && hasFailed(record);
+  if (outcome === null || deployment?.automatic) return true;
+  if (outcome === 'committed') return false;
+  // These only bring the hosts to the committed release, which may have happened since.
+  const onlyStarts = kind === 'straggler' || deployment?.action === 'start' || deployment?.action === 'restart';
+  return !onlyStarts || stateOf(service).tone !== 'good';
+}
+
+export function serviceParts(name: string, reading: ServiceReading | ClusterError, given: Access | null): Parts {
+  if (reading instanceof Error) return unreadableParts(name, reading);
   const { service, record, traffic } = reading;
   const [view] = traffic.views;
   // Only operators change a service that runs as root.
   const access = given?.isOperator || !service.nodes.some(({ adopted }) => adopted?.asRoot) ? given : null;
-  const isNotable = record !== null && (record.outcome !== 'committed' || record.deployment?.automatic !== undefined);
   return {
     service: () => headOf(reading),
-    deployment: () => (isNotable ? deploymentCard(record, access?.token ?? null, view) : null),
+    deployment: () =>
+      record && isNotable(service, record) ? deploymentCard(record, { service, access, traffic: view }) : null,
     traffic: () => trafficCard(reading),
     deployments: () => historyCard(service, access),
     hosts: () => hostsCard(service, view),
@@ -47,7 +83,7 @@ export function serviceParts(name: string, reading: ServiceReading | Error, give
     jobs: () => jobsCard(service),
     snapshots: () => snapshotsCard(service),
     certificates: () => certificatesCard(service),
-  };
+  } satisfies Record<(typeof sections)[number], () => Tree>;
 }
 
 function headOf({ service, record }: ServiceReading): Tree {
@@ -62,20 +98,26 @@ function headOf({ service, record }: ServiceReading): Tree {
   );
   return html`<div class="title"><h1>${name}</h1>${badge(tone, label)}<p class="about">${about.map((one) => html`<span>${one}</span>`)}</p></div>
     ${problems.map(conditionNotice)}
-    ${maintenance && notice('warn', html`<strong>In maintenance:</strong> clients get 503${maintenance.message && ` with "${maintenance.message}"`}. Turned on by ${userOf(maintenance.by)}, ${agoOf(maintenance.since)}. To end it, run <code>claudecluster maintenance off ${name}</code>`)}
+    ${maintenance && notice('warn', html`<strong>In maintenance:</strong> clients get 503${maintenance.message && html` with <q>${maintenance.message}</q>`}. Turned on by ${userOf(maintenance.by)}, ${agoOf(maintenance.since)}. To end it, run <code>claudecluster maintenance off ${name}</code>`)}
     ${watchedUntil && notice('busy', html`${onFailure} The watch ends ${agoOf(watchedUntil)}.`)}
     ${notes.map((note) => notice('idle', html`<strong>Note:</strong> ${note}`))}`;
 }
 
-function markOf(deployment: DeploymentSummary): PlotSpec['marks'][number] {
-  const { action, target, startedAt } = deployment;
-  const isBad = hasFailed(deployment);
-  const version = versionText(target).slice(0, 20);
-  const what = action === 'deploy' ? version : action === 'rollback' ? `back to ${version}` : action;
-  return { time: Date.parse(startedAt) / 1_000, label: isBad ? `${what} failed` : what, hasFailed: isBad };
+function markLabel(entry: HistoryEntry): string {
+  if (!isDeployment(entry)) return entry.kind;
+  const version = shorten(versionText(entry.target), 20);
+  if (entry.action === 'deploy') return version;
+  return entry.action === 'rollback' ? `back to ${version}` : entry.action;
 }
 
-function trafficCard({ service: { urls = [], deployments }, traffic }: ServiceReading): Tree {
+function markOf(entry: HistoryEntry): PlotSpec['marks'][number] {
+  const isBad = hasFailed(entry);
+  const end = isAborted(entry) ? ' aborted' : ' failed';
+  return { time: Date.parse(entry.startedAt) / 1_000, label: markLabel(entry) + (isBad ? end : ''), hasFailed: isBad };
+}
+
+function trafficCard({ service, traffic }: ServiceReading): Tree {
+  const { urls = [] } = service;
   const [view] = traffic.views;
   if (view === undefined) return card('Traffic', gapsOf(traffic));
   const { lastMinute, lastHour, memoryBytes } = view;
@@ -93,7 +135,12 @@ function trafficCard({ service: { urls = [], deployments }, traffic }: ServiceRe
     ['Response time', responseText(lastMinute, 'median'), `p95: ${responseText(lastMinute, 'p95')}`],
     memory,
   ]);
-  const charts = hourCharts(view, deployments.filter(({ kind }) => kind === 'update').map(markOf));
+  const charts = hourCharts(
+    view,
+    historyOf(service)
+      .filter(({ kind }) => kind !== 'straggler')
+      .map(markOf),
+  );
   return card(
     'Traffic',
     [figures, charts, gapsOf(traffic)],

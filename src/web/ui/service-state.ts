@@ -1,19 +1,27 @@
 /** Answers "is it fine, and what changed?" for one service, in the words that its row and its page share. */
+
 import { formatDuration } from '../../client/duration.ts';
 import { html } from '../../client/render/html.ts';
 import { userOf } from '../../client/render/report.ts';
 import type { Tree } from '../../client/render/tree.ts';
+import {
+  deploymentIdOf,
+  entryText,
+  type HistoryEntry,
+  isAborted,
+  isDeployment,
+} from '../../client/services/history.ts';
 import { quorumText } from '../../client/services/quorum-text.ts';
 import { liveShareOf } from '../../client/services/requests-text.ts';
-import { changeText, hasFailed, hostsText, moveText } from '../../client/services/words.ts';
+import { dataActivityText, hasFailed, hostsText } from '../../client/services/words.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
-import type { DeploymentSummary, ServiceView } from '../../deploy/service-api.ts';
-import { expectedQuorum, hasCode, isMeantToRun, serviceConditions } from '../../deploy/views/conditions.ts';
+import type { ServiceView } from '../../deploy/service-api.ts';
+import { expectedQuorum, hasCode, isDown, isMeantToRun, serviceConditions } from '../../deploy/views/conditions.ts';
 import { type Condition, type ConditionCode, needsAction } from '../../ports/conditions.ts';
 import { defaultErrorLimits, type Figures, type Tally } from '../../ports/traffic.ts';
 import { percentOf } from '../../services/errors.ts';
 import { agoOf, type Tone } from './elements.ts';
-import { activityOf, awaitsOperator, outcomeText } from './rollout.ts';
+import { activityOf, awaitsOperator } from './rollout.ts';
 
 export interface ServiceState {
   tone: Tone;
@@ -34,9 +42,11 @@ const labels: [ConditionCode, string][] = [
   ['service.missing', 'Degraded'],
 ];
 
-/** @param running the record of its running deployment */
-export function stateOf(service: ServiceView, running?: UpdateRecord): ServiceState {
-  const { nodes, stopped, maintenance, deployment, move } = service;
+/** @param record that of its running deployment */
+export function stateOf(service: ServiceView, record?: UpdateRecord): ServiceState {
+  const { nodes, stopped, maintenance, deployment } = service;
+  const running = record?.deployment?.partOf ? undefined : record;
+  const dataActivity = dataActivityText(service);
   const healthy = nodes.filter((node) => node.healthy).length;
   const health = `healthy on ${healthy} of ${hostsText(nodes.length)}`;
   const problems = serviceConditions(service).filter(needsAction);
@@ -44,10 +54,12 @@ export function stateOf(service: ServiceView, running?: UpdateRecord): ServiceSt
   const quorum = expectedQuorum(service);
   const headline = (): [Tone, string] => {
     const [, worst] = labels.find(([code]) => has(code)) ?? [];
-    if (worst !== undefined) return ['bad', worst === 'Degraded' && healthy === 0 ? 'Down' : worst];
+    if (worst !== undefined) return ['bad', worst === 'Degraded' && isDown(service) ? 'Down' : worst];
+    // A process that has lost its data may still run.
+    if (has('service.data-missing') && healthy < nodes.length) return ['bad', isDown(service) ? 'Down' : 'Degraded'];
     const isCritical = problems[0]?.severity === 'critical';
-    if (move?.isRunning)
-      return [isCritical ? 'bad' : 'busy', moveText(move).replace(/^./, (letter) => letter.toUpperCase())];
+    if (dataActivity !== '')
+      return [isCritical ? 'bad' : 'busy', dataActivity.replace(/^./, (letter) => letter.toUpperCase())];
     if (running !== undefined && awaitsOperator(running)) return [isCritical ? 'bad' : 'warn', activityOf(running)];
     if (running !== undefined) return [isCritical || running.failure ? 'bad' : 'busy', activityOf(running)];
     if (problems.length > 0) return [isCritical ? 'bad' : 'warn', has('service.errors') ? 'Errors' : 'Needs attention'];
@@ -68,15 +80,18 @@ export function stateOf(service: ServiceView, running?: UpdateRecord): ServiceSt
 }
 
 /** What changed, as a link to its report. */
-export function changeOf(deployment: DeploymentSummary): Tree {
-  const { id, outcome, automatic } = deployment;
-  const isBad = hasFailed(deployment);
-  const text =
-    isBad && outcome !== null ? `✗ ${changeText(deployment)} ${outcomeText(outcome)}` : changeText(deployment);
-  return html`<a class="${isBad || automatic ? 'bad' : 'quiet'}" href="/updates/${id}">${text}${automatic && ' automatically'}</a>`;
+export function changeOf(entry: HistoryEntry): Tree {
+  const id = deploymentIdOf(entry);
+  const isAutomatic = isDeployment(entry) && entry.automatic !== undefined;
+  const isBad = hasFailed(entry) && !isAborted(entry);
+  const text = `${isBad ? '✗ ' : ''}${entryText(entry)}${isAutomatic ? ' automatically' : ''}`;
+  const style = isBad || isAutomatic ? 'bad' : 'quiet';
+  return id === undefined
+    ? html`<span class="${style}">${text}</span>`
+    : html`<a class="${style}" href="/updates/${id}">${text}</a>`;
 }
 
-export const whoAndWhen = ({ startedBy, startedAt }: Pick<DeploymentSummary, 'startedBy' | 'startedAt'>): Tree =>
+export const whoAndWhen = ({ startedBy, startedAt }: Pick<HistoryEntry, 'startedBy' | 'startedAt'>): Tree =>
   html`${userOf(startedBy) || 'unknown'}, ${agoOf(startedAt)}`;
 
 export const countText = (count: number): string =>

@@ -1,9 +1,11 @@
 /** The tables on the page of a service. A new column is one more entry, and shows only where it has content. */
+
 import { formatBytes } from '../../client/duration.ts';
 import { html } from '../../client/render/html.ts';
 import { userOf } from '../../client/render/report.ts';
 import { short } from '../../client/render/text.ts';
 import type { Tree } from '../../client/render/tree.ts';
+import { type HistoryEntry, historyOf, isDeployment } from '../../client/services/history.ts';
 import {
   cronText,
   holdText,
@@ -170,17 +172,18 @@ export function historyCard(service: ServiceDetail, access: Access | null): Tree
     kind === 'update' && outcome === 'committed' && (action === 'deploy' || action === 'rollback');
   /** A release is offered once, at the latest deployment that installed it. */
   const latestOf = (hash: string) => deployments.find((one) => installs(one) && one.target.buildHash === hash);
-  const history = longTable(deployments, deploymentsShown, {
-    Change: (one) => [changeOf(one), aside(one.outcome === null ? 'in progress' : one.automatic?.why)],
+  const remarkOf = (one: HistoryEntry) => (isDeployment(one) ? one.automatic?.why : undefined);
+  const history = longTable(historyOf(service), deploymentsShown, {
+    Change: (one) => [changeOf(one), aside(one.outcome === null ? 'in progress' : remarkOf(one))],
     By: ({ startedBy }) => userOf(startedBy),
     When: ({ startedAt }) => agoOf(startedAt),
     Duration: tookText,
     Release(one) {
+      if (!isDeployment(one)) return null;
       const { buildHash } = one.target;
       if (one !== latestOf(buildHash)) return null;
-      return buildHash === service.release?.buildHash
-        ? badge('good', 'current')
-        : rollbackOffer(service, buildHash, access);
+      const offer = rollbackOffer(service, buildHash, access);
+      return buildHash === service.release?.buildHash ? [badge('good', 'current'), offer && [' ', offer]] : offer;
     },
   });
   const kept = tableOf(releases, {
@@ -189,7 +192,7 @@ export function historyCard(service: ServiceDetail, access: Access | null): Tree
     Commit: ({ gitCommit }) => gitCommit && html`<code>${gitCommit.slice(0, 12)}</code>`,
     State: (release) => [
       release.blocked === null ? release.role : marked(`blocked: ${release.blocked.why}`, 'bad'),
-      folded('Last failure', failureOf(release)),
+      folded('Last failure', failureOf(release.failure, release.blocked !== null)),
     ],
     Rollback: ({ buildHash }) => (latestOf(buildHash) ? null : rollbackOffer(service, buildHash, access)),
   });

@@ -2,7 +2,7 @@ import { EventEmitter } from 'node:events';
 import type { ServerResponse } from 'node:http';
 import { describe, expect, it, vi } from 'vitest';
 import { settled, steppedClock } from '../../../test/support/stepped-clock.ts';
-import { fakeStatus } from '../../client/testing/documents.ts';
+import { fakeStatus, fakeTask } from '../../client/testing/documents.ts';
 import {
   fakeDeployment,
   fakeDeployPlan,
@@ -65,7 +65,9 @@ function deploying(
   user: keyof typeof users = 'operator',
   shop = fakeServiceDetail(),
 ) {
-  const record = fakeDeployment({ state: 'running', outcome: null, endedAt: '', startedBy: 'deployer/ci', ...change });
+  const tasks = fakeDeployment().tasks.map((task, at) => (at === 0 ? task : { ...task, phase: 'staged' as const }));
+  const running = { state: 'running', outcome: null, endedAt: '', startedBy: 'deployer/ci', tasks } as const;
+  const record = fakeDeployment({ ...running, ...change });
   return siteOf([{ ...shop, deployment: summaryOf(record) }], { record, user });
 }
 const { deployment: plain } = fakeDeployment() as Required<UpdateRecord>;
@@ -100,6 +102,7 @@ describe('the first screen', () => {
     ['Healthy 3 hosts 1.8.0', fakeServiceDetail()],
     ['Starting healthy on 2 of 3 hosts', withNodes({}, { state: 'starting', healthy: false })],
     ['Down unhealthy on n1, n2, n3', withNodes({ state: 'unhealthy', healthy: false })],
+    ['Down its data is missing', withNodes({ state: 'stopped', healthy: false, missingData: { paths: ['/data'] } })],
     ['Crash loop crash loop on n1', withNodes({}, { crashLoop: true })],
     ['Stopped', { ...withNodes({ state: 'stopped', healthy: false }), stopped: true }],
     [
@@ -224,6 +227,8 @@ describe('the page of a service', () => {
   const asRoot = withNodes({ adopted: { ...adopted, asRoot: true } });
   it.each([
     ['while it runs', deploying(), 'pause abort revert'],
+    ['while its last host is on trial', deploying({ tasks: [fakeTask('n1', { phase: 'trial' })] }), 'abort revert'],
+    ['after its last host', deploying({ tasks: [fakeTask('n1', { phase: 'committed' })] }), 'revert'],
     ['in a pause', deploying({ requested: 'pause' }), 'resume abort revert'],
     ['in a canary', deploying({ waiting: canary }), 'resume abort revert'],
     ['in a timed canary', deploying({ waiting: { ...canary, atMostMs: 9_000 } }), 'pause resume abort revert'],

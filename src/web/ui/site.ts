@@ -1,4 +1,5 @@
 /** The routes of the page for an admitted user. serve.ts and voter-page.ts handle the login. */
+
 import type { ServerResponse } from 'node:http';
 import { isServiceName, serviceOfId } from '../../base/service-names.ts';
 import { lastChanges } from '../../client/last-changes.ts';
@@ -10,16 +11,18 @@ import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { auditSection, clusterParts, planSection, updateSection } from './cluster-page.ts';
 import { deploymentCard } from './deployment-card.ts';
-import { type Access, card, type Parts } from './elements.ts';
+import { type Access, card, nextStep, type Parts } from './elements.ts';
 import { createLiveFeed, type LiveFeed, type PageSnapshot, reloadMessage } from './live-feed.ts';
 import { livePath } from './live-path.ts';
 import { streamLogs } from './logs.ts';
+import { isOutage, outageNotice } from './outage.ts';
 import { overviewParts } from './overview.ts';
 import { assetAt, errorPage, type Frame, framedPage, policy } from './pages.ts';
 import { rollbackQuestion } from './rollback.ts';
 import { isControlAction, timelineSection } from './rollout.ts';
 import type { ServiceSource, Topic } from './service-feed.ts';
 import { serviceParts } from './service-page.ts';
+import { withCode } from './with-code.ts';
 
 export interface SiteOptions {
   /** The identity from the certificate, such as "operator/ann". */
@@ -74,7 +77,7 @@ export function send(
 export function sendProblem(response: ServerResponse, thrown: unknown): void {
   const { message, detail, code } = asClusterError(thrown);
   if (response.headersSent) return void response.destroy();
-  const body = html`<p>${message}. ${detail.seen ?? ''}</p><p>${detail.next ?? ''}</p>`;
+  const body = html`<p>${message}${detail.seen ? `: ${detail.seen}` : ''}.</p>${detail.next && html`<p>Next: ${nextStep(detail.next)}</p>`}`;
   send(
     response,
     code === 'denied' ? 403 : code === 'not-found' ? 404 : 503,
@@ -111,7 +114,8 @@ function partsOf(topic: Topic, snapshot: PageSnapshot, access: Access | null): P
   return reading === undefined ? {} : serviceParts(topic.name, reading, access);
 }
 
-const partMessage = (id: string, tree: Tree): string => `event: part\ndata: ${JSON.stringify({ id, tree })}\n\n`;
+const partMessage = (id: string, tree: Tree): string =>
+  `event: part\ndata: ${JSON.stringify({ id, tree: withCode(tree) })}\n\n`;
 
 /** Users of a role share the rendered sections, except those whose buttons carry the CSRF token. */
 function messagesFor(topic: Topic, snapshot: PageSnapshot, access: Access | null): Record<string, string> {
@@ -130,6 +134,8 @@ export function createSite(client: PageClient, clock: Clock, options: SiteOption
   const { who, local, mayLeave = false } = options;
   const own = createLiveFeed(client, clock);
   const live = options.live ?? own;
+  /** When the cluster last answered for this user, ISO 8601. */
+  let answeredAt: string | undefined;
 
   const needLocal = (access: Access | null, command: string): Session => {
     if (access === null) throw new ClusterError('denied', `${who} has read-only access`, { next: 'ask an operator' });
@@ -160,7 +166,12 @@ export function createSite(client: PageClient, clock: Clock, options: SiteOption
     const topic = path.startsWith(`${livePath}/`) ? topicAt(path.slice(livePath.length)) : null;
     response.writeHead(200, { 'content-type': 'text/event-stream' });
     if (topic === null) return void response.end(reloadMessage);
-    live.follow(response, topic, (snapshot) => messagesFor(topic, snapshot, access), options.isOver);
+    const render = (polled: PageSnapshot | ClusterError): Record<string, string> => {
+      if (polled instanceof ClusterError) return { outage: partMessage('outage', outageNotice(polled, answeredAt)) };
+      answeredAt = polled.at;
+      return { ...messagesFor(topic, polled, access), outage: partMessage('outage', null) };
+    };
+    live.follow(response, topic, render, options.isOver);
     if (topic.page !== 'service' || access === null || local === undefined) return;
     const left = new AbortController();
     response.once('close', () => left.abort());
@@ -178,13 +189,22 @@ export function createSite(client: PageClient, clock: Clock, options: SiteOption
   const boxed = (body: Tree): Tree => html`<div class="card">${body}</div>`;
 
   const livePage = async (topic: Topic, access: Access | null): Promise<string> => {
-    // A page load uses the user's own certificate, so that the leader authorises it.
-    const snapshot = await own.poll([topic]);
-    const [failure] = [...snapshot.services.byName.values()].filter((one) => one instanceof Error);
-    if (failure !== undefined) throw failure;
     const under = topic.page === 'cluster' ? 'Cluster' : 'Services';
     const title = topic.page === 'service' ? topic.name : under;
-    return framed({ title, under, liveIn: snapshot.status.cluster.id }, partsOf(topic, snapshot, access));
+    try {
+      // A page load uses the user's own certificate, so that the leader authorises it.
+      const snapshot = await own.poll([topic]);
+      const [failure] = [...snapshot.services.byName.values()].filter((one) => one instanceof Error);
+      if (failure !== undefined) throw failure;
+      answeredAt = snapshot.at;
+      const parts = { outage: () => null, ...partsOf(topic, snapshot, access) };
+      return framed({ title, under, liveIn: snapshot.status.cluster.id }, parts);
+    } catch (thrown) {
+      const error = asClusterError(thrown);
+      if (!isOutage(error)) throw error;
+      const waiting = html`<h1>${title}</h1>`;
+      return framed({ title, under, liveIn: '' }, { outage: () => outageNotice(error), waiting: () => waiting });
+    }
   };
 
   const report = async (id: string): Promise<string> => {
@@ -196,7 +216,7 @@ export function createSite(client: PageClient, clock: Clock, options: SiteOption
     const head = html`<div class="title"><h1>Deployment of <a href="/services/${record.service}">${record.service}</a></h1></div>`;
     return framed(
       { title: `Deployment ${id}`, under: 'Services' },
-      { page: () => [head, deploymentCard(record, null), timeline] },
+      { page: () => [head, deploymentCard(record), timeline] },
     );
   };
 

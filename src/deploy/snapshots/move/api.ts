@@ -87,6 +87,8 @@ export interface MoveView extends MoveFigures, Pick<MovePlan, 'from' | 'to' | 'u
   deployments: Record<string, string>;
   /** After 'failed': the move could not give the source back its services, or does not know whether they run. */
   sourceMayBeDown?: true;
+  /** A user has cancelled it. */
+  isAborted?: true;
   /** Why it has not ended as 'moved', and what to do; otherwise ''. */
   why: string;
   next: string;

@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 import { rebootRecord } from '../../../../test/scenarios/sample-record.ts';
 import { fakeServices, intercept, processSpec } from '../../../../test/support/fake-services.ts';
+import { entryText, historyOf } from '../../../client/services/history.ts';
 import { createJournal } from '../../../cluster/journal/journal.ts';
 import { ClusterError } from '../../../errors.ts';
 import { type DataSurvey, partialCopyId } from '../../../ports/moves.ts';
@@ -421,11 +422,34 @@ describe('a move that does not reach its switch', () => {
     await ask({ action: 'abortMove' });
 
     expect(await until(...finalPhases)).toMatchObject({ phase: 'failed', why: 'ann aborted it' });
+    expect(historyOf(await world.control.show('shop')).map(entryText)).toEqual([
+      'Move to h3 was aborted',
+      'Deployed 1',
+    ]);
     expect(world.runs()).toBe('absent 1 absent');
   });
 });
 
 describe('after the switch', () => {
+  it('refuses to abort its start, and is one entry of the history, also after the next move', async () => {
+    const { world, begin, until, move } = await setUp();
+    await begin();
+    await until('starting');
+    await world.clock.pass(500);
+    const { deployment } = await world.control.show('shop');
+    expect(deployment).toMatchObject({ action: 'start', outcome: null });
+    await expect(world.updates.controlUpdate(deployment?.id ?? '', 'abort', 'ann', '')).rejects.toThrow(
+      'step of a move',
+    );
+    await until('moved');
+    await world.clock.pass(60_000);
+    await move({ to: 'h1' });
+    await world.clock.pass(60_000);
+
+    const history = historyOf(await world.control.show('shop'));
+    expect(history.map(entryText)).toEqual(['Moved from h3 to h1', 'Moved from h2 to h3', 'Deployed 1']);
+  });
+
   it('refuses an abort, and waits for a target that is away', async () => {
     const { world, events, behaviour, ask, begin, until } = await setUp();
     behaviour.failsIn = 'swap';

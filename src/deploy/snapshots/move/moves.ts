@@ -179,7 +179,7 @@ async function abort(deps: RestoreDeps, { service, by }: SnapshotRequest<'abortM
       });
     }
     const next = `${moveCommand(service, `--to ${move.to}`)} continues from the partial copy`;
-    await recordOutcome(deps, move, epoch, { kind: 'failed', why: `${by} aborted it`, next });
+    await recordOutcome(deps, move, epoch, { kind: 'failed', why: `${by} aborted it`, next, isAborted: true });
     aborted = move;
   }
 }

@@ -9,7 +9,7 @@ export type Moving = Definition & { move: Moves };
 /** How one phase has ended. */
 export type Outcome =
   | ({ kind: 'done' } & MoveFigures & Partial<Pick<Move, 'deployments' | 'countSeries'>>)
-  | ({ kind: 'failed'; why: string; next: string } & Partial<Pick<Move, 'deployments'>>)
+  | ({ kind: 'failed'; why: string; next: string } & Partial<Pick<Move, 'deployments' | 'isAborted'>>)
   /** The record comes from a backup, so the hosts may have got further. */
   | { kind: 'recovered' };
 

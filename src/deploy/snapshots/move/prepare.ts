@@ -75,7 +75,7 @@ export async function deliverSites(
   const delivered = await deps.sites.deliver(name, epoch);
   const lacking = nodeIds.find((nodeId) => !delivered.includes(nodeId));
   if (lacking === undefined) return;
-  const next = `see \`claudecluster services show ${name}\``;
+  const next = `on ${lacking}, see \`journalctl -u claudecluster\``;
   throw new ClusterError('unavailable', `the proxy of ${lacking} has not confirmed the site of ${name}`, { next });
 }
 

@@ -15,7 +15,13 @@ export type Outcome =
    * 'refused': the host has done nothing. 'interrupted': another attempt may succeed. 'lost': the host stays silent.
    * A start that has failed through no fault of the release has a `remedy`.
    */
-  | { kind: 'refused' | 'failed' | 'interrupted' | 'lost'; why: string; next: string; remedy?: string }
+  | {
+      kind: 'refused' | 'failed' | 'interrupted' | 'lost';
+      why: string;
+      next: string;
+      remedy?: string;
+      isAborted?: true;
+    }
   /** The record comes from a backup, so the host may have got further. */
   | { kind: 'recovered' };
 type Failure = Extract<Outcome, { why: string }>;
@@ -89,10 +95,10 @@ const restart = ({ wasStopped }: Restore): Partial<Restore> =>
 
 function afterFailure(
   { name, restore: { latest, asides } }: Restoring,
-  { kind, why, next, remedy }: Failure,
+  { kind, why, next, remedy, isAborted }: Failure,
 ): Partial<Restore> {
   const { phase, isReverting, nodeId, attempt } = latest;
-  if (phase === 'fetching') return { phase: 'failed', why, next };
+  if (phase === 'fetching') return { phase: 'failed', why, next, ...(isAborted && { isAborted }) };
   if (phase === 'stopping') return { ...restart(latest), why, next };
   if (phase === 'swapping') {
     if (!isReverting && kind === 'refused' && attempt === 0) return { ...restart(latest), why, next };

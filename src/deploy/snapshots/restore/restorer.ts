@@ -254,7 +254,7 @@ async function deploy(deps: RestoreDeps, definition: Restoring, watch: Watch): P
   }
   const record = deployment === null ? null : await deps.journalOf(service).get(deployment);
   const failure = (report && record?.tasks.find((task) => task.nodeId === nodeId)?.failure) ?? record?.failure;
-  const next = `\`claudecluster services show ${service}\``;
+  const next = `see \`claudecluster logs ${service}\``;
   if (failure) {
     // A power cut of the only server looks like a crash of the release.
     const isFinal = failure.kind === 'operator' || (watch.hasDeployed && releaseFailureKinds.includes(failure.kind));

@@ -338,6 +338,7 @@ describe('a restore of an existing service', () => {
     await begin();
     await world.clock.pass(1_000);
     expect(await undo()).toMatchObject({ phase: 'failed', why: 'ann cancelled it' });
+    expect((await world.control.show('shop')).dataChange).toMatchObject({ kind: 'restore', outcome: 'aborted' });
     await world.clock.pass(10_000);
     expect([disk.data, disk.asides.size, h2.stops]).toEqual(['live', 0, []]);
   });

@@ -216,7 +216,8 @@ async function beginUndo(deps: RestoreDeps, request: SnapshotRequest<'undo'>, ep
   const definition = await existing(deps, service);
   if (definition.restore?.latest.phase === 'fetching' && data === undefined) {
     const next = `nothing has changed; \`claudecluster snapshots restore ${service}\` begins again`;
-    return recordOutcome(deps, definition as Restoring, epoch, { kind: 'failed', why: `${by} cancelled it`, next });
+    const why = `${by} cancelled it`;
+    return recordOutcome(deps, definition as Restoring, epoch, { kind: 'failed', why, next, isAborted: true });
   }
   const { plan, aside } = await planUndo(deps, definition, request);
   await begin(deps, request, epoch, definition, {

@@ -34,6 +34,8 @@ export interface Restore extends Omit<RestoreView, 'progress' | 'isUndo' | 'repl
   deployment: string | null;
   /** It has failed, and returns the service to its former state. */
   isReverting?: true;
+  /** A user has cancelled its download. */
+  isAborted?: true;
   /** The paths that the snapshot lacks. */
   excluded?: string[] | undefined;
   /** Workers and schedules wait on the data that it brings. */

@@ -61,6 +61,8 @@ function follow(stale: HTMLElement): void {
       const { id, tree } = JSON.parse(data) as { id: string; tree: Tree };
       const part = find(id);
       if (part !== null) show(part, tree);
+      // A page that was loaded during an outage lacks its sections.
+      if (id === 'outage' && tree === null && find('waiting') !== null) location.reload();
     });
     live.addEventListener('over', () => {
       live.close();
@@ -81,5 +83,7 @@ document.addEventListener('submit', (event) => {
   if (ask !== undefined && !confirm(ask)) event.preventDefault();
 });
 logIn();
+// A link that differs only in its fragment loads no page.
+window.addEventListener('hashchange', logIn);
 const stale = find('stale');
 if (stale !== null) follow(stale);
