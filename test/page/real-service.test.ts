@@ -1,12 +1,11 @@
 /** Uses the page of `claudecluster ui` in Chromium, with a real node, its proxy and real requests. */
-import { once } from 'node:events';
 import { expect, it, onTestFinished } from 'vitest';
 import { startWebClient } from '../../scripts/lib/web-client.ts';
 import { application, clientOf } from '../support/applications.ts';
-import { spawnCli } from '../support/cli.ts';
 import { startDevCluster } from '../support/dev-cluster.ts';
 import { hostsOfDomain } from '../support/domains.ts';
 import { everyLook, flawsOf, useBrowser } from './browser.ts';
+import { openUi } from './real-page.ts';
 
 const browser = useBrowser();
 const domain = 'shop.localhost';
@@ -20,11 +19,7 @@ it('the page shows the requests and the log of a real service, and its button ro
   await client.deploy(shop('1.0.0'));
   const requests = startWebClient(await hostsOfDomain(cluster, domain, { keepAlive: true }), 100);
   onTestFinished(async () => void (await requests.stop()));
-  const ui = spawnCli(['ui', '--json'], { config: cluster.config });
-  onTestFinished(() => void ui.kill('SIGINT'));
-  const [line] = (await once(ui.stdout as NodeJS.ReadableStream, 'data')) as [Buffer];
-  const { page, problems } = await browser.open((JSON.parse(line.toString()) as { url: string }).url);
-  page.setDefaultTimeout(90_000);
+  const { page, problems } = await openUi(browser, cluster);
 
   await page.getByRole('img', { name: /^Last hour: [1-9]\d* requests, 0 failed/ }).waitFor();
   await page
