@@ -36,7 +36,9 @@ export function deploymentCard(record: UpdateRecord, live?: LiveContext): Tree {
   const entry = latest && !isDeployment(latest) ? latest : summary;
   const asked = requested !== null && endedAt === '' ? `, ${requested} requested` : '';
   const withAdvice = live === undefined || hasLastingCause(record);
-  const advice = withAdvice ? adviceOf(record).map((text) => html`<p>Note: ${text}</p>`) : null;
+  const advice = withAdvice
+    ? adviceOf(record).map((text) => html`<p>Note: ${text}</p>`)
+    : aside('The cause may have ended since. The report has the advice from that time.');
   return html`<div class="card edged ${toneOf(record, withAdvice)}">
     <div class="heading">
       <div><h2>${entry && entryText(entry)}</h2><small>${whoAndWhen(entry ?? record)}${asked} · <a href="/updates/${id}">Report</a></small></div>
