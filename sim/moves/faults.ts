@@ -89,11 +89,31 @@ function planFullSource(moves: SimMoves): void {
   });
 }
 
+/** The leader loses its lease during a move, and wins the next election. Its attempt of the earlier epoch still runs. */
+function planReelection(moves: SimMoves, aim: Moment[]): void {
+  const { world } = moves;
+  let isDue = true;
+  world.onMoment.push((moment) => {
+    if (!isDue || !aim.includes(moment)) return;
+    isDue = false;
+    world.finishAfter(0, () => {
+      const host = world.leader?.host;
+      if (host === undefined) return;
+      moves.hasHadFault = true;
+      world.count('fault: leader elected again');
+      world.impact.hit(host, 'leader frozen');
+      world.elect([host]);
+    });
+  });
+}
+
 export function planMoveFaults(moves: SimMoves): void {
   const { world } = moves;
   const { random } = world;
   if (moves.repeatsCommands) planRepetitions(moves);
   else if (random.fork('full source').chance(0.1)) planFullSource(moves);
+  const reelection = random.fork('reelection');
+  if (reelection.chance(0.05)) planReelection(moves, reelection.pick(aims));
   for (let left = random.pick([0, 0, 1, 1, 2, 2, 3, 3]); left > 0; left -= 1) {
     const name = random.pick(names);
     const aim = random.pick(aims);
