@@ -53,7 +53,11 @@ const deploymentMutants: Mutant[] = [
     'waitMs = 290_000',
     'waitMs = 60_000',
   ]),
-  mutant('the leader ignores excuses', 'blame', ['deploy/4-plan/blame.ts', 'if (last.excuse !== null)', 'if (false)']),
+  mutant('the leader ignores excuses', 'blame', [
+    'deploy/4-plan/blame.ts',
+    '{ ...ofHost,',
+    '{ damage: ofHost.damage, held: ofHost.held,',
+  ]),
   mutant("claudecluster's update does not see the host hold", 'one disruption', [
     'agent/services/node.ts',
     'heldBy: hold.deployment,',
@@ -427,8 +431,8 @@ const migrationMutants: Mutant[] = [
   ),
   mutant('recovered: a fault of the host hides a broken migration', 'smoke', [
     'deploy/4-plan/blame.ts',
-    'Object.assign(failure, lost);',
-    'if (last.excuse === null) Object.assign(failure, lost);',
+    'Object.assign(failure, lostPageOf(host));',
+    'if (last.excuse === null) Object.assign(failure, lostPageOf(host));',
   ]),
 ];
 
@@ -518,14 +522,14 @@ const assetMutants: Mutant[] = [
 
 const surroundingMutants = [
   mutant('an outage of its own database blocks a release', 'blame', [
-    'agent/services/findings/trial-surroundings.ts',
-    'return excuse === undefined ? {} : { excuse };',
-    'return {};',
+    'services/blame/causes.ts',
+    'outage !== undefined',
+    'false',
   ]),
   mutant('an outage of its own database blocks a watched release', 'blame', [
-    'agent/services/findings/trial-surroundings.ts',
-    'crashExcuse ?? this.findWatchExcuse()',
-    'crashExcuse',
+    'services/blame/causes.ts',
+    "'database-down', findRecentOutage,",
+    "'database-down', () => false,",
   ]),
   mutant('a release that uses up the connections is excused', 'P10', [
     'agent/services/findings/database-history.ts',
@@ -533,15 +537,11 @@ const surroundingMutants = [
     'false;',
   ]),
   mutant('a host that is too small for two releases blocks one', 'blame', [
-    'agent/services/findings/trial-surroundings.ts',
-    'shortage !== null &&',
-    'false &&',
+    'services/blame/causes.ts',
+    "'overlap-memory', findShortage,",
+    "'overlap-memory', () => false,",
   ]),
-  mutant('a leak is excused', 'P10', [
-    'agent/services/findings/overlap-memory.ts',
-    '!isAbout(ownBytes, oldBytes) ||',
-    '',
-  ]),
+  mutant('a leak is excused', 'P10', ['services/blame/evidence.ts', '!isAbout(ownBytes, oldBytes) ||', '']),
 ];
 
 export const serviceMutants: Mutant[] = [

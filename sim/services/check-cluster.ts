@@ -17,6 +17,9 @@ const prefix = `${keys.root}/services/`;
 /** These commands only read or undo. The leader also stops a process beside between deployments. */
 const allowedLate: InstanceCommand[] = ['hold', 'rollback', 'job', 'stopJob', 'stopBeside'];
 
+/** Without a fault, only the release itself can bring these about. */
+const ofSurroundings = ['database-down', 'database-slow', 'overlap-memory'];
+
 const listenersOf = ({ jobs, secrets, overlap, errors, members, oneWay, smoke }: World) => [
   smoke,
   jobs,
@@ -229,9 +232,9 @@ export class SimClusterChecker implements ClusterChecker {
     }
     // A host sees a leak only by comparison with the old process.
     const leaksAlready = tasks.some(({ from }) => world.releases.get(from?.buildHash ?? '')?.greed === 'memory');
-    if (failure?.excused && leaksAlready && failure.seen.includes('both releases ran'))
+    if (leaksAlready && failure?.cause === 'overlap-memory')
       world.exempt('P10', 'the previous release leaks memory too');
-    else if (failure?.excused && /PostgreSQL|both releases ran/.test(failure.seen))
+    else if (failure?.cause !== undefined && ofSurroundings.includes(failure.cause))
       world.violateIfCalm({ service, id }, 'P10', `${id} is excused for what its release has caused: ${failure.seen}`);
     // A host cannot tell a previous release that has just begun to fail from a dependency that is down.
     const looksLikeOutage = tasks.some(
@@ -240,8 +243,8 @@ export class SimClusterChecker implements ClusterChecker {
     // Nor can it tell a slow start from one that waits for the dependency which kept the new release from listening.
     const returnedSlowly = tasks.some(
       ({ nodeId, failure: own }) =>
-        own?.excused &&
-        /nothing listens.*failed in the same way/.test(own.seen) &&
+        own?.cause === 'dependency' &&
+        own.seen.includes('nothing listens') &&
         (world.host(nodeId).instance(service).app?.startMs ?? 0) > 5_000,
     );
     const wasUnchecked = tasks.some(

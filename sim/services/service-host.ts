@@ -107,7 +107,7 @@ export function serviceHostOf(host: Host, proc: Proc): ServiceHost {
       host.instance(name).enqueue(proc, (guard) => snapshotTaskStatus(guard, id)),
     secrets: (name, command, request) =>
       host.instance(name).enqueue(proc, async (guard) => applySecretCommand(guard, command, request)),
-    execCheck: async (name, _timeoutMs, replica = '') => host.instance(name).replicas.illness(replica),
+    execCheck: async (name, _timeoutMs, replica = '') => ({ failure: host.instance(name).replicas.illness(replica) }),
     quorum: (name, request) =>
       required(host.world.quorums.get(name), `quorum of ${name}`).run(host.instance(name), proc, request),
     logs: notSimulated,

@@ -261,6 +261,11 @@ it("the leader's commands and their results lose no field, and the audit log get
         hasOldReplica: true,
         unanswered: 'no response within 5s',
         crashExcuse: 'the disk is full',
+        crashFacts: {
+          diskFull: true,
+          surroundings: { atMs: 9.5, databases: [{ kind: 'redis', wasUsed: true, readyMs: 8, sinceMs: 1 }] },
+        },
+        trialFacts: { atMs: 2, crashes: 0, trial: { readyMs: 8, startedAtMs: null, lastCheck: null } },
         smoke: { updateId: 'd', state: 'running' },
         rebooting: true,
         ...fakeReport,
@@ -387,6 +392,7 @@ it("the leader's commands and their results lose no field, and the audit log get
       {
         state: 'failed',
         why: 'exit code 1',
+        whyCode: 'exit',
         lines: ['no'],
         lineCount: 9,
         evidence: ['Error: no'],
@@ -475,7 +481,14 @@ it("the leader's commands and their results lose no field, and the audit log get
     stopRun: [{ epoch: 3, id: hash.slice(0, 16) }, null],
     run: [
       { id: hash.slice(0, 16) },
-      { state: 'failed', why: 'not started', durationMs: 0, notStarted: true, outOfMemory: { cause: 'host' } },
+      {
+        state: 'failed',
+        why: 'not started',
+        whyCode: 'not-started',
+        durationMs: 0,
+        notStarted: true,
+        outOfMemory: { cause: 'host' },
+      },
     ],
     prepareBuild: [{ epoch: 3, order, secrets: revision }, null],
     pages: [

@@ -6,6 +6,7 @@ import type { JobDatabase, LockWait } from './job-database.ts';
 import type { Access } from './proxy.ts';
 import type { OneWay } from './quorum.ts';
 import type {
+  FailureSigns,
   InstanceState,
   JobKind,
   OutOfMemory,
@@ -13,6 +14,7 @@ import type {
   ProcessSpec,
   ScheduleSpec,
   ServiceSpec,
+  WhyCode,
 } from './services.ts';
 import type { PageChecks, PageResult, ServedSecret, SmokeFailure } from './smoke.ts';
 import type { Comparison } from './traffic.ts';
@@ -190,6 +192,8 @@ export type RotationTiming = Required<Pick<ServiceSpec, 'drainMs' | 'settleMs'>>
 interface JobState {
   state: 'none' | 'running' | 'succeeded' | 'failed' | 'unknown';
   why: string;
+  /** With 'failed', from 0.10.0 on. */
+  whyCode?: WhyCode;
   lines: string[];
   lineCount: number;
   database?: JobDatabase | undefined;
@@ -303,7 +307,11 @@ export interface InstanceNotes {
 
 /** What a deployment knows about a failure beyond its kind. */
 export interface FailureNotes {
-  /** The host named a cause that does not count against the release. */
+  /** The code of the row in services/blame/causes.ts that explains it. Absent if none does, and before 0.10.0. */
+  cause?: string;
+  /** Absent before 0.10.0, and unless a host has reported the failure of a process or a job. */
+  signs?: FailureSigns;
+  /** That cause does not count against the release. */
   excused?: true;
   /** It is excused because the other members of the service had no quorum. */
   lackedQuorum?: true;

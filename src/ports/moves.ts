@@ -30,8 +30,8 @@ export type Pass = 'hot' | 'last';
  */
 export const partialCopyId = '0'.repeat(16);
 
-/** Begins the `why` of a 'send' or 'receive' that has only lost its other side, which may know the reason. */
-export const lostConnection = 'lost the connection to';
+/** The code of the error of a 'send' or 'receive' that has only lost its other side, which may know the reason. */
+export const lostPeerCode = 'conflict';
 
 export type MoveOrder =
   /** Describes the service's data and this host. It changes nothing. `salt` is the same for both hosts of one plan. */

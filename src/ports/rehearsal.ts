@@ -1,5 +1,7 @@
 /** The rehearsal of a migration on a copy of a service's data (design/snapshots.md). Programs read these names. */
 
+import type { CheckSign } from './services.ts';
+
 /** Its lines in the service's log have this job. */
 export const rehearsalJob = 'rehearsal';
 
@@ -21,6 +23,8 @@ export interface RehearsedCheck {
   state: 'passed' | 'failed' | 'not-judged';
   /** Such as "status 500"; '' if it has passed. It quotes nothing that the application has sent. */
   seen: string;
+  /** Absent if it has passed, and from a host of 0.9.0. */
+  sign?: CheckSign;
   /** Of a page that has passed with a redirect or a 4xx. Such an answer may have needed no query. */
   status?: number;
 }

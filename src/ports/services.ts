@@ -359,3 +359,56 @@ export interface InstanceSummary extends InstanceFindings {
 
 /** Why a process was killed for its memory: it reached its limit, the host had none left, or the host cannot tell. */
 export type OutOfMemory = { cause: 'limit'; limitBytes: number } | { cause: 'host' | 'unknown' };
+
+/** What a host can lack, so that its guard refuses a start. */
+export const obstacleCodes = ['missing-data', 'volume', 'missing-variable', 'port-taken'] as const;
+export type ObstacleCode = (typeof obstacleCodes)[number];
+
+/** Why a process, a job, a run or an `exec` check has ended or has not started. Programs read this, and people `why`. */
+export const whyCodes = [
+  'exit', // on its own, with an exit code that is not among the next two
+  'no-program', // exit code 127
+  'sigkill', // also exit code 137, by which a shell passes it on
+  'signal', // any other
+  'out-of-memory',
+  'timeout', // only a check
+  'restarting', // on request
+  'not-started',
+  ...obstacleCodes,
+  'other',
+] as const;
+export type WhyCode = (typeof whyCodes)[number];
+
+export const isWhyCode = (value: unknown): value is WhyCode => whyCodes.some((code) => code === value);
+
+/** Nothing listens on the checked port. The process listens on `others` instead. */
+export interface SilentPort {
+  port: number;
+  others: number[];
+}
+
+/** How a health check has failed, apart from its text. */
+export interface CheckSign {
+  /** The failures that have rules of their own: no answer in time, a closed port, exit code 127, or this HTTP status. */
+  cause?: 'timeout' | 'refused' | 'no-program' | number | undefined;
+  silentPort?: SilentPort | undefined;
+}
+
+/** What the advice about a failure needs to know of its `seen`. */
+export interface FailureSigns {
+  /** How its process, job or check has ended. */
+  whyCode?: WhyCode;
+  silentPort?: SilentPort;
+}
+
+/** A leader of 0.9.0 rejects a report with another code. It gets every other cause as 'by-hand'. */
+export const excuseCodes = [
+  'daemon-away',
+  'leader-away',
+  'reboot',
+  'disk-full',
+  'port-taken',
+  'missing-variable',
+  'by-hand',
+  'network',
+] as const;

@@ -235,4 +235,5 @@ export type TaskStatus<Does extends SnapshotTask['does'] = SnapshotTask['does']>
   | { state: 'none' }
   | { state: 'running'; progress?: TaskProgress }
   | { state: 'succeeded'; result: TaskResults[Does] }
-  | { state: 'failed' | 'unknown'; why: string; next: string };
+  /** A failed 'send' or 'receive' says whether it has only lost its other side, except on a host of 0.9.0. */
+  | { state: 'failed' | 'unknown'; why: string; next: string; hasLostPeer?: boolean };

@@ -2,6 +2,7 @@ import { expect, it } from 'vitest';
 import { shortenStackTraces } from '../guard/service/verdict/stack-traces.ts';
 import { createErrorCollector } from './error-signs.ts';
 import { adviseOnImage, adviseOnImagePort } from './image-advice.ts';
+import { checkSignOfText } from './previous-texts.ts';
 
 const image = { workdir: '/app', exposed: [80, 3000], writable: ['tmp'], data: ['/srv/files'] };
 const advise = (text: string): string[] => adviseOnImage(text.split('\n'), image, false);
@@ -138,8 +139,8 @@ it.each([
   ['connection refused on 127.0.0.1:20001; the proxy connects there', only('write `port: 80` under `image`')],
   ['GET /up returned 500', []],
 ])('an image that listens elsewhere gets its port: %s', (seen, advice) => {
-  expect(adviseOnImagePort(seen, { image })).toEqual(advice);
-  expect(adviseOnImagePort(seen, {})).toEqual([]);
+  expect(adviseOnImagePort(checkSignOfText(seen).silentPort, { image })).toEqual(advice);
+  expect(adviseOnImagePort(checkSignOfText(seen).silentPort, {})).toEqual([]);
 });
 
 it.each([
@@ -148,19 +149,27 @@ it.each([
   ['nothing listens on port 81', 'It exposes 80, so try `port: 80` under `image`'],
   ['connection refused on 127.0.0.1:20001', 'it does not listen on port 81'],
 ])('an image that does not listen on `image.port` gets the line to write: %s', (seen, advice) => {
-  expect(adviseOnImagePort(seen, { image: { ...image, port: 81 }, port: 8080 })).toEqual(only(advice));
+  expect(adviseOnImagePort(checkSignOfText(seen).silentPort, { image: { ...image, port: 81 }, port: 8080 })).toEqual(
+    only(advice),
+  );
 });
 
 it.each([{ port: 3000 }, {}])('a silent image without EXPOSE and with %j is told how to run as a worker', (network) => {
   const seen = 'nothing listens on port 3000';
   const worker = 'If it is a worker that serves nothing, remove';
-  expect(adviseOnImagePort(seen, { image: { ...image, ...network, exposed: [] } })).toEqual(only(worker));
-  expect(adviseOnImagePort(seen, { image: { ...image, ...network } })).not.toEqual(only(worker));
+  expect(adviseOnImagePort(checkSignOfText(seen).silentPort, { image: { ...image, ...network, exposed: [] } })).toEqual(
+    only(worker),
+  );
+  expect(adviseOnImagePort(checkSignOfText(seen).silentPort, { image: { ...image, ...network } })).not.toEqual(
+    only(worker),
+  );
 });
 
 it('a member of a quorum is not told to write `image.port`, which it cannot have', () => {
   const seen = 'nothing listens on port 4000; shop listens on 8080';
-  expect(adviseOnImagePort(seen, { image, port: 4000, quorum: {} })).toEqual(only('Set `port: 8080` in the manifest'));
+  expect(adviseOnImagePort(checkSignOfText(seen).silentPort, { image, port: 4000, quorum: {} })).toEqual(
+    only('Set `port: 8080` in the manifest'),
+  );
 });
 
 const refused = (port: number): string => `Error: connect ECONNREFUSED 127.0.0.1:${port}`;
@@ -178,7 +187,9 @@ it.each([
 
 it('an image is not told to set a `port` that the host has replaced', () => {
   const seen = 'nothing listens on port 20001; shop listens on 8080';
-  expect(adviseOnImagePort(seen, { image, port: 8080 })).toEqual(only('`dev up` has assigned it'));
+  expect(adviseOnImagePort(checkSignOfText(seen).silentPort, { image, port: 8080 })).toEqual(
+    only('`dev up` has assigned it'),
+  );
 });
 
 it('the evidence of a trial or a job keeps the signs, although a long report follows them', () => {

@@ -4,6 +4,7 @@ import { posix } from 'node:path';
 import { isWithin } from '../base/paths.ts';
 import type { ReleaseSettings } from '../ports/deployment.ts';
 import type { KnownImage } from '../ports/images.ts';
+import type { SilentPort } from '../ports/services.ts';
 import { type DeniedWrite, parseDeniedWrite } from './denied-write.ts';
 import { likelyHttpPort } from './http-port.ts';
 import {
@@ -56,22 +57,23 @@ function portLine(port: number, { origin, port: present }: KnownImage): string {
   return `\`port: ${port}\` under \`image\`${example}`;
 }
 
-/** @param seen the result of the last health check */
-export function adviseOnImagePort(seen: string, { image, port, quorum }: Partial<ReleaseSettings>): string[] {
-  const [, checked] =
-    /(?:nothing listens on port |connection refused on (?:127\.0\.0\.1:|loopback port ))(\d+)/.exec(seen) ?? [];
-  if (image === undefined || checked === undefined) return [];
-  const [, others] = /; \S+ listens on (\d+(?:, \d+)*)/.exec(seen) ?? [];
-  const actual = likelyHttpPort(others?.split(', ').map(Number) ?? []);
+/** @param silent from the last health check */
+export function adviseOnImagePort(
+  silent: SilentPort | undefined,
+  { image, port, quorum }: Partial<ReleaseSettings>,
+): string[] {
+  if (image === undefined || silent === undefined) return [];
+  const checked = silent.port;
+  const actual = likelyHttpPort(silent.others);
   if (image.port !== undefined) return [adviseOnOwnPort(image, actual)];
   if (quorum !== undefined) return [adviseOnMemberPort(actual)];
-  if (port && port !== Number(checked))
+  if (port && port !== checked)
     return [
       `the check uses port ${checked}, because \`health\` names it or \`dev up\` has assigned it in place of \`port\`. Write ${portLine(actual ?? port, image)}, or ${onPort}.`,
     ];
   if (actual !== undefined)
     return [`it listens on port ${actual} instead of $PORT. Write ${portLine(actual, image)}, or ${onPort}.`];
-  const exposed = likelyHttpPort(image.exposed?.filter((one) => one !== Number(checked)) ?? []);
+  const exposed = likelyHttpPort(image.exposed?.filter((one) => one !== checked) ?? []);
   const remedy =
     exposed === undefined
       ? 'Write its port as `port` under `image`'

@@ -8,9 +8,6 @@ export function describeOutOfMemory(found: OutOfMemory): string {
   return found.cause === 'host' ? 'out of memory (the host had none left): add or free memory' : 'out of memory';
 }
 
-/** Some of the guard's records show such a kill only by these words. */
-export const saysOutOfMemory = (why: string): boolean => why.startsWith('out of memory');
-
 /** The fields of a `ServiceExit`. */
 export const killedForMemory = (outOfMemory: OutOfMemory): { why: string; outOfMemory: OutOfMemory } => ({
   why: describeOutOfMemory(outOfMemory),

@@ -36,3 +36,6 @@ export function adviseOnServed(
 
 /** Some applications load their public settings from such a file. */
 export const mayBePublic = (kind: PrivateFile['kind']): boolean => kind === 'env' || kind === 'settings';
+
+export const describeServed = (served: ServedSecret): string =>
+  `it serves secrets: GET ${served.page} got ${served.path}, ${describeContent(served)}`;

@@ -8,7 +8,7 @@ import type { LocalCopyFacts } from '../ports/local-copies.ts';
 import type { Seal } from '../ports/moves.ts';
 import type { ProxySettings } from '../ports/proxy.ts';
 import type { MemberStatus } from '../ports/quorum.ts';
-import type { Adoption, JobKind, SiteSummary, Slot } from '../ports/services.ts';
+import type { Adoption, CheckSign, JobKind, SiteSummary, Slot, WhyCode } from '../ports/services.ts';
 import type { SmokeState } from '../ports/smoke.ts';
 import type { SnapshotTask, TaskStatus } from '../ports/snapshots.ts';
 import type { Outcomes, Tally, WaitingStreams } from '../ports/traffic.ts';
@@ -115,6 +115,7 @@ export interface CheckNote {
   healthy: boolean;
   /** Why the check failed; '' if it passed. */
   seen: string;
+  sign?: CheckSign;
   /** Another program listens on the service's port. */
   portTaken: boolean;
   /** `web` failed this check after the same incarnation had passed one, on trial or beside. */
@@ -127,6 +128,12 @@ export interface CheckNote {
   late?: true;
   /** The smoke test of a trial in place. With `mayLeak`, the process has yet to show that it serves no private file. */
   smoke?: { updateId: string; state: SmokeState; mayLeak?: true };
+}
+
+export interface ExecResult {
+  /** Why the check has failed; '' if it has passed. */
+  failure: string;
+  whyCode?: WhyCode;
 }
 
 /** Except for `state`, these are the texts of files, or '' for one that cannot be read. */
@@ -150,6 +157,8 @@ export interface ServiceProcess {
   state: 'running' | 'exited' | 'stopped';
   /** Why it is not running, such as "exit code 1"; '' if it is. */
   why: string;
+  /** Default 'other'. */
+  whyCode?: WhyCode;
   /** CLOCK_MONOTONIC, ms. */
   startedAtMs: number;
   /** The value of PORT. */
@@ -157,7 +166,7 @@ export interface ServiceProcess {
   /** The revision of its secrets. Default ''. */
   secrets?: string;
   /** The latest crashes of this release and revision outside a trial, oldest first, and how the last one ended. */
-  recentCrashes?: { atMs: number[]; why: string };
+  recentCrashes?: { atMs: number[]; why: string; whyCode?: WhyCode };
   /**
    * Changes with the release, the secrets, a trial, a stop and a start. A replica is up to date while it has the series
    * of `web`. Absent until a release with other processes has started in this boot.
@@ -368,8 +377,8 @@ export interface ServiceHost {
    * workers and of databases are not among them. Default: this host cannot tell.
    */
   furtherPorts?(name: string, process: Pick<ServiceProcess, 'slot' | 'port'>): Promise<number[]>;
-  /** Runs the `exec` check of `web` or of a replica, with its user and environment. Returns '' or why it failed. */
-  execCheck(name: string, timeoutMs: number, replica?: string): Promise<string>;
+  /** Runs the `exec` check of `web` or of a replica, with its user and environment. */
+  execCheck(name: string, timeoutMs: number, replica?: string): Promise<ExecResult>;
   /** Runs a command of `quorum` like an `exec` check. Default: this host runs none. */
   quorum?(name: string, request: QuorumRequest): Promise<QuorumResult>;
   /** Without `withData`, the result may lack `data`. */

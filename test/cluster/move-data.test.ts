@@ -13,7 +13,7 @@ import { loadProto } from '../../src/api/proto.ts';
 import type { Tls } from '../../src/api/tls.ts';
 import { applyRequest } from '../../src/guard/service/requests/requests.ts';
 import { snapshotTaskStatus } from '../../src/guard/snapshots/requests.ts';
-import { lostConnection, type MoveOrder, type Pass, partialCopyId } from '../../src/ports/moves.ts';
+import { type MoveOrder, type Pass, partialCopyId } from '../../src/ports/moves.ts';
 import type { TaskProgress } from '../../src/ports/snapshots.ts';
 import { pathIn } from '../../src/release/list.ts';
 import { settleMs } from '../../src/sandbox/snapshots/move/listing.ts';
@@ -271,7 +271,7 @@ it('nothing is trusted that an interrupted pass has touched, or that was listed 
   fs.writeFileSync(join(state, 'large'), randomBytes(8 << 20));
   await settle();
   target.link.bytesLeft = 4 << 20;
-  const interrupted = { state: 'failed', why: expect.stringContaining(lostConnection) };
+  const interrupted = { state: 'failed', hasLostPeer: true };
   expect(await attempt('hot')).toMatchObject({ sent: interrupted, received: interrupted });
 
   // After a power cut, a file may have its times without its data.
@@ -409,7 +409,7 @@ describe('the stream of a pass', () => {
     const { source, target, task, sender, open } = await offer();
     const next = await source.order(task);
     expect(await source.ended(sender)).toMatchObject({ why: 'stopped before it finished' });
-    await expect(open(target.tls)).rejects.toThrow(lostConnection);
+    await expect(open(target.tls)).rejects.toThrow('lost the connection to');
     await (await open(target.tls, next))(sending(encodeFrame('endOfInput')));
     expect(await source.ended(next)).toMatchObject({ state: 'succeeded' });
   });

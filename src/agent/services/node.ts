@@ -6,7 +6,7 @@
  *   what the guard (notes.ts), load balancers (rotation.ts) and the leader (announce.ts) hear about them
  * - pages/: the pages that a new process must answer first (smoke.ts), also around a migration (serving-pages.ts)
  * - traffic/: its requests of the last hour (traffic.ts), and whether they keep failing (failing-requests.ts)
- * - findings/: what checks miss, in its log, data, ports and databases (findings.ts), and the surroundings that explain
+ * - findings/: what checks miss, in its log, data, ports and databases (findings.ts), and the surroundings of
  *   a failed trial (trial-surroundings.ts)
  * - releases/: fetching, receiving and serving releases (transfers.ts)
  * - builds/: a client's build (builds.ts)
@@ -45,6 +45,7 @@ import { readServiceVersion } from '../../release/service-tree.ts';
 import { releasePath } from '../../release/store.ts';
 import { releaseRef } from '../../release/version.ts';
 import { emptyRelease, emptyReleaseRef } from '../../services/base-directory.ts';
+import { withExcuses } from '../../services/blame/excuses.ts';
 import { minuteMs } from '../../services/messages/traffic.ts';
 import type { InstanceCommand, InstanceReport, LogLine, ServiceAgent } from '../../services/messages.ts';
 import { digestsOf } from '../../services/secrets/revisions.ts';
@@ -382,7 +383,7 @@ function readReport(
   const release = describeRelease(base, (outdated ?? process)?.release ?? onDisk.installed);
   return {
     ...onDisk,
-    ...monitor?.surroundings.explain(onDisk),
+    ...withExcuses(service, { ...onDisk, ...monitor?.surroundings.complete(onDisk) }),
     ...(outdated && onDisk.secrets && { secrets: { ...onDisk.secrets, running: outdated.secrets ?? '' } }),
     ...(hasOldProcess && { hasOldReplica: true }),
     ...findings,

@@ -21,7 +21,7 @@ import type { QueueRequest, VariablesAnswer } from '../../guard/service/requests
 import { readRunStatus } from '../../guard/service/requests/runs.ts';
 import { otherSlot } from '../../guard/service/slots/slot-states.ts';
 import { readBeside } from '../../guard/service/slots/slots.ts';
-import { describeExit } from '../../guard/service/start/exit.ts';
+import { codeOfExit, describeExit } from '../../guard/service/start/exit.ts';
 import { isRecycling } from '../../guard/service/start/recycling.ts';
 import { readTaskStatus } from '../../guard/snapshots/marks.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -38,10 +38,11 @@ import { byKind } from '../../services/databases.ts';
 import { createNetworkFinder, createProcessFinder, listenersBeside } from '../../services/inner-network.ts';
 import { deploymentJob } from '../../services/job.ts';
 import type { LogSearch } from '../../services/log-signs.ts';
-import { clipped, tail } from '../../services/messages/fields.ts';
+import { clipped, tail, whyCode } from '../../services/messages/fields.ts';
 import { memberReport } from '../../services/messages/reports.ts';
 import type { JobStatus, LeftData, LogPage, RunStatus } from '../../services/messages.ts';
 import { hasOldPasta } from '../../services/network.ts';
+import { execCodeOfText } from '../../services/previous-texts.ts';
 import { countMemoryKills } from '../../services/process-tracking.ts';
 import { quorumLimitsMs, type ServiceHost, type ServiceProcess } from '../../services/service-host.ts';
 import { listeningSockets } from '../../services/sockets.ts';
@@ -114,7 +115,7 @@ const hasPreviousPackage = (host: HostPaths): boolean =>
   (readHostPackage(host.package)?.contract ?? 0) <= previousRelease.contract;
 
 /** The check's server runs as the service, so its answer is untrusted. */
-const checkResponse = z.object({ answer: z.object({ failure: z.string().max(300) }) });
+const checkResponse = z.object({ answer: z.object({ failure: z.string().max(300), whyCode: whyCode.optional() }) });
 
 const quorumResponse = z.object({
   answer: z.object({ status: memberReport.shape.status, problem: clipped(300), output: tail }),
@@ -246,7 +247,7 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
       return [...new Set(own.map((one) => one.port))];
     },
     async execCheck(name, timeoutMs, replica) {
-      if (readUnitStart(eventsOf(of(name), replica))?.exit !== null) return 'the service is not running';
+      if (readUnitStart(eventsOf(of(name), replica))?.exit !== null) return { failure: 'the service is not running' };
       const slot = isSlot(replica) ? replica : undefined;
       const response = await callOnDemand(
         checkSocketOf(of(name), slot),
@@ -255,8 +256,9 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
         timeoutMs + onDemandMs,
       );
       const parsed = parseAs(response, checkResponse);
-      const failure = 'value' in parsed ? parsed.value.answer.failure : 'cannot be run';
-      return failure && `the check failed: ${failure}`;
+      if (!('value' in parsed)) return { failure: 'the check failed: cannot be run' };
+      const { failure, whyCode = execCodeOfText(failure) } = parsed.value.answer;
+      return { failure: failure && `the check failed: ${failure}`, whyCode };
     },
     async quorum(name, request) {
       const unit = basename(checkUnit(name), '.service');
@@ -429,5 +431,6 @@ function withExit(
     ...recycled,
     state: start.exit.how === 'by-hand' ? 'stopped' : 'exited',
     why: describeExit(start.exit),
+    whyCode: codeOfExit(start.exit),
   };
 }

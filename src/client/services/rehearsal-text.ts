@@ -1,4 +1,5 @@
 /** Renders the result of a rehearsal, for a plan and a summary. */
+
 import type { Rehearsed } from '../../deploy/rehearsal/api.ts';
 import type { DeployPlan } from '../../deploy/service-api.ts';
 import {
@@ -8,6 +9,7 @@ import {
   type RehearsedQueries,
   type Unrecorded,
 } from '../../ports/rehearsal.ts';
+import { checkSignOfText } from '../../services/previous-texts.ts';
 import { describeChange } from '../../services/schema-changes.ts';
 import { formatBytes, formatDuration } from '../duration.ts';
 import { type Line, line, span } from '../render/text.ts';
@@ -133,9 +135,11 @@ function passedLines({ droppedTables, droppedColumns }: Losses, passed: Rehearse
   ];
 }
 
-function checkText({ check, seen }: RehearsedCheck): string {
+function checkText({ check, seen, sign = checkSignOfText(seen) }: RehearsedCheck): string {
   if (check === healthCheck) return seen;
-  return seen.startsWith('status ') ? `answers ${check} with ${seen.slice(7)}` : `does not answer ${check}`;
+  return typeof sign.cause === 'number'
+    ? `answers ${check} with ${seen.replace('status ', '')}`
+    : `does not answer ${check}`;
 }
 
 function checkLines(rehearsal: Rehearsed, release: RehearsedCheck['release'], version: string): Line[] {

@@ -18,6 +18,7 @@ import { checkResponseMark, type JobKind } from '../../ports/services.ts';
 import { publicNames } from '../../release/parts.ts';
 import { wasAborted } from '../../rollout/record.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
+import { signsOfText } from '../../services/previous-texts.ts';
 import { minuteOf } from '../render/report.ts';
 import { type Line, line, short, span } from '../render/text.ts';
 import { durationMs } from '../report.ts';
@@ -328,10 +329,12 @@ function summaryLines(record: UpdateRecord, now: ServiceView | null, commandMs: 
 
 function missingProgramLines(record: UpdateRecord): Line[] {
   const { failure, deployment } = record;
+  if (failure === null) return [];
+  const { whyCode } = failure.signs ?? signsOfText(failure.seen);
   // A process that still runs may have logged a program that it only tried.
-  if (failure === null || !/\bexit code/.test(failure.seen)) return [];
+  if (whyCode !== 'exit' && whyCode !== 'no-program') return [];
   const program =
-    findMissingProgram(linesBehindFailure(record).join('\n')) ?? (/code 127\b/.test(failure.seen) && 'a program');
+    findMissingProgram(linesBehindFailure(record).join('\n')) ?? (whyCode === 'no-program' && 'a program');
   if (program && deployment?.settings?.image)
     return [noteLine(`If the image lacks ${program}, add it in its Dockerfile.`)];
   const remedy = 'add its Debian package to `packages` in the manifest, and run `claudecluster setup`';

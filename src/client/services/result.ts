@@ -11,6 +11,7 @@ import { linesOfFailure } from '../../services/failure-lines.ts';
 import { adviseOnImagePort } from '../../services/image-advice.ts';
 import { needsRoot } from '../../services/image-signs.ts';
 import { messageIn } from '../../services/logged-write.ts';
+import { signsOfText } from '../../services/previous-texts.ts';
 import type { ReleasePaths } from '../../services/release-writes.ts';
 import { nameComplaint, nameFailedStep, startsCron } from '../../services/start-steps.ts';
 import { refusedReport, reportOf, type UpdateReport } from '../report.ts';
@@ -136,7 +137,8 @@ export function adviceOf(record: UpdateRecord): string[] {
   const options = { isAdopted: unit !== undefined, image, data: { service, paths: image?.data ?? data } };
   const ofOutput = adviseOnLines(linesBehindFailure(record), options);
   // A process that was healthy has found its port.
-  const ofPort = failure.kind === 'stability' ? [] : adviseOnImagePort(failure.seen, deployment?.settings ?? {});
+  const { silentPort } = failure.signs ?? signsOfText(failure.seen);
+  const ofPort = failure.kind === 'stability' ? [] : adviseOnImagePort(silentPort, deployment?.settings ?? {});
   return [...ofOutput, ...ofPort];
 }
 

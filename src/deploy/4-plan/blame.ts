@@ -1,19 +1,23 @@
-/** Turns a host's evidence into a failure, and decides whether that counts against the release (P10). Pure. */
+/**
+ * Gathers the evidence of a failure from a host's report and the record, and applies the verdict of the table in
+ * services/blame/causes.ts (P10). Pure.
+ */
 
-import { deployCommand } from '../../base/service-names.ts';
+import type { FailureSigns } from '../../ports/services.ts';
 import { failureOf, kindOfCause } from '../../rollout/plan.ts';
 import { type FailureKind, isOpen, releaseFailureKinds } from '../../rollout/record.ts';
-import { postgres, redis } from '../../services/databases.ts';
+import { judge } from '../../services/blame/causes.ts';
+import type { Ending, Evidence, LeaderFacts, Subject } from '../../services/blame/evidence.ts';
+import { hostEvidenceOf } from '../../services/blame/excuses.ts';
 import { failsTooOften } from '../../services/errors.ts';
+import type { FailureFacts } from '../../services/messages/failure-facts.ts';
 import type { ServiceRollback } from '../../services/messages.ts';
 import { describeOutOfMemory } from '../../services/out-of-memory.ts';
-import { adviseOnServed } from '../../services/private-files.ts';
-import { quotedDirectoryOf } from '../../services/written-names.ts';
 import { workedOn } from '../model/pages.ts';
 import { type DeploymentRecord, type Host, type HostFailure, isDown } from '../model/record.ts';
 import { checkLogAdvice, commandOf, retires, shouldServe, startsBeside, timingOf } from '../model/task-rules.ts';
 import { describeRequests, describeShares, errorLimitsFor, findDependencyFailure } from './plan-errors.ts';
-import { describeServed, describeSmoke, smokeOf } from './plan-smoke.ts';
+import { describeSmoke, smokeOf } from './plan-smoke.ts';
 
 /** The record is one value in the store, so only the first failures keep the application's output. */
 const evidenceLimits = { failures: 5, lines: 30, lineLength: 400 };
@@ -47,27 +51,27 @@ function keepsOutput({ record, task }: Host): boolean {
   return others.length < evidenceLimits.failures || !isDown(task.stateBefore);
 }
 
-/** Returns the failure that the host's evidence shows. */
-export function failureOfRollback(host: Host, last: ServiceRollback): HostFailure {
-  const { outOfMemory } = last;
-  const failure = judgeRollback(host, last);
-  if (outOfMemory === undefined || failure.excused || failure.kind === 'operator') return failure;
-  const why = describeOutOfMemory(outOfMemory);
-  // The reason in the guard's record may say this already.
-  const seen = failure.seen.includes(why) ? failure.seen : `${failure.seen}; ${why}`;
-  const { record, task } = host;
-  const remedy = {
-    limit: 'raise `limits.memory` of that process in the manifest',
-    host: `add or free memory on ${task.nodeId}`,
-    unknown: `check the unit's memory limit and the free memory on ${task.nodeId}`,
-  }[outOfMemory.cause];
-  // Only a changed manifest makes a new release, which is not blocked.
-  const again = outOfMemory.cause === 'limit' ? 'again' : 'with --again';
-  return { ...failure, seen, next: `${remedy}, or make ${record.service} use less, then deploy ${again}`, outOfMemory };
+/** Returns the failure with the verdict that these facts lead to. Its `seen` is the symptom. */
+export function withVerdict(
+  record: DeploymentRecord,
+  failure: HostFailure,
+  facts: Omit<Evidence, keyof Subject>,
+): HostFailure {
+  const subject = {
+    service: record.service,
+    nodeId: failure.nodeId,
+    symptom: failure.seen,
+    command: commandOf(record),
+  };
+  const { blames, ...verdict } = judge({ ...facts, ...subject });
+  // Only the kinds in `releaseFailureKinds` block a release.
+  if (blames === 'release') return { ...failure, ...verdict };
+  return { ...failure, ...verdict, kind: 'unknown', ...(blames === 'external' && { excused: true }) };
 }
 
-function judgeRollback(host: Host, last: ServiceRollback): HostFailure {
-  const { record, task, report } = host;
+/** Returns the failure that the host's evidence shows. */
+export function failureOfRollback(host: Host, last: ServiceRollback): HostFailure {
+  const { record, task } = host;
   const asked = last.cause === 'leader' ? task.failure : null;
   const kind = asked?.kind ?? kindOfCause[last.cause] ?? 'unknown';
   const lines = keepsOutput(host) ? last.logTail.slice(-evidenceLimits.lines) : [];
@@ -78,96 +82,47 @@ function judgeRollback(host: Host, last: ServiceRollback): HostFailure {
   };
   if (asked?.kind === 'operator') return failure;
   // A fault of the host excuses the release, but must not hide what its migration has done.
-  const lost = lostPageOf(host);
-  Object.assign(failure, lost);
-  const { served } = smokeOf(host) ?? {};
-  // No fault of the host explains this. The output stays on the host, because it may quote the file.
-  if (served !== undefined) {
-    const { image, domain } = record.deployment.settings ?? {};
-    const next = adviseOnServed(served, { isImage: Boolean(image), hasDomain: Boolean(domain) });
-    return { ...failure, kind: 'health', seen: describeServed(served), next, evidence: [], served };
-  }
-  if (last.damage !== undefined) return causedByDamage(record, failure, last.damage);
-  if (last.verifying && last === report.lastBeside) return causedByDamage(record, failure, undefined);
-  if (asked?.excused) return { ...failure, next: asked.next, excused: true };
-  if (last.excuse !== null)
-    return { ...failure, kind: 'unknown', seen: last.excuse.seen, next: last.excuse.next, excused: true };
-  if (last.overload !== undefined) return causedByOverload(host, failure, last.overload);
-  const { failure: smoke, previous, state } = smokeOf(host) ?? {};
-  if (state === 'running' && last.cause === 'boots') failure.seen += ', while its smoke test requested a page';
-  if (smoke !== undefined) {
-    const ofPage = { ...failure, seen: describeSmoke(host, smoke), smoke };
-    if (previous !== 'fails') return withOldProcess(record, ofPage, last);
-    const sign = 'the previous release now fails this page too';
-    if (!lost) return causedByOutage(record, ofPage, `${sign}, so a dependency is probably down`);
-    return { ...causedByOutage(record, ofPage, sign), next: 'deploy a release that works with the new schema' };
-  }
-  if (last.held !== undefined) return withOldProcess(record, failure, last);
-  if (last.cause === 'errors') {
-    const sign = findDependencyFailure(host.observation, record, task);
-    if (sign === null) return { ...failure, errors: 'release' };
-    return { ...causedByOutage(record, failure, `${sign}, so a dependency is probably down`), errors: 'dependency' };
-  }
-  const sign = 'the previous release failed in the same way and then recovered, so a dependency was probably down';
-  return report.outageIn === record.id ? causedByOutage(record, failure, sign) : failure;
+  Object.assign(failure, lostPageOf(host));
+  const recorded = asked?.excused && { recorded: { cause: asked.cause, next: asked.next } };
+  const ofHost = hostEvidenceOf(last);
+  const facts = { ...ofHost, ...pageFactsOf(host, last), ...leaderFactsOf(host, last), ...recorded };
+  const verdict = withVerdict(record, failure, facts);
+  const judged = { ...verdict, signs: verdict.excused ? {} : signsOf(ofHost) };
+  // The output stays on the host, because it may quote the file.
+  return judged.served === undefined ? judged : { ...judged, kind: 'health', evidence: [] };
 }
 
-/** Whether a release's output may say that it could not get one of these ports. */
-export const namesPortError = (logTail: string[], ports: number[]): boolean =>
-  logTail.some((line) => /in ?use|\b(bind|listen)\b/i.test(line) || ports.some((port) => line.includes(String(port))));
-
-/** A lock excuses a release that had enough memory. A further port may be random, so its output can rule that out. */
-function withOldProcess(
-  { service, deployment }: DeploymentRecord,
-  failure: HostFailure,
-  { held, cause, logTail, outOfMemory }: ServiceRollback,
-): HostFailure {
-  if (held === undefined || outOfMemory !== undefined) return failure;
-  const { ports, files } = held;
-  const locks = new Set(files.map((file) => `a lock on a file in ${quotedDirectoryOf(file)}`));
-  const names = [...locks, ...ports.map((port) => `port ${port}`)].join(' and ');
-  const seen = `${failure.seen}, while the old process holds ${names}`;
-  const mayBePort = logTail.length === 0 ? cause === 'boots' : namesPortError(logTail, ports);
-  if (files.length === 0 && !mayBePort)
-    return { ...failure, seen: `${seen} (if both need it, set \`overlap: false\`)` };
-  const then = deployment.action === 'deploy' ? 'again' : 'before you repeat this command';
-  const next = `set \`overlap: false\` in the manifest, so that the old process stops first, and run ${deployCommand(service)} ${then}`;
-  return { ...failure, kind: 'unknown', seen, next };
+/** A check fails for a closed port while a process crashes, so an exit says more. */
+function signsOf({ cause, lastExit, failedCheck }: Ending & FailureFacts): FailureSigns {
+  if (lastExit !== undefined) return { whyCode: lastExit };
+  if (failedCheck?.cause === 'no-program') return { whyCode: 'no-program' };
+  return cause === 'boots' || failedCheck?.silentPort === undefined ? {} : { silentPort: failedCheck.silentPort };
 }
 
-/** The previous release may fail too, because it shares the database. */
-function causedByOverload(
-  host: Host,
-  failure: HostFailure,
-  { kind, of }: NonNullable<ServiceRollback['overload']>,
-): HostFailure {
-  const { product } = kind === 'redis' ? redis : postgres;
-  const page = smokeOf(host)?.failure;
-  const symptom = page === undefined ? failure.seen : describeSmoke(host, page);
-  const seen = `${symptom}; the ${product} of ${host.record.service} ran out of ${of} while this release ran`;
-  const next = {
-    connections: `open fewer connections to ${product}, or set \`overlap: false\` if only the pools of two releases are too many`,
-    memory: `make the release ask less of ${product}, or add memory on ${host.task.nodeId} and deploy with --again`,
-  }[of];
-  return { ...failure, seen, next, overload: of };
+function pageFactsOf(host: Host, last: ServiceRollback): LeaderFacts {
+  const { served, failure, previous, state } = smokeOf(host) ?? {};
+  const { image, domain } = host.record.deployment.settings ?? {};
+  const page = failure && {
+    failure,
+    symptom: describeSmoke(host, failure),
+    previousFails: previous === 'fails',
+    workedBefore: lostPageOf(host) !== undefined,
+  };
+  return {
+    ...(served && { served: { secret: served, isImage: Boolean(image), hasDomain: Boolean(domain) } }),
+    ...(page && { page }),
+    wasRequestingPage: state === 'running' && last.cause === 'boots',
+  };
 }
 
-function causedByOutage(record: DeploymentRecord, failure: HostFailure, sign: string): HostFailure {
-  const seen = `${failure.seen}; ${sign}`;
-  const next = `check what ${record.service} depends on, such as its database, then run ${commandOf(record)} again`;
-  return { ...failure, kind: 'unknown', seen, next, excused: true };
-}
-
-/** @param damage undefined if the host has not hashed its copy */
-export function causedByDamage(
-  record: DeploymentRecord,
-  failure: HostFailure,
-  damage: string | undefined,
-): HostFailure {
-  const finding = damage === undefined ? 'was not verified afterwards' : `was damaged: ${damage.slice(0, 300)}`;
-  const seen = `${failure.seen}; this host's copy of the release ${finding}`;
-  const next = `run ${commandOf(record)} again${damage === undefined ? '' : ', and check the disk of that host'}`;
-  return { ...failure, kind: 'unknown', seen, next, excused: true };
+function leaderFactsOf({ observation, record, task, report }: Host, last: ServiceRollback): LeaderFacts {
+  return {
+    isDeploy: record.deployment.action === 'deploy',
+    // After a rollback, plan-rollback.ts waits for the hash. The wait for a process beside has ended by now.
+    isUnverified: last.verifying === true && last === report.lastBeside,
+    previousFailsRequests: last.cause === 'errors' ? findDependencyFailure(observation, record, task) : undefined,
+    previousRecovered: report.outageIn === record.id,
+  };
 }
 
 /** After a switch the process has been healthy, so the guard's own reason says more than a count or a deadline. */

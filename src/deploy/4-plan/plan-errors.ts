@@ -7,6 +7,7 @@ import { sumBy } from '../../base/sum.ts';
 import type { Comparison, ErrorLimits, Outcomes } from '../../ports/traffic.ts';
 import { findNode } from '../../rollout/observation.ts';
 import { isOpen } from '../../rollout/record.ts';
+import type { LeaderFacts } from '../../services/blame/evidence.ts';
 import {
   addTallies,
   describeErrors,
@@ -79,26 +80,26 @@ export function describeShares(observation: ServiceObservation, record: Deployme
   return record.tasks.length === 1 ? requests : `on all hosts together, ${requests}`;
 }
 
-/** Says where the previous release fails too many requests as well, or returns null. */
+/** Says where the previous release fails too many requests as well, if it does. */
 export function findDependencyFailure(
   { nodes, bystanders }: ServiceObservation,
   record: DeploymentRecord,
   task: HostTask,
-): string | null {
+): LeaderFacts['previousFailsRequests'] {
   // Hosts that switch together fail together, and one with few requests cannot tell why.
   const hasShown = (report?: InstanceReport): boolean =>
     report?.outageIn === record.id && errorsReported(record, report) !== undefined;
   const isKnown = record.tasks.some(({ failure }) => failure?.errors === 'dependency');
-  if (isKnown || nodes.some(({ instance }) => hasShown(instance))) return 'the previous release fails in the same way';
+  if (isKnown || nodes.some(({ instance }) => hasShown(instance))) return 'after-rollback';
   const limits = errorLimitsFor(record, task);
-  if (limits === null || bystanders === undefined) return null;
+  if (limits === null || bystanders === undefined) return undefined;
   // The other hosts have listed no streams, so their cancelled requests explain nothing but a hang.
   const own = errorsReported(record, findNode({ nodes }, task.nodeId)?.instance)?.requests;
   const hasHung = own !== undefined && hasFault('unanswered', limits, own);
   const isElsewhere = faults.some(
     (fault) => (hasHung || fault !== 'unanswered') && hasFault(fault, limits, bystanders),
   );
-  return isElsewhere ? 'the previous release failed in the same way on other hosts' : null;
+  return isElsewhere ? 'on-other-hosts' : undefined;
 }
 
 /** Returns how long after a rollback the previous release may take to fail too, in ms. 0 if it is clearly fine. */

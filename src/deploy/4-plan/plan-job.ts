@@ -100,13 +100,19 @@ function planUnfinished(observation: ServiceObservation, record: DeploymentRecor
 }
 
 function finishAfter(record: DeploymentRecord, job: RecordedJob): DeploymentStep {
-  const { kind, nodeId, state, why } = job;
+  const { kind, nodeId, state, why, whyCode } = job;
   if (state === 'succeeded') return { kind: 'finish', outcome: 'committed', operatorMust: null };
   const { outcomeOnFailure: outcome, adviceOnFailure, adviceOnUnknownResult } = jobRules[kind];
   const lines = tailWithErrors(job.lines, job.evidence ?? []);
+  const signs = whyCode !== undefined && !asksToStop(record) && { signs: { whyCode } };
   const finish = (cause: 'operator' | 'job', seen: string, next: string): DeploymentStep => {
     const failure = failureOf(currentTask(record, nodeId), cause, seen, `${kind} to succeed`, next, lines);
-    return { kind: 'finish', outcome, operatorMust: state === 'unknown' ? next : null, failure };
+    return {
+      kind: 'finish',
+      outcome,
+      operatorMust: state === 'unknown' ? next : null,
+      failure: { ...failure, ...signs },
+    };
   };
   const { service } = record;
   if (state === 'unknown')

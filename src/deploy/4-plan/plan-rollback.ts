@@ -3,7 +3,7 @@
 import { failedStep, rollbackStep } from '../../rollout/plan.ts';
 import { type DeploymentStep, type Host, type HostFailure, isDown } from '../model/record.ts';
 import { isDue, repeatMs, runsTarget } from '../model/task-rules.ts';
-import { causedByDamage, failureFor, seconds } from './blame.ts';
+import { failureFor, seconds, withVerdict } from './blame.ts';
 import { commit, drainAndRollBack, hasCommitted, isOnTrial, reportedFailure, wait } from './host-trial.ts';
 import { dependencyLimitMs } from './plan-errors.ts';
 import { waitForDrain } from './plan-rotation.ts';
@@ -180,7 +180,7 @@ export function planRollingBack(host: Host): DeploymentStep {
     case 'await-previous':
       return wait(host, 'rollback', reason, report.reason || 'not started yet', facts.limitMs);
     case 'not-hashed': {
-      const failure = causedByDamage(record, decision.failure, undefined);
+      const failure = withVerdict(record, decision.failure, { isUnverified: true });
       return { kind: failure.kept ? 'failed' : 'rolledBack', nodeId, failure };
     }
     case 'kept':

@@ -3,10 +3,10 @@
  * passed.
  */
 
-import type { ServedSecret, SmokeFailure } from '../../ports/smoke.ts';
+import type { SmokeFailure } from '../../ports/smoke.ts';
 import type { SmokeReport } from '../../services/messages/reports.ts';
 import type { InstanceCommands } from '../../services/messages.ts';
-import { describeContent } from '../../services/private-files.ts';
+import { describeServed } from '../../services/private-files.ts';
 import { workedOn } from '../model/pages.ts';
 import type { DeploymentRecord, Host, HostTask } from '../model/record.ts';
 import { retires, timingOf } from '../model/task-rules.ts';
@@ -49,9 +49,6 @@ export function describeSmoke({ record, task }: Host, { page, got, attempts, got
   const when = workedOn(record.deployment, task.nodeId).some((one) => one.page === page) ? 'before the migration' : old;
   return `GET ${page} got ${got} in ${attempts} attempts${gotBefore && ` (${when}: ${gotBefore})`}`;
 }
-
-export const describeServed = (served: ServedSecret): string =>
-  `it serves secrets: GET ${served.page} got ${served.path}, ${describeContent(served)}`;
 
 /** Returns why the host's smoke test has failed, or undefined. */
 export function describeSmokeFailure(host: Host): string | undefined {

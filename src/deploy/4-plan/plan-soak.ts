@@ -1,6 +1,8 @@
 /** Plans a host's soak, which ends with its commit or with a failure. Pure. */
 
 import { emptyRelease } from '../../services/base-directory.ts';
+import { findExcuse } from '../../services/blame/causes.ts';
+import { factsOfTrial } from '../../services/blame/excuses.ts';
 import { describePorts, findLackedPorts } from '../../services/further-ports.ts';
 import type { DeploymentStep, Host } from '../model/record.ts';
 import { limitsOf, repeatMs, shouldServe, timingOf } from '../model/task-rules.ts';
@@ -54,7 +56,7 @@ function soakFactsOf(host: Host): SoakFacts {
     process: soakedProcessOf(host),
     isAsWanted: isAsWanted(host),
     isStarting: report.state === 'starting',
-    mayBeHostsFault: report.excuse !== null || report.state === 'stopped',
+    mayBeHostsFault: findExcuse(record.service, factsOfTrial(report)) !== null || report.state === 'stopped',
     catchUp: catchUpOf(host),
     hasUnansweredCheck: Boolean(report.unanswered),
     hasUndecidedRequests: Boolean(report.undecided),

@@ -5,6 +5,7 @@ import type { LockWait } from '../../ports/job-database.ts';
 import type { Change } from '../../rollout/strategy.ts';
 import { collectedErrorsMax } from '../../services/error-signs.ts';
 import type { JobStatus } from '../../services/messages.ts';
+import { whyCodeOfText } from '../../services/previous-texts.ts';
 import { describeLockWait } from '../model/database-trouble.ts';
 import { isUnfinished, migration } from '../model/jobs.ts';
 import type { DeploymentRecord } from '../model/record.ts';
@@ -78,6 +79,7 @@ export function recordJob(
     shown: shown + eventSize + lines.join('').length,
     ...(database && { database: { ...database, lockWait } }),
   };
+  if (state === 'failed') job.whyCode = status.whyCode ?? whyCodeOfText(why);
   if (state === 'failed' && status.evidence !== undefined)
     job.evidence = status.evidence.slice(-collectedErrorsMax).map((line) => line.slice(0, limits.lineLength));
   const migrated = kind === migration && state === 'succeeded' ? { migratedBy: record.target.version } : {};

@@ -51,7 +51,12 @@ export const deploymentChangeRules: ChangeRules<DeploymentRecord, ServiceObserva
     if (step.kind === 'snapshot' && outcome.kind === 'refused') return recordRefusal(record, step, outcome.failure);
     if (step.kind === 'floor') return afterFloor(record, step);
     if (step.kind === 'job' && outcome.kind === 'refused')
-      return recordJob(record, step, { ...notStarted, state: 'failed', why: `not started: ${outcome.failure.seen}` });
+      return recordJob(record, step, {
+        ...notStarted,
+        state: 'failed',
+        why: `not started: ${outcome.failure.seen}`,
+        whyCode: 'not-started',
+      });
     if (step.kind === 'stepDown' || step.kind === 'handedOver') return noteHandOver(record, step, outcome);
     // The report shows how long the failed release ran.
     return step.kind === 'rollback' ? withoutEvents(addDurations(record, step.nodeId, durations)) : null;

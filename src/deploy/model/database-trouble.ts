@@ -1,8 +1,10 @@
 /** What a deployment knows about trouble in the service's database, and the advice for it. Pure. */
+
 import { shellWord } from '../../base/shell.ts';
 import type { Deployment, JobRecord } from '../../ports/deployment.ts';
 import type { LockWait } from '../../ports/job-database.ts';
 import { applicationName, superuser } from '../../services/postgres.ts';
+import { whyCodeOfText } from '../../services/previous-texts.ts';
 import { recordedJobs } from './jobs.ts';
 import type { DeploymentRecord } from './record.ts';
 
@@ -38,8 +40,8 @@ export function describeLockWait(record: Subject, wait: LockWait | null): string
 }
 
 /** Whether a job has ended early, and its host has not seen all its statements end. */
-export function mayHaveLeftStatements({ state, why, database }: JobRecord): boolean {
-  const hasEndedEarly = state === 'unknown' || (state === 'failed' && !why.startsWith('not started'));
+export function mayHaveLeftStatements({ state, why, whyCode = whyCodeOfText(why), database }: JobRecord): boolean {
+  const hasEndedEarly = state === 'unknown' || (state === 'failed' && whyCode !== 'not-started');
   return hasEndedEarly && database?.stillRunning?.length !== 0;
 }
 

@@ -5,6 +5,7 @@ import type { UpdateOptions } from '../../cluster/update/options.ts';
 import type { Deployment, ReleaseTiming, RotationTiming } from '../../ports/deployment.ts';
 import { commitMarginMs, type NameRelease, type Rollout, shortHash } from '../../rollout/record.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
+import { adviseOnLog } from '../../services/blame/words.ts';
 import type { InstanceReport } from '../../services/messages.ts';
 import type { DeploymentRecord, HostTask } from './record.ts';
 
@@ -166,7 +167,7 @@ export function commandOf(record: DeploymentRecord): string {
 }
 
 export function checkLogAdvice(record: DeploymentRecord, nodeId: string): string {
-  return `check \`claudecluster logs ${record.service} --node ${nodeId}\`, fix the cause, then run ${commandOf(record)} again`;
+  return adviseOnLog({ service: record.service, nodeId, command: commandOf(record) });
 }
 
 /** Names the releases of a deployment by the versions that its plan showed. Updates keep their hashes. */

@@ -3,7 +3,7 @@
 import { countWithout } from '../../rollout/quorum.ts';
 import { releaseFailureKinds } from '../../rollout/record.ts';
 import { waitFor } from '../../rollout/waits.ts';
-import { seconds } from '../4-plan/blame.ts';
+import { seconds, withVerdict } from '../4-plan/blame.ts';
 import { waitReason } from '../4-plan/waits.ts';
 import type {
   DeploymentRecord,
@@ -13,7 +13,7 @@ import type {
   HostTask,
   ServiceObservation,
 } from '../model/record.ts';
-import { checkLogAdvice, isGated, isRevertible, limitsOf, mustCatchUp, timingOf } from '../model/task-rules.ts';
+import { isGated, isRevertible, limitsOf, mustCatchUp, timingOf } from '../model/task-rules.ts';
 import { hostTimerKey } from '../model/timers.ts';
 import { passGate, waitForMembers } from './gate.ts';
 import { findMember, objectionTo, othersHaveQuorum } from './members.ts';
@@ -61,15 +61,14 @@ export function planMember(
   if (!releaseFailureKinds.includes(failure.kind)) return step;
   // The state of the others at the time of the failure decides, and not that after the rollback.
   if (task.failure !== null) {
-    const { seen, next, lackedQuorum } = task.failure;
-    return lackedQuorum ? { ...step, failure: { ...failure, ...externalCause, seen, next } } : step;
+    const { cause, seen, next, lackedQuorum } = task.failure;
+    if (!lackedQuorum) return step;
+    return { ...step, failure: withVerdict(record, { ...failure, seen, lackedQuorum }, { recorded: { cause, next } }) };
   }
   if (observation.members === undefined) return waitForMembers(observation);
   const steadyMs = failure.kind === 'join' ? timingOf(record, task).readyMs / 2 : 0;
   return { ...step, failure: withBlame(observation, record, failure, steadyMs) };
 }
-
-const externalCause = { kind: 'unknown', excused: true, lackedQuorum: true } as const;
 
 /**
  * A member cannot be expected to work while the others have no quorum.
@@ -87,9 +86,7 @@ function withBlame(
   const isSteady = members.length === 1 || members.some(({ caughtUpForMs = 0 }) => caughtUpForMs >= neededMs);
   if (hasQuorum && isSteady) return failure;
   const { missing } = countWithout(members, failure.nodeId);
-  const what = hasQuorum ? 'only just regained their quorum' : 'no quorum';
-  const seen = `${failure.seen}; the other members had ${what}${missing.length > 0 ? ` (${missing.join('; ')})` : ''}`;
-  return { ...failure, ...externalCause, seen, next: checkLogAdvice(record, failure.nodeId) };
+  return withVerdict(record, failure, { lackedQuorum: { isRegained: hasQuorum, missing } });
 }
 
 /** Applies the rules of a quorum to a step that stops the deployment. */

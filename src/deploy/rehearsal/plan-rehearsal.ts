@@ -6,6 +6,7 @@ import { withoutImageRoot } from '../../ports/images.ts';
 import type { RehearsalResult } from '../../ports/rehearsal.ts';
 import { namesText } from '../../project/manifest/field-types.ts';
 import { adviseOnImagePort } from '../../services/image-advice.ts';
+import { checkSignOfText } from '../../services/previous-texts.ts';
 import { isCache } from '../../services/writable-paths.ts';
 import type { DeployInput, RehearsalInput } from '../1-gather/input.ts';
 import { floorOn, isBelowFloor } from '../2-preflight/one-way.ts';
@@ -104,7 +105,9 @@ function judge(input: DeployInput, host: Host, { output: _, release: __, ...find
   if (failure) return refused('the releaseCommand fails on the copy', `fix it, or the data; its output is in ${log}`);
   if (fails('new')) {
     const [ofPort] = findings.checks.flatMap((one) =>
-      one.release === 'new' ? adviseOnImagePort(one.seen, target.settings) : [],
+      one.release === 'new'
+        ? adviseOnImagePort((one.sign ?? checkSignOfText(one.seen)).silentPort, target.settings)
+        : [],
     );
     const next = ofPort ? `${ofPort} Its output is in ${log}` : `fix it; its output is in ${log}`;
     return refused('the new release fails on the migrated copy', next);

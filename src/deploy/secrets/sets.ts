@@ -10,14 +10,23 @@ import type { SecretsChange, SecretsView } from '../service-api.ts';
 
 export interface SecretSet {
   revision: string;
-  /** Sorted by name. */
-  secrets: (SealedSecret & { setAt: string; setBy: string })[];
+  /** Sorted by name. `isRestored`: a snapshot has brought it. 0.9.0 neither writes nor keeps that field. */
+  secrets: (SealedSecret & { setAt: string; setBy: string; isRestored?: boolean })[];
 }
 
 const text = z.string();
 const schema = z.object({
   v: z.literal(1),
-  secrets: z.array(z.object({ name: text, box: text, keys: z.record(text, text), setAt: text, setBy: text })),
+  secrets: z.array(
+    z.object({
+      name: text,
+      box: text,
+      keys: z.record(text, text),
+      setAt: text,
+      setBy: text,
+      isRestored: z.boolean().exactOptional(),
+    }),
+  ),
 });
 
 /** Returns null if the store does not have the revision. Throws 'operator-needed' if this build cannot read it (P11). */
@@ -43,11 +52,13 @@ export async function readSecrets(store: Store, service: string, revision: strin
   });
 }
 
+type Stamp = { service: string; revision: string; by: string; at: string; isRestored?: boolean };
+
 /** Returns the next revision. Pure. Throws ClusterError 'usage' or 'not-found'. */
 export function changeSecrets(
   before: SecretSet,
   { set, remove }: SecretsChange,
-  { service, revision, by, at }: { service: string; revision: string; by: string; at: string },
+  { service, revision, by, at, isRestored = false }: Stamp,
 ): SecretSet {
   const names = new Set([...set.map(({ name }) => name), ...remove]);
   if (names.size === 0 || names.size !== set.length + remove.length)
@@ -59,7 +70,7 @@ export function changeSecrets(
   if (unknown !== undefined) throw new ClusterError('not-found', `${service} has no secret ${unknown}`, { next });
   const secrets = [
     ...before.secrets.filter(({ name }) => !names.has(name)),
-    ...set.map(({ name, box, keys }) => ({ name, box, keys, setAt: at, setBy: by })),
+    ...set.map(({ name, box, keys }) => ({ name, box, keys, setAt: at, setBy: by, isRestored })),
   ].sort((one, two) => (one.name < two.name ? -1 : 1));
   if (secrets.length <= maxSecrets && totalBytes(secrets) <= maxTotalBytes) return { revision, secrets };
   throw new ClusterError('usage', `the secrets of ${service} would exceed their limit`, {

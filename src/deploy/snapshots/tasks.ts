@@ -1,4 +1,5 @@
 /** Starts, polls and awaits a task on a host. The id decides whether a task is new, so every call may be repeated. */
+
 import { parseOrNull } from '../../base/parse-as.ts';
 import { keys as storeKeys } from '../../base/store-keys.ts';
 import { storedClusterSchema } from '../../cluster/members/records.ts';
@@ -16,6 +17,7 @@ import type {
 import { bestEffort } from '../../rollout/attempt.ts';
 import { statusOfTask } from '../../services/messages/snapshots.ts';
 import { instanceCommands } from '../../services/messages.ts';
+import { saysLostPeer } from '../../services/previous-texts.ts';
 import { listedSnapshotsMax } from '../../services/snapshots/format.ts';
 import type { GatherDeps } from '../1-gather/gather.ts';
 import { obtainKey, sealedFor, type TaskHost } from './keys.ts';
@@ -63,6 +65,17 @@ interface RunOptions {
   signal?: AbortSignal;
 }
 
+/** A task has ended without a result. */
+export class TaskError extends ClusterError {
+  /** The other side of a move's pass may know the reason. */
+  readonly hasLostPeer: boolean;
+
+  constructor(nodeId: string, { why, next, hasLostPeer }: Extract<TaskStatus, { why: string }>) {
+    super('refused', why, { nodeId, next });
+    this.hasLostPeer = hasLostPeer ?? saysLostPeer(why);
+  }
+}
+
 /** Throws ClusterError 'refused' if the task fails or times out, and 'unavailable' if its host does not respond. */
 export async function runTask<Task extends SnapshotTask>(
   deps: GatherDeps,
@@ -78,7 +91,7 @@ export async function runTask<Task extends SnapshotTask>(
   for (;;) {
     const status = statusOfTask<Task['does']>(task.does, await pollTask(deps, host, id));
     if (status.state === 'succeeded') return status.result;
-    if ('why' in status) throw new ClusterError('refused', status.why, { nodeId, next: status.next });
+    if ('why' in status) throw new TaskError(nodeId, status);
     if (status.state === 'none' || signal?.aborted)
       throw new ClusterError('unavailable', `${nodeId} has not reported a result`, { nodeId, next: 'try again' });
     if (status.progress) onProgress?.(status.progress);

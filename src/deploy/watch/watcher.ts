@@ -14,6 +14,8 @@ import { crashCounting } from '../../ports/services.ts';
 import type { Op } from '../../ports/store.ts';
 import type { Outcomes } from '../../ports/traffic.ts';
 import { defaultRolloutOptions } from '../../rollout/record.ts';
+import { findExcuse } from '../../services/blame/causes.ts';
+import { factsOfCrash } from '../../services/blame/excuses.ts';
 import { describeErrors, errorLimitsOf } from '../../services/errors.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import type { GatherDeps } from '../1-gather/gather.ts';
@@ -241,12 +243,13 @@ export function createWatcher(
       ));
     // The report follows the hash, so it shows a repair that has overtaken the hash.
     const report = () => deps.agents(node).call(service, 'report', {}, { timeoutMs: reportTimeoutMs });
-    const seen = isDamaged
-      ? 'its files are damaged'
+    const facts = isDamaged
+      ? { watch: { isDamaged } }
       : await report().then(
-          ({ crashExcuse }) => crashExcuse,
-          () => 'the daemon does not respond',
+          (found) => ({ ...factsOfCrash(found), watch: {} }),
+          () => ({ watch: { isDaemonSilent: true } }),
         );
+    const seen = findExcuse(service, facts)?.seen.slice(0, 200);
     return seen ? { ...verdict, excuse: `${node.nodeId}: ${seen}` } : verdict;
   };
 

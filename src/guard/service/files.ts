@@ -6,10 +6,11 @@ import { isBuildHash } from '../../base/build-hash.ts';
 import { orElse, quietly, readOrEmpty, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { fieldsOf, isCount, isRevision, isText, readFields } from '../../base/strict-fields.ts';
-import type { OutOfMemory, ServiceSpec } from '../../ports/services.ts';
+import { isWhyCode, type OutOfMemory, type ServiceSpec, type WhyCode } from '../../ports/services.ts';
 import { smokeStates } from '../../ports/smoke.ts';
 import { readSpec } from '../../release/service-tree.ts';
 import { isOutOfMemory } from '../../services/out-of-memory.ts';
+import { whyCodeOfText } from '../../services/previous-texts.ts';
 import type { CheckNote, ServiceProcess } from '../../services/service-host.ts';
 import { isSlot } from '../../services/spec.ts';
 import type { GuardResult } from '../trial/guard.ts';
@@ -96,12 +97,25 @@ export function readProcess(files: InstanceFiles, replica?: string): ProcessReco
   const start = readRecord(files, replica);
   if (start?.slot === undefined) return start;
   const own = readRecord(files, start.slot);
-  if (own === null || own.series !== start.slotSeries) return { ...start, state: 'exited', why: 'restarting' };
-  const { incarnation, state, why, startedAtMs, port, recentCrashes, exit, crashes, byHand, portWasTaken } = own;
+  if (own === null || own.series !== start.slotSeries)
+    return { ...start, state: 'exited', why: 'restarting', whyCode: 'restarting' };
+  const {
+    incarnation,
+    state,
+    why,
+    whyCode = 'other',
+    startedAtMs,
+    port,
+    recentCrashes,
+    exit,
+    crashes,
+    byHand,
+    portWasTaken,
+  } = own;
   const history = start.trialId !== '' &&
     own.trialId === start.trialId && { crashes, byHand, portWasTaken, outOfMemory: own.outOfMemory };
   const ends = { ...(recentCrashes && { recentCrashes }), ...(exit && { exit }) };
-  return { ...start, incarnation, state, why, startedAtMs, port, ...history, ...ends };
+  return { ...start, incarnation, state, why, whyCode, startedAtMs, port, ...history, ...ends };
 }
 
 /** One file as it is, or null unless it is from this boot. Default: process.json. */
@@ -112,13 +126,16 @@ export function readRecord(files: InstanceFiles, replica?: string): ProcessRecor
   if (state !== 'running' && state !== 'exited' && state !== 'stopped') return null;
   if (!isCount(startedAtMs) || !isText(trialId) || !isCount(crashes)) return null;
   const history = {
+    whyCode: whyCodeIn(fields),
     trialId,
     crashes,
     counted: fields.counted === true,
     byHand: fields.byHand === true,
     portWasTaken: fields.portWasTaken === true,
     ...(isRevision(fields.secrets) ? { secrets: fields.secrets } : {}),
-    ...(isCrashes(fields.recentCrashes) ? { recentCrashes: fields.recentCrashes } : {}),
+    ...(isCrashes(fields.recentCrashes)
+      ? { recentCrashes: { ...fields.recentCrashes, whyCode: whyCodeIn(fields.recentCrashes) } }
+      : {}),
     ...Object.fromEntries(optionalTexts.flatMap((name) => (isText(fields[name]) ? [[name, fields[name]]] : []))),
     ...(isSlot(fields.slot) ? { slot: fields.slot } : {}),
     ...(isOutOfMemory(fields.outOfMemory) ? { outOfMemory: fields.outOfMemory } : {}),
@@ -132,6 +149,10 @@ export function readRecord(files: InstanceFiles, replica?: string): ProcessRecor
   };
   return { incarnation, release, state, why, startedAtMs, port: isCount(port) ? port : null, bootId, ...history };
 }
+
+/** Every record of this release has the code, and none of 0.9.0 does. */
+export const whyCodeIn = ({ why, whyCode }: { why?: unknown; whyCode?: unknown }): WhyCode =>
+  isWhyCode(whyCode) ? whyCode : whyCodeOfText(String(why));
 
 const isIdle = (value: unknown): value is NonNullable<ServiceProcess['idle']> =>
   value === 'instance' || value === 'web';
@@ -175,9 +196,18 @@ export function parseNote(text: string | null): CheckNote | null {
     ...(fields.turnedUnhealthy === true && ({ turnedUnhealthy: true } as const)),
     ...(fields.late === true && ({ late: true } as const)),
     ...parseSmoke(fields.smoke),
+    ...parseSign(fields.sign),
   };
   const lines = Array.isArray(excerpt) ? excerpt.filter((line) => typeof line === 'string').slice(0, 2) : [];
   return { incarnation, release, bootId, atMs, watchingSinceMs, ...check, ...(lines[0] && { excerpt: lines }) };
+}
+
+function parseSign(value: unknown): Pick<CheckNote, 'sign'> {
+  const { cause, silentPort } = (value ?? {}) as Record<string, unknown>;
+  if (cause !== 'timeout' && cause !== 'refused' && cause !== 'no-program' && !isCount(cause)) return {};
+  const { port, others } = (silentPort ?? {}) as Record<string, unknown>;
+  const isPorts = isCount(port) && Array.isArray(others) && others.every(isCount);
+  return { sign: { cause, ...(isPorts && { silentPort: { port, others: others.slice(0, 3) } }) } };
 }
 
 function parseSmoke(value: unknown): Pick<CheckNote, 'smoke'> {

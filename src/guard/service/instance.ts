@@ -7,6 +7,7 @@ import { sumBy } from '../../base/sum.ts';
 import type { TrialView } from '../../ports/agent.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
+import type { FailureFacts } from '../../services/messages/failure-facts.ts';
 import type { InstanceReport, ServiceRollback } from '../../services/messages.ts';
 import type { CheckNote } from '../../services/service-host.ts';
 import { readMoves } from '../../services/writable-move.ts';
@@ -23,15 +24,18 @@ import { placeOf } from './slots/stored-slots.ts';
 import { isBarred, readFloor } from './start/floor.ts';
 import { readSeal } from './start/seal.ts';
 import { reportCounts } from './verdict/counts.ts';
-import { readCrashExcuse } from './verdict/crash-excuse.ts';
-import { diskFullCause, findExternalCause, type TrialFacts } from './verdict/external-cause.ts';
+import { readCrashFacts } from './verdict/crash-facts.ts';
+import { hostFactsOf } from './verdict/failure-facts.ts';
 
 type Reader = InstanceFiles & { clock: Clock };
 export type ServiceRollbackRecord = RollbackRecord & ServiceRollback;
 
 export interface InstanceOnDisk
-  extends Pick<InstanceReport, 'trial' | 'excuse' | 'lastRollback' | 'installed' | 'staged' | 'changed' | 'secrets'>,
-    Pick<InstanceReport, 'lastBeside' | 'requests' | 'requestsAfter' | 'undecided' | 'floor' | 'crashExcuse'>,
+  extends Pick<
+      InstanceReport,
+      'trial' | 'trialFacts' | 'lastRollback' | 'installed' | 'staged' | 'changed' | 'secrets'
+    >,
+    Pick<InstanceReport, 'lastBeside' | 'requests' | 'requestsAfter' | 'undecided' | 'floor' | 'crashFacts'>,
     Pick<InstanceReport, 'sealed'> {
   /** By `claudecluster stop`. */
   stopped: boolean;
@@ -54,10 +58,10 @@ export function readInstance(
   const secrets = { ...readRevisions(base), running: readProcess(reader)?.secrets ?? '' };
   return {
     trial: readTrialView(base, trialClock(reader), reader.bootId) ?? unfinishedRollback(trial, installed),
-    excuse: trial === null ? null : findExternalCause(observeTrial(reader, trial, options.note ?? null)),
+    ...(trial && { trialFacts: observeTrial(reader, trial, options.note ?? null) }),
     lastRollback: readServiceRollback(reader),
     ...readLastBeside(reader),
-    ...readCrashExcuse(reader, installed),
+    ...readCrashFacts(reader, installed),
     ...reportCounts(reader),
     installed,
     staged: [...new Set([...complete.filter((hash) => !changed.some((one) => one.release === hash)), emptyRelease])],
@@ -117,27 +121,40 @@ export function trialClock(reader: Reader): Clock {
   return { ...reader.clock, nowMs };
 }
 
-/** Gathers what the files say about a trial. The guard adds the cause, the host's facts and the log. */
-export function observeTrial(reader: Reader, trial: Trial, note: CheckNote | null): TrialFacts {
+/** Returns the daemon's note if it is about this trial. */
+export function noteOfTrial({ bootId }: InstanceFiles, trial: Trial, note: CheckNote | null): CheckNote | null {
+  if (note?.release !== trial.release || note.bootId !== bootId) return null;
+  return trial.bootId !== bootId || note.atMs >= trial.startedAtMs ? note : null;
+}
+
+/**
+ * Gathers the facts of a trial from its files.
+ * @param askUnit returns what only the guard can see. It may take long, so the files are read first.
+ */
+export function observeTrial(
+  reader: Reader,
+  trial: Trial,
+  latestNote: CheckNote | null,
+  askUnit: () => UnitFacts = () => noFacts,
+): FailureFacts {
   const own = readTrialProcess(reader, trial);
   const all = [...(own === null ? [] : [own]), ...replicasOnTrial(reader, trial.id).map(([, record]) => record)];
-  const rebooted = trial.bootId !== reader.bootId;
-  const current =
-    note?.release === trial.release && note.bootId === reader.bootId && (rebooted || note.atMs >= trial.startedAtMs);
+  const note = noteOfTrial(reader, trial, latestNote);
+  const lastCheck = note && {
+    atMs: note.atMs,
+    watchingSinceMs: note.watchingSinceMs,
+    healthy: note.healthy,
+    turnedUnhealthy: note.turnedUnhealthy === true,
+  };
+  const port = { port: own?.port ?? null, wasTaken: own?.portWasTaken ?? false, isTaken: note?.portTaken ?? false };
   return {
-    cause: null,
-    nowMs: reader.clock.nowMs(),
-    healthTimeoutMs: trial.healthTimeoutMs,
-    startedAtMs: own?.startedAtMs ?? null,
-    port: own?.port ?? null,
+    atMs: reader.clock.nowMs(),
     crashes: sumBy(all, ({ crashes }) => crashes),
-    modified: readDamage(reader.base).some((one) => one.release === trial.release),
-    portWasTaken: own?.portWasTaken ?? false,
-    rebooted,
-    stoppedManually: all.some(({ byHand }) => byHand),
-    note: current ? note : null,
-    facts: noFacts,
-    logTail: [],
+    trial: { readyMs: trial.healthTimeoutMs, startedAtMs: own?.startedAtMs ?? null, lastCheck },
+    ...(readDamage(reader.base).some((one) => one.release === trial.release) && { modified: true }),
+    ...(trial.bootId !== reader.bootId && { rebooted: true }),
+    ...(all.some(({ byHand }) => byHand) && { stoppedManually: true }),
+    ...hostFactsOf(askUnit(), port),
   };
 }
 
@@ -167,7 +184,8 @@ export function readServiceRollback(files: InstanceFiles): ServiceRollback | nul
   if (bare === null) return null;
   const isKept = bare.release !== bare.knownGood && bare.release === readInstalled(files.base);
   const kept = isKept && isBarred(files.base, bare.knownGood) && ({ kept: true } as const);
-  return { excuse: diskFullCause, starts: 0, lastCheck: '', ...bare, ...kept };
+  // Only a full disk keeps the guard from writing its evidence.
+  return { facts: { diskFull: true }, excuse: null, starts: 0, lastCheck: '', ...bare, ...kept };
 }
 
 /** Whether the release on trial has yet to copy `writable` to `data`. Its processes are only launchers until then. */

@@ -5,18 +5,19 @@
  * - requests/: the daemon's requests (host-request.ts, requests.ts), and the jobs, runs and builds that they start
  * - start/: before each start (start.ts) and after each exit (exit.ts)
  * - slots/: two processes of `web` side by side (slots.ts), and which of them gets the proxy's requests (traffic.ts)
- * - verdict/: a trial's guard (run.ts), its deadlines (watch.ts), its failed requests (counting.ts), and the failures
- *   that do not count against a release (external-cause.ts)
+ * - verdict/: a trial's guard (run.ts), its deadlines (watch.ts), its failed requests (counting.ts), and what the
+ *   host saw at a failure (failure-facts.ts)
  * - data/: the data without which nothing starts (missing-data.ts), and what root records about the databases
  * - releases/: their import (import.ts) and their damage (verify.ts)
  */
 
 import type { Disk } from '../../base/files.ts';
 import type { Clock } from '../../ports/clock.ts';
+import type { MissingData } from '../../ports/conditions.ts';
 import type { HealthCheckSpec, ServiceSpec, Slot } from '../../ports/services.ts';
 import type { SnapshotTask } from '../../ports/snapshots.ts';
 import type { WaitingStreams } from '../../ports/traffic.ts';
-import type { ExternalCause, HostFacts, JobStatus } from '../../services/messages.ts';
+import type { HostFacts, JobStatus } from '../../services/messages.ts';
 import type { Counters, Upstream } from '../../services/service-host.ts';
 import type { DataPlace } from './data/data-survey.ts';
 
@@ -29,7 +30,7 @@ export interface UnitFacts extends Pick<HostFacts, 'missing' | 'envFile' | 'envP
   /** From `ServiceUnit.hasLostNetwork`. */
   hasLostNetwork?: true;
   /** The release lacks data that the host has had. */
-  missingData?: ExternalCause;
+  missingData?: MissingData;
   volumeProblem?: VolumeProblem;
 }
 

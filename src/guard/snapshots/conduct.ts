@@ -1,9 +1,11 @@
 /** Runs one task whose mark exists: waits for its turn, watches its time and the disk, cleans up, and records its end. */
+
 import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { errno } from '../../base/files.ts';
 import { lockHolder, tryLock, unlockInBackground } from '../../base/lock.ts';
-import { ClusterError } from '../../errors.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
+import { lostPeerCode } from '../../ports/moves.ts';
 import type { SnapshotTask, TaskProgress, TaskStatus } from '../../ports/snapshots.ts';
 import { readDiskSpace } from '../../release/disk-space.ts';
 import { deleteTrees } from '../../release/trash.ts';
@@ -77,7 +79,9 @@ export async function conductTask(deps: ConductorDeps, { id, task }: SnapshotPla
     status = { state: 'succeeded', result: await watching(run, report, isShared ? work : () => inTurn(run, work)) };
   } catch (thrown) {
     const isFull = ['ENOSPC', 'EDQUOT'].includes(errno(thrown));
-    status = failureOf(over.signal.reason ?? (isFull ? lackOfSpace(deps, 'the disk is full') : thrown), run.mask);
+    const error = asClusterError(over.signal.reason ?? (isFull ? lackOfSpace(deps, 'the disk is full') : thrown));
+    const isPass = task.does === 'send' || task.does === 'receive';
+    status = { ...failureOf(error, run.mask), ...(isPass && { hasLostPeer: error.code === lostPeerCode }) };
   }
   afterTask(deps, id, status);
 }

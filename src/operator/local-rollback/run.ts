@@ -15,6 +15,8 @@ import { readInstalled } from '../../guard/trial/trial-view.ts';
 import type { InstanceState } from '../../ports/services.ts';
 import { readSpec } from '../../release/service-tree.ts';
 import { releasePath } from '../../release/store.ts';
+import { findExcuse } from '../../services/blame/causes.ts';
+import { hostEvidenceOf } from '../../services/blame/excuses.ts';
 import type { ServiceRollback } from '../../services/messages.ts';
 import { describeOutOfMemory } from '../../services/out-of-memory.ts';
 import type { HostRequest } from '../../services/service-host.ts';
@@ -71,7 +73,7 @@ export async function runLocalRollback(run: Run): Promise<LocalResult> {
     const instance = { version: spec?.version ?? 'unknown', state, reason };
     const { lastRollback } = readInstance(base, { clock, ...filesOf(run, service) });
     if (lastRollback?.updateId === id) {
-      const failure = { seen: seen ?? describeRollback(lastRollback), evidence: lastRollback.logTail };
+      const failure = { seen: seen ?? describeRollback(service, lastRollback), evidence: lastRollback.logTail };
       return { outcome: 'rolled-back', instance, failure };
     }
     const isDone = installed === target.buildHash && !onTrial && state !== 'unhealthy' && state !== 'starting';
@@ -135,8 +137,9 @@ async function untilStarted({ clock, interrupted }: Run, monitor: Monitor, stopM
   }
 }
 
-function describeRollback({ excuse, cause, why, lastCheck, exitCode, signal, outOfMemory }: ServiceRollback): string {
+function describeRollback(service: string, rollback: ServiceRollback): string {
+  const { cause, why, lastCheck, exitCode, signal, outOfMemory } = rollback;
   const exit = signal ?? (exitCode === null ? '' : `exit code ${exitCode}`);
   const last = outOfMemory ? describeOutOfMemory(outOfMemory) : cause === 'boots' ? exit : lastCheck;
-  return excuse?.seen ?? `${why}${last && ` (last: ${last})`}`;
+  return findExcuse(service, hostEvidenceOf(rollback))?.seen ?? `${why}${last && ` (last: ${last})`}`;
 }

@@ -8,9 +8,11 @@ import { runTask } from '../../base/tasks/run.ts';
 import { specOf } from '../../guard/service/files.ts';
 import { isReplicaName } from '../../guard/service/replicas.ts';
 import { readInstalled } from '../../guard/trial/trial-view.ts';
+import type { WhyCode } from '../../ports/services.ts';
 import { expandArgv } from '../../services/expand.ts';
 import { createNetworkFinder } from '../../services/inner-network.ts';
 import { createMask } from '../../services/secrets/mask.ts';
+import type { ExecResult } from '../../services/service-host.ts';
 import { isSlot } from '../../services/spec.ts';
 import { rulesOf } from '../../services/spec-format.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
@@ -34,17 +36,19 @@ const findInNetwork = createNetworkFinder();
 /** By replica. */
 const wasFailing = new Map<string | undefined, boolean>();
 
-/** Returns '' or why the check failed. Viewers see that text, so the check's output goes only to the log, once per outage. */
-async function check(timeoutMs: number, replica: string | undefined): Promise<string> {
+const failed = (failure: string, whyCode: WhyCode = 'other'): ExecResult => ({ failure, whyCode });
+
+/** Viewers see the result, so the check's output goes only to the log, once per outage. */
+async function check(timeoutMs: number, replica: string | undefined): Promise<ExecResult> {
   const launch = prepareLaunch(hostPaths(), name, undefined, replica);
   const { cwd, spec, secrets } = launch;
-  if (spec.health.kind !== 'exec') return 'the running release has no check command';
+  if (spec.health.kind !== 'exec') return failed('the running release has no check command');
   const pid = spec.network ? findInNetwork(replica === undefined ? serviceUnit(name) : replicaUnit(name, replica)) : 0;
-  if (pid === null) return 'the process has no network yet';
+  if (pid === null) return failed('the process has no network yet');
   const command = expandArgv(spec.health.argv, launch.env, rulesOf(spec));
   const { argv, env } = invocationOf(command, besideProcess(launch, pid), 'direct');
   const why = whyNotLaunchable(argv, launch);
-  if (why !== '') return `cannot be run: ${why}`.slice(0, 300);
+  if (why !== '') return failed(`cannot be run: ${why}`.slice(0, 300));
   // Secrets are masked before the output is shortened, so the tail has room for the longest one.
   const output = createTail(128 * 1024);
   const mask = createMask(Object.values(secrets));
@@ -60,11 +64,12 @@ async function check(timeoutMs: number, replica: string | undefined): Promise<st
   for (const line of lines)
     process.stdout.write(`health check${replica && !isSlot(replica) ? ` of ${replica}` : ''}: ${line}\n`);
   wasFailing.set(replica, failing);
-  if (!failing) return '';
-  if (status.timedOut) return `no result within ${timeoutMs} ms`;
-  if (status.spawnError !== '') return 'cannot be run';
-  if (launch.image && status.exitCode === 127) return 'exit code 127: a program was not found in the image';
-  return status.signal === null ? `exit code ${status.exitCode}` : `killed by ${status.signal}`;
+  if (!failing) return { failure: '' };
+  if (status.timedOut) return failed(`no result within ${timeoutMs} ms`, 'timeout');
+  if (status.spawnError !== '') return failed('cannot be run');
+  if (status.signal !== null) return failed(`killed by ${status.signal}`);
+  if (status.exitCode !== 127) return failed(`exit code ${status.exitCode}`);
+  return failed(launch.image ? 'exit code 127: a program was not found in the image' : 'exit code 127', 'no-program');
 }
 
 /** This unit has the sandbox of the installed release. Between a directory and an image, that release answers for both. */
@@ -84,6 +89,6 @@ serveOnDemand(async (request) => {
   if (isQuorumRequest(request)) return runQuorumCommand(prepareQuorumLaunch(request.release), request);
   const { timeoutMs, replica } = request as Record<string, unknown>;
   if (replica !== undefined && (typeof replica !== 'string' || !isReplicaName(replica)))
-    return { failure: 'no such replica' };
-  return { failure: await check(Number(timeoutMs), replica) };
+    return failed('no such replica');
+  return check(Number(timeoutMs), replica);
 });

@@ -132,7 +132,7 @@ async function checkOnce(
   const declared = healthOf(spec, host.proxy?.site(name)?.domains);
   const substitute: HealthCheckSpec = port === null ? { kind: 'process' } : { kind: 'tcp' };
   const health = declared.kind === 'exec' ? substitute : declared;
-  const checker = { listener: host.listener, execCheck: async () => 'not available' };
+  const checker = { listener: host.listener, execCheck: async () => ({ failure: 'not available' }) };
   const request = { name, replica: slot, health, port, ownsSocket, inner: innerPortOf(spec) };
   const result = await checkHealth({ host: checker, probe }, request);
   return result.passed || isRateLimit(result);

@@ -3,7 +3,7 @@ import { z } from 'zod';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { isPartName, isServiceName, partNameRule, serviceNameRule } from '../../base/service-names.ts';
 import { openPortCauses, openPortsMax } from '../../ports/conditions.ts';
-import type { ServiceSpec } from '../../ports/services.ts';
+import { type ServiceSpec, whyCodes } from '../../ports/services.ts';
 import { invalidSpecField, packagesMax, specBytesMax, specPatterns, specRanges } from '../../release/service-spec.ts';
 import { isRunId } from '../job.ts';
 import { isRevision, isSecretName } from '../secrets/format.ts';
@@ -26,6 +26,8 @@ export const amount = z.number().nonnegative();
 /** A timer with a longer delay would fire at once. */
 export const durationMs = amount.max(2 ** 31 - 1);
 export const revision = z.custom<string>(isRevision, 'a revision of secrets');
+
+export const whyCode = z.enum(whyCodes).catch('other');
 
 export const serviceNameSchema = z.string().refine(isServiceName, serviceNameRule);
 export const partNameSchema = z.string().refine(isPartName, partNameRule);

@@ -2,12 +2,13 @@
 
 import { z } from 'zod';
 import type { TrialView } from '../../ports/agent.ts';
-import { type Adoption, instanceStates } from '../../ports/services.ts';
+import { type Adoption, excuseCodes, instanceStates } from '../../ports/services.ts';
 import { privateKinds, responseEnds, smokeStates } from '../../ports/smoke.ts';
 import { isPublicPorts, specPatterns } from '../../release/service-spec.ts';
 import { type DataLayout, isDataLayout } from '../data-layout.ts';
 import { parseJobDatabase } from '../job-database.ts';
 import { maxSecrets } from '../secrets/format.ts';
+import { failureFacts, overload } from './failure-facts.ts';
 import {
   amount,
   clipped,
@@ -25,6 +26,7 @@ import {
   sentence,
   specSchema,
   tail,
+  whyCode,
   word,
 } from './fields.ts';
 import { localCopyFactsSchema } from './snapshot-info.ts';
@@ -32,19 +34,9 @@ import { localCopyFactsSchema } from './snapshot-info.ts';
 /** One `inspect` compares a release with at most this many others. */
 export const maxCompared = 4;
 
-/** A cause of failure that does not count against a release. */
+/** The verdict of a host for 0.9.0: a cause of failure that does not count against a release. */
 const externalCause = z.object({
-  /** Only a release with `network` gets the last one. */
-  code: z.enum([
-    'daemon-away',
-    'leader-away',
-    'reboot',
-    'disk-full',
-    'port-taken',
-    'missing-variable',
-    'by-hand',
-    'network',
-  ]),
+  code: z.enum(excuseCodes),
   /** What the host saw, and what to do about it. */
   seen: sentence,
   next: sentence,
@@ -95,7 +87,9 @@ const rollback = z.object({
   signal: word.nullable(),
   logTail: tail,
   at: word,
-  /** null: nothing on the host explains the failure. */
+  /** Absent from a guard of 0.9.0, unless a newer daemon reports it. Read it through `hostEvidenceOf`. */
+  facts: failureFacts.exactOptional(),
+  /** For and from 0.9.0. null: nothing on the host explains the failure. */
   excuse: externalCause.nullable(),
   /** How many times the release was started. */
   starts: count,
@@ -103,7 +97,7 @@ const rollback = z.object({
   lastCheck: sentence,
   /** The host has not hashed the release since the rollback, so it must not be blamed yet. */
   verifying: z.literal(true).exactOptional(),
-  /** How the host's copy differed. It is not in `excuse`, because a leader of 0.9.0 refuses an unknown code. */
+  /** How the host's copy differed. */
   damage: sentence.exactOptional(),
   /** For a process beside: the further ports and the locked files of the one that serves. */
   held: z.object({ ports: z.array(count).max(10), files: z.array(word).max(10) }).exactOptional(),
@@ -114,8 +108,8 @@ const rollback = z.object({
   servedMs: amount.exactOptional(),
   /** Why the release crashed last, if it was for memory. */
   outOfMemory: outOfMemory.exactOptional(),
-  /** What a database of the service ran out of while the release ran. Failures of the old release then prove no outage. */
-  overload: z.object({ kind: z.enum(['postgres', 'redis']), of: z.enum(['connections', 'memory']) }).exactOptional(),
+  /** For and from 0.9.0: what a database of the service ran out of while the release ran. */
+  overload: overload.exactOptional(),
 });
 export type ServiceRollback = z.infer<typeof rollback>;
 
@@ -235,9 +229,12 @@ export const report = z.object({
   healthyForMs: amount,
   port: z.int().min(1).max(65_535).nullable(),
   trial: trial.nullable(),
-  /** What would explain a failure of the open trial. */
+  /** What the host has seen during the open trial. */
+  trialFacts: failureFacts.exactOptional(),
+  /** With `watch`: what it saw at a recent crash of the installed release, and of its databases. */
+  crashFacts: failureFacts.exactOptional(),
+  /** For and from 0.9.0: the verdicts about those two. */
   excuse: externalCause.nullable(),
-  /** With `watch`: what on the host explains a recent crash of the installed release. */
   crashExcuse: clipped(200).exactOptional(),
   lastRollback: rollback.nullable(),
   /** The releases on its disk. It always includes the empty release. */
@@ -446,6 +443,8 @@ export const jobStatus = z.object({
   state: z.enum(['none', 'running', 'succeeded', 'failed', 'unknown']),
   /** Such as "exit code 1"; '' while it runs and after a success. */
   why: sentence,
+  /** With 'failed', except from 0.9.0. */
+  whyCode: whyCode.exactOptional(),
   /** The last lines of its output, with secrets masked, and the number of all lines so far. */
   lines: tail,
   lineCount: count,
@@ -457,7 +456,7 @@ export const jobStatus = z.object({
 export type JobStatus = z.infer<typeof jobStatus>;
 
 /** A run of a schedule, or a one-off command. Its output is in the log. */
-export const runStatus = jobStatus.pick({ state: true, why: true }).extend({
+export const runStatus = jobStatus.pick({ state: true, why: true, whyCode: true }).extend({
   durationMs: amount.exactOptional(),
   /** With 'failed': its command never began on this host, and never will. */
   notStarted: z.literal(true).exactOptional(),

@@ -11,6 +11,7 @@ import { domainsMax, isAccess, isDomain, isPublicPorts, isRoutes, specPatterns }
 import { isSealedSecret, maxSecrets } from '../secrets/format.ts';
 import { isSealedCertificate } from '../site.ts';
 import { listedSnapshotsMax, sqliteFilesMax } from '../snapshots/format.ts';
+import { checkSign } from './failure-facts.ts';
 import { amount, clipped, count, hash, partNameSchema, secretNameSchema, sentence, word } from './fields.ts';
 import { serviceRelease } from './reports.ts';
 import { snapshotInfoSchema as snapshot } from './snapshot-info.ts';
@@ -72,6 +73,7 @@ const rehearsedCheck = z.object({
   check: word,
   state: z.enum(['passed', 'failed', 'not-judged']),
   seen: sentence,
+  sign: checkSign.exactOptional(),
   status: count.exactOptional(),
 });
 
@@ -159,7 +161,12 @@ export const taskStatusSchema: z.ZodType<TaskStatus> = z.union([
       .object({ step: word, bytes: amount.exactOptional(), totalBytes: amount.exactOptional() })
       .exactOptional(),
   }),
-  z.object({ state: z.enum(['failed', 'unknown']), why: sentence, next: sentence }),
+  z.object({
+    state: z.enum(['failed', 'unknown']),
+    why: sentence,
+    next: sentence,
+    hasLostPeer: z.boolean().exactOptional(),
+  }),
   z.object({ state: z.literal('succeeded'), result: z.union(Object.values(results)) }),
   z.object({ state: z.literal('succeeded') }).transform(() => invalidResult),
 ]);

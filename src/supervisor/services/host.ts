@@ -32,6 +32,7 @@ import { envFacts } from '../../services/env-file.ts';
 import { listenersBeside } from '../../services/inner-network.ts';
 import { hasOldPasta, pastaFiles } from '../../services/network.ts';
 import { claimedPort } from '../../services/port-claims.ts';
+import { execCodeOfText } from '../../services/previous-texts.ts';
 import { countMemoryKills, membersOf, scanProcesses, usageOf } from '../../services/process-tracking.ts';
 import { quorumLimitsMs, type ServiceHost } from '../../services/service-host.ts';
 import { mountsIn } from '../../services/volumes.ts';
@@ -69,7 +70,7 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
   const pathsOf = (name: string) => servicePaths(base, name);
   const databasePortOf = (name: string, { field }: Engine): number | undefined =>
     claimedPort(...claimOf(base, `${name}/${field}`)) ?? undefined;
-  const { ensureRunning, ask } = createClient({ ...deps, base });
+  const { ensureRunning, ask, askFor } = createClient({ ...deps, base });
   return {
     names() {
       const names = serviceNames(base);
@@ -90,7 +91,7 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
       const latest = readProcess({ base: pathsOf(name).base, bootId });
       if (latest === null || ensureRunning() || (latest.state !== 'running' && latest.idle !== 'web')) return latest;
       const { idle: _idle, ...rest } = latest;
-      return { ...rest, state: 'exited', why: 'the service supervisor is not running' };
+      return { ...rest, state: 'exited', why: 'the service supervisor is not running', whyCode: 'other' };
     },
     beside: (name) => readBeside({ base: pathsOf(name).base, bootId }),
     replicas: (name) => readReplicas({ base: pathsOf(name).base, bootId }),
@@ -153,7 +154,10 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
     // The search ends early once it has found the owner of the port, and port 0 has none.
     furtherPorts: async (name, { slot, port }) =>
       findListener(pathsOf(name), 0, slot).ownPorts.filter((one) => one !== port),
-    execCheck: (service, timeoutMs, replica) => ask({ cmd: 'check', service, timeoutMs, replica }, timeoutMs + 5_000),
+    async execCheck(service, timeoutMs, replica) {
+      const reply = await askFor({ cmd: 'check', service, timeoutMs, replica }, timeoutMs + 5_000);
+      return { failure: reply.result, whyCode: reply.whyCode ?? execCodeOfText(reply.result) };
+    },
     quorum: async (service, request) =>
       JSON.parse(await ask({ cmd: 'quorum', service, request }, quorumLimitsMs[request.command] + 5_000)),
     async facts(name, requires) {
@@ -237,10 +241,11 @@ function createClient({ base, program, clock, logger }: SupervisedHostDeps) {
     const next = 'start the node with `claudecluster dev up` or `claudecluster supervise`';
     throw new ClusterError('service-manager', 'a node without a supervisor cannot run services', { next });
   };
-  const ask = async (message: Message, timeoutMs: number): Promise<string> => {
+  const askFor = async (message: Message, timeoutMs: number) => {
     const reply = await exchange(message, timeoutMs);
-    if ('result' in reply) return reply.result;
+    if ('result' in reply) return reply;
     throw errorOfReply(reply.error);
   };
-  return { ensureRunning, ask };
+  const ask = async (message: Message, timeoutMs: number): Promise<string> => (await askFor(message, timeoutMs)).result;
+  return { ensureRunning, ask, askFor };
 }

@@ -6,6 +6,7 @@ import { isServiceName } from '../../base/service-names.ts';
 import { parseHostRequest } from '../../guard/service/requests/host-request.ts';
 import { jobKinds } from '../../ports/services.ts';
 import { isQuorumRequest } from '../../sandbox/quorum-command.ts';
+import { whyCode } from '../../services/messages/fields.ts';
 import { runIdSchema } from '../../services/messages.ts';
 import type { HostRequest, QuorumRequest } from '../../services/service-host.ts';
 
@@ -37,7 +38,10 @@ export type Message = z.infer<typeof messageSchema>;
 
 // The other side may know error codes that this one does not.
 const error = z.object({ ...errorReply.omit({ nodeId: true }).shape, code: errorReply.shape.code.catch('internal') });
-export const replySchema = z.union([z.object({ result: z.string() }), z.object({ error })]);
+export const replySchema = z.union([
+  z.object({ result: z.string(), whyCode: whyCode.optional() }),
+  z.object({ error }),
+]);
 
 /** It has room for the largest set of secrets, and for the largest site. */
 export const messageLengthMax = 2 * 1024 * 1024;

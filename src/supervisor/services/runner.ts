@@ -16,7 +16,7 @@ import { followWeb } from '../../guard/service/requests/replica-requests.ts';
 import { unfinishedRuns } from '../../guard/service/requests/runs.ts';
 import { followSlot } from '../../guard/service/slots/slot-requests.ts';
 import { readSlots } from '../../guard/service/slots/slots.ts';
-import { afterExit, describeExit, type ServiceExit } from '../../guard/service/start/exit.ts';
+import { afterExit, codeOfExit, describeExit, type ServiceExit } from '../../guard/service/start/exit.ts';
 import { beforeReplicaStart } from '../../guard/service/start/replica-start.ts';
 import { beforeStart, type StartPlan } from '../../guard/service/start/start.ts';
 import { logTailLines } from '../../guard/service/verdict/stack-traces.ts';
@@ -51,7 +51,7 @@ import {
   scanProcesses,
 } from '../../services/process-tracking.ts';
 import { createMask } from '../../services/secrets/mask.ts';
-import type { QuorumRequest, QuorumResult } from '../../services/service-host.ts';
+import type { ExecResult, QuorumRequest, QuorumResult } from '../../services/service-host.ts';
 import { takenPortError } from '../../services/sockets.ts';
 import { isSlot, specOfProcess, startDirectory } from '../../services/spec.ts';
 import { rulesOf } from '../../services/spec-format.ts';
@@ -122,7 +122,7 @@ export class Runner {
   private closed = false;
   private run: Run | null = null;
   private socket: HeldSocket | null = null;
-  private check: Promise<string> | null = null;
+  private check: Promise<ExecResult> | null = null;
   /** The evidence is kept in memory, because the disk may be full. */
   private tail = { release: '', lines: [] as string[] };
 
@@ -238,8 +238,8 @@ export class Runner {
     if (run.exceeded !== null) void run.launched.end(() => 0);
   }
 
-  /** Returns '' or why the check failed. Its output goes to the log, which viewers cannot read. */
-  execCheck(timeoutMs: number): Promise<string> {
+  /** The check's output goes to the log, which viewers cannot read. */
+  execCheck(timeoutMs: number): Promise<ExecResult> {
     this.check ??= this.runCheck(timeoutMs).finally(() => {
       this.check = null;
     });
@@ -266,10 +266,10 @@ export class Runner {
     return run.runQuorumCommand({ ...(await this.prepare(release, planned)), ...planned }, request);
   }
 
-  private async runCheck(timeoutMs: number): Promise<string> {
+  private async runCheck(timeoutMs: number): Promise<ExecResult> {
     const { run } = this;
-    if (run === null) return 'the service is not running';
-    if (run.spec.health.kind !== 'exec') return 'the running release has no exec check';
+    if (run === null) return { failure: 'the service is not running' };
+    if (run.spec.health.kind !== 'exec') return { failure: 'the running release has no exec check' };
     let output: string[] = [];
     const onLines = (lines: string[]): void => {
       output = [...output, ...lines].slice(-5);
@@ -283,7 +283,7 @@ export class Runner {
     const failure = exit?.exitCode === 0 ? '' : `the check failed: ${status}`;
     if (failure !== '' && failure !== run.lastCheck) run.options.onLines(output.map((line) => `health check: ${line}`));
     run.lastCheck = failure;
-    return failure;
+    return { failure, whyCode: exit === null ? 'timeout' : codeOfExit({ how: 'itself', ...exit }) };
   }
 
   private async keepRunning(): Promise<void> {

@@ -126,8 +126,9 @@ async function answer(line: string, serviceOf: (name: string) => SupervisedServi
       return JSON.stringify({ result: JSON.stringify(result) });
     }
     if (message.cmd !== 'check') return JSON.stringify({ result: await service.handle(message) });
-    const result = await service.runners.get(message.replica)?.execCheck(message.timeoutMs);
-    return JSON.stringify({ result: result ?? 'the service is not running' });
+    const checked = await service.runners.get(message.replica)?.execCheck(message.timeoutMs);
+    const { failure = 'the service is not running', whyCode = 'other' } = checked ?? {};
+    return JSON.stringify({ result: failure, whyCode });
   } catch (thrown) {
     return JSON.stringify({ error: asClusterError(thrown) });
   }

@@ -8,7 +8,7 @@ import { errorLine } from '../../../base/process-output.ts';
 import { asClusterError, ClusterError } from '../../../errors.ts';
 import type { Clock } from '../../../ports/clock.ts';
 import type { Logger } from '../../../ports/logger.ts';
-import { lostConnection, type MoveOrder } from '../../../ports/moves.ts';
+import { lostPeerCode, type MoveOrder } from '../../../ports/moves.ts';
 import type { SnapshotTask } from '../../../ports/snapshots.ts';
 import { encodeFrame } from '../../../services/one-off-protocol.ts';
 import type { ServiceHost } from '../../../services/service-host.ts';
@@ -89,7 +89,7 @@ async function pull(deps: MoveRelayDeps, service: string, id: string, task: Rece
     const { code, message, detail } = thrown;
     const next = `check that ${deps.nodeId} reaches ${task.from.address}, and move again`;
     const error =
-      code === 'conflict'
+      code === lostPeerCode
         ? thrown
         : new ClusterError(code, `cannot read from ${source}: ${message}`, { ...detail, next });
     local.resume().end(encodeFrame('failed', errorLine(error)));
@@ -124,7 +124,7 @@ export function createMoveRelay(deps: MoveRelayDeps): MoveRelay {
       offer.to = null;
       const step = await connectToStep(deps, service, sender, signal);
       if (step !== null) return step;
-      throw new ClusterError('conflict', `${lostConnection} ${nodeId}`, {
+      throw new ClusterError(lostPeerCode, `lost the connection to ${nodeId}`, {
         seen: 'its task has ended',
         next: 'move again',
       });

@@ -84,7 +84,7 @@ export function createUnheldCommands(
     async job(service, { updateId, kind }) {
       const status = await host.job(service, updateId, kind);
       const monitor = monitorOf(service);
-      monitor?.findings.noteResult(`${updateId} ${kind}`, kind, status.why);
+      monitor?.findings.noteResult(`${updateId} ${kind}`, kind, status);
       const counting = monitor?.baseline.noteJob(kind, status.state);
       if (counting) await counting;
       return status;
@@ -101,7 +101,7 @@ export function createUnheldCommands(
     },
     async run(service, { id }) {
       const status = await host.run(service, id);
-      monitorOf(service)?.findings.noteResult(id, status.outOfMemory ? 'a one-off command' : 'a job', status.why);
+      monitorOf(service)?.findings.noteResult(id, status.outOfMemory ? 'a one-off command' : 'a job', status);
       return status;
     },
     async startSnapshotTask(service, { epoch, id, task }) {

@@ -353,8 +353,11 @@ describe('a kill for memory', () => {
 
   it('ends ten minutes after the last one, despite other crashes and a reboot', async () => {
     const { pass, changes, crashes, clock, reboot, findingsDir } = setUp();
-    for (const reason of [why, why, 'exit code 1']) {
-      crashes[0] = { process: 'web', crashes: { atMs: [clock.nowMs()], why: reason } };
+    for (const whyCode of ['out-of-memory', 'out-of-memory', 'exit'] as const) {
+      crashes[0] = {
+        process: 'web',
+        crashes: { atMs: [clock.nowMs()], why: whyCode === 'exit' ? 'exit code 1' : why, whyCode },
+      };
       await pass(4 * minute);
     }
     reboot();
@@ -373,7 +376,7 @@ describe('a kill for memory', () => {
     ] as const) {
       kills += 1;
       await pass(secondsBefore);
-      crashes[0] = { process: 'web', crashes: { atMs: [clock.nowMs()], why: 'killed by SIGKILL' } };
+      crashes[0] = { process: 'web', crashes: { atMs: [clock.nowMs()], why: 'killed by SIGKILL', whyCode: 'sigkill' } };
       await pass(10);
       expect(changes).toHaveLength(found);
     }
@@ -381,7 +384,7 @@ describe('a kill for memory', () => {
 
   it('counts once for a run, however often its result is read', async () => {
     const { pass, changes, findings } = setUp();
-    await pass(hour, () => findings().noteResult('1', 'a job', why));
+    await pass(hour, () => findings().noteResult('1', 'a job', { why, whyCode: 'out-of-memory' }));
     expect(changes).toEqual([{ memoryKill: { process: 'a job', why } }, {}]);
   });
 

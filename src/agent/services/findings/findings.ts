@@ -12,7 +12,8 @@ import { shorten } from '../../../base/shorten.ts';
 import type { Clock } from '../../../ports/clock.ts';
 import type { InstanceFindings } from '../../../ports/conditions.ts';
 import { byKind, type Engine, engines } from '../../../services/databases.ts';
-import { describeOutOfMemory, saysOutOfMemory } from '../../../services/out-of-memory.ts';
+import { describeOutOfMemory } from '../../../services/out-of-memory.ts';
+import { whyCodeOfText } from '../../../services/previous-texts.ts';
 import type { RequestEntry, ServiceHost, ServiceProcess } from '../../../services/service-host.ts';
 import { type InstanceStatus, never } from '../health/instance-status.ts';
 import { FailingRequests } from '../traffic/failing-requests.ts';
@@ -27,6 +28,7 @@ export interface FindingsDeps {
 }
 
 export type Observed = Pick<InstanceStatus, 'state' | 'spec' | 'onTrial' | 'installed' | 'secrets' | 'site'>;
+type Ended = Pick<ServiceProcess, 'why' | 'whyCode'>;
 export type Crashes = { process: string; crashes: ServiceProcess['recentCrashes'] }[];
 
 /** No method throws. */
@@ -35,7 +37,7 @@ export interface Findings {
   /** @param release the buildHash that has answered, if one is known */
   hear(entry: RequestEntry, release: string | undefined): void;
   /** Takes the result of a job or a run, as often as someone asks for it. */
-  noteResult(id: string, process: string, why: string): void;
+  noteResult(id: string, process: string, result: Ended): void;
   /** The service was removed. */
   forget(): void;
 }
@@ -69,15 +71,15 @@ export function createFindings({ host, clock, findingsDir }: FindingsDeps, name:
   let latest: Observed | undefined;
   let committed: string | undefined;
 
-  const noteExit = (process: string, why: string, atMs: number): void => {
-    if (atMs <= killedMs || !saysOutOfMemory(why)) return;
+  const noteKill = (process: string, why: string, atMs: number): void => {
+    if (atMs <= killedMs) return;
     killedMs = atMs;
     kill = { process: process.slice(0, 40), why: shorten(why, 120), wallMs: wallMs() - (clock.nowMs() - atMs) };
   };
   const watchDatabase = ({ kind, noun }: Engine, problem?: string): DatabaseWatch | undefined =>
     databases &&
     createDatabaseWatch(clock, createDatabaseProbe(kind, databases[kind], name), problem, () =>
-      noteExit(`the ${noun}`, describeOutOfMemory({ cause: 'host' }), clock.nowMs()),
+      noteKill(`the ${noun}`, describeOutOfMemory({ cause: 'host' }), clock.nowMs()),
     );
   const watches = byKind((engine) => watchDatabase(engine, saved[`${engine.field}Down`]));
 
@@ -107,7 +109,7 @@ export function createFindings({ host, clock, findingsDir }: FindingsDeps, name:
       collationChanged = (postgres && hasChangedCollation(postgres, name, collationChanged === true)) || undefined;
 
       for (const { process, crashes } of explain(all))
-        if (crashes) noteExit(process, crashes.why, crashes.atMs.at(-1) ?? never);
+        if (crashes?.whyCode === 'out-of-memory') noteKill(process, crashes.why, crashes.atMs.at(-1) ?? never);
       if (nowMs - killedMs >= killKeptMs) kill = undefined;
 
       const [errors, databaseDown, redisDown] = [requests.found, watches.postgres?.problem(), watches.redis?.problem()];
@@ -129,10 +131,10 @@ export function createFindings({ host, clock, findingsDir }: FindingsDeps, name:
       const health = latest.spec?.health;
       requests.hear(entry, clock.nowMs(), health?.kind === 'http' ? health.path : undefined);
     },
-    noteResult(id, process, why) {
-      if (!saysOutOfMemory(why) || killedRuns.includes(id)) return;
+    noteResult(id, process, { why, whyCode = whyCodeOfText(why) }) {
+      if (whyCode !== 'out-of-memory' || killedRuns.includes(id)) return;
       killedRuns = [...killedRuns.slice(-50), id];
-      noteExit(process, why, clock.nowMs());
+      noteKill(process, why, clock.nowMs());
     },
     forget: () => file.save({}),
   };
@@ -142,6 +144,7 @@ export function createFindings({ host, clock, findingsDir }: FindingsDeps, name:
 const isSettled = ({ state, onTrial }: Observed): boolean => !onTrial && (state === 'healthy' || state === 'unhealthy');
 
 const sampleMs = 60_000;
+const unexplainedKill: Ended = { why: describeOutOfMemory({ cause: 'unknown' }), whyCode: 'out-of-memory' };
 
 /** Takes a new SIGKILL for a kill for memory if the kernel has counted one in the last minute or two. */
 function createKillExplainer(clock: Clock, countKills: () => number): (all: Crashes) => Crashes {
@@ -153,8 +156,8 @@ function createKillExplainer(clock: Clock, countKills: () => number): (all: Cras
     const explained = all.map(({ process, crashes }) => {
       const atMs = crashes?.atMs.at(-1) ?? never;
       explainedMs = Math.max(explainedMs, atMs);
-      const isKill = crashes && atMs > sinceMs && /SIGKILL|code 137/.test(crashes.why) && countKills() > older;
-      return { process, crashes: isKill ? { ...crashes, why: describeOutOfMemory({ cause: 'unknown' }) } : crashes };
+      const isKill = crashes?.whyCode === 'sigkill' && atMs > sinceMs && countKills() > older;
+      return { process, crashes: isKill ? { ...crashes, ...unexplainedKill } : crashes };
     });
     if (clock.nowMs() - sampledMs >= sampleMs) [older, newer, sampledMs] = [newer, countKills(), clock.nowMs()];
     return explained;

@@ -1,5 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import type { Clock } from '../../../ports/clock.ts';
+import type { WhyCode } from '../../../ports/services.ts';
+import { findExcuse, judge } from '../../../services/blame/causes.ts';
+import { hostEvidenceOf } from '../../../services/blame/excuses.ts';
 import { tooManyConnections } from '../../../services/databases.ts';
 import type { ServiceRollback } from '../../../services/messages.ts';
 import type { ServiceHost } from '../../../services/service-host.ts';
@@ -40,8 +43,8 @@ function setUp({ hadDatabase = true, manifest = {} } = {}) {
   return {
     surroundings,
     commit: () => observe({ installed: 'new', spec }),
-    async exit(why: string) {
-      observe({ beside: { process: { ...process, state: 'exited', why }, spec } });
+    async exit(whyCode: WhyCode) {
+      observe({ beside: { process: { ...process, state: 'exited', whyCode }, spec } });
       await settled();
     },
     /** Each change lasts for `everyMs`. */
@@ -56,13 +59,22 @@ function setUp({ hadDatabase = true, manifest = {} } = {}) {
     },
     async fail(how: object, change: Partial<typeof host> = {}) {
       Object.assign(host, change);
-      const lastBeside = { updateId: 'u1', release: 'new', excuse: null, at: '', ...how } as ServiceRollback;
-      const explain = () => surroundings.explain({ lastRollback: null, lastBeside }).lastBeside;
+      const lastBeside = {
+        updateId: 'u1',
+        release: 'new',
+        facts: {},
+        logTail: [],
+        at: '',
+        ...how,
+      } as unknown as ServiceRollback;
+      const explain = () => surroundings.complete({ lastRollback: null, lastBeside }).lastBeside;
       expect(explain()).toMatchObject({ verifying: true });
       await settled();
-      const { excuse, overload, verifying } = explain() ?? expect.unreachable();
-      expect(verifying).toBeUndefined();
-      return excuse ? `${excuse.seen}; ${excuse.next}` : `blocked${overload ? ` for ${overload.of}` : ''}`;
+      const reported = explain() ?? expect.unreachable();
+      expect(reported.verifying).toBeUndefined();
+      const subject = { service: 'shop', nodeId: 'n1', symptom: 'it failed', command: 'deploy' };
+      const { blames, seen, next, overload } = judge({ ...hostEvidenceOf(reported), ...subject });
+      return blames === 'external' ? `${seen}; ${next}` : `blocked${overload ? ` for ${overload}` : ''}`;
     },
   };
 }
@@ -110,16 +122,16 @@ describe('the database of a release that fails', () => {
     expect(await fail(how)).toMatch(verdict);
   });
 
-  it.each<[string, string, string, RegExp]>([
-    ['after the first exit of the release', down, 'exit code 1', /was down during the trial/],
-    ['after the release was killed', down, 'killed by SIGABRT', /was down during the trial/],
-    ['before that exit', '', 'exit code 1', /^blocked$/],
+  it.each<[string, string, WhyCode, RegExp]>([
+    ['after the first exit of the release', down, 'exit', /was down during the trial/],
+    ['after the release was killed', down, 'signal', /was down during the trial/],
+    ['before that exit', '', 'exit', /^blocked$/],
     ['while the release waits for its first start', down, 'restarting', /^blocked$/],
-    ['while systemd holds that start back', down, 'systemd has not started it', /^blocked$/],
-  ])('starts for this deployment, and is ready %s', async (_, problem, why, verdict) => {
+    ['while systemd holds that start back', down, 'other', /^blocked$/],
+  ])('starts for this deployment, and is ready %s', async (_, problem, whyCode, verdict) => {
     const { run, exit, fail } = setUp({ hadDatabase: false });
     await run(checks(down, problem));
-    await exit(why);
+    await exit(whyCode);
     expect(await fail(crash, { problem: '' })).toMatch(verdict);
   });
 
@@ -132,7 +144,8 @@ describe('the database of a release that fails', () => {
     await run(checks(''));
     commit();
     await run(checks('', problem, ''), 2_000);
-    expect(surroundings.explain({ lastRollback: null }).crashExcuse).toBe(excuse);
+    const { crashFacts } = surroundings.complete({ lastRollback: null });
+    expect(findExcuse('shop', { ...crashFacts, watch: {} })?.seen).toBe(excuse);
   });
 });
 

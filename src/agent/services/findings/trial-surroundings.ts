@@ -1,17 +1,20 @@
 /**
  * Follows the databases and the memory of a host while a release is on trial, runs beside `web` or is under `watch`,
- * and adds to the guard's evidence what they explain (P10). The guard has no network, so it cannot ask a database.
- * - database-history.ts: judges the checks of a database
- * - overlap-memory.ts: judges the memory of two releases side by side
+ * and adds what it has seen to the guard's facts (P10). The guard has no network, so it cannot ask a database.
+ * - database-history.ts: the checks of one database
+ * - overlap-memory.ts: the memory of two releases side by side
  */
 
 import { orElse } from '../../../base/files.ts';
-import { describesOwnExit } from '../../../guard/service/start/exit.ts';
 import { openTrial } from '../../../guard/trial/trial-view.ts';
 import type { Clock } from '../../../ports/clock.ts';
-import { crashCounting, type ServiceSpec, webProcess } from '../../../ports/services.ts';
+import { type ServiceSpec, type WhyCode, webProcess } from '../../../ports/services.ts';
+import { findExcuse } from '../../../services/blame/causes.ts';
+import { overloadOf } from '../../../services/blame/evidence.ts';
+import { guardFactsOf, type ReportedFacts } from '../../../services/blame/excuses.ts';
 import { type DatabaseKind, type Engine, enginesOf } from '../../../services/databases.ts';
-import type { InstanceReport, ServiceRollback } from '../../../services/messages.ts';
+import type { FailureFacts } from '../../../services/messages/failure-facts.ts';
+import type { ServiceRollback } from '../../../services/messages.ts';
 import type { ServiceHost, ServiceProcess } from '../../../services/service-host.ts';
 import { isEnding } from '../../../services/slot-transitions.ts';
 import type { DiskFacts } from '../health/instance-status.ts';
@@ -24,12 +27,11 @@ export interface SurroundingsDeps {
   clock: Clock;
   /** Returns a function that checks one database, and never rejects. Default: it asks those of `host.databases`. */
   databaseCheckOf?(kind: DatabaseKind, service: string): () => Promise<DatabaseCheck>;
-  /** Called when a failure has got its verdict. */
+  /** Called when a failure has got its last facts. */
   onChange(): void;
 }
 
-type Evidence = Pick<InstanceReport, 'lastRollback' | 'lastBeside' | 'crashExcuse'>;
-type Verdict = Partial<Pick<ServiceRollback, 'excuse' | 'overload'>>;
+type Surroundings = NonNullable<FailureFacts['surroundings']>;
 
 /** A release that a deployment runs on this host. */
 interface Candidate {
@@ -45,8 +47,8 @@ interface Attempt extends Candidate {
   memory: OverlapMemory;
   /** Resolves after the checks that follow its commit or its failure. null until then. */
   ended: Promise<void> | null;
-  /** By `keyOf`. null while the last checks run. */
-  verdicts: Map<string, Verdict | null>;
+  /** What it had seen at each failure, by `keyOf`. null while the last checks run. */
+  atFailure: Map<string, Surroundings | null>;
 }
 
 /** A leak can fill a small host within a second. */
@@ -90,7 +92,8 @@ export class TrialSurroundings {
       Object.assign(this.attempt, { units: candidate.units, ended: null });
     else {
       const databases = this.historiesFor(candidate.spec);
-      this.attempt = { ...candidate, databases, memory: new OverlapMemory(), ended: null, verdicts: new Map() };
+      const memory = new OverlapMemory(hasMemoryLimit(candidate.spec));
+      this.attempt = { ...candidate, databases, memory, ended: null, atFailure: new Map() };
       this.wake.abort();
     }
     if (candidate !== null && hasExited(facts, candidate))
@@ -105,7 +108,8 @@ export class TrialSurroundings {
 
   /** Whether the release of this deployment has overloaded a database, so that failures of the old one prove no outage. */
   hasOverloaded(updateId: string): boolean {
-    return this.attempt?.updateId === updateId && [...this.attempt.verdicts.values()].some((one) => one?.overload);
+    if (this.attempt?.updateId !== updateId) return false;
+    return this.attempt.atFailure.values().some((seen) => seen?.databases.some(overloadOf));
   }
 
   /** The same for the release that is on trial or beside now, after a new check. */
@@ -113,16 +117,17 @@ export class TrialSurroundings {
     const open = this.open();
     if (open === null) return false;
     await checkAnew(open);
-    return open.databases.some((history) => history.overload() !== undefined);
+    return open.databases.some((history) => overloadOf(history.facts()));
   }
 
   /** Returns the fields of a report that replace the guard's. */
-  explain({ lastRollback, lastBeside, crashExcuse }: Evidence): Partial<Evidence> {
-    const excuse = crashExcuse ?? this.findWatchExcuse();
+  complete({ lastRollback, lastBeside, crashFacts }: ReportedFacts): Partial<ReportedFacts> {
+    const databases = this.watch?.databases ?? [];
+    const isWatched = crashFacts !== undefined || databases.length > 0;
     return {
-      ...(lastRollback && { lastRollback: this.withVerdict(lastRollback) }),
-      ...(lastBeside && { lastBeside: this.withVerdict(lastBeside) }),
-      ...(excuse !== undefined && { crashExcuse: excuse }),
+      ...(lastRollback && { lastRollback: this.withSurroundings(lastRollback) }),
+      ...(lastBeside && { lastBeside: this.withSurroundings(lastBeside) }),
+      ...(isWatched && { crashFacts: { ...crashFacts, surroundings: this.snapshotOf({ databases }) } }),
     };
   }
 
@@ -133,7 +138,8 @@ export class TrialSurroundings {
       const ofHost = host.databases?.[engine.kind];
       const probe = databaseCheckOf?.(engine.kind, service) ?? (ofHost && checkClosely(engine.kind, ofHost, service));
       const wasUsed = this.used?.includes(engine) === true;
-      return probe ? new DatabaseHistory({ engine, service, log: ofHost?.log, wasUsed }, probe, clock) : [];
+      const subject = { kind: engine.kind, ...(ofHost?.log && { log: ofHost.log }), wasUsed, readyMs: spec.readyMs };
+      return probe ? new DatabaseHistory(subject, probe, clock) : [];
     });
   }
 
@@ -194,31 +200,40 @@ export class TrialSurroundings {
     if (units && use) memory.record(use, units, this.deps.clock.nowMs());
   }
 
-  /** A failure can follow an outage faster than the next check does, so the leader waits for one more. */
-  private withVerdict(failure: ServiceRollback): ServiceRollback {
+  private withSurroundings(failure: ServiceRollback): ServiceRollback {
+    const { cause, logTail } = failure;
+    const facts = guardFactsOf(failure);
     const { attempt } = this;
-    if (attempt === null || !isSame(attempt, failure) || failure.excuse !== null) return failure;
-    const { verdicts, databases } = attempt;
-    const key = keyOf(failure);
-    if (!verdicts.has(key)) {
-      this.sample(attempt);
-      verdicts.set(key, databases.length === 0 ? judge(attempt, failure) : null);
-      if (databases.length > 0) void this.conclude(attempt, failure);
-    }
-    return { ...failure, ...(verdicts.get(key) ?? { verifying: true }) };
+    // The last checks delay the report, and can add nothing to an excuse.
+    const needsChecks =
+      attempt !== null && isSame(attempt, failure) && findExcuse(this.service, { cause, logTail, ...facts }) === null;
+    const seen = needsChecks ? this.seenAt(attempt, failure) : undefined;
+    const surroundings = seen ?? this.snapshotOf({ databases: [] });
+    return { ...failure, facts: { ...facts, surroundings }, ...(seen === null && { verifying: true }) };
   }
 
-  private async conclude(attempt: Attempt, failure: ServiceRollback): Promise<void> {
+  /** A failure can follow an outage faster than the next check does, so this returns null until one more has ended. */
+  private seenAt(attempt: Attempt, failure: ServiceRollback): Surroundings | null {
+    const { atFailure, databases } = attempt;
+    const key = keyOf(failure);
+    if (!atFailure.has(key)) {
+      this.sample(attempt);
+      atFailure.set(key, databases.length === 0 ? this.snapshotOf(attempt) : null);
+      if (databases.length > 0) void this.checkOnceMore(attempt, key);
+    }
+    return atFailure.get(key) ?? null;
+  }
+
+  private async checkOnceMore(attempt: Attempt, key: string): Promise<void> {
     await (attempt.ended ?? checkAnew(attempt));
-    attempt.verdicts.set(keyOf(failure), judge(attempt, failure));
+    attempt.atFailure.set(key, this.snapshotOf(attempt));
     this.deps.onChange();
   }
 
-  private findWatchExcuse(): string | undefined {
-    const histories = this.watch?.databases ?? [];
-    if (histories.some((history) => history.overload() !== undefined)) return undefined;
-    const sinceMs = this.deps.clock.nowMs() - crashCounting.windowMs;
-    return histories.flatMap((history) => history.outageSince(sinceMs) ?? [])[0];
+  private snapshotOf(of: { databases: DatabaseHistory[]; memory?: OverlapMemory }): Surroundings {
+    const databases = of.databases.map((history) => history.facts());
+    const memory = of.memory?.facts();
+    return { atMs: this.deps.clock.nowMs(), databases, ...(memory && { memory }) };
   }
 }
 
@@ -235,25 +250,17 @@ function findCandidate({ onTrial, installed, spec, process, beside }: DiskFacts,
   return { updateId: trial.updateId, release: installed, spec, units: unitsOf(process, beside?.process) };
 }
 
+const ownExits: WhyCode[] = ['exit', 'no-program', 'sigkill', 'signal'];
+
 /** A process that waits for its first start, as for a slow database, is 'exited' too. */
 const hasExited = ({ process, beside }: DiskFacts, { release }: Candidate): boolean =>
   [process, beside?.process].some(
-    (one) => one?.release === release && one.state === 'exited' && describesOwnExit(one.why),
+    (one) => one?.release === release && one.state === 'exited' && ownExits.includes(one.whyCode ?? 'other'),
   );
 
 async function checkAnew({ databases }: Attempt): Promise<void> {
   await Promise.all(databases.map((history) => history.checkAnew()));
 }
 
-/** A database that the release has overloaded is down too, so that finding comes before the outage. */
-function judge({ memory, databases, spec }: Attempt, failure: ServiceRollback): Verdict {
-  const hasLimit = [spec, ...Object.values(spec.processes ?? {})].some(({ limits }) => limits.memoryBytes);
-  const shortage = memory.excuse(failure, hasLimit);
-  const [overload] = databases.flatMap((history) => history.overload() ?? []);
-  if (shortage !== null && overload?.of !== 'connections') return { excuse: shortage };
-  if (overload !== undefined) return { overload };
-  // No outage makes the kernel kill a release.
-  if (failure.outOfMemory !== undefined || memory.hasLeaked()) return {};
-  const [excuse] = databases.flatMap((history) => history.excuse(failure, spec.readyMs) ?? []);
-  return excuse === undefined ? {} : { excuse };
-}
+const hasMemoryLimit = (spec: ServiceSpec): boolean =>
+  [spec, ...Object.values(spec.processes ?? {})].some(({ limits }) => limits.memoryBytes);

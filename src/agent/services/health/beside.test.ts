@@ -80,7 +80,7 @@ async function setUp(spec: Partial<ServiceSpec> = {}) {
       ...{ counters: async () => ({ shop: structuredClone(counters) }), followRequests: vi.fn(), streams: vi.fn() },
     },
     listener: vi.fn<ServiceHost['listener']>(async () => ({ owner: 'service', ownPorts: [] })),
-    execCheck: vi.fn(async () => ''),
+    execCheck: vi.fn(async () => ({ failure: '' })),
   } satisfies ServiceHost;
   const failing = new Set<number | null | undefined>();
   const files = { dir: own, askedFile: join(own, 'asked'), bootId };

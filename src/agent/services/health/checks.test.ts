@@ -92,6 +92,7 @@ describe('a health check', () => {
       seen,
       portTaken,
       cause,
+      silentPort: cause && { port: 3000, others: [8080] },
     });
     expect(deps.probe).not.toHaveBeenCalled();
   });
@@ -115,7 +116,10 @@ describe('a stall of the daemon', () => {
   it('repeats the `exec` check whose response it has missed', async () => {
     const clock = jumpingClock();
     const late = () => clock.sleep(35_000).then(() => Promise.reject(new Error('no answer')));
-    const host = { listener: vi.fn(), execCheck: vi.fn().mockImplementationOnce(late).mockResolvedValue('') };
+    const host = {
+      listener: vi.fn(),
+      execCheck: vi.fn().mockImplementationOnce(late).mockResolvedValue({ failure: '' }),
+    };
     const health = { kind: 'exec' } as ServiceSpec['health'];
     const request = { name: 'shop', health, port: null, ownsSocket: false };
     expect(await checkHealth({ host, clock, probe: vi.fn() }, request)).toMatchObject({ passed: true });
@@ -139,7 +143,10 @@ describe('a stall of the daemon', () => {
 describe('the check of an image with its own network', () => {
   const [anywhere, loopback] = ['00000000', '0100007F'];
   const request = { name: 'blog', health: { kind: 'tcp' as const }, port: 8080, ownsSocket: true };
-  const host = { listener: async () => ({ owner: 'service' as const, ownPorts: [8080] }), execCheck: async () => '' };
+  const host = {
+    listener: async () => ({ owner: 'service' as const, ownPorts: [8080] }),
+    execCheck: async () => ({ failure: '' }),
+  };
 
   it.each([
     [[[anywhere, 80]], true, ''],

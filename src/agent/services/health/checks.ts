@@ -8,7 +8,7 @@ import type { Clock } from '../../../ports/clock.ts';
 import type { HealthCheckSpec, ServiceSpec } from '../../../ports/services.ts';
 import { checkedHost } from '../../../release/parts.ts';
 import { keepersPorts } from '../../../services/network.ts';
-import type { ServiceHost } from '../../../services/service-host.ts';
+import type { ExecResult, ServiceHost } from '../../../services/service-host.ts';
 import { isOnLoopback } from '../../../services/sockets.ts';
 import { rulesOf } from '../../../services/spec-format.ts';
 import type { SmokeTests } from '../pages/smoke.ts';
@@ -130,22 +130,28 @@ export async function checkHealth(deps: Checker, request: CheckRequest): Promise
   return ofPort.passed ? runCheck(deps, { ...request, isProxied: false, isExact: true }) : ofPort;
 }
 
-/** Reads the answer of a released package or supervisor, which reports an `exec` check only as text: '' if it passed. */
-function parseExecAnswer(seen: string): CheckOutcome {
-  if (seen === '') return passedCheck;
-  return failedCheck(seen, seen.startsWith('the check failed: no result within ') ? 'timeout' : undefined);
+function outcomeOfExec({ failure, whyCode }: ExecResult): CheckOutcome {
+  if (failure === '') return passedCheck;
+  return failedCheck(failure, whyCode === 'timeout' || whyCode === 'no-program' ? whyCode : undefined);
+}
+
+/** @param others the ports on which the process listens instead */
+function silentOn(port: number, name: string, others: number[]): CheckOutcome {
+  const seen = `nothing listens on port ${port}${listensInstead(name, others)}`;
+  return { passed: false, seen, cause: 'refused', silentPort: { port, others: others.slice(0, 3) } };
 }
 
 /** The host's port may accept although the image does not listen. Returns null if it does. */
-function whyNotListening({ host }: Checker, { name, replica, inner }: CheckRequest): string | null {
+function whyNotListening({ host }: Checker, { name, replica, inner }: CheckRequest): CheckOutcome | null {
   const sockets = inner && host.innerListeners?.(name, replica);
   if (inner === undefined || sockets === undefined) return null;
   const onPort = sockets.filter(({ port }) => port === inner.port);
   if (onPort.some((socket) => !inner.isPublished || !isOnLoopback(socket))) return null;
-  if (onPort.length > 0) return `${name} listens on port ${inner.port} only on its own loopback; listen on 0.0.0.0`;
+  if (onPort.length > 0)
+    return failedCheck(`${name} listens on port ${inner.port} only on its own loopback; listen on 0.0.0.0`, 'refused');
   const own = sockets.filter((socket) => !inner.foreign.includes(socket.port) || !isOnLoopback(socket));
   const others = [...new Set(own.map(({ port }) => port))].sort((a, b) => a - b);
-  return `nothing listens on port ${inner.port}${listensInstead(name, others)}`;
+  return silentOn(inner.port, name, others);
 }
 
 const listensInstead = (name: string, ports: number[]): string =>
@@ -157,13 +163,13 @@ async function runCheck(deps: Checker, request: CheckRequest & { isExact?: true 
   if (health.kind === 'process') return passedResult;
   if (health.kind === 'exec') {
     const sinceMs = clock?.nowMs() ?? 0;
-    const run = (): Promise<string> => host.execCheck(name, checkTimeoutMs, replica);
+    const run = (): Promise<ExecResult> => host.execCheck(name, checkTimeoutMs, replica);
     const answer = await run().catch((thrown: unknown) => {
       // The host reports a slow command itself. After a stall, our timer fires before the host's response is read.
       if (clock !== undefined && clock.nowMs() - sinceMs > checkTimeoutMs) return run();
       throw thrown;
     });
-    const outcome = parseExecAnswer(answer);
+    const outcome = outcomeOfExec(answer);
     const portTaken =
       !outcome.passed && ownPort !== null && (await host.listener(name, ownPort, replica)).owner === 'other';
     return { ...outcome, portTaken };
@@ -176,19 +182,15 @@ async function runCheck(deps: Checker, request: CheckRequest & { isExact?: true 
   if (!ownsSocket) {
     // The owner comes first, so that a release cannot make the daemon send requests to another program.
     const { owner, ownPorts } = await host.listener(name, port, replica);
-    const instead = inner
-      ? ''
-      : listensInstead(
-          name,
-          ownPorts.filter((one) => one !== port),
-        );
-    if (owner === 'other') return failedResult(`another process listens on port ${port}${instead}`, true);
+    const others = inner ? [] : ownPorts.filter((one) => one !== port);
+    if (owner === 'other')
+      return failedResult(`another process listens on port ${port}${listensInstead(name, others)}`, true);
     const nobody = inner
-      ? `the host cannot reach port ${inner.port} of ${name}; listen on 0.0.0.0`
-      : `nothing listens on port ${port}${instead}`;
-    if (owner === 'nobody') return { ...failedCheck(silence ?? nobody, 'refused'), portTaken: false };
+      ? failedCheck(`the host cannot reach port ${inner.port} of ${name}; listen on 0.0.0.0`, 'refused')
+      : silentOn(port, name, others);
+    if (owner === 'nobody') return { ...(silence ?? nobody), portTaken: false };
   }
-  if (silence !== null) return { ...failedCheck(silence, 'refused'), portTaken: false };
+  if (silence !== null) return { ...silence, portTaken: false };
   const excerpt: string[] = [];
   const answer = await probe({
     ...target,
@@ -201,6 +203,9 @@ async function runCheck(deps: Checker, request: CheckRequest & { isExact?: true 
     onExcerpt: (lines) => excerpt.push(...lines),
   });
   const where = isProxied ? `127.0.0.1:${port}; the proxy connects there` : `loopback port ${port}`;
-  const outcome = answer.cause === 'refused' ? failedCheck(`${answer.seen} on ${where}`, 'refused') : answer;
+  const outcome =
+    answer.cause === 'refused'
+      ? { ...answer, seen: `${answer.seen} on ${where}`, silentPort: { port, others: [] } }
+      : answer;
   return { ...outcome, portTaken: false, ...(excerpt[0] && { excerpt }) };
 }

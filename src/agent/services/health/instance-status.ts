@@ -2,7 +2,6 @@
 
 import { shorten } from '../../../base/shorten.ts';
 import { longestStallMs } from '../../../base/stall.ts';
-import { describeExit } from '../../../guard/service/start/exit.ts';
 import type { SiteSummary } from '../../../ports/services.ts';
 import {
   type Adoption,
@@ -122,7 +121,6 @@ const bootMs = 60_000;
 
 export const unchecked = 'not checked yet';
 /** The guard's record shows a requested exit only by these words. */
-const restarting = describeExit({ how: 'requested', exitCode: null, signal: null });
 
 export function noChecks(incarnation: string, isInherited = false): Checks {
   const times = { lastMs: never, passingSinceMs: null, earlierMs: 0, passedMs: never, ownerSeenMs: never };
@@ -204,7 +202,7 @@ export function judgeInstance(facts: DiskFacts, checks: Checks, around: Circumst
     return [around.nowMs - around.watchingSinceMs < bootMs ? 'starting' : 'unhealthy', 'not started'];
   if (isPrevious && (onTrial || process.state === 'exited')) return ['starting', 'not started'];
   if (process.state === 'stopped') return ['stopped', process.why || 'stopped'];
-  if (process.state === 'exited') return [process.why === restarting ? 'starting' : 'unhealthy', process.why];
+  if (process.state === 'exited') return [process.whyCode === 'restarting' ? 'starting' : 'unhealthy', process.why];
   return judgeRunning({ spec, onTrial, upMs: around.nowMs - process.startedAtMs }, checks, around.crash);
 }
 

@@ -89,7 +89,7 @@ export interface Monitor {
   findings: Omit<Findings, 'observe'>;
   log: Omit<LogWatch, 'observe'>;
   baseline: Omit<BaselineKeeper, 'observe'>;
-  surroundings: Pick<TrialSurroundings, 'explain' | 'isOverloading'>;
+  surroundings: Pick<TrialSurroundings, 'complete' | 'isOverloading'>;
   /** Combines the disk as it is now with the checks so far. */
   status(): InstanceStatus;
   lastNote(): CheckNote | null;

@@ -14,12 +14,12 @@ export interface NoteDeps {
   smoke?: SmokeTests | undefined;
 }
 
-/** A check with the monitor's verdict. The note leaves out `passed` and `cause`. */
+/** A check with the monitor's verdict. The note leaves out `passed`. */
 export type NotedCheck = Pick<
   CheckNote,
   'healthy' | 'seen' | 'portTaken' | 'excerpt' | 'webHealthy' | 'turnedUnhealthy'
 > &
-  Partial<Pick<CheckOutcome, 'passed' | 'cause'>>;
+  Partial<Pick<CheckOutcome, 'passed' | 'cause' | 'silentPort'>>;
 
 const noteMs = 250;
 /** A check hangs if it takes this much longer than the one before it. */
@@ -37,8 +37,18 @@ export function createNotes({ host, clock, bootId, smoke }: NoteDeps, name: stri
     const incarnation = (isCombined || result.webHealthy ? all.process : web)?.incarnation ?? '';
     const others = isCombined &&
       all.state !== 'healthy' && { healthy: false, webHealthy: true as const, seen: all.reason, ...all.failing };
-    const { passed: _passed, cause: _cause, ...noted } = result;
-    last = { ...noted, ...others, incarnation, release: web.release, bootId, atMs: clock.nowMs(), watchingSinceMs };
+    const { passed: _passed, cause, silentPort, ...noted } = result;
+    const sign = cause !== undefined && { sign: { cause, silentPort } };
+    last = {
+      ...noted,
+      ...sign,
+      ...others,
+      incarnation,
+      release: web.release,
+      bootId,
+      atMs: clock.nowMs(),
+      watchingSinceMs,
+    };
     host.note(name, { ...last, ...smoke?.note(name) });
   };
   /** A hanging check replaces the reason of an earlier failure. */
@@ -46,7 +56,12 @@ export function createNotes({ host, clock, bootId, smoke }: NoteDeps, name: stri
     const unanswered = { healthy: false, seen: 'no response to the health check', portTaken: false };
     const hangs = runningSinceMs !== null && clock.nowMs() - runningSinceMs > tookMs + hangMs;
     const result = ofWeb?.incarnation === web.incarnation ? ofWeb.result : unanswered;
-    write(web, all, watchingSinceMs, hangs && !result.healthy ? { ...result, seen: unanswered.seen } : result);
+    write(
+      web,
+      all,
+      watchingSinceMs,
+      hangs && !result.healthy ? { ...result, seen: unanswered.seen, cause: undefined } : result,
+    );
   };
   return {
     write,

@@ -1,5 +1,7 @@
 /** Connects to a loopback port, and judges the answer to one HTTP request. */
+
 import { connect, isIPv4 } from 'node:net';
+import type { CheckSign } from '../../../ports/services.ts';
 
 export interface ProbeRequest {
   /** A loopback address or 'localhost'. */
@@ -24,14 +26,13 @@ interface PassedCheck {
   passed: true;
   seen: '';
   cause?: undefined;
+  silentPort?: undefined;
 }
 
-interface FailedCheck {
+interface FailedCheck extends CheckSign {
   passed: false;
   /** Why the check failed. Of a response, it quotes only the status code. */
   seen: string;
-  /** The failures that have rules of their own: no answer in time, a closed port, or this HTTP status. */
-  cause?: 'timeout' | 'refused' | number | undefined;
 }
 
 /** Never rejects. */

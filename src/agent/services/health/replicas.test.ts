@@ -23,8 +23,9 @@ import type { Assignment, ProcessSpec, ServiceSpec } from '../../../ports/servic
 import { removeTree } from '../../../release/tree.ts';
 import { assignmentFile } from '../../../services/assignment.ts';
 import { createServiceBase, emptyRelease } from '../../../services/base-directory.ts';
+import { killedForMemory } from '../../../services/out-of-memory.ts';
 import { createRotationFiles } from '../../../services/readiness-files.ts';
-import type { ServiceHost } from '../../../services/service-host.ts';
+import type { ExecResult, ServiceHost } from '../../../services/service-host.ts';
 import { addServiceRelease } from '../../../services/testing/service-tree.ts';
 import { copiedMark, readMoves } from '../../../services/writable-move.ts';
 import { createServiceNode } from '../node.ts';
@@ -105,7 +106,7 @@ function setUp() {
     replicas: () => readReplicas(guard),
     listener: async () => ({ owner: 'service', ownPorts: [3000] }),
     note: vi.fn(),
-    execCheck: vi.fn<ServiceHost['execCheck']>(async () => ''),
+    execCheck: vi.fn<ServiceHost['execCheck']>(async () => ({ failure: '' })),
     facts: vi.fn(),
     logs: vi.fn(),
     job: vi.fn(),
@@ -322,7 +323,9 @@ describe('the trial of several processes', () => {
 
   it('rolls back when a worker does not become healthy within `ready`', async () => {
     const { activate, host, clock, report } = setUp();
-    host.execCheck.mockImplementation(async (_name, _ms, replica) => (replica === 'worker.2' ? 'exit code 3' : ''));
+    host.execCheck.mockImplementation(async (_name, _ms, replica) => ({
+      failure: replica === 'worker.2' ? 'exit code 3' : '',
+    }));
     const worker = process({ count: 2, health: { kind: 'exec', argv: ['ping'] } });
     await activate('1', { readyMs: 5_000, processes: { worker } });
     await clock.pass(4_000);
@@ -410,9 +413,9 @@ describe('a worker that exits with 0', () => {
     const count = 8;
     let second = -1;
     const nameAt = (offset: number): string => (second < offset ? '' : `worker.${((second - offset) % count) + 1}`);
-    host.execCheck.mockImplementation(async (_name, _ms, replica = '') =>
-      [0, 1, 2, 3].map(nameAt).includes(replica) ? 'exit code 1' : '',
-    );
+    host.execCheck.mockImplementation(async (_name, _ms, replica = '') => ({
+      failure: [0, 1, 2, 3].map(nameAt).includes(replica) ? 'exit code 1' : '',
+    }));
     await activate('1', { soakMs: 10_000, processes: { worker: process({ count, health: ping }) } });
     await clock.pass(5_000);
     let committed: Promise<unknown> | undefined;
@@ -432,7 +435,7 @@ describe('a worker that exits with 0', () => {
     await activate('1', { soakMs: 10_000, readyMs: 8_000, processes: { worker: process({ health: ping }) } });
     for (const _ of [1, 2, 3, 4]) {
       await clock.pass(5_000);
-      host.execCheck.mockResolvedValue('exit code 1');
+      host.execCheck.mockResolvedValue({ failure: 'exit code 1' });
       exit(guard, 'worker.1');
       if (what !== 'starts') await start('worker.1');
     }
@@ -443,7 +446,7 @@ describe('a worker that exits with 0', () => {
     const { activate, clock, report, host } = setUp();
     await activate('1', { soakMs: 20_000, processes: { worker: process({ health: ping }) } });
     await clock.pass(6_000);
-    host.execCheck.mockResolvedValueOnce('exit code 1');
+    host.execCheck.mockResolvedValueOnce({ failure: 'exit code 1' });
     await clock.pass(7_000);
     expect((await report()).healthyForMs).toBeLessThan(4_000);
   });
@@ -464,7 +467,10 @@ describe('checks that time out in the soak', () => {
         return clock.nowMs() < untilMs ? timeout : good;
       };
     if (who === 'web') probe.mockImplementation(answer(noResponse, passed));
-    else host.execCheck.mockImplementation(answer('the check failed: no result within 5000 ms', ''));
+    else
+      host.execCheck.mockImplementation(
+        answer<ExecResult>({ failure: 'no answer within 5s', whyCode: 'timeout' }, { failure: '' }),
+      );
     return all;
   }
 
@@ -512,8 +518,12 @@ describe('after the commit', () => {
   ])('a kill of %s for memory is in the heartbeat', async (name, process) => {
     const { deploy, guard, start, clock, summary } = setUp();
     await deploy('1', workers);
-    const why = 'out of memory';
-    afterExit(guard, { how: 'itself', exitCode: null, signal: 'SIGKILL', why }, name === 'web' ? undefined : name);
+    const { why, outOfMemory } = killedForMemory({ cause: 'unknown' });
+    afterExit(
+      guard,
+      { how: 'itself', exitCode: null, signal: 'SIGKILL', why, outOfMemory },
+      name === 'web' ? undefined : name,
+    );
     await start(name);
     await clock.pass(15_000);
     expect(summary()?.memoryKill).toEqual({ process, why });

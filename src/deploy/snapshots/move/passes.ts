@@ -1,12 +1,13 @@
 /** Copies the data of a move's services from the source to the target: in hot passes, and in a last one. */
+
 import { linkSignals } from '../../../base/signals.ts';
 import { within } from '../../../base/within.ts';
 import { asClusterError, ClusterError } from '../../../errors.ts';
 import type { NodeInfo } from '../../../ports/membership.ts';
-import { lostConnection, type MoveResults, type Pass } from '../../../ports/moves.ts';
+import type { MoveResults, Pass } from '../../../ports/moves.ts';
 import type { TaskProgress } from '../../../ports/snapshots.ts';
 import type { TaskHost } from '../keys.ts';
-import { pollTask, runTask, stopTask } from '../tasks.ts';
+import { pollTask, runTask, stopTask, TaskError } from '../tasks.ts';
 import type { Attempt } from './prepare.ts';
 
 export interface Route {
@@ -83,15 +84,15 @@ async function explain({ deps }: Attempt, tasks: [TaskHost, string][], error: Cl
   const untilMs = deps.clock.nowMs() + senderEndsMs;
   for (;;) {
     let isRunning = false;
-    let cause = error.message.startsWith(lostConnection) ? undefined : error;
+    let cause = error instanceof TaskError && error.hasLostPeer ? undefined : error;
     for (const [host, id] of tasks) {
       const { nodeId } = host.node;
       const status = await pollTask(deps, host, id).catch(() => null);
       if (status === null || status.state === 'unknown')
         return new ClusterError('unavailable', `the copy was interrupted on ${nodeId}`, { next: 'move again' });
       isRunning ||= status.state === 'running';
-      if (status.state === 'failed' && !status.why.startsWith(lostConnection))
-        cause ??= new ClusterError('refused', status.why, { nodeId, next: status.next });
+      const failure = status.state === 'failed' ? new TaskError(nodeId, status) : undefined;
+      if (!failure?.hasLostPeer) cause ??= failure;
     }
     if (cause !== undefined || !isRunning || deps.clock.nowMs() >= untilMs) return withNode(cause ?? error);
     await deps.clock.sleep(100);

@@ -1,8 +1,10 @@
 /** Gives a service what its snapshot has beside data and release. Repeating it has no further effect. */
+
 import { asClusterError, isTransient } from '../../../errors.ts';
 import type { SealedSecret } from '../../../ports/services.ts';
 import type { ServiceSettings, TaskResults } from '../../../ports/snapshots.ts';
 import { higherFloor } from '../../../release/floor.ts';
+import { saysRestored } from '../../../services/previous-texts.ts';
 import type { GatherDeps } from '../../1-gather/gather.ts';
 import { amendDefinition } from '../../5-record/amend-definition.ts';
 import type { LeaderCertificates } from '../../domains/certificates/certificates.ts';
@@ -27,7 +29,9 @@ export async function addSecrets(
   const set = secrets.filter(({ name }) => !before.secrets.some((one) => one.name === name));
   if (set.length === 0) return;
   const [revision, at, by] = [deps.clock.randomId(16), deps.clock.wallIso(), latest.by + fromSnapshot];
-  const ops = [secretsOp(service, changeSecrets(before, { set, remove: [] }, { service, revision, by, at }))];
+  const ops = [
+    secretsOp(service, changeSecrets(before, { set, remove: [] }, { service, revision, by, at, isRestored: true })),
+  ];
   // They stay if the restore fails later, so its record names them at once.
   const notes = [...latest.notes, `added the missing secrets ${set.map(({ name }) => name).join(', ')}`];
   await amendDefinition(deps, service, epoch, ({ restore, ...stored }) => {
@@ -68,14 +72,18 @@ export async function takeOver(
   }
 
   const before = await readSecrets(store, service, newestRevision(definition));
-  const usersOwn = before.secrets.filter(({ setBy }) => !setBy.endsWith(fromSnapshot)).map(({ name }) => name);
+  const usersOwn = before.secrets
+    .filter(({ setBy, isRestored = saysRestored(setBy) }) => !isRestored)
+    .map(({ name }) => name);
   if (usersOwn.length > 0) notes.push(`the secrets that were set in this cluster stay: ${usersOwn.join(', ')}`);
   const set = secrets.filter(({ name }) => !usersOwn.includes(name));
   const revision = set.length === 0 ? before.revision : clock.randomId(16);
   const paused = { ...newRecord(generation, Date.parse(at)), paused: true };
   const ops = [...new Set(settings.pausedSchedules)].flatMap((schedule) => scheduleOps({ service, schedule }, paused));
   if (set.length > 0) {
-    ops.push(secretsOp(service, changeSecrets(before, { set, remove: [] }, { service, revision, by, at })));
+    ops.push(
+      secretsOp(service, changeSecrets(before, { set, remove: [] }, { service, revision, by, at, isRestored: true })),
+    );
     ops.push(...(await pruneSecretsOps(store, service, [revision])));
   }
   await amendDefinition(deps, service, epoch, (stored) => {

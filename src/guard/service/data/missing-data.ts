@@ -13,6 +13,7 @@ import { isText, readFields } from '../../../base/strict-fields.ts';
 import { ClusterError } from '../../../errors.ts';
 import type { MissingData } from '../../../ports/conditions.ts';
 import { emptyRelease } from '../../../services/base-directory.ts';
+import { describeMissingData } from '../../../services/blame/words.ts';
 import { dataRoot } from '../../../services/data.ts';
 import { isSameSource } from '../../../services/data-faults.ts';
 import { type Engine, engines, enginesOf, hasFiles, isKept, postgres, rootOf } from '../../../services/databases.ts';
@@ -24,7 +25,6 @@ import {
   remedyOfMissing,
   writeKnownData,
 } from '../../../services/known-data.ts';
-import type { ExternalCause } from '../../../services/messages.ts';
 import type { ServiceProcess } from '../../../services/service-host.ts';
 import { readProcess, runFile, specOf, writeRunFile } from '../files.ts';
 import type { InstanceFiles, ServiceGuardDeps } from '../ports.ts';
@@ -40,8 +40,6 @@ import { readStartMounts } from './start-mounts.ts';
 import { releaseOfData } from './unstarted.ts';
 
 export type DataDeps = InstanceFiles & Pick<ServiceGuardDeps, 'service' | 'clock' | 'disk'> & Partial<DataPlace>;
-
-const heldPrefix = 'its data is missing: ';
 
 /** Records what exists and what is missing. Never throws. */
 export const rememberData = (deps: DataDeps): void => quietly(() => inspectAndRecord(deps));
@@ -149,24 +147,16 @@ export function isDatabaseMissing(deps: DataDeps, engine: Engine): boolean {
   return decisions.some((one) => one.kind === 'missing' && one.directory.path === rootOf(engine, ''));
 }
 
-/** A leader of 0.9.0 rejects a report with a new code, so it has the one for an intervention on the host. */
-export const missingDataCause = (service: string, missing: MissingData): ExternalCause => ({
-  code: 'by-hand',
-  seen: heldPrefix + describeMissing(missing),
-  next: remedyOfMissing(service, missing),
-});
-
 /** Like `checkData`. Returns why no process of the release may start, with the remedies, or ''. */
 export function whyHeld(deps: DataDeps, release: string): string {
   const missing = checkData(deps, release);
   if (missing === null) return '';
-  const { seen, next } = missingDataCause(deps.service, missing);
-  return `${seen}; next: ${next}`.slice(0, 500);
+  return `${describeMissingData(missing)}; next: ${remedyOfMissing(deps.service, missing)}`.slice(0, 500);
 }
 
 /** Whether the guard has refused this start for missing data. */
 export const isHeld = (start: ServiceProcess | null | undefined): boolean =>
-  start?.state === 'stopped' && start.why.startsWith(heldPrefix);
+  start?.state === 'stopped' && start.whyCode === 'missing-data';
 
 /** Like `checkData`. Throws ClusterError 'refused' if the release lacks data. */
 export function requireData(deps: DataDeps, release: string): void {

@@ -4,12 +4,17 @@ import { expect, it } from 'vitest';
 import { createHost, type Host } from '../../../../test/support/service-guard.ts';
 import { ClusterError } from '../../../errors.ts';
 import { specFile } from '../../../release/service-tree.ts';
+import { findExcuse } from '../../../services/blame/causes.ts';
 import { addServiceRelease } from '../../../services/testing/service-tree.ts';
 import { readProcess, writeRunFile } from '../files.ts';
+import type { InstanceOnDisk } from '../instance.ts';
 import { applyRequest } from '../requests/requests.ts';
 import { watchTrial } from '../verdict/watch.ts';
 import { summariseDamage } from './damage.ts';
 import { hashNeededReleases } from './verify.ts';
+
+const crashExcuseOf = ({ crashFacts }: InstanceOnDisk): string | undefined =>
+  findExcuse('shop', { ...crashFacts, watch: {} })?.seen;
 
 /** As on an installed host, whose comparison sees none of the damage in these tests. */
 async function installedHost(): Promise<Host> {
@@ -124,9 +129,9 @@ it.each([
   host.start('itself');
   host.world.facts = usual;
   host.start('itself');
-  expect(host.view().crashExcuse).toEqual(excuse);
+  expect(crashExcuseOf(host.view())).toEqual(excuse);
   await host.deps.clock.sleep(600_000);
-  expect(host.view().crashExcuse).toBeUndefined();
+  expect(crashExcuseOf(host.view())).toBeUndefined();
 });
 
 it('crashes do not count from the update of a database until 30 s after its restart', async () => {
@@ -164,21 +169,21 @@ it('a taken port explains no crash of a process without a port', async () => {
   await commitWatched(host, null);
   host.world.facts.portTaken = true;
   host.start('itself');
-  expect(host.view().crashExcuse).toBeUndefined();
+  expect(crashExcuseOf(host.view())).toBeUndefined();
 });
 
 it('an import that repairs a watched release does not hide why it crashed', async () => {
   const host = await installedHost();
   const release = await commitWatched(host);
   const excuseAfterImport = () =>
-    applyRequest(host.deps, { verb: 'import', release: host.v2 }).then(() => host.view().crashExcuse);
+    applyRequest(host.deps, { verb: 'import', release: host.v2 }).then(() => crashExcuseOf(host.view()));
   crashThreeTimes(host);
   expect(await excuseAfterImport()).toBeUndefined();
   const repair = damage(host, release);
   host.deps.releases.import = async () => repair();
   expect(await excuseAfterImport()).toBe('its files were damaged');
   await host.activate(host.v2, 'd-3');
-  expect(host.view().crashExcuse).toBeUndefined();
+  expect(crashExcuseOf(host.view())).toBeUndefined();
 });
 
 it('a release that can write into its files is not excused by their damage', async () => {

@@ -10,7 +10,7 @@ import { completeReleases, markDamaged, unmarkDamaged } from '../../trial/releas
 import type { Trial } from '../../trial/trial-file.ts';
 import { openTrial, readInstalled } from '../../trial/trial-view.ts';
 import type { ServiceGuardDeps, ServiceReleases } from '../ports.ts';
-import { hasRecentCrash, readWatched, writeCrashExcuse } from '../verdict/crash-excuse.ts';
+import { hasRecentCrash, readWatched, writeCrashFacts } from '../verdict/crash-facts.ts';
 import { damagedTrialFile, hasMarks, isOnDisk, neededReleases, summariseDamage, unverifiedFile } from './damage.ts';
 
 type HashDeps = Pick<ServiceGuardDeps, 'base' | 'clock' | 'disk'> & { releases: Pick<ServiceReleases, 'hash'> };
@@ -90,7 +90,7 @@ export async function hashBeforeImport(deps: ServiceGuardDeps): Promise<void> {
   await hashTrial(deps, about).catch(() => '');
   const watched = trial === null ? readWatched(deps.base) : null;
   if (watched === null || !(hasMarks(deps.base) || hasRecentCrash(deps))) return;
-  if ((await findDamage(deps, watched)) !== '') writeCrashExcuse(deps, watched, 'its files were damaged');
+  if ((await findDamage(deps, watched)) !== '') writeCrashFacts(deps, watched, { wasRepaired: true });
 }
 
 /** Records and returns the damage of a trial's release, or returns ''. Throws errno errors. */

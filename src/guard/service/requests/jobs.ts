@@ -18,12 +18,12 @@ import { orderMove } from '../../../services/writable-move.ts';
 import { requireBuildHash } from '../../commands/context.ts';
 import { readInstalled } from '../../trial/trial-view.ts';
 import { requireData } from '../data/missing-data.ts';
-import { runFile, specOf, writeRunFile } from '../files.ts';
+import { runFile, specOf, whyCodeIn, writeRunFile } from '../files.ts';
 import type { InstanceFiles, JobPlan, JobRunner, ServiceGuardDeps } from '../ports.ts';
-import { describeExit, type ServiceExit } from '../start/exit.ts';
+import { codeOfExit, describeExit, type ServiceExit } from '../start/exit.ts';
 import { openForApplication } from '../start/registry-logins.ts';
 import { requireNotForbidden } from '../start/start-plan.ts';
-import { environmentCause } from '../verdict/external-cause.ts';
+import { findObstacle } from '../verdict/failure-facts.ts';
 import { factsOf, maskedTail } from '../verdict/run.ts';
 import { createMarkStore } from './marks.ts';
 
@@ -76,13 +76,18 @@ export function prepareCommand(deps: ServiceGuardDeps, release: string, revision
   requireNotForbidden(deps, release);
   requireData(deps, release);
   const secrets = openForApplication(deps, revision);
-  const cause = environmentCause(factsOf(deps, release, revision));
-  if (cause !== null) throw new ClusterError('refused', cause.seen);
+  const obstacle = findObstacle(factsOf(deps, release, revision));
+  if (obstacle !== null) throw new ClusterError('refused', obstacle.seen);
   return { release, dir: join(nodePaths(deps.base).releases, release), secrets };
 }
 
 function markNotStarted(deps: ServiceGuardDeps, { id, origin }: Job, why: string): void {
-  const result: JobStatus = { state: 'failed', why: `not started: ${why}`.slice(0, 500), ...noOutput };
+  const result: JobStatus = {
+    state: 'failed',
+    why: `not started: ${why}`.slice(0, 500),
+    whyCode: 'not-started',
+    ...noOutput,
+  };
   marks.write(deps, 'job', id, { ...origin, ...result });
 }
 
@@ -102,11 +107,11 @@ export function afterJob(deps: ServiceGuardDeps, id: string, exit: ServiceExit):
 }
 
 /** A job that was told to stop may exit with code 0 before its work is done. */
-export function outcomeOf(exit: ServiceExit): Pick<JobStatus, 'state' | 'why'> {
+export function outcomeOf(exit: ServiceExit): Pick<JobStatus, 'state' | 'why' | 'whyCode'> {
   if (exit.how === 'by-hand') return { state: 'unknown', why: 'it was stopped by hand or by a shutdown of the host' };
-  if (exit.how === 'requested') return { state: 'failed', why: 'stopped before it finished' };
+  if (exit.how === 'requested') return { state: 'failed', why: 'stopped before it finished', whyCode: 'other' };
   if (exit.how === 'itself' && exit.exitCode === 0 && exit.why === undefined) return { state: 'succeeded', why: '' };
-  return { state: 'failed', why: describeExit(exit).slice(0, 500) };
+  return { state: 'failed', why: describeExit(exit).slice(0, 500), whyCode: codeOfExit(exit) };
 }
 
 /** The result of a job or a run that has neither a result in its mark nor a process. */
@@ -131,11 +136,21 @@ function outputOf(
 
 function resultOf(files: InstanceFiles, { id, fields }: NumberedFile): JobStatus | null {
   const copy = readFields(runFile(files, 'last-job.json'));
-  const { state, why, lines, lineCount, evidence, database: stored } = copy.id === id ? copy : fields;
+  const result = copy.id === id ? copy : fields;
+  const { state, why, lines, lineCount, evidence, database: stored } = result;
   if (state !== 'succeeded' && state !== 'failed' && state !== 'unknown') return null;
   if (!isText(why, 500) || !Array.isArray(lines) || !isCount(lineCount)) return null;
   const database = parseJobDatabase(stored);
-  return { state, why, lines, lineCount, ...(Array.isArray(evidence) && { evidence }), ...(database && { database }) };
+  const code = state === 'failed' && { whyCode: whyCodeIn(result) };
+  return {
+    state,
+    why,
+    ...code,
+    lines,
+    lineCount,
+    ...(Array.isArray(evidence) && { evidence }),
+    ...(database && { database }),
+  };
 }
 
 /** Runs in the service's request queue, so it never sees a job between its mark and its start. Throws ClusterError. */

@@ -181,7 +181,7 @@ it('the leader can roll a service back when neither a lock nor evidence can be w
   rmSync(join(host.base, 'run'), { recursive: true });
   writeFileSync(join(host.base, 'run'), '');
   await host.ask('rollback');
-  expect(host.view()).toMatchObject({ installed: host.v1, lastRollback: { excuse: { code: 'disk-full' } } });
+  expect(host.view()).toMatchObject({ installed: host.v1, lastRollback: { facts: { diskFull: true } } });
   expect(host.restart).toHaveBeenCalledTimes(1);
 });
 

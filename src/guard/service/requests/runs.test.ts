@@ -121,7 +121,12 @@ it('a run that was cancelled, or lacks its schedule or a variable, is known neve
   await host.run(3);
   await expect(host.oneOff(4)).rejects.toThrow('REGION is not set');
   for (const [at, why] of ['cancelled', 'no schedule constructor', 'REGION'].entries())
-    expect(await host.status(at + 1)).toEqual({ state: 'failed', notStarted: true, why: expect.stringContaining(why) });
+    expect(await host.status(at + 1)).toEqual({
+      state: 'failed',
+      notStarted: true,
+      whyCode: 'not-started',
+      why: expect.stringContaining(why),
+    });
   expect(host.launch).not.toHaveBeenCalled();
 });
 

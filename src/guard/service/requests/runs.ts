@@ -19,7 +19,7 @@ import type { RunRequest } from '../../../services/service-host.ts';
 import { endedTrialFile } from '../../trial/trial-file.ts';
 import { rememberData } from '../data/missing-data.ts';
 import { committedRelease, releaseOfData } from '../data/unstarted.ts';
-import { isStopped, runDirOf, specOf } from '../files.ts';
+import { isStopped, runDirOf, specOf, whyCodeIn } from '../files.ts';
 import type { InstanceFiles, RunPlan, RunRunner, ServiceGuardDeps } from '../ports.ts';
 import type { ServiceExit } from '../start/exit.ts';
 import { type JobInput, lastJobFields, lostResult, outcomeOf, prepareCommand } from './jobs.ts';
@@ -41,11 +41,14 @@ const marks = createMarkStore<Kind>({
   spare: 'spare',
 });
 
-function resultOf({ fields: { state, why, durationMs, notStarted, outOfMemory } }: NumberedFile): RunStatus | null {
+function resultOf({
+  fields: { state, why, whyCode, durationMs, notStarted, outOfMemory },
+}: NumberedFile): RunStatus | null {
   if ((state !== 'succeeded' && state !== 'failed' && state !== 'unknown') || !isText(why, 500)) return null;
   return {
     state,
     why,
+    ...(state === 'failed' && { whyCode: whyCodeIn({ why, whyCode }) }),
     ...(isCount(durationMs) && { durationMs }),
     ...(notStarted === true && { notStarted }),
     ...(isOutOfMemory(outOfMemory) && { outOfMemory }),
@@ -168,7 +171,12 @@ function planRun(deps: ServiceGuardDeps, request: RunRequest, release: string, r
 }
 
 function markNotStarted(deps: ServiceGuardDeps, id: string, why: string): void {
-  marks.write(deps, 'scheduled', id, { state: 'failed', why: `not started: ${why}`.slice(0, 500), notStarted: true });
+  marks.write(deps, 'scheduled', id, {
+    state: 'failed',
+    why: `not started: ${why}`.slice(0, 500),
+    whyCode: 'not-started',
+    notStarted: true,
+  });
 }
 
 /** A run that has not started gets its mark, so that a late request cannot start it. */

@@ -164,7 +164,13 @@ const isOrderedBeside = (state: SlotState): state is OrderedBeside => state.name
 function orderedProcessOf({ slot, name, order, record: latest }: OrderedBeside): BesideProcess {
   const { series, release, secrets = '', updateId, askedAtMs, crashesBefore } = order;
   const record = latest?.series === series ? latest : null;
-  const restarting = { incarnation: '', state: 'exited', why: 'restarting', port: null } as const;
+  const restarting = {
+    incarnation: '',
+    state: 'exited',
+    why: 'restarting',
+    whyCode: 'restarting',
+    port: null,
+  } as const;
   const process = record ?? { ...restarting, release, secrets, startedAtMs: askedAtMs };
   const crashes = Math.max(0, (record?.crashes ?? 0) - crashesBefore);
   return { ...process, slot, slotState: name, updateId, askedAtMs, crashes };

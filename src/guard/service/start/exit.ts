@@ -2,7 +2,7 @@
 
 import { quietly, writeJsonAtomic } from '../../../base/files.ts';
 import { nodePaths } from '../../../base/paths.ts';
-import { crashCounting, type OutOfMemory, type Slot } from '../../../ports/services.ts';
+import { crashCounting, type OutOfMemory, type Slot, type WhyCode } from '../../../ports/services.ts';
 import { isSlot } from '../../../services/spec.ts';
 import { openTrial } from '../../trial/trial-view.ts';
 import { isDisturbedByRestart } from '../data/database-restart.ts';
@@ -10,8 +10,8 @@ import { rememberData } from '../data/missing-data.ts';
 import { changeProgress, type ProcessRecord, processFile, readRecord, writeRunFile } from '../files.ts';
 import type { ServiceGuardDeps } from '../ports.ts';
 import { recordOldExit } from '../slots/old-process.ts';
-import { readWatched, writeCrashExcuse } from '../verdict/crash-excuse.ts';
-import { findStartCause } from '../verdict/external-cause.ts';
+import { readWatched, writeCrashFacts } from '../verdict/crash-facts.ts';
+import { hostFactsOf } from '../verdict/failure-facts.ts';
 import { factsOf } from '../verdict/run.ts';
 import { isRecycling } from './recycling.ts';
 
@@ -51,20 +51,22 @@ export function afterExit(deps: ServiceGuardDeps, exit: ServiceExit, replica?: s
   const stoppedManually = how === 'by-hand';
   const trial = openTrial(deps.base);
   const why = describeExit(exit).slice(0, 500);
+  const whyCode = codeOfExit(exit);
   if (isRecycling(deps.base, latest, exit)) {
-    writeRunFile(deps, processFile(replica), { ...latest, state: 'exited', why, recycled: true });
+    writeRunFile(deps, processFile(replica), { ...latest, state: 'exited', why, whyCode, recycled: true });
     return;
   }
   const counts = how === 'itself' && trial?.id !== latest.trialId && !isDatabaseUpdating(deps);
-  if (counts) explainCrash(deps, latest, slot);
+  if (counts) noteCrash(deps, latest, slot);
   const atMs = [...(latest.recentCrashes?.atMs ?? []), deps.clock.nowMs()].slice(-crashCounting.max);
   writeRunFile(deps, processFile(replica), {
     ...latest,
-    ...(counts && { recentCrashes: { atMs, why } }),
+    ...(counts && { recentCrashes: { atMs, why, whyCode } }),
     ...(how === 'itself' && { outOfMemory: exit.outOfMemory }),
     ...(slot !== undefined && { exit: { exitCode, signal } }),
     state: stoppedManually ? 'stopped' : 'exited',
     why,
+    whyCode,
     crashes: latest.crashes + Number(how === 'itself'),
     byHand: latest.byHand || stoppedManually,
     portWasTaken:
@@ -85,21 +87,13 @@ export function afterExit(deps: ServiceGuardDeps, exit: ServiceExit, replica?: s
 const isDatabaseUpdating = (deps: ServiceGuardDeps): boolean =>
   isDisturbedByRestart(deps, deps.clock.nowMs()) || deps.unit.usesReplacedServer?.() === true;
 
-/** Judges a crash as a trial does, but without the log, because reading it would delay the next start. */
-function explainCrash(deps: ServiceGuardDeps, { release, secrets, port }: ProcessRecord, slot?: Slot): void {
+/** Gathers the same facts as a trial does, but not the log, because reading it would delay the next start. */
+function noteCrash(deps: ServiceGuardDeps, { release, secrets, port }: ProcessRecord, slot?: Slot): void {
   if (release !== readWatched(deps.base)) return;
   // The port of `web` explains no crash of a worker.
-  const facts = { ...factsOf(deps, release, secrets, slot), ...(port === null && { portTaken: false }) };
-  const cause = findStartCause({
-    facts,
-    port,
-    modified: false,
-    portWasTaken: false,
-    crashes: 1,
-    note: null,
-    logTail: [],
-  });
-  if (cause !== null) writeCrashExcuse(deps, release, cause.seen);
+  const unit = { ...factsOf(deps, release, secrets, slot), ...(port === null && { portTaken: false }) };
+  const ofHost = hostFactsOf(unit, { port, wasTaken: false, isTaken: false });
+  writeCrashFacts(deps, release, { atMs: deps.clock.nowMs(), crashes: 1, ...ofHost });
 }
 
 export function describeExit({ how, why, exitCode, signal }: ServiceExit): string {
@@ -110,5 +104,12 @@ export function describeExit({ how, why, exitCode, signal }: ServiceExit): strin
   return exitCode === null ? 'exited' : `exit code ${exitCode}`;
 }
 
-/** Whether a result of `describeExit` says that the process has run, and has ended unasked. */
-export const describesOwnExit = (why: string): boolean => /^(exited|exit code|killed by)\b/.test(why);
+export function codeOfExit({ how, why, exitCode, signal, outOfMemory }: ServiceExit): WhyCode {
+  if (outOfMemory !== undefined) return 'out-of-memory';
+  if (how === 'never-ran') return 'not-started';
+  if (why !== undefined || how === 'by-hand') return 'other';
+  if (how === 'requested') return 'restarting';
+  if (signal === 'SIGKILL' || exitCode === 137) return 'sigkill';
+  if (signal !== null) return 'signal';
+  return exitCode === 127 ? 'no-program' : 'exit';
+}

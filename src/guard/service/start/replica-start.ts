@@ -47,8 +47,10 @@ function recordReplicaStart(
   if (trial !== null && trialId !== '' && previous?.trialId === trialId && previous.crashes >= trial.bootsMax)
     return runsNothing(release, `${name} has used up its starts, and waits for the rollback`);
   const { secrets, problem } = decrypt(deps, revision);
-  const why = whyForbidden(deps, release) || problem || whyHeld(deps, release);
-  const record = { ...nextRecord(deps, previous, { release, revision, trialId, why }), series, restartId };
+  const refused = whyForbidden(deps, release) || problem;
+  const why = refused || whyHeld(deps, release);
+  const whyCode = why === refused ? 'other' : 'missing-data';
+  const record = { ...nextRecord(deps, previous, { release, revision, trialId, why, whyCode }), series, restartId };
   writeRunFile(deps, processFile(name), { ...record, ...successionOf(previous, record), singleton });
   // Without a record, another host could be told that the singleton has ended.
   if (singleton && readProcess(deps, name)?.incarnation !== record.incarnation)

@@ -14,7 +14,7 @@ import type { ServiceGuardDeps } from '../ports.ts';
 import { readTarget } from '../slots/slot-choice.ts';
 import type { SlotOrder, SlotState } from '../slots/slot-states.ts';
 import { isSameVersion, readSlotStates, readSwitch } from '../slots/slots.ts';
-import { environmentCause, refusals } from '../verdict/external-cause.ts';
+import { findObstacle } from '../verdict/failure-facts.ts';
 import { factsOf } from '../verdict/run.ts';
 import { decrypt, markTakenPort, nextRecord, retire, runsNothing, type StartPlan, whyForbidden } from './start-plan.ts';
 
@@ -52,8 +52,8 @@ function startSlot(deps: ServiceGuardDeps, previous: ProcessRecord | null, state
   const trial = state.name === 'serving' ? readTrialOfInstance(deps) : null;
   if (trial !== null && ended === null) postponeDeadlines(deps, trial);
 
-  const { run, why } = prepareRun(deps, state);
-  const record = nextRecord(deps, previous, { release, revision, trialId: trial?.id ?? '', why });
+  const { run, why, whyCode = 'other' } = prepareRun(deps, state);
+  const record = nextRecord(deps, previous, { release, revision, trialId: trial?.id ?? '', why, whyCode });
   if (ended !== null) {
     record.crashes = ended.crashes;
     record.portWasTaken = ended.portWasTaken;
@@ -138,11 +138,13 @@ function postponeDeadlines(deps: ServiceGuardDeps, trial: Trial): void {
   }));
 }
 
+type PreparedRun = Pick<StartPlan, 'run' | 'why'> & Pick<ProcessRecord, 'whyCode'>;
+
 /**
  * Returns what the slot runs, or the first reason against it. Each step waits for those before it, so that a refused
  * start decrypts no secrets and takes no port.
  */
-function prepareRun(deps: ServiceGuardDeps, state: OrderedSlot): Pick<StartPlan, 'run' | 'why'> {
+function prepareRun(deps: ServiceGuardDeps, state: OrderedSlot): PreparedRun {
   const { slot, release, secrets: revision = '' } = state.order;
   const spec = specOf(deps.base, release);
   if (spec === null) return { run: null, why: 'the release cannot be read; deploy it again' };
@@ -151,11 +153,12 @@ function prepareRun(deps: ServiceGuardDeps, state: OrderedSlot): Pick<StartPlan,
   if (forbidden !== '') return { run: null, why: forbidden };
 
   // A trial's environment is checked at the instance's start. A process beside starts before its trial.
-  const cause = state.name === 'serving' ? null : environmentCause(factsOf(deps, release, revision, slot));
-  if (cause !== null) return { run: null, why: (refusals['missing-variable'] + cause.seen).slice(0, 500) };
+  const obstacle = state.name === 'serving' ? null : findObstacle(factsOf(deps, release, revision, slot));
+  if (obstacle !== null)
+    return { run: null, why: `not started: ${obstacle.seen}`.slice(0, 500), whyCode: obstacle.code };
 
   const held = whyHeld(deps, release);
-  if (held !== '') return { run: null, why: held };
+  if (held !== '') return { run: null, why: held, whyCode: 'missing-data' };
 
   const { secrets, problem } = decrypt(deps, revision);
   if (problem !== '') return { run: null, why: problem };
@@ -164,6 +167,6 @@ function prepareRun(deps: ServiceGuardDeps, state: OrderedSlot): Pick<StartPlan,
     const port = deps.unit.portOf?.(spec, slot) ?? null;
     return { run: { dir: releasePath(deps.base, release), spec: specOfProcess(spec), port, secrets }, why: '' };
   } catch (thrown) {
-    return { run: null, why: (refusals['port-taken'] + asClusterError(thrown).message).slice(0, 500) };
+    return { run: null, why: `no port: ${asClusterError(thrown).message}`.slice(0, 500), whyCode: 'port-taken' };
   }
 }

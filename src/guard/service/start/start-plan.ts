@@ -55,11 +55,13 @@ export function markTakenPort(
   return port !== null && isProxied && unit.isPortTaken?.(port, slot) ? { isPortTaken: true } : {};
 }
 
+type NextStart = Pick<ProcessRecord, 'release' | 'trialId' | 'why' | 'whyCode'> & { revision: string };
+
 /** The record of a start, with what carries over from the previous one. It runs nothing unless `why` is ''. */
 export function nextRecord(
   { clock, bootId }: ServiceGuardDeps,
   previous: ProcessRecord | null,
-  { release, revision, trialId, why }: { release: string; revision: string; trialId: string; why: string },
+  { release, revision, trialId, why, whyCode = 'other' }: NextStart,
 ): ProcessRecord {
   const { crashes, byHand, portWasTaken } =
     trialId !== '' && previous?.trialId === trialId ? previous : { crashes: 0, byHand: false, portWasTaken: false };
@@ -69,6 +71,7 @@ export function nextRecord(
     release,
     state: why === '' ? 'running' : 'stopped',
     why,
+    whyCode,
     startedAtMs: clock.nowMs(),
     port: null,
     ...(revision === '' ? {} : { secrets: revision }),

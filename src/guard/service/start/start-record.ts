@@ -1,7 +1,7 @@
 /** Derives process.json for a start of the instance: what is new, and what continues from the previous start. */
 
 import { readFields } from '../../../base/strict-fields.ts';
-import type { ServiceSpec } from '../../../ports/services.ts';
+import type { ServiceSpec, WhyCode } from '../../../ports/services.ts';
 import { hasProcesses } from '../../../services/spec.ts';
 import type { GuardResult } from '../../trial/guard.ts';
 import { openTrial } from '../../trial/trial-view.ts';
@@ -31,6 +31,7 @@ export interface InstanceStart {
   guard: GuardRun;
   /** Why `web` does not run, or ''. */
   why: string;
+  whyCode: WhyCode;
   idle: 'instance' | 'web' | null;
 }
 
@@ -53,10 +54,10 @@ export interface StartHistory {
  * change the order while a start decrypts the secrets and checks the data.
  */
 export function gatherHistory(deps: ServiceGuardDeps, start: InstanceStart): StartHistory {
-  const { release, revision, choice, why } = start;
+  const { release, revision, choice, why, whyCode } = start;
   const trialId = readTrialId(deps, start);
   const previous = readRecord(deps);
-  const next = nextRecord(deps, previous, { release, revision, trialId, why });
+  const next = nextRecord(deps, previous, { release, revision, trialId, why, whyCode });
 
   const hasFallenBack = start.guard.result.action === 'disk-refused' && trialId === '';
   const fellBackFrom = hasFallenBack ? openTrial(deps.base)?.id : undefined;

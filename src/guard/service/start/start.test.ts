@@ -239,7 +239,17 @@ describe('a slot whose process has ended', () => {
 
 describe('the record of a start', () => {
   const guard = { result: { action: 'start' }, counted: false } as InstanceStart['guard'];
-  const start: InstanceStart = { release: 'a', revision: '', spec, choice: null, port: 80, guard, why: '', idle: null };
+  const start: InstanceStart = {
+    release: 'a',
+    revision: '',
+    spec,
+    choice: null,
+    port: 80,
+    guard,
+    why: '',
+    whyCode: 'other',
+    idle: null,
+  };
   const next = record({ incarnation: 'new' });
   const history: StartHistory = {
     previous: record({ series: 'old' }),

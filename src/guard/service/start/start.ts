@@ -39,7 +39,7 @@ import { chooseSlot, readTarget, type SlotChoice, type Target, targetOf } from '
 import { mainSlotOf, type SlotStates } from '../slots/slot-states.ts';
 import { isSameVersion, readSlotStates, unorderedSlots } from '../slots/slots.ts';
 import { asLeaving, placeOf } from '../slots/stored-slots.ts';
-import { environmentCause } from '../verdict/external-cause.ts';
+import { findObstacle } from '../verdict/failure-facts.ts';
 import { factsOf, isSwitched, markHealthy, runServiceGuard } from '../verdict/run.ts';
 import { withholdVisitors } from '../verdict/smoke.ts';
 import { decrypt, markTakenPort, runsNothing, type Secrets, type StartPlan, whyForbidden } from './start-plan.ts';
@@ -141,8 +141,8 @@ function prepareTrial(deps: ServiceGuardDeps, trial: Trial): GuardDeps['rollback
   const startedAtMs = trial.startedAtMs + stopDelayMs(deps, trial);
   if (startedAtMs > trial.startedAtMs) changeProgress(deps, trial, () => ({ startedAtMs, healthyFromMs: startedAtMs }));
   spareMovedWeb(deps, trial);
-  const cause = environmentCause(factsOf(deps, trial.release, trial.secrets));
-  return cause === null ? undefined : { cause: 'operator', why: `not started: ${cause.seen}` };
+  const obstacle = findObstacle(factsOf(deps, trial.release, trial.secrets));
+  return obstacle === null ? undefined : { cause: 'operator', why: `not started: ${obstacle.seen}` };
 }
 
 /** A start that an assignment causes does not count, like one after a manual restart. */
@@ -208,7 +208,7 @@ interface Active {
 
 export type StartDecision =
   /** The instance runs nothing, and its replicas stop. */
-  | { kind: 'idle'; why: string }
+  | { kind: 'idle'; why: string; whyCode?: 'missing-data' }
   /** Other hosts run `web`. This one runs its replicas. */
   | ({ kind: 'web-elsewhere'; why: string } & Active)
   /** `web` must not start. Slots and replicas are refused at their own starts, so those that run keep running. */
@@ -230,7 +230,7 @@ export function decideStart(facts: StartFacts): StartDecision {
   // Without its secrets, an application could fall back to insecure defaults.
   if (undecrypted !== '') return { kind: 'idle', why: undecrypted };
   // A slot checks the data at its own start, so one that runs keeps running.
-  if (missingData !== '' && choice === null) return { kind: 'idle', why: missingData };
+  if (missingData !== '' && choice === null) return { kind: 'idle', why: missingData, whyCode: 'missing-data' };
 
   if (!facts.hasWeb) return { kind: 'web-elsewhere', why: 'this node has no web process', spec, secrets };
   if (forbidden !== '') return { kind: 'web-refused', why: forbidden, spec, secrets };
@@ -246,7 +246,18 @@ function recordStart(
   decision: StartDecision,
 ): ProcessRecord {
   const why = 'why' in decision ? decision.why : '';
-  const start: InstanceStart = { release, revision, spec, choice, port, guard, why, idle: idlePart[decision.kind] };
+  const whyCode = ('whyCode' in decision && decision.whyCode) || 'other';
+  const start: InstanceStart = {
+    release,
+    revision,
+    spec,
+    choice,
+    port,
+    guard,
+    why,
+    whyCode,
+    idle: idlePart[decision.kind],
+  };
   const history = gatherHistory(deps, start);
   const taken = decision.kind === 'in-place' ? markTakenPort(deps, decision) : {};
   const record = { ...recordOfStart(start, history), ...taken };

@@ -3,9 +3,12 @@
 import { existsSync } from 'node:fs';
 import { type Disk, errno, orElse, quietly, readLinkHash, writeJsonAtomic } from '../../../base/files.ts';
 import { nodePaths } from '../../../base/paths.ts';
-import { checkResponseMark, type Slot } from '../../../ports/services.ts';
+import { checkResponseMark, obstacleCodes, type Slot } from '../../../ports/services.ts';
 import { emptyRelease } from '../../../services/base-directory.ts';
-import type { ExternalCause, ServiceRollback } from '../../../services/messages.ts';
+import { findExcuse } from '../../../services/blame/causes.ts';
+import { withExcuse } from '../../../services/blame/excuses.ts';
+import type { FailureFacts } from '../../../services/messages/failure-facts.ts';
+import type { ServiceRollback } from '../../../services/messages.ts';
 import { createMask } from '../../../services/secrets/mask.ts';
 import { readRevision, storedValues } from '../../../services/secrets/revisions.ts';
 import type { CheckNote, ServiceProcess } from '../../../services/service-host.ts';
@@ -16,7 +19,7 @@ import { type GuardDeps, type GuardResult, runGuard } from '../../trial/guard.ts
 import { readDamage } from '../../trial/release-integrity.ts';
 import { isHealthy, type Trial } from '../../trial/trial-file.ts';
 import { openTrial, readHealthyMarker, readInstalled } from '../../trial/trial-view.ts';
-import { findMissingData, missingDataCause } from '../data/missing-data.ts';
+import { findMissingData } from '../data/missing-data.ts';
 import {
   hasInstalledSecrets,
   type ProcessRecord,
@@ -27,7 +30,14 @@ import {
   specOf,
   writeRunFile,
 } from '../files.ts';
-import { noFacts, observeTrial, readRollbackRecords, type ServiceRollbackRecord, trialClock } from '../instance.ts';
+import {
+  noFacts,
+  noteOfTrial,
+  observeTrial,
+  readRollbackRecords,
+  type ServiceRollbackRecord,
+  trialClock,
+} from '../instance.ts';
 import type { ServiceGuardDeps, UnitFacts } from '../ports.ts';
 import { unverifiedFile } from '../releases/damage.ts';
 import { readInstanceStart, replicasOnTrial } from '../replicas.ts';
@@ -36,14 +46,7 @@ import { mayHaveShare, readSlotStates, readSwitch, readTrialProcess, recordOf } 
 import { tryRouting } from '../slots/traffic.ts';
 import { barredOf, isBarred, keepRelease } from '../start/floor.ts';
 import { errorEvidence, findErrors } from './counts.ts';
-import {
-  diskFullCause,
-  findErrorsCause,
-  findExternalCause,
-  findStartCause,
-  manualStopCause,
-  refusalCause,
-} from './external-cause.ts';
+import { hostFactsOf } from './failure-facts.ts';
 import { readSmokeState } from './smoke.ts';
 import { shortenStackTraces } from './stack-traces.ts';
 
@@ -222,27 +225,37 @@ function adaptInput(base: string, input: TrialInput): TrialInput {
 /** Missing evidence must not prevent a rollback (P3), so whatever cannot be read is left out. */
 function collectEvidence(deps: ServiceGuardDeps, record: RollbackRecord, writeFailed: boolean): ServiceRollbackRecord {
   const trial = openTrial(deps.base);
-  if (trial === null) return { ...record, excuse: null, starts: 0, lastCheck: '' };
+  if (trial === null) return { ...record, facts: {}, excuse: null, starts: 0, lastCheck: '' };
   const progress = readProgress(deps.base, trial);
   const web = readTrialProcess(deps, trial);
   const slot = web?.slot;
   const counted = (progress?.bootsUsed ?? 0) + (progress?.spared ?? 0);
   const starts = slot === undefined ? counted : Math.max(1, web?.crashes ?? 0);
-  const seen = observeTrial(deps, trial, noteOf(deps));
-  const facts = { ...factsOf(deps, trial.release, trial.secrets, slot), ...(writeFailed ? { diskFull: true } : {}) };
+  const note = noteOfTrial(deps, trial, noteOf(deps));
+  const facts = observeTrial(deps, trial, note, () => ({
+    ...factsOf(deps, trial.release, trial.secrets, slot),
+    ...(writeFailed && { diskFull: true }),
+  }));
   const counts = record.cause === 'errors' ? errorEvidence(deps, trial) : null;
-  const culprit = counts === null ? findCulprit(deps, trial, seen.note) : undefined;
+  const culprit = counts === null ? findCulprit(deps, trial, note) : undefined;
   // Reading the log takes seconds, in which the note ages and another guard may start the next process.
   const lines = starts === 0 || culprit !== undefined ? [] : orElse(() => deps.unit.logTail(trial.release, slot), []);
   const logTail = culprit === undefined ? maskedTail(deps, shortenStackTraces(lines), 30) : replicaTail(deps, culprit);
-  const [lastCheck = ''] = maskedTail(deps, [seen.note?.seen ?? ''], 1);
-  const excuse = findExternalCause({ ...seen, cause: record.cause, facts, logTail }) ?? requestHash(deps, trial);
-  const response = maskedExcerpt(deps, seen.note?.excerpt ?? []);
+  const [lastCheck = ''] = maskedTail(deps, [note?.seen ?? ''], 1);
+  const response = maskedExcerpt(deps, note?.excerpt ?? []);
   // The record has the last exit of `web`.
   const exit = culprit === undefined ? web?.exit : { exitCode: null, signal: null };
   const details = { ...exit, ...counts, ...memoryEvidence(culprit?.[1] ?? web) };
-  return { ...record, ...details, logTail: [...logTail, ...response].slice(-30), excuse, starts, lastCheck };
+  const failure = { ...record, ...details, logTail: [...logTail, ...response].slice(-30), starts, lastCheck };
+  const signs = signsOf(facts.crashes ? (culprit?.[1] ?? web) : null, note);
+  const hash = mayBeBlamed(deps, failure, facts) && requestHash(deps, trial);
+  return withExcuse(deps.service, { ...failure, facts: { ...facts, ...signs, ...hash } });
 }
+
+const signsOf = (crashed: ProcessRecord | null, note: CheckNote | null): FailureFacts => ({
+  ...(crashed?.state === 'exited' && { lastExit: crashed.whyCode }),
+  ...(note?.sign && { failedCheck: note.sign }),
+});
 
 /** A slot also remembers a crash from before this deployment, which `crashes` does not count. */
 const memoryEvidence = (
@@ -264,37 +277,49 @@ export async function recordBesideFailure(
   const hasRun = port !== null || record?.exit !== undefined || record?.state === 'running';
   const crashes = hasRun ? (record?.crashes ?? 0) - order.crashesBefore : 0;
   const logTail = maskedTail(deps, shortenStackTraces(hasRun ? orElse(() => unit.logTail(release, slot), []) : []), 30);
-  const facts = factsOf(deps, release, secrets, slot);
   const modified = !deps.readOnlyReleases && readDamage(base).some((one) => one.release === release);
-  const seen = { modified, facts, port, portWasTaken, crashes, note: null, logTail };
   const isManual = cause === 'operator' || (record?.state === 'stopped' && record.byHand && crashes === 0);
+  const refusal = obstacleCodes.find((code) => code === record?.whyCode);
+  const note = noteOf(deps);
+  const own = note?.incarnation === record?.incarnation ? note : null;
+  const facts: FailureFacts = {
+    atMs: clock.nowMs(),
+    crashes: Math.max(0, crashes),
+    ...(modified && { modified }),
+    ...(isManual && { stoppedManually: true }),
+    ...(refusal && { refusedStart: { code: refusal, why: ended } }),
+    ...signsOf(crashes > 0 ? record : null, own),
+    ...hostFactsOf(factsOf(deps, release, secrets, slot), { port, wasTaken: portWasTaken, isTaken: false }),
+  };
   const counts = cause === 'errors' ? errorEvidence(deps, order) : null;
-  const external = counts
-    ? findErrorsCause(seen)
-    : (findStartCause(seen) ?? (isManual && !modified ? manualStopCause : null));
-  const excuse = external ?? (hasRun ? null : refusalCause(ended)) ?? requestHash(deps, order);
   const late = `not healthy after ${clock.nowMs() - order.askedAtMs} ms`;
   const why =
     given ?? (cause === 'boots' && crashes > 0 ? describeStarts('web', { crashes, why: ended }) : ended || late);
   const starts = crashes + Number(record?.state === 'running');
   const names = { trialId: order.id, updateId, release, knownGood: readInstalled(base) ?? emptyRelease };
-  const note = noteOf(deps);
-  const own = note?.incarnation === record?.incarnation ? note : null;
   const [lastCheck = ''] = maskedTail(deps, [own?.seen ?? ''], 1);
   const lines = [...logTail, ...maskedExcerpt(deps, own?.excerpt ?? [])].slice(-30);
-  const evidence = { cause, why, ...exit, logTail: lines, at: clock.wallIso(), excuse, starts, lastCheck };
+  const failure = { ...names, cause, why, ...exit, logTail: lines, at: clock.wallIso(), starts, lastCheck };
+  const isOpen = mayBeBlamed(deps, failure, facts);
+  const hash = isOpen && requestHash(deps, order);
   const hasHadClients = mayHaveShare(readSlotStates(deps)[slot]);
-  const held = excuse === null && !hasHadClients && orElse(() => findHeld(deps, order, port), null);
-  writeRunFile(deps, 'last-beside.json', {
-    ...names,
-    ...evidence,
-    ...counts,
-    ...memoryEvidence(record, crashes),
-    ...(held && { held }),
-  } satisfies ServiceRollback);
+  const held = isOpen && !hasHadClients && orElse(() => findHeld(deps, order, port), null);
+  const details = { ...counts, ...memoryEvidence(record, crashes), ...(held && { held }) };
+  writeRunFile(
+    deps,
+    'last-beside.json',
+    withExcuse(deps.service, { ...failure, ...details, facts: { ...facts, ...hash } }),
+  );
   // The watcher hashes the release, and counts the requests of the one that serves.
-  if (counts !== null || (excuse === null && deps.readOnlyReleases)) await unit.watch().catch(() => {});
+  if (counts !== null || (isOpen && deps.readOnlyReleases)) await unit.watch().catch(() => {});
 }
+
+/** Further evidence takes time, which the guard saves if the facts excuse the release already. */
+const mayBeBlamed = (
+  { service }: ServiceGuardDeps,
+  { cause, logTail }: Pick<ServiceRollback, 'cause' | 'logTail'>,
+  facts: FailureFacts,
+): boolean => findExcuse(service, { cause, logTail, ...facts }) === null;
 
 /** The further ports and the locked files that the serving process has had since before the start beside it, or null. */
 function findHeld(deps: ServiceGuardDeps, order: BesideOrder, ownPort: number | null): ServiceRollback['held'] | null {
@@ -312,18 +337,20 @@ function findHeld(deps: ServiceGuardDeps, order: BesideOrder, ownPort: number | 
 }
 
 /**
- * Has the watcher hash the release before it is blamed. Returns an external cause if the disk refuses that. A release
- * that can change its files was hashed at the switch, and later damage counts against it.
+ * Has the watcher hash the release before it is blamed. A release that can change its files was hashed at the switch,
+ * and later damage counts against it.
  */
 function requestHash(
   { base, disk, readOnlyReleases }: ServiceGuardDeps,
   { id, release }: Pick<Trial, 'id' | 'release'>,
-): ExternalCause | null {
-  if (!readOnlyReleases || release === emptyRelease) return null;
-  return orElse(() => {
+): Pick<FailureFacts, 'unhashable'> {
+  if (!readOnlyReleases || release === emptyRelease) return {};
+  try {
     writeJsonAtomic(unverifiedFile(base), { v: 1, trialId: id, release }, disk);
-    return null;
-  }, diskFullCause);
+    return {};
+  } catch {
+    return { unhashable: true };
+  }
 }
 
 /** The mask misses up to this much of a secret that the end of an excerpt has cut. */
@@ -351,7 +378,7 @@ export function factsOf(deps: ServiceGuardDeps, release: string, revision?: stri
   const missing = spec === null ? null : findMissingData(deps, release);
   const facts: UnitFacts = {
     ...ofUnit,
-    ...(missing && { missingData: missingDataCause(deps.service, missing) }),
+    ...(missing && { missingData: missing }),
     ...(deps.unit.usesReplacedServer?.() && { usesReplacedServer: true }),
     ...(deps.unit.hasLostNetwork?.(release) && { hasLostNetwork: true }),
   };

@@ -30,7 +30,7 @@ import {
 import { compareTables, findRequiredColumns, readTables } from './tables.ts';
 import { placeSqlite } from './unpack.ts';
 
-type Answer = Pick<RehearsedCheck, 'seen' | 'status'>;
+type Answer = Pick<RehearsedCheck, 'seen' | 'sign' | 'status'>;
 type Enter = (release: RehearsedRelease) => Application;
 
 /** One start of `web`. */
@@ -69,7 +69,8 @@ async function askPage(
   if (target === null && (await ask(pageTimeoutMs)).status === null) return null;
   const listed = (spec.smoke || []).includes(page);
   const result = await testPage({ clock, spec, listed, ask, askOld: async () => answered });
-  if (typeof result !== 'string') return { seen: describeResponse(result.got) };
+  if (typeof result !== 'string')
+    return { seen: describeResponse(result.got), sign: { cause: result.got.status ?? undefined } };
   return { seen: '', ...(status >= 300 && { status }) };
 }
 
@@ -81,8 +82,8 @@ async function tryRelease(enter: Enter, release: RehearsedRelease, pages: string
     round.health = { seen, ms };
     return trial.givesUp?.(seen, ms) === true;
   };
-  round.output = await withWeb(enter(release), { ...trial, givesUp }, async (failure, isRunning) => {
-    round.answers.set(healthCheck, { seen: failure });
+  round.output = await withWeb(enter(release), { ...trial, givesUp }, async (failure, isRunning, sign = {}) => {
+    round.answers.set(healthCheck, { seen: failure, ...(failure !== '' && { sign }) });
     // The health check may need the network although the pages do not.
     for (const page of isRunning && hasPort(spec) ? new Set(pages) : []) {
       const answer = await askPage(release, trial.domains, page);
@@ -100,7 +101,7 @@ function judge(release: RehearsedCheck['release'], pages: string[], now: Round, 
     ? pages.filter((page) => before.answers.get(page)?.seen === '')
     : [];
   return [...new Set([...now.answers.keys(), ...unasked])].map((check) => {
-    const answer = now.answers.get(check) ?? { seen: 'no response' };
+    const answer = now.answers.get(check) ?? { seen: 'no response', sign: {} };
     return {
       release,
       check,

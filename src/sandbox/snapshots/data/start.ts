@@ -13,7 +13,7 @@ import { type CheckOutcome, probeLoopback } from '../../../agent/services/health
 import { orElse } from '../../../base/files.ts';
 import { withSignals } from '../../../base/signals.ts';
 import { realTimers, within } from '../../../base/within.ts';
-import type { ServiceSpec } from '../../../ports/services.ts';
+import type { CheckSign, ServiceSpec } from '../../../ports/services.ts';
 import { sharedLink } from '../../../release/tree-hash.js';
 import { buildPath } from '../../../services/build-protocol.ts';
 import { dataRoot, type EarlierData } from '../../../services/data.ts';
@@ -95,8 +95,8 @@ async function check(web: Application, pid: number, domains: string[]): Promise<
     // No other program is in this namespace.
     listener: async () => ({ owner: 'nobody' as const, ownPorts: [] }),
     innerListeners: () => listenersBeside(pid, planOf(web)?.passages.map(({ port }) => port) ?? []),
-    execCheck: async (_name: string, timeoutMs: number) =>
-      (await runCommand(argv, besideProcess(web, pid), AbortSignal.timeout(timeoutMs), { entry: 'direct' })).failure,
+    execCheck: (_name: string, timeoutMs: number) =>
+      runCommand(argv, besideProcess(web, pid), AbortSignal.timeout(timeoutMs), { entry: 'direct' }),
   };
   const port = hasPort(spec) ? portOnCopy(env, planOf(web)) : null;
   const request = {
@@ -117,22 +117,26 @@ export interface WebTrial {
   givesUp?: ((seen: string, waitedMs: number) => boolean) | undefined;
 }
 
-/** Returns '' or why `web` is not healthy, and whether it still runs. */
+/** Returns '' or why `web` is not healthy, whether it still runs, and how its last check has failed. */
 async function awaitHealth(
   web: Application,
   pid: number,
   trial: WebTrial,
   ended: Promise<Ending>,
-): Promise<[string, boolean]> {
+): Promise<[string, boolean, CheckSign?]> {
   const [sinceMs, limitMs] = [performance.now(), patience * web.spec.readyMs];
   for (let waitMs = web.spec.health.kind === 'process' ? stayUpMs : pollMs; ;) {
     const ending = await within(realTimers, waitMs, ended);
     if (ending !== null) return [`ended (${ending.failure || 'exit code 0'})`, false];
-    const { passed, seen } = await check(web, pid, trial.domains);
+    const { passed, seen, cause, silentPort } = await check(web, pid, trial.domains);
     if (passed) return ['', true];
     const waitedMs = Math.min(limitMs, performance.now() - sinceMs);
     if (trial.givesUp?.(seen, waitedMs) || waitedMs === limitMs)
-      return [`did not become healthy within ${Math.round(waitedMs / 1000)}s (last: ${seen})`, true];
+      return [
+        `did not become healthy within ${Math.round(waitedMs / 1000)}s (last: ${seen})`,
+        true,
+        { cause, silentPort },
+      ];
     waitMs = Math.min(1_000, pollMs + waitedMs / 20);
   }
 }
@@ -141,7 +145,7 @@ async function awaitHealth(
 export async function withWeb(
   web: Application,
   trial: WebTrial,
-  work: (failure: string, isRunning: boolean) => unknown,
+  work: (failure: string, isRunning: boolean, sign?: CheckSign) => unknown,
 ): Promise<string[]> {
   const over = new AbortController();
   const { promise: spawned, resolve: onSpawn } = Promise.withResolvers<number>();

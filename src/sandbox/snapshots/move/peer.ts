@@ -9,7 +9,7 @@ import { createServer, type Socket } from 'node:net';
 import { shortPath } from '../../../base/line-socket.ts';
 import { realTimers, within } from '../../../base/within.ts';
 import { ClusterError } from '../../../errors.ts';
-import { lostConnection } from '../../../ports/moves.ts';
+import { lostPeerCode } from '../../../ports/moves.ts';
 import { stepSocketVariable } from '../../../services/snapshots/steps.ts';
 import type { Part } from './rsync.ts';
 
@@ -48,7 +48,7 @@ export async function acceptPeer(peer: string, signal: AbortSignal): Promise<Soc
 }
 
 export const lostPeer = (peer: string): ClusterError =>
-  new ClusterError('unavailable', `${lostConnection} ${peer}`, { next: 'move again' });
+  new ClusterError(lostPeerCode, `lost the connection to ${peer}`, { next: 'move again' });
 
 export const invalidMessage = (peer: string): ClusterError =>
   new ClusterError('refused', `${peer} sent an invalid message`, {
