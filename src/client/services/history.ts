@@ -13,7 +13,7 @@ export const deploymentIdOf = (entry: HistoryEntry): string | undefined =>
   isDeployment(entry) ? entry.id : entry.lastStep;
 
 /** A move has ended before its source retires, so its entry would hide a failure of that. */
-export const isStep = (deployment: DeploymentSummary): boolean =>
+const isFolded = (deployment: DeploymentSummary): boolean =>
   deployment.partOf !== undefined && !(deployment.kind === 'straggler' && hasFailed(deployment));
 
 /** Newest first. */
@@ -22,7 +22,7 @@ export function historyOf({
   dataChanges = [],
 }: Pick<ServiceDetail, 'deployments' | 'dataChanges'>): HistoryEntry[] {
   const known = new Set(dataChanges.map(({ id }) => id));
-  const entries: HistoryEntry[] = deployments.filter((one) => !isStep(one) || !known.has(one.partOf?.id ?? ''));
+  const entries: HistoryEntry[] = deployments.filter((one) => !isFolded(one) || !known.has(one.partOf?.id ?? ''));
   for (const change of dataChanges) {
     const lastStep = deployments.find(({ kind, partOf }) => kind === 'update' && partOf?.id === change.id)?.id;
     const at = entries.findIndex(({ startedAt }) => startedAt < change.startedAt);

@@ -3,7 +3,7 @@ import { approveCommand } from '../../deploy/2-preflight/one-way.ts';
 import { answerCommands } from '../../deploy/model/jobs.ts';
 import type { ServiceView } from '../../deploy/service-api.ts';
 import { resumeCommand, startAdvice } from '../../deploy/snapshots/restore/state.ts';
-import { hasCode, isDeploying, isDown, serviceConditions } from '../../deploy/views/conditions.ts';
+import { hasCode, isDeploying, isServiceDown, serviceConditions } from '../../deploy/views/conditions.ts';
 import { needsAction } from '../../ports/conditions.ts';
 import { fit, type Line, line, type Span, type Style, span, table } from '../render/text.ts';
 import { attemptText, entryText, type HistoryEntry, isAborted, isDeployment, latestEntryOf } from './history.ts';
@@ -108,7 +108,7 @@ function healthSpan(service: ServiceView): Span {
   const style = healthy === nodes.length ? 'good' : 'warn';
   if (nodes.length > 1) return span(`${healthy} of ${nodes.length} healthy`, style);
   // The guard keeps it from starting, and no user has stopped it.
-  if (nodes[0]?.missingData && isDown(service)) return span('down', 'bad');
+  if (nodes[0]?.missingData && isServiceDown(service)) return span('down', 'bad');
   const state = nodes[0]?.state ?? 'absent';
   return span(state === 'absent' ? 'not running' : state, style);
 }

@@ -69,7 +69,8 @@ export const isMeantToRun = (view: ServiceView): boolean =>
   !(isDeploying(view) && ['stop', 'start', 'remove'].includes(view.deployment?.action ?? ''));
 
 /** No host answers its visitors, although it should run. */
-export const isDown = (view: ServiceView): boolean => isMeantToRun(view) && !view.nodes.some(({ healthy }) => healthy);
+export const isServiceDown = (view: ServiceView): boolean =>
+  isMeantToRun(view) && !view.nodes.some(({ healthy }) => healthy);
 
 /** Returns its quorum unless the service is not meant to have one now. */
 export const expectedQuorum = (view: ServiceView): QuorumView | undefined =>

@@ -22,7 +22,7 @@ import { countText, errorShare, responseText, whoAndWhen } from './service-state
 const hostsShown = 10;
 
 /** What the page of a service knows beside the record. A report has only the record. */
-export interface LiveContext {
+interface LiveContext {
   service: ServiceDetail;
   access: Access | null;
   traffic: TrafficView | undefined;

@@ -16,7 +16,13 @@ import { liveShareOf } from '../../client/services/requests-text.ts';
 import { dataActivityText, hasFailed, hostsText } from '../../client/services/words.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import type { ServiceView } from '../../deploy/service-api.ts';
-import { expectedQuorum, hasCode, isDown, isMeantToRun, serviceConditions } from '../../deploy/views/conditions.ts';
+import {
+  expectedQuorum,
+  hasCode,
+  isMeantToRun,
+  isServiceDown,
+  serviceConditions,
+} from '../../deploy/views/conditions.ts';
 import { type Condition, type ConditionCode, needsAction } from '../../ports/conditions.ts';
 import { defaultErrorLimits, type Figures, type Tally } from '../../ports/traffic.ts';
 import { percentOf } from '../../services/errors.ts';
@@ -54,9 +60,10 @@ export function stateOf(service: ServiceView, record?: UpdateRecord): ServiceSta
   const quorum = expectedQuorum(service);
   const headline = (): [Tone, string] => {
     const [, worst] = labels.find(([code]) => has(code)) ?? [];
-    if (worst !== undefined) return ['bad', worst === 'Degraded' && isDown(service) ? 'Down' : worst];
+    if (worst !== undefined) return ['bad', worst === 'Degraded' && isServiceDown(service) ? 'Down' : worst];
     // A process that has lost its data may still run.
-    if (has('service.data-missing') && healthy < nodes.length) return ['bad', isDown(service) ? 'Down' : 'Degraded'];
+    if (has('service.data-missing') && healthy < nodes.length)
+      return ['bad', isServiceDown(service) ? 'Down' : 'Degraded'];
     const isCritical = problems[0]?.severity === 'critical';
     if (dataActivity !== '')
       return [isCritical ? 'bad' : 'busy', dataActivity.replace(/^./, (letter) => letter.toUpperCase())];
