@@ -3,6 +3,7 @@
  * services/blame/causes.ts (P10). Pure.
  */
 
+import { shorten } from '../../base/shorten.ts';
 import type { FailureSigns } from '../../ports/services.ts';
 import { failureOf, kindOfCause } from '../../rollout/plan.ts';
 import { type FailureKind, isOpen, releaseFailureKinds } from '../../rollout/record.ts';
@@ -32,7 +33,7 @@ export function failureFor({ record, task }: Host, kind: FailureKind, seen: stri
   else if (releaseFailureKinds.includes(kind) && task.from?.buildHash !== task.to && !retires(task)) {
     next = `check \`claudecluster logs ${record.service} --release ${task.to.slice(0, 12)}\`, then deploy a fixed release`;
   }
-  return failureOf(task, kind, seen.slice(0, 300), wanted, next);
+  return failureOf(task, kind, shorten(seen, 300), wanted, next);
 }
 
 /** Returns the page that the task's release has failed since the migration. A host with a full disk may forget it. */

@@ -5,6 +5,7 @@
 
 import pMap from 'p-map';
 import { PreflightError } from '../../base/refusal.ts';
+import { shorten } from '../../base/shorten.ts';
 import { keys } from '../../base/store-keys.ts';
 import type { NotificationType } from '../../cluster/notifications/notification.ts';
 import { asClusterError } from '../../errors.ts';
@@ -249,8 +250,8 @@ export function createWatcher(
           (found) => ({ ...factsOfCrash(found), watch: {} }),
           () => ({ watch: { isDaemonSilent: true } }),
         );
-    const seen = findExcuse(service, facts)?.seen.slice(0, 200);
-    return seen ? { ...verdict, excuse: `${node.nodeId}: ${seen}` } : verdict;
+    const excuse = findExcuse(service, facts);
+    return excuse ? { ...verdict, excuse: `${node.nodeId}: ${shorten(excuse.seen, 200)}` } : verdict;
   };
 
   /** Returns null if the watch continues. */

@@ -68,6 +68,11 @@ describe('the verdict about a failed release', () => {
       { volumeProblem: foreignFiles, logTail: ['Permission denied'] },
       'external: volume',
     ],
+    [
+      'they explain no syntax error after a denial',
+      { volumeProblem: foreignFiles, logTail: ['chown: uploads: Permission denied', 'SyntaxError: Unexpected token'] },
+      'release: no row',
+    ],
     ['a taken port explains a silent crash', { ...crashed, takenPort }, 'external: port-taken'],
     ['another error rules the port out', { ...crashed, takenPort, logTail: ['SyntaxError'] }, 'release: no row'],
     [

@@ -10,6 +10,7 @@
  */
 
 import { deployCommand } from '../../base/service-names.ts';
+import { shorten } from '../../base/shorten.ts';
 import type { FailureNotes } from '../../ports/deployment.ts';
 import type { OutOfMemory } from '../../ports/services.ts';
 import { describePorts } from '../further-ports.ts';
@@ -98,7 +99,7 @@ const causes: Row[] = [
     'damaged',
     ({ damage }) => damage,
     (damage, { symptom, command }) => ({
-      seen: `${symptom}; this host's copy of the release was damaged: ${damage.slice(0, 300)}`,
+      seen: `${symptom}; this host's copy of the release was damaged: ${shorten(damage, 300)}`,
       next: `run ${command} again, and check the disk of that host`,
     }),
   ),

@@ -2,6 +2,7 @@
 
 import { checkResponseMark, crashCounting } from '../../ports/services.ts';
 import type { ServedSecret, SmokeFailure } from '../../ports/smoke.ts';
+import { isCodeError } from '../failure-lines.ts';
 import type { DatabaseFacts, FailureFacts, MemoryFacts, Overload } from '../messages/failure-facts.ts';
 import type { ServiceRollback } from '../messages.ts';
 
@@ -57,8 +58,12 @@ const outputOf = ({ logTail = [] }: Evidence): string[] =>
 
 const deniedAccess = /permission denied|AccessDeniedException|readonly database|unable to open database file/i;
 
-export const wasDeniedAccess = (evidence: Evidence): boolean =>
-  !failedRequests(evidence) && outputOf(evidence).some((line) => deniedAccess.test(line));
+/** A program that reports a mistake in its code has got past every earlier denial. */
+export function wasDeniedAccess(evidence: Evidence): boolean {
+  const output = outputOf(evidence);
+  const afterMistake = output.slice(output.findLastIndex(isCodeError) + 1);
+  return !failedRequests(evidence) && afterMistake.some((line) => deniedAccess.test(line));
+}
 
 /** A release's output can rule out the port as the cause of a crash. It can never establish an external cause. */
 export function failedOnPort(evidence: Evidence): boolean {

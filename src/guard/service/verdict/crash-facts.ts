@@ -1,4 +1,5 @@
 /** Keeps what the host saw at a crash of a release with `watch`. The cause may be gone when the leader asks (P10). */
+import { shorten } from '../../../base/shorten.ts';
 import { isCount, isRecord, isText, readFields } from '../../../base/strict-fields.ts';
 import { crashCounting } from '../../../ports/services.ts';
 import { findExcuse } from '../../../services/blame/causes.ts';
@@ -29,10 +30,11 @@ export const hasRecentCrash = (reader: Reader): boolean =>
 /** The file has room for one crash, so facts that explain nothing replace none. Never throws. */
 export function writeCrashFacts(deps: ServiceGuardDeps, release: string, facts: FailureFacts): void {
   const { bootId, clock, service } = deps;
+  const excuse = findExcuse(service, facts);
+  if (excuse === null) return;
   // A daemon of 0.9.0 reads only `seen`.
-  const seen = findExcuse(service, facts)?.seen.slice(0, 200);
-  if (seen !== undefined)
-    writeRunFile(deps, 'crash-excuse.json', { release, bootId, atMs: clock.nowMs(), facts, seen });
+  const seen = shorten(excuse.seen, 200);
+  writeRunFile(deps, 'crash-excuse.json', { release, bootId, atMs: clock.nowMs(), facts, seen });
 }
 
 /** The facts last as long as their crash counts. Never throws. */
