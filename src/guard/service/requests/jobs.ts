@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { isBuildHash } from '../../../base/build-hash.ts';
 import { orElse } from '../../../base/files.ts';
 import { nodePaths } from '../../../base/paths.ts';
+import { shorten } from '../../../base/shorten.ts';
 import { isCount, isRevision, isText, readFields } from '../../../base/strict-fields.ts';
 import { asClusterError, ClusterError } from '../../../errors.ts';
 import { collectedErrorsMax } from '../../../services/error-signs.ts';
@@ -84,7 +85,7 @@ export function prepareCommand(deps: ServiceGuardDeps, release: string, revision
 function markNotStarted(deps: ServiceGuardDeps, { id, origin }: Job, why: string): void {
   const result: JobStatus = {
     state: 'failed',
-    why: `not started: ${why}`.slice(0, 500),
+    why: shorten(`not started: ${why}`, 500),
     whyCode: 'not-started',
     ...noOutput,
   };
