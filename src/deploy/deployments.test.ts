@@ -271,6 +271,23 @@ describe('what a deployment says about its hosts', () => {
     expect((await world.until(record)).deployment?.served).toEqual(['h3']);
   });
 
+  it('includes what a healthy start has logged on the host that failed, for the advice', async () => {
+    const world = await runningShop();
+    const survivedSteps = { evidence: ['harmless chown /srv'] };
+    Object.assign(world.host('h1').findings, { survivedSteps });
+    world.host('h1').broken.add('2');
+    expect((await world.run(world.upload('2'))).deployment?.survivedSteps).toEqual(survivedSteps);
+  });
+
+  it('includes the same from the host of a job', async () => {
+    const world = await runningShop();
+    const survivedSteps = { evidence: ['root su:'] };
+    for (const nodeId of ['h1', 'h2', 'h3']) Object.assign(world.host(nodeId).findings, { survivedSteps });
+    const started = await world.control.start(world.upload('2', { releaseCommand: ['migrate'] }));
+    const record = await world.until(started, ({ deployment }) => deployment?.jobs !== undefined);
+    expect(record.deployment?.survivedSteps).toEqual(survivedSteps);
+  });
+
   it('includes those that have begun to listen on loopback only', async () => {
     const world = await runningShop();
     world.host('h2').findings.loopbackOnly = true;

@@ -56,7 +56,7 @@ export interface Deployment {
   smokeTested?: (PageResult & { page: string })[];
   /** The log lines about start steps that have failed without failing the trial, unless the previous release had them too. */
   failedSteps?: { evidence: string[] };
-  /** After a failure: the names of the complaints that a healthy start on that host has logged too. */
+  /** The names of the complaints of a healthy start, from the host that has failed or has run a job. */
   survivedSteps?: { evidence: string[] };
   /** The jobs that this deployment has to run. */
   jobsDue?: JobKind[];

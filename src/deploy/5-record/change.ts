@@ -1,5 +1,6 @@
 /** A deployment's part in the changes of its record: what the hosts report, what a revert restores, and blame. Pure. */
 
+import { isDeepStrictEqual } from 'node:util';
 import type { OverlapStep, PortCollision } from '../../ports/deployment.ts';
 import { addDurations, changeTask, phaseOf, stopFor, withoutEvents } from '../../rollout/change.ts';
 import { findNode } from '../../rollout/observation.ts';
@@ -29,7 +30,8 @@ import { notStarted, recordJob } from './change-job.ts';
 export const deploymentChangeRules: ChangeRules<DeploymentRecord, ServiceObservation, DeploymentStep> = {
   words: deploymentWords,
   stepWaitReason: deploymentStepWaitReason,
-  beforeStep(record, step, observation) {
+  beforeStep(before, step, observation) {
+    const record = noteSurvivedSteps(before, step, observation);
     if (step.kind === 'snapshot') return recordSnapshots(record, step);
     if (step.kind === 'pages')
       return withoutEvents({
@@ -41,10 +43,8 @@ export const deploymentChangeRules: ChangeRules<DeploymentRecord, ServiceObserva
     if (step.kind === 'overlap' && step.failure !== undefined)
       return record.state === 'running' ? stopFor(record, step.failure) : withoutEvents(record);
     if (step.kind === 'overlap') return withoutEvents(noteOverlap(record, step, observation));
-    if (step.kind !== 'job') {
-      const noted = noteInstances(noteRequests(record, step, observation), step, observation);
-      return withoutEvents(noteSurvivedSteps(noted, step, observation));
-    }
+    if (step.kind !== 'job')
+      return withoutEvents(noteInstances(noteRequests(record, step, observation), step, observation));
     return recordJob(record, step, step.does === 'record' ? step.status : notStarted);
   },
   afterStep(record, step, outcome, durations) {
@@ -164,15 +164,20 @@ function noteRequests(
   });
 }
 
-/** The advice on a failure passes over the lines that the serving release has logged too. */
+/**
+ * The advice on a failure passes over the lines that the serving release has logged too. The host is asked only while it
+ * changes or runs a job, so the end of the deployment is too late.
+ */
 function noteSurvivedSteps(
   record: DeploymentRecord,
   step: DeploymentStep,
   observation: ServiceObservation,
 ): DeploymentRecord {
-  const failure = step.kind === 'finish' ? (step.failure ?? record.failure) : null;
-  const survivedSteps = failure && findNode(observation, failure.nodeId)?.instance?.survivedSteps;
-  return survivedSteps ? { ...record, deployment: { ...record.deployment, survivedSteps } } : record;
+  const failure = ('failure' in step ? step.failure : null) ?? record.failure;
+  const nodeId = step.kind === 'job' ? step.nodeId : failure?.nodeId;
+  const survivedSteps = nodeId && findNode(observation, nodeId)?.instance?.survivedSteps;
+  if (!survivedSteps || isDeepStrictEqual(survivedSteps, record.deployment.survivedSteps)) return record;
+  return { ...record, deployment: { ...record.deployment, survivedSteps } };
 }
 
 /** A health check may pass while pages fail, or while queries wait for a lock or a connection. */
