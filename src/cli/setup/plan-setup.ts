@@ -127,7 +127,8 @@ export function planSetup(input: PlanInput): SetupPlan {
     ...(survey.replacesSaved
       ? [`setup finds no node of the saved cluster ${survey.name}. The new cluster takes its name.`]
       : []),
-    ...(unknown.length > 0
+    // The node of a host that is refused is unknown too.
+    ...(unknown.length > 0 && problems.length === 0
       ? [`This run cannot install packages on ${listText(unknown)}. To include a node, name its host.`]
       : []),
     ...(newer === null ? [] : [`${newer}. setup never downgrades.`]),
