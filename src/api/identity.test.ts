@@ -77,7 +77,7 @@ describe('a page session', () => {
     expect(refusedTo(session)).toEqual([
       ...['Transfer', 'TransferService', 'ReadServiceLog', 'GetDiskUsage', 'RunBuild'],
       ...['StartUpdate', 'SetQuarantine', 'OpenSession'],
-      ...['CheckCertificate', 'Tunnel', 'AdmitBuild', 'AdmitLocalBuild', 'FinishBuild'],
+      ...['CheckCertificate', 'Tunnel', 'AdmitBuild', 'CheckLocalBuild', 'FinishBuild'],
       ...['PlanDeployment', 'StartRehearsal', 'GetRehearsal', 'StartDeployment', 'GetStaging', 'ListSecrets'],
       ...['ListEnvNames', 'GetShownNotes', 'SetShownNotes', 'ListPublishedFiles'],
       ...['ListLabels', 'ListSchedules', 'ChangeSchedule', 'ChangeMaintenance', 'AskMembers'],
@@ -237,7 +237,7 @@ describe('authorise', () => {
         'GetTraffic',
         'CreateService',
         'AdmitBuild',
-        'AdmitLocalBuild',
+        'CheckLocalBuild',
         'FinishBuild',
         'PlanDeployment',
         'StartRehearsal',

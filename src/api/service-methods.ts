@@ -100,14 +100,14 @@ export const serviceMethods = {
     serve: ({ json }, { services, caller }) => services.admitBuild(requests.parseBuild(json, caller)),
     reply: documents.readBuildAdmission,
   },
-  AdmitLocalBuild: {
-    port: 'services.admitLocalBuild',
+  CheckLocalBuild: {
+    port: 'services.checkLocalBuild',
     roles: serviceDeployers,
     audit: 'read-only',
     timeoutMs: preflightMs,
     outlastsStall: true,
     send: asJson,
-    serve: ({ json }, { services, caller }) => services.admitLocalBuild(requests.parseLocalBuild(json, caller)),
+    serve: ({ json }, { services, caller }) => services.checkLocalBuild(requests.parseLocalBuild(json, caller)),
     reply: ignore,
   },
   FinishBuild: {

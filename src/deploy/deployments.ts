@@ -45,7 +45,7 @@ import { storedForm } from './5-record/stored-form.ts';
 import { withFormerHosts } from './7-reconcile/former-hosts.ts';
 import { recordAdoptions } from './7-reconcile/record-adoptions.ts';
 import { createAssignmentReader, usesAssignments } from './assignments/stored.ts';
-import { admitBuild, admitLocalBuild, finishBuild } from './builds/builds.ts';
+import { admitBuild, checkLocalBuild, finishBuild } from './builds/builds.ts';
 import { createDeployer, type Deployer } from './deployer.ts';
 import { servesHttps } from './domains/addresses.ts';
 import { createCertificates, type LeaderCertificates } from './domains/certificates/certificates.ts';
@@ -328,8 +328,8 @@ function createServiceControl(
       if (request.recipe.script === undefined) void wakeHosts(deps, request.spec.name, 'admission');
       return withAdoptions(request.spec.name, () => inOneEpoch(deps, () => admitBuild(deps, request)));
     },
-    admitLocalBuild: (request) =>
-      withAdoptions(request.spec.name, () => asLeader(() => admitLocalBuild(deps, request))),
+    checkLocalBuild: (request) =>
+      withAdoptions(request.spec.name, () => asLeader(() => checkLocalBuild(deps, request))),
     finishBuild: (build) => asLeader(() => finishBuild(deps, build)),
     plan: (request) =>
       withAdoptions(request.service, () => inOneEpoch(deps, () => planDeployment(deps, certificates, request))),

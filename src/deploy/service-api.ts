@@ -485,7 +485,7 @@ export const stagingViewSchema = z.object({
 export type StagingView = z.infer<typeof stagingViewSchema>;
 
 /**
- * All methods throw ClusterError. Only the leader serves `admitBuild`, `admitLocalBuild`, `finishBuild`, `plan`,
+ * All methods throw ClusterError. Only the leader serves `admitBuild`, `checkLocalBuild`, `finishBuild`, `plan`,
  * `start`, `staging`, `recipients`, `askMembers`, `publishedFiles`, `changeSchedule`, `changeDomains` and
  * `changeMaintenance`; other voters throw 'not-leader'.
  */
@@ -505,7 +505,7 @@ export interface ServiceControl {
   /** Throws 'refused' if a deployment of the release would be refused. */
   admitBuild(request: AdmitRequest): Promise<BuildAdmission>;
   /** The same for an image that the client builds. */
-  admitLocalBuild(request: LocalAdmitRequest): Promise<void>;
+  checkLocalBuild(request: LocalAdmitRequest): Promise<void>;
   /** Returns the release to deploy, which the leader then has. It may be that of an equal build that finished first. */
   finishBuild(build: FinishedBuild): Promise<{ release: string }>;
   plan(request: DeployRequest): Promise<DeployPlan>;

@@ -232,7 +232,7 @@ export async function createFixture(): Promise<Fixture> {
           snapshots: no,
           approve: no,
           admitBuild: no,
-          admitLocalBuild: no,
+          checkLocalBuild: no,
           finishBuild: no,
           startRehearsal: no,
           followRehearsal: no,

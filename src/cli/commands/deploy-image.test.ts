@@ -46,13 +46,13 @@ async function cli(
   args: string[],
   nodes = [node('arm64')],
   change: Partial<Context> = {},
-  admitLocalBuild = async () => {},
+  checkLocalBuild = async () => {},
 ) {
   const upload = vi.fn(async () => ({ bytesTransferred: 1 }));
   const admitBuild = vi.fn(async () => ({ reuse: { release: 'b'.repeat(64), builtAt: '2027-01-01' } }));
   const session = fakeSession(
     { targets: async () => nodes },
-    { upload, services: fakeServices({ admitBuild, admitLocalBuild }) },
+    { upload, services: fakeServices({ admitBuild, checkLocalBuild }) },
   );
   const world = fakeWorld(session, { cwd: at('app'), ...change });
   Object.assign(world.ctx.env, { PATH: at('bin'), TMPDIR: at('tmp') });

@@ -84,7 +84,7 @@ export async function deliverApplication(
   if (dockerfile !== undefined) {
     const [{ withBuiltImage }] = await Promise.all([
       import('./build-dockerfile.ts'),
-      admitLocalBuild(session, packed, takeDomain, view.meter),
+      checkLocalBuild(session, packed, takeDomain, view.meter),
     ]);
     const request = { ...dockerfile, service: packed.spec.name, rebuild: rebuild === true };
     return withBuiltImage(ctx, request, view, async (archive) => {
@@ -105,7 +105,7 @@ export async function deliverApplication(
 }
 
 /** A leader of 0.9.0 lacks the call, and refuses only in the plan. */
-async function admitLocalBuild(
+async function checkLocalBuild(
   { services }: Session,
   { spec, version }: PackedService,
   takeDomain: boolean | undefined,
@@ -113,7 +113,7 @@ async function admitLocalBuild(
 ): Promise<void> {
   const request = { spec, source: version.buildHash, ...(takeDomain && { takeDomain }) };
   try {
-    await meter.during({ verb: 'preparing', subject: 'the build' }, () => services.admitLocalBuild(request));
+    await meter.during({ verb: 'preparing', subject: 'the build' }, () => services.checkLocalBuild(request));
   } catch (error) {
     if (!(error instanceof ClusterError && isUnknownCall(error))) throw error;
   }

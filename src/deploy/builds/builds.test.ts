@@ -107,7 +107,7 @@ it('an image is refused before the client builds it if a host lacks a variable, 
   const world = await runningShop();
   world.host('h2').unset.add('TOKEN');
   const admitLocal = () =>
-    world.control.admitLocalBuild({ spec: shopSpec('2', { v: 2, requires: ['TOKEN'] }), source: sourceOf(1) });
+    world.control.checkLocalBuild({ spec: shopSpec('2', { v: 2, requires: ['TOKEN'] }), source: sourceOf(1) });
   await expect(admitLocal()).rejects.toThrow('h2: requires: not set: TOKEN');
   await setSecret(world, 'TOKEN');
   await expect(admitLocal()).resolves.toBeUndefined();

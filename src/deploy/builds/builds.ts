@@ -61,7 +61,7 @@ export async function admitBuild(deps: GatherDeps, request: AdmitRequest): Promi
  * Throws ClusterError 'refused' if a deployment would be refused whatever the client builds. It changes nothing. The
  * flags that accept something are left to the plan that follows.
  */
-export async function admitLocalBuild(deps: GatherDeps, request: LocalAdmitRequest): Promise<void> {
+export async function checkLocalBuild(deps: GatherDeps, request: LocalAdmitRequest): Promise<void> {
   const { spec, source, takeDomain = false, isOperator = false } = request;
   const unbuilt = { target: unbuiltRelease(request), hosts: spec.hosts, sources: [deps.selfNodeId] };
   const options = { ...acceptingOptions, takeDomain };

@@ -17,13 +17,13 @@ it('a passed check of web is noted again at once when a worker has started, so t
   expect(note.mock.lastCall?.[1]).toMatchObject({ incarnation: 'with the new worker', webHealthy: true });
 });
 
-it('a note has only the fields that released guards know', () => {
+it('a note has only the fields that a guard reads', () => {
   const note = vi.fn();
   const notes = createNotes({ host: { note } as unknown as ServiceHost, clock: steppedClock(), bootId: 'b' }, 'shop');
   const web = { incarnation: 'web', release: 'r' } as ServiceProcess;
   const check = { passed: false, seen: 'HTTP status 500', cause: 500, portTaken: false, healthy: false };
   notes.write(web, { state: 'starting', process: web } as InstanceStatus, 0, check);
   expect(Object.keys(note.mock.lastCall?.[1]).join(' ')).toBe(
-    'seen portTaken healthy incarnation release bootId atMs watchingSinceMs',
+    'seen portTaken healthy sign incarnation release bootId atMs watchingSinceMs',
   );
 });
