@@ -1,13 +1,13 @@
 /** Chooses between the package's two versions of Node.js, for a release that brings none (release/host-node.ts). */
-import { posix } from 'node:path';
+import { posix, resolve } from 'node:path';
 import intersects from 'semver/ranges/intersects.js';
 import validRange from 'semver/ranges/valid.js';
 import { hostNodeFile, type NodeMajor } from '../../release/host-node.ts';
 import { startDirectory } from '../../services/spec.ts';
 import { namesText, visible } from '../manifest/field-types.ts';
 import { commandsOf, type Manifest } from '../manifest/manifest.ts';
-import { readPackageJson } from '../manifest/project.ts';
 import { addEntry, type Draft, fileInMemory } from './draft.ts';
+import { findStatedNode } from './node-version.ts';
 import { findBoundPackages } from './runtime-notes.ts';
 import { jsonFile } from './stamp.ts';
 import type { Host } from './target-nodes.ts';
@@ -27,8 +27,14 @@ export function usesNode({ entries }: Draft, manifest: Manifest, buildScript = '
   return commands.split(/[\s;&|]+/).some((word) => entries.get(posix.join(home, word))?.traits?.callsNode);
 }
 
+/** A project that names an earlier version is closer to 24. The names of LTS lines are alphabetical, and 24 is Krypton. */
+function excludes26(written: string): boolean {
+  if (/^lts\/[a-k]/i.test(written)) return true;
+  return validRange(written) !== null && intersects(written, '<26') && !intersects(written, '26');
+}
+
 /**
- * Native modules decide. Without any, it returns 26 unless package.json needs 24. The files must be hashed.
+ * Native modules decide. Without any, it returns 26 unless the project names an earlier version. The files must be hashed.
  * @param prefers24 a reason of the caller's for 24
  */
 export function chooseNodeMajor(
@@ -45,8 +51,8 @@ export function chooseNodeMajor(
     const note = `The release stays on Node.js 24, because it has native modules for that version: ${namesText(held)}. For 26, install the dependencies with Node.js 26.`;
     return { major: 24, notes: hosts.some(({ node, node26 = node }) => node !== node26) ? [note] : [] };
   }
-  const range = readPackageJson(posix.join(draft.root, startDirectory(manifest)))?.engines?.node ?? '*';
-  const wants24 = validRange(range) !== null && intersects(range, '24') && !intersects(range, '26');
+  const top = resolve(draft.root);
+  const wants24 = excludes26(findStatedNode(resolve(top, startDirectory(manifest)), top)?.written ?? '*');
   return { major: (prefers24 || wants24) && onlyFor(26, 24).length === 0 ? 24 : 26, notes: [] };
 }
 

@@ -1,4 +1,4 @@
-/** Chooses the Node.js of a build from the manifest and the project's files. */
+/** Reads the Node.js that a project's files name, and chooses that of a build. */
 import { existsSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { ClusterError } from '../../errors.ts';
@@ -16,6 +16,27 @@ const versionIn = (text: string): string =>
     .join('\n');
 
 /**
+ * Returns the first place that names a version, with its text.
+ * @param top the directory up to which nvm would find a file too
+ */
+export function findStatedNode(
+  root: string,
+  top: string,
+  workspace = top,
+): { place: string; written: string } | undefined {
+  const isNodeProject = existsSync(join(root, 'package.json'));
+  const upwards = (dir: string): string[] => (!isNodeProject || dir === top ? [dir] : [dir, ...upwards(dirname(dir))]);
+  const files = upwards(root).flatMap((dir) => ['.nvmrc', '.node-version'].map((name) => join(dir, name)));
+  return [
+    ...files.map((file) => ({ place: relative(root, file), written: versionIn(readProjectFile(file, '')) })),
+    ...[root, workspace].map((dir) => ({
+      place: `engines.node of ${relative(root, join(dir, 'package.json'))}`,
+      written: readPackageJson(dir)?.engines?.node?.trim() ?? '',
+    })),
+  ].find(({ written }) => written !== '' && written !== 'system');
+}
+
+/**
  * Returns no version for a project that needs no Node.js. Throws ClusterError 'release-invalid'.
  * @param repository the top of the project's work tree, up to which nvm would find a file too
  */
@@ -27,16 +48,7 @@ export function chooseNode(
 ): { node?: string; notes: string[] } {
   if (runtime !== undefined) return { ...(runtime !== null && { node: runtime }), notes: [] };
   const isNodeProject = existsSync(join(root, 'package.json'));
-  const upwards = (dir: string): string[] =>
-    !isNodeProject || dir === (repository ?? workspace) ? [dir] : [dir, ...upwards(dirname(dir))];
-  const files = upwards(root).flatMap((dir) => ['.nvmrc', '.node-version'].map((name) => join(dir, name)));
-  const stated = [
-    ...files.map((file) => ({ place: relative(root, file), written: versionIn(readProjectFile(file, '')) })),
-    ...[root, workspace].map((dir) => ({
-      place: `engines.node of ${relative(root, join(dir, 'package.json'))}`,
-      written: readPackageJson(dir)?.engines?.node?.trim() ?? '',
-    })),
-  ].find(({ written }) => written !== '' && written !== 'system');
+  const stated = findStatedNode(root, repository ?? workspace, workspace);
   if (stated === undefined) {
     const pin = findPin(root, 'node');
     const note = pin
