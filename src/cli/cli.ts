@@ -84,7 +84,6 @@ const listed = Object.fromEntries(Object.values(groups).flatMap((group) => Objec
 /** All commands, including the hidden ones that the file of a listed command registers. */
 const commands: Record<string, Loader> = {
   ...listed,
-  release: () => import('./commands/releases.ts'),
   manual: () => import('./commands/completion.ts'),
 };
 
