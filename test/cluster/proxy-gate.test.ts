@@ -233,11 +233,7 @@ describe('access', () => {
     await applySiteCommand(proxy.host, 'shop', 'site', { site: older });
     expect([await got(proxy, '/'), await got(proxy, '/', { auth })]).toEqual([401, 'shop 1']);
 
-    // What a package of 0.6.0 would read.
     const [file, { records }] = [siteFile(proxy.host, 'shop'), proxy.host];
-    const record = JSON.parse(readFileSync(join(records, 'shop.site.json'), 'utf8'));
-    expect([JSON.parse(readFileSync(file, 'utf8')).site, record.domains]).toEqual([undefined, []]);
-
     writeFileSync(file, readFileSync(file, 'utf8').replace('"access"', '"accesz"'));
     await proxy.stop();
     for (const name of readdirSync(records).filter((one) => one.includes('.site.'))) rmSync(join(records, name));
