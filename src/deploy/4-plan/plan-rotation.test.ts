@@ -159,6 +159,26 @@ describe('behind a load balancer', () => {
     expect((await world.until(record)).outcome).toBe('committed');
   });
 
+  it('that wait begins anew if the other host returns, and drains on an order that has reached it late', async () => {
+    const world = await balancedShop({ ...short, hosts: { names: ['h1', 'h2'], roles: [] } });
+    const late = world.host('h2');
+    late.online = false;
+    const record = await world.control.start({ service: 'shop', action: 'restart', by: 'ann' });
+    await world.clock.pass(15_000);
+    const node = late.node.bind(late);
+    late.node = (nodeId) => {
+      const info = node(nodeId);
+      const rotation = { listens: true, asked: true, state: 'draining', forMs: 0 };
+      return { ...info, services: { shop: { ...info.services?.shop, rotation } } } as typeof info;
+    };
+    const report = late.report.bind(late);
+    late.report = (service) => ({ ...report(service), rotation: { ...late.readiness, state: 'draining', forMs: 0 } });
+    late.online = true;
+    await world.clock.pass(12_000);
+    expect(stopsOf(world)).toEqual([]);
+    expect((await world.until(record)).outcome).toBe('committed');
+  });
+
   it('a single host is not drained, and is no last resort', async () => {
     const world = await balancedShop({ ...short, hosts: { names: ['h1'], roles: [] } });
     await world.run({ action: 'restart' });

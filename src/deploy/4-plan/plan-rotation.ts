@@ -107,7 +107,10 @@ export function waitForOthers(
   const others = othersOf(observation, record, task);
   // Another host may overtake this one during a wait, as a follower overtakes its leader. The limits then begin anew.
   const turn = `${record.tasks.filter((one) => !isOpen(one)).length}:${task.nodeId}`;
-  const [relief, settle] = [`relief:${turn}`, `settle:${turn}`];
+  // A host that was given up may get its order to drain when it returns. It then needs the time to come back, too.
+  const isDraining = others.some((node) => hostResponds(node) && node.instance?.rotation?.state === 'draining');
+  const relief = `relief:${turn}${isDraining ? ':draining' : ''}`;
+  const settle = `settle:${turn}`;
   const mayReturn =
     hasSilentHost(record, others) ||
     others.some((node) => observedWeb(node) === 'starting' || observedWeb(node) === 'healthy');
