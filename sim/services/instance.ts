@@ -282,6 +282,7 @@ export class SimInstance implements Instance {
         logTail: (release) => this.output.get(release) ?? ['starting'],
         readNote: () => this.note && JSON.stringify(this.note),
         facts: (_spec, slot) => this.facts(slot),
+        isBeingStopped: (slot) => web.apps.get(slot ?? 'web')?.stopping === 'by-hand',
         isPortTaken: (_port, slot) => this.portOwner(slot ?? 'web') === 'other',
       },
       releases: this.copies.port(proc),

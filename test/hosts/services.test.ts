@@ -287,6 +287,18 @@ describe('a release is rolled back but not blocked', () => {
     await expectRollback(await waitForResult(host, 'shop'), before, false, /by hand/);
   });
 
+  it('if a stop by hand fails its checks long before its process ends', async () => {
+    const before = await servingShop();
+    const last =
+      "process.removeAllListeners('SIGTERM').on('SIGTERM', () => { server.close(); setInterval(() => {}, 1000); });";
+    const app = writeApp(host, { last, manifest: { soak: '60s', stop: '15s' } });
+    await host.ok(['claudecluster', ...deployWords(app), '--yes', '--detach']);
+    await waitForAnswer(host, app);
+    await waitForState(host, 'shop', 'healthy');
+    await host.run(['systemctl', 'stop', '--no-block', unit]);
+    await expectRollback(await waitForResult(host, 'shop'), before, false, /by hand/);
+  });
+
   it('if the disk fills up during the trial', async () => {
     const { before } = await startTrial();
     try {

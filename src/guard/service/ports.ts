@@ -212,6 +212,8 @@ export interface ServiceUnit {
   readNote(): string | null;
   /** With `slot`, `portTaken` is about the port of that slot. */
   facts(spec: ServiceSpec, slot?: Slot): UnitFacts;
+  /** Somebody else has told the service manager to stop `web` or this slot, and it still runs. Never throws. Default false. */
+  isBeingStopped?(slot?: Slot): boolean;
   /** Another program would get the proxy's connections to this port of `web` or of a slot. Never throws. Default false. */
   isPortTaken?(port: number, slot?: Slot): boolean;
   /** Of `web` in place, or of a slot. The ports may include those of the service's other processes. Default: none. */

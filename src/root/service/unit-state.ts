@@ -1,7 +1,8 @@
 /**
- * Reads the state of a slot's unit, or of the instance's, without a call of systemctl. It combines root's events with
+ * Reads the state of a slot's unit, or of the instance's, mostly without a call of systemctl. It combines root's events with
  * the links that systemd keeps for running units. Both are below /run, so a reboot deletes them together.
  */
+import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import type { Slot } from '../../ports/services.ts';
 import { eventFile, hasInvocation, readUnitStart } from '../../systemd/events.ts';
@@ -28,4 +29,15 @@ export function readUnitState(paths: ServicePaths, slot?: Slot): UnitState {
   const start = readUnitStart(events);
   if (start === null) return isActive ? 'unknown' : 'idle';
   return isActive && start.exit === null ? 'running' : 'unknown';
+}
+
+/** A rollback waits for this answer, so it does without it while systemd is busy. */
+const jobTimeoutMs = 1_000;
+
+/** See `ServiceUnit.isBeingStopped`. A unit that ends on its own has no job. */
+export function isBeingStopped(paths: ServicePaths, slot?: Slot): boolean {
+  if (readUnitState(paths, slot) !== 'running') return false;
+  const args = ['list-jobs', '--no-legend', '--plain', '--full', unitOf(paths, slot)];
+  const { stdout } = spawnSync('systemctl', args, { encoding: 'utf8', timeout: jobTimeoutMs });
+  return / (stop|restart) /.test(stdout ?? '');
 }

@@ -66,7 +66,7 @@ import { requestDatabase } from './database.ts';
 import { readJobOutput, recordEndedJob, startJobUnit, stopJobUnit } from './jobs.ts';
 import { prepareMounts } from './mounts.ts';
 import { withholdPort } from './port-rule.ts';
-import { readUnitState, unitOf } from './unit-state.ts';
+import { isBeingStopped, readUnitState, unitOf } from './unit-state.ts';
 import { admitMounts, findVolumeProblem } from './volumes.ts';
 
 export interface SystemdGuard extends ServiceGuardDeps {
@@ -147,6 +147,7 @@ export function createSystemdGuard(
         const uid = readUnitStart(eventsOf(paths, slot))?.uid ?? null;
         return orElse(() => isTakenFromProxy(hostNet, uid, port, readHeldPort(events)), false);
       },
+      isBeingStopped: (slot) => isBeingStopped(paths, slot),
       hasLostNetwork: (release) => hasLostNetwork(paths.state, release),
       usesReplacedServer: () => usesReplacedServer(host, service),
       holdings: (slot) => readHoldings(holderOf(paths, slot), hostNet),

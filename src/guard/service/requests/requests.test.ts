@@ -43,6 +43,7 @@ it.each<[string | undefined, (host: Host) => unknown]>([
   ['disk-full', ({ world }) => Object.assign(world, { full: true })],
   ['port-taken', ({ world }) => Object.assign(world.facts, { portTaken: true })],
   ['by-hand', ({ deps }) => afterExit(deps, { how: 'by-hand', exitCode: 0, signal: null })],
+  ['by-hand', ({ deps }) => Object.assign(deps.unit, { isBeingStopped: () => true })],
 ])('the watcher ends an expired trial with one start, and the excuse is %s', async (code, disturb) => {
   const host = await onTrial();
   disturb(host);

@@ -236,6 +236,8 @@ function collectEvidence(deps: ServiceGuardDeps, record: RollbackRecord, writeFa
     ...factsOf(deps, trial.release, trial.secrets, slot),
     ...(writeFailed && { diskFull: true }),
   }));
+  // A process that takes long to stop fails its checks before its exit is recorded.
+  if (web?.state === 'running' && deps.unit.isBeingStopped?.(slot)) facts.stoppedManually = true;
   const counts = record.cause === 'errors' ? errorEvidence(deps, trial) : null;
   const culprit = counts === null ? findCulprit(deps, trial, note) : undefined;
   // Reading the log takes seconds, in which the note ages and another guard may start the next process.
@@ -278,7 +280,9 @@ export async function recordBesideFailure(
   const crashes = hasRun ? (record?.crashes ?? 0) - order.crashesBefore : 0;
   const logTail = maskedTail(deps, shortenStackTraces(hasRun ? orElse(() => unit.logTail(release, slot), []) : []), 30);
   const modified = !deps.readOnlyReleases && readDamage(base).some((one) => one.release === release);
-  const isManual = cause === 'operator' || (record?.state === 'stopped' && record.byHand && crashes === 0);
+  const isStopped =
+    record?.state === 'running' ? unit.isBeingStopped?.(slot) : record?.state === 'stopped' && record.byHand;
+  const isManual = cause === 'operator' || (isStopped === true && crashes === 0);
   const refusal = obstacleCodes.find((code) => code === record?.whyCode);
   const note = noteOf(deps);
   const own = note?.incarnation === record?.incarnation ? note : null;
