@@ -288,6 +288,7 @@ it("the leader's commands and their results lose no field, and the audit log get
         openPorts: { ports: [12_000], cause: 'off' },
         furtherPorts: [9000],
         lackedPorts: { release: hash, ports: [9000] },
+        signs: { whyCode: 'exit', silentPort: { port: 80, others: [8080] } },
         failedSteps: { evidence: ['seteuid: Invalid argument'] },
         survivedSteps: { evidence: ['harmless chown /srv'] },
         beside: {

@@ -9,6 +9,7 @@ import type { UpdatePlan } from '../cluster/update/request.ts';
 import type { DeployPlan, DeployRequest } from '../deploy/service-api.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import { protocol9Needs } from '../release/service-spec.ts';
+import { isUnknownFieldText } from '../services/previous-texts.ts';
 import { type Meter, noMeter } from './meter.ts';
 import type { Line } from './render/text.ts';
 import { planLines } from './render/update-plan.ts';
@@ -113,7 +114,7 @@ export async function planDeployment(
 function explainOlderLeader({ options }: DeployRequest, thrown: unknown): never {
   const { code, detail } = asClusterError(thrown);
   const flag = options?.acceptHidden ? '--accept-hidden' : options?.acceptEmptyData && '--accept-empty-data';
-  if (!flag || code !== 'usage' || !detail.seen?.startsWith('options')) throw thrown;
+  if (!flag || code !== 'usage' || !isUnknownFieldText(detail.seen, 'options')) throw thrown;
   const message = `the leader's release has no ${flag} for this command; nothing was changed`;
   const next = `run \`claudecluster setup\`, or leave out ${flag}`;
   throw new ClusterError('refused', message, { wanted: `${protocol9Needs.version} or newer`, next }, thrown);

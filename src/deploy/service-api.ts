@@ -310,6 +310,8 @@ export interface InstanceView extends InstanceFindings {
   unplaced?: { certificateExpiresAt?: string | null };
   /** Why its proxy does not serve the domains, with the remedy. */
   proxyProblem?: string;
+  /** Its cause and its remedy, if the host has reported them apart. */
+  proxyFault?: { seen: string; next: string };
   /** Other machines can reach it around the proxy. */
   exposed?: true;
   /** Absent if the release has `web` and no other process. */

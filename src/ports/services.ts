@@ -305,6 +305,8 @@ export interface SiteSummary {
   peer?: { until: string; ca: string };
   /** Why the proxy does not serve the site, with the remedy. */
   problem?: string;
+  /** The two parts of `problem`, if the host has them apart. */
+  fault?: { seen: string; next: string };
 }
 
 /** One instance in its node's heartbeat. It has no time, so that only a change of the instance writes to the store. */

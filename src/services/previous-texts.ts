@@ -66,3 +66,9 @@ export const saysLostPeer = (why: string): boolean => why.startsWith('lost the c
 
 /** For the `setBy` of a secret. */
 export const saysRestored = (setBy: string): boolean => setBy.endsWith(', from a snapshot');
+
+/** Whether the `seen` of a usage error is about this field of the request, which its leader does not know. */
+export const isUnknownFieldText = (seen: string | undefined, field: string): boolean => seen?.includes(field) === true;
+
+/** The beginning of the line with which `join` reports its wait. `setup` of 0.9.0 looks for it too, so it must stay. */
+export const approvalWaitMark = 'waiting for an operator';

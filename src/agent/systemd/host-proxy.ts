@@ -52,7 +52,8 @@ export function createHostProxy({ host, settings, send, unitOf }: HostProxyDeps)
     site(name) {
       const site = readSite(proxy, name);
       const problem = site && readProxyState(host).problem;
-      return problem ? { ...site, summary: { ...site.summary, problem: `${problem.seen}; ${problem.next}` } } : site;
+      if (!problem) return site;
+      return { ...site, summary: { ...site.summary, problem: `${problem.seen}; ${problem.next}`, fault: problem } };
     },
     async facts(name) {
       const [proxyProblem, memory] = await Promise.all([findProblem(name), readMemory(unitOf(name))]);

@@ -2,6 +2,7 @@
  * The client side of joining. The host authenticates the voter before it sends the token: the hash in the token
  * verifies the root, the root verifies the node CA, and that CA verifies the voter.
  */
+
 import { request as httpsRequest, type RequestOptions } from 'node:https';
 import { createRequest } from '../../api/ca.ts';
 import { checkNodeIdentity } from '../../api/tls.ts';
@@ -14,6 +15,7 @@ import { parseToken } from '../../cluster/members/tokens.ts';
 import { asClusterError, ClusterError, type ErrorCode, errorCodes } from '../../errors.ts';
 import type { VersionInfo } from '../../ports/release-info.ts';
 import { signedSchema } from '../../release/signed/keys.ts';
+import { approvalWaitMark } from '../../services/previous-texts.ts';
 import type { HostEtcd, NodeAddresses } from './host-check.ts';
 import type { NodeFiles } from './node-files.ts';
 
@@ -107,8 +109,7 @@ export function waitForApproval(ctx: Context, nodeId: string, next: string): () 
   return async () => {
     if (!reported)
       await ctx.stderr.write(
-        // `setup` of 0.9.0 recognises this line by its first four words.
-        `waiting for an operator to run this before the token expires: claudecluster nodes approve ${nodeId}\n`,
+        `${approvalWaitMark} to run this before the token expires: claudecluster nodes approve ${nodeId}\n`,
       );
     reported = true;
     await ctx.clock.sleep(approvalPollMs, signal);

@@ -20,10 +20,14 @@ export interface PlannedMove {
 
 /** These requests travel with those about snapshots, which is all that the leader's refusal names. */
 function explainRefusal(thrown: unknown): never {
-  const { code, detail } = asClusterError(thrown);
-  if (code === 'denied' && detail.wanted === 'role operator')
-    throw new ClusterError(code, 'only operators may move a service', detail, thrown);
-  throw thrown;
+  const { code, message, detail } = asClusterError(thrown);
+  if (code !== 'denied') throw thrown;
+  throw new ClusterError(
+    code,
+    'only operators may move a service',
+    { ...detail, seen: detail.seen ?? message },
+    thrown,
+  );
 }
 
 /** Returns the service's latest move, which may be running. Throws ClusterError. */

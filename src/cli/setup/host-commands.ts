@@ -4,6 +4,7 @@ import { parseToken } from '../../cluster/members/tokens.ts';
 import { asClusterError, isTransient } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { NodeRole } from '../../ports/membership.ts';
+import { approvalWaitMark } from '../../services/previous-texts.ts';
 import { lockFile } from './host-facts.ts';
 import { interrupted } from './logins.ts';
 import { askHost, type RootShell } from './root-shell.ts';
@@ -43,8 +44,7 @@ export async function runWithToken(admission: Admission, words: string[]): Promi
   const { voter, host, nodeId, role, clock, signal, onWait } = admission;
   const create = ['token', 'create', '--role', role, '--node', nodeId, '--ttl', '15m'];
   const { token } = await askHost(underLock(voter, signal), create, z.object({ token: z.string() }));
-  // `join` reports this wait only as a line of text.
-  const onLine = (text: string): void => void (text.startsWith('waiting for an operator') && onWait(text));
+  const onLine = (text: string): void => void (text.startsWith(approvalWaitMark) && onWait(text));
   const options = { input: `${token}\n`, onLine };
   for (let attempt = 1; ; attempt++) {
     try {

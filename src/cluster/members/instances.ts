@@ -68,6 +68,10 @@ const siteSchema = z
       .optional()
       .catch(undefined),
     problem: text(400).optional().catch(undefined),
+    fault: z
+      .object({ seen: text(400), next: text(400) })
+      .optional()
+      .catch(undefined),
   })
   .transform(({ digest, ...more }) => ({ digest, ...withoutEmpty(more) }));
 

@@ -40,7 +40,8 @@ export function isAsWanted({ record, task, report }: Host): boolean {
 
 /** Rolls an open trial back. Without one there is nothing to undo. */
 export function giveUp(host: Host, kind: FailureKind, seen: string): DeploymentStep {
-  const failure = failureFor(host, kind, seen);
+  const { signs } = host.report;
+  const failure = { ...failureFor(host, kind, seen), ...(signs && kind === 'health' && { signs }) };
   return isOnTrial(host) ? drainAndRollBack(host, { ...failure, ...lostPageOf(host) }) : failedStep(failure);
 }
 

@@ -181,11 +181,11 @@ it('keys are encrypted for the hosts that serve HTTPS first, because the others 
 it('a service shows the problem of a proxy, and an instance that can be reached around it', async () => {
   const world = await runningShop(at('a.test'));
   const { shop } = world.host('h2').node('h2').services ?? {};
-  const site = { digest: 'a'.repeat(16), problem: 'nginx has port 80' };
+  const site = { digest: 'a'.repeat(16), problem: 'nginx has port 80', fault: { seen: 'nginx', next: 'stop it' } };
   world.host('h2').info = { services: shop && { shop: { ...shop, site, exposed: true } } } as object;
   const { notes, nodes } = await world.control.show('shop');
   expect(notes).toEqual(['the proxy on h2: nginx has port 80']);
-  expect(nodes[1]).toMatchObject({ proxyProblem: site.problem, exposed: true });
+  expect(nodes[1]).toMatchObject({ proxyProblem: site.problem, proxyFault: site.fault, exposed: true });
 });
 
 it('an instance on an installed host has no URL of its own if only the proxy reaches its port', async () => {

@@ -270,9 +270,8 @@ const instanceRules: InstanceRule[] = [
   {
     code: 'service.proxy',
     severity: 'warning',
-    of({ nodeId, proxyProblem = '' }) {
-      // A host reports the problem and its advice as one text.
-      const [, detail = proxyProblem, next = daemonLog(nodeId)] = /^(.*); (on that host, .*)$/.exec(proxyProblem) ?? [];
+    of({ nodeId, proxyProblem = '', proxyFault }) {
+      const { seen: detail = proxyProblem, next = daemonLog(nodeId) } = proxyFault ?? {};
       return detail && { what: 'proxy problem', detail, next };
     },
   },

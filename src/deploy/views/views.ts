@@ -275,6 +275,7 @@ function instanceOf(definition: Definition, node: NodeInfo): InstanceView {
     onTrial,
     ...(processes && { processes }),
     ...(summary.site?.problem && { proxyProblem: summary.site.problem }),
+    ...(summary.site?.fault && { proxyFault: summary.site.fault }),
     ...(summary.errors && { errors: summary.errors }),
     ...(summary.databaseDown && { databaseDown: summary.databaseDown }),
     ...(summary.redisDown && { redisDown: summary.redisDown }),

@@ -65,7 +65,7 @@ const trial = z.object({
 });
 export type TrialFacts = z.infer<typeof trial>;
 
-const silentPort = z.object({ port: count, others: z.array(count).max(3) });
+export const silentPort = z.object({ port: count, others: z.array(count).max(3) });
 
 export const checkSign: z.ZodType<CheckSign> = z.object({
   cause: z

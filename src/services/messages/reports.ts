@@ -8,7 +8,7 @@ import { isPublicPorts, specPatterns } from '../../release/service-spec.ts';
 import { type DataLayout, isDataLayout } from '../data-layout.ts';
 import { parseJobDatabase } from '../job-database.ts';
 import { maxSecrets } from '../secrets/format.ts';
-import { failureFacts, overload } from './failure-facts.ts';
+import { failureFacts, overload, silentPort } from './failure-facts.ts';
 import {
   amount,
   clipped,
@@ -291,6 +291,8 @@ export const report = z.object({
   /** The evidence of the latest `stopBeside` with a `cause`. */
   lastBeside: rollback.exactOptional(),
   /** The further ports of the serving process for which the latest one beside has no counterpart. It outlasts that one. */
+  /** The codes of `reason` while it is not healthy. 0.9.0 sends none. */
+  signs: z.object({ whyCode: whyCode.exactOptional(), silentPort: silentPort.exactOptional() }).exactOptional(),
   lackedPorts: z.object({ release: hash, ports: portsSchema }).exactOptional(),
   /** As in `InstanceSummary`. */
   exposed: z.literal(true).exactOptional(),

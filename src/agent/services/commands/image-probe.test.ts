@@ -2,12 +2,23 @@ import { expect, it, vi } from 'vitest';
 import { createImageProbe } from './image-probe.ts';
 
 function setUp() {
-  const state = { reason: '', files: 'a', nowMs: 0, isOld: false, sysctls: {} as Record<string, string> };
-  const probe = vi.fn(async () => state.reason);
+  const state = {
+    reason: '',
+    ofNetwork: '',
+    lacks: '',
+    files: 'a',
+    nowMs: 0,
+    isOld: false,
+    sysctls: {} as Record<string, string>,
+  };
+  const probe = vi.fn(
+    async (_: string, hasOwnNetwork: boolean) => state.reason || (hasOwnNetwork ? state.ofNetwork : ''),
+  );
   const ask = createImageProbe({
     host: { images: { probe, settings: () => state.files, dropIns: () => [], hasOldPasta: () => state.isOld } },
     clock: { nowMs: () => state.nowMs },
     logger: { warn: () => {} },
+    hasProgram: (path) => path !== state.lacks,
     readSysctl: (name) => state.sysctls[name] ?? '',
   });
   return { state, probe, ask };
@@ -50,15 +61,16 @@ it('a probe that could not be tried refuses nothing, and is no pass', async () =
 });
 
 it.each([
-  ['pasta is not installed', 'apt-get install passt'],
-  ['pasta: Failed to open() /dev/net/tun: Permission denied', 'mode 0666'],
-  ['pasta: Failed to sandbox process, exiting', 'journalctl -k'],
-])('a pass on the shared network does not cover "%s"', async (reason, remedy) => {
-  const { state, probe, ask } = setUp();
+  [{ ofNetwork: 'any words', lacks: '/usr/bin/pasta' }, 'apt-get install passt'],
+  [{ ofNetwork: 'Failed to open() /dev/net/tun: Permission denied' }, 'mode 0666'],
+  [{ ofNetwork: 'Failed to sandbox process, exiting' }, 'journalctl -k'],
+  [{ reason: 'any words', lacks: '/usr/bin/perl' }, 'install perl-base'],
+  [{ reason: 'pasta: no namespace', lacks: '/usr/bin/pasta' }, 'create user namespaces'],
+])('after a pass on the shared network, the probe of an own one with %j advises "%s"', async (fault, remedy) => {
+  const { state, ask } = setUp();
   await ask('shop', 0);
-  state.reason = reason;
+  Object.assign(state, fault);
   expect((await ask('shop', 0, true)).imageProblem?.next).toContain(remedy);
-  expect(probe).toHaveBeenLastCalledWith('shop', true);
 });
 
 it('an old pasta is reported only to an image that uses it, and only until it is replaced', async () => {

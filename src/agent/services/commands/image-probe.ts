@@ -1,10 +1,12 @@
 /** Asks whether the host can run a service's image, keeps the answer, and finds the remedy. */
 
+import { existsSync } from 'node:fs';
 import { orElse, readOrEmpty } from '../../../base/files.ts';
 import type { Clock } from '../../../ports/clock.ts';
 import type { Logger } from '../../../ports/logger.ts';
 import type { HostFacts } from '../../../services/messages.ts';
-import type { ServiceHost } from '../../../services/service-host.ts';
+import { pastaProgram } from '../../../services/network.ts';
+import type { ImageSupport, ServiceHost } from '../../../services/service-host.ts';
 
 type Answer = Pick<HostFacts, 'imageProblem' | 'hasOldPasta'>;
 
@@ -14,6 +16,8 @@ interface Deps {
   clock: Pick<Clock, 'nowMs'>;
   /** Returns '' for one that the kernel lacks. Default: from /proc/sys. */
   readSysctl?(name: string): string;
+  /** Default: from the disk. */
+  hasProgram?(path: string): boolean;
 }
 
 const allow = (setting: string): string => `set \`${setting}\` in /etc/sysctl.d, and run \`sudo sysctl --system\``;
@@ -32,11 +36,28 @@ const obstacles = [
 const readFromProc = (name: string): string =>
   orElse(() => readOrEmpty(`/proc/sys/${name.replace('.', '/')}`)?.trim() ?? '', '');
 
+interface Probed {
+  /** '' if it has passed. */
+  reason: string;
+  /** It has failed only with a network of its own. */
+  isOfNetwork: boolean;
+}
+
+async function runProbe(images: ImageSupport, service: string, hasOwnNetwork: boolean): Promise<Probed> {
+  const reason = await images.probe(service, hasOwnNetwork);
+  return { reason, isOfNetwork: reason !== '' && hasOwnNetwork && (await images.probe(service, false)) === '' };
+}
+
 /** Returns undefined if the kernel has refused a namespace or a mount. */
-function remedyOfProgram(reason: string, ofUnit: string[]): string | undefined {
-  if (/perl ENOENT/.test(reason)) return 'install perl-base';
-  if (reason === 'pasta is not installed') return 'run `sudo apt-get install passt`, or repeat `claudecluster setup`';
-  if (!reason.startsWith('pasta: ')) return undefined;
+function remedyOfProgram(
+  { reason, isOfNetwork }: Probed,
+  ofUnit: string[],
+  hasProgram: (path: string) => boolean,
+): string | undefined {
+  if (!hasProgram('/usr/bin/perl')) return 'install perl-base';
+  if (!isOfNetwork) return undefined;
+  if (!hasProgram(pastaProgram)) return 'run `sudo apt-get install passt`, or repeat `claudecluster setup`';
+  // These words are pasta's own.
   const own = /\btun\b|\btap\b/i.test(reason)
     ? 'load the module `tun`, and give /dev/net/tun the mode 0666. A container must be given that device'
     : "look for pasta's denials in `journalctl -k`, and reinstall `passt`";
@@ -55,8 +76,9 @@ export function createImageProbe(
     clock,
     logger,
     readSysctl = readFromProc,
+    hasProgram = existsSync,
   } = deps;
-  const known = new Map<string, { stamp: string; reason: string; atMs: number }>();
+  const known = new Map<string, Probed & { stamp: string; atMs: number }>();
   return async (service, retryAfterMs, hasOwnNetwork = false) => {
     if (images === undefined) return {};
     const ofKernel = obstacles.filter(({ name, value }) => readSysctl(name) === value).map(({ next }) => next);
@@ -64,7 +86,7 @@ export function createImageProbe(
     let last = known.get(service);
     if (last?.stamp !== stamp || (last.reason !== '' && clock.nowMs() - last.atMs >= retryAfterMs)) {
       try {
-        last = { stamp, reason: await images.probe(service, hasOwnNetwork), atMs: clock.nowMs() };
+        last = { stamp, ...(await runProbe(images, service, hasOwnNetwork)), atMs: clock.nowMs() };
       } catch (thrown) {
         logger.warn({ service, err: String(thrown) }, 'host not probed for images; the trial decides');
         return {};
@@ -79,7 +101,7 @@ export function createImageProbe(
     const general =
       'allow ordinary users to create user namespaces and to mount in them. A container needs nesting for that';
     const remedies = ofKernel.length > 0 ? [...ofKernel, ...ofUnit] : [...ofUnit, general];
-    const next = remedyOfProgram(last.reason, ofUnit) ?? remedies.join('; or ');
+    const next = remedyOfProgram(last, ofUnit, hasProgram) ?? remedies.join('; or ');
     return { imageProblem: { seen: last.reason, next } };
   };
 }

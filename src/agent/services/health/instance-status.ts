@@ -58,6 +58,7 @@ export interface InstanceStatus extends DiskFacts {
     | 'openPorts'
     | 'furtherPorts'
     | 'lackedPorts'
+    | 'signs'
     | 'oldProcess'
     | 'member'
   >;
@@ -120,7 +121,6 @@ const recoverMs = 5_000;
 const bootMs = 60_000;
 
 export const unchecked = 'not checked yet';
-/** The guard's record shows a requested exit only by these words. */
 
 export function noChecks(incarnation: string, isInherited = false): Checks {
   const times = { lastMs: never, passingSinceMs: null, earlierMs: 0, passedMs: never, ownerSeenMs: never };

@@ -1,6 +1,6 @@
 /** The state of an instance's monitor, and its decisions. Pure: monitor.ts gathers the facts and carries them out. */
 
-import type { InstanceState, InstanceSummary } from '../../../ports/services.ts';
+import type { FailureSigns, InstanceState, InstanceSummary } from '../../../ports/services.ts';
 import type { ServiceProcess } from '../../../services/service-host.ts';
 import type { CheckResult } from './checks.ts';
 import {
@@ -239,7 +239,14 @@ export function findingsOfChecks(
     ...(isHealthy && silentSinceMs !== null && { unanswered: checks.last.seen }),
     ...(outageIn !== undefined && { outageIn }),
     ...(hasLostReach(monitor, checks, facts) && { loopbackOnly: true }),
+    ...(!isHealthy && { signs: signsOf(facts.process, checks) }),
   };
+}
+
+/** A check fails for a closed port while a process crashes, so an exit says more. */
+function signsOf(process: DiskFacts['process'], { last: { silentPort } }: Checks): FailureSigns {
+  if (process?.state === 'exited') return { whyCode: process.whyCode ?? 'other' };
+  return silentPort === undefined ? {} : { silentPort };
 }
 
 interface RoundFacts {
