@@ -7,6 +7,7 @@ import type { MoveOrder, MoveResults, PastMove } from './moves.ts';
 import type { Gate, SealedCertificate } from './proxy.ts';
 import type { RehearsalOrder, RehearsalResult } from './rehearsal.ts';
 import type { VersionInfo } from './release-info.ts';
+import type { RoundSettings } from './rounds.ts';
 import type { Placement, SealedSecret, ServiceSpec } from './services.ts';
 
 /** Opens a repository. Only the restore file, root and restic's sandbox have it in clear. */
@@ -187,7 +188,32 @@ export interface LocalCopyResults {
   'fetch-local': { notes: string[] };
 }
 
-export type SnapshotTask = SnapshotOrder | AsideOrder | RehearsalOrder | MoveOrder | LocalCopyOrder;
+/** The host keeps it, and follows it without a leader. `keys` has a data key for this host. */
+export interface RoundsPlan extends RoundSettings {
+  /** The leader's name for this plan, which the host reports. */
+  revision: string;
+  keys: SealedSecret;
+  cluster: string;
+  nodeId: string;
+  settings: ServiceSettings;
+  platform: Platform;
+  /** Whose rounds the host may delete: none, those of this cluster and node, or all. */
+  prune: 'none' | 'own' | 'all';
+}
+
+/** Tasks, from contract 8 on. They wait for no other task. */
+type RoundsOrder =
+  /** Stores the plan, and starts a round at once. The host also starts one when its release or its secrets change. */
+  | { does: 'start-rounds'; plan: RoundsPlan }
+  /** Deletes the plan, the slot and the spool. The rounds in the repository expire like snapshots. */
+  | { does: 'end-rounds' };
+
+interface RoundsResults {
+  'start-rounds': object;
+  'end-rounds': object;
+}
+
+export type SnapshotTask = SnapshotOrder | AsideOrder | RehearsalOrder | MoveOrder | LocalCopyOrder | RoundsOrder;
 
 /** For people: the parts of a snapshot, and the signs of a database outside it. */
 export interface Coverage {
@@ -203,7 +229,7 @@ export interface TestResult {
   why: string;
 }
 
-export interface TaskResults extends MoveResults, LocalCopyResults {
+export interface TaskResults extends MoveResults, LocalCopyResults, RoundsResults {
   open: { created: boolean };
   /** `repositoryId` is that of `RepositoryIdentity`. */
   save: { snapshot: SnapshotInfo; notes: string[]; repositoryId?: string };

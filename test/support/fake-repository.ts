@@ -85,6 +85,9 @@ export class FakeRepository {
       }
       case 'swap':
         return disk.swap(task);
+      case 'start-rounds':
+      case 'end-rounds':
+        return {};
       case 'discard':
         disk.asides.delete(task.aside);
         return {};

@@ -37,6 +37,8 @@ const rules: Record<SnapshotTask['does'], { minutes: number; isShared?: true; wr
   survey: { minutes: 10, isShared: true },
   send: { minutes: 2_880 },
   receive: { minutes: 2_880, writes: true },
+  'start-rounds': { minutes: 10, isShared: true },
+  'end-rounds': { minutes: 10, isShared: true },
   'set-aside': { minutes: 10 },
 };
 

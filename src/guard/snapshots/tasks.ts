@@ -31,6 +31,7 @@ import { openRepositoryKeys } from '../../services/snapshots/open-keys.ts';
 import type { MetaFile, Steps } from '../../services/snapshots/steps.ts';
 import { specOfProcess } from '../../services/spec.ts';
 import { copyOf } from '../../services/writable.ts';
+import { roundsTasks } from '../rounds/tasks.ts';
 import { requireData, runningWeb } from '../service/data/missing-data.ts';
 import { readStartMounts } from '../service/data/start-mounts.ts';
 import { forgetUnstarted, recordUnstarted, releaseOfData } from '../service/data/unstarted.ts';
@@ -294,6 +295,7 @@ const tasks: { [One in Does]: (run: Conductor, task: Task<One>) => Promise<TaskR
   rehearse,
   ...moveTasks,
   ...localTasks,
+  ...roundsTasks,
   async open(run, task) {
     const repository = repositoryOf(run, task);
     const { created } = await step(run, 'open', { ...repository, create: task.create }, {});

@@ -123,6 +123,8 @@ const results: { [Does in keyof TaskResults]: z.ZodType<TaskResults[Does]> } = {
   }),
   swap: z.object({ path: sentence.nullable() }),
   discard: z.strictObject({}),
+  'start-rounds': z.strictObject({}),
+  'end-rounds': z.strictObject({}),
   survey,
   send: z.strictObject({}),
   receive: z.object({ copiedBytes: count, totalBytes: count }),

@@ -8,6 +8,7 @@ import {
   type Dumps,
   type RepositoryIdentity,
   type RepositoryKeys,
+  type RoundsPlan,
   type SnapshotContents,
   type SnapshotInfo,
   type SnapshotTask,
@@ -47,13 +48,25 @@ const settings = shaped({
   keep: shaped({ daily: isCount, weekly: isCount, monthly: isCount, days: isCount }),
 });
 const reason = oneOf(...snapshotReasons);
+const prune = oneOf('none', 'own', 'all');
 const final = absentOr(shaped({ release: isBuildHash }));
 const unstarted = absentOr(shaped({ release: isBuildHash, secrets: absentOr(isRevision), stays: absentOr(isFlag) }));
 const ofPass = { move: isRunId, pass: oneOf('hot', 'last') };
 
+export const isRoundsPlan = (value: unknown): value is RoundsPlan =>
+  shaped({
+    ...ofRepository,
+    revision: isText,
+    everyMs: (ms) => isCount(ms) && ms >= 1_000,
+    days: (days) => isCount(days) && days >= 1,
+    settings,
+    platform: isRecord,
+    prune,
+  })(value);
+
 const fieldsOfTask: Record<SnapshotTask['does'], Record<string, Check>> = {
   open: { ...ofRepository, create: isFlag },
-  save: { ...ofRepository, reason, settings, platform: isRecord, prune: oneOf('none', 'own', 'all'), final },
+  save: { ...ofRepository, reason, settings, platform: isRecord, prune, final },
   list: {
     ...ofAnyRepository,
     prefix: absentOr(matches(/^[0-9a-f]{1,64}$/)),
@@ -77,6 +90,8 @@ const fieldsOfTask: Record<SnapshotTask['does'], Record<string, Check>> = {
   survey: { salt: isRunId },
   send: { ...ofPass, to: isNodeId },
   receive: { ...ofPass, from: shaped({ nodeId: isNodeId, address: matches(addressPattern) }), sender: isRunId },
+  'start-rounds': { plan: isRoundsPlan },
+  'end-rounds': {},
   'set-aside': { move: isRunId },
   'save-local': { cluster: ofRepository.cluster, nodeId: isNodeId, keep: listOf(listedCopiesMax, isBuildHash) },
   'fetch-local': { snapshot: isBuildHash, skipFailed: absentOr(isFlag) },

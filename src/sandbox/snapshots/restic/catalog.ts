@@ -3,7 +3,10 @@
  * *receipt*: a second, tiny snapshot with the same tag `run`. Adding a tag instead would need the exclusive lock, and
  * so wait for the uploads of all other hosts.
  */
+import { fieldsOf } from '../../../base/strict-fields.ts';
+import type { Round } from '../../../ports/rounds.ts';
 import { type SnapshotInfo, snapshotReasons } from '../../../ports/snapshots.ts';
+import { isRound } from '../../../services/rounds/format.ts';
 import { ResticError } from './failures.ts';
 import { runRestic, type Session } from './run.ts';
 
@@ -49,9 +52,18 @@ function parseEntry({ id, hostname: nodeId = '', tags = [] }: Listed): Entry[] {
   return [{ ...names, ...final, id, at: new Date(atMs).toISOString(), reason, version, bytes, isReceipt }];
 }
 
+/** A round has no receipt. It lacks the tags of a snapshot, so 0.9.0 neither lists nor deletes it. */
+function parseRound({ id, tags = [] }: Listed, service: string): Round[] {
+  const label = tags.find((tag) => tag.startsWith('round='))?.slice('round='.length) ?? '';
+  const round = { ...fieldsOf(Buffer.from(label, 'base64url').toString()), id };
+  return tags.includes(`service=${service}`) && isRound(round) ? [round] : [];
+}
+
 export interface Catalog {
   /** Of this service, newest first. */
   entries: Entry[];
+  /** Of this service, in any order. */
+  rounds: Round[];
   otherService: string | undefined;
   /** restic's lines about snapshots that it could not read. */
   unreadable: string[];
@@ -69,6 +81,7 @@ export async function readCatalog(session: Session): Promise<Catalog> {
   const all = listed.flatMap(parseEntry).sort((one, other) => Date.parse(other.at) - Date.parse(one.at));
   return {
     entries: all.filter(({ service }) => service === session.service),
+    rounds: listed.flatMap((one) => parseRound(one, session.service)),
     otherService: all.find(({ service }) => service !== session.service)?.service,
     unreadable,
   };
