@@ -241,6 +241,8 @@ export interface RequestEntry {
   query: string;
   /** 499 if the client gave up before the response, 101 for a WebSocket, whose duration is its lifetime. */
   status: number;
+  /** The application has broken the response off after its status. */
+  isCut?: true;
   /** Of the response, with its headers. */
   bytes: number;
   durationMs: number;

@@ -42,7 +42,8 @@ describe.each(['GET', 'POST'])("in the proxy's counters of %s requests", (method
   });
 
   longer('an event stream is answered, and cut only if the application breaks it off', async () => {
-    const { first, service, open, expectCounts } = await setUp(method);
+    const { proxy, first, service, open, expectCounts } = await setUp(method);
+    const entries = follow(proxy);
     const left = open('/hold').end();
     await expectCounts({ requests: 1 });
     left.destroy();
@@ -51,6 +52,7 @@ describe.each(['GET', 'POST'])("in the proxy's counters of %s requests", (method
     await expectCounts({ requests: 2 });
     first.held[1]?.destroy();
     await expectCounts({ requests: 2, cut: 1 });
+    await eventually(() => entries.map(({ isCut }) => isCut)).toEqual([undefined, true]);
   });
 });
 

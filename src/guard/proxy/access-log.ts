@@ -62,6 +62,7 @@ export function parseEntry(line: string): RequestEntry | null {
     ...{ fromPeer: forwarded !== '-', client, method, host, path, query: query.slice(1), status },
     ...{ bytes: Number(bytes), durationMs: Math.max(Number(duration), 0) },
     kind: kindOf(ending),
+    ...(hasStatus && /^[SK]D/.test(ending) && { isCut: true }),
     text: texts.find((one) => ending.endsWith(`/${one}`)) ?? 'unread',
   };
 }

@@ -18,6 +18,8 @@ it.each<[string, Partial<RequestEntry>, number]>([
   ['a maintenance page', { status: 503, handledBy: 'maintenance' }, 0],
   ['a visitor who leaves at once', { status: 499, durationMs: 200 }, 0],
   ['a visitor who is tired of waiting', { status: 499 }, 1],
+  ['a download that the stop has cut', { isCut: true }, 1],
+  ['an event stream that the stop has ended', { isCut: true, kind: 'stream' }, 0],
   ['no instance', { status: 503, handledBy: 'unavailable' }, 1],
   ['a broken connection to the other host', { status: 502 }, 1],
 ])('counts %s', (_, fields, failed) => {

@@ -21,7 +21,9 @@ interface Count {
 const impatientMs = 1_000;
 
 /** The application's own errors say nothing about the move, and neither does a maintenance page. */
-function hasFailed({ status, handledBy, durationMs }: RequestEntry): boolean {
+function hasFailed({ status, handledBy, durationMs, isCut, kind }: RequestEntry): boolean {
+  // The plan says that WebSockets and event streams end, and their clients connect again.
+  if (isCut) return status !== 101 && kind !== 'stream';
   if (status === 499) return durationMs >= impatientMs;
   return handledBy !== 'maintenance' && status >= 502 && status <= 504;
 }
