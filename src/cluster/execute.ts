@@ -3,6 +3,7 @@
  * Executors report what happened. They decide nothing and do not write the record.
  */
 
+import { shorten } from '../base/shorten.ts';
 import { ClusterError, type ErrorCode } from '../errors.ts';
 import type { ClientPool } from '../ports/agent.ts';
 import type { Clock } from '../ports/clock.ts';
@@ -116,7 +117,7 @@ const executors: { [K in Kind]: Executor<K> } = {
 
   rollback: async (step, record, deps) => {
     const argv = ['claudecluster', 'node', 'rollback', '--update', record.id, '--epoch', String(record.epoch)];
-    argv.push('--why', `${step.failure.kind}: ${step.failure.seen}`.slice(0, 500), '--json');
+    argv.push('--why', shorten(`${step.failure.kind}: ${step.failure.seen}`, 500), '--json');
     const outcome = await attempt(deps, async () => {
       await executeNodeCommand(deps, step, argv, commandTimeoutMs);
     });

@@ -1,7 +1,9 @@
 /** Runs the `status` and `stepDown` commands of a release, as the service's user and inside its sandbox. */
+
 import { randomUUID } from 'node:crypto';
 import { isBuildHash } from '../base/build-hash.ts';
 import { createTail } from '../base/process-output.ts';
+import { shorten } from '../base/shorten.ts';
 import { fieldsOf, isRecord } from '../base/strict-fields.ts';
 import { runTask } from '../base/tasks/run.ts';
 import type { MemberStatus } from '../ports/quorum.ts';
@@ -92,7 +94,7 @@ async function runCommand(
   };
   const argv = [...expandArgv(written, env, rulesOf(spec)), ...(successor ? [successor.nodeId] : [])];
   const why = whyNotLaunchable(argv, launch);
-  if (why !== '') return noResult(`cannot be run: ${why}`.slice(0, 300));
+  if (why !== '') return noResult(shorten(`cannot be run: ${why}`, 300));
 
   const [stdout, stderr] = [createTail(tailBytes), createTail(tailBytes)];
   const tooMuch = new AbortController();

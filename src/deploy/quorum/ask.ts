@@ -1,5 +1,6 @@
 /** Asks the members of a service with `quorum` for fresh answers, and only when a decision depends on them. */
 
+import { shorten } from '../../base/shorten.ts';
 import { asClusterError } from '../../errors.ts';
 import { busyNodes, findNode } from '../../rollout/observation.ts';
 import { awaited, planStep } from '../../rollout/plan.ts';
@@ -65,7 +66,7 @@ function hasHung(report: InstanceReport): MemberReport | null {
 }
 
 function unanswered(thrown: unknown): MemberReport {
-  return { status: null, problem: asClusterError(thrown).message.slice(0, 300), caughtUpForMs: 0, behindForMs: 0 };
+  return { status: null, problem: shorten(asClusterError(thrown).message, 300), caughtUpForMs: 0, behindForMs: 0 };
 }
 
 /** Adds the reports of all members to the input of a plan, with fresh answers of those that can run `status`. */

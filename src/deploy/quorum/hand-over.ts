@@ -1,5 +1,6 @@
 /** Runs the `stepDown` of the service's leader, and records the hand-over. gate.ts decides when. */
 
+import { shorten } from '../../base/shorten.ts';
 import type { HandOverStep } from '../../ports/deployment.ts';
 import { attempt, bestEffort } from '../../rollout/attempt.ts';
 import { changeTask, withoutEvents } from '../../rollout/change.ts';
@@ -26,7 +27,7 @@ export async function stepDown(
   });
   if (outcome.kind !== 'ok') problem = outcome.kind === 'retry' ? outcome.seen : outcome.error.message;
   if (problem === '') return { kind: 'ok', ms: outcome.ms };
-  const failure = failureOf(currentTask(record, step.nodeId), 'quorum', problem.slice(0, 300), 'a hand-over', '');
+  const failure = failureOf(currentTask(record, step.nodeId), 'quorum', shorten(problem, 300), 'a hand-over', '');
   return { kind: 'refused', ms: outcome.ms, failure };
 }
 

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { orElse, quietly, readOrEmpty, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
+import { shorten } from '../../base/shorten.ts';
 import { fieldsOf, isCount, isRevision, isText, readFields } from '../../base/strict-fields.ts';
 import { isWhyCode, type OutOfMemory, type ServiceSpec, type WhyCode } from '../../ports/services.ts';
 import { smokeStates } from '../../ports/smoke.ts';
@@ -175,7 +176,7 @@ function isCrashes(value: unknown): value is NonNullable<ServiceProcess['recentC
 /** A note is worthless after a reboot, so it is not synced. Never throws. */
 export function writeNote(path: string, note: CheckNote): void {
   quietly(() => {
-    writeFileSync(`${path}.new`, JSON.stringify({ ...note, seen: note.seen.slice(0, 500) }));
+    writeFileSync(`${path}.new`, JSON.stringify({ ...note, seen: shorten(note.seen, 500) }));
     renameSync(`${path}.new`, path);
   });
 }
@@ -189,7 +190,7 @@ export function parseNote(text: string | null): CheckNote | null {
   if (!isCount(atMs) || !isCount(watchingSinceMs) || typeof healthy !== 'boolean') return null;
   const check = {
     healthy,
-    seen: seen.slice(0, 500),
+    seen: shorten(seen, 500),
     portTaken: portTaken === true,
     ...(fields.webHealthy === true && ({ webHealthy: true } as const)),
     ...(isText(replica) && { replica }),

@@ -4,6 +4,7 @@
  */
 
 import { createTail } from '../../base/process-output.ts';
+import { shorten } from '../../base/shorten.ts';
 import { runTask } from '../../base/tasks/run.ts';
 import { specOf } from '../../guard/service/files.ts';
 import { isReplicaName } from '../../guard/service/replicas.ts';
@@ -48,7 +49,7 @@ async function check(timeoutMs: number, replica: string | undefined): Promise<Ex
   const command = expandArgv(spec.health.argv, launch.env, rulesOf(spec));
   const { argv, env } = invocationOf(command, besideProcess(launch, pid), 'direct');
   const why = whyNotLaunchable(argv, launch);
-  if (why !== '') return failed(`cannot be run: ${why}`.slice(0, 300));
+  if (why !== '') return failed(shorten(`cannot be run: ${why}`, 300));
   // Secrets are masked before the output is shortened, so the tail has room for the longest one.
   const output = createTail(128 * 1024);
   const mask = createMask(Object.values(secrets));

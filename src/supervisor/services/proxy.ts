@@ -1,8 +1,10 @@
 /** Runs the HAProxy of one node while it has a site, as the proxy's units do on an installed host. */
+
 import { closeSync, existsSync, rmSync, writeFileSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { orElse, quietly } from '../../base/files.ts';
 import { lockHolder, tryLock } from '../../base/lock.ts';
+import { shorten } from '../../base/shorten.ts';
 import { whenAborted } from '../../base/signals.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { openLogPipe } from '../../guard/proxy/access-log.ts';
@@ -122,7 +124,7 @@ export function createSupervisedProxy({ base, clock, logger, env }: ProxyDeps): 
       });
       if (signal.aborted) break;
       logger.error({ why }, 'the proxy has ended; starting it again');
-      const problem = `the proxy does not run: ${why}; see ${supervisorPaths(base).log}`.slice(0, 500);
+      const problem = shorten(`the proxy does not run: ${why}; see ${supervisorPaths(base).log}`, 500);
       quietly(() => writeRecord(paths, 'failure', { problem }));
       onStart();
       if (clock.nowMs() - sinceMs >= backoff.maxMs) pauseMs = backoff.minMs;

@@ -5,10 +5,12 @@
  * - data-survey.ts finds out whether each directory is on the disk
  * - decide-data.ts says which of the absent ones count as missing, and whether a release may run without them
  */
+
 import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { orElse, quietly } from '../../../base/files.ts';
+import { shorten } from '../../../base/shorten.ts';
 import { isText, readFields } from '../../../base/strict-fields.ts';
 import { ClusterError } from '../../../errors.ts';
 import type { MissingData } from '../../../ports/conditions.ts';
@@ -151,7 +153,7 @@ export function isDatabaseMissing(deps: DataDeps, engine: Engine): boolean {
 export function whyHeld(deps: DataDeps, release: string): string {
   const missing = checkData(deps, release);
   if (missing === null) return '';
-  return `${describeMissingData(missing)}; next: ${remedyOfMissing(deps.service, missing)}`.slice(0, 500);
+  return shorten(`${describeMissingData(missing)}; next: ${remedyOfMissing(deps.service, missing)}`, 500);
 }
 
 /** Whether the guard has refused this start for missing data. */

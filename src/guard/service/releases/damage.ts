@@ -2,10 +2,12 @@
  * The files that record damage to a service's releases, and the hash that a failed trial still waits for
  * (design/releases.md). verify.ts writes the results, and the daemon reads them.
  */
+
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { isBuildHash } from '../../../base/build-hash.ts';
 import { nodePaths } from '../../../base/paths.ts';
+import { shorten } from '../../../base/shorten.ts';
 import { readFields } from '../../../base/strict-fields.ts';
 import type { InstanceSummary } from '../../../ports/services.ts';
 import { committedHere } from '../../../release/committed.ts';
@@ -47,7 +49,7 @@ export function summariseDamage(base: string): Pick<InstanceSummary, 'damaged' |
   const wanted = new Set([...neededReleases(base), ...(isBuildHash(failed) && isOnDisk(base, failed) ? [failed] : [])]);
   const found = [...wanted].flatMap((hash) => marks.filter(({ release }) => release === hash));
   if (found[0] === undefined) return {};
-  return { damaged: found.map(({ release }) => release), damage: differencesIn(found[0].why).slice(0, 200) };
+  return { damaged: found.map(({ release }) => release), damage: shorten(differencesIn(found[0].why), 200) };
 }
 
 /** What the hash after the rollback of this trial has shown so far. Never throws. */

@@ -112,7 +112,7 @@ export function outcomeOf(exit: ServiceExit): Pick<JobStatus, 'state' | 'why' | 
   if (exit.how === 'by-hand') return { state: 'unknown', why: 'it was stopped by hand or by a shutdown of the host' };
   if (exit.how === 'requested') return { state: 'failed', why: 'stopped before it finished', whyCode: 'other' };
   if (exit.how === 'itself' && exit.exitCode === 0 && exit.why === undefined) return { state: 'succeeded', why: '' };
-  return { state: 'failed', why: describeExit(exit).slice(0, 500), whyCode: codeOfExit(exit) };
+  return { state: 'failed', why: shorten(describeExit(exit), 500), whyCode: codeOfExit(exit) };
 }
 
 /** The result of a job or a run that has neither a result in its mark nor a process. */

@@ -8,6 +8,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { isBuildHash } from '../../../base/build-hash.ts';
 import { nodePaths } from '../../../base/paths.ts';
+import { shorten } from '../../../base/shorten.ts';
 import { isCount, isRevision, isText, readFields } from '../../../base/strict-fields.ts';
 import { asClusterError, ClusterError } from '../../../errors.ts';
 import { emptyRelease } from '../../../services/base-directory.ts';
@@ -173,7 +174,7 @@ function planRun(deps: ServiceGuardDeps, request: RunRequest, release: string, r
 function markNotStarted(deps: ServiceGuardDeps, id: string, why: string): void {
   marks.write(deps, 'scheduled', id, {
     state: 'failed',
-    why: `not started: ${why}`.slice(0, 500),
+    why: shorten(`not started: ${why}`, 500),
     whyCode: 'not-started',
     notStarted: true,
   });

@@ -2,6 +2,7 @@
 
 import { quietly, writeJsonAtomic } from '../../../base/files.ts';
 import { nodePaths } from '../../../base/paths.ts';
+import { shorten } from '../../../base/shorten.ts';
 import { crashCounting, type OutOfMemory, type Slot, type WhyCode } from '../../../ports/services.ts';
 import { isSlot } from '../../../services/spec.ts';
 import { openTrial } from '../../trial/trial-view.ts';
@@ -50,7 +51,7 @@ export function afterExit(deps: ServiceGuardDeps, exit: ServiceExit, replica?: s
     rememberData({ ...deps, isRunning: () => true });
   const stoppedManually = how === 'by-hand';
   const trial = openTrial(deps.base);
-  const why = describeExit(exit).slice(0, 500);
+  const why = shorten(describeExit(exit), 500);
   const whyCode = codeOfExit(exit);
   if (isRecycling(deps.base, latest, exit)) {
     writeRunFile(deps, processFile(replica), { ...latest, state: 'exited', why, whyCode, recycled: true });

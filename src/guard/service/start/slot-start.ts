@@ -1,5 +1,6 @@
 /** The start of one of the two slots of `web` (design/traffic.md). No function throws for a disk error. */
 
+import { shorten } from '../../../base/shorten.ts';
 import { asClusterError } from '../../../errors.ts';
 import type { Slot } from '../../../ports/services.ts';
 import { releasePath } from '../../../release/store.ts';
@@ -155,7 +156,7 @@ function prepareRun(deps: ServiceGuardDeps, state: OrderedSlot): PreparedRun {
   // A trial's environment is checked at the instance's start. A process beside starts before its trial.
   const obstacle = state.name === 'serving' ? null : findObstacle(factsOf(deps, release, revision, slot));
   if (obstacle !== null)
-    return { run: null, why: `not started: ${obstacle.seen}`.slice(0, 500), whyCode: obstacle.code };
+    return { run: null, why: shorten(`not started: ${obstacle.seen}`, 500), whyCode: obstacle.code };
 
   const held = whyHeld(deps, release);
   if (held !== '') return { run: null, why: held, whyCode: 'missing-data' };
@@ -167,6 +168,6 @@ function prepareRun(deps: ServiceGuardDeps, state: OrderedSlot): PreparedRun {
     const port = deps.unit.portOf?.(spec, slot) ?? null;
     return { run: { dir: releasePath(deps.base, release), spec: specOfProcess(spec), port, secrets }, why: '' };
   } catch (thrown) {
-    return { run: null, why: `no port: ${asClusterError(thrown).message}`.slice(0, 500), whyCode: 'port-taken' };
+    return { run: null, why: shorten(`no port: ${asClusterError(thrown).message}`, 500), whyCode: 'port-taken' };
   }
 }

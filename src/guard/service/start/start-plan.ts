@@ -1,5 +1,7 @@
 /** The plan and the record of one start, which `web`, the slots and the replicas share. */
+
 import { quietly, removeDurable } from '../../../base/files.ts';
+import { shorten } from '../../../base/shorten.ts';
 import { asClusterError, ClusterError } from '../../../errors.ts';
 import type { ServiceSpec, Slot } from '../../../ports/services.ts';
 import { emptyRelease } from '../../../services/base-directory.ts';
@@ -104,6 +106,6 @@ export function decrypt(deps: ServiceGuardDeps, revision: string): { secrets: Se
     return { secrets: openForApplication(deps, revision), problem: '' };
   } catch (thrown) {
     const { message, detail } = asClusterError(thrown);
-    return { secrets: {}, problem: [message, detail.next].filter(Boolean).join('; next: ').slice(0, 500) };
+    return { secrets: {}, problem: shorten([message, detail.next].filter(Boolean).join('; next: '), 500) };
   }
 }
