@@ -71,6 +71,12 @@ export interface RepositoryIdentity {
   id: string;
 }
 
+/** The cluster's webhooks and pings. Their URLs are secret, and belong to no service. */
+export interface ReceiverNames {
+  webhooks: string[];
+  pings: string[];
+}
+
 /** What the leader knows about a service beyond its release. */
 export interface ServiceSettings extends Gate {
   hosts: Placement;
@@ -85,6 +91,8 @@ export interface ServiceSettings extends Gate {
   pausedSchedules: string[];
   /** Oldest first. Not from 0.9.0. */
   moves?: PastMove[];
+  /** Not from 0.9.0. */
+  receivers?: ReceiverNames;
   /** Five fields of cron, in UTC. */
   at: string;
   keep: Retention;

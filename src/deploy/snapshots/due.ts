@@ -71,3 +71,18 @@ export function dueTask(
   // The older one goes first, or frequent snapshots would leave no room for a test.
   return due.sort((one, two) => one.sinceMs - two.sinceMs)[0] ?? null;
 }
+
+/** Whether the host has committed another release or other secrets since its latest save began, and is free to save. */
+export function lacksChange(record: HostRecord, committed: string | undefined): boolean {
+  if (record.running.length > 0 || record.committed === undefined || committed === undefined) return false;
+  return committed !== record.committed;
+}
+
+/** A scheduled snapshot has a change too. Otherwise the change goes before all other work. */
+export function nextTask(
+  due: ReturnType<typeof dueTask>,
+  hasChanged: boolean,
+): { purpose: 'schedule' | 'change' | 'test'; sinceMs: number } | null {
+  if (hasChanged) return { purpose: due?.does === 'save' ? 'schedule' : 'change', sinceMs: 0 };
+  return due && { purpose: due.does === 'save' ? 'schedule' : 'test', sinceMs: due.sinceMs };
+}

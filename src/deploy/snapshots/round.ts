@@ -4,10 +4,10 @@ import type { NodeInfo } from '../../ports/membership.ts';
 import type { GatherDeps } from '../1-gather/gather.ts';
 import { concurrency, isOnline } from '../hosts.ts';
 import type { Definition } from '../model/definition.ts';
-import { dueTask, hourMs } from './due.ts';
+import { dueTask, hourMs, lacksChange, nextTask } from './due.ts';
 import { obtainKey, storedKey, type TaskHost } from './keys.ts';
 import { awaitedStart, isReplacingData } from './restore/state.ts';
-import { snapshotHostsOf } from './rules.ts';
+import { committedOn, snapshotHostsOf } from './rules.ts';
 import { changeRecord, type HostRecord, recordFor } from './stored.ts';
 import { beginTask, recordStatus, snapshotsOf } from './take.ts';
 import { pollTask, stopTask } from './tasks.ts';
@@ -89,23 +89,25 @@ function planRound(
       const [key, host] = [`${service}/${node.nodeId}`, { service, node, epoch }];
       const record = records.get(key);
       const isNew = record?.setup !== settings.since;
-      if (isNew || (isOnline(node) && !chores.has(key) && !storedKey(record, settings.keys)))
+      const committed = committedOn(node, service);
+      const isIncomplete = !storedKey(record, settings.keys) || (committed && record?.committed === undefined);
+      if (isNew || (isOnline(node) && !chores.has(key) && isIncomplete))
         chores.set(key, () => enrol(deps, definition, host, nowMs));
       if (isNew || !isOnline(node) || isReplacingData(definition) || !isFree(key)) return [];
       // `snapshots.dump` would overwrite a restored dump that the user has yet to load.
       if (awaitedStart(definition)?.nodeId === node.nodeId) return [];
-      const task = dueTask(deps.snapshotTimes(settings.at, record), record, nowMs);
+      const hasChanged = definition.running === null && lacksChange(record, committed);
+      const task = nextTask(dueTask(deps.snapshotTimes(settings.at, record), record, nowMs), hasChanged);
       // A dump would block a migration. But a deployment may be paused for days.
       if (task === null || (definition.running !== null && nowMs - task.sinceMs < hourMs)) return [];
       return { ...task, key, host, definition, atOnce: Math.ceil(hosts.length / hostsPerTask) };
     });
   });
-  for (const { key, host, definition, does, atOnce } of due.sort((one, two) => one.sinceMs - two.sinceMs)) {
+  for (const { key, host, definition, purpose, atOnce } of due.sort((one, two) => one.sinceMs - two.sinceMs)) {
     if (working.length >= concurrency) break;
     if (working.some(({ node }) => node === host.node)) continue;
-    if (working.filter(({ service }) => service === host.service).length >= atOnce) continue;
+    if (purpose !== 'change' && working.filter(({ service }) => service === host.service).length >= atOnce) continue;
     working.push(host);
-    const purpose = does === 'test' ? 'test' : 'schedule';
     chores.set(key, () => beginTask(deps, definition, host, { id: deps.clock.randomId(8), purpose }, nowMs));
   }
   return chores;
@@ -114,7 +116,11 @@ function planRound(
 /** A host gets its key long before its first snapshot, because the hosts that it replaces may leave at once. */
 async function enrol(deps: GatherDeps, definition: Definition, host: TaskHost, nowMs: number): Promise<void> {
   const settings = snapshotsOf(definition);
-  await changeRecord(deps, host, (stored) => recordFor(settings, stored, nowMs));
+  const committed = committedOn(host.node, host.service);
+  await changeRecord(deps, host, (stored) => {
+    const record = recordFor(settings, stored, nowMs);
+    return record.committed === undefined && committed !== undefined ? { ...record, committed } : record;
+  });
   if (!isOnline(host.node)) return;
   const key = await obtainKey(deps, host, settings.keys);
   await changeRecord(deps, host, (stored) => stored && { ...stored, key });

@@ -4,7 +4,7 @@ import { ClusterError } from '../../errors.ts';
 import type { ReleaseSettings } from '../../ports/deployment.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import { matchesPlacement } from '../../services/spec.ts';
-import { hasInstance, isOnline } from '../hosts.ts';
+import { hasInstance, isOnline, summaryOf } from '../hosts.ts';
 import { type Definition, findRelease } from '../model/definition.ts';
 
 /** @param settings default: those of the release that runs, or is being deployed */
@@ -42,4 +42,11 @@ export function snapshotHostsOf(definition: Definition, members: NodeInfo[]): No
       (isOnline(node) ? hasInstance(node, definition.name) : installed.has(node.nodeId)) &&
       isEntitled(definition, node),
   );
+}
+
+/** Identifies the release and the secrets that a save on this host would have. It is unknown during a trial. */
+export function committedOn(node: NodeInfo, service: string): string | undefined {
+  const summary = summaryOf(node, service);
+  if (summary === undefined || summary.onTrial || !hasInstance(node, service)) return undefined;
+  return `${summary.release} ${summary.secrets ?? ''}`;
 }

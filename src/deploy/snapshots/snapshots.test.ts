@@ -288,6 +288,61 @@ describe('scheduled snapshots', () => {
   });
 });
 
+describe('a snapshot after a change', () => {
+  const setSecret = async (world: World): Promise<unknown> => {
+    const { keys: sealed } = await accessFor(world);
+    return world.run({ action: 'secrets', secrets: { set: [{ ...sealed, name: 'API_KEY' }], remove: [] } });
+  };
+
+  it.each<[string, (world: World) => Promise<unknown>]>([
+    ['a deployment', (world) => world.deploy('3', on('h1'))],
+    ['a rollback', (world) => world.run({ action: 'rollback' })],
+    ['a change of secrets', setSecret],
+  ])('follows %s at once and once, and deletes no snapshot', async (_, change) => {
+    const world = await shopOn(on('h1'));
+    await world.deploy('2', on('h1'));
+    await setUp(world);
+    await later(world, 1);
+    world.host('h1').tasks.clear();
+    await change(world);
+    await world.clock.pass(4_000);
+    expect([...world.host('h1').tasks.values()]).toMatchObject([{ task: { does: 'save', prune: 'none' } }]);
+    world.elect('h2', 2);
+    await later(world, 0.5);
+    expect(tasksOf(world)).toBe('h1 schedule');
+  });
+
+  it('follows neither a restart nor a failed deployment', async () => {
+    const world = await withSnapshots(on('h1'));
+    world.host('h1').broken.add('2');
+    await world.deploy('2', on('h1'));
+    await world.run({ action: 'restart' });
+    await world.clock.pass(4_000);
+    expect(tasksOf(world)).toBe('');
+  });
+
+  it('is repeated for a change that it has missed', async () => {
+    const world = await withSnapshots(on('h1'));
+    world.host('h1').answer = () => running;
+    await world.deploy('2', on('h1'));
+    await world.clock.pass(4_000);
+    await setSecret(world);
+    for (const one of world.host('h1').tasks.values()) one.status = succeed(one.task);
+    await world.clock.pass(8_000);
+    expect(tasksOf(world)).toBe('h1 schedule, h1 schedule');
+  });
+
+  it('gives way to the snapshot before the next migration, and that is no failure', async () => {
+    const world = await withSnapshots(on('h1'));
+    world.host('h1').answer = (task) => (task.does === 'save' && task.reason === 'schedule' ? running : succeed(task));
+    await world.deploy('2', on('h1'));
+    await world.clock.pass(4_000);
+    await runJobs(world, world.upload('3', { ...on('h1'), ...migrates }), 'succeeded');
+    expect(world.calls).toContain('stopSnapshotTask h1');
+    expect(await hostsOf(world)).toMatchObject([{ problem: '' }]);
+  });
+});
+
 it('a snapshot by hand starts once on each host, and an offline host fails alone', async () => {
   const world = await withSnapshots();
   world.host('h3').online = false;

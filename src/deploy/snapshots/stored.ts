@@ -25,7 +25,16 @@ export const hostRecordSchema = z.looseObject({
   /** The data key of the repository's keys, wrapped for this host. `of` is the end of their box. */
   key: z.object({ of: z.string(), publicKey: z.string(), wrapped: z.string() }).optional(),
   /** Recorded before they start, oldest first. */
-  running: z.array(z.object({ id: z.string(), does: z.enum(taskKinds), startedMs: z.number() })),
+  running: z.array(
+    z.object({
+      id: z.string(),
+      does: z.enum(taskKinds),
+      startedMs: z.number(),
+      followsChange: z.literal(true).exactOptional(),
+    }),
+  ),
+  /** The `committedOn` of the host when its latest save began. A failed save is repeated anyway. */
+  committed: z.string().optional(),
   save: attempts,
   test: attempts,
   last: z.custom<SnapshotInfo>().nullable(),

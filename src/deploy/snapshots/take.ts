@@ -1,6 +1,8 @@
 /** Begins a snapshot or a test on one host and records its result, for a schedule, a user or a migration. */
+import { listPings } from '../../cluster/notifications/pings.ts';
+import { listReceivers } from '../../cluster/notifications/receivers.ts';
 import { asClusterError, ClusterError, isTransient } from '../../errors.ts';
-import type { ServiceSettings, SnapshotOrder, SnapshotReason, TaskStatus } from '../../ports/snapshots.ts';
+import type { ReceiverNames, ServiceSettings, SnapshotOrder, SnapshotReason, TaskStatus } from '../../ports/snapshots.ts';
 import { statusOfTask } from '../../services/messages/snapshots.ts';
 import type { GatherDeps } from '../1-gather/gather.ts';
 import { readRecord as readCertificate } from '../domains/certificates/stored.ts';
@@ -12,12 +14,15 @@ import type { SnapshotSettings } from './api.ts';
 import type { TaskHost } from './keys.ts';
 import { pastMovesOf } from './move/state.ts';
 import { pruningScope } from './restore/state.ts';
-import { throwFirst, whyUnsupported } from './rules.ts';
+import { committedOn, throwFirst, whyUnsupported } from './rules.ts';
 import { changeRecord, recordFor, rememberSave, withResult } from './stored.ts';
-import { orderFor, startTask } from './tasks.ts';
+import { orderFor, startTask, stopTask } from './tasks.ts';
 
 /** The tasks that may wait on one host. */
 const maxRunning = 8;
+
+/** 'change' follows a new release or new secrets. Its snapshot is kept like a scheduled one. */
+export type Purpose = SnapshotReason | 'change' | 'test';
 
 /** Throws ClusterError 'refused' while they are off. */
 export function snapshotsOf({ name, snapshots }: Pick<Definition, 'name' | 'snapshots'>): SnapshotSettings {
@@ -31,11 +36,12 @@ export async function beginTask(
   deps: GatherDeps,
   definition: Definition,
   host: TaskHost,
-  { id, purpose, final }: { id: string; purpose: SnapshotReason | 'test'; final?: { release: string } },
+  { id, purpose, final }: { id: string; purpose: Purpose; final?: { release: string } },
   nowMs = Date.parse(deps.clock.wallIso()),
 ): Promise<void> {
   const settings = snapshotsOf(definition);
   const { nodeId } = host.node;
+  if (purpose === 'migration') await dropSavesAfterChange(deps, host);
   await changeRecord(deps, host, (stored) => {
     const record = recordFor(settings, stored, nowMs);
     const { running } = record;
@@ -44,7 +50,10 @@ export async function beginTask(
       throw new ClusterError('refused', `${maxRunning} snapshots or tests wait on ${nodeId}`, {
         next: 'try again when they have ended',
       });
-    return { ...record, running: [...running, { id, does: purpose === 'test' ? 'test' : 'save', startedMs: nowMs }] };
+    if (purpose === 'test') return { ...record, running: [...running, { id, does: 'test', startedMs: nowMs }] };
+    const task = { id, does: 'save', startedMs: nowMs, ...(purpose === 'change' && { followsChange: true as const }) } as const;
+    const committed = committedOn(host.node, host.service) ?? record.committed;
+    return { ...record, committed, running: [...running, task] };
   });
   try {
     throwFirst([whyUnsupported(definition)]);
@@ -56,6 +65,18 @@ export async function beginTask(
     if (!isTransient(code) && code !== 'stale-epoch')
       await recordStatus(deps, host, id, { state: 'failed', why, next: detail.next ?? '' }, nowMs);
     throw thrown;
+  }
+}
+
+/** The deployment would wait for them, and its own snapshot has all that they would have. */
+async function dropSavesAfterChange(deps: GatherDeps, host: TaskHost): Promise<void> {
+  const { running = [] } = (await deps.snapshots()).get(`${host.service}/${host.node.nodeId}`) ?? {};
+  for (const { id } of running.filter(({ followsChange }) => followsChange)) {
+    // The record goes first, or the stop would count as a failure.
+    await changeRecord(deps, host, (record) => {
+      return record && { ...record, running: record.running.filter((one) => one.id !== id) };
+    });
+    await stopTask(deps, host, id);
   }
 }
 
@@ -79,24 +100,27 @@ async function composeOrder(
   deps: GatherDeps,
   definition: Definition,
   host: TaskHost,
-  reason: SnapshotReason | 'test',
+  purpose: Purpose,
 ): Promise<SnapshotOrder> {
   const order = await orderFor(deps, host, snapshotsOf(definition).keys);
-  if (reason === 'test') return { ...order, does: 'test' };
+  if (purpose === 'test') return { ...order, does: 'test' };
   // Pruning locks the repository and takes long, so nobody waits for it. A pipeline must not cause it either.
-  const prune = reason === 'schedule' ? pruningScope(definition) : 'none';
+  const prune = purpose === 'schedule' ? pruningScope(definition) : 'none';
+  const reason = purpose === 'change' ? 'schedule' : purpose;
   const { platform = { arch: '' } } = host.node;
   return { ...order, does: 'save', reason, prune, platform, settings: await readSettings(deps, definition) };
 }
 
-async function readSettings(deps: GatherDeps, definition: Definition): Promise<ServiceSettings> {
+/** Throws ClusterError. */
+export async function readSettings(deps: GatherDeps, definition: Definition): Promise<ServiceSettings> {
   const { name, hosts, domains = [], floor } = definition;
   const { at, keep } = snapshotsOf(definition);
   const moves = pastMovesOf(definition);
-  const [blocked, schedules, certificates] = await Promise.all([
+  const [blocked, schedules, certificates, receivers] = await Promise.all([
     deps.journalOf(name).quarantined(),
     deps.schedules(),
     Promise.all(domains.map((domain) => readCertificate(deps.store, name, domain))),
+    readReceiverNames(deps),
   ]);
   return {
     hosts,
@@ -107,7 +131,14 @@ async function readSettings(deps: GatherDeps, definition: Definition): Promise<S
     blocked: blocked.map(({ buildHash }) => buildHash),
     pausedSchedules: [...schedulesOf(definition).keys()].filter((one) => schedules.get(`${name}/${one}`)?.paused),
     ...(moves.length > 0 && { moves }),
+    receivers,
     at,
     keep,
   };
+}
+
+/** Throws ClusterError 'unavailable'. */
+export async function readReceiverNames({ store }: GatherDeps): Promise<ReceiverNames> {
+  const [webhooks, pings] = await Promise.all([listReceivers(store), listPings(store)]);
+  return { webhooks: [...webhooks.keys()], pings: pings.map(({ name }) => name) };
 }

@@ -56,6 +56,7 @@ const contents = z.object({
       .array(z.object({ from: nodeId, to: nodeId, at: word }))
       .max(pastMovesMax)
       .exactOptional(),
+    receivers: z.object({ webhooks: z.array(word).max(1_000), pings: z.array(word).max(1_000) }).exactOptional(),
     at: word,
     keep: z.object({ daily: count, weekly: count, monthly: count, days: count }),
   }),
