@@ -71,6 +71,7 @@ const programs = {
     { program: 'debootstrap', package: 'debootstrap' },
     { program: 'systemd-nspawn', package: 'systemd-container' },
   ],
+  forApps: [{ program: 'sqlite3', package: 'sqlite3' }],
   forNativeModules: [{ program: 'g++', package: 'g++' }],
   forGuests: [
     { program: 'qemu-system-x86_64', package: 'qemu-system-x86' },
@@ -114,6 +115,7 @@ export async function setup(purpose) {
   // CI goes on without a suite's programs. That suite then fails, unless the caller has excluded it.
   if (forHosts) installPrograms(programs.forHosts, { optional: purpose === 'ci' });
   if (purpose === 'hosts') installPrograms(programs.forNativeModules, { optional: false });
+  if (purpose === 'apps') installPrograms(programs.forApps, { optional: false });
   if (purpose === 'lintian') installPrograms(programs.forPackages, { optional: false });
   if (purpose === 'guests') installPrograms(programs.forGuests, { optional: false });
   if (purpose === 'ci')
