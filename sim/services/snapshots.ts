@@ -33,7 +33,7 @@ export class SimSnapshots implements Snapshots {
     return atLeader(this.world, `snapshots setup ${service}`, async ({ deployments: { control } }) => {
       const publicKeys = (await control.recipients(service)).map(({ publicKey }) => publicKey);
       const access = { repository: 's3:bucket', keys: sealSecret(service, 'keys', '{}', publicKeys.slice(0, 2)) };
-      await control.snapshots({ action: 'setup', service, by: 'user', access });
+      await control.snapshots({ action: 'setup', service, by: 'user', access, rounds: { everyMs: 0 } });
       this.services.add(service);
     });
   }

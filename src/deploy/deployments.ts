@@ -81,6 +81,7 @@ import { createDueTimes } from './snapshots/due.ts';
 import { createMoves, type LeaderMoves } from './snapshots/move/moves.ts';
 import { upcomingHostOf } from './snapshots/move/state.ts';
 import { createRestores, type LeaderRestores } from './snapshots/restore/restores.ts';
+import { createPlanSender } from './snapshots/rounds/send-plans.ts';
 import { hostRecordSchema } from './snapshots/stored.ts';
 import { findPublishedFiles } from './views/published-files.ts';
 import { askMembers } from './views/quorum-view.ts';
@@ -156,6 +157,7 @@ export function createDeployments(ports: DeploymentsDeps & { certificatePorts: C
   const startDeployment = (request: DeployRequest) => deployerOf(request.service).start(request);
   const restores = createRestores({ ...deps, certificates, wake, startDeployment });
   const moves = createMoves({ ...deps, certificates, wake, startDeployment });
+  const sendPlans = createPlanSender(deps);
 
   /** One round makes three reads, and one each for labels and schedules, whatever the number of services (P12). */
   const tendAll = async (signal: AbortSignal, kind: 'poll' | undefined): Promise<void> => {
@@ -183,6 +185,7 @@ export function createDeployments(ports: DeploymentsDeps & { certificatePorts: C
     moves.tend(definitions, members, epoch, signal);
     sites.tend(definitions, members, epoch, signal);
     await scheduler.tend(definitions, members, epoch);
+    sendPlans(definitions, members, epoch);
   };
 
   return {
@@ -294,7 +297,7 @@ function createServiceControl(
   const domains: ServiceControl['domains'] = async () =>
     viewDomains(...(await Promise.all([deps.definitions(), readMembers(deps), certificates.view()])));
   const snapshotCalls: Record<SnapshotAction, unknown> = {
-    ...createSnapshotCalls(deps, existing),
+    ...createSnapshotCalls(deps, existing, wake),
     ...restores.calls,
     ...moves.calls,
   };

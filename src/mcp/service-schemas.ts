@@ -265,6 +265,18 @@ export const domainsOutput = z.looseObject({
   ),
 });
 
+const hostRounds = z.looseObject({
+  state: z.string().describe('on, starting, offline, or outdated: the host is too old for rounds'),
+  spans: z
+    .array(z.looseObject({ from: z.string(), to: z.string() }))
+    .describe('any moment in them can be restored, and none between them'),
+  parts: z
+    .record(z.string(), z.looseObject({ savedUntil: z.string().optional(), everyMs: z.number() }))
+    .describe('log (PostgreSQL), files, sqlite and redis: every change before savedUntil is saved'),
+  problem: z.string().describe('why the latest round failed, or what an outdated host lacks'),
+  behind: z.looseObject({ ageMs: z.number().nullable() }).optional().describe('a lost server would lose this much'),
+});
+
 const snapshots = z.looseObject({
   hosts: z.array(
     z.looseObject({
@@ -275,8 +287,13 @@ const snapshots = z.looseObject({
       testProblem: z.string().describe('the same for the test'),
       isLate: z.boolean(),
       isTestLate: z.boolean(),
+      rounds: hostRounds.optional().describe('the small saves between two snapshots'),
     }),
   ),
+  rounds: z
+    .looseObject({ everyMs: z.number().describe('0: rounds are off'), days: z.number() })
+    .optional()
+    .describe('absent: the service gets rounds when the user next runs `claudecluster snapshots setup`'),
 });
 
 export const servicesOutput = z.looseObject({

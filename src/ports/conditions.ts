@@ -27,7 +27,7 @@ export type ConditionCode =
   | 'service.stop-failed'
   | 'service.write-denied'
   | `job.${'failed' | 'stalled'}`
-  | `snapshot.${'failed' | 'late' | 'test-failed' | 'test-late' | 'other-cluster'}`
+  | `snapshot.${'failed' | 'late' | 'test-failed' | 'test-late' | 'other-cluster' | 'behind'}`
   | 'domain.failing';
 
 /** Viewers and chat rooms read it, so it quotes no output of an application. */

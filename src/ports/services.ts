@@ -7,6 +7,7 @@
 import type { InstanceFindings } from './conditions.ts';
 import type { Seal } from './moves.ts';
 import type { MemberAddress, MemberSummary, OneWay, QuorumSpec } from './quorum.ts';
+import type { RoundsState } from './rounds.ts';
 import type { ErrorLimits } from './traffic.ts';
 
 export type HealthCheckSpec =
@@ -357,6 +358,8 @@ export interface InstanceSummary extends InstanceFindings {
   /** The same two for its Redis. */
   redisPort?: number;
   redisUrlAwaits?: 'database' | 'processes';
+  /** Present while the host has a plan of rounds. */
+  rounds?: Omit<RoundsState, 'unchanged'>;
 }
 
 /** Why a process was killed for its memory: it reached its limit, the host had none left, or the host cannot tell. */
@@ -414,3 +417,6 @@ export const excuseCodes = [
   'by-hand',
   'network',
 ] as const;
+
+/** A heartbeat has only this many of the latest spans of a host's rounds. */
+export const reportedSpansMax = 10;

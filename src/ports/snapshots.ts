@@ -96,6 +96,8 @@ export interface ServiceSettings extends Gate {
   /** Five fields of cron, in UTC. */
   at: string;
   keep: Retention;
+  /** An `everyMs` of 0 turns them off. Not from 0.9.0. */
+  rounds?: RoundSettings;
 }
 
 /** The consistent copies in a snapshot. */

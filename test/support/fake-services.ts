@@ -15,6 +15,7 @@ import type { Clock } from '../../src/ports/clock.ts';
 import type { OldProcess } from '../../src/ports/conditions.ts';
 import type { Logger } from '../../src/ports/logger.ts';
 import type { NodeInfo } from '../../src/ports/membership.ts';
+import type { RoundsState } from '../../src/ports/rounds.ts';
 import type {
   Adoption,
   Assignment,
@@ -24,7 +25,7 @@ import type {
   ProcessSummary,
   ServiceSpec,
 } from '../../src/ports/services.ts';
-import type { SnapshotTask, TaskStatus } from '../../src/ports/snapshots.ts';
+import type { RoundsPlan, SnapshotTask, TaskStatus } from '../../src/ports/snapshots.ts';
 import type { Comparison } from '../../src/ports/traffic.ts';
 import { higherFloor, isBelow } from '../../src/release/floor.ts';
 import { isEnded } from '../../src/rollout/record.ts';
@@ -80,6 +81,9 @@ interface Instance {
   lastResort: boolean;
   floor?: string;
   sealed?: { move: string; to: string } | undefined;
+  plan?: RoundsPlan | undefined;
+  /** What it reports while it has a plan. Default: a restorable moment that is always new. */
+  rounds?: Omit<RoundsState, 'revision'> | undefined;
   localRollback?: { id: string; release: string };
   assignment?: Assignment;
   /** When each singleton that was told to stop has ended. */
@@ -157,6 +161,8 @@ class FakeHost {
   /** The tasks of snapshots, by id. `answer` gives a new one its status. */
   readonly tasks = new Map<string, { task: SnapshotTask; status: TaskStatus }>();
   answer = (_task: SnapshotTask, _id: string): TaskStatus => ({ state: 'running' });
+  /** The ids of the tasks that have given or taken a plan of rounds. They are not in `tasks`. */
+  readonly planTasks = new Set<string>();
   readonly instances = new Map<string, Instance>();
   /** The digests of each stored revision. */
   private readonly digests = new Map<string, [string, string][]>();
@@ -314,13 +320,18 @@ class FakeHost {
       run: ({ id }) => this.runs.get(id) ?? { state: 'none', why: '' },
       startSnapshotTask: ({ id, task }) => {
         if ('keys' in task && !task.keys.keys[this.publicKey]) throw new ClusterError('refused', 'it has no key');
-        if (!this.tasks.has(id)) this.tasks.set(id, { task, status: this.answer(task, id) });
+        if (task.does === 'start-rounds' || task.does === 'end-rounds') {
+          one.plan = task.does === 'start-rounds' ? task.plan : undefined;
+          if (one.plan && !one.plan.keys.keys[this.publicKey]) throw new ClusterError('refused', 'it has no key');
+          this.planTasks.add(id);
+        } else if (!this.tasks.has(id)) this.tasks.set(id, { task, status: this.answer(task, id) });
       },
       stopSnapshotTask: ({ id }) => {
         const found = this.tasks.get(id);
         if (found?.status.state === 'running') found.status = { state: 'failed', why: 'stopped', next: '' };
       },
-      snapshotTask: ({ id }) => this.tasks.get(id)?.status ?? { state: 'none' },
+      snapshotTask: ({ id }) =>
+        this.planTasks.has(id) ? { state: 'succeeded', result: {} } : (this.tasks.get(id)?.status ?? { state: 'none' }),
       wake: () => null,
       publishedFiles: () => [],
       digestPaths: ({ release, paths }) => {
@@ -416,6 +427,13 @@ class FakeHost {
     return requests === undefined ? {} : { requests };
   }
 
+  private roundsOf({ plan, rounds }: Instance): RoundsState | undefined {
+    if (plan === undefined) return undefined;
+    const now = this.clock.wallIso();
+    const parts = { files: { savedUntil: now, everyMs: plan.everyMs } };
+    return { revision: plan.revision, ...(rounds ?? { spans: [{ from: now, to: now }], parts }) };
+  }
+
   node(nodeId: string): NodeInfo {
     const services = [...this.instances.keys()].map((name) => {
       const { installed, release, state, trial, secrets, adopted, outageIn, localRollback, staged } = this.report(name);
@@ -425,6 +443,7 @@ class FakeHost {
       const more = {
         oldProcess,
         furtherPorts,
+        rounds: this.roundsOf(this.instance(name)),
         site: this.instance(name).site,
         floor: this.instance(name).floor,
         sealed: this.instance(name).sealed,

@@ -5,6 +5,7 @@ import { line } from '../../client/render/text.ts';
 import { snapshotsTable } from '../../client/services/snapshot-text.ts';
 import { listText } from '../../client/services/words.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
+import { defaultRoundSettings } from '../../ports/rounds.ts';
 import { defaultRetention } from '../../ports/snapshots.ts';
 import { type CliCommand, type Register, withGlobals, withVia } from '../register.ts';
 import { onService, withNamedService, withService } from '../services/service-argument.ts';
@@ -67,7 +68,7 @@ export const register: Register = (program) => {
     .option('--node, --host <node>', 'the host that reads the repository (default: any host of the service)')
     .examples(example('list'), `${example('list')} --from ~/shop.restore`)
     .runs(scoped(list), '');
-  add('status', 'show the last snapshot, test and restore, list replaced data, and follow a running restore', neverAsks)
+  add('status', 'show the restorable moments, the last snapshot, test and restore, and replaced data', neverAsks)
     .examples(example('status'))
     .runs(scoped(showStatus), '');
   add(
@@ -132,7 +133,12 @@ function registerSetup(command: CliCommand): void {
       'file with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or - for standard input (default: the environment, or ask)',
     )
     .option('--region <name>', "the bucket's region (default: AWS_DEFAULT_REGION beside the keys, or detected)")
-    .option('--at <cron>', 'when to save, in UTC (default: unchanged, at first daily)')
+    .option('--every <interval>', 'how often a round saves the changes, or off (default: unchanged, at first 1m)')
+    .option(
+      '--keep-moments <days>',
+      `how long any moment stays restorable (default: unchanged, at first ${defaultRoundSettings.days})`,
+    )
+    .option('--at <cron>', 'when to take a snapshot, in UTC (default: unchanged, at first daily)')
     .option('--keep-daily <count>', `daily snapshots to keep (default: unchanged, at first ${daily})`)
     .option('--keep-weekly <count>', `weekly ones (default: unchanged, at first ${weekly})`)
     .option('--keep-monthly <count>', `monthly ones (default: unchanged, at first ${monthly})`)
@@ -146,6 +152,7 @@ function registerSetup(command: CliCommand): void {
     .usage('[options] [NAME]')
     .examples(
       'claudecluster snapshots setup shop --repository s3:https://ENDPOINT/BUCKET/shop --restore-file ~/shop.restore',
+      'claudecluster snapshots setup shop --every 5m --keep-moments 14',
       'claudecluster snapshots setup shop --at "0 */6 * * *" --keep-daily 14',
       'claudecluster snapshots setup shop --restore-file ~/shop.restore      after you edited its keys',
     )

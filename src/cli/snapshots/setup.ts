@@ -1,18 +1,21 @@
 /** `snapshots setup`. The restore file is on the disk before any repository has its password. */
 import { existsSync, rmSync } from 'node:fs';
 import { type Context, printRemark, printResult } from '../../client/context.ts';
-import { parseCount } from '../../client/duration.ts';
+import { parseCount, parseDuration } from '../../client/duration.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { line } from '../../client/render/text.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
 import { coverageLines, idText, policyText } from '../../client/services/snapshot-text.ts';
 import { nameSome } from '../../deploy/model/task-rules.ts';
-import type { RepositoryAccess, SnapshotCalls } from '../../deploy/snapshots/api.ts';
+import { type RepositoryAccess, roundLimits, type SnapshotCalls } from '../../deploy/snapshots/api.ts';
 import { asClusterError, ClusterError, isTransient } from '../../errors.ts';
+import type { RoundSettings } from '../../ports/rounds.ts';
 import type { RepositoryKeys } from '../../ports/snapshots.ts';
 import { findManifest } from '../../project/manifest/manifest.ts';
 import { askGit, findRepository, pathBelow } from '../../project/manifest/project.ts';
+import { protocol9Needs } from '../../release/service-spec.ts';
 import { cronProblem, longestGapMs } from '../../services/cron.ts';
+import { isUnknownFieldText } from '../../services/previous-texts.ts';
 import { checkRegion, readBucketKeys } from './bucket-keys.ts';
 import {
   call,
@@ -33,6 +36,8 @@ interface SetupOptions extends SnapshotOptions {
   restoreFile?: string;
   keysFrom?: string;
   region?: string;
+  every?: string;
+  keepMoments?: string;
   at?: string;
   keepDaily?: string;
   keepWeekly?: string;
@@ -57,11 +62,13 @@ export async function setup(ctx: Context, service: string, given: SetupOptions):
   if (restoreFile === '-' || (!restoreFile && (restoreFile ?? repository ?? keysFrom ?? region) !== undefined))
     throw incomplete(service);
   return inScope(ctx, service, options, async (scope) => {
-    const current = (await scope.session.services.show(service)).snapshots?.repository;
+    const before = (await scope.session.services.show(service)).snapshots;
+    const current = before?.repository;
+    if (!(await acceptsFewerMoments(scope, before?.rounds, policy))) return exit.done;
     if (restoreFile === undefined) {
       if (current === undefined) throw incomplete(service);
       if (!(await acceptsExpiry(scope, policy))) return exit.done;
-      return report(scope, await call(scope, 'setup', policy), null);
+      return report(scope, await callSetup(scope, policy), null);
     }
     const file = pathOf(ctx, restoreFile);
     const isNew = !existsSync(file);
@@ -72,11 +79,32 @@ export async function setup(ctx: Context, service: string, given: SetupOptions):
     const access = await sealKeys(scope, keys);
     if (isNew) createRestoreFile(file, service, keys);
     else if (!(await acceptsExpiry(scope, { ...policy, access }))) return exit.done;
-    const opening = call(scope, 'setup', { ...policy, access }).catch(async (thrown: unknown) => {
+    const opening = callSetup(scope, { ...policy, access }).catch(async (thrown: unknown) => {
       throw isNew ? await afterFailure(scope, asClusterError(thrown), file, access) : thrown;
     });
     return report(scope, await showing(scope, 'opening the repository', opening), file);
   });
+}
+
+/** A leader of 0.9.0 refuses a field that it does not know only in the text of a usage error. */
+function callSetup(scope: Scope, request: Setup['request']): Promise<Setup['result']> {
+  return call(scope, 'setup', request).catch((thrown: unknown) => {
+    const { code, detail } = asClusterError(thrown);
+    if (code !== 'usage' || !isUnknownFieldText(detail.seen, 'rounds')) throw thrown;
+    throw new ClusterError('refused', 'claudecluster on the leader is too old for --every and --keep-moments', {
+      wanted: `${protocol9Needs.version} or newer`,
+      next: 'run `claudecluster setup`',
+    });
+  });
+}
+
+/** Without a terminal it goes on, like a lower retention of snapshots. */
+async function acceptsFewerMoments(scope: Scope, before: RoundSettings | undefined, { rounds }: Setup['request']) {
+  if (before === undefined || rounds?.days === undefined || rounds.days >= before.days) return true;
+  const text = `Note: this deletes the moments that are between ${rounds.days} and ${before.days} days old.`;
+  if (!scope.options.yes && mayAsk(scope)) return confirm(scope, `${text} Continue?`);
+  await printRemark(scope.ctx, text);
+  return true;
 }
 
 function expiryText({ expiring = [] }: Setup['result']): string | false {
@@ -94,13 +122,29 @@ async function acceptsExpiry(scope: Scope, request: Setup['request']): Promise<b
   return text === false || confirm(scope, `Note: ${text}. Continue?`);
 }
 
-function policyOf({ at, keepDaily, keepWeekly, keepMonthly, keepDays }: SetupOptions): Setup['request'] {
+function parseInterval(text: string): number {
+  if (text === 'off') return 0;
+  const ms = /^[\d.]+(ms|s|m|h)$/.test(text) ? parseDuration(text, '--every') : 0;
+  if (ms >= roundLimits.leastMs && ms <= roundLimits.mostMs) return ms;
+  throw new ClusterError('usage', 'invalid value of --every', { wanted: 'off, or 5s to 24h, such as 30s or 5m' });
+}
+
+function roundsOf({ every, keepMoments }: SetupOptions): Pick<Setup['request'], 'rounds'> {
+  const days = keepMoments === undefined ? undefined : parseCount(keepMoments, '--keep-moments');
+  if (days !== undefined && days > roundLimits.mostDays)
+    throw new ClusterError('usage', 'invalid value of --keep-moments', { wanted: `1 to ${roundLimits.mostDays} days` });
+  if (every === undefined && days === undefined) return {};
+  return { rounds: { ...(every !== undefined && { everyMs: parseInterval(every) }), ...(days && { days }) } };
+}
+
+function policyOf(options: SetupOptions): Setup['request'] {
+  const { at, keepDaily, keepWeekly, keepMonthly, keepDays } = options;
   const wanted = at === undefined ? null : cronProblem(at);
   if (wanted !== null) throw new ClusterError('usage', 'invalid value of --at', { wanted });
   const counts = Object.entries({ daily: keepDaily, weekly: keepWeekly, monthly: keepMonthly, days: keepDays }).flatMap(
     ([name, text]) => (text === undefined ? [] : [[name, parseCount(text, `--keep-${name}`, 0)]]),
   );
-  return { ...(at !== undefined && { at }), keep: Object.fromEntries(counts) };
+  return { ...(at !== undefined && { at }), keep: Object.fromEntries(counts), ...roundsOf(options) };
 }
 
 /** The file opens all snapshots, with the service's secrets. `deploy` recognises it, but git does not. */
@@ -169,11 +213,29 @@ async function afterFailure(scope: Scope, error: ClusterError, file: string, acc
   return new ClusterError(error.code, error.message, { ...error.detail, next }, error);
 }
 
-function riskText(scope: Scope, atRiskMs: number): string {
+/** A round takes at most this long, ms. */
+const roundMs = 30_000;
+
+/** The writes that the host with the longest pause between its saves would lose. */
+function riskOf({ at, rounds, hosts }: Setup['result'], nowMs: number): { atRiskMs: number; isByRounds: boolean } {
+  const ofSnapshots = longestGapMs(at, nowMs);
+  const allHaveRounds = rounds?.everyMs && !hosts.some((host) => host.rounds?.state === 'outdated');
+  const ofRounds = allHaveRounds ? rounds.everyMs + roundMs : Infinity;
+  return { atRiskMs: Math.min(ofSnapshots, ofRounds), isByRounds: ofRounds <= ofSnapshots };
+}
+
+function riskText(scope: Scope, { rounds }: Setup['result'], { atRiskMs, isByRounds }: ReturnType<typeof riskOf>) {
+  if (isByRounds) {
+    const loss =
+      atRiskMs < 120_000 ? `${Math.ceil(atRiskMs / 1_000)} seconds` : `${Math.ceil(atRiskMs / 60_000)} minutes`;
+    return `If the server is lost after its first round, you lose up to ${loss} of writes.`;
+  }
   const minutes = atRiskMs / 60_000;
   const [count, unit] = minutes < 60 ? [minutes, 'minute'] : [Math.ceil(minutes / 60), 'hour'];
   const loss = `If the server is lost, you lose up to ${count} ${unit}${count === 1 ? '' : 's'} of writes.`;
-  if (minutes <= 60) return loss;
+  if (minutes <= 60 || rounds?.everyMs) return loss;
+  if (rounds) return `${loss} To save every minute: ${commandOf(scope, `snapshots setup ${scope.service} --every 1m`)}`;
+  // A leader of 0.9.0 has no rounds.
   return `${loss} To save hourly: ${commandOf(scope, `snapshots setup ${scope.service} --at @hourly`)}`;
 }
 
@@ -183,13 +245,17 @@ function report(scope: Scope, view: Setup['result'], restoreFile: string | null)
   const notes = [
     expiry && `${expiry}. To keep them, raise it again before then`,
     !isBucket(view.repository) && 'this directory is lost with the server, unless it is on storage elsewhere',
+    ...view.hosts.map(
+      ({ nodeId, rounds }) => rounds?.state === 'outdated' && `${nodeId} makes no rounds: ${rounds.problem}`,
+    ),
   ].filter((note) => note !== false);
   const advice = `Copy ${restoreFile} to a password manager. If the server is lost, only this file opens the snapshots.`;
-  const atRiskMs = longestGapMs(view.at, Date.parse(ctx.clock.wallIso()));
+  const risk = riskOf(view, Date.parse(ctx.clock.wallIso()));
+  const { atRiskMs } = risk;
   return printResult(ctx, options, { service, ...view, restoreFile, notes, atRiskMs }, [
     line(`Snapshots of ${service} go to ${view.repository}`, 'good'),
     line(policyText(view)),
-    line(riskText(scope, atRiskMs)),
+    line(riskText(scope, view, risk)),
     ...coverageLines(view.coverage, 'Each snapshot'),
     ...(restoreFile === null ? [] : [line(advice, 'warn')]),
     ...notes.map(noteLine),

@@ -5,6 +5,7 @@ import type { Coverage, SnapshotInfo, TestResult } from '../../ports/snapshots.t
 import { formatBytes } from '../duration.ts';
 import { minuteOf } from '../render/report.ts';
 import { type Line, line, span, table } from '../render/text.ts';
+import { intervalText, lastMomentText, roundsStatements, statementText } from './rounds-text.ts';
 
 export const idText = ({ id }: SnapshotInfo): string => id.slice(0, 8);
 
@@ -24,8 +25,12 @@ export function coverageLines(coverage: Coverage | undefined, subject = 'The sna
   return coverage.warning === undefined ? [holds] : [holds, [span('Warning: ', 'warn'), span(coverage.warning)]];
 }
 
-export const policyText = ({ at, keep }: SnapshotsView): string =>
-  `Schedule: ${at} (UTC), and before each migration. Keeps all for 48 hours, then ${keep.daily} daily, ${keep.weekly} weekly, ${keep.monthly} monthly, and unscheduled ones for ${keep.days} days.`;
+export function policyText({ at, keep, rounds }: SnapshotsView): string {
+  const ofSnapshots = `Schedule: ${at} (UTC), and before each migration. Keeps all for 48 hours, then ${keep.daily} daily, ${keep.weekly} weekly, ${keep.monthly} monthly, and unscheduled ones for ${keep.days} days.`;
+  if (!rounds?.everyMs) return ofSnapshots;
+  const days = rounds.days === 1 ? 'the last day' : `the last ${rounds.days} days`;
+  return `${ofSnapshots} A round every ${intervalText(rounds.everyMs)} keeps the moments of ${days}.`;
+}
 
 /** "5 min ago", "26 h ago", "3 days ago". Both times are ISO 8601. */
 export function ageText(at: string, now: string): string {
@@ -47,9 +52,12 @@ export function snapshotsSummary(service: ServiceView, now: string): Line[] {
   const [saved, tested] = [oldestAt(snapshots, 'last'), oldestAt(snapshots, 'lastTest')];
   const where = snapshots.hosts.some(({ last }) => last) ? ' on some hosts' : '';
   const ages = [
+    lastMomentText(snapshots, now),
     saved ? `last snapshot ${ageText(saved, now)}` : `no snapshot yet${where}`,
     tested ? `last test ${ageText(tested, now)}` : 'not tested yet',
-  ].join(', ');
+  ]
+    .filter(Boolean)
+    .join(', ');
   return [line(`  ${ages}`)];
 }
 
@@ -64,6 +72,7 @@ export function snapshotsDetail(service: ServiceView, now: string): Line[] {
     cell(lastTest && `${ageText(lastTest.at, now)}, ${testText(lastTest)}`, isTestLate),
   ]);
   return [
+    ...roundsStatements(service.name, snapshots).map((one) => line(`  ${statementText(one, now)}`, one.style)),
     line(`  Snapshots go to ${snapshots.repository}`),
     line(`  ${policyText(snapshots)}`, 'dim'),
     ...table(['HOST', 'LAST SNAPSHOT', 'LAST TEST'], rows, '  '),

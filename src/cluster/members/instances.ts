@@ -6,12 +6,20 @@ import { deployCommand, isPartName, isServiceName } from '../../base/service-nam
 import { shorten } from '../../base/shorten.ts';
 import { ClusterError } from '../../errors.ts';
 import { missingPathsMax } from '../../ports/conditions.ts';
-import { crashCounting, type InstanceSummary, instanceStates, webProcess } from '../../ports/services.ts';
+import { dataParts } from '../../ports/rounds.ts';
+import {
+  crashCounting,
+  type InstanceSummary,
+  instanceStates,
+  reportedSpansMax,
+  webProcess,
+} from '../../ports/services.ts';
 import { isFloor } from '../../release/floor.ts';
 import { domainsMax, isDomain } from '../../release/service-spec.ts';
 import { oldProcessSchema, openPortsSchema, portsSchema } from '../../services/messages/fields.ts';
 
 type Instances = Record<string, InstanceSummary>;
+type ReportedRounds = NonNullable<InstanceSummary['rounds']>;
 
 const text = (length: number) => z.string().transform((value) => value.slice(0, length));
 const adoptionSchema = z.object({
@@ -80,6 +88,23 @@ const memberSchema = z.union([
   z.object({ problem: text(120) }),
 ]);
 
+const time = z.iso.datetime().max(30);
+const roundsSchema = z.object({
+  revision: text(64),
+  spans: z
+    .array(z.object({ from: time, to: time }))
+    .transform((all) => all.slice(-reportedSpansMax))
+    .catch([]),
+  parts: z
+    .record(z.string(), z.object({ savedUntil: time.exactOptional(), everyMs: z.number().nonnegative() }))
+    .transform((all) => Object.fromEntries(dataParts.flatMap((part) => (all[part] ? [[part, all[part]]] : []))))
+    .catch({}),
+  problem: z
+    .object({ since: time, why: text(300), next: text(300) })
+    .optional()
+    .catch(undefined),
+});
+
 const summarySchema = z.object({
   release: text(64),
   version: text(128).catch(''),
@@ -114,6 +139,7 @@ const summarySchema = z.object({
   urlAwaits: z.enum(['database', 'processes']).optional().catch(undefined),
   redisPort: z.int().min(1).max(65_535).optional().catch(undefined),
   redisUrlAwaits: z.enum(['database', 'processes']).optional().catch(undefined),
+  rounds: roundsSchema.optional().catch(undefined),
   errors: z
     .object({
       requests: z.int().nonnegative(),
@@ -167,10 +193,16 @@ const otherFieldsBytes = 2_048;
 
 const bytesOf = (value: unknown): number => Buffer.byteLength(JSON.stringify(value));
 
+function briefRounds({ spans, problem, ...rounds }: ReportedRounds): ReportedRounds {
+  const brief = problem && { problem: { ...problem, why: shorten(problem.why, 40), next: '' } };
+  return { ...rounds, spans: spans.slice(-1), ...brief };
+}
+
 function withoutReasons({ reason: _, lastCrash: _why, damage: _how, ...summary }: InstanceSummary): InstanceSummary {
   const processes = summary.processes?.map(({ reason: _reason, lastCrash: _crash, ...process }) => process);
   const site = summary.site?.problem && { ...summary.site, problem: shorten(summary.site.problem, 40) };
-  return { ...summary, ...(processes && { processes }), ...(site && { site }) };
+  const rounds = summary.rounds && briefRounds(summary.rounds);
+  return { ...summary, ...(processes && { processes }), ...(site && { site }), ...(rounds && { rounds }) };
 }
 
 /** The leader decides by `web` and by the singletons. The other processes are only shown. */

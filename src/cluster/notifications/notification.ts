@@ -86,6 +86,8 @@ export const notificationTypes = [
   'snapshot.test-failed',
   'snapshot.test-late',
   'snapshot.recovered',
+  'snapshot.behind',
+  'snapshot.behind-ended',
   'snapshot.other-cluster',
   'snapshot.other-cluster-ended',
   'domain.failing',

@@ -24,7 +24,7 @@ import type { DeploymentRecord } from '../model/record.ts';
 import { isDone, keepsTarget, mayKeepTarget } from '../model/task-rules.ts';
 import { withAttemptsOf } from '../snapshots/first-attempt.ts';
 import { movesAtRemoval } from '../snapshots/move/state.ts';
-import { knownSettings } from '../snapshots/pruning.ts';
+import { knownSettings, policyOf } from '../snapshots/pruning.ts';
 import { keepsDataOn, keptDataOf } from '../snapshots/removal.ts';
 import { keptAtRemoval } from '../snapshots/restore/state.ts';
 import { watchAfter } from '../watch/state.ts';
@@ -73,7 +73,7 @@ export function definitionAtEnd(before: Definition, ended: DeploymentRecord): De
   if (next.removedAt !== null) {
     delete next.floor;
     const known = knownSettings(next);
-    if (known) next.formerSnapshots = { repository: known.repository, at: known.at, keep: known.keep };
+    if (known) next.formerSnapshots = { repository: known.repository, ...policyOf(known) };
     delete next.snapshots;
     delete next.snapshotsOff;
   }

@@ -134,9 +134,11 @@ export interface Definition extends Gate {
   maintenance?: NonNullable<ServiceView['maintenance']>;
   snapshots?: SnapshotSettings;
   /** The settings from before `snapshots off`, without the keys. The next setup begins with them. */
-  snapshotsOff?: Pick<SnapshotSettings, 'repository' | 'at' | 'keep'>;
+  snapshotsOff?: Pick<SnapshotSettings, 'repository' | 'at' | 'keep' | 'rounds'>;
   /** The same from before a removal. It outlives the service, and does not say that a user wants no snapshots. */
   formerSnapshots?: NonNullable<Definition['snapshotsOff']>;
+  /** Grows with each `snapshots setup` and `snapshots off`. The hosts' plans have it too. */
+  roundsSerial?: number;
 }
 
 /** The target of a deployment that needs no release. */
@@ -233,6 +235,7 @@ export function newDefinition(name: string, createdBy: string, tombstone: Defini
     ...(tombstone?.dataChanges && { dataChanges: tombstone.dataChanges }),
     ...(tombstone?.dataOn && { dataOn: tombstone.dataOn }),
     ...(tombstone?.formerSnapshots && { formerSnapshots: tombstone.formerSnapshots }),
+    ...(tombstone?.roundsSerial && { roundsSerial: tombstone.roundsSerial }),
     ...(tombstone?.databaseOn && { databaseOn: tombstone.databaseOn }),
     ...(tombstone?.databases && { databases: tombstone.databases }),
     ...(tombstone?.secrets === undefined ? {} : { secrets: tombstone.secrets }),

@@ -19,6 +19,7 @@ const rules = [
   { code: 'service.write-denied', holds: 'found', end: 'its log shows no recent denied write' },
   { code: 'service.collation-changed', holds: 'found', end: "its indexes match the host's collations again" },
   { code: 'snapshot.other-cluster', holds: 'found', end: 'an operator has settled the snapshot of another cluster' },
+  { code: 'snapshot.behind', holds: 'behind', end: 'its rounds are no longer behind' },
   { code: 'service.old-release', holds: 'behind', end: 'no host is left on another release' },
   { code: 'service.target-missing', holds: 'behind', end: 'it reaches the services of its `uses` and `routes` again' },
   { code: 'service.exposed', holds: 'behind', end: 'no failed firewall leaves its port open any more' },

@@ -8,7 +8,7 @@
  *   5. hosts.ts           starts and stops runs
  *   6. notify.ts          words the problems (pure), which then go to the outbox
  *
- * Clients get views.ts, and send the requests of api.ts. Each round also does the work of ../snapshots/round.ts.
+ * Clients get views.ts, and send the requests of api.ts. Each round also does the work of ../snapshots/schedule.ts.
  */
 
 import { createQueue, type Queue } from '../../base/queue.ts';
@@ -24,7 +24,7 @@ import { type Definition, readDefinition, unlessRemoved } from '../model/definit
 import type { ScheduleView } from '../service-api.ts';
 import { isPaused } from '../snapshots/move/state.ts';
 import { whySchedulesWait } from '../snapshots/restore/state.ts';
-import { createSnapshotRound } from '../snapshots/round.ts';
+import { createSnapshotSchedule } from '../snapshots/schedule.ts';
 import type { ScheduleRequest } from './api.ts';
 import { createRunTracker, findHost, type RunTracker } from './hosts.ts';
 import { dueNotifications } from './notify.ts';
@@ -73,7 +73,7 @@ export function createScheduler(deps: GatherDeps): Scheduler {
   const { store, clock, logger, selfNodeId } = deps;
   const fence = createFence(store, selfNodeId);
   const beginRound = createRounds(deps);
-  const tendSnapshots = createSnapshotRound(deps);
+  const tendSnapshots = createSnapshotSchedule(deps);
   /** All notifications compare one key, so concurrent ones would only fail each other. */
   const outbox = createQueue();
   const watched = new Map<string, Watched>();

@@ -1,5 +1,6 @@
 /** What clients ask the leader about snapshots. One call carries all requests, and only operators may make it. */
 import type { Refusal } from '../../base/refusal.ts';
+import type { DataPart, RoundSettings, RoundsState } from '../../ports/rounds.ts';
 import type { SealedSecret } from '../../ports/services.ts';
 import type { Coverage, Retention, SnapshotInfo, TaskProgress, TaskStatus, TestResult } from '../../ports/snapshots.ts';
 import type { MoveCalls } from './move/api.ts';
@@ -11,7 +12,7 @@ export interface RepositoryAccess {
 }
 
 /** Part of a service's definition while its snapshots are on. */
-export type SnapshotSettings = RepositoryAccess & Pick<SnapshotsView, 'at' | 'keep' | 'since'>;
+export type SnapshotSettings = RepositoryAccess & Pick<SnapshotsView, 'at' | 'keep' | 'rounds' | 'since'>;
 
 /** The client chooses the id, so a repeated request starts nothing. */
 export interface TaskRef {
@@ -113,7 +114,13 @@ export interface UndoPlan {
 export interface SnapshotCalls extends MoveCalls {
   /** Stores the settings after a host has opened the repository. Without `access`, it keeps the repository. */
   setup: {
-    request: { access?: RepositoryAccess; at?: string; keep?: Partial<Retention>; dryRun?: true };
+    request: {
+      access?: RepositoryAccess;
+      at?: string;
+      keep?: Partial<Retention>;
+      rounds?: Partial<RoundSettings>;
+      dryRun?: true;
+    };
     /** `expiring` has the snapshots that the next scheduled one deletes because of this request, newest first. */
     result: SnapshotsView & { created: boolean; expiring?: SnapshotInfo[]; coverage?: Coverage };
   };
@@ -158,6 +165,8 @@ export interface SnapshotsView {
   repository: string;
   at: string;
   keep: Retention;
+  /** An `everyMs` of 0 turns them off. Absent if the last setup was before 0.10.0. */
+  rounds?: RoundSettings;
   /** When they were set up, ISO 8601. */
   since: string;
   hosts: {
@@ -169,5 +178,26 @@ export interface SnapshotsView {
     testProblem: string;
     isLate: boolean;
     isTestLate: boolean;
+    /** Only while the service has rounds. */
+    rounds?: HostRounds;
   }[];
 }
+
+export interface HostRounds extends Pick<RoundsState, 'spans' | 'parts'> {
+  /** Only 'on' has `spans`. An 'outdated' host has a part of 0.9.0, and makes no rounds. */
+  state: 'on' | 'starting' | 'offline' | 'outdated';
+  /** Why the latest round failed, or what an outdated host lacks; otherwise ''. */
+  problem: string;
+  /** The age of the last restorable moment, or null without one. With `part`, only that part is this old. */
+  behind?: { ageMs: number | null; part?: DataPart };
+}
+
+export const partNouns: Record<DataPart, string> = {
+  log: 'PostgreSQL',
+  files: 'files',
+  sqlite: 'SQLite',
+  redis: 'Redis',
+};
+
+/** The limits of `RoundSettings`. */
+export const roundLimits = { leastMs: 5_000, mostMs: 86_400_000, mostDays: 90 };

@@ -1,7 +1,8 @@
 /**
  * The leader's side of snapshots (design/snapshots.md). This file serves the requests of api.ts, except those of restore/.
  * - take.ts begins a snapshot or a test, with keys.ts and tasks.ts, and records it in stored.ts
- * - round.ts does that for the scheduler, at the times of due.ts
+ * - schedule.ts does that for the scheduler, at the times of due.ts
+ * - rounds/ gives each host the plan of its rounds, and describes what the hosts report about them
  * - plan-migration.ts and migration.ts do it as a step of a deployment, with removal.ts and first-attempt.ts
  * - plan-local-copies.ts and local-copies.ts put a local copy of the databases in its place while snapshots are off
  * - pruning.ts keeps a setup from deleting snapshots unannounced
@@ -13,6 +14,7 @@ import pMap from 'p-map';
 import { keys } from '../../base/store-keys.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
+import { defaultRoundSettings } from '../../ports/rounds.ts';
 import { defaultRetention, type SnapshotInfo, type TaskStatus } from '../../ports/snapshots.ts';
 import { bestEffort } from '../../rollout/attempt.ts';
 import { cronProblem } from '../../services/cron.ts';
@@ -28,9 +30,10 @@ import type { RepositoryAccess, SnapshotCalls, SnapshotRequest, SnapshotSettings
 import { expectedCoverage } from './expected-coverage.ts';
 import type { TaskHost } from './keys.ts';
 import { infosOf, newestFirst, readLocalCopies } from './local-copies.ts';
-import { expiringOf, knownSettings, longerOf, type Policy, policyBefore } from './pruning.ts';
+import { expiringOf, knownSettings, longerOf, type Policy, policyBefore, policyOf } from './pruning.ts';
 import { recordNewSave } from './restore/other-clusters.ts';
 import { awaitedStart, pruningScope, refuseDuringRestore } from './restore/state.ts';
+import { nextSerial } from './rounds/plan.ts';
 import { snapshotHostsOf, throwFirst, whyUnsupported } from './rules.ts';
 import type { TaskKind } from './stored.ts';
 import { beginTask, recordStatus, snapshotsOf } from './take.ts';
@@ -44,26 +47,32 @@ type Existing = (name: string) => Promise<Definition>;
 /** A client waits for these tasks in one call. */
 const awaited = { timeoutMs: 180_000 };
 
-/** @param existing throws ClusterError 'not-found' */
+/**
+ * @param existing throws ClusterError 'not-found'
+ * @param wake makes the leader's loop apply new settings
+ */
 export function createSnapshotCalls(
   deps: GatherDeps,
   existing: Existing,
+  wake: () => void,
 ): { [One in Action]: (request: SnapshotRequest<One>) => Result<One> } {
   const epoch = (): Promise<number> => ownEpoch(deps);
   const begin = async (request: SnapshotRequest<TaskKind>) =>
     beginOnHosts(deps, await epoch(), await existing(request.service), request);
   return {
-    setup: async (request) => setUp(deps, await epoch(), existing, request),
+    setup: async (request) => setUp(deps, await epoch(), existing, request).finally(wake),
     async off({ service }) {
       const before = snapshotsOf(await existing(service));
+      const members = await readMembers(deps);
       await amendDefinition(deps, service, await epoch(), ({ snapshots = before, ...definition }) => {
         throwFirst(refuseDuringRestore(definition));
-        const { repository, at, keep } = snapshots;
+        const snapshotsOff = { repository: snapshots.repository, ...policyOf(snapshots) };
         return {
-          definition: { ...definition, snapshotsOff: { repository, at, keep } },
+          definition: { ...definition, snapshotsOff, roundsSerial: nextSerial(definition, members) },
           ops: [{ removeAll: keys.snapshotsOf(service) }],
         };
       });
+      wake();
       return { repository: before.repository };
     },
     async list(request) {
@@ -100,7 +109,8 @@ async function setUp(
       throw new ClusterError('usage', 'this would keep no scheduled snapshot', {
         wanted: 'at least one daily, weekly or monthly snapshot',
       });
-    return { repository, keys, at, keep, since };
+    const rounds = { ...defaultRoundSettings, ...before.rounds, ...request.rounds };
+    return { repository, keys, at, keep, rounds, since };
   };
   settingsFor(definition);
 
@@ -133,7 +143,7 @@ async function setUp(
   if (!request.dryRun)
     await amendDefinition(deps, service, epoch, (now) => {
       const { snapshotsOff: _off, formerSnapshots: _former, ...rest } = now;
-      return { definition: { ...rest, snapshots: settingsFor(now, saved) } };
+      return { definition: { ...rest, snapshots: settingsFor(now, saved), roundsSerial: nextSerial(now, members) } };
     });
   const shown = request.dryRun ? { ...definition, snapshots: settings } : await existing(service);
   const [view] = await viewSnapshots(deps, [shown], members);

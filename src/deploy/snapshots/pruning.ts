@@ -11,15 +11,19 @@ export const longerOf = (one: Retention, other: Retention): Retention => ({
   days: Math.max(one.days, other.days),
 });
 
-export type Policy = Pick<SnapshotSettings, 'at' | 'keep'>;
+export type Policy = Pick<SnapshotSettings, 'at' | 'keep' | 'rounds'>;
+
+export const policyOf = ({ at, keep, rounds }: Policy): Policy => ({ at, keep, ...(rounds && { rounds }) });
 
 export const knownSettings = (definition: Definition): Definition['snapshotsOff'] =>
   definition.snapshots ?? definition.snapshotsOff ?? definition.formerSnapshots;
 
 /** What a setup begins with. `saved` comes from a repository that is new to this cluster. */
 export function policyBefore(definition: Definition, saved?: Policy): Policy {
-  const { at = defaultTimeOf(definition.name), keep = defaultRetention } = knownSettings(definition) ?? saved ?? {};
-  return { at, keep: longerOf(keep, saved?.keep ?? keep) };
+  const known: Partial<Policy> = knownSettings(definition) ?? saved ?? {};
+  const { at = defaultTimeOf(definition.name), keep = defaultRetention, rounds = saved?.rounds } = known;
+  const longer = rounds && { rounds: { ...rounds, days: Math.max(rounds.days, saved?.rounds?.days ?? 0) } };
+  return { at, keep: longerOf(keep, saved?.keep ?? keep), ...longer };
 }
 
 /** Returns those that only `before` keeps after a scheduled snapshot at `nextMs`. Both lists are newest first. */

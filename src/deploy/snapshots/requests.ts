@@ -4,7 +4,7 @@ import { parseAs } from '../../base/parse-as.ts';
 import type { SealedSecret } from '../../ports/services.ts';
 import { runIdSchema, serviceNameSchema } from '../../services/messages.ts';
 import { isSealedSecret } from '../../services/secrets/format.ts';
-import type { SnapshotAction, SnapshotRequest } from './api.ts';
+import { roundLimits, type SnapshotAction, type SnapshotRequest } from './api.ts';
 
 const access = z
   .object({
@@ -21,6 +21,10 @@ const nodeId = z.string().min(1).max(200);
 const snapshot = z.string().regex(/^[0-9a-f]{1,64}$/, "the hex digits of a snapshot's id");
 const count = z.int().min(0).max(10_000).exactOptional();
 const keep = z.strictObject({ daily: count, weekly: count, monthly: count, days: count });
+const rounds = z.strictObject({
+  everyMs: z.literal(0).or(z.int().min(roundLimits.leastMs).max(roundLimits.mostMs)).exactOptional(),
+  days: z.int().min(1).max(roundLimits.mostDays).exactOptional(),
+});
 const flag = z.literal(true).exactOptional();
 const choice = { access, copyOf: serviceNameSchema.exactOptional(), isRename: flag, skipFailed: flag, noStart: flag };
 const moveChoice = { to: nodeId, acceptDowntime: flag, acceptLoss: flag };
@@ -34,6 +38,7 @@ export const snapshotRequestSchema: z.ZodType<SnapshotRequest> = z.discriminated
     access,
     at: z.string().max(200).exactOptional(),
     keep: keep.exactOptional(),
+    rounds: rounds.exactOptional(),
     dryRun: flag,
   }),
   request('off', {}),
@@ -89,6 +94,7 @@ export function describeSnapshotRequest({ json }: { json: string }): { what: str
     'access' in value && `with ${value.access?.repository}`,
     'at' in value && `at "${value.at}"`,
     'keep' in value && `keeping ${JSON.stringify(value.keep)}`,
+    'rounds' in value && `with rounds ${JSON.stringify(value.rounds)}`,
   ];
   const what = `${words.filter(Boolean).join(' ')}, by ${value.by || 'unknown'}`;
   return { what, ...(waysOut.includes(value.action) && { stopsOrRollsBack: true }) };

@@ -50,7 +50,14 @@ async function accessFor(world: World, to = repository) {
 }
 
 const setUp = async (world: World, more: SnapshotCalls['setup']['request'] & { service?: string } = {}) =>
-  world.control.snapshots({ action: 'setup', ...shop, access: await accessFor(world), at: '0 3 * * *', ...more });
+  world.control.snapshots({
+    action: 'setup',
+    ...shop,
+    access: await accessFor(world),
+    at: '0 3 * * *',
+    rounds: { everyMs: 0 },
+    ...more,
+  });
 
 async function shopOn(spec: Partial<ServiceSpec> = {}): Promise<World> {
   const world = await runningShop(spec);

@@ -35,6 +35,8 @@ export const hostRecordSchema = z.looseObject({
   ),
   /** The `committedOn` of the host when its latest save began. A failed save is repeated anyway. */
   committed: z.string().optional(),
+  /** When the host first got a plan of rounds, and why it has refused the latest one, or ''. */
+  rounds: z.object({ sinceMs: z.number(), failure: z.string() }).optional(),
   save: attempts,
   test: attempts,
   last: z.custom<SnapshotInfo>().nullable(),

@@ -2,7 +2,13 @@
 import { listPings } from '../../cluster/notifications/pings.ts';
 import { listReceivers } from '../../cluster/notifications/receivers.ts';
 import { asClusterError, ClusterError, isTransient } from '../../errors.ts';
-import type { ReceiverNames, ServiceSettings, SnapshotOrder, SnapshotReason, TaskStatus } from '../../ports/snapshots.ts';
+import type {
+  ReceiverNames,
+  ServiceSettings,
+  SnapshotOrder,
+  SnapshotReason,
+  TaskStatus,
+} from '../../ports/snapshots.ts';
 import { statusOfTask } from '../../services/messages/snapshots.ts';
 import type { GatherDeps } from '../1-gather/gather.ts';
 import { readRecord as readCertificate } from '../domains/certificates/stored.ts';
@@ -13,6 +19,7 @@ import { schedulesOf } from '../schedules/views.ts';
 import type { SnapshotSettings } from './api.ts';
 import type { TaskHost } from './keys.ts';
 import { pastMovesOf } from './move/state.ts';
+import { policyOf } from './pruning.ts';
 import { pruningScope } from './restore/state.ts';
 import { committedOn, throwFirst, whyUnsupported } from './rules.ts';
 import { changeRecord, recordFor, rememberSave, withResult } from './stored.ts';
@@ -51,7 +58,12 @@ export async function beginTask(
         next: 'try again when they have ended',
       });
     if (purpose === 'test') return { ...record, running: [...running, { id, does: 'test', startedMs: nowMs }] };
-    const task = { id, does: 'save', startedMs: nowMs, ...(purpose === 'change' && { followsChange: true as const }) } as const;
+    const task = {
+      id,
+      does: 'save',
+      startedMs: nowMs,
+      ...(purpose === 'change' && { followsChange: true as const }),
+    } as const;
     const committed = committedOn(host.node, host.service) ?? record.committed;
     return { ...record, committed, running: [...running, task] };
   });
@@ -114,7 +126,6 @@ async function composeOrder(
 /** Throws ClusterError. */
 export async function readSettings(deps: GatherDeps, definition: Definition): Promise<ServiceSettings> {
   const { name, hosts, domains = [], floor } = definition;
-  const { at, keep } = snapshotsOf(definition);
   const moves = pastMovesOf(definition);
   const [blocked, schedules, certificates, receivers] = await Promise.all([
     deps.journalOf(name).quarantined(),
@@ -132,8 +143,7 @@ export async function readSettings(deps: GatherDeps, definition: Definition): Pr
     pausedSchedules: [...schedulesOf(definition).keys()].filter((one) => schedules.get(`${name}/${one}`)?.paused),
     ...(moves.length > 0 && { moves }),
     receivers,
-    at,
-    keep,
+    ...policyOf(snapshotsOf(definition)),
   };
 }
 

@@ -4,6 +4,9 @@ import type { GatherDeps } from '../1-gather/gather.ts';
 import { type Definition, findRelease } from '../model/definition.ts';
 import type { ServiceView } from '../service-api.ts';
 import { isLate } from './due.ts';
+import { policyOf } from './pruning.ts';
+import { hasRounds } from './rounds/plan.ts';
+import { viewRounds } from './rounds/views.ts';
 import { snapshotHostsOf, whyUnsupported } from './rules.ts';
 import { type HostRecord, recordFor } from './stored.ts';
 
@@ -15,14 +18,16 @@ export async function viewSnapshots(
 ): Promise<Pick<ServiceView, 'snapshots' | 'lacksSnapshots'>[]> {
   const records = definitions.some(({ snapshots }) => snapshots) ? await deps.snapshots() : null;
   const nowMs = Date.parse(deps.clock.wallIso());
+  const ownAheadMs = members.find(({ nodeId }) => nodeId === deps.selfNodeId)?.clockAheadMs ?? 0;
   return definitions.map((definition) => {
     const { name, current, snapshots: settings } = definition;
     if (settings === undefined) {
       const { hasData, database, redis } = findRelease(definition, current)?.settings ?? {};
       return (hasData || database || redis) && whyUnsupported(definition) === null ? { lacksSnapshots: true } : {};
     }
-    const { repository, at, keep, since } = settings;
-    const hosts = snapshotHostsOf(definition, members).map(({ nodeId }) => {
+    const { repository, at, since } = settings;
+    const hosts = snapshotHostsOf(definition, members).map((node) => {
+      const { nodeId } = node;
       const record = recordFor(settings, records?.get(`${name}/${nodeId}`), nowMs);
       const times = deps.snapshotTimes(at, record);
       return {
@@ -33,9 +38,10 @@ export async function viewSnapshots(
         testProblem: problemOf(record.test),
         isLate: isLate(times, 'save', nowMs),
         isTestLate: isLate(times, 'test', nowMs),
+        ...(hasRounds(definition) && { rounds: viewRounds(name, node, record, { nowMs, ownAheadMs }) }),
       };
     });
-    return { snapshots: { repository, at, keep, since, hosts } };
+    return { snapshots: { repository, ...policyOf(settings), since, hosts } };
   });
 }
 

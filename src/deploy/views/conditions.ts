@@ -25,13 +25,23 @@ import { connectionsAdvice } from '../model/database-trouble.ts';
 import { describeOpenPorts, isExposed, remedyOfImagePorts, remedyOfOpenPorts } from '../model/open-ports.ts';
 import { nameSome } from '../model/task-rules.ts';
 import type { InstanceView, ServiceView } from '../service-api.ts';
-import type { SnapshotsView } from '../snapshots/api.ts';
+import { type HostRounds, partNouns, type SnapshotsView } from '../snapshots/api.ts';
 
 /** The worst first. */
 export function conditionsOf(status: ClusterStatus | null, services: readonly ServiceView[]): Condition[] {
   const found = status === null ? [] : clusterConditions(status);
   for (const view of services)
-    for (const part of [ofQuorum, ofHealth, ofDomains, ofTargets, ofOpenPorts, ofInstances, ofProcesses, ofSnapshots])
+    for (const part of [
+      ofQuorum,
+      ofHealth,
+      ofDomains,
+      ofTargets,
+      ofOpenPorts,
+      ofInstances,
+      ofProcesses,
+      ofSnapshots,
+      ofRounds,
+    ])
       for (const own of part(view)) {
         if (isDueToMove(own, view)) continue;
         const one = { ...own, service: view.name };
@@ -499,6 +509,26 @@ function* ofSnapshots({ name, snapshots, restore }: ServiceView): Generator<Cond
       detail,
     });
   }
+}
+
+/** A restore and a move pause the rounds. */
+function* ofRounds({ name, snapshots, restore, move }: ServiceView): Generator<Condition> {
+  const hosts = snapshots?.hosts.filter(({ rounds }) => rounds?.behind) ?? [];
+  const { behind, spans = [], problem } = hosts[0]?.rounds ?? {};
+  if (behind === undefined || restore?.isRunning || move?.pause === 'expected') return;
+  const next = `claudecluster snapshots status ${name}`;
+  yield condition('snapshot.behind', 'warning', `rounds are behind on ${namesOf(hosts)}`, next, {
+    nodeIds: idsOf(hosts),
+    detail: [behindText(behind), problem].filter(Boolean).join(': '),
+    values: { lastMoment: spans.at(-1)?.to ?? null, ageMs: behind.ageMs, part: behind.part ?? null },
+  });
+}
+
+function behindText({ ageMs, part }: NonNullable<HostRounds['behind']>): string {
+  if (ageMs === null) return 'no moment is restorable yet';
+  const minutes = Math.floor(ageMs / 60_000);
+  const age = minutes < 120 ? `${minutes} minutes` : `${Math.floor(minutes / 60)} hours`;
+  return part ? `the last save of its ${partNouns[part]} is ${age} old` : `the last restorable moment is ${age} old`;
 }
 
 /** An application seldom logs a request that hangs, so only the access log names the page. */

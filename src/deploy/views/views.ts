@@ -37,6 +37,7 @@ import { awaitsFirstStart, isMoving, isPaused, moveNotes } from '../snapshots/mo
 import { viewMove } from '../snapshots/move/views.ts';
 import { awaitedCopyOf, copiedDataNotes } from '../snapshots/restore/copied-data.ts';
 import { awaitedStart, awaitsResume, isRestoring, pruningWaits, restoreNotes } from '../snapshots/restore/state.ts';
+import { roundsNotes } from '../snapshots/rounds/plan.ts';
 import { viewSnapshots } from '../snapshots/views.ts';
 import { awaitsRetry, watchedUntil } from '../watch/state.ts';
 import { whyNoRollback } from '../watch/watcher.ts';
@@ -135,6 +136,7 @@ export function viewOf(
   const notes = [
     ...restoreNotes(definition),
     ...copiedDataNotes(definition),
+    ...roundsNotes(definition, members),
     ...moveNotes(
       definition,
       members.some((node) => summaryOf(node, name)?.state === 'healthy'),

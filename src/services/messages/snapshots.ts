@@ -59,6 +59,7 @@ const contents = z.object({
     receivers: z.object({ webhooks: z.array(word).max(1_000), pings: z.array(word).max(1_000) }).exactOptional(),
     at: word,
     keep: z.object({ daily: count, weekly: count, monthly: count, days: count }),
+    rounds: z.object({ everyMs: count, days: count.min(1) }).exactOptional(),
   }),
   secrets: z.array(secretNameSchema).max(maxSecrets),
   variables: z.array(word).max(10_000),

@@ -15,6 +15,7 @@ import {
   singletonText,
 } from '../../client/services/process-words.ts';
 import { memberRemark, memberStyle, withLags } from '../../client/services/quorum-text.ts';
+import { roundsStatements } from '../../client/services/rounds-text.ts';
 import { hostsByNeed, placementText } from '../../client/services/service-text.ts';
 import { idText, policyText, testText } from '../../client/services/snapshot-text.ts';
 import { realRelease, restartsText, secondsText, versionText } from '../../client/services/words.ts';
@@ -141,7 +142,15 @@ export function snapshotsCard({ name, snapshots, lacksSnapshots }: ServiceView):
       trouble(testProblem, isTestLate),
     ],
   });
-  return card('Snapshots', [hosts, aside(html`<code>${snapshots.repository}</code> ${policyText(snapshots)}`)]);
+  const moments = roundsStatements(name, snapshots).map(({ words, style }) => {
+    const text = words.map((word) => (typeof word === 'string' ? word : agoOf(word.agoOf)));
+    return style === 'bad' ? html`<p><span class="bad">✗ ${text}</span></p>` : html`<p>${text}</p>`;
+  });
+  return card('Snapshots', [
+    moments,
+    hosts,
+    aside(html`<code>${snapshots.repository}</code> ${policyText(snapshots)}`),
+  ]);
 }
 
 export function certificatesCard({ urls = [], redirects = [], certificates = [], internal }: ServiceView): Tree {

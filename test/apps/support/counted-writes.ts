@@ -91,7 +91,13 @@ exec httpd -f -p $PORT\n`,
   'app/cgi-bin/sqlite': cgi(`${sqlite} 'SELECT id FROM notes'`),
 };
 
-const notesManifest = { name: 'notes', image: { archive: 'image.tar' }, data: ['/data'], port: ports.notes, soak: '1s' };
+const notesManifest = {
+  name: 'notes',
+  image: { archive: 'image.tar' },
+  data: ['/data'],
+  port: ports.notes,
+  soak: '1s',
+};
 
 /** Each gets a directory with the name of its service. */
 export function writeApplications(parent: string): void {
@@ -104,7 +110,10 @@ export function writeApplications(parent: string): void {
   };
   for (const [path, text] of Object.entries(files)) writeFileSync(join(parent, path), text);
   const image = busyboxImage(notesFiles, { Cmd: ['/app/start'] });
-  writeImage(join(parent, 'notes/image.tar'), { ...image, layers: [...image.layers, programFiles('/usr/bin/sqlite3')] });
+  writeImage(join(parent, 'notes/image.tar'), {
+    ...image,
+    layers: [...image.layers, programFiles('/usr/bin/sqlite3')],
+  });
 }
 
 /** Writes to both services, four times a second, while `work` runs. */

@@ -251,9 +251,16 @@ export function countRestarts(
   return crashes && restarts ? { restarts, lastCrash: shorten(crashes.why, 120) } : {};
 }
 
-/** A start passes through several reasons, which travel with the regular heartbeats. */
-export const announcedOf = (summary: InstanceSummary | null): string =>
-  JSON.stringify(summary && { ...withoutStartReason(summary), processes: summary.processes?.map(withoutStartReason) });
+/** The reasons through which a start passes, and the times of each round, travel with the regular heartbeats. */
+export function announcedOf(summary: InstanceSummary | null): string {
+  if (summary === null) return '';
+  const rounds = summary.rounds && [summary.rounds.revision, summary.rounds.spans.length];
+  return JSON.stringify({
+    ...withoutStartReason(summary),
+    processes: summary.processes?.map(withoutStartReason),
+    rounds,
+  });
+}
 
 const withoutStartReason = (one: { state: InstanceState }): object =>
   one.state === 'starting' ? { ...one, reason: undefined } : one;

@@ -62,6 +62,7 @@ import { createOutageDetector } from './outage.ts';
 import { type CheckOutcome, failedCheck, isRateLimit, type Probe } from './probe.ts';
 import { createReplicaMonitor } from './replica-monitor.ts';
 import { InstanceRotation, type RotationDeps } from './rotation.ts';
+import { summariseRounds } from './rounds-summary.ts';
 import type { WatchFiles } from './watch-files.ts';
 import { checkWorker } from './worker-checks.ts';
 
@@ -357,6 +358,7 @@ function updateSummary(
     ...summariseDamage(deps.host.baseOf(name)),
     ...summariseDatabase(filesOf(deps, name)),
     ...summariseOutdated(filesOf(deps, name), nowMs),
+    ...summariseRounds(deps.host.baseOf(name)),
     ...instance.watchData(all, faults.dataFault),
     ...faults,
     ...instance.log.observe(all),

@@ -3,6 +3,7 @@ import { deployCommand } from '../../../base/service-names.ts';
 import { enginesOf } from '../../../services/databases.ts';
 import type { Definition } from '../../model/definition.ts';
 import { databasesOn } from '../../model/definition.ts';
+import { policyOf } from '../pruning.ts';
 import { afterRestoring } from './other-clusters.ts';
 import { type Aside, hasReplacedData, type Restore, type Restores, startAdvice, undoCommand } from './state.ts';
 
@@ -165,10 +166,10 @@ function withSettings(before: Restoring, { source, nodeId, startedAt, copyOf, sn
   restore.otherClusters = { since: startedAt, known: source.known ?? {} };
   if (settings) delete restore.resumedAt;
   const { snapshotsOff, formerSnapshots, ...rest } = definition;
-  const { at, keep } = [snapshotsOff, formerSnapshots].find((one) => one?.repository === access.repository) ?? policy;
+  const known = [snapshotsOff, formerSnapshots].find((one) => one?.repository === access.repository);
   return {
     ...rest,
-    snapshots: definition.snapshots ?? { ...access, at, keep, since: startedAt },
+    snapshots: definition.snapshots ?? { ...access, ...policyOf(known ?? policy), since: startedAt },
     restore: { ...restore, ...(settings ? { takesOver: true } : { pruning: 'waits' }) },
   };
 }

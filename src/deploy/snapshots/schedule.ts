@@ -1,8 +1,8 @@
-/** The part of the scheduler's round that begins the snapshots and tests that are due, and follows all running ones. */
+/** The part of the scheduler's work that begins the snapshots and tests that are due, and follows all running ones. */
 import { asClusterError } from '../../errors.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { GatherDeps } from '../1-gather/gather.ts';
-import { concurrency, isOnline } from '../hosts.ts';
+import { concurrency, isOnline, summaryOf } from '../hosts.ts';
 import type { Definition } from '../model/definition.ts';
 import { dueTask, hourMs, lacksChange, nextTask } from './due.ts';
 import { obtainKey, storedKey, type TaskHost } from './keys.ts';
@@ -27,7 +27,7 @@ const taskLimitMs = 24 * hourMs;
 const restMs = 30_000;
 
 /** The function works in the background, on at most `concurrency` hosts. `records` are by SERVICE/NODE. */
-export function createSnapshotRound(
+export function createSnapshotSchedule(
   deps: GatherDeps,
 ): (definitions: Definition[], records: Map<string, HostRecord>, round: Round) => void {
   const { clock, logger } = deps;
@@ -51,14 +51,14 @@ export function createSnapshotRound(
     for (const key of notBeforeMs.keys()) if (!records.has(key)) notBeforeMs.delete(key);
     const turnOf = (key: string): number => notBeforeMs.get(key) ?? 0;
     const isFree = (key: string): boolean => !busy.has(key) && turnOf(key) <= clock.nowMs();
-    const chores = [...planRound(deps, definitions, records, round, isFree)].filter(([key]) => isFree(key));
+    const chores = [...planChores(deps, definitions, records, round, isFree)].filter(([key]) => isFree(key));
     chores.sort(([one], [two]) => turnOf(one) - turnOf(two));
     for (const [key, work] of chores.slice(0, concurrency - busy.size)) void spawn(key, work);
   };
 }
 
 /** Returns at most one piece of work for each record. */
-function planRound(
+function planChores(
   deps: GatherDeps,
   definitions: Definition[],
   records: Map<string, HostRecord>,
@@ -90,13 +90,15 @@ function planRound(
       const record = records.get(key);
       const isNew = record?.setup !== settings.since;
       const committed = committedOn(node, service);
-      const isIncomplete = !storedKey(record, settings.keys) || (committed && record?.committed === undefined);
+      const needsSave = record?.committed !== undefined && !savesChanges(node, service);
+      const isUnnoted = !needsSave && committed !== undefined && committed !== record?.committed;
+      const isIncomplete = isUnnoted || !storedKey(record, settings.keys);
       if (isNew || (isOnline(node) && !chores.has(key) && isIncomplete))
         chores.set(key, () => enrol(deps, definition, host, nowMs));
       if (isNew || !isOnline(node) || isReplacingData(definition) || !isFree(key)) return [];
       // `snapshots.dump` would overwrite a restored dump that the user has yet to load.
       if (awaitedStart(definition)?.nodeId === node.nodeId) return [];
-      const hasChanged = definition.running === null && lacksChange(record, committed);
+      const hasChanged = needsSave && definition.running === null && lacksChange(record, committed);
       const task = nextTask(dueTask(deps.snapshotTimes(settings.at, record), record, nowMs), hasChanged);
       // A dump would block a migration. But a deployment may be paused for days.
       if (task === null || (definition.running !== null && nowMs - task.sinceMs < hourMs)) return [];
@@ -113,13 +115,20 @@ function planRound(
   return chores;
 }
 
+/** Whether the host starts a round by itself after a new release or new secrets. */
+function savesChanges(node: NodeInfo, service: string): boolean {
+  const rounds = summaryOf(node, service)?.rounds;
+  return rounds !== undefined && rounds.problem === undefined;
+}
+
 /** A host gets its key long before its first snapshot, because the hosts that it replaces may leave at once. */
 async function enrol(deps: GatherDeps, definition: Definition, host: TaskHost, nowMs: number): Promise<void> {
   const settings = snapshotsOf(definition);
   const committed = committedOn(host.node, host.service);
   await changeRecord(deps, host, (stored) => {
     const record = recordFor(settings, stored, nowMs);
-    return record.committed === undefined && committed !== undefined ? { ...record, committed } : record;
+    const needsSave = record.committed !== undefined && !savesChanges(host.node, host.service);
+    return needsSave || committed === undefined || committed === record.committed ? record : { ...record, committed };
   });
   if (!isOnline(host.node)) return;
   const key = await obtainKey(deps, host, settings.keys);
