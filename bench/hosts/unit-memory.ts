@@ -13,10 +13,14 @@ export interface ProcessMemory {
 
 const read = (path: string): string => orElse(() => readFileSync(path, 'utf8'), '');
 
-/** The anonymous memory of each process, without the services' own. Unlike PSS, it is cheap enough to sample. */
-export function sampleMemory({ cgroup: unit }: Pick<Host, 'cgroup'>): ProcessMemory[] {
-  const isOurs = /\/claudecluster(?!-service@)[^/]*\.service$/.test(unit);
-  const pids = isOurs ? read(join(unit, 'cgroup.procs')).split('\n') : [];
+const ourUnits = /\/claudecluster(?!-service@)[^/]*\.service$/;
+
+/**
+ * The anonymous memory of each process. Unlike PSS, it is cheap enough to sample.
+ * @param units default: ours, without the services' own
+ */
+export function sampleMemory({ cgroup: unit }: Pick<Host, 'cgroup'>, units = ourUnits): ProcessMemory[] {
+  const pids = units.test(unit) ? read(join(unit, 'cgroup.procs')).split('\n') : [];
   const children = orElse(() => readdirSync(unit, { withFileTypes: true }), []).filter((entry) => entry.isDirectory());
   return [
     ...pids.map((pid) => {
@@ -24,6 +28,6 @@ export function sampleMemory({ cgroup: unit }: Pick<Host, 'cgroup'>): ProcessMem
       const kib = Number(/RssAnon:\s+(\d+)/.exec(status)?.[1] ?? 0);
       return { unit, program: /^Name:\t(.*)/.exec(status)?.[1] ?? '', mb: (kib * 1024) / 1e6 };
     }),
-    ...children.flatMap(({ name }) => sampleMemory({ cgroup: join(unit, name) })),
+    ...children.flatMap(({ name }) => sampleMemory({ cgroup: join(unit, name) }, units)),
   ];
 }

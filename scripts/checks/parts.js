@@ -241,7 +241,10 @@ function allParts() {
     ...eachFile('versions'),
     ...eachFile('hosts'),
     variant(oneFile('hosts', 'journey'), 'debian-12', { HOSTS_DEBIAN: '12' }),
-    ...eachFile('apps'),
+    // Each of its 20 runs waits for real rounds, and installs a server.
+    ...eachFile('apps').map((part) =>
+      part.name === 'apps/rounds-power-cuts' ? { ...part, limitMs: 7_200_000 } : part,
+    ),
     // Each step of this file needs the one before, and npm is slow under emulation.
     ...eachFile('guests').map((part) => (part.name === 'guests/least-memory' ? { ...part, limitMs: 3_600_000 } : part)),
   ];
