@@ -640,6 +640,19 @@ tests:
               summary: n2 has the condition node.disk-low.
               runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#condition
       - { eval_time: 4m, alertname: ClaudeclusterCondition, exp_alerts: [] }
+  - name: Condition fires for rounds that are behind
+    interval: 1m
+    input_series:
+      - series: 'claudecluster_condition{instance="n1",code="snapshot.behind",severity="warning",subject="shop"}'
+        values: "1x2"
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: ClaudeclusterCondition
+        exp_alerts:
+          - exp_labels: { severity: warning, code: snapshot.behind, subject: shop }
+            exp_annotations:
+              summary: shop has the condition snapshot.behind.
+              runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#condition
   - name: SnapshotFailed fires after 15 minutes, and ends with the next success
     interval: 1m
     input_series:

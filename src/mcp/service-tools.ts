@@ -81,7 +81,7 @@ export function registerServiceTools(server: McpServer, ctx: Context, config: st
     {
       title: 'Status of the services',
       description:
-        'Returns each service with its release, its `urls`, the health and URL of its instances, its quorum, processes, singletons and schedules, its last snapshots and their tests, and its latest deployment.',
+        'Returns each service with its release, its `urls`, the health and URL of its instances, its quorum, processes, singletons and schedules, the moments to which it can be restored, its last snapshots and their tests, and its latest deployment.',
       inputSchema: servicesInput,
       outputSchema: servicesOutput,
       annotations: reading,

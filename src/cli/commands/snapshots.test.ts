@@ -89,6 +89,34 @@ describe('snapshots setup', () => {
     expect([(await cli(setup)).code, existsSync(file)]).toEqual([3, true]);
   });
 
+  it.each([
+    ['--every 5m --keep-moments 14', { everyMs: 300_000, days: 14 }],
+    ['--every off', { everyMs: 0 }],
+    ['--at @daily', undefined],
+  ])('sends of %s only what it names', async (flags, rounds) => {
+    const { cli, sent } = cluster({ setup: [view] }, { snapshots: view });
+    expect((await cli(`snapshots setup shop ${flags}`)).code).toBe(0);
+    expect(sent('setup').map((one) => one.rounds)).toEqual([rounds]);
+  });
+
+  it.each(['--every 60', '--every 1s', '--every 2d', '--keep-moments 0', '--keep-moments 400'])(
+    'refuses %s',
+    async (flags) => {
+      const { cli, sent } = cluster({ setup: [view] }, { snapshots: view });
+      expect([(await cli(`snapshots setup shop ${flags}`)).code, sent('setup')]).toEqual([2, []]);
+    },
+  );
+
+  it.each([
+    [60_000, {}, /lose up to 90 seconds of writes\. [^.]*\.\n/],
+    [60_000, { hasDump: true }, /90 seconds.*its data loses up to 24 hours\. To save hourly/],
+    [60_000, { hasRedis: true }, /90 seconds.*Redis loses up to 1 hour/],
+    [0, {}, /24 hours of writes\. To save every minute/],
+  ])('says what a lost server costs with a round every %d ms and %j', async (everyMs, more, text) => {
+    const { cli } = cluster({ setup: [{ ...view, rounds: { everyMs, days: 7 }, ...more }] }, { snapshots: view });
+    expect((await cli('snapshots setup shop')).out()).toMatch(text);
+  });
+
   it('writes no file into a project where git could publish it', async () => {
     const { cli, cwd, file, sent } = cluster({ setup: [view] });
     writeFileSync(join(cwd, 'claudecluster.yaml'), 'name: shop\nrun: app\n');

@@ -14,7 +14,7 @@ import type { RepositoryKeys } from '../../ports/snapshots.ts';
 import { findManifest } from '../../project/manifest/manifest.ts';
 import { askGit, findRepository, pathBelow } from '../../project/manifest/project.ts';
 import { protocol9Needs } from '../../release/service-spec.ts';
-import { cronProblem, longestGapMs } from '../../services/cron.ts';
+import { cronProblem } from '../../services/cron.ts';
 import { isUnknownFieldText } from '../../services/previous-texts.ts';
 import { checkRegion, readBucketKeys } from './bucket-keys.ts';
 import {
@@ -30,6 +30,7 @@ import {
 } from './calls.ts';
 import { isBucket, parseRepository } from './repository.ts';
 import { createRestoreFile, newPassword, pathOf, readRestoreFile } from './restore-file.ts';
+import { describeRisk } from './risk.ts';
 
 interface SetupOptions extends SnapshotOptions {
   repository?: string;
@@ -213,32 +214,6 @@ async function afterFailure(scope: Scope, error: ClusterError, file: string, acc
   return new ClusterError(error.code, error.message, { ...error.detail, next }, error);
 }
 
-/** A round takes at most this long, ms. */
-const roundMs = 30_000;
-
-/** The writes that the host with the longest pause between its saves would lose. */
-function riskOf({ at, rounds, hosts }: Setup['result'], nowMs: number): { atRiskMs: number; isByRounds: boolean } {
-  const ofSnapshots = longestGapMs(at, nowMs);
-  const allHaveRounds = rounds?.everyMs && !hosts.some((host) => host.rounds?.state === 'outdated');
-  const ofRounds = allHaveRounds ? rounds.everyMs + roundMs : Infinity;
-  return { atRiskMs: Math.min(ofSnapshots, ofRounds), isByRounds: ofRounds <= ofSnapshots };
-}
-
-function riskText(scope: Scope, { rounds }: Setup['result'], { atRiskMs, isByRounds }: ReturnType<typeof riskOf>) {
-  if (isByRounds) {
-    const loss =
-      atRiskMs < 120_000 ? `${Math.ceil(atRiskMs / 1_000)} seconds` : `${Math.ceil(atRiskMs / 60_000)} minutes`;
-    return `If the server is lost after its first round, you lose up to ${loss} of writes.`;
-  }
-  const minutes = atRiskMs / 60_000;
-  const [count, unit] = minutes < 60 ? [minutes, 'minute'] : [Math.ceil(minutes / 60), 'hour'];
-  const loss = `If the server is lost, you lose up to ${count} ${unit}${count === 1 ? '' : 's'} of writes.`;
-  if (minutes <= 60 || rounds?.everyMs) return loss;
-  if (rounds) return `${loss} To save every minute: ${commandOf(scope, `snapshots setup ${scope.service} --every 1m`)}`;
-  // A leader of 0.9.0 has no rounds.
-  return `${loss} To save hourly: ${commandOf(scope, `snapshots setup ${scope.service} --at @hourly`)}`;
-}
-
 function report(scope: Scope, view: Setup['result'], restoreFile: string | null): Promise<ExitCode> {
   const { ctx, service, options } = scope;
   const expiry = expiryText(view);
@@ -250,12 +225,11 @@ function report(scope: Scope, view: Setup['result'], restoreFile: string | null)
     ),
   ].filter((note) => note !== false);
   const advice = `Copy ${restoreFile} to a password manager. If the server is lost, only this file opens the snapshots.`;
-  const risk = riskOf(view, Date.parse(ctx.clock.wallIso()));
-  const { atRiskMs } = risk;
+  const { atRiskMs, text: risk } = describeRisk(scope, view);
   return printResult(ctx, options, { service, ...view, restoreFile, notes, atRiskMs }, [
     line(`Snapshots of ${service} go to ${view.repository}`, 'good'),
     line(policyText(view)),
-    line(riskText(scope, view, risk)),
+    line(risk),
     ...coverageLines(view.coverage, 'Each snapshot'),
     ...(restoreFile === null ? [] : [line(advice, 'warn')]),
     ...notes.map(noteLine),

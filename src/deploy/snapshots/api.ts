@@ -110,6 +110,13 @@ export interface UndoPlan {
   noStart?: true;
 }
 
+export interface ExpectedCoverage {
+  coverage: Coverage;
+  /** Rounds save Redis seldom, and never run `snapshots.dump`. */
+  hasRedis?: true;
+  hasDump?: true;
+}
+
 /** Every request also has `action`, `service` and `by`. */
 export interface SnapshotCalls extends MoveCalls {
   /** Stores the settings after a host has opened the repository. Without `access`, it keeps the repository. */
@@ -122,7 +129,7 @@ export interface SnapshotCalls extends MoveCalls {
       dryRun?: true;
     };
     /** `expiring` has the snapshots that the next scheduled one deletes because of this request, newest first. */
-    result: SnapshotsView & { created: boolean; expiring?: SnapshotInfo[]; coverage?: Coverage };
+    result: SnapshotsView & { created: boolean; expiring?: SnapshotInfo[] } & Partial<ExpectedCoverage>;
   };
   /** The repository stays as it is, and the next setup has the same settings. */
   off: { request: object; result: { repository: string } };

@@ -139,7 +139,7 @@ async function setUp(
   const all = listed.filter(({ cluster }) => cluster === own || pruningScope(definition) !== 'own');
   const nextMs = nextDueMs(settings, Date.parse(deps.clock.wallIso()));
   const expiring = expiringOf(all, before, settings.keep, nextMs);
-  const coverage = readers[0] && (await expectedCoverage(deps, definition, readers[0]));
+  const expected = readers[0] && (await expectedCoverage(deps, definition, readers[0]));
   if (!request.dryRun)
     await amendDefinition(deps, service, epoch, (now) => {
       const { snapshotsOff: _off, formerSnapshots: _former, ...rest } = now;
@@ -151,7 +151,7 @@ async function setUp(
     ...(view?.snapshots as SnapshotsView),
     created: created.includes(true),
     expiring,
-    ...(coverage && { coverage }),
+    ...expected,
   };
 }
 

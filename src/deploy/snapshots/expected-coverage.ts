@@ -1,16 +1,20 @@
 /** Predicts for `snapshots setup` what the service's next snapshot will hold. */
 import type { NodeInfo } from '../../ports/membership.ts';
-import type { Coverage } from '../../ports/snapshots.ts';
-import { providedVariablesOf } from '../../services/databases.ts';
+import { providedVariablesOf, redis } from '../../services/databases.ts';
 import { coverageOf, usualDatabaseVariables } from '../../services/snapshots/coverage.ts';
 import type { GatherDeps } from '../1-gather/gather.ts';
 import { currentEngines, type Definition, findRelease, recordedEngines } from '../model/definition.ts';
 import { readSecrets } from '../secrets/sets.ts';
+import type { ExpectedCoverage } from './api.ts';
 
 const limits = { timeoutMs: 15_000 };
 
 /** Only a host has the manifest's variables and the environment file. Without its answer, the store must suffice. */
-export async function expectedCoverage(deps: GatherDeps, definition: Definition, host: NodeInfo): Promise<Coverage> {
+export async function expectedCoverage(
+  deps: GatherDeps,
+  definition: Definition,
+  host: NodeInfo,
+): Promise<ExpectedCoverage> {
   const { name: service, current } = definition;
   const agent = deps.agents(host);
   const [{ secrets }, inspected, facts] = await Promise.all([
@@ -23,9 +27,14 @@ export async function expectedCoverage(deps: GatherDeps, definition: Definition,
   const inFile = usualDatabaseVariables.filter((name) => facts?.missing.includes(name) === false);
   const provided = providedVariablesOf(engines);
   const required = requires.filter((name) => !provided.includes(name));
-  return coverageOf({
+  const coverage = coverageOf({
     spec: inspected?.spec ?? { data, packages },
     engines,
     names: [...secrets.map(({ name }) => name), ...inFile, ...required],
   });
+  return {
+    coverage,
+    ...(engines.includes(redis) && { hasRedis: true }),
+    ...(inspected?.spec.snapshots?.dump && { hasDump: true }),
+  };
 }

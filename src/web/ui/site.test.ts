@@ -188,6 +188,17 @@ describe('the page of a service', () => {
     expect(page).toMatch(/www.example.com redirects to https:..shop.example.com pending/);
   });
 
+  it('shows the restorable moments, and that rounds are behind', async () => {
+    const spans = [{ from: '2026-02-10T03:11:20.000Z', to: '2026-02-17T14:50:00.000Z' }];
+    const view = fakeSnapshotsView({
+      rounds: { state: 'on', spans, parts: {}, problem: '', behind: { ageMs: 600_000 } },
+    });
+    const snapshots = { ...view, rounds: { everyMs: 60_000, days: 7 } };
+    expect(await siteOf([fakeServiceDetail({ snapshots })]).text(shopPath)).toMatch(
+      /last restorable moment is 10 minutes old.*can be restored to any moment from 2026-02-10 03:12 to 2026-02-17/,
+    );
+  });
+
   it('shows the last snapshot and test, or that the data has none', async () => {
     const snapshots = fakeSnapshotsView({ problem: 'no bucket' });
     expect(await siteOf([fakeServiceDetail({ snapshots })]).text(shopPath)).toMatch(
