@@ -127,7 +127,7 @@ async function measureMove(bench: Bench): Promise<Run> {
   let stepMb = 0;
   const timer = setInterval(() => {
     const byUnit = new Map<string, number>();
-    for (const { unit, mb } of bench.hosts.flatMap(sampleMemory))
+    for (const { unit, mb } of bench.hosts.flatMap((host) => sampleMemory(host)))
       if (!/claudecluster-(postgres|redis|process|job|run)/.test(unit)) byUnit.set(unit, (byUnit.get(unit) ?? 0) + mb);
     stepMb = Math.max(stepMb, ...byUnit.values());
   }, 250);

@@ -47,13 +47,13 @@ export async function startMeter(fleet: Fleet, bucket: Bucket): Promise<Meter> {
   const options = JSON.stringify({ host: address, port: bucket.port, pem });
   const child = spawn(fleet.nodeInLan, [program, options], { stdio: ['pipe', 'pipe', 'inherit'] });
   const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
-  const ports = JSON.parse((await lines.next()).value);
+  const ports = JSON.parse((await lines.next()).value ?? '');
   return {
     address,
     ports,
     async read(door) {
       child.stdin.write('\n');
-      return JSON.parse((await lines.next()).value)[door];
+      return JSON.parse((await lines.next()).value ?? '')[door];
     },
     stop: async () => void child.kill(),
   };
