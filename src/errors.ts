@@ -91,6 +91,8 @@ export interface ErrorDetail {
   leader?: { nodeId: string; address: string };
   /** The refusing node's generation of the cluster (cluster/members/generation.ts), for a caller that has since been removed. */
   founding?: string;
+  /** The user must choose a snapshot of this service. Only the client knows the command that lists them. */
+  snapshotsOf?: string;
 }
 
 /** Whether a running voter has reported that its store does not respond. */

@@ -64,7 +64,8 @@ export function oneOff({ request = '' }: RunInputMessage): AuditText {
   const how = asked.detach ? ' detached' : asked.terminal ? ' on a terminal' : '';
   const where = asked.outside ? ' outside the image' : '';
   const entry = asked.direct ? ' without the entrypoint' : '';
-  return { what: `service ${asked.service}: run${how}${where}${entry}: ${redactCommand(asked.argv)}` };
+  const data = asked.onCopy === undefined ? '' : ' on a copy';
+  return { what: `service ${asked.service}: run${how}${data}${where}${entry}: ${redactCommand(asked.argv)}` };
 }
 
 export const drain = ({ draining, updateId, epoch }: DrainRequestMessage): AuditText => ({

@@ -110,7 +110,7 @@ function trailerOf(metadata: Metadata | undefined): ClusterError | null {
     const code = errorCodes.find((known) => known === fields.code);
     if (typeof fields.message !== 'string') return null;
     const detail: ErrorDetail = {};
-    for (const name of ['nodeId', 'seen', 'wanted', 'next', 'founding'] as const) {
+    for (const name of ['nodeId', 'seen', 'wanted', 'next', 'founding', 'snapshotsOf'] as const) {
       const text = fields[name];
       if (typeof text === 'string') detail[name] = text;
     }

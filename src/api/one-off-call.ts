@@ -56,6 +56,8 @@ const startedSchema = z.object({ id: z.string(), version: z.string() });
 function encodeRequest(request: OneOffRequest): string {
   if ('stop' in request) return JSON.stringify(request);
   const { argv, outside, ...options } = request;
+  // 0.9.0 ignores unknown fields beside `argv`, and would run the command on the live data.
+  if (request.onCopy !== undefined) return JSON.stringify({ ...options, outside, copyArgv: argv });
   return JSON.stringify(outside ? { ...options, outsideArgv: argv } : commandToSend({ ...options, argv }));
 }
 

@@ -195,4 +195,13 @@ export const oneOffSchema: z.ZodType<OneOffRequest> = z.union([
   oneOffOptions
     .extend({ directArgv: oneOffArgv })
     .transform(({ directArgv, ...options }) => ({ ...options, argv: directArgv, direct: true })),
+  oneOffOptions
+    .omit({ detach: true })
+    .extend({
+      copyArgv: oneOffArgv,
+      onCopy: runIdSchema,
+      outside: z.boolean().exactOptional(),
+      direct: z.boolean().exactOptional(),
+    })
+    .transform(({ copyArgv, ...options }) => ({ ...options, argv: copyArgv })),
 ]);

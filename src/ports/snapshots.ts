@@ -3,6 +3,7 @@
  * that comes from a repository is untrusted.
  */
 import type { Platform } from './membership.ts';
+import type { MomentListing, MomentQuery, MomentSources } from './moments.ts';
 import type { MoveOrder, MoveResults, PastMove } from './moves.ts';
 import type { Gate, SealedCertificate } from './proxy.ts';
 import type { RehearsalOrder, RehearsalResult } from './rehearsal.ts';
@@ -63,6 +64,8 @@ export interface ListFilter {
   after?: string;
   /** Also asks for the `RepositoryIdentity`, which takes another call of restic. */
   identify?: boolean;
+  /** Also looks for this moment in the rounds. A host of 0.9.0 ignores it. */
+  moment?: MomentQuery;
 }
 
 /** Tells an outdated copy of a repository from another repository. */
@@ -126,7 +129,7 @@ export interface SnapshotContents {
   dumps: Dumps;
 }
 
-/** `keys` has a data key for this host. `snapshot` is a full id. */
+/** `keys` has a data key for this host. `snapshot` is a full id. With `sources`, only its `meta/` counts. */
 export type SnapshotOrder = {
   keys: SealedSecret;
   cluster: string;
@@ -146,8 +149,10 @@ export type SnapshotOrder = {
       final?: { release: string };
     }
   | ({ does: 'list' } & ListFilter)
-  | { does: 'describe'; snapshot: string }
-  /** Restores this node's newest snapshot aside, checks it, and deletes the copy. */
+  | { does: 'describe'; snapshot: string; sources?: MomentSources }
+  /** Makes a copy, serves one command on it at `ServiceHost.runSocket`, and deletes it. `outside` is that of `Command`. */
+  | { does: 'run-at'; snapshot: string; sources: MomentSources; outside?: boolean }
+  /** Restores this node's last round and newest snapshot aside, checks them, and deletes the copies. */
   | { does: 'test' }
   /**
    * Prepares a complete state directory aside, named by this task's id, while the service runs. `release` also imports
@@ -158,6 +163,7 @@ export type SnapshotOrder = {
   | {
       does: 'fetch';
       snapshot: string;
+      sources?: MomentSources;
       release: boolean;
       secrets: boolean;
       without?: string[];
@@ -237,6 +243,8 @@ export interface TestResult {
   /** `web` passed its health check on the copy. Otherwise `why` says why only the data is verified. */
   started: boolean;
   why: string;
+  /** The databases of the rounds were restored up to this time, ISO 8601. */
+  roundsUntil?: string;
 }
 
 export interface TaskResults extends MoveResults, LocalCopyResults, RoundsResults {
@@ -244,9 +252,10 @@ export interface TaskResults extends MoveResults, LocalCopyResults, RoundsResult
   /** `repositoryId` is that of `RepositoryIdentity`. */
   save: { snapshot: SnapshotInfo; notes: string[]; repositoryId?: string };
   /** Of all hosts and clusters, newest first, at most 1,000. */
-  list: { snapshots: SnapshotInfo[]; identity?: RepositoryIdentity };
-  /** `spareBytes` is this host's free space above its reserve. */
-  describe: { contents: SnapshotContents; neededBytes: number; spareBytes: number };
+  list: { snapshots: SnapshotInfo[]; identity?: RepositoryIdentity; moments?: MomentListing };
+  /** `spareBytes` is this host's free space above its reserve. For a replay, it adds its major versions of PostgreSQL. */
+  describe: { contents: SnapshotContents; neededBytes: number; spareBytes: number; postgresMajors?: number[] };
+  'run-at': object;
   test: TestResult;
   /** With `secrets`, a damaged release does not fail the task, and `releaseDamage` describes it. */
   fetch: { secrets: SealedSecret[]; certificates: SealedCertificate[]; notes: string[]; releaseDamage?: string };
@@ -265,7 +274,7 @@ export interface TaskProgress {
 
 /**
  * A task is a run: it starts at most once for each id, and outlives the daemon. The tasks of one service wait for each
- * other, except 'list', 'describe' and 'survey'. 'unknown' follows a power cut.
+ * other, except 'list', 'describe', 'run-at' and 'survey'. 'unknown' follows a power cut.
  */
 export type TaskStatus<Does extends SnapshotTask['does'] = SnapshotTask['does']> =
   | { state: 'none' }

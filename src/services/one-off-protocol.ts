@@ -37,8 +37,8 @@ export function receivedCommand(sent: SentCommand): Command {
   return { ...options, argv: directArgv, direct: true };
 }
 
-/** `stop` is the id of a run to end. */
-export type OneOffRequest = { service: string } & (Command | { stop: string });
+/** `stop` is the id of a run to end. `onCopy` is that of a task 'run-at', whose copy replaces the service's data. */
+export type OneOffRequest = { service: string } & ((Command & { onCopy?: string }) | { stop: string });
 
 export type OneOffInput = { stdin: Uint8Array } | { endOfInput: true } | { resize: WindowSize };
 

@@ -85,6 +85,7 @@ export class FakeRepository {
       }
       case 'swap':
         return disk.swap(task);
+      case 'run-at':
       case 'start-rounds':
       case 'end-rounds':
         return {};

@@ -17,6 +17,8 @@ import { isRunId } from '../../services/job.ts';
 import type { OneOffInput, OneOffIo, OneOffRequest, WindowSize } from '../../services/one-off-protocol.ts';
 import { type Register, withGlobals, withVia } from '../register.ts';
 import { type EnvOption, serviceOf, withService } from '../services/service-argument.ts';
+import { parseWhen } from '../snapshots/moment-option.ts';
+import { prepareCopy } from '../snapshots/run-at.ts';
 
 /** The end of a failed command's output that is searched for a known error. */
 const adviceBytes = 256 * 1024;
@@ -24,6 +26,7 @@ const pollMs = 250;
 
 interface RunOptions extends GlobalOptions, EnvOption {
   node?: string;
+  at?: string;
   detach?: boolean;
   outside?: boolean;
   entrypoint: boolean;
@@ -36,6 +39,10 @@ export const register: Register = (program) => {
     .argument('[CMD...]', 'program and arguments, after --; no shell interprets them')
     .usage('[options] [NAME] -- CMD...')
     .option('--host, --node <node>', 'the host (default: the first healthy one)')
+    .option(
+      '--at <time>',
+      "run on a throwaway copy without a network, as of '2027-01-08 14:06' in UTC or an age such as 2h (default: on the live data)",
+    )
     .option('--detach', 'keep it running, with its output in `logs` (default: it ends with this command)')
     .option('--outside', "run a program of the host, such as psql (default: one of the service's image, if it has one)")
     .option('--no-entrypoint', "start the command itself (default: an image's ENTRYPOINT gets it as arguments)")
@@ -43,6 +50,7 @@ export const register: Register = (program) => {
     .examples(
       'claudecluster run shop -- python manage.py createsuperuser',
       'claudecluster run shop -- sh -c \'pg_dump "$DATABASE_URL"\' > shop.sql',
+      "claudecluster run shop --at 2h -- psql -c 'COPY orders TO STDOUT' > orders.tsv",
       'claudecluster run shop --detach -- bin/rails search:reindex',
       'claudecluster run shop --outside -- psql',
       'claudecluster run shop --no-entrypoint -- sh',
@@ -64,11 +72,12 @@ If the host refused it or its result is unknown: 1 to 4, with the reason on stde
 };
 
 function checkUsage(names: string[], argv: string[], options: RunOptions): void {
-  const { stop, node, detach, outside, entrypoint, json } = options;
-  const hasRunOption = detach || outside || !entrypoint;
+  const { stop, node, detach, outside, entrypoint, json, at } = options;
+  const hasRunOption = detach || at !== undefined || outside || !entrypoint;
   const refuse = (message: string, next: string): ClusterError => new ClusterError('usage', message, { next });
   if (stop === undefined) {
     if (names.length > 1 || !argv[0]) throw refuse('the command must follow --', 'claudecluster run NAME -- CMD...');
+    if (detach && at !== undefined) throw refuse('the copy of --at ends with this command', 'omit --detach');
     if (json && !detach) throw refuse('--json needs --detach', "omit --json to get the command's own output");
     if (outside && !entrypoint) throw refuse('--outside runs no entrypoint', 'omit --outside or --no-entrypoint');
   } else if (names.length > 1 || argv.length > 0 || hasRunOption || node === undefined || !isRunId(stop)) {
@@ -78,14 +87,19 @@ function checkUsage(names: string[], argv: string[], options: RunOptions): void 
 }
 
 async function run(ctx: Context, names: string[], argv: string[], options: RunOptions): Promise<ExitCode> {
+  const when = options.at === undefined ? undefined : parseWhen(options.at, ctx.clock.wallIso());
   checkUsage(names, argv, options);
   const service = checkServiceName(await serviceOf(ctx, names[0], options));
   const { stop, detach, outside, entrypoint } = options;
   const command = { service, argv, ...(outside && { outside }), ...(!entrypoint && { direct: true }) };
   return withSession(ctx, options, async (session) => {
     const node = await chooseHost(ctx, session, service, options);
-    if (stop === undefined && !detach) return attach(ctx, session, node, command);
     const { nodeId } = node;
+    if (when !== undefined) {
+      const copy = await prepareCopy({ ctx, session, service, options }, { when, nodeId, ...(outside && { outside }) });
+      return attach(ctx, session, node, { ...command, onCopy: copy.id }, copy.stopShowing).finally(copy.stopShowing);
+    }
+    if (stop === undefined && !detach) return attach(ctx, session, node, command);
     let run = { id: stop ?? '', version: '' };
     const exitCode = await session.run(node, stop === undefined ? { ...command, detach: true } : { service, stop }, {
       ...outputsOf(ctx),
@@ -181,6 +195,7 @@ async function attach(
   session: Session,
   node: NodeEndpoint,
   command: Extract<OneOffRequest, { argv: string[] }>,
+  beforeOutput?: () => Promise<void>,
 ): Promise<ExitCode> {
   const size = (): WindowSize => ({ rows: ctx.stdout.rows(), columns: ctx.stdout.columns() });
   const terminal = ctx.canAsk && { ...size(), term: ctx.env.TERM || 'dumb' };
@@ -195,6 +210,7 @@ async function attach(
   let hasStarted = false;
   const started: OneOffIo['started'] = async ({ version }) => {
     hasStarted = true;
+    await beforeOutput?.();
     if (ctx.stderr.isTty) await printRemark(ctx, `Running on ${node.nodeId}, in ${command.service} ${version}.`);
     if (terminal) {
       const resize = (): void => void put({ resize: size() });

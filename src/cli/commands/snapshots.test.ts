@@ -282,8 +282,9 @@ describe('snapshots restore', () => {
   });
 
   it('adds the restore file to the advice to list snapshots, because a new cluster has no repository', async () => {
-    const next = 'name an id that `claudecluster snapshots list shop` shows';
-    const { cli, file } = cluster({ planRestore: [new ClusterError('usage', 'several hosts', { next })] });
+    const { cli, file } = cluster({
+      planRestore: [new ClusterError('usage', 'several hosts', { snapshotsOf: 'shop' })],
+    });
     writeFileSync(file, 'RESTIC_REPOSITORY=/mnt/shop\nRESTIC_PASSWORD=own');
     expect((await cli(`snapshots restore shop --yes --from ${file}`)).err()).toContain(`list shop --from ${file}\``);
   });

@@ -73,14 +73,18 @@ export const register: Register = (program) => {
     .runs(scoped(showStatus), '');
   add(
     'restore',
-    "swap a service's data for a snapshot's, or bring the service to a new cluster",
+    "swap a service's data for a snapshot's or an earlier moment's, or bring the service to a new cluster",
     asks,
     withNamedService,
   )
     .argument('[ID]', 'the snapshot or local copy, or with --undo the replaced data (default: the newest)')
     .option(
+      '--at <time>',
+      "a moment: '2027-01-08 14:06' in UTC, an age such as 2h, or latest (default: the newest snapshot; on a new server, latest)",
+    )
+    .option(
       '--copy-of <service>',
-      "take another service's data, saved first unless ID or --from is given (default: its own)",
+      "take another service's data, saved first unless ID, --at or --from is given (default: its own)",
     )
     .option('--rename', 'with --copy-of a stopped service: replace it, also its Redis and workers (default: a copy)')
     .option('--no-start', 'leave it stopped, so that `run` can change the data before `start` (default: start it)')
@@ -92,6 +96,7 @@ export const register: Register = (program) => {
     .option('--sudo-password-file <file>', 'file with the password for sudo, to install packages (default: ask)')
     .examples(
       'claudecluster snapshots restore shop 4f1c09ab                 return to an earlier state',
+      "claudecluster snapshots restore shop --at '2027-01-08 14:06'",
       'claudecluster snapshots restore shop --undo',
       'claudecluster snapshots restore shop-staging --copy-of shop   fill staging from production',
       'claudecluster snapshots restore shop-staging --copy-of shop --no-start',

@@ -7,6 +7,8 @@ import type { Session } from '../../client/session.ts';
 import type { RepositoryAccess, SnapshotAction, SnapshotCalls, SnapshotRequest } from '../../deploy/snapshots/api.ts';
 import { asClusterError, ClusterError, isTransient } from '../../errors.ts';
 import { type RepositoryKeys, repositoryContext, type TaskProgress } from '../../ports/snapshots.ts';
+import { protocol9Needs } from '../../release/service-spec.ts';
+import { isUnknownFieldText } from '../../services/previous-texts.ts';
 import { sealSecret } from '../../services/secrets/seal.ts';
 
 export interface SnapshotOptions extends GlobalOptions {
@@ -58,6 +60,18 @@ export function call<Action extends SnapshotAction>(
     action: Action;
   });
 }
+
+/** A leader of 0.9.0 refuses a `field` of a request only in the text of a usage error. */
+export const explainOlderLeader =
+  (field: string, flag: string) =>
+  (thrown: unknown): never => {
+    const { code, detail } = asClusterError(thrown);
+    if (code !== 'usage' || !isUnknownFieldText(detail.seen, field)) throw thrown;
+    throw new ClusterError('refused', `claudecluster on the leader is too old for ${flag}`, {
+      wanted: `${protocol9Needs.version} or newer`,
+      next: 'run `claudecluster setup`',
+    });
+  };
 
 /** Shows `verb` while a slow request runs. */
 export const showing = <T>({ ctx }: Scope, verb: string, work: Promise<T>): Promise<T> =>

@@ -9,21 +9,34 @@ import { listText } from '../../client/services/words.ts';
 import type { ServiceView } from '../../deploy/service-api.ts';
 import type { RestorePlan, RestoreView } from '../../deploy/snapshots/api.ts';
 import { commandOf, commandsIn, type Scope } from './calls.ts';
+import { bothZonesText, partTexts, utcText } from './moment-text.ts';
 
 export const isRunning = ({ phase }: RestoreView): boolean =>
   ['fetching', 'stopping', 'swapping', 'starting'].includes(phase);
 
 /** @param login where ssh installs the missing packages */
 export function restorePlanLines(plan: RestorePlan, now: string, login: string | undefined): Line[] {
-  const { service, snapshot, nodeId, isNew, release, refusals, copyOf } = plan;
+  const { service, snapshot, nodeId, isNew, release, refusals, copyOf, moment } = plan;
   if (refusals.length > 0)
     return [
       [span(`Refused to restore ${service}.`, 'bad'), span(' Its data is unchanged.')],
       ...refusals.flatMap(refusalLines),
     ];
+  const noun = moment ? 'moment' : nounOf(snapshot);
+  const ofMoment = moment?.release && release?.from === 'snapshot' && `which ran since ${utcText(moment.release)}`;
   const facts = {
-    snapshot: `${idText(snapshot)} of ${snapshot.nodeId}, ${minuteOf(snapshot.at)} (${ageText(snapshot.at, now)}, ${reasonText(snapshot)})`,
-    release: release === null ? 'none' : `${releaseText(release)}, from the ${release.from}; no migration runs`,
+    ...(moment
+      ? {
+          moment: `${bothZonesText(moment.at)}, ${ageText(moment.at, now)}, of ${snapshot.nodeId}`,
+          ...partTexts(moment),
+        }
+      : {
+          snapshot: `${idText(snapshot)} of ${snapshot.nodeId}, ${minuteOf(snapshot.at)} (${ageText(snapshot.at, now)}, ${reasonText(snapshot)})`,
+        }),
+    release:
+      release === null
+        ? 'none'
+        : `${releaseText(release)}, ${ofMoment || `from the ${release.from}`}; no migration runs`,
     secrets: isNew ? listText(plan.secrets) : plan.secrets.length > 0 && `adds ${plan.secrets.join(', ')}`,
     domains:
       isNew && listText(plan.domains.map((name) => (plan.redirects?.includes(name) ? `${name} (redirect)` : name))),
@@ -36,8 +49,8 @@ export function restorePlanLines(plan: RestorePlan, now: string, login: string |
   const effects = [
     snapshot.local
       ? `Once the copy is loaded, ${stops}, and gets these databases. It keeps all other files.`
-      : `After the download, ${stops}, and gets the snapshot's data.`,
-    `${copyOf ? 'Its own writes' : `Writes since the ${nounOf(snapshot)}`} are then only in the replaced data, which stays until you discard it.`,
+      : `After the download, ${stops}, and gets the ${noun}'s data.`,
+    `${copyOf ? 'Its own writes' : `Writes since the ${noun}`} are then only in the replaced data, which stays until you discard it.`,
   ];
   const verb = plan.isRename ? `Rename ${copyOf} to` : copyOf ? `Copy the data of ${copyOf} to` : 'Restore';
   return [
@@ -45,7 +58,8 @@ export function restorePlanLines(plan: RestorePlan, now: string, login: string |
     ...Object.entries(facts).flatMap(([name, text]) =>
       text ? [[span(`  ${name.padEnd(10)}`, 'dim'), span(text)]] : [],
     ),
-    ...coverageLines(plan.coverage, `The ${nounOf(snapshot)}`),
+    ...coverageLines(plan.coverage, `The ${noun}`),
+    ...(plan.loss ? [[span('Warning: ', 'warn'), span(plan.loss)]] : []),
     ...(isNew ? [] : effects.map((text) => line(text))),
     ...plan.notes.map(noteLine),
   ];
@@ -85,8 +99,10 @@ export function nextSteps(scope: Scope, view: RestoreView, now: ServiceView | nu
 }
 
 export function outcomeLines(service: string, view: RestoreView, steps: string[]): Line[] {
-  const { nodeId, phase, why, replaced, isUndo, copyOf } = view;
-  const saved = `the data of ${nounOf(view.snapshot)} ${idText(view.snapshot)}${copyOf ? ` of ${copyOf}` : ''}`;
+  const { nodeId, phase, why, replaced, isUndo, copyOf, moment } = view;
+  const noun = moment ? 'moment' : nounOf(view.snapshot);
+  const origin = moment ? utcText(moment.at) : `${noun} ${idText(view.snapshot)}`;
+  const saved = `the data of ${origin}${copyOf ? ` of ${copyOf}` : ''}`;
   const data = isUndo ? 'its data from before the restore' : saved;
   // A new copy has not started, and its next step says so.
   const checked = isUndo || (copyOf && view.next) ? '' : ', and passed its health check';
@@ -101,7 +117,7 @@ export function outcomeLines(service: string, view: RestoreView, steps: string[]
   return [
     headlines[phase] ?? line(`${subject} continues in the cluster (${phase}).`),
     ...(replaced === null ? [] : [line(`The replaced data is in ${replaced}`)]),
-    ...(phase === 'failed' ? [] : coverageLines(view.coverage, `The ${nounOf(view.snapshot)}`)),
+    ...(phase === 'failed' ? [] : coverageLines(view.coverage, `The ${noun}`)),
     ...view.notes.map(noteLine),
     ...(steps.length === 0 ? [] : [line('Next:', 'bold'), ...steps.map((step) => line(`  ${step}`))]),
   ];

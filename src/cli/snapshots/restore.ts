@@ -8,11 +8,12 @@ import { idText, snapshotsDetail, snapshotsTable } from '../../client/services/s
 import { listText } from '../../client/services/words.ts';
 import type { RestoreChoice, RestorePlan, RestoreView } from '../../deploy/snapshots/api.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { protocol9Needs } from '../../release/service-spec.ts';
+import type { When } from '../../ports/moments.ts';
 import {
   call,
   commandOf,
   confirm,
+  explainOlderLeader,
   follow,
   inScope,
   mayAsk,
@@ -22,6 +23,8 @@ import {
   showing,
   start,
 } from './calls.ts';
+import { parseWhen } from './moment-option.ts';
+import { utcText } from './moment-text.ts';
 import { findLogin, installPackages } from './packages.ts';
 import { findReplaced, readReplaced, replacedLines, undoPlanLines } from './replaced.ts';
 import { readRestoreFile } from './restore-file.ts';
@@ -29,6 +32,7 @@ import { isRunning, nextSteps, outcomeLines, restorePlanLines } from './restore-
 import { awaitTasks, reportTasks } from './tasks.ts';
 
 interface RestoreOptions extends SnapshotOptions {
+  at?: string;
   undo?: boolean;
   copyOf?: string;
   rename?: true;
@@ -55,10 +59,13 @@ function checkId(id: string): string {
 }
 
 export async function restore(ctx: Context, service: string, id: string | undefined, options: RestoreOptions) {
-  const { undo, from, host, dryRun, yes, copyOf, rename, skipFailed } = options;
+  const { undo, from, host, dryRun, yes, copyOf, rename, skipFailed, at } = options;
+  const when = at === undefined ? undefined : parseWhen(at, ctx.clock.wallIso());
+  if (rename && when)
+    throw new ClusterError('usage', '--rename takes the last state of a service, so it takes no --at');
   if (rename && copyOf === undefined) throw new ClusterError('usage', '--rename needs --copy-of with the old name');
-  if (undo && (from ?? host ?? copyOf ?? skipFailed) !== undefined)
-    throw new ClusterError('usage', '--undo takes no --from, --host, --copy-of or --skip-failed');
+  if (undo && (from ?? host ?? copyOf ?? skipFailed ?? at) !== undefined)
+    throw new ClusterError('usage', '--undo takes no --at, --from, --host, --copy-of or --skip-failed');
   if (copyOf !== undefined) checkServiceName(copyOf);
   const named = id !== undefined && !undo && { snapshot: checkId(id) };
   if (!dryRun && !yes && !mayAsk({ ctx, options }))
@@ -72,11 +79,12 @@ export async function restore(ctx: Context, service: string, id: string | undefi
       ...(await repositoryOf(scope, copyOf)),
       ...named,
       ...stays,
+      ...(when && { when }),
       ...(copyOf && { copyOf }),
       ...(rename && { isRename: true }),
       ...(skipFailed && { skipFailed }),
     };
-    if (copyOf && copyOf !== service && !named && from === undefined) {
+    if (copyOf && copyOf !== service && !named && !when && from === undefined) {
       const code = await saveFirst(scope, copyOf, choice, dryRun);
       if (code !== exit.done) return code;
     }
@@ -112,25 +120,17 @@ export async function repositoryOf(
   };
 }
 
-/** A leader of 0.9.0 refuses a field that it does not know only in the text of a usage error. */
-function explainOlderLeader(thrown: unknown): never {
-  const { code, detail } = asClusterError(thrown);
-  if (code !== 'usage' || !detail.seen?.includes('isRename')) throw thrown;
-  throw new ClusterError('refused', 'claudecluster on the leader is too old for --rename', {
-    wanted: `${protocol9Needs.version} or newer`,
-    next: 'run `claudecluster setup`',
-  });
-}
-
 function planOf(scope: Scope, choice: RestoreChoice): Promise<RestorePlan> {
-  const planning = call(scope, 'planRestore', choice).catch(explainOlderLeader);
+  const planning = call(scope, 'planRestore', choice)
+    .catch(explainOlderLeader('isRename', '--rename'))
+    .catch(explainOlderLeader('"when"', '--at'));
   return showing(scope, 'reading the repository', planning).catch((thrown: unknown) => {
     const { code, message, detail } = asClusterError(thrown);
     const { from } = scope.options;
-    if (from === undefined || detail.next === undefined) throw thrown;
+    if (from === undefined || detail.snapshotsOf === undefined) throw thrown;
     // The leader does not know the name of the file.
-    const list = commandOf(scope, `snapshots list ${choice.copyOf ?? scope.service} --from ${shellWord(from)}`);
-    const next = detail.next.replace(/claudecluster snapshots list[^`]*/, () => list);
+    const list = commandOf(scope, `snapshots list ${detail.snapshotsOf} --from ${shellWord(from)}`);
+    const next = `name an id that \`${list}\` shows`;
     throw new ClusterError(code, message, { ...detail, next }, thrown);
   });
 }
@@ -148,7 +148,7 @@ async function chooseAndPlan(scope: Scope, choice: RestoreChoice): Promise<Resto
     if (choice.nodeId === undefined && hosts.length > 1)
       return chooseAndPlan(scope, { ...choice, nodeId: await ask(`Which of ${listText(hosts)} gets the data? `) });
     if (choice.snapshot !== undefined || (choice.nodeId !== undefined && !hosts.includes(choice.nodeId))) throw thrown;
-    const { copyOf, isRename: _renames, skipFailed: _skip, noStart: _stays, ...repository } = choice;
+    const { copyOf, isRename: _renames, skipFailed: _skip, noStart: _stays, when: _when, ...repository } = choice;
     const { snapshots } = await call({ ...scope, service: copyOf ?? service }, 'list', repository);
     const newest = snapshots.filter(
       (one) => one === snapshots.find(({ cluster, nodeId }) => cluster === one.cluster && nodeId === one.nodeId),
@@ -160,10 +160,19 @@ async function chooseAndPlan(scope: Scope, choice: RestoreChoice): Promise<Resto
   }
 }
 
+/** An age would move while the user reads the plan. */
+function pinnedMoment({ moment }: RestorePlan, asked: When | undefined): { when?: When } {
+  if (moment === undefined) return {};
+  return {
+    when: asked === undefined || asked.kind === 'latest' ? { kind: 'latest' } : { kind: 'time', at: moment.at },
+  };
+}
+
 async function applyPlan(scope: Scope, options: RestoreOptions, choice: RestoreChoice, first: RestorePlan) {
   const { ctx, service } = scope;
   // A snapshot that completes meanwhile must not replace the confirmed one.
-  const pinned = { ...choice, snapshot: first.snapshot.id, nodeId: first.nodeId };
+  const { when, ...others } = choice;
+  const pinned = { ...others, ...pinnedMoment(first, when), snapshot: first.snapshot.id, nodeId: first.nodeId };
   /** Returns an exit code if the command ends here. */
   const review = async (plan: RestorePlan, login?: string): Promise<ExitCode | null> => {
     const refusals = plan.refusals.filter(({ code }) => code !== 'missing-packages' || login === undefined);
@@ -178,10 +187,11 @@ async function applyPlan(scope: Scope, options: RestoreOptions, choice: RestoreC
   let code = await review(first, login);
   if (code === null && login !== undefined) {
     await installPackages(ctx, login, first.missingPackages, options.sudoPasswordFile);
-    // The packages take space, and may bring a Python that the release does not fit.
+    // The packages take space, and may bring a Python that the release does not fit, or another PostgreSQL.
     const second = await planOf(scope, pinned);
-    if (second.refusals.length > 0 || second.release?.buildHash !== first.release?.buildHash)
-      code = await review(second);
+    const isOther = second.release?.buildHash !== first.release?.buildHash || second.loss !== first.loss;
+    if (second.refusals.length > 0 || isOther) code = await review(second);
+    pinned.snapshot = second.snapshot.id;
   }
   if (code !== null) return code;
   const id = ctx.clock.randomId(8);
@@ -204,7 +214,7 @@ async function swapBack(
   if (plan && (isDryRun || !options.json))
     await printResult(ctx, options, plan, undoPlanLines(plan, ctx.clock.wallIso()));
   const question = cancels
-    ? `Cancel the restore of snapshot ${idText(last.snapshot)}?`
+    ? `Cancel the restore of ${last.moment ? `the moment ${utcText(last.moment.at)}` : `snapshot ${idText(last.snapshot)}`}?`
     : `Stop ${service}, and swap back to the replaced data? The present data is kept.`;
   if (isDryRun || !(await confirm(scope, question))) return exit.done;
   const id = ctx.clock.randomId(8);

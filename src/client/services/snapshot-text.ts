@@ -16,8 +16,8 @@ export function reasonText({ reason, final, local }: SnapshotInfo): string {
   return local ? `${reason}, local copy` : reason;
 }
 
-export const testText = ({ started, why }: TestResult): string =>
-  started ? 'data verified, application started' : `data verified, not started${why && ` (${why})`}`;
+export const testText = ({ started, why, roundsUntil }: TestResult): string =>
+  `data ${roundsUntil ? 'and last round ' : ''}verified, ${started ? 'application started' : `not started${why && ` (${why})`}`}`;
 
 export function coverageLines(coverage: Coverage | undefined, subject = 'The snapshot'): Line[] {
   if (coverage === undefined) return [];

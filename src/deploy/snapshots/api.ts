@@ -1,5 +1,6 @@
 /** What clients ask the leader about snapshots. One call carries all requests, and only operators may make it. */
 import type { Refusal } from '../../base/refusal.ts';
+import type { MomentTimes, When } from '../../ports/moments.ts';
 import type { DataPart, RoundSettings, RoundsState } from '../../ports/rounds.ts';
 import type { SealedSecret } from '../../ports/services.ts';
 import type { Coverage, Retention, SnapshotInfo, TaskProgress, TaskStatus, TestResult } from '../../ports/snapshots.ts';
@@ -25,6 +26,8 @@ export interface RestoreChoice {
   access?: RepositoryAccess;
   /** A prefix of its id. Default: the newest one, unless several hosts have snapshots. */
   snapshot?: string;
+  /** From 0.10.0 on. A moment of the rounds. `snapshot` then only says whose rounds, and may be the id of one. */
+  when?: When;
   /** The host that gets the data. Default: the only one that could. */
   nodeId?: string;
   /** The service whose data it gets. `access` and `snapshot` are then those of that service. */
@@ -39,7 +42,11 @@ export interface RestoreChoice {
 
 export interface RestorePlan {
   service: string;
+  /** With `moment`, it has the id of a round. */
   snapshot: SnapshotInfo;
+  moment?: MomentTimes;
+  /** Says which writes of the moment this host cannot replay. */
+  loss?: string;
   nodeId: string;
   /** The cluster lacks the service, so it also gets secrets, domains and settings. */
   isNew: boolean;
@@ -68,6 +75,7 @@ export interface RestorePlan {
 
 export interface RestoreView extends TaskRef {
   snapshot: SnapshotInfo;
+  moment?: MomentTimes;
   /** The last four are final. After 'failed' the service has its old data; after 'unhealthy' the restored data. */
   phase: 'fetching' | 'stopping' | 'swapping' | 'starting' | 'restored' | 'needs-rebuild' | 'unhealthy' | 'failed';
   /** It swaps back to the data that `snapshot` had replaced. */
@@ -138,6 +146,8 @@ export interface SnapshotCalls extends MoveCalls {
   save: { request: { id: string; nodeId?: string }; result: { tasks: TaskRef[] } };
   test: SnapshotCalls['save'];
   task: { request: TaskRef; result: TaskStatus<'save' | 'test'> };
+  /** From 0.10.0 on. Begins a copy for the one-off command with `onCopy: id`. `outside` is that of the command. */
+  runAt: { request: TaskRef & { when: When; outside?: true }; result: { snapshot: SnapshotInfo; moment: MomentTimes } };
   planRestore: { request: RestoreChoice; result: RestorePlan };
   /** The leader continues without the client, and so does the next leader. */
   restore: { request: RestoreChoice & TaskRef & { snapshot: string }; result: RestoreView };

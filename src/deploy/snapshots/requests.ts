@@ -1,8 +1,10 @@
 /** Validates the requests of api.ts, and describes them for the audit log. Every client loads this file. */
 import { z } from 'zod';
 import { parseAs } from '../../base/parse-as.ts';
+import type { When } from '../../ports/moments.ts';
 import type { SealedSecret } from '../../ports/services.ts';
 import { runIdSchema, serviceNameSchema } from '../../services/messages.ts';
+import { isWhen } from '../../services/rounds/sources-format.ts';
 import { isSealedSecret } from '../../services/secrets/format.ts';
 import { roundLimits, type SnapshotAction, type SnapshotRequest } from './api.ts';
 
@@ -26,7 +28,15 @@ const rounds = z.strictObject({
   days: z.int().min(1).max(roundLimits.mostDays).exactOptional(),
 });
 const flag = z.literal(true).exactOptional();
-const choice = { access, copyOf: serviceNameSchema.exactOptional(), isRename: flag, skipFailed: flag, noStart: flag };
+const when = z.custom<When>(isWhen, 'a moment');
+const choice = {
+  access,
+  when: when.exactOptional(),
+  copyOf: serviceNameSchema.exactOptional(),
+  isRename: flag,
+  skipFailed: flag,
+  noStart: flag,
+};
 const moveChoice = { to: nodeId, acceptDowntime: flag, acceptLoss: flag };
 
 /** An unknown field is refused, because the caller relies on its effect. */
@@ -46,6 +56,7 @@ export const snapshotRequestSchema: z.ZodType<SnapshotRequest> = z.discriminated
   request('save', { id, nodeId: nodeId.exactOptional() }),
   request('test', { id, nodeId: nodeId.exactOptional() }),
   request('task', { id, nodeId }),
+  request('runAt', { id, nodeId, when, outside: flag }),
   request('planRestore', { ...choice, snapshot: snapshot.exactOptional(), nodeId: nodeId.exactOptional() }),
   request('restore', { ...choice, snapshot, id, nodeId }),
   request('planUndo', { data: id.exactOptional(), noStart: flag }),
@@ -73,7 +84,16 @@ const readOnly: readonly SnapshotAction[] = [
 /** A restore or a move may have filled the disk of the audit log, and these are the way out. */
 const waysOut: readonly SnapshotAction[] = ['discard', 'undo', 'abortMove'];
 
-const wordsOfMoves: Partial<Record<SnapshotAction, string>> = { move: 'move', abortMove: 'abort the move' };
+const wordsOfActions: Partial<Record<SnapshotAction, string>> = {
+  move: 'move',
+  abortMove: 'abort the move',
+  runAt: 'make a copy for run',
+};
+
+function whenText(when: When): string {
+  if (when.kind === 'latest') return 'at the latest moment';
+  return when.kind === 'time' ? `at ${when.at}` : `at ${when.ageMs / 1000}s ago`;
+}
 
 /** Returns null for a request that changes nothing. */
 export function describeSnapshotRequest({ json }: { json: string }): { what: string; stopsOrRollsBack?: true } | null {
@@ -82,11 +102,12 @@ export function describeSnapshotRequest({ json }: { json: string }): { what: str
   const { value } = parsed;
   if (readOnly.includes(value.action) || 'dryRun' in value) return null;
   const words = [
-    `service ${value.service}: ${wordsOfMoves[value.action] ?? `snapshots ${value.action}`}`,
+    `service ${value.service}: ${wordsOfActions[value.action] ?? `snapshots ${value.action}`}`,
     'to' in value && `to ${value.to}`,
     'acceptDowntime' in value && 'accepting downtime',
     'acceptLoss' in value && 'accepting the loss of data',
     'snapshot' in value && value.snapshot?.slice(0, 8),
+    'when' in value && value.when && whenText(value.when),
     'copyOf' in value && `as ${value.isRename ? 'the new name' : 'a copy'} of ${value.copyOf}`,
     'skipFailed' in value && 'without failed objects',
     'noStart' in value && 'without a start',

@@ -14,8 +14,9 @@ import { runDirOf } from '../service/files.ts';
 import type { SnapshotPlan } from '../service/ports.ts';
 import { afterTask, failureOf, readMark, writeProgress } from './marks.ts';
 import type { ConductorDeps } from './ports.ts';
-import type { Conductor } from './step.ts';
-import { lackOfSpace, runTask } from './tasks.ts';
+import { deleteAbandonedCopies } from './run-at.ts';
+import { type Conductor, lackOfSpace } from './step.ts';
+import { runTask } from './tasks.ts';
 
 const watchMs = 500;
 const turnMs = 100;
@@ -31,6 +32,7 @@ const rules: Record<SnapshotTask['does'], { minutes: number; isShared?: true; wr
   save: { minutes: 720, writes: true },
   test: { minutes: 720, writes: true },
   fetch: { minutes: 720, writes: true },
+  'run-at': { minutes: 720, isShared: true, writes: true },
   'save-local': { minutes: 720, writes: true },
   'fetch-local': { minutes: 720, writes: true },
   rehearse: { minutes: 240, writes: true },
@@ -76,6 +78,7 @@ export async function conductTask(deps: ConductorDeps, { id, task }: SnapshotPla
     mkdirSync(deps.store, { recursive: true, mode: 0o700 });
     // Otherwise the remains of a download could make the plan of the next restore refuse it for lack of space.
     if (isShared && existsSync(run.work) && lockHolder(lockOf(run)) === null) await inTurn(run, async () => {});
+    await deleteAbandonedCopies(run);
     const work = async () =>
       writes ? watching(run, await createDiskWatch(run, over), () => runTask(run, task)) : runTask(run, task);
     status = { state: 'succeeded', result: await watching(run, report, isShared ? work : () => inTurn(run, work)) };

@@ -3,6 +3,8 @@
  * - requests.ts, marks.ts: the request queue starts a task at most once, and the daemon reads its state
  * - conduct.ts: the conductor runs one task outside the queue, with its lock, limits and result
  * - tasks.ts, copy.ts, step.ts: the steps of each task, those of a rehearsal, and how one step runs
+ * - repository.ts, download.ts: what a repository has, and the copy of a snapshot or of a moment
+ * - fetch.ts, test.ts, run-at.ts: the tasks that use such a copy
  * - move-tasks.ts, survey.ts: the tasks of a move
  * - local-tasks.ts, local-store.ts, other-files.ts: the local copies of databases, and the swap that restores one
  * - meta.ts, import-release.ts: the parts of a snapshot that the conductor itself writes and reads

@@ -163,5 +163,5 @@ export async function endTasksBeforeRemoval(deps: ServiceGuardDeps): Promise<voi
     'receive',
     'set-aside',
   ]);
-  await endTasks(deps, [...routine, 'send', 'survey']);
+  await endTasks(deps, [...routine, 'send', 'survey', 'run-at']);
 }

@@ -28,11 +28,14 @@ const activities: Record<StepName, string> = {
   open: 'opening the repository',
   list: 'listing snapshots',
   read: 'reading the snapshot',
+  'read-parts': 'reading the rounds',
   upload: 'uploading',
   prune: 'removing old snapshots',
   download: 'downloading',
   dump: 'copying databases',
   unpack: 'checking databases',
+  replay: 'replaying the log of PostgreSQL',
+  command: 'starting the copy',
   start: 'starting the copy',
   rehearse: 'loading the copy',
   measure: 'measuring the data',
@@ -87,6 +90,11 @@ export function workDir({ work }: Conductor, name: string): string {
 export function partOf(run: Conductor, copy: string, part: 'state' | 'release'): string {
   if (lstatSync(join(copy, part), { throwIfNoEntry: false })?.isDirectory()) return join(copy, part);
   throw damaged(run, `${part}/`);
+}
+
+export function lackOfSpace({ service }: ConductorDeps, seen: string): ClusterError {
+  const next = `free up disk space on the host; \`claudecluster snapshots discard ${service}\` deletes the data that restores have replaced`;
+  return new ClusterError('disk', 'not enough disk space', { seen, next });
 }
 
 /** The free space above the reserve. */

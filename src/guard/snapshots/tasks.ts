@@ -1,117 +1,45 @@
 /** The steps of each task. */
 
 import { isBuildHash } from '../../base/build-hash.ts';
-import { orElse } from '../../base/files.ts';
-import { isRecord } from '../../base/strict-fields.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import type {
-  SnapshotContents,
-  SnapshotInfo,
-  SnapshotOrder,
-  SnapshotTask,
-  TaskResults,
-} from '../../ports/snapshots.ts';
-import { storedBytes } from '../../release/hard-links.ts';
-import { imageSettingsOf, withImageSettings } from '../../release/image-settings.ts';
+import type { SnapshotTask, TaskResults } from '../../ports/snapshots.ts';
+import { imageSettingsOf } from '../../release/image-settings.ts';
 import { readServiceVersion, readSpec, readStoredSpec } from '../../release/service-tree.ts';
 import { releasePath } from '../../release/store.ts';
 import { compareRelease, loadList } from '../../release/stored-list.ts';
 import { deleteTrees } from '../../release/trash.ts';
 import { findDataFault, remedyOfReplaced } from '../../services/data-faults.ts';
 import { accessesOf, stopDatabases, withPasswords } from '../../services/database-access.ts';
-import { dumpedEngines, enginesIn, enginesOf, restoredDumps } from '../../services/databases.ts';
+import { enginesIn } from '../../services/databases.ts';
 import { recordRepository } from '../../services/disks/layout.ts';
 import { readEnvFile } from '../../services/env-file.ts';
 import { serviceEnvironment } from '../../services/environment.ts';
 import { knownDataFile, readKnownData } from '../../services/known-data.ts';
 import { planNetwork } from '../../services/network.ts';
-import { coverageOfSnapshot } from '../../services/snapshots/coverage.ts';
-import { isDumps, isRepositoryIdentity, isSnapshotInfo, listedSnapshotsMax } from '../../services/snapshots/format.ts';
-import { openRepositoryKeys } from '../../services/snapshots/open-keys.ts';
-import type { MetaFile, Steps } from '../../services/snapshots/steps.ts';
-import { specOfProcess } from '../../services/spec.ts';
+import { isDumps, isSnapshotInfo } from '../../services/snapshots/format.ts';
 import { copyOf } from '../../services/writable.ts';
 import { roundsTasks } from '../rounds/tasks.ts';
 import { requireData, runningWeb } from '../service/data/missing-data.ts';
 import { readStartMounts } from '../service/data/start-mounts.ts';
 import { forgetUnstarted, recordUnstarted, releaseOfData } from '../service/data/unstarted.ts';
 import { openByPurpose } from '../service/start/registry-logins.ts';
-import { createState, discardAside, putAside, rehearseSwap, requireVolumesStay, swap } from './aside.ts';
-import { accessOnly, accessToCopy, environmentOnCopy, networkOnCopy, rehearse } from './copy.ts';
+import { createState, discardAside, swap } from './aside.ts';
+import { rehearse } from './copy.ts';
 import { excludedPaths } from './excluded.ts';
-import { checkRelease, importRelease, listOf } from './import-release.ts';
+import { describe, fetch } from './fetch.ts';
 import { keepKnownData, takeKnownData } from './known-aside.ts';
-import { noteUnrestoredFiles, requireNoLinkedFiles } from './linked-files.ts';
+import { requireNoLinkedFiles } from './linked-files.ts';
 import { deleteExpiredCopies, localTasks } from './local-tasks.ts';
 import { readMark, writeMark } from './marks.ts';
-import { contentsOf, type MetaFiles, restoreSecrets, secretsOf, variablesOf, writeMeta } from './meta.ts';
+import { writeMeta } from './meta.ts';
 import { moveTasks } from './move-tasks.ts';
-import type { ConductorDeps } from './ports.ts';
-import { type Conductor, checked, isTexts, notesOf, partOf, spareBytesOf, step, withOutput, workDir } from './step.ts';
+import { list, repositoryOf } from './repository.ts';
+import { runAt } from './run-at.ts';
+import { type Conductor, checked, isTexts, notesOf, step, workDir } from './step.ts';
+import { test } from './test.ts';
 
 type Does = SnapshotTask['does'];
 type Task<One extends Does> = SnapshotTask & { does: One };
-type Repository = Steps['list']['order'];
-
-interface Found {
-  snapshot: SnapshotInfo;
-  contents: SnapshotContents;
-  files: MetaFiles;
-}
-
-function repositoryOf(run: Conductor, order: SnapshotOrder): Repository {
-  const service = order.of ?? run.service;
-  const { keys } = openRepositoryKeys({ ...run, service }, order.keys);
-  run.hide([keys.password, keys.s3?.secretAccessKey ?? '']);
-  return { keys, service };
-}
-
-async function list(run: Conductor, repository: Repository): Promise<TaskResults['list']> {
-  const { snapshots, identity } = await step(run, 'list', repository, {});
-  return {
-    snapshots: checked('list', snapshots, Array.isArray).filter(isSnapshotInfo).slice(0, listedSnapshotsMax),
-    ...(isRepositoryIdentity(identity) && { identity }),
-  };
-}
-
-async function read(run: Conductor, repository: Repository, snapshot: string, more: MetaFile[]): Promise<Found> {
-  const result = await step(run, 'read', { ...repository, snapshot, files: ['instance.json', ...more] }, {});
-  const encoded = Object.entries(checked('read', result.files, isRecord));
-  const files = Object.fromEntries(encoded.map(([name, text]) => [name, Buffer.from(String(text), 'base64')]));
-  return {
-    snapshot: { ...checked('read', result.snapshot, isSnapshotInfo), id: snapshot },
-    files,
-    contents: contentsOf(run, files, repository.service),
-  };
-}
-
-/** restic counts each hard link in full, but restores it as a link. A damaged list must not keep the data from a restore. */
-function repeatedBytes(run: Conductor, { files, contents: { release } }: Found): number {
-  const listed = release && orElse(() => listOf(run, files, release.version.buildHash), null);
-  return listed === null ? 0 : listed.totalBytes - storedBytes(listed);
-}
-
-/** A database is loaded beside its dump. */
-async function spaceFor(run: Conductor, found: Found): Promise<{ neededBytes: number; spareBytes: number }> {
-  const copyBytes = Math.max(0, found.snapshot.bytes - repeatedBytes(run, found));
-  return { neededBytes: copyBytes + (found.contents.dumps.postgres?.bytes ?? 0), spareBytes: await spareBytesOf(run) };
-}
-
-async function download(run: Conductor, repository: Repository, found: Found, moreBytes = 0): Promise<string> {
-  const { neededBytes, spareBytes } = await spaceFor(run, found);
-  if (neededBytes + moreBytes > spareBytes) {
-    const [needed, spare] = [Math.ceil((neededBytes + moreBytes) / 1e6), Math.floor(spareBytes / 1e6)];
-    throw lackOfSpace(run, `a copy of the snapshot needs ${needed} MB, and ${spare} MB are free above the reserve`);
-  }
-  const copy = workDir(run, 'copy');
-  await step(run, 'download', { ...repository, snapshot: found.snapshot.id }, { copy });
-  return copy;
-}
-
-export function lackOfSpace({ service }: ConductorDeps, seen: string): ClusterError {
-  const next = `free up disk space on the host; \`claudecluster snapshots discard ${service}\` deletes the data that restores have replaced`;
-  return new ClusterError('disk', 'not enough disk space', { seen, next });
-}
 
 /**
  * Throws ClusterError 'refused' if data is missing, or if the running service writes to another copy than the one that a
@@ -203,95 +131,13 @@ async function save(run: Conductor, task: Task<'save'>): Promise<TaskResults['sa
   return result;
 }
 
-async function test(run: Conductor, task: Task<'test'>): Promise<TaskResults['test']> {
-  const { service, hostNetwork } = run;
-  const repository = repositoryOf(run, task);
-  const newest = (await list(run, repository)).snapshots.find(
-    (one) => one.cluster === task.cluster && one.nodeId === task.nodeId,
-  );
-  if (newest === undefined)
-    throw new ClusterError('not-found', `${service} has no snapshot from ${task.nodeId}`, {
-      next: `claudecluster snapshots save ${service}`,
-    });
-  const found = await read(run, repository, newest.id, ['secrets.json', 'environment', 'release.list']);
-  const {
-    snapshot,
-    files,
-    contents: { release, dumps },
-  } = found;
-  const secrets = secretsOf(run, files);
-  run.hide(Object.values(secrets));
-  const own = Object.entries(secrets).filter(([name]) => !found.contents.logins?.includes(name));
-  const copy = await download(run, repository, found);
-  const [state, dir] = [partOf(run, copy, 'state'), partOf(run, copy, 'release')];
-  if (release !== null) await checkRelease(run, dir, listOf(run, files, release.version.buildHash));
-  const image = imageSettingsOf(release?.spec ?? null, dir);
-  const spec = release && specOfProcess(image ? withImageSettings(release.spec, image) : release.spec);
-  const present = dumpedEngines(dumps);
-  const databases = accessOnly(accessToCopy(spec ? [spec] : []), [...present, ...enginesOf(spec)]);
-  const given = { secrets: { ...variablesOf(files), ...Object.fromEntries(own) }, access: databases, present, image };
-  const env = spec && environmentOnCopy(run, { ...given, spec, release: release.version.buildHash, dir, state });
-  const { damage } = await step(run, 'unpack', { service, dumps }, { copy });
-  if (damage !== undefined)
-    throw new ClusterError('verify-failed', `in snapshot ${snapshot.id.slice(0, 8)}, ${damage}`, {
-      next: 'repair or delete the file, or list it under `snapshots.exclude`; then save a new snapshot',
-    });
-  const names = { secrets: Object.keys(secrets), variables: Object.keys(variablesOf(files)) };
-  const coverage = coverageOfSnapshot({ ...found.contents, ...names });
-  if (spec === null || env === null) return { snapshot, coverage, started: false, why: 'the snapshot has no release' };
-  const domains = found.contents.settings?.domains ?? [];
-  const order = { spec, env, network: networkOnCopy(run, spec, databases), hostNetwork, domains, databases };
-  const { started, why, output } = await step(run, 'start', order, { copy });
-  return {
-    snapshot,
-    coverage,
-    started: started === true,
-    why: withOutput(run, run.mask(String(why ?? '')).slice(0, 700), output),
-  };
-}
-
-async function fetch(run: Conductor, task: Task<'fetch'>): Promise<TaskResults['fetch']> {
-  const repository = repositoryOf(run, task);
-  await rehearseSwap(run, workDir(run, 'rehearsal'));
-  const found = await read(run, repository, task.snapshot, [
-    'release.list',
-    ...(task.secrets ? (['secrets.json', 'environment', 'certificates.json'] as const) : []),
-  ]);
-  const { release } = found.contents;
-  const dumps = restoredDumps(found.contents.dumps, task);
-  const files = task.release && release !== null ? listOf(run, found.files, release.version.buildHash) : null;
-  const copy = await download(run, repository, found, files === null ? 0 : 2 * storedBytes(files));
-  const damage: Pick<TaskResults['fetch'], 'releaseDamage'> = {};
-  if (files !== null) {
-    run.onProgress({ step: 'importing the release' });
-    writeMark(run, run.id, { release: files.hash });
-    await importRelease(run, partOf(run, copy, 'release'), files, workDir(run, 'inbox')).catch((thrown: unknown) => {
-      const { code, message } = asClusterError(thrown);
-      if (code !== 'verify-failed') throw thrown;
-      const next = `deploy ${release?.spec.version} again and repeat the restore, or choose another snapshot`;
-      if (!task.secrets) throw new ClusterError(code, message, { next }, thrown);
-      // A new service has nothing to lose, and its code can be deployed again.
-      damage.releaseDamage = message;
-    });
-  }
-  const order = { service: run.service, dumps, ...(task.skipFailed && { skipFailed: true }) };
-  const notes = notesOf(run, await step(run, 'unpack', order, { copy }));
-  const state = partOf(run, copy, 'state');
-  await requireVolumesStay(run, state);
-  notes.unshift(...(await noteUnrestoredFiles(run, state, release?.spec)));
-  await run.handOver?.(state);
-  run.signal.throwIfAborted();
-  const restored = task.secrets
-    ? restoreSecrets(run, found.files, task.without, found.contents.logins)
-    : { secrets: [], certificates: [], notes: [] };
-  await putAside(run, run.id, state, run.work);
-  return { ...restored, ...damage, notes: [...notes, ...restored.notes] };
-}
-
 const tasks: { [One in Does]: (run: Conductor, task: Task<One>) => Promise<TaskResults[One]> } = {
   save,
+  list,
+  describe,
   test,
   fetch,
+  'run-at': runAt,
   rehearse,
   ...moveTasks,
   ...localTasks,
@@ -301,14 +147,6 @@ const tasks: { [One in Does]: (run: Conductor, task: Task<One>) => Promise<TaskR
     const { created } = await step(run, 'open', { ...repository, create: task.create }, {});
     if (task.create) recordRepository(run, repository.keys.repository);
     return { created: created === true };
-  },
-  async list(run, { prefix, after, identify, ...task }) {
-    const filter = { ...(prefix && { prefix }), ...(after && { after }), ...(identify && { identify }) };
-    return list(run, { ...repositoryOf(run, task), ...filter });
-  },
-  async describe(run, task) {
-    const found = await read(run, repositoryOf(run, task), task.snapshot, ['release.list']);
-    return { contents: found.contents, ...(await spaceFor(run, found)) };
   },
   async swap(run, task) {
     run.onProgress({ step: 'swapping' });

@@ -40,7 +40,7 @@ export function createStepRunner(host: UnitHost, id: string): RunStep {
     const sandbox = await prepareSandbox(host, input, join(dir, 'root'));
     const text = [...sandbox.unit, formatProgram(input.step, taskUnit(paths, id), dir)];
     if (hasSocket(input.step)) {
-      writeUnit(host, socket, formatSocket('stream of a move', streamSocket(paths, id), { untilUnneeded: true }));
+      writeUnit(host, socket, formatSocket('stream of a step', streamSocket(paths, id), { untilUnneeded: true }));
       text.push(formatSocketUser(socket));
     }
     writeUnit(host, unit, text.join('\n'));
@@ -77,7 +77,7 @@ Environment=TMPDIR=/var/tmp
 SuccessExitStatus=
 SuccessExitStatus=1 SIGTERM
 KillMode=mixed
-TimeoutStopSec=${['start', 'rehearse', 'send', 'receive'].includes(step) ? 2 : 8}s
+TimeoutStopSec=${['start', 'rehearse', 'command', 'send', 'receive'].includes(step) ? 2 : 8}s
 `;
 
 /** A further connection must not start the step again. */

@@ -148,10 +148,10 @@ const withReleases = (base: string, { order, dirs }: StepInput<'rehearse'>): str
   'AmbientCapabilities=CAP_NET_BIND_SERVICE',
 ];
 
-type OnSnapshot = StepInput<'unpack'> | StepInput<'start'> | StepInput<'rehearse'>;
+type OnSnapshot = Exclude<InputOf<'copy'>, { step: 'programs' | 'receive' }>;
 
 function imagesOf(input: OnSnapshot): ServiceSpec[] {
-  if (input.step === 'unpack') return [];
+  if (input.step === 'unpack' || input.step === 'replay') return [];
   const specs = input.step === 'rehearse' ? [input.order.running.spec, input.order.next.spec] : [input.order.spec];
   return specs.filter(({ image }) => image !== undefined);
 }
@@ -188,7 +188,7 @@ function prepareSnapshotCopy({ paths }: UnitHost, input: OnSnapshot, root: strin
   link(dirname(buildPath), 'built');
   if (input.step === 'rehearse') link(join(base, sharedLink), dataRoot('state'));
   return [
-    ...(input.step === 'unpack' ? [] : ['MemorySwapMax=0']),
+    ...(input.step === 'start' || input.step === 'rehearse' ? ['MemorySwapMax=0'] : []),
     ...(input.step === 'rehearse' ? withReleases(base, input) : []),
     ...(images.length > 0 ? imageSandbox({ hasOwnNetwork: images.some(({ network }) => network) }) : []),
   ];

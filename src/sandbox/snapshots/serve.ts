@@ -5,8 +5,10 @@ import { errorLine } from '../../base/process-output.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { diskError } from '../../release/disk-space.ts';
 import type { Step, StepInput, StepLine, StepName } from '../../services/snapshots/steps.ts';
+import { command } from './data/command.ts';
 import { dump } from './data/dump.ts';
 import { rehearse } from './data/rehearse.ts';
+import { replay } from './data/replay.ts';
 import { start } from './data/start.ts';
 import { unpack } from './data/unpack.ts';
 import { receive } from './move/receive.ts';
@@ -17,7 +19,9 @@ import { createResticSteps } from './restic/steps.ts';
 const steps: { [Name in StepName]: Step<Name> } = {
   ...createResticSteps(process.env),
   dump,
+  replay,
   unpack,
+  command,
   start,
   rehearse,
   measure,

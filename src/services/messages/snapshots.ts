@@ -13,6 +13,7 @@ import { isSealedCertificate } from '../site.ts';
 import { listedSnapshotsMax, sqliteFilesMax } from '../snapshots/format.ts';
 import { checkSign } from './failure-facts.ts';
 import { amount, clipped, count, hash, partNameSchema, secretNameSchema, sentence, word } from './fields.ts';
+import { momentListingSchema } from './moments.ts';
 import { serviceRelease } from './reports.ts';
 import { snapshotInfoSchema as snapshot } from './snapshot-info.ts';
 
@@ -113,10 +114,26 @@ const survey = z.object({
 
 const results: { [Does in keyof TaskResults]: z.ZodType<TaskResults[Does]> } = {
   open: z.object({ created: z.boolean() }),
-  test: z.object({ snapshot, started: z.boolean(), why: sentence, coverage: coverage.exactOptional() }),
+  test: z.object({
+    snapshot,
+    started: z.boolean(),
+    why: sentence,
+    coverage: coverage.exactOptional(),
+    roundsUntil: word.exactOptional(),
+  }),
   save: z.object({ snapshot, notes, repositoryId: hash.exactOptional() }),
-  list: z.object({ snapshots: z.array(snapshot).max(listedSnapshotsMax), identity: identity.exactOptional() }),
-  describe: z.object({ contents, neededBytes: count, spareBytes: count }),
+  list: z.object({
+    snapshots: z.array(snapshot).max(listedSnapshotsMax),
+    identity: identity.exactOptional(),
+    moments: momentListingSchema.exactOptional(),
+  }),
+  describe: z.object({
+    contents,
+    neededBytes: count,
+    spareBytes: count,
+    postgresMajors: z.array(count).max(20).exactOptional(),
+  }),
+  'run-at': z.strictObject({}),
   fetch: z.object({
     releaseDamage: sentence.exactOptional(),
     secrets: z.array(sealedSecretSchema).max(maxSecrets),

@@ -16,6 +16,7 @@ import {
 } from '../../ports/snapshots.ts';
 import { type Check, domainsMax, invalidSpecField, isDomain, matches } from '../../release/service-spec.ts';
 import { isRunId } from '../job.ts';
+import { isMomentQuery, isMomentSources } from '../rounds/sources-format.ts';
 import { isSealedSecret } from '../secrets/format.ts';
 import { isNodeId, listOf, shaped } from '../site.ts';
 import { listedCopiesMax } from './local-copies.ts';
@@ -72,12 +73,15 @@ const fieldsOfTask: Record<SnapshotTask['does'], Record<string, Check>> = {
     prefix: absentOr(matches(/^[0-9a-f]{1,64}$/)),
     after: absentOr(isBuildHash),
     identify: absentOr(isFlag),
+    moment: absentOr(isMomentQuery),
   },
-  describe: { ...ofAnyRepository, snapshot: isBuildHash },
+  describe: { ...ofAnyRepository, snapshot: isBuildHash, sources: absentOr(isMomentSources) },
+  'run-at': { ...ofRepository, snapshot: isBuildHash, sources: isMomentSources, outside: absentOr(isFlag) },
   test: ofRepository,
   fetch: {
     ...ofAnyRepository,
     snapshot: isBuildHash,
+    sources: absentOr(isMomentSources),
     release: isFlag,
     secrets: isFlag,
     without: absentOr(listOf(1_000, isLine)),

@@ -7,8 +7,10 @@
 
 import { basename, join } from 'node:path';
 import { ClusterError } from '../../errors.ts';
+import type { ReplayTarget } from '../../ports/moments.ts';
 import type { DataSurvey, MoveResults, Pass } from '../../ports/moves.ts';
 import type { Findings, RehearsedCheck } from '../../ports/rehearsal.ts';
+import type { Round } from '../../ports/rounds.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import type {
   Dumps,
@@ -54,12 +56,23 @@ export interface RehearsedRelease {
 /** Every step has TMPDIR on the disk. Those of restic also have RESTIC_CACHE_DIR, and a local repository at its own path. */
 export interface Steps {
   open: { order: Repository & { create: boolean }; dirs: never; result: { created: boolean } };
-  list: { order: Repository & ListFilter; dirs: never; result: TaskResults['list'] };
+  /** With `moment`, it also returns all rounds. */
+  list: {
+    order: Repository & ListFilter;
+    dirs: never;
+    result: Omit<TaskResults['list'], 'moments'> & { rounds?: Round[] };
+  };
   /** Returns the files that exist, in base64. */
   read: {
     order: Repository & { snapshot: string; files: MetaFile[] };
     dirs: never;
     result: { snapshot: SnapshotInfo; files: Partial<Record<MetaFile, string>> };
+  };
+  /** Like 'read' for several rounds or snapshots that a listing has shown. The result has their order. */
+  'read-parts': {
+    order: Repository & { wanted: { id: string; files: MetaFile[] }[] };
+    dirs: never;
+    result: { found: Partial<Record<MetaFile, string>>[] };
   };
   /** It can only read its directories. `leaveOut` has literal paths from `state`. */
   upload: {
@@ -72,8 +85,12 @@ export interface Steps {
     dirs: never;
     result: object;
   };
-  /** Fills the empty `copy`. Its three parts are real directories afterwards. */
-  download: { order: Repository & { snapshot: string }; dirs: 'copy'; result: object };
+  /** Fills the empty `copy` with `snapshot`, or with the paths of `pieces`. Its three parts are real directories afterwards. */
+  download: {
+    order: Repository & ({ snapshot: string } | { pieces: { id: string; paths: string[] }[] });
+    dirs: 'copy';
+    result: object;
+  };
   /** Runs the manifest's command, and copies the databases into the empty `dumps`. It can only read `release`. */
   dump: {
     /** With `copyUpToBytes`, it skips Redis, and copies the other files to `dumps/state` if all fits once loaded. */
@@ -95,6 +112,12 @@ export interface Steps {
     dirs: 'state' | 'dumps' | 'release';
     result: { dumps: Dumps; leaveOut: string[]; notes: string[]; bytes?: number };
   };
+  /** Replays the base and the log of the copy, and deletes them. It leaves `dumps/postgres/`, or the database in `state/`. */
+  replay: {
+    order: { target: ReplayTarget; leaves: 'dump' | 'database' };
+    dirs: 'copy';
+    result: { notes: string[] };
+  };
   /** Checks the dumps and puts them into `state/` of the copy, which then is a complete state directory on the disk. */
   unpack: {
     /** With `skipFailed`, an object that PostgreSQL cannot restore is left out, and named in a note. */
@@ -104,6 +127,8 @@ export interface Steps {
       skipFailed?: boolean;
       /** Where each of `dumps.sqlite` goes. Default: to its own path. */
       places?: string[];
+      /** A replay has put PostgreSQL there. */
+      keepsPostgres?: boolean;
     };
     dirs: 'copy';
     /** `damage` fails a test. It does not stop a restore, which may be all that the user has. */
@@ -123,6 +148,12 @@ export interface Steps {
     dirs: 'copy';
     /** `output` has the last lines of a `web` that failed. */
     result: Pick<TestResult, 'started' | 'why'> & { output?: string[] };
+  };
+  /** Serves one command on an unpacked copy, after `notes`. With `hostPath`, that is a program of the host beside an image. */
+  command: {
+    order: Omit<Steps['start']['order'], 'domains'> & { liveState: string; notes: string[]; hostPath?: string };
+    dirs: 'copy';
+    result: object;
   };
   /** Loads the dumps, and migrates between three starts. Its sandbox shows `state/` of the copy at `liveState`. */
   rehearse: {
@@ -158,7 +189,7 @@ export interface Steps {
  * These steps accept one connection of the daemon, at `ServiceHost.runSocket` for the id of their task. They get the
  * listening socket as descriptor 3, or else its path in `stepSocketVariable`.
  */
-export const hasSocket = (step: StepName): boolean => step === 'send' || step === 'receive';
+export const hasSocket = (step: StepName): boolean => ['send', 'receive', 'command'].includes(step);
 export const stepSocketVariable = 'CLAUDECLUSTER_STEP_SOCKET';
 
 /** The sandbox of a rehearsal lays these fresh copies over the `writable` directories of both releases. */
@@ -187,10 +218,13 @@ export const roleOfStep = {
   open: 'restic',
   list: 'restic',
   read: 'restic',
+  'read-parts': 'restic',
   upload: 'restic',
   prune: 'restic',
   download: 'restic',
   dump: 'service',
+  replay: 'copy',
+  command: 'copy',
   unpack: 'copy',
   start: 'copy',
   rehearse: 'copy',

@@ -1,5 +1,5 @@
 /**
- * Isolates a rehearsal without systemd. It gets its own network and processes, sees the machine read-only, and finds the
+ * Isolates a rehearsal, or the command of `run --at`, without systemd. It gets its own network and processes, sees the machine read-only, and finds the
  * copy in the place of the live data.
  */
 import { execFile } from 'node:child_process';
@@ -40,15 +40,22 @@ const namespaces = ['--map-root-user', '--net', '--ipc', '--mount', '--pid', '--
 const listeningSockets = (): string[] =>
   [...(readOrEmpty('/proc/net/unix') ?? '').matchAll(/ 00010000 \w+ \w+ +\d+ (\/.*)/g)].map(([, path = '']) => path);
 
+type IsolatedInput = StepInput<'rehearse'> | StepInput<'command'>;
+
+export const needsIsolation = (input: Pick<StepInput, 'step'>): input is IsolatedInput =>
+  input.step === 'rehearse' || input.step === 'command';
+
 /**
  * Returns the command that runs `argv` in isolation. Throws ClusterError if the machine forbids that.
  * @param env has PATH, and an empty TMPDIR
  */
 export async function isolate(
   argv: string[],
-  { order, dirs: { copy } }: StepInput<'rehearse'>,
+  input: IsolatedInput,
   { nodeBase, base, env }: { nodeBase: string; base: string; env: Record<string, string> },
 ): Promise<string[]> {
+  const { copy } = input.dirs;
+  const writable = input.step === 'rehearse' ? writableMounts(copy, input.order) : [];
   const { TMPDIR: temporary = '', PATH: path = '' } = env;
   const hidden = ['/run', '/tmp', '/var/tmp', '/dev/shm', nodeBase].filter(existsSync);
   const isHidden = (file: string): boolean =>
@@ -61,8 +68,8 @@ export async function isolate(
     ...hidden.flatMap((dir) => ['rw', mkdtempSync(`${temporary}/`), dir]),
     ...[...new Set(programs), base].flatMap((dir) => ['ro', dir, dir]),
     ...[temporary, copy].flatMap((dir) => ['rw', dir, dir]),
-    ...['rw', join(copy, 'state'), order.liveState],
-    ...writableMounts(copy, order).flatMap(({ from, to }) => ['rw', from, to]),
+    ...['rw', join(copy, 'state'), input.order.liveState],
+    ...writable.flatMap(({ from, to }) => ['rw', from, to]),
   ];
   // In a second user namespace, the application has its usual id and cannot undo the mounts.
   const asUser = ['unshare', `--map-user=${process.getuid?.()}`, `--map-group=${process.getgid?.()}`, '--'];

@@ -1,6 +1,6 @@
-/** Conducts the snapshot tasks of one service. Each step is a child process, and only a rehearsal has a sandbox. */
+/** Conducts the snapshot tasks of one service. Each step is a child process, and only those of isolation.ts have a sandbox. */
 import { spawn } from 'node:child_process';
-import { mkdirSync, mkdtempSync, readlinkSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readlinkSync, symlinkSync } from 'node:fs';
 import { totalmem } from 'node:os';
 import { join } from 'node:path';
 import { readBootId, readStat } from '../../base/boot.ts';
@@ -9,6 +9,7 @@ import { ClusterError } from '../../errors.ts';
 import type { SnapshotRunner } from '../../guard/service/ports.ts';
 import { conductTask } from '../../guard/snapshots/conduct.ts';
 import type { ConductorDeps } from '../../guard/snapshots/ports.ts';
+import { copiesIn } from '../../guard/snapshots/run-at.ts';
 import { defaultPushBytesMax } from '../../release/disk-space.ts';
 import { deleteTrees } from '../../release/trash.ts';
 import type { DatabaseRunners } from '../../services/database-access.ts';
@@ -23,7 +24,7 @@ import {
 } from '../../services/process-tracking.ts';
 import { followStep } from '../../services/snapshots/follow-step.ts';
 import { hasSocket, type StepInput, type StepWatch, stepSocketVariable } from '../../services/snapshots/steps.ts';
-import { isolate } from './isolation.ts';
+import { isolate, needsIsolation } from './isolation.ts';
 import { proxyPaths, servicePaths, supervisorPaths } from './layout.ts';
 import { runSocket } from './runs.ts';
 
@@ -67,10 +68,12 @@ export function createSupervisedSnapshots(deps: SnapshotDeps): SnapshotRunner & 
       await ready;
       mkdirSync(temporary, { recursive: true, mode: 0o700 });
       const dirs = { TMPDIR: mkdtempSync(`${temporary}/`), RESTIC_CACHE_DIR: join(paths.base, 'restic-cache') };
-      const socket = hasSocket(input.step) ? { [stepSocketVariable]: runSocket(paths.base, id) } : {};
-      return runStep(deps, markOf(id), { ...envOf(id), ...dirs, ...socket }, input, watch).finally(() =>
-        deleteTrees([dirs.TMPDIR, ...Object.values<string>(socket)]),
-      );
+      // An isolated step cannot write to the place where the daemon expects its socket.
+      const socket = join(dirs.TMPDIR, 'step.sock');
+      const links = hasSocket(input.step) ? [runSocket(paths.base, id)] : [];
+      for (const link of links) symlinkSync(socket, link);
+      const env = { ...envOf(id), ...dirs, ...(links.length > 0 && { [stepSocketVariable]: socket }) };
+      return runStep(deps, markOf(id), env, input, watch).finally(() => deleteTrees([dirs.TMPDIR, ...links]));
     },
   });
   return {
@@ -85,7 +88,7 @@ export function createSupervisedSnapshots(deps: SnapshotDeps): SnapshotRunner & 
     async close() {
       for (const { stop } of running.values()) stop.abort();
       await Promise.all([...running.values()].map(({ ended }) => ended));
-      await deleteTrees([metaDir, temporary, join(store, 'work')]);
+      await deleteTrees([metaDir, temporary, join(store, 'work'), copiesIn(store)]);
     },
   };
 }
@@ -99,8 +102,7 @@ async function runStep(
   watch: StepWatch,
 ): Promise<unknown> {
   const where = { nodeBase, base: servicePaths(nodeBase, service).base, env };
-  const [file = '', ...args] =
-    input.step === 'rehearse' ? await isolate(argv(), input as StepInput<'rehearse'>, where) : argv();
+  const [file = '', ...args] = needsIsolation(input) ? await isolate(argv(), input, where) : argv();
   const child = spawn(file, args, { cwd: '/', env, detached: true });
   const { pid } = child;
   const main = pid === undefined ? null : { pid, startTime: readStat(pid)?.startTime ?? '', bootId: readBootId() };

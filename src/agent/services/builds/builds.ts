@@ -15,7 +15,8 @@ import { diskSpaceError, readDiskSpace, withPeriodicCheck } from '../../../relea
 import type { BuildIo, RunBuild } from '../../../services/build-protocol.ts';
 import type { ServiceHost } from '../../../services/service-host.ts';
 import type { BuildOrders } from '../commands/commands.ts';
-import { connectTo, resultWait } from '../commands/one-off.ts';
+import { resultWait } from '../commands/one-off.ts';
+import { connectTo } from '../commands/sockets.ts';
 import type { ServiceTransfers } from '../releases/transfers.ts';
 import { type BasesDeps, createBuildBases, type OrderedBuild } from './build-bases.ts';
 import { type Relayed, relayBuild } from './build-relay.ts';

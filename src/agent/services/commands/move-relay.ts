@@ -12,7 +12,7 @@ import { lostPeerCode, type MoveOrder } from '../../../ports/moves.ts';
 import type { SnapshotTask } from '../../../ports/snapshots.ts';
 import { encodeFrame } from '../../../services/one-off-protocol.ts';
 import type { ServiceHost } from '../../../services/service-host.ts';
-import { connectTo } from './one-off.ts';
+import { connectToStep, pollMsAfter } from './sockets.ts';
 
 type Receive = MoveOrder & { does: 'receive' };
 
@@ -42,27 +42,6 @@ export interface MoveRelay {
 /** The leader starts both tasks at once, so the source may learn of its own this much later. */
 const senderWaitMs = 45_000;
 const rememberedTasks = 200;
-
-/** Requests wait during the last pass, so the first polls are quick. */
-const pollMsAfter = (waitedMs: number): number => Math.min(1_000, 10 + waitedMs / 100);
-
-/** Returns null if the task has ended. Throws ClusterError. */
-async function connectToStep(
-  { host, clock }: MoveRelayDeps,
-  service: string,
-  id: string,
-  signal?: AbortSignal,
-): Promise<Socket | null> {
-  const startMs = clock.nowMs();
-  while (!signal?.aborted) {
-    const status = await host.snapshotTask?.(service, id);
-    if (status?.state !== 'running' || host.runSocket === undefined) return null;
-    const socket = await connectTo(host.runSocket(service, id));
-    if (socket !== null) return socket;
-    await clock.sleep(pollMsAfter(clock.nowMs() - startMs), signal);
-  }
-  throw asClusterError(signal?.reason);
-}
 
 async function reachSender(deps: MoveRelayDeps, service: string, { from, sender }: Receive, signal: AbortSignal) {
   const { clock } = deps;

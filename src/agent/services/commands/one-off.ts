@@ -1,10 +1,9 @@
 /** The daemon's part of a one-off command: it has the host start a process of the service, and relays its streams. */
 
-import { once } from 'node:events';
-import { connect, type Socket } from 'node:net';
-import { shortPath } from '../../../base/line-socket.ts';
+import type { Socket } from 'node:net';
 import { asClusterError, ClusterError } from '../../../errors.ts';
 import type { Clock } from '../../../ports/clock.ts';
+import type { TaskStatus } from '../../../ports/snapshots.ts';
 import { importCommand, reindexCommand } from '../../../services/database-import.ts';
 import type { InstanceReport } from '../../../services/messages.ts';
 import {
@@ -17,6 +16,7 @@ import {
 } from '../../../services/one-off-protocol.ts';
 import { describeOutOfMemory } from '../../../services/out-of-memory.ts';
 import type { ServiceHost } from '../../../services/service-host.ts';
+import { connectTo, connectToStep } from './sockets.ts';
 
 export interface OneOffDeps {
   nodeId: string;
@@ -40,6 +40,8 @@ export function createOneOffs(deps: OneOffDeps): RunOneOff {
       throw new ClusterError('not-found', `${service} is not deployed on ${nodeId}`, { nodeId, next });
     }
     if ('stop' in request) return stop(deps, service, request.stop);
+    const { onCopy, ...command } = request;
+    if (onCopy !== undefined) return runOnCopy(deps, { service, id: onCopy }, command, io);
     await waitForOldProcess(deps, service, io.signal);
     const id = clock.randomId(8);
     const outside = request.outside || [importCommand, reindexCommand].includes(request.argv[0] ?? '');
@@ -48,7 +50,7 @@ export function createOneOffs(deps: OneOffDeps): RunOneOff {
       throw new ClusterError(code, `cannot run a command on ${nodeId}: ${message}`, { ...detail, nodeId }, thrown);
     });
     const socket = await connectTo(host.runSocket(service, id));
-    const exitCode = socket === null ? null : await relay(socket, id, request, io);
+    const exitCode = socket === null ? null : await relay(socket, id, command, io);
     if (exitCode !== null) return exitCode;
     if (io.signal.aborted) throw asClusterError(io.signal.reason);
     let status = await host.run(service, id);
@@ -65,6 +67,32 @@ export function createOneOffs(deps: OneOffDeps): RunOneOff {
     await io.stderr(Buffer.from(`claudecluster: killed: ${why}\n`));
     return 137;
   };
+}
+
+/** The leader has started the task. It ends with its client, also while it still prepares the copy. */
+async function runOnCopy(
+  deps: OneOffDeps,
+  { service, id }: { service: string; id: string },
+  command: Command,
+  io: OneOffIo,
+): Promise<number> {
+  const { nodeId, host, clock } = deps;
+  const readStatus = async (): Promise<TaskStatus> => (await host.snapshotTask?.(service, id)) ?? { state: 'none' };
+  let exitCode: number | null = null;
+  try {
+    const socket = await connectToStep(deps, service, id, io.signal);
+    exitCode = socket === null ? null : await relay(socket, id, command, io);
+  } finally {
+    if (io.signal.aborted) await host.request(service, { verb: 'stop-snapshot-task', id });
+  }
+  if (exitCode !== null) return exitCode;
+  let status = await readStatus();
+  for (let poll = 0; status.state === 'running' && !io.signal.aborted && poll < resultWait.polls; poll += 1) {
+    await clock.sleep(resultWait.everyMs);
+    status = await readStatus();
+  }
+  const { why, next } = 'why' in status ? status : { why: 'it has ended without an exit code', next: 'try again' };
+  throw new ClusterError('refused', `the command on the copy of ${service} failed: ${why}`, { nodeId, next });
 }
 
 /** A command that follows a deployment may remove what the old release needs. A stuck process ends the wait. */
@@ -84,18 +112,6 @@ async function stop({ nodeId, host }: OneOffDeps, service: string, id: string): 
   }
   await host.request(service, { verb: 'stop-run', id });
   return 0;
-}
-
-/** Returns null if nothing listens. */
-export async function connectTo(path: string): Promise<Socket | null> {
-  const short = shortPath(path);
-  const socket = connect(short.path).on('error', () => {});
-  return once(socket, 'connect')
-    .then(
-      () => socket,
-      () => null,
-    )
-    .finally(short.done);
 }
 
 /** Returns null if the socket closed before the exit code. Closing it ends the command. */

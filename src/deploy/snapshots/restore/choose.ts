@@ -1,5 +1,5 @@
 /** Chooses the host and the snapshot of a restore. Pure. */
-import { ClusterError } from '../../../errors.ts';
+import { ClusterError, type ErrorDetail } from '../../../errors.ts';
 import type { NodeInfo } from '../../../ports/membership.ts';
 import type { PastMove } from '../../../ports/moves.ts';
 import type { SnapshotInfo } from '../../../ports/snapshots.ts';
@@ -17,7 +17,10 @@ export interface Cluster {
 
 export const idsOf = (all: { nodeId: string }[]): string[] => [...new Set(all.map(({ nodeId }) => nodeId))];
 
-const nameAnId = (service: string): string => `name an id that \`claudecluster snapshots list ${service}\` shows`;
+const nameAnId = (service: string): ErrorDetail => ({
+  next: `name an id that \`claudecluster snapshots list ${service}\` shows`,
+  snapshotsOf: service,
+});
 
 /** The nodes that could get the data. */
 export const candidatesOf = ({ definition, members }: Cluster): NodeInfo[] =>
@@ -48,16 +51,20 @@ export function chooseSnapshot(
     prefix,
     cluster,
     nodeId,
-  }: { service: string; prefix?: string | undefined; cluster: string; nodeId: string },
+    areOfOneTime,
+  }: { service: string; prefix?: string | undefined; cluster: string; nodeId: string; areOfOneTime?: boolean },
 ): { snapshot: SnapshotInfo; rivals: SnapshotInfo[] } {
-  const next = nameAnId(service);
   const own = all.filter((one) => one.cluster === cluster && one.nodeId === nodeId);
   const [newest, ...older] = prefix ? all.filter(({ id }) => id.startsWith(prefix)) : own.length > 0 ? own : all;
   if (newest === undefined)
-    throw new ClusterError('not-found', `${service} has no complete snapshot${prefix ? ` ${prefix}` : ''}`, {
-      next: all.length > 0 ? next : `\`claudecluster snapshots save ${service}\` takes one`,
-    });
-  if (prefix && older.length > 0) throw new ClusterError('usage', `several snapshots begin with ${prefix}`, { next });
+    throw new ClusterError(
+      'not-found',
+      `${service} has no complete snapshot${prefix ? ` ${prefix}` : ''}`,
+      all.length > 0 ? nameAnId(service) : { next: `\`claudecluster snapshots save ${service}\` takes one` },
+    );
+  if (prefix && older.length > 0)
+    throw new ClusterError('usage', `several snapshots begin with ${prefix}`, nameAnId(service));
+  if (areOfOneTime) return { snapshot: newest, rivals: older };
   // A cluster whose snapshots ended before those of the newest one began is its predecessor.
   const rivals = older
     .slice(0, older.findLastIndex((one) => one.cluster === newest.cluster) + 1)
@@ -68,7 +75,7 @@ export function chooseSnapshot(
 /** Throws ClusterError 'usage' if the user has to pick. */
 export function requireNoRivals(service: string, chosen: SnapshotInfo, rivals: SnapshotInfo[]): void {
   if (rivals.length === 0) return;
-  const detail = { seen: `snapshots of ${nameSome(idsOf([chosen, ...rivals]))}`, next: nameAnId(service) };
+  const detail = { seen: `snapshots of ${nameSome(idsOf([chosen, ...rivals]))}`, ...nameAnId(service) };
   throw new ClusterError('usage', `several hosts have snapshots of ${service}, each of its own data`, detail);
 }
 

@@ -2,30 +2,45 @@
 import { generationOfEpoch } from '../../../cluster/complete-recovery.ts';
 import { ClusterError } from '../../../errors.ts';
 import type { NodeInfo } from '../../../ports/membership.ts';
+import type { MomentQuery, MomentSources } from '../../../ports/moments.ts';
 import type { SnapshotInfo, TaskResults } from '../../../ports/snapshots.ts';
 import { enginesOf, providedVariablesOf } from '../../../services/databases.ts';
+import { listedSnapshotsMax } from '../../../services/snapshots/format.ts';
 import { refuseOutdated } from '../../2-preflight/format.ts';
 import { readMembers } from '../../hosts.ts';
 import { type Definition, readDefinition, unlessRemoved } from '../../model/definition.ts';
 import { readSecrets } from '../../secrets/sets.ts';
 import type { RepositoryAccess, RestoreChoice, RestorePlan } from '../api.ts';
+import type { TaskHost } from '../keys.ts';
 import { pastMovesOf } from '../move/state.ts';
 import { snapshotHostsOf, throwFirst, whyUnsupported } from '../rules.ts';
 import { readLastSaves } from '../stored.ts';
 import { snapshotsOf } from '../take.ts';
 import { listOnHost, runTask } from '../tasks.ts';
-import { type Cluster, chooseHost, chooseSnapshot, findPassedOver, hasMovedInto, requireNoRivals } from './choose.ts';
+import {
+  type Cluster,
+  candidatesOf,
+  chooseHost,
+  chooseSnapshot,
+  findPassedOver,
+  hasMovedInto,
+  idsOf,
+  requireNoRivals,
+} from './choose.ts';
 import { additionsOf, type RestoreInput, restoredEngines } from './input.ts';
+import { type Listing, laterMomentOf, offerOf, sourcesOf } from './moment.ts';
 import { newestByCluster } from './other-clusters.ts';
 import { chooseRelease, planRestore, type ReleaseChoice } from './plan-restore.ts';
 import { requireLastState, requireStopped } from './rename.ts';
 import { onlineNode, type RestoreDeps, readOrderFor } from './restorer.ts';
 import { copyAgain, findLacking, lackingText, unlistedSaves } from './stale-copy.ts';
+import { snapshotBefore, whyNoReplay, withDumpOf } from './unreplayable.ts';
 
 type Request = RestoreChoice & { service: string };
 
 export type Described = TaskResults['describe'] &
-  Pick<RestoreInput, 'service' | 'copyOf' | 'node' | 'snapshot' | 'passedOver' | 'lacking' | 'known'>;
+  Pick<RestoreInput, 'service' | 'copyOf' | 'node' | 'snapshot' | 'passedOver' | 'lacking' | 'known'> &
+  Pick<RestoreInput, 'sources' | 'isExact' | 'unreplayable' | 'roundsUntil'>;
 
 export interface Gathered {
   plan: RestorePlan;
@@ -69,6 +84,7 @@ export async function gatherPlan(
   const { node, access } = await findSource(deps, cluster, request);
   await onlineNode(deps, node.nodeId);
   if (request.isRename) throwFirst(refuseOutdated(participants(members, node.nodeId), '--rename'));
+  if (request.when) throwFirst(refuseOutdated([node], '--at'));
   const renamed = await findRenamed(deps, request);
   if (renamed) requireStopped(renamed, members);
 
@@ -76,7 +92,8 @@ export async function gatherPlan(
     known?.service === service &&
     known.copyOf === copyOf &&
     known.node.nodeId === node.nodeId &&
-    known.snapshot.id === request.snapshot;
+    known.snapshot.id === request.snapshot &&
+    isSameMoment(known, request);
   const described = isKnown ? known : await describe(deps, { ...cluster, node, epoch }, access, request);
   // The plan of a dry run has an earlier snapshot. The restore itself always names its own.
   if (request.isRename && copyOf && request.snapshot !== undefined) {
@@ -117,9 +134,15 @@ export async function gatherPlan(
   return { plan: planRestore(input, choice, facts), input, choice, staged, access };
 }
 
+function isSameMoment({ sources, isExact }: Described, { when }: Request): boolean {
+  if (when === undefined || sources === undefined) return when === undefined && sources === undefined;
+  return when.kind === 'time' ? isExact && when.at === sources.at : when.kind === 'latest' && !isExact;
+}
+
 /** Returns the service that a rename replaces, if this cluster has it. */
-async function findRenamed(deps: RestoreDeps, { copyOf, isRename }: Request): Promise<Definition | null> {
+async function findRenamed(deps: RestoreDeps, { copyOf, isRename, when }: Request): Promise<Definition | null> {
   if (!isRename) return null;
+  if (when) throw new ClusterError('usage', '--rename takes the last state of a service, so it takes no --at');
   if (copyOf === undefined) throw new ClusterError('usage', '--rename needs --copy-of with the old name');
   return unlessRemoved((await readDefinition(deps.store, copyOf)).definition);
 }
@@ -144,16 +167,36 @@ async function findSource(
   return { node, access: { repository: access.repository, keys: access.keys } };
 }
 
+/** One task lists both, unless the snapshots fill more than a page. Throws like `runTask`. */
+export async function listWithMoments(
+  deps: RestoreDeps,
+  host: TaskHost,
+  order: Awaited<ReturnType<typeof readOrderFor>>,
+  moment: MomentQuery | undefined,
+): Promise<Listing> {
+  const task = { ...order, does: 'list', ...(moment && { moment }) } as const;
+  const { snapshots, moments } = await runTask(deps, host, deps.clock.randomId(8), task, awaited);
+  const hasMore = snapshots.length === listedSnapshotsMax;
+  return { snapshots: hasMore ? await listOnHost(deps, host, order, awaited) : [...snapshots], moments };
+}
+
 async function describe(
   deps: RestoreDeps,
   host: Cluster & { node: NodeInfo; epoch: number },
   { keys }: RepositoryAccess,
-  { service, copyOf, snapshot: prefix }: Request,
+  { service, copyOf, snapshot: prefix, when, isRename }: Request,
 ): Promise<Described> {
   const order = await readOrderFor(deps, host, keys, copyOf);
-  const snapshots = await listOnHost(deps, host, order, awaited);
+  const query: MomentQuery = { when: when ?? { kind: 'latest' }, ...(prefix && { named: prefix }) };
+  const listing = await listWithMoments(deps, host, order, isRename ? undefined : query);
+  const { snapshots, moments } = listing;
+  const isExact = query.when.kind !== 'latest';
   // The list is bounded, and a named snapshot may be older than all of it.
-  if (prefix && !snapshots.some(({ id }) => id.startsWith(prefix)))
+  if (
+    prefix &&
+    !snapshots.some(({ id }) => id.startsWith(prefix)) &&
+    !moments?.histories.some(({ isNamed }) => isNamed)
+  )
     snapshots.push(...(await listOnHost(deps, host, { ...order, prefix }, awaited)));
   const saves = await readLastSaves(deps.store, copyOf ?? service);
   const lackingAfter = async (chosen?: SnapshotInfo): Promise<SnapshotInfo | undefined> => {
@@ -164,21 +207,35 @@ async function describe(
   };
   const lackedByEmpty = snapshots.length === 0 ? await lackingAfter() : undefined;
   if (lackedByEmpty) throw new ClusterError('refused', lackingText(lackedByEmpty), { next: copyAgain(lackedByEmpty) });
-  const { snapshot, rivals } = chooseSnapshot(snapshots, { ...order, service: copyOf ?? service, prefix });
-  const lacking = await lackingAfter(snapshot);
   const writer = copyOf ? unlessRemoved((await readDefinition(deps.store, copyOf)).definition) : host.definition;
-  const read = ({ id }: SnapshotInfo): Promise<TaskResults['describe']> =>
-    runTask(deps, host, deps.clock.randomId(8), { ...order, does: 'describe', snapshot: id }, awaited);
-  const found = await read(snapshot);
+  const serving = writer?.current == null ? [] : idsOf(candidatesOf({ ...host, definition: writer }));
+  const asked = { ...order, service: copyOf ?? service };
+  const offer = offerOf(listing, { ...asked, when, prefix, serving });
+  const { snapshot, rivals } = chooseSnapshot(offer.all, { ...asked, prefix: offer.prefix, areOfOneTime: isExact });
+  const lacking = isExact ? undefined : await lackingAfter(snapshot);
+  const read: Read = ({ id }, sources) =>
+    runTask(
+      deps,
+      host,
+      deps.clock.randomId(8),
+      { ...order, does: 'describe', snapshot: id, ...(sources && { sources }) },
+      awaited,
+    );
+  const found = await describeChosen(read, listing, snapshot, { node: host.node, isExact });
   // A snapshot of 0.9.0 does not list the moves before it.
   const recorded = snapshot.cluster === order.cluster ? pastMovesOf(writer) : [];
   const { moves = recorded.filter(({ at }) => Date.parse(at) <= Date.parse(snapshot.at)) } = found.contents.settings;
   const mayDiffer = (other: SnapshotInfo): boolean => !hasMovedInto(snapshot, other, moves);
   requireNoRivals(copyOf ?? service, snapshot, rivals.filter(mayDiffer));
-  const passedOver = findPassedOver(snapshots.filter(mayDiffer), snapshot, { ...host, ...order, definition: writer });
+  const passedOver = findPassedOver(offer.all.filter(mayDiffer), snapshot, { ...host, ...order, definition: writer });
   const [newest = snapshot] = snapshots;
   // The retention of an old snapshot could delete snapshots that the user has since decided to keep.
-  if (newest !== snapshot && copyOf === undefined && host.definition?.snapshots === undefined) {
+  if (
+    newest !== snapshot &&
+    newest.at >= snapshot.at &&
+    copyOf === undefined &&
+    host.definition?.snapshots === undefined
+  ) {
     const { at, keep } = (await read(newest).catch(() => found)).contents.settings;
     found.contents = { ...found.contents, settings: { ...found.contents.settings, at, keep } };
   }
@@ -187,9 +244,30 @@ async function describe(
     service,
     copyOf,
     node: host.node,
-    snapshot,
+    isExact,
     passedOver,
     lacking,
     known: newestByCluster(snapshots),
   };
+}
+
+type Read = (snapshot: SnapshotInfo, sources?: MomentSources) => Promise<TaskResults['describe']>;
+
+/** A host that cannot replay the latest moment gets PostgreSQL from a snapshot. */
+async function describeChosen(
+  read: Read,
+  listing: Listing,
+  snapshot: SnapshotInfo,
+  { node, isExact }: Pick<Described, 'node' | 'isExact'>,
+): Promise<TaskResults['describe'] & Pick<Described, 'snapshot' | 'sources' | 'unreplayable' | 'roundsUntil'>> {
+  const sources = sourcesOf(listing, snapshot);
+  const roundsUntil = sources ? undefined : laterMomentOf(listing, snapshot);
+  const found = { ...(await read(snapshot, sources)), snapshot, sources, roundsUntil };
+  const why = sources && whyNoReplay(sources, node, found.postgresMajors);
+  if (sources === undefined || why === undefined) return { ...found, unreplayable: undefined };
+  const dumped = snapshotBefore(listing.snapshots, snapshot);
+  const unreplayable = { ...why, snapshot: dumped };
+  if (isExact || dumped === undefined) return { ...found, unreplayable };
+  const instead = withDumpOf(dumped, sources);
+  return { ...(await read(dumped, instead)), snapshot: dumped, sources: instead, roundsUntil, unreplayable };
 }

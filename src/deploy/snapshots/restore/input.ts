@@ -1,16 +1,25 @@
 /** The input of a restore's plan, and what the service gets beside data and release. Pure. */
 import { withoutImageRoot } from '../../../ports/images.ts';
 import type { NodeInfo } from '../../../ports/membership.ts';
+import type { MomentSources } from '../../../ports/moments.ts';
 import type { SnapshotContents, SnapshotInfo, TaskResults } from '../../../ports/snapshots.ts';
 import { isAddressName } from '../../../project/manifest/inherited-addresses.ts';
 import { dumpedEngines, type Engine, restoredDumps, urlVariablesOf } from '../../../services/databases.ts';
 import { currentEngines, type Definition } from '../../model/definition.ts';
 import type { Cluster, PassedOver } from './choose.ts';
+import type { Unreplayable } from './unreplayable.ts';
 
 export type RestoreInput = Cluster &
   TaskResults['describe'] & {
     node: NodeInfo;
     snapshot: SnapshotInfo;
+    /** It restores a moment, for which `snapshot` stands. */
+    sources: MomentSources | undefined;
+    /** The user has asked for this very time, so no dump may take the place of its replay. */
+    isExact: boolean;
+    unreplayable: Unreplayable | undefined;
+    /** It restores a snapshot, and the rounds of that host go on until this time. */
+    roundsUntil: string | undefined;
     /** The user has named the snapshot. */
     isNamed: boolean;
     passedOver: PassedOver | undefined;

@@ -51,7 +51,7 @@ interface LocalInput extends Cluster, Chosen {
 /** Returns null if the request is about a snapshot in a repository. Throws ClusterError. */
 export async function gatherLocalPlan(deps: RestoreDeps, request: Request): Promise<LocalPlan | null> {
   const { service, access, copyOf, snapshot: prefix } = request;
-  if (access !== undefined || copyOf !== undefined) return null;
+  if ((access ?? copyOf ?? request.when) !== undefined) return null;
   const definition = unlessRemoved((await readDefinition(deps.store, service)).definition);
   if (definition === null || (definition.snapshots !== undefined && prefix === undefined)) return null;
   throwFirst([whyUnsupported(definition)]);

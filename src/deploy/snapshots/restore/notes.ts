@@ -6,6 +6,7 @@ import { nameSome } from '../../model/task-rules.ts';
 import { isEntitled } from '../rules.ts';
 import { candidatesOf, idsOf, snapshotText } from './choose.ts';
 import { additionsOf, excludedOf, type RestoreInput } from './input.ts';
+import { secondOf } from './moment.ts';
 import { lackingText } from './stale-copy.ts';
 import { resumeCommand, startAdvice, undoCommand } from './state.ts';
 
@@ -16,6 +17,7 @@ export function restorePlanNotes(input: RestoreInput): string[] {
   return [
     input.isNamed && input.lacking && `${lackingText(input.lacking)}, so it may be an outdated copy`,
     ...dataNotes(input),
+    ...momentNotes(input),
     redisNote(input),
     ...(isNew ? [] : stopNotes(input)),
     ...(input.copyOf ? copyNotes(input) : isNew ? takeOverNotes(input) : additionNotes(input)),
@@ -37,6 +39,19 @@ function dataNotes({ service, definition, tombstone, contents, node, members, pa
     elsewhere.length > 0 &&
       `${service} still has data on ${nameSome(elsewhere)}, which may be newer than the snapshot and is not copied`,
     excluded.length > 0 && `the snapshot lacks ${excluded.join(', ')} (\`snapshots.exclude\`)${onlyCopy}`,
+  ];
+}
+
+function momentNotes({ sources, roundsUntil, postgresMajors, contents, node, isRename }: RestoreInput): Notes {
+  const replay = sources?.postgres?.kind === 'replay' ? sources.postgres : undefined;
+  const mayGetOther = postgresMajors?.length === 0 && contents.platform.libc !== node.platform?.libc;
+  return [
+    roundsUntil &&
+      !isRename &&
+      `rounds have later writes, until ${secondOf(roundsUntil)} UTC. \`--at\` restores any of their moments, and \`--at latest\` the last`,
+    replay &&
+      mayGetOther &&
+      `only PostgreSQL ${replay.major} can replay the log. If ${node.nodeId} gets another version, a second plan says which writes it would lack`,
   ];
 }
 

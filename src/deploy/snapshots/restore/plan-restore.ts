@@ -21,9 +21,11 @@ import type { RestorePlan } from '../api.ts';
 import { type Cluster, candidatesOf, snapshotText } from './choose.ts';
 import { copiedBy } from './copied-data.ts';
 import { additionsOf, excludedOf, type RestoreInput, restoredEngines } from './input.ts';
+import { timesOf } from './moment.ts';
 import { restorePlanNotes, startNotes } from './notes.ts';
 import { refuseStaleCopy } from './stale-copy.ts';
 import { refuseDuringRestore } from './state.ts';
+import { lossText, refuseReplay } from './unreplayable.ts';
 
 /** Bounds the size of the definition. */
 const maxAsides = 20;
@@ -121,9 +123,12 @@ export function planRestore(input: RestoreInput, choice: ReleaseChoice, facts: H
   const names = namesOf(isNew ? (copyOf ? {} : contents.settings) : definition);
   const caller = { ...names, uses: choice.release?.settings.uses };
   const targets = input.others.filter(({ current }) => current !== null);
+  const loss = lossText(input.sources, input.unreplayable);
   const plan: RestorePlan = {
     service,
     snapshot,
+    ...(input.sources && { moment: timesOf(input.sources) }),
+    ...(loss && { loss }),
     nodeId: node.nodeId,
     isNew,
     release: version === undefined ? null : { version, buildHash, from: choice.from },
@@ -181,7 +186,7 @@ function refusalsOf(input: RestoreInput, plan: RestorePlan, facts: HostFacts): R
     const next = `repeat the command with the ID ${theirs} for the other server's data, or ${ours} for this host's`;
     refuse('snapshots', seen, 'the ID of a snapshot', next);
   }
-  found.push(...refuseWithoutRoom(definition, plan));
+  found.push(...refuseReplay(nodeId, input.sources, input.unreplayable), ...refuseWithoutRoom(definition, plan));
   if (missingPackages.length > 0) {
     const next = `on ${nodeId}, run \`sudo apt install ${missingPackages.join(' ')}\``;
     refuse('missing-packages', `not installed: ${missingPackages.join(', ')}`, 'the packages of the snapshot', next);

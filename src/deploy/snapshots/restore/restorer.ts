@@ -145,11 +145,12 @@ async function attemptPhase(deps: RestoreDeps, definition: Restoring, watch: Wat
       // An undo has nothing to fetch. A swap to the data that the service has shows that the other still exists.
       await swap('restored', !restore.asides.find((one) => one.id === aside)?.undo);
     } else {
-      const { access, withRelease, settings, withheld, adds, skipFailed } = source;
+      const { access, sources, withRelease, settings, withheld, adds, skipFailed } = source;
       const fetch: SnapshotOrder & { does: 'fetch' } = {
         ...(await readOrderFor(deps, place, access.keys, copyOf)),
         does: 'fetch',
         snapshot: snapshot.id,
+        ...(sources && { sources }),
         release: withRelease,
         secrets: (settings ?? adds) !== undefined,
         ...(adds && { without: adds.without }),

@@ -2,6 +2,7 @@
  * Restores a service from a snapshot on the leader (design/snapshots.md). This file accepts the requests.
  * - gather.ts: asks the store, the host and the repository for input.ts
  * - choose.ts, plan-restore.ts, notes.ts: host and snapshot; release and refusals; what the plan says (pure)
+ * - moment.ts, unreplayable.ts: a moment of the rounds in the place of a snapshot (pure)
  * - local-copy.ts: the same for a local copy of the databases
  * - state.ts: the record in the definition, and what it excludes (pure)
  * - phases.ts: the record after each outcome (pure)
@@ -24,6 +25,7 @@ import { type Definition, definitionOp, newDefinition, readDefinition, unlessRem
 import type { RestoreView, SnapshotCalls, SnapshotRequest } from '../api.ts';
 import { discardCopies, listCopies } from '../move/copies.ts';
 import { throwFirst } from '../rules.ts';
+import { beginRunAt } from '../run-at.ts';
 import { copiedBy } from './copied-data.ts';
 import { type Described, existing, type Gathered, gatherPlan } from './gather.ts';
 import { additionsOf, restoredEngines } from './input.ts';
@@ -36,7 +38,7 @@ import { createClusterWatch, resume } from './resume.ts';
 import { awaitedStart, isRestoring, type Restore, type Source } from './state.ts';
 
 type RestoreAction =
-  'planRestore' | 'restore' | 'restoreStatus' | 'planUndo' | 'undo' | 'replacedData' | 'discard' | 'resume';
+  'runAt' | 'planRestore' | 'restore' | 'restoreStatus' | 'planUndo' | 'undo' | 'replacedData' | 'discard' | 'resume';
 
 export interface LeaderRestores {
   /** They throw ClusterError. */
@@ -70,6 +72,7 @@ export function createRestores(deps: RestoreDeps): LeaderRestores {
       notes,
       replacedData: listReplaced(definition),
       ...(copyOf && { copyOf }),
+      ...(latest.moment && { moment: latest.moment }),
       ...(latest.isRename && { isRename: true }),
       ...(noStart && { noStart }),
       ...(coverage && { coverage }),
@@ -93,6 +96,7 @@ export function createRestores(deps: RestoreDeps): LeaderRestores {
         return plan;
       },
       restore: (request) => once(request, (epoch) => beginRestore(deps, request, epoch, lastPlanned)),
+      runAt: (request) => beginRunAt(deps, request),
       planUndo: async (request) => (await planUndo(deps, await existing(deps, request.service), request)).plan,
       undo: (request) => once(request, (epoch) => beginUndo(deps, request, epoch)),
       restoreStatus: ({ service }) => statusOf(service),
@@ -152,6 +156,8 @@ async function beginRestore(
     why: release === null ? choice.why : '',
     source: { ...sourceOf(gathered), ...(request.skipFailed && { skipFailed: true }) },
     ...(copyOf && { copyOf }),
+    ...(plan.moment && { moment: plan.moment }),
+    ...(plan.loss && { notes: [`${plan.loss}.`] }),
     ...(input.isRename && { isRename: true }),
     ...(coverage && { coverage }),
     ...(isNew && !copyOf && namesOf(input.contents.settings)),
@@ -188,6 +194,7 @@ function sourceOf({ plan: { release, isNew, copyOf }, input, access, staged }: G
   const withRelease = release?.from === 'snapshot' && !staged.includes(release.buildHash);
   const source = {
     access,
+    ...(input.sources && { sources: input.sources }),
     withRelease,
     known: input.known,
     hasDatabase: restored.includes(postgres),
@@ -262,7 +269,7 @@ async function begin(
     deployment: null,
     next: '',
     replaced: null,
-    notes: [],
+    notes: parts.notes ?? [],
   };
   const versionOf = (one: Definition | null): string => JSON.stringify([one?.last?.id, one?.restore]);
   const dataFrom = restore?.latest.snapshot.at ?? '';

@@ -5,10 +5,12 @@
 import { z } from 'zod';
 import { type Refusal, refusal } from '../../../base/refusal.ts';
 import { ClusterError } from '../../../errors.ts';
+import type { MomentSources } from '../../../ports/moments.ts';
 import type { Gate } from '../../../ports/proxy.ts';
 import type { ServiceSettings, SnapshotInfo } from '../../../ports/snapshots.ts';
 import type { RepositoryAccess, RestoreView } from '../api.ts';
 import { isMoving, isPaused, type Moves, refuseDuringMove } from '../move/state.ts';
+import { secondOf } from './moment.ts';
 
 /** One restore, or the undoing of one. */
 export interface Restore extends Omit<RestoreView, 'progress' | 'isUndo' | 'replacedData'> {
@@ -48,6 +50,8 @@ export interface Restore extends Omit<RestoreView, 'progress' | 'isUndo' | 'repl
 
 export interface Source {
   access: RepositoryAccess;
+  /** For a moment. A leader of 0.9.0 ignores it, and then fails, because it finds no snapshot with a round's id. */
+  sources?: MomentSources;
   withRelease: boolean;
   hasDatabase: boolean;
   hasRedis?: boolean;
@@ -240,9 +244,9 @@ export function whySchedulesWait(definition: Restored): string | undefined {
 export function restoreNotes(definition: NonNullable<Restored>): string[] {
   const { name, restore } = definition;
   if (restore === undefined) return [];
-  const { by, nodeId, phase, snapshot, why, next } = restore.latest;
-  if (isRestoring(definition))
-    return [`${by} is restoring snapshot ${snapshot.id.slice(0, 8)} on ${nodeId} (${phase})`];
+  const { by, nodeId, phase, snapshot, moment, why, next } = restore.latest;
+  const what = moment ? `the moment ${secondOf(moment.at)} UTC` : `snapshot ${snapshot.id.slice(0, 8)}`;
+  if (isRestoring(definition)) return [`${by} is restoring ${what} on ${nodeId} (${phase})`];
   const notes: string[] = [];
   if (why !== '' && restore.unstarted) notes.push(`the last restore did not finish: ${why}. Next: ${next}`);
   if (awaitedStart(definition))

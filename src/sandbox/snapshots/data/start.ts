@@ -1,5 +1,5 @@
 /**
- * Starts `web` on a copy, for the steps 'start' and 'rehearse'. The copy has the service's real secrets, so with a network
+ * Starts `web` on a copy, for the steps 'start' and 'rehearse', and prepares the copy for 'command'. The copy has the service's real secrets, so with a network
  * it could send mail or charge cards.
  */
 
@@ -60,7 +60,7 @@ export function enterRelease(copy: string, release: RehearsedRelease, earlier?: 
 }
 
 /** Turns the copy into a base directory, in which the release's links to `data` work. Returns the release's new place. */
-async function layOut(copy: string, state: string, spec: ServiceSpec, signal: AbortSignal): Promise<string> {
+export async function layOut(copy: string, state: string, spec: ServiceSpec, signal: AbortSignal): Promise<string> {
   const [from, release] = [directoryIn(copy, 'release'), join(directoryIn(copy, 'releases'), 'tested')];
   chmodSync(from, 0o755);
   renameSync(from, release);

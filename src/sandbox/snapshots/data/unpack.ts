@@ -4,7 +4,7 @@ import { dirname, join } from 'node:path';
 import { quietly } from '../../../base/files.ts';
 import { ClusterError } from '../../../errors.ts';
 import { removeTree } from '../../../release/tree.ts';
-import { engines, rootOf } from '../../../services/databases.ts';
+import { engines, redis, rootOf } from '../../../services/databases.ts';
 import { applicationName } from '../../../services/postgres.ts';
 import { companions } from '../../../services/snapshots/sqlite-files.ts';
 import type { Step } from '../../../services/snapshots/steps.ts';
@@ -53,7 +53,7 @@ export function placeSqlite(copy: string, path: string, place = path): string {
 }
 
 export const unpack: Step<'unpack'> = async (
-  { order: { dumps, skipFailed = false, places }, dirs: { copy } },
+  { order: { dumps, skipFailed = false, places, keepsPostgres }, dirs: { copy } },
   { signal, onProgress },
 ) => {
   const state = directoryIn(copy, 'state');
@@ -65,8 +65,8 @@ export const unpack: Step<'unpack'> = async (
     if (found?.kind === 'unchecked') notes.push(`Only the application can fully check a ${name} (${found.seen}).`);
     else if (found) damaged.push(`${name} is damaged (${found.seen})`);
   }
-  // Only a dump becomes a database.
-  for (const engine of engines) await removeTree(rootOf(engine, state));
+  // Only a dump or a replay becomes a database.
+  for (const engine of keepsPostgres ? [redis] : engines) await removeTree(rootOf(engine, state));
   if (dumps.redis) notes.push(...(await loadRedis(state, fileIn(copy, `dumps/${redisDump}`), { signal, skipFailed })));
   if (dumps.postgres) {
     onProgress({ step: 'loading the database' });

@@ -4,13 +4,10 @@
  * answers with `stdout` and ends with `exit`; `stdin` feeds its rsync. `endOfInput` says that the receiver has all. The
  * receiver's daemon sends `failed` if it cannot reach the sender.
  */
-import { once } from 'node:events';
-import { createServer, type Socket } from 'node:net';
-import { shortPath } from '../../../base/line-socket.ts';
-import { realTimers, within } from '../../../base/within.ts';
+import type { Socket } from 'node:net';
 import { ClusterError } from '../../../errors.ts';
 import { lostPeerCode } from '../../../ports/moves.ts';
-import { stepSocketVariable } from '../../../services/snapshots/steps.ts';
+import { acceptConnection, connectMs } from '../socket.ts';
 import type { Part } from './rsync.ts';
 
 export type Request = { part: 'listing' } | { part: Part; capabilities: string };
@@ -27,24 +24,13 @@ export interface ListingEnd {
   logins?: unknown;
 }
 
-const connectMs = 60_000;
-
 /** Waits for the one connection of the daemon. An abort closes it. Throws ClusterError and errno errors. */
 export async function acceptPeer(peer: string, signal: AbortSignal): Promise<Socket> {
-  const path = process.env[stepSocketVariable];
-  const short = path === undefined ? undefined : shortPath(path);
-  const server = createServer().listen(short?.path ?? { fd: 3 });
-  const accepted = await within(realTimers, connectMs, once(server, 'connection', { signal })).finally(() => {
-    server.close();
-    short?.done();
+  const socket = await acceptConnection(signal);
+  if (socket !== null) return socket;
+  throw new ClusterError('unavailable', `${peer} did not connect within ${connectMs / 1000}s`, {
+    next: 'check that the target reaches the gRPC port of the source, and move again',
   });
-  if (accepted === null)
-    throw new ClusterError('unavailable', `${peer} did not connect within ${connectMs / 1000}s`, {
-      next: 'check that the target reaches the gRPC port of the source, and move again',
-    });
-  const socket = (accepted[0] as Socket).on('error', () => {});
-  signal.addEventListener('abort', () => socket.destroy());
-  return socket;
 }
 
 export const lostPeer = (peer: string): ClusterError =>

@@ -3,12 +3,19 @@ import { execFile } from 'node:child_process';
 import { lstatSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { withSignals } from '../../../base/signals.ts';
+import { sum } from '../../../base/sum.ts';
 import { ClusterError } from '../../../errors.ts';
 import { removeTree } from '../../../release/tree.ts';
-import type { StepInput, Steps } from '../../../services/snapshots/steps.ts';
+import type { MetaFile, StepInput, Steps } from '../../../services/snapshots/steps.ts';
 import { completeOf, infoOf, readCatalog } from './catalog.ts';
 import { failedAs, ResticError } from './failures.ts';
 import { runRestic, type Session } from './run.ts';
+
+/** Some paths of one round or snapshot. */
+interface Piece {
+  id: string;
+  paths: string[];
+}
 
 const parts = ['/state', '/dumps', '/release'];
 const flushBytes = 128 * 1024 ** 2;
@@ -32,20 +39,37 @@ function filesOfTar(tar: Buffer): Map<string, Buffer> {
   return files;
 }
 
-/** The files stay in memory, because some are secret. */
+/** Returns those that exist, in base64. They stay in memory, because some are secret. */
+async function readMeta(session: Session, id: string, names: MetaFile[]): Promise<Steps['read']['result']['files']> {
+  const { stdout } = await twice(() => runRestic(session, { args: ['dump', '--no-lock', '--', id, '/meta'] }));
+  const all = filesOfTar(stdout);
+  const files = names.map((name) => [name, all.get(`meta/${name}`)?.toString('base64')]);
+  return Object.fromEntries(files.filter(([, data]) => data !== undefined));
+}
+
+/** Two calls of restic run at once, as in `read`. */
+export async function readParts(
+  session: Session,
+  { order }: StepInput<'read-parts'>,
+): Promise<Steps['read-parts']['result']> {
+  const found: Steps['read-parts']['result']['found'] = [];
+  for (let from = 0; from < order.wanted.length; from += 2) {
+    const pair = order.wanted.slice(from, from + 2);
+    found.push(...(await Promise.all(pair.map(({ id, files }) => readMeta(session, id, files)))));
+  }
+  return { found };
+}
+
 export async function read(session: Session, { order }: StepInput<'read'>): Promise<Steps['read']['result']> {
   const over = new AbortController();
-  const args = ['dump', '--no-lock', '--', order.snapshot, '/meta'];
   const dumped = withSignals([session.signal, over.signal], (signal) =>
-    twice(() => runRestic({ ...session, signal }, { args })),
+    readMeta({ ...session, signal }, order.snapshot, order.files),
   );
   const ended = dumped.catch(() => {});
   try {
     const entry = completeOf((await readCatalog(session)).entries).find(({ id }) => id === order.snapshot);
     if (entry === undefined) throw new ResticError(session.keys.repository, [order.snapshot], 'snapshot');
-    const all = filesOfTar((await dumped).stdout);
-    const files = order.files.map((name) => [name, all.get(`meta/${name}`)?.toString('base64')]);
-    return { snapshot: infoOf(entry), files: Object.fromEntries(files.filter(([, data]) => data !== undefined)) };
+    return { snapshot: infoOf(entry), files: await dumped };
   } finally {
     over.abort();
     await ended;
@@ -59,7 +83,7 @@ const forged = (path: string, what: string): ClusterError =>
   });
 
 /** Returns the bytes to download. If a link and a file have the same path, restic 0.14 writes through the link. */
-async function checkTree(session: Session, snapshot: string): Promise<number> {
+async function checkTree(session: Session, { id: snapshot, paths }: Piece): Promise<number> {
   const links = new Set<string>();
   let [bytes, nodes] = [0, 0];
   const onMessage = ({ path, type, size = 0 }: Record<string, unknown>): void => {
@@ -68,7 +92,7 @@ async function checkTree(session: Session, snapshot: string): Promise<number> {
     if (type === 'dev' || type === 'chardev') throw forged(path, 'is a device');
     if (type === 'symlink') links.add(path);
     else if (links.has(path)) throw forged(path, 'is also a link');
-    bytes += Number(size);
+    if (paths.some((top) => `${path}/`.startsWith(`${top}/`))) bytes += Number(size);
     nodes += 1;
   };
   const args = ['ls', '--json', '--no-lock', '--', snapshot];
@@ -90,27 +114,39 @@ function createFlusher(dir: string): (writtenBytes: number) => void {
   };
 }
 
+async function restorePiece(session: Session, { id, paths }: Piece, copy: string, onBytes: (bytes: number) => void) {
+  // restic would follow the links of the first attempt.
+  for (const path of paths) await removeTree(join(copy, path));
+  onBytes(0);
+  let written = 0;
+  const flush = createFlusher(copy);
+  const included = paths.map((path) => `--include=${path}`);
+  await runRestic(session, {
+    args: ['restore', '--no-lock', '--quiet', `--target=${copy}`, ...included, '--', id],
+    // restic 0.14 reports no progress.
+    onTick(bytes) {
+      written = Math.max(written, bytes);
+      flush(written);
+      onBytes(written);
+    },
+    workDone: () => Math.floor(written / 1024 ** 2),
+  });
+}
+
+/** No path of a piece lies in that of another, and `checkTree` allows no link above them. */
 export async function download(session: Session, { order, dirs }: StepInput<'download'>): Promise<object> {
   session.onProgress({ step: 'downloading' });
-  const totalBytes = await twice(() => checkTree(session, order.snapshot));
-  const included = parts.map((part) => `--include=${part}`);
-  await twice(async () => {
-    // restic would follow the links of the first attempt.
-    for (const part of parts) await removeTree(join(dirs.copy, part));
-    session.onProgress({ step: 'downloading', bytes: 0, totalBytes });
-    let written = 0;
-    const flush = createFlusher(dirs.copy);
-    await runRestic(session, {
-      args: ['restore', '--no-lock', '--quiet', `--target=${dirs.copy}`, ...included, '--', order.snapshot],
-      // restic 0.14 reports no progress.
-      onTick(bytes) {
-        written = Math.max(written, bytes);
-        flush(written);
-        session.onProgress({ step: 'downloading', bytes: Math.min(written, totalBytes), totalBytes });
-      },
-      workDone: () => Math.floor(written / 1024 ** 2),
-    });
-  });
+  const pieces = 'pieces' in order ? order.pieces : [{ id: order.snapshot, paths: parts }];
+  const sizes: number[] = [];
+  for (const piece of pieces) sizes.push(await twice(() => checkTree(session, piece)));
+  const totalBytes = sum(sizes);
+  for (const [index, piece] of pieces.entries()) {
+    const onBytes = (written: number): void => {
+      const bytes = sum(sizes.slice(0, index)) + Math.min(written, sizes[index] ?? 0);
+      session.onProgress({ step: 'downloading', bytes, totalBytes });
+    };
+    await twice(() => restorePiece(session, piece, dirs.copy, onBytes));
+  }
   for (const part of parts) {
     const stats = lstatSync(join(dirs.copy, part), { throwIfNoEntry: false });
     if (stats === undefined) mkdirSync(join(dirs.copy, part));

@@ -9,7 +9,7 @@
 import { ClusterError } from '../../../errors.ts';
 import type { StepInput, Steps, StepWatch } from '../../../services/snapshots/steps.ts';
 import { completeOf, infoOf, readCatalog, readRepositoryId } from './catalog.ts';
-import { download, read } from './download.ts';
+import { download, read, readParts } from './download.ts';
 import { failedAs, ResticError } from './failures.ts';
 import { runLocking } from './locks.ts';
 import { expiredOf } from './retention.ts';
@@ -36,13 +36,14 @@ async function open(session: Session, { order }: StepInput<'open'>): Promise<Ste
 
 async function list(
   session: Session,
-  { order: { prefix = '', after, identify } }: Pick<StepInput<'list'>, 'order'>,
+  { order: { prefix = '', after, identify, moment } }: Pick<StepInput<'list'>, 'order'>,
 ): Promise<Steps['list']['result']> {
-  const { entries } = await readCatalog(session);
+  const { entries, rounds } = await readCatalog(session);
   const matching = completeOf(entries).filter(({ id }) => id.startsWith(prefix));
   const from = matching.findIndex(({ id }) => id === after) + 1;
   const snapshots = matching.slice(from, from + listedMax).map(infoOf);
-  return identify ? { snapshots, identity: { id: await readRepositoryId(session) } } : { snapshots };
+  const listed = { snapshots, ...(moment && { rounds }) };
+  return identify ? { ...listed, identity: { id: await readRepositoryId(session) } } : listed;
 }
 
 async function prune(session: Session, { order: { keep, only } }: StepInput<'prune'>): Promise<object> {
@@ -68,6 +69,7 @@ export function createResticSteps(env: NodeJS.ProcessEnv, limits = defaultLimits
     open: step(open),
     list: step(list),
     read: step(read),
+    'read-parts': step(readParts),
     upload: step(upload),
     prune: step(prune),
     download: step(download),

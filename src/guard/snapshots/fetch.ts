@@ -1,0 +1,74 @@
+/** The tasks of a restore that read the repository: 'describe' for its plan, and 'fetch'. */
+import { isCount, isRecord } from '../../base/strict-fields.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
+import type { SnapshotOrder, TaskResults } from '../../ports/snapshots.ts';
+import { storedBytes } from '../../release/hard-links.ts';
+import { restoredDumps } from '../../services/databases.ts';
+import { putAside, rehearseSwap, requireVolumesStay } from './aside.ts';
+import { download, replay, spaceFor } from './download.ts';
+import { importRelease, listOf } from './import-release.ts';
+import { noteUnrestoredFiles } from './linked-files.ts';
+import { writeMark } from './marks.ts';
+import { restoreSecrets } from './meta.ts';
+import { read, repositoryOf } from './repository.ts';
+import { type Conductor, checked, notesOf, partOf, step, workDir } from './step.ts';
+
+/** The major versions of PostgreSQL that this host has. Throws ClusterError. */
+export async function readPostgresMajors(run: Conductor): Promise<number[]> {
+  const { postgres } = checked('programs', (await step(run, 'programs', {}, {})).installed, isRecord);
+  return checked('programs', postgres, Array.isArray)
+    .map((one) => one?.major)
+    .filter(isCount)
+    .slice(0, 20);
+}
+
+export async function describe(
+  run: Conductor,
+  task: SnapshotOrder & { does: 'describe' },
+): Promise<TaskResults['describe']> {
+  const reading = read(run, repositoryOf(run, task), task, ['release.list']);
+  const asking = task.sources?.postgres?.kind === 'replay' ? readPostgresMajors(run) : undefined;
+  // No step may outlive the task.
+  await Promise.allSettled([reading, asking]);
+  const [found, postgresMajors] = await Promise.all([reading, asking]);
+  return { contents: found.contents, ...(await spaceFor(run, found)), ...(postgresMajors && { postgresMajors }) };
+}
+
+export async function fetch(run: Conductor, task: SnapshotOrder & { does: 'fetch' }): Promise<TaskResults['fetch']> {
+  const repository = repositoryOf(run, task);
+  await rehearseSwap(run, workDir(run, 'rehearsal'));
+  const found = await read(run, repository, task, [
+    'release.list',
+    ...(task.secrets ? (['secrets.json', 'environment', 'certificates.json'] as const) : []),
+  ]);
+  const { release } = found.contents;
+  const dumps = restoredDumps(found.contents.dumps, task);
+  const files = task.release && release !== null ? listOf(run, found.files, release.version.buildHash) : null;
+  const copy = await download(run, repository, found, files === null ? 0 : 2 * storedBytes(files));
+  const damage: Pick<TaskResults['fetch'], 'releaseDamage'> = {};
+  if (files !== null) {
+    run.onProgress({ step: 'importing the release' });
+    writeMark(run, run.id, { release: files.hash });
+    await importRelease(run, partOf(run, copy, 'release'), files, workDir(run, 'inbox')).catch((thrown: unknown) => {
+      const { code, message } = asClusterError(thrown);
+      if (code !== 'verify-failed') throw thrown;
+      const next = `deploy ${release?.spec.version} again and repeat the restore, or choose another snapshot`;
+      if (!task.secrets) throw new ClusterError(code, message, { next }, thrown);
+      // A new service has nothing to lose, and its code can be deployed again.
+      damage.releaseDamage = message;
+    });
+  }
+  const order = { service: run.service, dumps, ...(task.skipFailed && { skipFailed: true }) };
+  const notes = await replay(run, found, copy, 'dump');
+  notes.push(...notesOf(run, await step(run, 'unpack', order, { copy })));
+  const state = partOf(run, copy, 'state');
+  await requireVolumesStay(run, state);
+  notes.unshift(...(await noteUnrestoredFiles(run, state, release?.spec)));
+  await run.handOver?.(state);
+  run.signal.throwIfAborted();
+  const restored = task.secrets
+    ? restoreSecrets(run, found.files, task.without, found.contents.logins)
+    : { secrets: [], certificates: [], notes: [] };
+  await putAside(run, run.id, state, run.work);
+  return { ...restored, ...damage, notes: [...notes, ...restored.notes] };
+}

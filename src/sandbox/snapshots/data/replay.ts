@@ -1,0 +1,137 @@
+/** The step 'replay': PostgreSQL recovers a base up to a moment, from the log of a round. Both are untrusted. */
+import { chmodSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { readOrEmpty } from '../../../base/files.ts';
+import { asClusterError, ClusterError } from '../../../errors.ts';
+import type { ReplayTarget } from '../../../ports/moments.ts';
+import { pathOfPart } from '../../../ports/rounds.ts';
+import { removeTree } from '../../../release/tree.ts';
+import { postgresRoot } from '../../../services/postgres.ts';
+import type { Step } from '../../../services/snapshots/steps.ts';
+import { createClient, literal } from '../../postgres/load/client.ts';
+import { programsFor } from '../../postgres/programs.ts';
+import { startServer } from '../../postgres/server.ts';
+import { databaseNames, dumpPostgres, temporarySettings } from './postgres.ts';
+import { runTool } from './programs.ts';
+import { directoryIn } from './unpack.ts';
+
+/**
+ * It runs in the database's directory. The last segment is partial, and PostgreSQL reads only whole ones. A damaged
+ * segment needs no check here, because the replay then ends before its target and fails.
+ */
+const restoreCommand = [
+  'for file in ../log/%f.gz ../log/%f.gz.partial; do',
+  '[ -f "$file" ] || continue;',
+  'gzip -dc < "$file" > %p;',
+  'exec truncate --size=16M %p;',
+  'done; exit 1',
+].join(' ');
+
+/** The server needs these as large as they were, or it cannot replay or dump what they allowed. */
+const keptLimits = { max_prepared_transactions: 'max_prepared_xacts', max_locks_per_transaction: 'max_locks_per_xact' };
+
+function unreplayable(what: string, thrown: unknown): ClusterError {
+  const { code, message, detail } = asClusterError(thrown);
+  if (code === 'disk' || code === 'operator-needed') return asClusterError(thrown);
+  if (/No space left|quota exceeded/.test(detail.evidence?.join() ?? ''))
+    return new ClusterError('disk', 'the disk filled during the replay', { next: 'free up disk space on the host' });
+  const next = 'check the repository with `restic check --read-data`, and choose an earlier moment or a snapshot';
+  return new ClusterError('verify-failed', what, { ...detail, seen: message, next }, thrown);
+}
+
+/** PostgreSQL would write through a link, such as that of a tablespace. */
+function requireNoLinks(root: string): void {
+  if (readdirSync(root, { recursive: true, withFileTypes: true }).every((one) => one.isFile() || one.isDirectory()))
+    return;
+  throw new ClusterError('verify-failed', 'the base of PostgreSQL has a link, so it cannot be replayed', {
+    next: 'choose a snapshot',
+  });
+}
+
+/** The base has the settings of its host, which may name programs or exceed this host's memory. */
+async function replaceSettings(root: string, bin: string, signal: AbortSignal): Promise<void> {
+  const control = await runTool([join(bin, 'pg_controldata'), root], { signal });
+  const limits = Object.entries(keptLimits).map(
+    ([setting, label]) => `${setting} = ${new RegExp(`^${label} setting: +(\\d+)`, 'm').exec(control)?.[1] ?? 64}\n`,
+  );
+  const files = {
+    'postgresql.conf': `timezone = 'UTC'\nmax_wal_size = 256MB\nlog_checkpoints = off\n${limits.join('')}`,
+    'postgresql.auto.conf': '',
+    'pg_hba.conf': 'local all all trust\n',
+    'pg_ident.conf': '',
+    'recovery.signal': '',
+  };
+  for (const name of ['standby.signal', ...Object.keys(files)]) rmSync(join(root, name), { force: true });
+  for (const [name, text] of Object.entries(files)) writeFileSync(join(root, name), text);
+}
+
+/** Without a target, PostgreSQL takes a missing segment for the end of the log, and succeeds. */
+const recoverySettings = (target: ReplayTarget): Record<string, string> => ({
+  ...temporarySettings,
+  hot_standby: 'off',
+  restore_command: restoreCommand,
+  recovery_target_timeline: 'current',
+  recovery_target_action: 'promote',
+  ...(target.kind === 'mark'
+    ? { recovery_target_lsn: target.lsn }
+    : { recovery_target_time: target.at.replace('T', ' ').replace('Z', '999+00') }),
+});
+
+/** A dump lacks their changes, and would wait for their locks. */
+async function rollBackPrepared(state: string, signal: AbortSignal): Promise<void> {
+  const server = createClient(state, signal);
+  const all = await server.sql("SELECT coalesce(json_object_agg(gid, database), '{}') FROM pg_prepared_xacts");
+  for (const [id, database] of Object.entries<string>(JSON.parse(all)))
+    await server.on(database).sql(`ROLLBACK PREPARED ${literal(id)}`);
+}
+
+/** Returns a note if the database has unlogged tables. */
+async function noteUnlogged(state: string, signal: AbortSignal): Promise<string[]> {
+  const server = createClient(state, signal);
+  let count = 0;
+  for (const name of await databaseNames(server))
+    count += Number(
+      await server.on(name).sql("SELECT count(*) FROM pg_class WHERE relpersistence = 'u' AND relkind = 'r'"),
+    );
+  if (count === 0) return [];
+  const tables = count === 1 ? '1 unlogged table is' : `${count} unlogged tables are`;
+  return [`${tables} empty, because the log does not have their rows. A snapshot has them.`];
+}
+
+export const replay: Step<'replay'> = async ({ order: { target, leaves }, dirs: { copy } }, { signal, onProgress }) => {
+  const state = directoryIn(copy, 'replay');
+  const root = postgresRoot(state);
+  renameSync(directoryIn(copy, pathOfPart.base.slice(1)), root);
+  renameSync(directoryIn(copy, pathOfPart.log.slice(1)), join(state, 'log'));
+  chmodSync(root, 0o700);
+  requireNoLinks(state);
+  const { bin } = programsFor(state);
+  await runTool([join(bin, 'pg_verifybackup'), '--no-parse-wal', '--quiet', root], { signal }).catch((thrown) =>
+    Promise.reject(unreplayable('the base of PostgreSQL is damaged', thrown)),
+  );
+  const ownSettings = readOrEmpty(join(root, 'postgresql.auto.conf')) ?? '';
+  await replaceSettings(root, bin, signal);
+  const server = await startServer(state, { settings: recoverySettings(target), signal }).catch((thrown) =>
+    Promise.reject(unreplayable('the log of PostgreSQL is incomplete or damaged', thrown)),
+  );
+  const dumps = join(directoryIn(copy, 'dumps'), 'postgres');
+  const finish = async () => {
+    await rollBackPrepared(state, signal);
+    const notes = await noteUnlogged(state, signal);
+    if (leaves === 'database') return { notes };
+    onProgress({ step: 'dumping the replayed database' });
+    await removeTree(join(state, 'log'));
+    await removeTree(dumps);
+    await dumpPostgres(state, dumps, signal);
+    writeFileSync(join(dumps, 'settings.conf'), ownSettings);
+    return { notes };
+  };
+  const result = await finish().finally(server.stop);
+  if (leaves === 'database') {
+    const place = postgresRoot(directoryIn(copy, 'state'));
+    await removeTree(place);
+    renameSync(root, place);
+  }
+  await removeTree(state);
+  return result;
+};
