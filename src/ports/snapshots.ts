@@ -129,6 +129,12 @@ export interface SnapshotContents {
   dumps: Dumps;
 }
 
+/** A later snapshot or round, whose secrets and certificates a restore takes. From contract 8 on. */
+export interface SecretsSource {
+  id: string;
+  withEnvironment: boolean;
+}
+
 /** `keys` has a data key for this host. `snapshot` is a full id. With `sources`, only its `meta/` counts. */
 export type SnapshotOrder = {
   keys: SealedSecret;
@@ -150,6 +156,8 @@ export type SnapshotOrder = {
     }
   | ({ does: 'list' } & ListFilter)
   | { does: 'describe'; snapshot: string; sources?: MomentSources }
+  /** From contract 8 on. Both are the ids of a snapshot or a round. */
+  | { does: 'compare-secrets'; snapshot: string; later: string }
   /** Makes a copy, serves one command on it at `ServiceHost.runSocket`, and deletes it. `outside` is that of `Command`. */
   | { does: 'run-at'; snapshot: string; sources: MomentSources; outside?: boolean }
   /** Restores this node's last round and newest snapshot aside, checks them, and deletes the copies. */
@@ -166,6 +174,7 @@ export type SnapshotOrder = {
       sources?: MomentSources;
       release: boolean;
       secrets: boolean;
+      secretsFrom?: SecretsSource;
       without?: string[];
       skipFailed?: boolean;
       isRename?: boolean;
@@ -255,6 +264,8 @@ export interface TaskResults extends MoveResults, LocalCopyResults, RoundsResult
   list: { snapshots: SnapshotInfo[]; identity?: RepositoryIdentity; moments?: MomentListing };
   /** `spareBytes` is this host's free space above its reserve. For a replay, it adds its major versions of PostgreSQL. */
   describe: { contents: SnapshotContents; neededBytes: number; spareBytes: number; postgresMajors?: number[] };
+  /** The later one's contents, and the names whose values differ. */
+  'compare-secrets': { contents: SnapshotContents; secrets: string[]; variables: string[] };
   'run-at': object;
   test: TestResult;
   /** With `secrets`, a damaged release does not fail the task, and `releaseDamage` describes it. */
@@ -274,7 +285,7 @@ export interface TaskProgress {
 
 /**
  * A task is a run: it starts at most once for each id, and outlives the daemon. The tasks of one service wait for each
- * other, except 'list', 'describe', 'run-at' and 'survey'. 'unknown' follows a power cut.
+ * other, except 'list', 'describe', 'compare-secrets', 'run-at' and 'survey'. 'unknown' follows a power cut.
  */
 export type TaskStatus<Does extends SnapshotTask['does'] = SnapshotTask['does']> =
   | { state: 'none' }

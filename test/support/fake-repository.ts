@@ -77,6 +77,8 @@ export class FakeRepository {
         return { snapshot: this.snapshots[0], started: true, why: '' };
       case 'describe':
         return { contents: named.contents, neededBytes: 1, spareBytes: 1 };
+      case 'compare-secrets':
+        return { contents: this.snapshots.find(({ id }) => id === task.later)?.contents, secrets: [], variables: [] };
       case 'fetch': {
         const data = [...named.data];
         disk.asides.set(id, { data, restored: data });

@@ -57,6 +57,8 @@ export interface RestorePlan {
   redirects?: string[];
   /** The secrets that it gets from the snapshot. */
   secrets: string[];
+  /** It takes them from a later snapshot or round, in which these secrets and variables differ. */
+  changedSecrets?: string[];
   /** The paths that the snapshot lacks. Absent for a local copy. */
   excluded?: string[];
   coverage?: Coverage;

@@ -32,6 +32,7 @@ import type { TaskHost } from './keys.ts';
 import { infosOf, newestFirst, readLocalCopies } from './local-copies.ts';
 import { expiringOf, knownSettings, longerOf, type Policy, policyBefore, policyOf } from './pruning.ts';
 import { recordNewSave } from './restore/other-clusters.ts';
+import { restorableSaves } from './restore/saves.ts';
 import { awaitedStart, pruningScope, refuseDuringRestore } from './restore/state.ts';
 import { nextSerial } from './rounds/plan.ts';
 import { snapshotHostsOf, throwFirst, whyUnsupported } from './rules.ts';
@@ -197,7 +198,7 @@ async function findReaders(
 }
 
 /** Returns the snapshots of all hosts, newest first. `nodeId` is the host that reads. Throws ClusterError. */
-export async function listSnapshots(
+async function listSnapshots(
   deps: GatherDeps,
   epoch: number,
   {
@@ -219,6 +220,23 @@ export async function listSnapshots(
   };
   const byId = new Map((await onAny(readers, list)).flat().map((one) => [one.id, one]));
   return newestFirst([...byId.values()]).slice(0, gatheredSnapshotsMax);
+}
+
+/** Returns the snapshots of all hosts and the last restorable moment of each, newest first. Throws ClusterError. */
+export async function listSaves(deps: GatherDeps, epoch: number, definition: Definition): Promise<SnapshotInfo[]> {
+  const { name: service } = definition;
+  const access = snapshotsOf(definition);
+  const readers = await findReaders(deps, service, definition, await readMembers(deps), access);
+  const list = async (node: NodeInfo): Promise<SnapshotInfo[]> => {
+    const host = { service, node, epoch };
+    const task = {
+      ...(await orderFor(deps, host, access.keys)),
+      does: 'list',
+      moment: { when: { kind: 'latest' } },
+    } as const;
+    return restorableSaves(await runTask(deps, host, deps.clock.randomId(8), task, awaited));
+  };
+  return newestFirst((await onAny(readers, list)).flat());
 }
 
 /** The snapshots in the service's repository, and the local copies on its hosts. Throws ClusterError. */
@@ -291,8 +309,7 @@ async function readTask(
   if (status.state === 'succeeded')
     await bestEffort(async () => {
       const { definition } = await readDefinition(deps.store, service);
-      if (definition)
-        await recordNewSave(deps, definition, epoch, () => listSnapshots(deps, epoch, { service, nodeId }));
+      if (definition) await recordNewSave(deps, definition, epoch, () => listSaves(deps, epoch, definition));
     });
   return status as TaskStatus<TaskKind>;
 }

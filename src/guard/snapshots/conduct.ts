@@ -26,6 +26,7 @@ const lockOf = (deps: ConductorDeps): string => join(runDirOf(deps), 'snapshots.
 const rules: Record<SnapshotTask['does'], { minutes: number; isShared?: true; writes?: true }> = {
   list: { minutes: 10, isShared: true },
   describe: { minutes: 10, isShared: true },
+  'compare-secrets': { minutes: 10, isShared: true },
   open: { minutes: 10 },
   swap: { minutes: 10 },
   discard: { minutes: 720 },

@@ -10,6 +10,7 @@ import { importRelease, listOf } from './import-release.ts';
 import { noteUnrestoredFiles } from './linked-files.ts';
 import { writeMark } from './marks.ts';
 import { restoreSecrets } from './meta.ts';
+import { newestSecretFiles } from './newest-secrets.ts';
 import { read, repositoryOf } from './repository.ts';
 import { type Conductor, checked, notesOf, partOf, step, workDir } from './step.ts';
 
@@ -41,6 +42,7 @@ export async function fetch(run: Conductor, task: SnapshotOrder & { does: 'fetch
     'release.list',
     ...(task.secrets ? (['secrets.json', 'environment', 'certificates.json'] as const) : []),
   ]);
+  const newest = await newestSecretFiles(run, repository, found, task.secretsFrom);
   const { release } = found.contents;
   const dumps = restoredDumps(found.contents.dumps, task);
   const files = task.release && release !== null ? listOf(run, found.files, release.version.buildHash) : null;
@@ -67,7 +69,7 @@ export async function fetch(run: Conductor, task: SnapshotOrder & { does: 'fetch
   await run.handOver?.(state);
   run.signal.throwIfAborted();
   const restored = task.secrets
-    ? restoreSecrets(run, found.files, task.without, found.contents.logins)
+    ? restoreSecrets(run, newest.files, task.without, newest.contents.logins)
     : { secrets: [], certificates: [], notes: [] };
   await putAside(run, run.id, state, run.work);
   return { ...restored, ...damage, notes: [...notes, ...restored.notes] };

@@ -19,7 +19,16 @@ type Writer = InstanceFiles & { disk: Disk; clock: Clock };
 
 type Kind = 'spare' | 'durable';
 /** A second run of these does no harm, so they also work on a full disk. Their large results displace no other mark. */
-const repeatable: unknown[] = ['open', 'list', 'describe', 'discard', 'rehearse', 'survey', 'run-at'];
+const repeatable: unknown[] = [
+  'open',
+  'list',
+  'describe',
+  'compare-secrets',
+  'discard',
+  'rehearse',
+  'survey',
+  'run-at',
+];
 /** The conductor reports twice a second. After this silence, only its runner knows whether it still runs. */
 const silenceMs = 10_000;
 

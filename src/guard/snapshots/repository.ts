@@ -45,7 +45,7 @@ export async function list(run: Conductor, task: SnapshotOrder & { does: 'list' 
   return { ...listed, moments: listMoments({ rounds, snapshots, unchanged }, moment, now) };
 }
 
-const decoded = (files: object): MetaFiles =>
+export const decoded = (files: object): MetaFiles =>
   Object.fromEntries(Object.entries(files).map(([name, text]) => [name, Buffer.from(String(text), 'base64')]));
 
 /** `more` names the files that it needs besides `instance.json`. Throws ClusterError. */

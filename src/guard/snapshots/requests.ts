@@ -156,6 +156,7 @@ export async function endTasksBeforeRemoval(deps: ServiceGuardDeps): Promise<voi
     'open',
     'list',
     'describe',
+    'compare-secrets',
     'fetch',
     'fetch-local',
     'swap',

@@ -33,6 +33,7 @@ import { deleteExpiredCopies, localTasks } from './local-tasks.ts';
 import { readMark, writeMark } from './marks.ts';
 import { writeMeta } from './meta.ts';
 import { moveTasks } from './move-tasks.ts';
+import { compareSecrets } from './newest-secrets.ts';
 import { list, repositoryOf } from './repository.ts';
 import { runAt } from './run-at.ts';
 import { type Conductor, checked, isTexts, notesOf, step, workDir } from './step.ts';
@@ -137,6 +138,7 @@ const tasks: { [One in Does]: (run: Conductor, task: Task<One>) => Promise<TaskR
   describe,
   test,
   fetch,
+  'compare-secrets': compareSecrets,
   'run-at': runAt,
   rehearse,
   ...moveTasks,

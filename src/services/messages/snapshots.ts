@@ -133,6 +133,11 @@ const results: { [Does in keyof TaskResults]: z.ZodType<TaskResults[Does]> } = {
     spareBytes: count,
     postgresMajors: z.array(count).max(20).exactOptional(),
   }),
+  'compare-secrets': z.object({
+    contents,
+    secrets: z.array(secretNameSchema).max(2 * maxSecrets),
+    variables: z.array(word).max(20_000),
+  }),
   'run-at': z.strictObject({}),
   fetch: z.object({
     releaseDamage: sentence.exactOptional(),

@@ -76,6 +76,7 @@ const fieldsOfTask: Record<SnapshotTask['does'], Record<string, Check>> = {
     moment: absentOr(isMomentQuery),
   },
   describe: { ...ofAnyRepository, snapshot: isBuildHash, sources: absentOr(isMomentSources) },
+  'compare-secrets': { ...ofAnyRepository, snapshot: isBuildHash, later: isBuildHash },
   'run-at': { ...ofRepository, snapshot: isBuildHash, sources: isMomentSources, outside: absentOr(isFlag) },
   test: ofRepository,
   fetch: {
@@ -84,6 +85,7 @@ const fieldsOfTask: Record<SnapshotTask['does'], Record<string, Check>> = {
     sources: absentOr(isMomentSources),
     release: isFlag,
     secrets: isFlag,
+    secretsFrom: absentOr(shaped({ id: isBuildHash, withEnvironment: isFlag })),
     without: absentOr(listOf(1_000, isLine)),
     skipFailed: absentOr(isFlag),
     isRename: absentOr(isFlag),

@@ -13,9 +13,10 @@ import { readSecrets } from '../../secrets/sets.ts';
 import type { RepositoryAccess, RestoreChoice, RestorePlan } from '../api.ts';
 import type { TaskHost } from '../keys.ts';
 import { pastMovesOf } from '../move/state.ts';
+import { policyOf } from '../pruning.ts';
 import { snapshotHostsOf, throwFirst, whyUnsupported } from '../rules.ts';
 import { readLastSaves } from '../stored.ts';
-import { snapshotsOf } from '../take.ts';
+import { readReceiverNames, snapshotsOf } from '../take.ts';
 import { listOnHost, runTask } from '../tasks.ts';
 import {
   type Cluster,
@@ -29,10 +30,12 @@ import {
 } from './choose.ts';
 import { additionsOf, type RestoreInput, restoredEngines } from './input.ts';
 import { type Listing, laterMomentOf, offerOf, sourcesOf } from './moment.ts';
+import { secretsSourceOf, withNewestSecrets } from './newest-secrets.ts';
 import { newestByCluster } from './other-clusters.ts';
 import { chooseRelease, planRestore, type ReleaseChoice } from './plan-restore.ts';
 import { requireLastState, requireStopped } from './rename.ts';
 import { onlineNode, type RestoreDeps, readOrderFor } from './restorer.ts';
+import { restorableSaves } from './saves.ts';
 import { copyAgain, findLacking, lackingText, unlistedSaves } from './stale-copy.ts';
 import { snapshotBefore, whyNoReplay, withDumpOf } from './unreplayable.ts';
 
@@ -40,7 +43,7 @@ type Request = RestoreChoice & { service: string };
 
 export type Described = TaskResults['describe'] &
   Pick<RestoreInput, 'service' | 'copyOf' | 'node' | 'snapshot' | 'passedOver' | 'lacking' | 'known'> &
-  Pick<RestoreInput, 'sources' | 'isExact' | 'unreplayable' | 'roundsUntil'>;
+  Pick<RestoreInput, 'sources' | 'isExact' | 'unreplayable' | 'roundsUntil' | 'laterSecrets'>;
 
 export interface Gathered {
   plan: RestorePlan;
@@ -113,6 +116,7 @@ export async function gatherPlan(
     tombstone: definition === null ? stored.definition : null,
     others: (await deps.definitions()).filter(({ name }) => name !== service),
     blocked: await readBlocked(deps, service),
+    receivers: await readReceiverNames(deps),
     secrets: (await readSecrets(deps.store, service, revision)).secrets.map(({ name }) => name),
     hasUnconfirmedSecrets: generation !== generationOfEpoch(epoch) && (onHost?.committed || revision) !== revision,
   };
@@ -184,7 +188,7 @@ async function describe(
   deps: RestoreDeps,
   host: Cluster & { node: NodeInfo; epoch: number },
   { keys }: RepositoryAccess,
-  { service, copyOf, snapshot: prefix, when, isRename }: Request,
+  { service, copyOf, snapshot: prefix, when, isRename, access }: Request,
 ): Promise<Described> {
   const order = await readOrderFor(deps, host, keys, copyOf);
   const query: MomentQuery = { when: when ?? { kind: 'latest' }, ...(prefix && { named: prefix }) };
@@ -228,26 +232,26 @@ async function describe(
   const mayDiffer = (other: SnapshotInfo): boolean => !hasMovedInto(snapshot, other, moves);
   requireNoRivals(copyOf ?? service, snapshot, rivals.filter(mayDiffer));
   const passedOver = findPassedOver(offer.all.filter(mayDiffer), snapshot, { ...host, ...order, definition: writer });
+  const takesSecrets = host.definition?.current == null || access !== undefined;
+  const taken = takesSecrets ? await withNewestSecrets(deps, host, order, { ...found, listing }) : undefined;
+  const { laterSecrets, contents } = { laterSecrets: undefined, ...found, ...taken };
+  const settingsAt = laterSecrets?.kind === 'read' ? laterSecrets.at : snapshot.at;
   const [newest = snapshot] = snapshots;
+  const hasNewer = newest !== snapshot && newest.id !== secretsSourceOf(laterSecrets)?.id && newest.at >= settingsAt;
   // The retention of an old snapshot could delete snapshots that the user has since decided to keep.
-  if (
-    newest !== snapshot &&
-    newest.at >= snapshot.at &&
-    copyOf === undefined &&
-    host.definition?.snapshots === undefined
-  ) {
-    const { at, keep } = (await read(newest).catch(() => found)).contents.settings;
-    found.contents = { ...found.contents, settings: { ...found.contents.settings, at, keep } };
-  }
+  const setsUp = copyOf === undefined && host.definition?.snapshots === undefined;
+  const policy = hasNewer && setsUp && policyOf((await read(newest).catch(() => ({ contents }))).contents.settings);
   return {
     ...found,
+    contents: { ...contents, settings: { ...contents.settings, ...policy } },
+    laterSecrets,
     service,
     copyOf,
     node: host.node,
     isExact,
     passedOver,
     lacking,
-    known: newestByCluster(snapshots),
+    known: newestByCluster(restorableSaves(listing)),
   };
 }
 

@@ -2,11 +2,12 @@
 import { withoutImageRoot } from '../../../ports/images.ts';
 import type { NodeInfo } from '../../../ports/membership.ts';
 import type { MomentSources } from '../../../ports/moments.ts';
-import type { SnapshotContents, SnapshotInfo, TaskResults } from '../../../ports/snapshots.ts';
+import type { ReceiverNames, SnapshotContents, SnapshotInfo, TaskResults } from '../../../ports/snapshots.ts';
 import { isAddressName } from '../../../project/manifest/inherited-addresses.ts';
 import { dumpedEngines, type Engine, restoredDumps, urlVariablesOf } from '../../../services/databases.ts';
 import { currentEngines, type Definition } from '../../model/definition.ts';
 import type { Cluster, PassedOver } from './choose.ts';
+import type { LaterSecrets } from './newest-secrets.ts';
 import type { Unreplayable } from './unreplayable.ts';
 
 export type RestoreInput = Cluster &
@@ -39,6 +40,9 @@ export type RestoreInput = Cluster &
     others: Definition[];
     /** The buildHashes that this cluster has blocked. */
     blocked: string[];
+    laterSecrets: LaterSecrets | undefined;
+    /** Those of this cluster. */
+    receivers: ReceiverNames;
     /** The names of the service's secrets. */
     secrets: string[];
     /** After a recovery, the host has other secrets than the store. A new revision would replace them. */

@@ -7,6 +7,7 @@ import { isEntitled } from '../rules.ts';
 import { candidatesOf, idsOf, snapshotText } from './choose.ts';
 import { additionsOf, excludedOf, type RestoreInput } from './input.ts';
 import { secondOf } from './moment.ts';
+import { laterSecretsNotes, missingReceiverNotes } from './newest-secrets.ts';
 import { lackingText } from './stale-copy.ts';
 import { resumeCommand, startAdvice, undoCommand } from './state.ts';
 
@@ -21,7 +22,21 @@ export function restorePlanNotes(input: RestoreInput): string[] {
     redisNote(input),
     ...(isNew ? [] : stopNotes(input)),
     ...(input.copyOf ? copyNotes(input) : isNew ? takeOverNotes(input) : additionNotes(input)),
+    ...lastingNotes(input),
   ].flatMap((note) => note || []);
+}
+
+/** The notes of the plan that its report repeats, because the user acts on them afterwards. */
+export function lastingNotes(input: RestoreInput): string[] {
+  const { definition, contents, snapshot, laterSecrets, receivers } = input;
+  const { secrets, variables, setsUp } = additionsOf(input);
+  const isGiven = (name: string): boolean => definition?.current == null || [...secrets, ...variables].includes(name);
+  const given =
+    laterSecrets?.kind === 'read' ? { ...laterSecrets, changed: laterSecrets.changed.filter(isGiven) } : laterSecrets;
+  return [
+    ...laterSecretsNotes(given, snapshot),
+    ...(setsUp ? missingReceiverNotes(contents.settings.receivers, receivers) : []),
+  ];
 }
 
 function dataNotes({ service, definition, tombstone, contents, node, members, passedOver }: RestoreInput): Notes {

@@ -140,6 +140,7 @@ export function planRestore(input: RestoreInput, choice: ReleaseChoice, facts: H
     ...(input.noStart && { noStart: true }),
     coverage: coverageOfSnapshot(contents),
     secrets: additionsOf(input).secrets,
+    ...(input.laterSecrets?.kind === 'read' && { changedSecrets: input.laterSecrets.changed }),
     excluded: excludedOf(contents),
     neededBytes,
     spareBytes,

@@ -1,8 +1,10 @@
 import { randomBytes } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 import { fakeServices, intercept, processSpec } from '../../../../test/support/fake-services.ts';
+import { keys } from '../../../base/store-keys.ts';
 import { generationOfEpoch } from '../../../cluster/complete-recovery.ts';
 import { ClusterError } from '../../../errors.ts';
+import type { History, MomentListing } from '../../../ports/moments.ts';
 import type { Site } from '../../../ports/proxy.ts';
 import type { ServiceSpec } from '../../../ports/services.ts';
 import {
@@ -17,6 +19,7 @@ import { readSecrets } from '../../secrets/sets.ts';
 import { serviceConditions } from '../../views/conditions.ts';
 import type { RestoreView } from '../api.ts';
 import { chooseSnapshot, requireNoRivals } from './choose.ts';
+import { lastSaveAfter } from './saves.ts';
 import { pruningScope, workersWait } from './state.ts';
 
 const info = (digit: string, cluster = 'old', nodeId = 'gone'): SnapshotInfo => ({
@@ -72,6 +75,9 @@ async function setUp({
     variables: [],
     dumps: { sqlite: [] },
   };
+  /** Where a later snapshot or round differs. */
+  const later: Partial<SnapshotContents> = {};
+  const moments: MomentListing = { now: '2026-01-09T00:00:00.000Z', at: null, histories: [] };
   const disk = {
     data: runs ? 'live' : null,
     asides: new Map<string, { data: string | null; has: string }>(),
@@ -86,9 +92,11 @@ async function setUp({
   const perform = (id: string, task: SnapshotTask): object => {
     orders.push(task);
     if (task.does === 'open') return { created: true };
-    if (task.does === 'list') return { snapshots };
+    if (task.does === 'list') return { snapshots, ...(task.moment && { moments }) };
     if (task.does === 'save') return { snapshot: info('f', '', 'h2'), notes: [] };
     if (task.does === 'describe') return { contents, neededBytes: 10, spareBytes: disk.spareBytes };
+    if (task.does === 'compare-secrets')
+      return { contents: { ...contents, ...later }, secrets: ['KEY'], variables: ['HOST'] };
     if (task.does === 'fetch') {
       disk.asides.set(id, { data: 'saved', has: 'replaced' });
       if (task.release) h2.instance('shop').staged.add(release);
@@ -145,6 +153,8 @@ async function setUp({
     world,
     h2,
     contents,
+    later,
+    moments,
     snapshots,
     sealed,
     release,
@@ -476,13 +486,9 @@ describe('a restore file, for a service that was deployed first', () => {
   });
 
   it('takes the retention of the newest snapshot, also when it restores an older one', async () => {
-    const { restore, snapshots, contents, faults, definition } = await deployed();
+    const { restore, snapshots, contents, later, definition } = await deployed();
     snapshots.unshift(info('b'));
-    const described = (monthly: number) => {
-      const settings = { ...contents.settings, keep: { ...defaultRetention, monthly } };
-      return { state: 'succeeded', result: { contents: { ...contents, settings }, neededBytes: 1, spareBytes: 1 } };
-    };
-    faults.describe = [described(6), described(36)];
+    later.settings = { ...contents.settings, keep: { ...defaultRetention, monthly: 36 } };
     await restore();
     expect((await definition())?.snapshots?.keep.monthly).toBe(36);
   });
@@ -1040,5 +1046,79 @@ describe('the plan of a restore', () => {
     expect(() => choose(info('a'), info('b', 'drill'), info('c'))).toThrow('several hosts');
     expect(() => choose(info('a'), info('b', 'old', 'other'))).toThrow('several hosts');
     expect(() => choose()).toThrow('no complete snapshot');
+  });
+});
+
+describe('a restore on a new cluster with later saves', () => {
+  const day = (number: number): string => `2026-01-0${number}T00:00:00.000Z`;
+  const savedOn = (number: number, ...names: Parameters<typeof info>) => ({ ...info(...names), at: day(number) });
+  const roundsOf = (digit: string, cluster: string, from: number, to: number): History => ({
+    cluster,
+    nodeId: 'gone',
+    spans: [{ from: day(from), to: day(to) }],
+    lastRound: { id: digit.repeat(64), at: day(to) },
+  });
+
+  it('takes the secrets of the last round, with its time and settings, and names those that have changed', async () => {
+    const { world, contents, later, moments, orders, restore, definition } = await setUp();
+    moments.histories.push(roundsOf('c', 'old', 1, 2));
+    later.settings = { ...contents.settings, rounds: { everyMs: 30_000, days: 30 } };
+    const { notes } = await restore();
+    expect(notes.join()).toMatch(/newest secrets, of 2026-01-02 00:00:00 UTC\. KEY.*HOST have changed/);
+    expect(orders).toContainEqual(
+      expect.objectContaining({ secretsFrom: { id: 'c'.repeat(64), withEnvironment: true } }),
+    );
+    const { secrets, snapshots } = (await definition()) ?? {};
+    expect(snapshots?.rounds).toEqual({ everyMs: 30_000, days: 30 });
+    expect((await readSecrets(world.memory.store, 'shop', secrets?.revision ?? '')).secrets).toMatchObject([
+      { setAt: day(2) },
+    ]);
+  });
+
+  it('takes the environment file of the host whose data is restored', async () => {
+    const { snapshots, orders, restore } = await setUp();
+    snapshots.unshift(savedOn(2, 'b', 'old', 'other'));
+    expect((await restore()).notes.join()).toContain('KEY has changed');
+    expect(orders).toContainEqual(
+      expect.objectContaining({ secretsFrom: { id: 'b'.repeat(64), withEnvironment: false } }),
+    );
+  });
+
+  it('takes the secrets of the snapshot, with a note, if the later one is damaged', async () => {
+    const { snapshots, faults, restore } = await setUp();
+    snapshots.unshift(savedOn(2, 'b'));
+    faults['compare-secrets'] = [failed];
+    expect(await restore()).toMatchObject({ phase: 'restored', notes: [expect.stringContaining('may return')] });
+  });
+
+  it('takes the secrets of the successors of its cluster, but not of a cluster that saved beside it', () => {
+    const chosen = savedOn(1, 'a');
+    const lastWith = (...histories: History[]): string =>
+      lastSaveAfter({ snapshots: [chosen], moments: { now: day(9), at: null, histories } }, chosen).id.charAt(0);
+    const own = roundsOf('b', 'old', 1, 3);
+    expect(lastWith()).toBe('a');
+    expect(lastWith(own, roundsOf('c', 'trial', 2, 4))).toBe('b');
+    expect(lastWith(own, roundsOf('d', 'next', 4, 5), roundsOf('e', 'third', 6, 7))).toBe('e');
+  });
+
+  it('names the webhooks and pings that this cluster lacks', async () => {
+    const { world, contents, restore } = await setUp();
+    contents.settings.receivers = { webhooks: ['chat'], pings: ['alive', 'second'] };
+    world.memory.put(`${keys.notices.pings}second`, JSON.stringify({ url: 'https://ping.test', at: '', by: '' }));
+    expect((await restore()).notes).toEqual([
+      expect.stringContaining('lacks the webhook chat'),
+      expect.stringContaining('lacks the ping alive of the old one: `claudecluster notify add alive URL --ping`'),
+    ]);
+  });
+
+  it('is not resumed while the old server still makes rounds', async () => {
+    const { world, moments, restore } = await setUp();
+    const resume = () => world.control.snapshots({ ...shop, action: 'resume' });
+    moments.histories = [roundsOf('c', 'old', 1, 2)];
+    await restore();
+    moments.histories = [roundsOf('d', 'old', 1, 3)];
+    await expect(resume()).rejects.toThrow('another cluster has saved shop');
+    moments.histories = [roundsOf('c', 'old', 1, 2)];
+    expect((await resume()).resumed).toContain('pruning');
   });
 });

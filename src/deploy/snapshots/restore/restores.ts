@@ -3,6 +3,7 @@
  * - gather.ts: asks the store, the host and the repository for input.ts
  * - choose.ts, plan-restore.ts, notes.ts: host and snapshot; release and refusals; what the plan says (pure)
  * - moment.ts, unreplayable.ts: a moment of the rounds in the place of a snapshot (pure)
+ * - newest-secrets.ts, saves.ts: the secrets of the last snapshot or round
  * - local-copy.ts: the same for a local copy of the databases
  * - state.ts: the record in the definition, and what it excludes (pure)
  * - phases.ts: the record after each outcome (pure)
@@ -24,12 +25,15 @@ import { namesOf } from '../../domains/rules.ts';
 import { type Definition, definitionOp, newDefinition, readDefinition, unlessRemoved } from '../../model/definition.ts';
 import type { RestoreView, SnapshotCalls, SnapshotRequest } from '../api.ts';
 import { discardCopies, listCopies } from '../move/copies.ts';
+import { policyOf } from '../pruning.ts';
 import { throwFirst } from '../rules.ts';
 import { beginRunAt } from '../run-at.ts';
 import { copiedBy } from './copied-data.ts';
 import { type Described, existing, type Gathered, gatherPlan } from './gather.ts';
 import { additionsOf, restoredEngines } from './input.ts';
 import { gatherLocalPlan, type LocalPlan } from './local-copy.ts';
+import { secretsSourceOf } from './newest-secrets.ts';
+import { lastingNotes } from './notes.ts';
 import type { Restoring } from './phases.ts';
 import { refuseBusy } from './plan-restore.ts';
 import { discard, listReplaced, planUndo } from './replaced.ts';
@@ -157,7 +161,7 @@ async function beginRestore(
     source: { ...sourceOf(gathered), ...(request.skipFailed && { skipFailed: true }) },
     ...(copyOf && { copyOf }),
     ...(plan.moment && { moment: plan.moment }),
-    ...(plan.loss && { notes: [`${plan.loss}.`] }),
+    notes: [...(plan.loss ? [`${plan.loss}.`] : []), ...lastingNotes(input)],
     ...(input.isRename && { isRename: true }),
     ...(coverage && { coverage }),
     ...(isNew && !copyOf && namesOf(input.contents.settings)),
@@ -192,9 +196,11 @@ function sourceOf({ plan: { release, isNew, copyOf }, input, access, staged }: G
   const { settings } = input.contents;
   const restored = restoredEngines(input);
   const withRelease = release?.from === 'snapshot' && !staged.includes(release.buildHash);
+  const secretsFrom = secretsSourceOf(input.laterSecrets);
   const source = {
     access,
     ...(input.sources && { sources: input.sources }),
+    ...(secretsFrom && { secretsFrom, secretsAt: input.laterSecrets?.at ?? '' }),
     withRelease,
     known: input.known,
     hasDatabase: restored.includes(postgres),
@@ -214,7 +220,7 @@ function sourceOf({ plan: { release, isNew, copyOf }, input, access, staged }: G
   return {
     ...source,
     ...(secrets.length + variables.length > 0 && { adds: { secrets, without: withheld } }),
-    ...(setsUp && { setsUp: { at: settings.at, keep: settings.keep } }),
+    ...(setsUp && { setsUp: policyOf(settings) }),
   };
 }
 

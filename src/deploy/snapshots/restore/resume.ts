@@ -6,7 +6,7 @@ import type { GatherDeps } from '../../1-gather/gather.ts';
 import { amendDefinition } from '../../5-record/amend-definition.ts';
 import type { Definition } from '../../model/definition.ts';
 import type { SnapshotRequest } from '../api.ts';
-import { listSnapshots } from '../control.ts';
+import { listSaves } from '../control.ts';
 import { hourMs } from '../due.ts';
 import { throwFirst } from '../rules.ts';
 import { readClusterId } from '../tasks.ts';
@@ -65,7 +65,7 @@ async function checkOtherClusters(
     restore?.otherClusters ?? (restore && isWaiting ? { since: restore.latest.startedAt, known: {} } : null);
   if (others === null || !(isWaiting || others.saved || isAccepted)) return undefined;
   const since = deps.clock.wallIso();
-  const all = await (snapshots === undefined ? [] : listSnapshots(deps, epoch, { service }).catch(asClusterError));
+  const all = await (snapshots === undefined ? [] : listSaves(deps, epoch, definition).catch(asClusterError));
   if (all instanceof ClusterError) {
     if (isAccepted) return { since, known: {} };
     throw refuseUnreadable(service, all);
@@ -111,7 +111,7 @@ export function createClusterWatch(deps: GatherDeps): (definitions: Definition[]
     const { name: service } = definition;
     isBusy = true;
     // The service's own snapshots report a repository that cannot be read.
-    await bestEffort(() => recordNewSave(deps, definition, epoch, () => listSnapshots(deps, epoch, { service })));
+    await bestEffort(() => recordNewSave(deps, definition, epoch, () => listSaves(deps, epoch, definition)));
     checkedMs.set(service, clock.nowMs());
     isBusy = false;
   };

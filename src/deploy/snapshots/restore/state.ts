@@ -7,7 +7,7 @@ import { type Refusal, refusal } from '../../../base/refusal.ts';
 import { ClusterError } from '../../../errors.ts';
 import type { MomentSources } from '../../../ports/moments.ts';
 import type { Gate } from '../../../ports/proxy.ts';
-import type { ServiceSettings, SnapshotInfo } from '../../../ports/snapshots.ts';
+import type { SecretsSource, ServiceSettings, SnapshotInfo } from '../../../ports/snapshots.ts';
 import type { RepositoryAccess, RestoreView } from '../api.ts';
 import { isMoving, isPaused, type Moves, refuseDuringMove } from '../move/state.ts';
 import { secondOf } from './moment.ts';
@@ -52,6 +52,9 @@ export interface Source {
   access: RepositoryAccess;
   /** For a moment. A leader of 0.9.0 ignores it, and then fails, because it finds no snapshot with a round's id. */
   sources?: MomentSources;
+  /** Where the secrets come from instead of the snapshot, and when they were saved, ISO 8601. */
+  secretsFrom?: SecretsSource;
+  secretsAt?: string;
   withRelease: boolean;
   hasDatabase: boolean;
   hasRedis?: boolean;
@@ -62,7 +65,7 @@ export interface Source {
   withheld?: { secrets: string[]; variables: string[] };
   /** For an existing one: the secrets that it gets, the variables that it must not get, and the settings of snapshots. */
   adds?: { secrets: string[]; without: string[] };
-  setsUp?: Pick<ServiceSettings, 'at' | 'keep'>;
+  setsUp?: Pick<ServiceSettings, 'at' | 'keep' | 'rounds'>;
   /** What the repository had when the restore was planned. Not from 0.9.0. */
   known?: OtherClusters['known'];
 }

@@ -13,8 +13,12 @@ import { scheduleOps } from '../../schedules/record.ts';
 import { newestRevision } from '../../secrets/renewal.ts';
 import { changeSecrets, pruneSecretsOps, readSecrets, secretsOp } from '../../secrets/sets.ts';
 import type { Restoring } from './phases.ts';
+import type { Restore } from './state.ts';
 
 const fromSnapshot = ', from a snapshot';
+
+/** A secret has the time of its save. That of the restore would hide that it is older than its replacement. */
+const savedAt = ({ source, snapshot }: Restore): string => source?.secretsAt ?? snapshot.at;
 
 /** For an existing service, whose own secrets stay. Throws ClusterError. */
 export async function addSecrets(
@@ -28,7 +32,7 @@ export async function addSecrets(
   const before = await readSecrets(deps.store, service, newestRevision(definition));
   const set = secrets.filter(({ name }) => !before.secrets.some((one) => one.name === name));
   if (set.length === 0) return;
-  const [revision, at, by] = [deps.clock.randomId(16), deps.clock.wallIso(), latest.by + fromSnapshot];
+  const [revision, at, by] = [deps.clock.randomId(16), savedAt(latest), latest.by + fromSnapshot];
   const ops = [
     secretsOp(service, changeSecrets(before, { set, remove: [] }, { service, revision, by, at, isRestored: true })),
   ];
@@ -82,7 +86,10 @@ export async function takeOver(
   const ops = [...new Set(settings.pausedSchedules)].flatMap((schedule) => scheduleOps({ service, schedule }, paused));
   if (set.length > 0) {
     ops.push(
-      secretsOp(service, changeSecrets(before, { set, remove: [] }, { service, revision, by, at, isRestored: true })),
+      secretsOp(
+        service,
+        changeSecrets(before, { set, remove: [] }, { service, revision, by, at: savedAt(latest), isRestored: true }),
+      ),
     );
     ops.push(...(await pruneSecretsOps(store, service, [revision])));
   }
