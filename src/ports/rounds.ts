@@ -59,8 +59,12 @@ export interface RoundLabel {
   nodeId: string;
   /** The unbroken history of one state directory on one host. Parts of two chains never mix. */
   chain: string;
+  /** The chain restores no earlier moment. It never decreases. */
+  keptFrom: string;
+  /** The chain has ended. This round only says until when the earlier ones were current, so its `needs` are empty. */
+  closes?: true;
   arch: string;
-  /** The buildHash and the version of the release that ran. Both are '' before the first commit. */
+  /** The buildHash and the version of the release that ran. */
   release: string;
   version: string;
   /** The revision of the secrets in its `meta/`. */

@@ -77,7 +77,10 @@ function createHost(program: string, { areSiblings = true, repository = tempDir(
     read: (snapshot: string) =>
       steps.read({ step: 'read', order: { ...order, snapshot, files: ['instance.json', 'environment'] }, dirs }, watch),
     prune: (only: Steps['prune']['order']['only'] = null) =>
-      steps.prune({ step: 'prune', order: { ...order, keep: defaultRetention, only }, dirs }, watch),
+      steps.prune(
+        { step: 'prune', order: { ...order, keep: defaultRetention, only, thinning: { days: 7 } }, dirs },
+        watch,
+      ),
     async save(given: Partial<SnapshotInfo> = {}, leaveOut: string[] = []) {
       const info = {
         at: daysAgo(0),

@@ -1,22 +1,53 @@
 /** The tasks that give a host the plan of its rounds, and take it away. */
 import { rmSync } from 'node:fs';
-import { join } from 'node:path';
-import { writeJsonAtomic } from '../../base/files.ts';
-import { nodePaths } from '../../base/paths.ts';
-import type { RoundsPlan } from '../../ports/snapshots.ts';
-import { roundsStateFile } from '../../services/rounds/state-file.ts';
+import { removeDurable, writeJsonAtomic } from '../../base/files.ts';
+import { ClusterError } from '../../errors.ts';
+import { defaultRoundSettings } from '../../ports/rounds.ts';
+import type { RoundsPlan, SnapshotInfo } from '../../ports/snapshots.ts';
+import { deleteTrees } from '../../release/trash.ts';
+import { hasDatabase } from '../../services/postgres.ts';
+import { readRoundsState, roundsStateFile } from '../../services/rounds/state-file.ts';
+import { openRepositoryKeys } from '../../services/snapshots/open-keys.ts';
+import { hostOf } from '../../services/snapshots/retention.ts';
+import type { Steps } from '../../services/snapshots/steps.ts';
+import { readSeal } from '../service/start/seal.ts';
 import type { Conductor } from '../snapshots/step.ts';
+import { planFile, progressFiles, readPlan, roundsDirOf } from './files.ts';
+import { collectInSpool } from './postgres.ts';
 
-const planFile = (base: string): string => join(nodePaths(base).data, 'rounds-plan.json');
+async function startRounds(run: Conductor, { plan }: { plan: RoundsPlan }): Promise<object> {
+  const { base, service } = run;
+  if (run.rounds === undefined) throw new ClusterError('refused', `this host cannot make rounds of ${service}`);
+  // Keys that do not open must not replace those that do.
+  openRepositoryKeys(run, plan.keys);
+  // The guard's own disk would make it readable for the daemon.
+  writeJsonAtomic(planFile(base), plan);
+  await run.rounds.start();
+  const state = { spans: [], parts: {}, ...readRoundsState(base), revision: plan.revision };
+  writeJsonAtomic(roundsStateFile(base), state, run.disk);
+  return {};
+}
 
-export const roundsTasks = {
-  async 'start-rounds'({ base, disk }: Conductor, { plan }: { plan: RoundsPlan }): Promise<object> {
-    writeJsonAtomic(planFile(base), plan);
-    writeJsonAtomic(roundsStateFile(base), { revision: plan.revision, spans: [], parts: {} }, disk);
-    return {};
-  },
-  async 'end-rounds'({ base }: Conductor): Promise<object> {
-    for (const file of [planFile(base), roundsStateFile(base)]) rmSync(file, { force: true });
-    return {};
-  },
-};
+/** The report goes last, so that the leader repeats a task that has failed. */
+async function endRounds(run: Conductor): Promise<object> {
+  const { base, disk } = run;
+  removeDurable(planFile(base), disk);
+  await run.rounds?.stop();
+  for (const file of progressFiles(base)) rmSync(file, { force: true });
+  // Nothing may start a sealed database. It writes no log, and the slot has its limit.
+  if (hasDatabase(run.state) && readSeal(base) === undefined) await collectInSpool(run, { kind: 'drop-slot' });
+  await deleteTrees([roundsDirOf(run.store)]);
+  removeDurable(roundsStateFile(base), disk);
+  return {};
+}
+
+export const roundsTasks = { 'start-rounds': startRounds, 'end-rounds': endRounds };
+
+/** How the pruning after a snapshot treats rounds. It expires those of an idle service, and of one whose rounds are off. */
+export function thinningOf(
+  base: string,
+  host: Pick<SnapshotInfo, 'cluster' | 'nodeId'>,
+): Steps['prune']['order']['thinning'] {
+  const plan = readPlan(base);
+  return plan === null ? { days: defaultRoundSettings.days, ended: hostOf(host) } : { days: plan.days };
+}

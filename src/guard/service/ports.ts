@@ -108,7 +108,7 @@ export interface BuildRunner {
 
 export interface SnapshotPlan {
   id: string;
-  /** Its keys are sealed, and still must not reach a disk. */
+  /** Its keys are sealed. Only those of a plan of rounds reach a disk. */
   task: SnapshotTask;
 }
 

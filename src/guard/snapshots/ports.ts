@@ -8,6 +8,7 @@
  * - move-tasks.ts, survey.ts: the tasks of a move
  * - local-tasks.ts, local-store.ts, other-files.ts: the local copies of databases, and the swap that restores one
  * - meta.ts, import-release.ts: the parts of a snapshot that the conductor itself writes and reads
+ * - saved-instance.ts: what every save reads and checks of the instance
  * - excluded.ts, linked-files.ts: the files that a snapshot lacks
  * - aside.ts, known-aside.ts: restored and replaced state directories, and what the host knows of each
  */
@@ -21,6 +22,13 @@ import type { RunStep } from '../../services/snapshots/steps.ts';
 import type { ProxyPaths } from '../proxy/files.ts';
 import type { DataPlace } from '../service/data/data-survey.ts';
 import type { InstanceFiles } from '../service/ports.ts';
+
+/** Runs `conductRounds` (../rounds/). Repeating a call has no effect. The promises reject with ClusterError. */
+export interface RoundsRunner {
+  start(): Promise<void>;
+  /** Returns when it has ended. */
+  stop(): Promise<void>;
+}
 
 export interface ConductorDeps extends InstanceFiles {
   service: string;
@@ -61,6 +69,8 @@ export interface ConductorDeps extends InstanceFiles {
   /** Gives an unpacked state directory to the service's user, without following links. Default: it has that owner. */
   handOver?(dir: string): Promise<void>;
   databases: DatabaseRunners;
+  /** Default: the host makes no rounds. */
+  rounds?: RoundsRunner;
   /** Names what runs as the service's user, apart from steps. Default: the host cannot tell. */
   findRunning?(): Promise<string[]>;
   /** The files with which an operator has changed the service's units. Default: there are none. */

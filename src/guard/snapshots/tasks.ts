@@ -1,31 +1,22 @@
 /** The steps of each task. */
 
 import { isBuildHash } from '../../base/build-hash.ts';
-import { asClusterError, ClusterError } from '../../errors.ts';
+import { asClusterError } from '../../errors.ts';
 import type { SnapshotTask, TaskResults } from '../../ports/snapshots.ts';
-import { imageSettingsOf } from '../../release/image-settings.ts';
-import { readServiceVersion, readSpec, readStoredSpec } from '../../release/service-tree.ts';
-import { releasePath } from '../../release/store.ts';
 import { compareRelease, loadList } from '../../release/stored-list.ts';
 import { deleteTrees } from '../../release/trash.ts';
-import { findDataFault, remedyOfReplaced } from '../../services/data-faults.ts';
 import { accessesOf, stopDatabases, withPasswords } from '../../services/database-access.ts';
 import { enginesIn } from '../../services/databases.ts';
 import { recordRepository } from '../../services/disks/layout.ts';
-import { readEnvFile } from '../../services/env-file.ts';
 import { serviceEnvironment } from '../../services/environment.ts';
-import { knownDataFile, readKnownData } from '../../services/known-data.ts';
 import { planNetwork } from '../../services/network.ts';
 import { isDumps, isSnapshotInfo } from '../../services/snapshots/format.ts';
 import { copyOf } from '../../services/writable.ts';
-import { roundsTasks } from '../rounds/tasks.ts';
-import { requireData, runningWeb } from '../service/data/missing-data.ts';
-import { readStartMounts } from '../service/data/start-mounts.ts';
+import { pauseRounds } from '../rounds/pause.ts';
+import { roundsTasks, thinningOf } from '../rounds/tasks.ts';
 import { forgetUnstarted, recordUnstarted, releaseOfData } from '../service/data/unstarted.ts';
-import { openByPurpose } from '../service/start/registry-logins.ts';
 import { createState, discardAside, swap } from './aside.ts';
 import { rehearse } from './copy.ts';
-import { excludedPaths } from './excluded.ts';
 import { describe, fetch } from './fetch.ts';
 import { keepKnownData, takeKnownData } from './known-aside.ts';
 import { requireNoLinkedFiles } from './linked-files.ts';
@@ -36,48 +27,25 @@ import { moveTasks } from './move-tasks.ts';
 import { compareSecrets } from './newest-secrets.ts';
 import { list, repositoryOf } from './repository.ts';
 import { runAt } from './run-at.ts';
+import { describeRelease, openSavedSecrets, readSavedRelease, requireCurrentData } from './saved-instance.ts';
 import { type Conductor, checked, isTexts, notesOf, step, workDir } from './step.ts';
 import { test } from './test.ts';
 
 type Does = SnapshotTask['does'];
 type Task<One extends Does> = SnapshotTask & { does: One };
 
-/**
- * Throws ClusterError 'refused' if data is missing, or if the running service writes to another copy than the one that a
- * snapshot would read.
- */
-function requireCurrentData(run: Conductor, release: string): void {
-  requireData(run, release);
-  const web = runningWeb(run);
-  const tables = run.mountTables?.();
-  if (web === null || !tables?.host) return;
-  const atStart = readStartMounts(run, web.incarnation) ?? tables.host;
-  const fault = findDataFault(tables, readKnownData(knownDataFile(run.base)), atStart);
-  if (fault?.kind !== 'replaced') return;
-  const seen = `${fault.path} was mounted, unmounted or renamed`;
-  const next = remedyOfReplaced(run.service);
-  throw new ClusterError('refused', `the data of ${run.service} was replaced while it runs`, { seen, next });
-}
-
 async function save(run: Conductor, task: Task<'save'>): Promise<TaskResults['save']> {
-  const { base, service, state, envFile } = run;
+  const { base, service, state } = run;
   const { cluster, nodeId, reason, settings, platform } = task;
   const repository = repositoryOf(run, task);
   const at = run.clock.wallIso();
   const ofData = releaseOfData(base);
   const hash = task.final?.release ?? ofData.release;
   writeMark(run, run.id, { release: hash });
-  const { secrets, logins } = openByPurpose(run, ofData.secrets);
-  const variables = readEnvFile(envFile).values;
-  // Short values of the file are settings, and masking them would garble the texts.
-  run.hide([...Object.values(secrets), ...Object.values(variables).filter(({ length }) => length >= 8)]);
-  const dir = releasePath(base, hash);
-  const spec = readSpec(dir);
+  const { secrets, saved, names } = openSavedSecrets(run, ofData.secrets);
+  const { dir, spec, image, dumping } = readSavedRelease(base, hash);
   const files = spec && (await loadList(base, hash));
-  const image = imageSettingsOf(spec, dir);
-  const virtualenv = files?.entries.some(({ path }) => /(^|\/)pyvenv\.cfg$/.test(path));
-  const stored = readStoredSpec(dir);
-  const release = stored && { version: readServiceVersion(dir), spec: stored, ...(virtualenv && { virtualenv }) };
+  const release = describeRelease(dir, files);
 
   requireCurrentData(run, hash);
   createState(run);
@@ -86,7 +54,6 @@ async function save(run: Conductor, task: Task<'save'>): Promise<TaskResults['sa
   run.hide(Object.values(withPasswords({}, access)));
   const given = { port: null, secrets, access, host: run.variables };
   const env = spec && serviceEnvironment({ ...run, ...given, spec, release: hash, dir, image });
-  const dumping = spec && { ...spec, snapshots: { ...spec.snapshots, exclude: excludedPaths(spec, image) } };
   const unsaved = await requireNoLinkedFiles(run, dumping ?? {}, reason);
   const dirs = { state, release: dir, dumps: workDir(run, 'dumps') };
   const unmounted = run.imports.copies === 'release' && { writable: copyOf(base, hash) };
@@ -96,8 +63,6 @@ async function save(run: Conductor, task: Task<'save'>): Promise<TaskResults['sa
   const dumps = checked('dump', dumped.dumps, isDumps);
   const leaveOut = checked('dump', dumped.leaveOut, isTexts);
 
-  const saved = { ...secrets, ...logins };
-  const names = { secrets: Object.keys(saved), variables: Object.keys(variables), logins: Object.keys(logins) };
   const notes = writeMeta(run, { v: 1, service, release, platform, settings, ...names, dumps }, saved, files);
   const info = {
     at,
@@ -124,7 +89,7 @@ async function save(run: Conductor, task: Task<'save'>): Promise<TaskResults['sa
   const only = task.prune === 'own' ? { cluster, nodeId } : null;
   // The snapshot is complete, whatever happens to the old ones.
   const pruning = deleteExpiredCopies(run, settings.keep).then(() =>
-    step(run, 'prune', { ...repository, keep: settings.keep, only }, {}),
+    step(run, 'prune', { ...repository, keep: settings.keep, only, thinning: thinningOf(base, task) }, {}),
   );
   await pruning.catch((thrown: unknown) =>
     notes.unshift(run.mask(`Old snapshots were not removed: ${asClusterError(thrown).message}`)),
@@ -152,6 +117,7 @@ const tasks: { [One in Does]: (run: Conductor, task: Task<One>) => Promise<TaskR
   },
   async swap(run, task) {
     run.onProgress({ step: 'swapping' });
+    using _paused = await pauseRounds(run);
     const path = await swap(run, task, {
       isDown: readMark(run, run.id)?.fields.isDown === true,
       async beforeExchange() {

@@ -1,4 +1,4 @@
-/** `service-snapshot.js NAME:ID` runs as root, and conducts one task of a service's snapshots. SIGTERM aborts it. */
+/** `service-snapshot.js NAME:ID` runs as root, and conducts one task of a service's snapshots, or its rounds. SIGTERM aborts it. */
 
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { readBootId } from '../../base/boot.ts';
 import { orElse } from '../../base/files.ts';
 import { keepHeapSmall } from '../../base/small-heap.ts';
+import { conductRounds } from '../../guard/rounds/conduct.ts';
 import { readProcess } from '../../guard/service/files.ts';
 import { conductTask } from '../../guard/snapshots/conduct.ts';
 import type { ConductorDeps } from '../../guard/snapshots/ports.ts';
@@ -30,7 +31,7 @@ import { unitOf } from '../service/unit-state.ts';
 import { createStepRunner } from '../snapshots/run-step.ts';
 import { findLastingDropIns, findRunningUnits } from '../snapshots/service-units.ts';
 import { storeOf } from '../snapshots/store.ts';
-import { taskDirectory, taskUnit } from '../snapshots/task-unit.ts';
+import { roundsId, taskDirectory, taskUnit } from '../snapshots/task-unit.ts';
 
 const host = hostPaths();
 const log = createRootLog(host.nodeConfig, rootClock.wallIso);
@@ -81,6 +82,11 @@ async function main([service = '', id = '']: string[]): Promise<number> {
     findRunning: () => findRunningUnits(units),
     findOperatorFiles: () => findLastingDropIns(paths),
     runStep: createStepRunner(units, id),
+    rounds: {
+      // The unit waits for a database that is starting.
+      start: async () => void (await systemctl(['start', '--no-block', taskUnit(paths, roundsId)])),
+      stop: async () => void (await systemctl(['stop', taskUnit(paths, roundsId)])),
+    },
     databases: byKind((engine) => {
       const database = createSystemdDatabase(units, engine);
       // An idle server of health checks would keep the replaced directory mounted. Its socket starts the next one.
@@ -90,7 +96,8 @@ async function main([service = '', id = '']: string[]): Promise<number> {
       return { ...database, stop };
     }),
   };
-  await conductTask(deps, { id, task: JSON.parse(read('task.json')) }, stopped.signal);
+  if (id === roundsId) await conductRounds({ conductorOf: () => deps, log }, stopped.signal);
+  else await conductTask(deps, { id, task: JSON.parse(read('task.json')) }, stopped.signal);
   return 0;
 }
 

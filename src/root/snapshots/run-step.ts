@@ -21,7 +21,7 @@ import { streamSocket } from '../../systemd/service-paths.ts';
 import { showUnit } from '../../systemd/systemctl.ts';
 import { formatSocket, type UnitHost, unitFile, writeUnit } from '../service/derived-unit.ts';
 import { prepareSandbox, type Sandbox } from './sandboxes.ts';
-import { taskDirectory, taskUnit } from './task-unit.ts';
+import { roundsId, taskDirectory, taskUnit } from './task-unit.ts';
 
 const streams = ['Input', 'Output', 'Error'];
 
@@ -39,6 +39,7 @@ export function createStepRunner(host: UnitHost, id: string): RunStep {
     mkdirSync(join(dir, 'root'), { recursive: true });
     const sandbox = await prepareSandbox(host, input, join(dir, 'root'));
     const text = [...sandbox.unit, formatProgram(input.step, taskUnit(paths, id), dir)];
+    if (id === roundsId) text.push(forRounds);
     if (hasSocket(input.step)) {
       writeUnit(host, socket, formatSocket('stream of a step', streamSocket(paths, id), { untilUnneeded: true }));
       text.push(formatSocketUser(socket));
@@ -57,6 +58,7 @@ export function createStepRunner(host: UnitHost, id: string): RunStep {
       await systemctl(['stop', ...units]);
       for (const one of units) rmSync(unitFile(paths, one), { force: true });
       for (const connection of connections) void connection.then((socket) => socket.destroy());
+      rmSync(dir, { recursive: true, force: true });
     }
   };
 }
@@ -78,6 +80,13 @@ SuccessExitStatus=
 SuccessExitStatus=1 SIGTERM
 KillMode=mixed
 TimeoutStopSec=${['start', 'rehearse', 'command', 'send', 'receive'].includes(step) ? 2 : 8}s
+`;
+
+/** Steps that come every minute must fill neither the journal nor the list of failed units. */
+const forRounds = `[Unit]
+CollectMode=inactive-or-failed
+[Service]
+LogLevelMax=notice
 `;
 
 /** A further connection must not start the step again. */

@@ -76,7 +76,8 @@ const forRestic: Prepare<'restic'> = async (host, input, root) => {
   mkdirSync(cache, { recursive: true, mode: 0o700 });
   const { template, dropIns } = await readUnitFiles(host, `claudecluster-restic@${owner}.service`);
   const parts = Object.entries(input.dirs as Dirs);
-  const uploads = input.step === 'upload';
+  const uploads = input.step === 'upload' || input.step === 'upload-round';
+  const { release } = input.dirs as Dirs;
   return {
     unit: [
       template,
@@ -86,7 +87,7 @@ const forRestic: Prepare<'restic'> = async (host, input, root) => {
       'Environment=RESTIC_CACHE_DIR=/cache',
       ...parts.map(([part, dir]) => `${uploads ? 'BindReadOnlyPaths' : 'BindPaths'}=${dir}:/snapshot/${part}`),
       // The data is saved even if a layer is missing. The task then reports the release as damaged.
-      ...(uploads ? mountLayers(base, input.dirs.release, '/snapshot/release') : []),
+      ...(uploads && release !== undefined ? mountLayers(base, release, '/snapshot/release') : []),
       ...(uploads ? ['CapabilityBoundingSet=CAP_DAC_READ_SEARCH', 'AmbientCapabilities=CAP_DAC_READ_SEARCH'] : []),
       ...(local.length > 0 ? ['PrivateNetwork=yes'] : linkLocalResolvers().map((one) => `IPAddressAllow=${one}`)),
       ...dropIns,
@@ -96,10 +97,18 @@ const forRestic: Prepare<'restic'> = async (host, input, root) => {
   };
 };
 
-const forService: Prepare<'service'> = async (host, { order: { spec }, dirs }) => {
+const forService: Prepare<'service'> = async (host, input) => {
   const { paths } = host;
   const dumps = '/var/lib/claudecluster/dumps';
   await admitMounts(host);
+  if (input.step === 'collect') {
+    const { state, out } = input.dirs;
+    const own = `[Service]\nBindPaths=${out}:${dumps}\nOOMScoreAdjust=900\n`;
+    // A new owner would change the times of the spool, and restic would read all of it again.
+    return { unit: [(await readUnitTemplate(host))(own)], dirs: { state, out: dumps }, owned: [], kept: [out] };
+  }
+  const { dirs } = input;
+  const { spec } = input.order;
   if (spec?.data !== undefined) linkData(paths.base, paths.state);
   // Only the manifest's own command for dumps enters an image.
   const outside = spec?.snapshots?.dump === undefined;

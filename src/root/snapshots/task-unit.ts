@@ -13,7 +13,11 @@ import type { ServicePaths } from '../../systemd/service-paths.ts';
 import { showUnit } from '../../systemd/systemctl.ts';
 import type { SystemdGuard } from '../service/unit.ts';
 
-export const taskUnit = ({ name }: ServicePaths, id: string): string => `claudecluster-snapshot@${name}:${id}.service`;
+/** The rounds of a service are like a task with this id. Their unit holds up neither a reboot nor an update of a database. */
+export const roundsId = 'rounds';
+
+export const taskUnit = ({ name }: ServicePaths, id: string): string =>
+  id === roundsId ? `claudecluster-rounds@${name}.service` : `claudecluster-snapshot@${name}:${id}.service`;
 /** It is in memory, and only root can reach it. The script `service-task` deletes it, however the task ends. */
 export const taskDirectory = ({ secrets }: ServicePaths, id: string): string => join(secrets, `task-${id}`);
 

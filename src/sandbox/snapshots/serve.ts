@@ -15,10 +15,12 @@ import { receive } from './move/receive.ts';
 import { send } from './move/send.ts';
 import { measure, programs } from './move/survey.ts';
 import { createResticSteps } from './restic/steps.ts';
+import { collect } from './rounds/collect.ts';
 
 const steps: { [Name in StepName]: Step<Name> } = {
   ...createResticSteps(process.env),
   dump,
+  collect,
   replay,
   unpack,
   command,

@@ -9,7 +9,7 @@ export interface Moment {
   at: string;
   /** The last round up to the moment. It names the release that ran, and its `meta/` has the settings of that time. */
   ran: Round;
-  /** It has that release, or an earlier one if that upload has not ended. Absent before the first commit. */
+  /** It has that release, or an earlier one if that upload has not ended. */
   release?: Round;
   postgres?: {
     base: BaseRound;
@@ -33,6 +33,7 @@ export interface Chain {
   /** Its last round, or the later time until which its host has seen no change. */
   end: string;
   unchangedUntil: string;
+  keptFrom: string;
 }
 
 interface Replay extends Span {
@@ -59,7 +60,8 @@ export function chainsOf(rounds: Round[], unchanged?: Unchanged): Chain[] {
   const sorted = rounds.toSorted((one, other) => compare(one.at, other.at) || compare(one.id, other.id));
   return [...Map.groupBy(sorted, ({ chain }) => chain)].map(([name, own]) => {
     const unchangedUntil = unchanged?.chain === name ? unchanged.until : '';
-    return { rounds: own, end: later(own.at(-1)?.at ?? '', unchangedUntil), unchangedUntil };
+    const { at = '', keptFrom = '' } = own.at(-1) ?? {};
+    return { rounds: own, end: later(at, unchangedUntil), unchangedUntil, keptFrom };
   });
 }
 
@@ -86,16 +88,16 @@ function merge(spans: Span[]): Span[] {
 }
 
 export function spansOfChain(chain: Chain): Span[] {
-  const { rounds, end } = chain;
+  const { rounds, end, keptFrom } = chain;
   const replays = replaysOf(chain);
   const saved = new Set(rounds.flatMap(({ parts }) => parts));
-  const spans = rounds.flatMap(({ at, needs, release }, index): Span[] => {
-    const lacksRelease = release !== '' && !saved.has('release');
-    if (needs.length === 0 || lacksRelease || !needs.every((part) => saved.has(part))) return [];
+  const spans = rounds.flatMap(({ at, needs }, index): Span[] => {
+    if (needs.length === 0 || !saved.has('release') || !needs.every((part) => saved.has(part))) return [];
     const next = rounds[index + 1];
-    const own = { from: at, to: next === undefined ? end : new Date(Date.parse(next.at) - 1).toISOString() };
+    const to = next === undefined ? end : new Date(Date.parse(next.at) - 1).toISOString();
+    const own = { from: later(at, keptFrom), to };
     if (!needs.includes('log')) return [own];
-    return replays.map(({ from, to }) => ({ from: later(from, own.from), to: earlier(to, own.to) }));
+    return replays.map((replay) => ({ from: later(replay.from, own.from), to: earlier(replay.to, own.to) }));
   });
   return merge(spans.filter(({ from, to }) => from <= to));
 }
@@ -121,12 +123,12 @@ function nearestFiles(rounds: Round[], at: string): Round | undefined {
 /** The chain covers `at`. Only PostgreSQL returns to that time; the other parts come from the rounds near `partsAt`. */
 function momentOf(chain: Chain, at: string, partsAt: string): Moment | null {
   const { rounds } = chain;
-  const ran = lastUpTo(rounds, partsAt);
+  const ran = rounds.findLast((one) => one.at <= partsAt && one.needs.length > 0);
   if (ran === undefined) return null;
   const moment: Moment = { at, ran };
   const releases = withPart(rounds, 'release');
   const release = releases.findLast((one) => one.release === ran.release) ?? lastUpTo(releases, partsAt);
-  if (release !== undefined && ran.release !== '') moment.release = release;
+  if (release !== undefined) moment.release = release;
   const replay = ran.needs.includes('log') ? replaysOf(chain).findLast((one) => contains(one, at)) : undefined;
   if (replay !== undefined) {
     const { base, log } = replay;

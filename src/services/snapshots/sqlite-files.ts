@@ -37,7 +37,8 @@ function bytesOf(file: string, count: number): Buffer {
 }
 
 /** The three bytes from offset 21 are the same in every database. */
-const isDatabase = (file: string): boolean => /^SQLite format 3\0.{5}@ {2}/s.test(bytesOf(file, 24).toString('latin1'));
+export const isDatabase = (file: string): boolean =>
+  /^SQLite format 3\0.{5}@ {2}/s.test(bytesOf(file, 24).toString('latin1'));
 const isLog = (file: string): boolean => /^377f068[23]$/.test(bytesOf(file, 4).toString('hex'));
 
 /** The journal of a transaction over several databases ends with the name of a file, which a rollback deletes. */

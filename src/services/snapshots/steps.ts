@@ -10,7 +10,7 @@ import { ClusterError } from '../../errors.ts';
 import type { ReplayTarget } from '../../ports/moments.ts';
 import type { DataSurvey, MoveResults, Pass } from '../../ports/moves.ts';
 import type { Findings, RehearsedCheck } from '../../ports/rehearsal.ts';
-import type { Round } from '../../ports/rounds.ts';
+import type { Round, RoundLabel } from '../../ports/rounds.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import type {
   Dumps,
@@ -24,6 +24,8 @@ import type {
 } from '../../ports/snapshots.ts';
 import type { Accesses } from '../database-access.ts';
 import type { NetworkPlan } from '../network.ts';
+import type { CollectOrder, UploadedRound } from '../rounds/steps.ts';
+import type { Thinning } from '../rounds/thinning.ts';
 import { copyOf } from '../writable.ts';
 
 /** The directories of a step, by their names in `Steps`. */
@@ -38,6 +40,12 @@ export type MetaFile = 'instance.json' | 'secrets.json' | 'environment' | 'certi
 interface Repository {
   keys: RepositoryKeys;
   service: string;
+}
+
+interface Pruning {
+  /** The only host whose snapshots and rounds it may forget. */
+  only: Pick<SnapshotInfo, 'cluster' | 'nodeId'> | null;
+  thinning: Omit<Thinning, 'nowMs'>;
 }
 
 /** The step fails if its sandbox shows another directory than the one with this inode. */
@@ -81,9 +89,23 @@ export interface Steps {
     result: TaskResults['save'];
   };
   prune: {
-    order: Repository & { keep: Retention; only: Pick<SnapshotInfo, 'cluster' | 'nodeId'> | null };
+    order: Repository & Pruning & { keep: Retention };
     dirs: never;
     result: object;
+  };
+  /** See `Collections`. */
+  collect: { order: CollectOrder; dirs: 'state' | 'out'; result: object };
+  /** Like 'upload'. It also has the directories of the round's parts. restic skips the unchanged files of `parent`. */
+  'upload-round': {
+    order: Repository & { label: RoundLabel; leaveOut: string[]; parent?: string | undefined };
+    dirs: 'meta';
+    result: UploadedRound;
+  };
+  /** Forgets expired rounds, and returns the others. */
+  thin: {
+    order: Repository & Pruning & { onlyLists?: boolean };
+    dirs: never;
+    result: { rounds: Round[]; wasLocked: boolean };
   };
   /** Fills the empty `copy` with `snapshot`, or with the paths of `pieces`. Its three parts are real directories afterwards. */
   download: {
@@ -221,6 +243,9 @@ export const roleOfStep = {
   'read-parts': 'restic',
   upload: 'restic',
   prune: 'restic',
+  collect: 'service',
+  'upload-round': 'restic',
+  thin: 'restic',
   download: 'restic',
   dump: 'service',
   replay: 'copy',

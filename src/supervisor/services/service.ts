@@ -142,6 +142,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
     nodeBase: deps.base,
     argv: () => [...childArgv(deps.base, deps.program), '--snapshot-step'],
     reserveBytes: () => reserveBytes,
+    log: (line) => logger.warn({}, line),
     logRehearsal: (writer, lines): void =>
       shared.writeLog(lines.map((text) => ({ at: clock.wallIso(), ...writer, job: rehearsalJob, text }))),
     keepOutput(lines): string {
@@ -202,7 +203,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
       import: verify,
       prune: (protect) => prune(base, keep, protect).then(() => pruneCopies(base)),
       async removeAll(keepData) {
-        await Promise.all([jobs.close(), builds.close()]);
+        await Promise.all([jobs.close(), builds.close(), snapshots.endRounds()]);
         await stopDatabases(databases);
         await removeSite(proxy.host, service).finally(proxy.follow);
         await discard(base, assetsOf(assetsBeside(base), service));
@@ -262,7 +263,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
     resume() {
       quietly(claimPort);
       void builds.close();
-      void messages.run(snapshots.close);
+      void messages.run(snapshots.resume);
       const replicas = [...recordedSlots(guard), ...orElse(() => recordedReplicas(guard), [])];
       for (const name of [undefined, ...replicas])
         afterExit(guard, { how: 'by-hand', exitCode: null, signal: 'SIGKILL' }, name);

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { readBootId, readStat } from '../../base/boot.ts';
 import { within } from '../../base/within.ts';
 import { ClusterError } from '../../errors.ts';
+import { roundsDirOf } from '../../guard/rounds/files.ts';
 import type { SnapshotRunner } from '../../guard/service/ports.ts';
 import { conductTask } from '../../guard/snapshots/conduct.ts';
 import type { ConductorDeps } from '../../guard/snapshots/ports.ts';
@@ -26,6 +27,7 @@ import { followStep } from '../../services/snapshots/follow-step.ts';
 import { hasSocket, type StepInput, type StepWatch, stepSocketVariable } from '../../services/snapshots/steps.ts';
 import { isolate, needsIsolation } from './isolation.ts';
 import { proxyPaths, servicePaths, supervisorPaths } from './layout.ts';
+import { createSupervisedRounds } from './rounds.ts';
 import { runSocket } from './runs.ts';
 
 export interface SnapshotDeps extends Pick<ConductorDeps, 'service' | 'clock' | 'disk' | 'logRehearsal' | 'keeper'> {
@@ -37,13 +39,22 @@ export interface SnapshotDeps extends Pick<ConductorDeps, 'service' | 'clock' | 
   /** Added to the environment of every step. */
   env: Record<string, string>;
   reserveBytes(): number | undefined;
+  log(line: string): void;
 }
 
 const pollMs = 1_000;
 /** restic removes its lock in this time. */
 const graceMs = 5_000;
 
-export function createSupervisedSnapshots(deps: SnapshotDeps): SnapshotRunner & { close(): Promise<void> } {
+export interface SupervisedSnapshots extends SnapshotRunner {
+  /** Removes what a killed supervisor has left, and continues the rounds. */
+  resume(): Promise<void>;
+  /** For a removal, which deletes the plan. */
+  endRounds(): Promise<void>;
+  close(): Promise<void>;
+}
+
+export function createSupervisedSnapshots(deps: SnapshotDeps): SupervisedSnapshots {
   const { nodeBase, service } = deps;
   const paths = servicePaths(nodeBase, service);
   const store = join(nodeBase, 'service-snapshots', service);
@@ -57,6 +68,7 @@ export function createSupervisedSnapshots(deps: SnapshotDeps): SnapshotRunner & 
     ...paths,
     store,
     metaDir,
+    rounds,
     bootId: readBootId(),
     keyFile: supervisorPaths(nodeBase).keyFile,
     proxy: proxyPaths(nodeBase),
@@ -76,6 +88,13 @@ export function createSupervisedSnapshots(deps: SnapshotDeps): SnapshotRunner & 
       return runStep(deps, markOf(id), env, input, watch).finally(() => deleteTrees([dirs.TMPDIR, ...links]));
     },
   });
+  const rounds = createSupervisedRounds({ conductorOf: (lane) => conductorOf(`rounds-${lane}`), log: deps.log });
+  const close = async (): Promise<void> => {
+    for (const { stop } of running.values()) stop.abort();
+    await Promise.all([...running.values()].map(({ ended }) => ended));
+    await rounds.stop();
+    await deleteTrees([metaDir, temporary, join(store, 'work'), copiesIn(store)]);
+  };
   return {
     async start(plan) {
       const stop = new AbortController();
@@ -84,12 +103,9 @@ export function createSupervisedSnapshots(deps: SnapshotDeps): SnapshotRunner & 
     },
     stop: async (id) => running.get(id)?.stop.abort(),
     isRunning: async (id) => running.has(id),
-    /** It also removes what the task of a killed supervisor has left. */
-    async close() {
-      for (const { stop } of running.values()) stop.abort();
-      await Promise.all([...running.values()].map(({ ended }) => ended));
-      await deleteTrees([metaDir, temporary, join(store, 'work'), copiesIn(store)]);
-    },
+    resume: () => close().then(rounds.start),
+    endRounds: () => rounds.stop().then(() => deleteTrees([roundsDirOf(store)])),
+    close,
   };
 }
 

@@ -8,10 +8,9 @@ import { sum } from '../../../base/sum.ts';
 import { ClusterError } from '../../../errors.ts';
 import { withoutImageRoot } from '../../../ports/images.ts';
 import { dataRoot, excludedBy } from '../../../services/data.ts';
-import { engines, rootOf } from '../../../services/databases.ts';
-import { lossMarkOf } from '../../../services/network.ts';
-import { hasDatabase, postgresRoot } from '../../../services/postgres.ts';
+import { hasDatabase } from '../../../services/postgres.ts';
 import { sqliteFilesMax } from '../../../services/snapshots/format.ts';
+import { bytecode, ownFiles } from '../../../services/snapshots/own-files.ts';
 import { companions, findDatabases, type Selection } from '../../../services/snapshots/sqlite-files.ts';
 import type { Step, StepInput } from '../../../services/snapshots/steps.ts';
 import { quotedDirectoryOf } from '../../../services/written-names.ts';
@@ -25,14 +24,6 @@ import { checkPages } from './sqlite-check.ts';
 import { copyDatabase, regularFile } from './sqlite-copy.ts';
 
 const hourMs = 3_600_000;
-const bytecode = '.claudecluster-bytecode';
-const ownFiles = [
-  lossMarkOf(''),
-  ...engines.map((engine) => rootOf(engine, '')),
-  `${postgresRoot('')}.partial`,
-  bytecode,
-  '.claudecluster-job.json',
-];
 const ownCopyAdvice = 'write a copy with `snapshots.dump`, and list the original under `snapshots.exclude`';
 
 const isDirectory = (path: string): boolean => orElse(() => lstatSync(path).isDirectory(), false);
@@ -67,29 +58,41 @@ async function runDumpCommand(command: string[], application: Application, signa
 const isInUse = (file: string, { birthtimeMs, mtimeMs }: Stats): boolean =>
   companions.some((ending) => regularFile(file + ending)) || (birthtimeMs > 0 && mtimeMs - birthtimeMs > hourMs);
 
+/** Copies a database into `dumps`. Returns false if the file is gone. Throws ClusterError and errno errors. */
+export async function copySqlite(
+  dirs: Record<'state' | 'dumps', string>,
+  path: string,
+  signal: AbortSignal,
+  waitMs?: number,
+): Promise<boolean> {
+  const [from, to] = [join(dirs.state, path), join(dirs.dumps, 'sqlite', path)];
+  const stats = regularFile(from);
+  if (stats === null) return false;
+  mkdirSync(dirname(to), { recursive: true });
+  const why = await copyDatabase(from, to, signal, waitMs);
+  if (why !== '') {
+    if (!regularFile(from)) return false;
+    const next = /disk/.test(why)
+      ? 'free up disk space on the host'
+      : `use journal_mode=WAL without an exclusive lock, or ${ownCopyAdvice}`;
+    throw new ClusterError('unavailable', `cannot copy a ${describeSqlite(path)}: ${why}`, { next });
+  }
+  chmodSync(to, (stats.mode & 0o777) | 0o400);
+  utimesSync(to, stats.atime, stats.mtime);
+  return true;
+}
+
 /** Returns notes, or null if the file is gone. */
 async function dumpSqlite(
   { order, dirs }: StepInput<'dump'>,
   path: string,
   signal: AbortSignal,
 ): Promise<string[] | null> {
-  const [from, to] = [join(dirs.state, path), join(dirs.dumps, 'sqlite', path)];
-  const stats = regularFile(from);
-  if (stats === null) return null;
-  const wasInUse = isInUse(from, stats);
-  mkdirSync(dirname(to), { recursive: true });
-  const why = await copyDatabase(from, to, signal);
-  if (why !== '') {
-    if (!regularFile(from)) return null;
-    const next = /disk/.test(why)
-      ? 'free up disk space on the host'
-      : `use journal_mode=WAL without an exclusive lock, or ${ownCopyAdvice}`;
-    throw new ClusterError('unavailable', `cannot copy a ${describeSqlite(path)}: ${why}`, { next });
-  }
+  const stats = regularFile(join(dirs.state, path));
+  const wasInUse = stats !== null && isInUse(join(dirs.state, path), stats);
+  if (!(await copySqlite(dirs, path, signal))) return null;
   // A migration may be the repair of a damaged file, so its local copy takes the file as it is.
-  const found = order.local ? null : await checkPages(to);
-  chmodSync(to, (stats.mode & 0o777) | 0o400);
-  utimesSync(to, stats.atime, stats.mtime);
+  const found = order.local ? null : await checkPages(join(dirs.dumps, 'sqlite', path));
   if (found === null || found.kind === 'unchecked') return [];
   const damage = `${describeSqlite(path)} is damaged (${found.seen})`;
   if (found.kind !== 'broken' || !wasInUse) return [`A ${damage}. It is saved as it is.`];

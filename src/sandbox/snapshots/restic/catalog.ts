@@ -4,7 +4,7 @@
  * so wait for the uploads of all other hosts.
  */
 import { fieldsOf } from '../../../base/strict-fields.ts';
-import type { Round } from '../../../ports/rounds.ts';
+import type { Round, RoundLabel } from '../../../ports/rounds.ts';
 import { type SnapshotInfo, snapshotReasons } from '../../../ports/snapshots.ts';
 import { isRound } from '../../../services/rounds/format.ts';
 import { ResticError } from './failures.ts';
@@ -29,6 +29,13 @@ export function labelArguments(entry: Omit<Entry, 'id'>): string[] {
     `--time=${time}`,
     `--tag=${[kind, ...tags, ...(entry.final ? ['final'] : [])].join()}`,
   ];
+}
+
+/** Like `labelArguments`. restic gets a time long ago, so that its `latest` never names a round, which lacks parts. */
+export function roundArguments(label: RoundLabel, service: string): string[] {
+  const encoded = Buffer.from(JSON.stringify(label)).toString('base64url');
+  const tags = ['claudecluster-round', `service=${service}`, `round=${encoded}`];
+  return [`--host=${label.nodeId}`, '--time=2000-01-01 00:00:00', `--tag=${tags.join()}`];
 }
 
 /** restic guarantees these types, but not the values. */

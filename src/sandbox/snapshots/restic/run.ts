@@ -24,6 +24,8 @@ export interface Session extends StepWatch {
   service: string;
   env: NodeJS.ProcessEnv;
   limits: typeof defaultLimits;
+  /** It takes longer, with one thread and less memory. */
+  isFrugal?: boolean;
 }
 
 /** A callback that throws ends restic, and the call fails with that error. */
@@ -54,7 +56,7 @@ const unlockMs = 3000;
 /** Retries and Go's runtime read less than this while a bucket is silent. */
 const activityBytes = 64 * 1024;
 
-function environment({ keys: { repository, password, s3 }, env }: Session): NodeJS.ProcessEnv {
+function environment({ keys: { repository, password, s3 }, env, isFrugal }: Session): NodeJS.ProcessEnv {
   // Other backends start programs. Without keys, restic would ask the cloud's metadata service for the host's own.
   if (repository.startsWith('s3:') ? !s3?.accessKeyId || !s3.secretAccessKey : !repository.startsWith('/')) {
     throw new ClusterError('usage', `the repository ${repository} is neither S3 with keys nor an absolute path`, {
@@ -74,6 +76,7 @@ function environment({ keys: { repository, password, s3 }, env }: Session): Node
     // Each thread has its own buffers. Near the soft limit, Go collects garbage more often.
     GOMAXPROCS: String(Math.min(availableParallelism(), Math.ceil(memoryMiB / 512))),
     GOMEMLIMIT: `${Math.max(160, Math.round(memoryMiB / 5))}MiB`,
+    ...(isFrugal && { GOMAXPROCS: '1', GOGC: '20' }),
     TZ: 'UTC',
     // A file of patterns can only spell a line break as a variable.
     NEWLINE: '\n',

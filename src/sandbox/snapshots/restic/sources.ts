@@ -1,9 +1,7 @@
-/** Presents an upload's directories to restic, so that every snapshot has the same four at its top. */
+/** Presents an upload's directories to restic, so that a snapshot has each at its top, under its name. */
 import { mkdirSync, readdirSync, realpathSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import type { StepInput } from '../../../services/snapshots/steps.ts';
-
-const parts = ['state', 'dumps', 'release', 'meta'] as const;
 
 export interface Sources {
   cwd: string;
@@ -28,13 +26,14 @@ function linkPart(work: string, part: string, dir: string): Buffer[] {
 }
 
 /** `work` is an empty directory. Throws errno errors, also for a missing directory, which restic would skip. */
-export function layOutSources({ dirs, order }: StepInput<'upload'>, work: string): Sources {
-  const top = dirname(realpathSync(dirs.state));
+export function layOutSources({ dirs, order }: StepInput<'upload'> | StepInput<'upload-round'>, work: string): Sources {
+  const parts = Object.entries<string>(dirs);
+  const top = dirname(realpathSync(dirs.meta));
   // A sandbox mounts them side by side. `dev up` has no mounts.
-  const areSiblings = parts.every((part) => realpathSync(dirs[part]) === join(top, part));
+  const areSiblings = parts.every(([part, dir]) => realpathSync(dir) === join(top, part));
   const cwd = areSiblings ? top : realpathSync(work);
-  const targets = parts.flatMap((part) =>
-    areSiblings ? [Buffer.from(`${part}\0`)] : linkPart(work, part, dirs[part]),
+  const targets = parts.flatMap(([part, dir]) =>
+    areSiblings ? [Buffer.from(`${part}\0`)] : linkPart(work, part, dir),
   );
   const state = join(cwd, 'state/');
   const leftOut = order.leaveOut.map((path) => join(state, path, '.')).filter((path) => path.startsWith(state));

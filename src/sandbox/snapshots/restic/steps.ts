@@ -4,21 +4,21 @@
  *
  * - upload.ts saves the directories of sources.ts, and download.ts reads them back.
  * - catalog.ts knows which snapshots are complete, and retention.ts which have expired.
+ * - rounds.ts saves and thins rounds.
  * - run.ts starts restic, locks.ts waits for other hosts, and failures.ts explains errors.
  */
 import { ClusterError } from '../../../errors.ts';
+import { hostOf } from '../../../services/snapshots/retention.ts';
 import type { StepInput, Steps, StepWatch } from '../../../services/snapshots/steps.ts';
 import { completeOf, infoOf, readCatalog, readRepositoryId } from './catalog.ts';
 import { download, read, readParts } from './download.ts';
-import { failedAs, ResticError } from './failures.ts';
-import { runLocking } from './locks.ts';
+import { failedAs } from './failures.ts';
 import { expiredOf } from './retention.ts';
+import { forget, readWholeCatalog, roundsToForget, thin, uploadRound } from './rounds.ts';
 import { defaultLimits, runRestic, type Session } from './run.ts';
 import { upload } from './upload.ts';
 
 const listedMax = 1000;
-/** Bounds the command line. The next pruning takes the rest. */
-const forgottenMax = 10_000;
 
 async function open(session: Session, { order }: StepInput<'open'>): Promise<Steps['open']['result']> {
   try {
@@ -46,16 +46,16 @@ async function list(
   return identify ? { ...listed, identity: { id: await readRepositoryId(session) } } : listed;
 }
 
-async function prune(session: Session, { order: { keep, only } }: StepInput<'prune'>): Promise<object> {
-  const { entries, unreadable } = await readCatalog(session);
-  // Without its receipt, a complete snapshot would look incomplete.
-  if (unreadable.length > 0) throw new ResticError(session.keys.repository, unreadable, 'other');
-  const own = entries.filter(({ cluster, nodeId }) => !only || (cluster === only.cluster && nodeId === only.nodeId));
-  const ids = expiredOf(own, keep, Date.now()).map(({ id }) => id);
-  if (ids.length === 0) return {};
-  session.onProgress({ step: 'removing old snapshots' });
-  const args = ['forget', '--prune', '--quiet', ...ids.slice(-forgottenMax)];
-  await runLocking(session, { args }, session.limits.pruneLockMs);
+async function prune(session: Session, { order }: StepInput<'prune'>): Promise<object> {
+  const { keep, only } = order;
+  const catalog = await readWholeCatalog(session);
+  const own = catalog.entries.filter((entry) => only === null || hostOf(entry) === hostOf(only));
+  const expired = [...roundsToForget(catalog.rounds, order), ...expiredOf(own, keep, Date.now())];
+  await forget(
+    session,
+    expired.map(({ id }) => id),
+    catalog,
+  );
   return {};
 }
 
@@ -72,6 +72,8 @@ export function createResticSteps(env: NodeJS.ProcessEnv, limits = defaultLimits
     'read-parts': step(readParts),
     upload: step(upload),
     prune: step(prune),
+    'upload-round': step(uploadRound),
+    thin: step(thin),
     download: step(download),
   };
 }

@@ -64,7 +64,7 @@ async function expandId(session: Session, id: string): Promise<string> {
 }
 
 /** Throws unless the snapshot is complete. */
-async function saveFiles(
+export async function saveFiles(
   session: Session,
   sources: Sources,
   options: string[],
