@@ -71,7 +71,7 @@ it('the guide moves the data to a second disk under writes, and loses none', asy
 it('a boot without the disk starts and saves nothing, and the service returns with the disk', async () => {
   const { boot, whenDown, attachVolume } = guest();
   // A snapshot may be due.
-  await sh("systemctl stop claudecluster 'claudecluster-snapshot@*'");
+  await sh("systemctl stop claudecluster 'claudecluster-snapshot@*' 'claudecluster-rounds@*'");
   const before = await snapshots();
   await sh('systemd-run --on-active=1 systemctl poweroff');
   await whenDown();

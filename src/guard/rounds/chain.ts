@@ -79,6 +79,9 @@ export function createRuns(deps: RoundsDeps, signal: AbortSignal): Record<Lane, 
   return { quick: runOf('quick'), data: runOf('data'), whole: runOf('whole') };
 }
 
+export const lastRoundOf = ({ known, progress }: Chain): Round | undefined =>
+  known.findLast(({ chain }) => chain === progress.chain);
+
 export function recordFailure({ deps, runs, plan, failures }: Chain, work: Work, thrown: unknown): void {
   const { clock, mask } = runs.quick;
   const { message, detail } = asClusterError(thrown);
@@ -125,8 +128,10 @@ function stateOf(chain: Chain): RoundsState {
     const [everyMs, savedUntil] = [intervals[part], progress.parts[part]?.savedUntil];
     return everyMs === undefined ? [] : [[part, { everyMs, ...(savedUntil && { savedUntil }) }]];
   });
+  // A single failed thinning does no harm, and an idle service would report it forever.
+  const lasting = [...failures].filter(([work, { count }]) => work !== 'thinning' || count > 1);
   // A failure of the round is also the cause of the others.
-  const failure = failures.get('round') ?? failures.get('base') ?? [...failures.values()][0];
+  const failure = failures.get('round') ?? failures.get('base') ?? lasting[0]?.[1];
   return {
     revision: plan.revision,
     spans,

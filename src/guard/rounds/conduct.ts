@@ -24,7 +24,8 @@ import { releaseOfData } from '../service/data/unstarted.ts';
 import { readSeal } from '../service/start/seal.ts';
 import { createState } from '../snapshots/aside.ts';
 import type { ConductorDeps } from '../snapshots/ports.ts';
-import { attempt, type Chain, createRuns, type Lane, publish, type RoundsDeps, succeed } from './chain.ts';
+import { requireCurrentData } from '../snapshots/saved-instance.ts';
+import { attempt, type Chain, createRuns, type Lane, lastRoundOf, publish, type RoundsDeps, succeed } from './chain.ts';
 import { type Progress, planFile, readKnownRounds, readPlan, readProgress, writeProgress } from './files.ts';
 import { isPaused, lockRounds } from './pause.ts';
 import { spooledLog } from './postgres.ts';
@@ -94,8 +95,6 @@ function openChain(deps: RoundsDeps, { plan, keys, repository }: Order, signal: 
     urge() {},
   };
 }
-
-const lastRoundOf = ({ known, progress }: Chain) => known.findLast(({ chain }) => chain === progress.chain);
 
 /** Only this host knows that the idle time before the end of a chain is covered. It tries once to say so. Never rejects. */
 async function closeChain(chain: Chain): Promise<void> {
@@ -202,6 +201,8 @@ async function followChain(deps: RoundsDeps, order: Order, stop: AbortSignal): P
   using linked = linkSignals([stop, over.signal]);
   const chain = openChain(deps, order, linked.signal);
   const run = chain.runs.quick;
+  // Without its volume, the directory is neither new data nor ours to create.
+  requireCurrentData(run, releaseOfData(run.base).release);
   createState(run);
   mkdirSync(run.store, { recursive: true, mode: 0o700 });
   await deleteTrees(Object.values(chain.runs).flatMap(({ work, metaDir }) => [work, metaDir]));

@@ -8,7 +8,7 @@ import { postgresRoot } from '../../services/postgres.ts';
 import { isRoundBase, isRoundLog } from '../../services/rounds/format.ts';
 import type { Collections, CollectOrder } from '../../services/rounds/steps.ts';
 import { type Conductor, checked, spareBytesOf, step, workDir } from '../snapshots/step.ts';
-import { type Chain, recordFailure, succeed } from './chain.ts';
+import { type Chain, lastRoundOf, recordFailure, succeed } from './chain.ts';
 import { type Spooled, type Stream, spoolOf, writeProgress } from './files.ts';
 import { stampDirectory } from './scan.ts';
 import { logLimitBytes } from './schedule.ts';
@@ -115,9 +115,10 @@ export async function collectLog(chain: Chain): Promise<{ log: Collected; isNew:
   }
   if (log === null) return null;
   succeed(chain, 'log');
-  const isNew = stream.sent?.mark !== log.spooled.mark;
-  if (!isNew && progress.parts.log) progress.parts.log.savedUntil = log.spooled.until;
-  return { log, isNew };
+  const hasMark = stream.sent?.mark === log.spooled.mark;
+  if (hasMark && progress.parts.log) progress.parts.log.savedUntil = log.spooled.until;
+  // A later round of a slow lane is covered only once the repository knows that PostgreSQL was idle until then.
+  return { log, isNew: !hasMark || lastRoundOf(chain)?.log === undefined };
 }
 
 /** Follows a round that has succeeded. So with the repository away, PostgreSQL keeps no log for a new stream. */

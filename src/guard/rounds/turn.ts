@@ -120,6 +120,8 @@ function planWholeSaves(chain: Chain, release: string): void {
   if (progress.release !== release && !running.has('release')) waiting.set('release', () => saveRelease(chain));
   if (stream && needsBase(stream, chain.plan.days) && !running.has('base'))
     waiting.set('base', () => saveBase(chain, stream));
+  // A failed save may have become needless.
+  for (const part of ['release', 'base'] as const) if (!waiting.has(part) && !running.has(part)) succeed(chain, part);
 }
 
 /** Never rejects. */

@@ -120,14 +120,14 @@ function nearestFiles(rounds: Round[], at: string): Round | undefined {
   return distanceMs(at, after.at) <= Math.max(soonAfterMs, distanceMs(knownUntil, at)) ? after : before;
 }
 
-/** The chain covers `at`. Only PostgreSQL returns to that time; the other parts come from the rounds near `partsAt`. */
-function momentOf(chain: Chain, at: string, partsAt: string): Moment | null {
+/** The chain covers `at`. The release is the one that ran at `ranAt`, and the copies are those near `copiesAt`. */
+function momentOf(chain: Chain, at: string, ranAt = at, copiesAt = at): Moment | null {
   const { rounds } = chain;
-  const ran = rounds.findLast((one) => one.at <= partsAt && one.needs.length > 0);
+  const ran = rounds.findLast((one) => one.at <= ranAt && one.needs.length > 0);
   if (ran === undefined) return null;
   const moment: Moment = { at, ran };
   const releases = withPart(rounds, 'release');
-  const release = releases.findLast((one) => one.release === ran.release) ?? lastUpTo(releases, partsAt);
+  const release = releases.findLast((one) => one.release === ran.release) ?? lastUpTo(releases, ranAt);
   if (release !== undefined) moment.release = release;
   const replay = ran.needs.includes('log') ? replaysOf(chain).findLast((one) => contains(one, at)) : undefined;
   if (replay !== undefined) {
@@ -137,7 +137,7 @@ function momentOf(chain: Chain, at: string, partsAt: string): Moment | null {
   }
   for (const part of ran.needs.filter((one) => one !== 'log')) {
     const choose = part === 'files' && replay !== undefined ? nearestFiles : lastUpTo;
-    const round = choose(withPart(rounds, part), partsAt);
+    const round = choose(withPart(rounds, part), copiesAt);
     if (round !== undefined) moment[part] = round;
   }
   return moment;
@@ -146,7 +146,7 @@ function momentOf(chain: Chain, at: string, partsAt: string): Moment | null {
 /** `at` has the form of `Date.toISOString`. If several chains cover it, the one that began last wins. */
 export function chooseMoment(rounds: Round[], at: string, unchanged?: Unchanged): Choice {
   const chain = chainsOf(rounds, unchanged).findLast((one) => spansOfChain(one).some((span) => contains(span, at)));
-  const moment = chain && momentOf(chain, at, at);
+  const moment = chain && momentOf(chain, at);
   if (moment) return { kind: 'covered', moment };
   const spans = coveredSpans(rounds, unchanged);
   const before = spans.findLast(({ to }) => to < at)?.to ?? null;
@@ -160,5 +160,5 @@ export function lastMoment(rounds: Round[], unchanged?: Unchanged): Moment | nul
   if (last === undefined || last.at === '') return null;
   // The round with the last log is a little later than its mark.
   const log = replaysOf(last.chain).findLast((one) => contains(one, last.at))?.log;
-  return momentOf(last.chain, last.at, later(last.at, log?.at ?? ''));
+  return momentOf(last.chain, last.at, later(last.at, log?.at ?? ''), last.chain.end);
 }

@@ -50,9 +50,9 @@ function keptOfChain(chain: Chain, nowMs: number): Round[] {
     ...since(releases, keptFrom),
     ...ofChanges,
     ...replays.flatMap(({ base, log }) => [base, log]),
-    // The first log of this base may be on its way.
-    ...withPart(rounds, 'base').slice(-1),
     ...withPart(rounds, 'log').slice(-1),
+    // The first log of these bases may be on its way.
+    ...withPart(rounds, 'base').filter(({ at }) => at > (replays.at(-1)?.from ?? '')),
     ...rounds.slice(-1),
   ];
 }
