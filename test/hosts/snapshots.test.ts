@@ -80,7 +80,7 @@ describe('the snapshots of a service on an installed host', () => {
     await sh(`cd ${states}/shop; mkdir -m 2775 imported; touch imported/file`);
     const flags = ['--repository', `${bucket.url}/shop`, '--restore-file', '/root/shop.restore', '--keys-from', '-'];
     const input = Object.entries(bucket.env).map(([name, value]) => `${name}=${value}\n`);
-    await at(0).ok(argv('setup', ...flags), { input: input.join('') });
+    await at(0).ok(argv('setup', '--every', 'off', ...flags), { input: input.join('') });
     await succeeds('save');
   });
   afterAll(() => bucket?.stop());

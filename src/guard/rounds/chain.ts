@@ -12,12 +12,12 @@ import {
 } from '../../ports/rounds.ts';
 import type { RepositoryKeys, RoundsPlan, SnapshotContents } from '../../ports/snapshots.ts';
 import { coveredSpans } from '../../services/rounds/moments.ts';
-import { roundsStateFile } from '../../services/rounds/state-file.ts';
+import { roundsDirOf, roundsStateFile } from '../../services/rounds/state-file.ts';
 import { createMask } from '../../services/secrets/mask.ts';
 import { dayMs, hostOf } from '../../services/snapshots/retention.ts';
 import type { ConductorDeps } from '../snapshots/ports.ts';
 import type { Conductor } from '../snapshots/step.ts';
-import { type Progress, roundsDirOf, writeProgress } from './files.ts';
+import { type Progress, writeProgress } from './files.ts';
 import { backoffMs } from './schedule.ts';
 
 /** 'quick' makes the rounds of the plan's interval. 'data' saves the slower parts, and 'whole' releases and bases. */

@@ -6,6 +6,7 @@ import { readFields } from '../../base/strict-fields.ts';
 import type { DataPart, Round, RoundBase } from '../../ports/rounds.ts';
 import type { RoundsPlan } from '../../ports/snapshots.ts';
 import { isRound } from '../../services/rounds/format.ts';
+import { roundsDirOf } from '../../services/rounds/state-file.ts';
 import type { Mark } from '../../services/rounds/steps.ts';
 import { isRoundsPlan } from '../../services/snapshots/format.ts';
 
@@ -75,8 +76,6 @@ const fileOf = (base: string, name: string): string => join(nodePaths(base).data
 export const planFile = (base: string): string => fileOf(base, 'plan');
 export const progressFiles = (base: string): string[] => [fileOf(base, 'progress'), fileOf(base, 'known')];
 
-/** In the store, which is on the disk of the data and which no save reads. */
-export const roundsDirOf = (store: string): string => join(store, 'rounds');
 export const spoolOf = (store: string): string => join(roundsDirOf(store), 'spool');
 
 /** Never throws. */

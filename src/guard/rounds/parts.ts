@@ -13,6 +13,7 @@ import { requireNoLinkedFiles } from '../snapshots/linked-files.ts';
 import { readSavedRelease } from '../snapshots/saved-instance.ts';
 import { type Conductor, checked, step, workDir } from '../snapshots/step.ts';
 import type { Chain } from './chain.ts';
+import { startDatabase } from './pause.ts';
 import { scanFiles, scanSqlite, stampDirectory, withCompanions } from './scan.ts';
 import { type Pace, paceOfFiles, paceOfSqlite, redisEveryMs } from './schedule.ts';
 import { type Collected, contentsOf } from './upload.ts';
@@ -122,7 +123,7 @@ export async function sightRedis(chain: Chain): Promise<Sighting> {
     stamp,
     seenAt,
     async collect(run) {
-      await run.databases.redis.start();
+      await startDatabase(run, 'redis');
       const access = run.databases.redis.access();
       run.hide(access ? [access.password] : []);
       const out = workDir(run, 'dumps');

@@ -1,11 +1,14 @@
 /**
- * Keeps rounds and swaps apart. Each side first takes its own lock and then looks at the other's, so one of them always
- * sees the other. The rounds give way.
+ * Keeps rounds away from data that is being swapped or moved. For a swap, each side first takes its own lock and then
+ * looks at the other's, so one of them always sees the other. The rounds give way.
  */
 import { join } from 'node:path';
 import { type LockAttempt, lockHolder, tryLock, unlockInBackground } from '../../base/lock.ts';
+import { ClusterError } from '../../errors.ts';
+import type { DatabaseKind } from '../../services/databases.ts';
 import { runDirOf } from '../service/files.ts';
 import type { InstanceFiles } from '../service/ports.ts';
+import { readSeal } from '../service/start/seal.ts';
 import type { Conductor } from '../snapshots/step.ts';
 
 const pollMs = 50;
@@ -27,4 +30,11 @@ export async function pauseRounds(run: Conductor): Promise<Disposable> {
     await run.clock.sleep(pollMs, run.signal);
   }
   return stack.move();
+}
+
+/** A move stops the databases right after its seal, which the rounds notice only a moment later. Throws ClusterError. */
+export async function startDatabase(run: Conductor, kind: DatabaseKind): Promise<void> {
+  run.signal.throwIfAborted();
+  if (readSeal(run.base) !== undefined) throw new ClusterError('refused', `${run.service} is moving to another host`);
+  await run.databases[kind].start();
 }

@@ -1,6 +1,7 @@
 /** Keeps PostgreSQL's log and its bases coming. The promises reject with ClusterError and errno errors. */
 import { mkdirSync, statfsSync } from 'node:fs';
 import { join } from 'node:path';
+import { quietly } from '../../base/files.ts';
 import { type Fields, isCount, isText } from '../../base/strict-fields.ts';
 import { ClusterError } from '../../errors.ts';
 import { deleteTrees } from '../../release/trash.ts';
@@ -10,9 +11,13 @@ import type { Collections, CollectOrder } from '../../services/rounds/steps.ts';
 import { type Conductor, checked, spareBytesOf, step, workDir } from '../snapshots/step.ts';
 import { type Chain, lastRoundOf, recordFailure, succeed } from './chain.ts';
 import { type Spooled, type Stream, spoolOf, writeProgress } from './files.ts';
+import { startDatabase } from './pause.ts';
 import { stampDirectory } from './scan.ts';
 import { logLimitBytes } from './schedule.ts';
 import { type Collected, contentsOf, uploadRound } from './upload.ts';
+
+/** With less room, a new stream would be lost at once, after a checkpoint that only adds to the log. */
+const spoolBytesMin = 32 * 1024 ** 2;
 
 type LogResult = Collections['log']['result'];
 
@@ -39,8 +44,7 @@ export async function collectInSpool(run: Conductor, order: CollectOrder): Promi
   try {
     return await step(run, 'collect', order, dirs);
   } catch {
-    run.signal.throwIfAborted();
-    await run.databases.postgres.start();
+    await startDatabase(run, 'postgres');
     return await step(run, 'collect', order, dirs);
   }
 }
@@ -67,8 +71,13 @@ async function fillSpool(chain: Chain, stream: Stream): Promise<void> {
     ...(await roomOf(run)),
   } as const;
   if (order.begins) await deleteTrees([spoolOf(run.store)]);
+  if (order.begins && order.spareBytes < spoolBytesMin)
+    throw new ClusterError('disk', "the disk has no room for PostgreSQL's log", {
+      next: 'free up disk space on the host',
+    });
   stream.isSettled = false;
-  writeProgress(run.base, chain.progress);
+  // On a full disk, the step must still give up the slot.
+  quietly(() => writeProgress(run.base, chain.progress));
   const result = checked('collect', await collectInSpool(run, order), isLogResult);
   stream.isSettled = result.kind !== 'lost' || result.isIntact;
   if (result.kind === 'marked') {

@@ -1,18 +1,19 @@
 /** The tasks that give a host the plan of its rounds, and take it away. */
 import { rmSync } from 'node:fs';
 import { removeDurable, writeJsonAtomic } from '../../base/files.ts';
+import { isCount } from '../../base/strict-fields.ts';
 import { ClusterError } from '../../errors.ts';
 import { defaultRoundSettings } from '../../ports/rounds.ts';
-import type { RoundsPlan, SnapshotInfo } from '../../ports/snapshots.ts';
+import type { RoundsPlan, SnapshotOrder } from '../../ports/snapshots.ts';
 import { deleteTrees } from '../../release/trash.ts';
 import { hasDatabase } from '../../services/postgres.ts';
-import { readRoundsState, roundsStateFile } from '../../services/rounds/state-file.ts';
+import { readRoundsState, roundsDirOf, roundsStateFile } from '../../services/rounds/state-file.ts';
 import { openRepositoryKeys } from '../../services/snapshots/open-keys.ts';
 import { hostOf } from '../../services/snapshots/retention.ts';
 import type { Steps } from '../../services/snapshots/steps.ts';
 import { readSeal } from '../service/start/seal.ts';
 import type { Conductor } from '../snapshots/step.ts';
-import { planFile, progressFiles, readPlan, roundsDirOf } from './files.ts';
+import { planFile, progressFiles, readPlan } from './files.ts';
 import { collectInSpool } from './postgres.ts';
 
 async function startRounds(run: Conductor, { plan }: { plan: RoundsPlan }): Promise<object> {
@@ -44,10 +45,9 @@ async function endRounds(run: Conductor): Promise<object> {
 export const roundsTasks = { 'start-rounds': startRounds, 'end-rounds': endRounds };
 
 /** How the pruning after a snapshot treats rounds. It expires those of an idle service, and of one whose rounds are off. */
-export function thinningOf(
-  base: string,
-  host: Pick<SnapshotInfo, 'cluster' | 'nodeId'>,
-): Steps['prune']['order']['thinning'] {
+export function thinningOf(base: string, task: SnapshotOrder & { does: 'save' }): Steps['prune']['order']['thinning'] {
   const plan = readPlan(base);
-  return plan === null ? { days: defaultRoundSettings.days, ended: hostOf(host) } : { days: plan.days };
+  if (plan !== null) return { days: plan.days };
+  const { days } = task.settings.rounds ?? {};
+  return { days: isCount(days) && days > 0 ? days : defaultRoundSettings.days, ended: hostOf(task) };
 }

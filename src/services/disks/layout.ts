@@ -13,6 +13,7 @@ import { checkServiceName, isServiceName } from '../../base/service-names.ts';
 import type { UsageKind } from '../../ports/disks.ts';
 import { discard, emptyTrash } from '../../release/trash.ts';
 import { isRunId } from '../job.ts';
+import { roundsDirOf } from '../rounds/state-file.ts';
 import { localCopiesIn } from '../snapshots/local-copies.ts';
 
 export interface DiskLayout {
@@ -94,6 +95,7 @@ export function measuredPlaces(layout: DiskLayout): Place[] {
     ...servicesIn(states).flatMap((service) => at('data', [join(states, service)], service)),
     ...servicesIn(replaced).flatMap((service) => at('replaced-data', setsIn(join(replaced, service)), service)),
     ...servicesIn(replaced).flatMap((service) => at('local-copies', [localCopiesIn(join(replaced, service))], service)),
+    ...servicesIn(replaced).flatMap((service) => at('snapshots', [roundsDirOf(join(replaced, service))], service)),
     ...outsidePlaces(layout),
   ];
 }

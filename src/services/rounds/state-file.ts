@@ -1,4 +1,4 @@
-/** The file in which a host tells its daemon and its tasks how the rounds of a service are. Builtins only. */
+/** The files of a service's rounds that others than their conductor look at. Builtins only. */
 import { join } from 'node:path';
 import { nodePaths } from '../../base/paths.ts';
 import { readFields } from '../../base/strict-fields.ts';
@@ -11,3 +11,6 @@ export function readRoundsState(base: string): RoundsState | null {
   const fields = readFields(roundsStateFile(base));
   return typeof fields.revision === 'string' ? (fields as unknown as RoundsState) : null;
 }
+
+/** The spool and the copies of running rounds. The store is on the disk of the data, and no save reads it. */
+export const roundsDirOf = (store: string): string => join(store, 'rounds');

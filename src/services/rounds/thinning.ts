@@ -16,9 +16,8 @@ export interface Thinning {
 const hourMs = 3_600_000;
 
 /** Rounds of one period displace each other. The periods grow with the age, and the short ones nest in the long ones. */
-function periodOf({ id, at }: Round, nowMs: number): string {
+function periodOf({ at }: Round, nowMs: number): string {
   const atMs = Date.parse(at);
-  if (nowMs - atMs < hourMs) return id;
   const lengthMs = nowMs - atMs < dayMs ? hourMs : 6 * hourMs;
   return `${lengthMs} ${Math.floor(atMs / lengthMs)}`;
 }
@@ -45,6 +44,8 @@ function keptOfChain(chain: Chain, nowMs: number): Round[] {
   const ofChanges = changes.flatMap(({ release }) => releases.findLast((one) => one.release === release) ?? []);
   const replays = replaysOf(chain).filter(({ to }, index, all) => to >= keptFrom || index === all.length - 1);
   return [
+    // A restore may be about to read them.
+    ...rounds.filter(({ at }) => nowMs - Date.parse(at) < hourMs),
     ...changes,
     ...copies,
     ...since(releases, keptFrom),

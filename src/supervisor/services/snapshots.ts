@@ -6,7 +6,6 @@ import { join } from 'node:path';
 import { readBootId, readStat } from '../../base/boot.ts';
 import { within } from '../../base/within.ts';
 import { ClusterError } from '../../errors.ts';
-import { roundsDirOf } from '../../guard/rounds/files.ts';
 import type { SnapshotRunner } from '../../guard/service/ports.ts';
 import { conductTask } from '../../guard/snapshots/conduct.ts';
 import type { ConductorDeps } from '../../guard/snapshots/ports.ts';
@@ -23,6 +22,7 @@ import {
   membersOf,
   scanProcesses,
 } from '../../services/process-tracking.ts';
+import { roundsDirOf } from '../../services/rounds/state-file.ts';
 import { followStep } from '../../services/snapshots/follow-step.ts';
 import { hasSocket, type StepInput, type StepWatch, stepSocketVariable } from '../../services/snapshots/steps.ts';
 import { isolate, needsIsolation } from './isolation.ts';
