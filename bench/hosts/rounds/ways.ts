@@ -68,8 +68,10 @@ export async function startRounds(host: Host, laptop: Laptop, bucket: Bucket, me
     rounds,
     client: (...argv) => type('run', 'shop', '--', ...argv),
     async turnOn() {
+      const began = new Date().toISOString();
       await type('snapshots', 'setup', '--every', '1m');
-      await waitFor('the first round', async () => (await rounds()).state === 'on', { timeoutMs, everyMs: 5_000 });
+      const isCovered = async (): Promise<boolean> => (await rounds()).spans.some(({ to }) => to > began);
+      await waitFor('the first round', isCovered, { timeoutMs, everyMs: 5_000 });
     },
     restore: async (time) => void (await type('snapshots', 'restore', 'shop', '--at', time.toISOString(), '--yes')),
   } satisfies OurWay;

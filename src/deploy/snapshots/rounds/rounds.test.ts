@@ -235,10 +235,10 @@ describe('the state of rounds', () => {
       expect.stringMatching(/^snapshot.behind .*the last restorable moment is 4 minutes old: the bucket is silent/),
     ]);
     expect(await notified()).toEqual([]);
-    report(world, { log: 0 });
-    expect(await notified()).toEqual(['snapshot.behind-ended shop: its rounds are no longer behind']);
     report(world, { log: 0, redis: 70 * minuteMs });
-    expect(await notified()).toEqual([expect.stringContaining('the last save of its Redis is 70 minutes old')]);
+    expect(await notified()).toEqual(['snapshot.behind-ended shop: its rounds are no longer behind']);
+    report(world, { log: 0, redis: 80 * minuteMs });
+    expect(await notified()).toEqual([expect.stringContaining('the last save of its Redis is 80 minutes old')]);
   });
 
   it('is not behind on a host whose clock is', async () => {

@@ -14,6 +14,9 @@ const marginMs = 120_000;
 /** The first base and the first upload of all files may take this long, ms. */
 const firstWithinMs = hourMs;
 
+/** A part with a long interval is large, so its save takes longer too. */
+const lateAfterMs = (everyMs = 0): number => everyMs + Math.max(marginMs, everyMs / 4);
+
 const nothing = { spans: [], parts: {}, problem: '' };
 
 /** `nowMs` is the leader's wall clock, which is `ownAheadMs` ahead of the other nodes'. */
@@ -50,8 +53,8 @@ function findBehind({ spans, parts }: Pick<RoundsState, 'spans' | 'parts'>, nowM
   const ageMs = ageOf(spans.at(-1)?.to);
   // The log decides the last moment. Without one, the slowest part may.
   const everyMs = parts.log?.everyMs ?? Math.max(0, ...Object.values(parts).map((one) => one.everyMs));
-  if (ageMs > everyMs + marginMs) return { ageMs };
-  const isLate = (part: DataPart): boolean => ageOf(parts[part]?.savedUntil) > (parts[part]?.everyMs ?? 0) + marginMs;
+  if (ageMs > lateAfterMs(everyMs)) return { ageMs };
+  const isLate = (part: DataPart): boolean => ageOf(parts[part]?.savedUntil) > lateAfterMs(parts[part]?.everyMs);
   const part = dataParts.find(isLate);
   return part && { ageMs: ageOf(parts[part]?.savedUntil), part };
 }
