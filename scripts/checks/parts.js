@@ -77,6 +77,7 @@ export const clusterFilesInCi = [
   'migration-locks',
   'migration-pages',
   'migration-rehearsal',
+  'moments',
   'move',
   'move-data',
   'parts',

@@ -2,7 +2,7 @@
  * Moments: the states of a service that its rounds can restore (design/snapshots.md). A host reads the rounds, and
  * the leader chooses among the hosts that wrote them. Times are ISO 8601 in UTC, with milliseconds.
  */
-import type { Span } from './rounds.ts';
+import type { Span, Unchanged } from './rounds.ts';
 
 /** The moment that a user asks for. An age counts from the clock of the host that reads the rounds. */
 export type When = { kind: 'time'; at: string } | { kind: 'age'; ageMs: number } | { kind: 'latest' };
@@ -67,6 +67,11 @@ export interface History {
 export interface MomentQuery {
   when: When;
   named?: string;
+  /**
+   * What the hosts of the service have reported. The reader adds its own. Absent for another repository than that of
+   * their rounds, which may lack the last ones.
+   */
+  unchanged?: Unchanged[];
 }
 
 export interface MomentListing {

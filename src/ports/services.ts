@@ -359,7 +359,7 @@ export interface InstanceSummary extends InstanceFindings {
   redisPort?: number;
   redisUrlAwaits?: 'database' | 'processes';
   /** Present while the host has a plan of rounds. */
-  rounds?: Omit<RoundsState, 'unchanged'>;
+  rounds?: RoundsState;
 }
 
 /** Why a process was killed for its memory: it reached its limit, the host had none left, or the host cannot tell. */

@@ -24,7 +24,8 @@ beforeAll(async () => {
   const server = await startServer(state, { settings });
   major = server.major;
   const env = { ...process.env, ...clientVariables(state, 'postgres') };
-  const run = (program: string, ...args: string[]) => execFileSync(join(server.bin, program), args, { env });
+  const run = (program: string, ...args: string[]) =>
+    execFileSync(join(server.bin, program), args, { env, stdio: 'pipe' });
   const asSuperuser = (sql: string): string => psql(state, sql, 'postgres');
   try {
     psql(state, 'CREATE TABLE orders (id int); CREATE UNLOGGED TABLE cache AS SELECT 1; INSERT INTO orders VALUES (1)');
@@ -37,10 +38,21 @@ beforeAll(async () => {
     asSuperuser('SELECT pg_switch_wal()');
     psql(state, 'DELETE FROM orders WHERE id = 1');
     asSuperuser('SELECT pg_switch_wal()');
-    psql(state, "INSERT INTO orders VALUES (3); BEGIN; LOCK orders; INSERT INTO orders VALUES (4); PREPARE TRANSACTION 'open'");
+    psql(
+      state,
+      "INSERT INTO orders VALUES (3); BEGIN; LOCK orders; INSERT INTO orders VALUES (4); PREPARE TRANSACTION 'open'",
+    );
     const emit = (): string => asSuperuser("SELECT pg_logical_emit_message(true, 'test', '')");
     mark = { kind: 'mark', lsn: emit() };
-    run('pg_receivewal', '--slot=log', '--no-loop', '--compress=gzip:1', `--endpos=${emit()}`, '-D', join(saved, 'log'));
+    run(
+      'pg_receivewal',
+      '--slot=log',
+      '--no-loop',
+      '--compress=gzip:1',
+      `--endpos=${emit()}`,
+      '-D',
+      join(saved, 'log'),
+    );
   } finally {
     await server.stop();
   }

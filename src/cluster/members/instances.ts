@@ -99,6 +99,10 @@ const roundsSchema = z.object({
     .record(z.string(), z.object({ savedUntil: time.exactOptional(), everyMs: z.number().nonnegative() }))
     .transform((all) => Object.fromEntries(dataParts.flatMap((part) => (all[part] ? [[part, all[part]]] : []))))
     .catch({}),
+  unchanged: z
+    .object({ chain: text(200), until: time })
+    .optional()
+    .catch(undefined),
   problem: z
     .object({ since: time, why: text(300), next: text(300) })
     .optional()

@@ -7,7 +7,7 @@ import { readMembers } from '../hosts.ts';
 import type { SnapshotCalls, SnapshotRequest } from './api.ts';
 import { candidatesOf, chooseHost, idsOf } from './restore/choose.ts';
 import { existing, listWithMoments } from './restore/gather.ts';
-import { requireCovered, timesOf } from './restore/moment.ts';
+import { reportedUnchanged, requireCovered, timesOf } from './restore/moment.ts';
 import { onlineNode, type RestoreDeps } from './restore/restorer.ts';
 import { whyNoReplay } from './restore/unreplayable.ts';
 import { throwFirst } from './rules.ts';
@@ -26,7 +26,7 @@ export async function beginRunAt(
   throwFirst(refuseOutdated([node], '--at'));
   const host = { service, node, epoch };
   const order = await orderFor(deps, host, keys);
-  const listing = await listWithMoments(deps, host, order, { when });
+  const listing = await listWithMoments(deps, host, order, { when, unchanged: reportedUnchanged(service, members) });
   const serving = idsOf(candidatesOf(cluster));
   const covering = requireCovered(listing, { ...order, service, when, prefix: undefined, serving });
   const chosen = covering.find(({ snapshot }) => hostOf(snapshot) === hostOf(order)) ?? covering[0];

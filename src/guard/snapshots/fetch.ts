@@ -27,11 +27,8 @@ export async function describe(
   run: Conductor,
   task: SnapshotOrder & { does: 'describe' },
 ): Promise<TaskResults['describe']> {
-  const reading = read(run, repositoryOf(run, task), task, ['release.list']);
-  const asking = task.sources?.postgres?.kind === 'replay' ? readPostgresMajors(run) : undefined;
-  // No step may outlive the task.
-  await Promise.allSettled([reading, asking]);
-  const [found, postgresMajors] = await Promise.all([reading, asking]);
+  const found = await read(run, repositoryOf(run, task), task, ['release.list']);
+  const postgresMajors = task.sources?.postgres?.kind === 'replay' && (await readPostgresMajors(run));
   return { contents: found.contents, ...(await spaceFor(run, found)), ...(postgresMajors && { postgresMajors }) };
 }
 

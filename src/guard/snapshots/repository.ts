@@ -32,7 +32,7 @@ export async function list(run: Conductor, task: SnapshotOrder & { does: 'list' 
   const repository = repositoryOf(run, task);
   const now = run.clock.wallIso();
   // A round that ends during the listing is missing in it, so the state must be the earlier one.
-  const unchanged = readRoundsState(join(dirname(run.base), repository.service))?.unchanged;
+  const own = readRoundsState(join(dirname(run.base), repository.service))?.unchanged;
   const filter = { ...(prefix && { prefix }), ...(after && { after }), ...(identify && { identify }) };
   const result = await step(run, 'list', { ...repository, ...filter, ...(moment && { moment }) }, {});
   const snapshots = checked('list', result.snapshots, Array.isArray)
@@ -42,7 +42,8 @@ export async function list(run: Conductor, task: SnapshotOrder & { does: 'list' 
   if (moment === undefined || !Array.isArray(result.rounds)) return listed;
   const all = result.rounds.filter(isRound).sort((one, other) => Date.parse(other.at) - Date.parse(one.at));
   const rounds = all.slice(0, listedRoundsMax);
-  return { ...listed, moments: listMoments({ rounds, snapshots, unchanged }, moment, now) };
+  const query = own && moment.unchanged ? { ...moment, unchanged: [own, ...moment.unchanged] } : moment;
+  return { ...listed, moments: listMoments({ rounds, snapshots }, query, now) };
 }
 
 export const decoded = (files: object): MetaFiles =>

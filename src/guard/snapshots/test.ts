@@ -47,7 +47,8 @@ async function testRounds(run: Conductor, repository: Repository, moment: FoundM
   await replay(run, found, copy, 'dump').catch((thrown: unknown) => {
     const { code, message, detail } = asClusterError(thrown);
     if (code !== 'verify-failed') throw thrown;
-    const next = `\`claudecluster snapshots save ${run.service}\` takes a snapshot. Check the repository with \`restic check --read-data\``;
+    const setup = `claudecluster snapshots setup ${run.service} --every`;
+    const next = `check the repository with \`restic check --read-data\`. To begin with a new base, run \`${setup} off\`, and then \`${setup} 1m\``;
     throw new ClusterError(code, `the rounds cannot be restored: ${message}`, { ...detail, next }, thrown);
   });
   const { postgres: _replayed, ...others } = found.contents.dumps;

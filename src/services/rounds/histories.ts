@@ -6,7 +6,7 @@ import { hostOf } from '../snapshots/retention.ts';
 import { chooseMoment, coveredSpans, lastMoment, type Moment } from './moments.ts';
 import { historiesMax, spansMax } from './sources-format.ts';
 
-export interface Saved {
+interface Saved {
   rounds: Round[];
   /** Newest first. */
   snapshots: SnapshotInfo[];
@@ -62,19 +62,20 @@ function timeOf({ when }: MomentQuery, now: string): string | null {
 }
 
 /** The history with the newest round comes first. */
-export function listMoments(saved: Saved, query: MomentQuery, now: string): MomentListing {
+export function listMoments(saved: Omit<Saved, 'unchanged'>, query: MomentQuery, now: string): MomentListing {
   const at = timeOf(query, now);
   const { named } = query;
   const newestFirst = saved.rounds.toSorted((one, other) => Date.parse(other.at) - Date.parse(one.at));
   const histories = [...Map.groupBy(newestFirst, hostOf)].slice(0, historiesMax).map(([host, all]): History => {
     const snapshots = saved.snapshots.filter((one) => hostOf(one) === host);
-    const own = { rounds: all.toReversed(), snapshots, unchanged: saved.unchanged };
     const last = all[0] as Round;
+    const unchanged = query.unchanged?.find(({ chain }) => chain === last.chain);
+    const own = { rounds: all.toReversed(), snapshots, unchanged };
     const moment = findMoment(own, at);
     return {
       cluster: last.cluster,
       nodeId: last.nodeId,
-      spans: coveredSpans(all, saved.unchanged).slice(-spansMax),
+      spans: coveredSpans(all, unchanged).slice(-spansMax),
       lastRound: { id: last.id, at: last.at },
       ...(moment && { moment: describeMoment(moment, own) }),
       ...(named !== undefined && all.some(({ id }) => id.startsWith(named)) && { isNamed: true }),

@@ -1,9 +1,9 @@
 /** Validates the types of ports/moments.ts. Builtins only. */
 import { isBuildHash } from '../../base/build-hash.ts';
-import { isCount } from '../../base/strict-fields.ts';
+import { isCount, isText } from '../../base/strict-fields.ts';
 import type { MomentQuery, MomentSources, When } from '../../ports/moments.ts';
 import { type Check, matches } from '../../release/service-spec.ts';
-import { shaped } from '../site.ts';
+import { listOf, shaped } from '../site.ts';
 import { isTime } from './format.ts';
 
 /** These bound the result of a listing. */
@@ -23,11 +23,17 @@ const ofKind =
 
 const isAge: Check = (ms) => isCount(ms) && ms <= ageMsMax;
 
+export const isUnchanged: Check = shaped({ chain: isText, until: isTime });
+
 export const isWhen = (value: unknown): value is When =>
   ofKind({ time: { at: isTime }, age: { ageMs: isAge }, latest: {} })(value);
 
 export const isMomentQuery = (value: unknown): value is MomentQuery =>
-  shaped({ when: isWhen, named: absentOr(matches(/^[0-9a-f]{1,64}$/)) })(value);
+  shaped({
+    when: isWhen,
+    named: absentOr(matches(/^[0-9a-f]{1,64}$/)),
+    unchanged: absentOr(listOf(historiesMax, isUnchanged)),
+  })(value);
 
 const source = { id: isBuildHash, at: isTime };
 const replay = {

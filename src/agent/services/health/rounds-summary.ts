@@ -7,9 +7,11 @@ import { readRoundsState } from '../../../services/rounds/state-file.ts';
 export function summariseRounds(base: string): Pick<InstanceSummary, 'rounds'> {
   const state = readRoundsState(base);
   if (state === null) return {};
-  const { revision, spans, parts, problem } = state;
+  const { revision, spans, parts, unchanged, problem } = state;
   const brief = problem && {
     problem: { ...problem, why: shorten(problem.why, 300), next: shorten(problem.next, 300) },
   };
-  return { rounds: { revision, spans: spans.slice(-reportedSpansMax), parts, ...brief } };
+  return {
+    rounds: { revision, spans: spans.slice(-reportedSpansMax), parts, ...(unchanged && { unchanged }), ...brief },
+  };
 }

@@ -7,7 +7,7 @@ import type { SnapshotInfo, TaskResults } from '../../../ports/snapshots.ts';
 import { enginesOf, providedVariablesOf } from '../../../services/databases.ts';
 import { listedSnapshotsMax } from '../../../services/snapshots/format.ts';
 import { refuseOutdated } from '../../2-preflight/format.ts';
-import { readMembers } from '../../hosts.ts';
+import { readMembers, summaryOf } from '../../hosts.ts';
 import { type Definition, readDefinition, unlessRemoved } from '../../model/definition.ts';
 import { readSecrets } from '../../secrets/sets.ts';
 import type { RepositoryAccess, RestoreChoice, RestorePlan } from '../api.ts';
@@ -29,7 +29,7 @@ import {
   requireNoRivals,
 } from './choose.ts';
 import { additionsOf, type RestoreInput, restoredEngines } from './input.ts';
-import { type Listing, laterMomentOf, offerOf, sourcesOf } from './moment.ts';
+import { type Listing, laterMomentOf, offerOf, reportedUnchanged, sourcesOf } from './moment.ts';
 import { secretsSourceOf, withNewestSecrets } from './newest-secrets.ts';
 import { newestByCluster } from './other-clusters.ts';
 import { chooseRelease, planRestore, type ReleaseChoice } from './plan-restore.ts';
@@ -187,11 +187,16 @@ export async function listWithMoments(
 async function describe(
   deps: RestoreDeps,
   host: Cluster & { node: NodeInfo; epoch: number },
-  { keys }: RepositoryAccess,
+  { keys, repository }: RepositoryAccess,
   { service, copyOf, snapshot: prefix, when, isRename, access }: Request,
 ): Promise<Described> {
   const order = await readOrderFor(deps, host, keys, copyOf);
-  const query: MomentQuery = { when: when ?? { kind: 'latest' }, ...(prefix && { named: prefix }) };
+  const writer = copyOf ? unlessRemoved((await readDefinition(deps.store, copyOf)).definition) : host.definition;
+  const query: MomentQuery = {
+    when: when ?? { kind: 'latest' },
+    ...(prefix && { named: prefix }),
+    ...(writer?.snapshots?.repository === repository && { unchanged: reportedUnchanged(writer.name, host.members) }),
+  };
   const listing = await listWithMoments(deps, host, order, isRename ? undefined : query);
   const { snapshots, moments } = listing;
   const isExact = query.when.kind !== 'latest';
@@ -211,8 +216,8 @@ async function describe(
   };
   const lackedByEmpty = snapshots.length === 0 ? await lackingAfter() : undefined;
   if (lackedByEmpty) throw new ClusterError('refused', lackingText(lackedByEmpty), { next: copyAgain(lackedByEmpty) });
-  const writer = copyOf ? unlessRemoved((await readDefinition(deps.store, copyOf)).definition) : host.definition;
-  const serving = writer?.current == null ? [] : idsOf(candidatesOf({ ...host, definition: writer }));
+  const hosts = writer?.current == null ? [] : candidatesOf({ ...host, definition: writer });
+  const serving = idsOf(hosts.filter((node) => !summaryOf(node, copyOf ?? service)?.missingData));
   const asked = { ...order, service: copyOf ?? service };
   const offer = offerOf(listing, { ...asked, when, prefix, serving });
   const { snapshot, rivals } = chooseSnapshot(offer.all, { ...asked, prefix: offer.prefix, areOfOneTime: isExact });

@@ -1,9 +1,12 @@
 /** Decides whether a restore takes a moment of the rounds or a snapshot, and whose. Pure. */
 import { ClusterError } from '../../../errors.ts';
+import type { NodeInfo } from '../../../ports/membership.ts';
 import type { FoundMoment, History, MomentListing, MomentSources, MomentTimes, When } from '../../../ports/moments.ts';
-import type { Span } from '../../../ports/rounds.ts';
+import type { Span, Unchanged } from '../../../ports/rounds.ts';
 import type { SnapshotInfo } from '../../../ports/snapshots.ts';
+import { historiesMax, isUnchanged } from '../../../services/rounds/sources-format.ts';
 import { hostOf } from '../../../services/snapshots/retention.ts';
+import { summaryOf } from '../../hosts.ts';
 
 export interface Listing {
   /** Newest first. */
@@ -32,6 +35,13 @@ export interface Offer {
 }
 
 export const secondOf = (iso: string): string => iso.slice(0, 19).replace('T', ' ');
+
+/** An idle service sends no rounds, so only its hosts know that its last one is still current. */
+export const reportedUnchanged = (service: string, members: NodeInfo[]): Unchanged[] =>
+  members
+    .flatMap((node) => summaryOf(node, service)?.rounds?.unchanged ?? [])
+    .filter(isUnchanged)
+    .slice(0, historiesMax);
 
 const newestFirst = (all: SnapshotInfo[]): SnapshotInfo[] =>
   all.toSorted((one, other) => Date.parse(other.at) - Date.parse(one.at));

@@ -61,7 +61,9 @@ async function replaceSettings(root: string, bin: string, signal: AbortSignal): 
     'pg_ident.conf': '',
     'recovery.signal': '',
   };
-  for (const name of ['standby.signal', ...Object.keys(files)]) rmSync(join(root, name), { force: true });
+  // The lock of a socket names the live server, which may run on this very host.
+  const locks = readdirSync(root).filter((name) => name.startsWith('.s.PGSQL.'));
+  for (const name of ['standby.signal', ...locks, ...Object.keys(files)]) rmSync(join(root, name), { force: true });
   for (const [name, text] of Object.entries(files)) writeFileSync(join(root, name), text);
 }
 

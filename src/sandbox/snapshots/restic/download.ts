@@ -47,17 +47,12 @@ async function readMeta(session: Session, id: string, names: MetaFile[]): Promis
   return Object.fromEntries(files.filter(([, data]) => data !== undefined));
 }
 
-/** Two calls of restic run at once, as in `read`. */
+/** A moment needs at most three. They run at once, so its plan takes no longer than that of a snapshot. */
 export async function readParts(
   session: Session,
   { order }: StepInput<'read-parts'>,
 ): Promise<Steps['read-parts']['result']> {
-  const found: Steps['read-parts']['result']['found'] = [];
-  for (let from = 0; from < order.wanted.length; from += 2) {
-    const pair = order.wanted.slice(from, from + 2);
-    found.push(...(await Promise.all(pair.map(({ id, files }) => readMeta(session, id, files)))));
-  }
-  return { found };
+  return { found: await Promise.all(order.wanted.map(({ id, files }) => readMeta(session, id, files))) };
 }
 
 export async function read(session: Session, { order }: StepInput<'read'>): Promise<Steps['read']['result']> {
