@@ -90,6 +90,19 @@ it('a direct command runs, and the audit log says that it skips the entrypoint',
   expect(JSON.stringify(audited)).toContain('service shop: run without the entrypoint: echo a');
 });
 
+it.each([{}, { direct: true }, { outside: true }])(
+  'a command for a copy that the host does not have never starts on the live data: %j',
+  async (how) => {
+    const before = requested.length;
+    const request = { service: 'shop', argv: ['true'], onCopy: '0123456789abcdef', ...how };
+    await expect(run(request)).rejects.toThrow('the command on the copy of shop failed');
+    expect([requested.length, JSON.stringify(audited.slice(-2))]).toEqual([
+      before,
+      expect.stringContaining('on a copy'),
+    ]);
+  },
+);
+
 it('a one-off command passes binary data of many windows byte for byte', async () => {
   const chunks = Array.from({ length: 100 }, () => randomBytes(100_001));
   const hash = createHash('sha256');

@@ -50,6 +50,8 @@ it.each([
   ['-- ls', "missing required argument 'NAME'"],
   ['shop --json -- ls', '--json needs --detach'],
   ['shop --outside --no-entrypoint -- ls', '--outside runs no entrypoint'],
+  ['shop --at 2h --detach -- ls', 'omit --detach'],
+  ['shop --at 2027-01-08 14:06 -- ls', 'one pair of quotes'],
   ['shop --node n9 -- ls', 'unknown node'],
   ['shop --host n9 -- ls', 'unknown node'],
   [`shop --stop ${id}`, '--stop takes'],

@@ -215,6 +215,18 @@ describe('snapshots restore', () => {
     },
   );
 
+  it('restores the time that its plan has shown for an age, and does not save the original of a copy first', async () => {
+    const moment = { at: '2026-02-13T03:00:00.000Z', files: '2026-02-13T03:00:20.000Z' };
+    const { cli, sent } = cluster({ planRestore: [{ ...plan, moment }], restore: [{ ...at('restored'), moment }] });
+    const { out } = await cli('snapshots restore shop --copy-of live --at 2h --yes');
+    expect(out()).toMatch(/2026-02-13 03:00:00 UTC.*local time.*files +2026-02-13 03:00:20 UTC \(saved 20.0s later\)/s);
+    expect([sent('save'), sent('planRestore'), sent('restore')]).toMatchObject([
+      [],
+      [{ when: { kind: 'age', ageMs: 7_200_000 } }],
+      [{ when: { kind: 'time', at: moment.at } }],
+    ]);
+  });
+
   it('changes nothing without consent, and neither do --undo, discard and off', async () => {
     const { cli, sent } = cluster({ planRestore: [plan], restoreStatus: [at('restored')] });
     for (const verb of ['restore', 'restore --undo', 'discard', 'off'])

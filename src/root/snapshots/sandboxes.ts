@@ -161,6 +161,7 @@ type OnSnapshot = Exclude<InputOf<'copy'>, { step: 'programs' | 'receive' }>;
 
 function imagesOf(input: OnSnapshot): ServiceSpec[] {
   if (input.step === 'unpack' || input.step === 'replay') return [];
+  if (input.step === 'command' && input.order.hostPath !== undefined) return [];
   const specs = input.step === 'rehearse' ? [input.order.running.spec, input.order.next.spec] : [input.order.spec];
   return specs.filter(({ image }) => image !== undefined);
 }
