@@ -1,6 +1,7 @@
 /** The real HAProxy in front of instances that are unhealthy, dead or crashing. No client repeats a request. */
 import { once } from 'node:events';
 import * as https from 'node:https';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { onTestFinished as defer, describe, expect, it } from 'vitest';
 import { askWorker } from '../../src/guard/proxy/control.ts';
 import { reloadProxy } from '../../src/guard/proxy/store.ts';
@@ -160,6 +161,17 @@ describe('a request does not wait', () => {
     await start(host, { incarnation: 'three', isCrashing: true });
     expect((await answer).status).toBe(503);
   });
+});
+
+longer('a forwarded request outlasts a slow handshake, as when a move releases all that it has held', async () => {
+  const { a, b } = await startPair();
+  await eventually(() => peerState(a.proxy)).toMatch(/,UP,.*L7OK/);
+  await a.service.route(idle);
+  b.proxy.signal('SIGSTOP');
+  const answer = ask(a, { method: 'POST', body: 'x' });
+  await sleep(3_000);
+  b.proxy.signal('SIGCONT');
+  expect((await answer).status).toBe(200);
 });
 
 describe("the proxy's checks", () => {

@@ -136,6 +136,8 @@ export function peerBackends(input: ProxyInput, { name, site }: ServedService): 
   return [
     section(`backend ${name}.peers`, [
       retryOn,
+      // It includes the TLS handshake, and the end of a move begins one for each request that has waited.
+      'timeout connect 10s',
       ...check,
       // A host that has only a last resort fails its check.
       'force-persist if { var(txn.resort) -m found }',
