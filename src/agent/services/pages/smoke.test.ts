@@ -38,11 +38,13 @@ async function setUp(
   const running = { state: 'running', why: '', startedAtMs: 0 } as const;
   const beside = { ...running, release, incarnation: 'new', port: 2, updateId: 'd1', secrets: '' };
   const listener = { owner: 'service' };
+  const old = { listensAtMs: 0 };
   const host = {
     baseOf: () => base,
     process: () => ({ ...running, incarnation: 'old', port: 1 }),
     beside: () => beside,
-    listener: async () => listener,
+    listener: async (_: string, port: number) =>
+      port === 1 && clock.nowMs() < old.listensAtMs ? { owner: 'nobody' } : listener,
     note: () => {},
   } as unknown as ServiceHost;
   const clock = steppedClock();
@@ -67,7 +69,7 @@ async function setUp(
     await Promise.all([once(), clock.pass(70_000)]);
     return (await once())?.seen ?? '';
   };
-  return { own, tests, order, check, asked, beside, listener, newDaemon };
+  return { own, tests, order, check, asked, beside, listener, old, newDaemon };
 }
 
 describe('a smoke test', () => {
@@ -109,6 +111,15 @@ describe('a smoke test', () => {
 
   it('needs less than 400 from a listed page, whatever the old process answers', async () => {
     expect(await (await setUp([404], [404], { smoke: ['/'] })).check()).toBe('GET / got status 404');
+  });
+
+  it.each([
+    [20_000, 'GET / got status 500'],
+    [Number.POSITIVE_INFINITY, ''],
+  ])('waits within `ready` for an old process that listens after %d ms, as after a reboot', async (atMs, seen) => {
+    const { check, old } = await setUp([200], [500]);
+    old.listensAtMs = atMs;
+    expect(await check()).toBe(seen);
   });
 
   it('notices that the old process has begun to fail too', async () => {

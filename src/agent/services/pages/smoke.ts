@@ -266,6 +266,19 @@ function noteLoss({ save }: TestDeps, name: string, test: Test, page: string, is
   save(name, test);
 }
 
+/** After a reboot, the old process may still be starting. Its silence must not excuse the new one. */
+async function askOldProcess(deps: TestDeps, name: string, page: string, spec: ServiceSpec): ReturnType<Ask> {
+  const { clock, host } = deps;
+  const old = host.process(name);
+  const isStarting = (now: ServiceProcess | null): boolean =>
+    now?.state === 'running' && now.incarnation === old?.incarnation && clock.nowMs() < now.startedAtMs + spec.readyMs;
+  for (;;) {
+    const got = await askerOf(deps, name, old, page, spec)(pageTimeoutMs);
+    if (got !== null || !isStarting(host.process(name))) return got;
+    await clock.sleep(checkWaitMs);
+  }
+}
+
 /** If the process ends meanwhile, its successor gets the remaining pages. */
 async function run(
   deps: TestDeps,
@@ -274,7 +287,7 @@ async function run(
   process: ServiceProcess,
   spec: ServiceSpec,
 ): Promise<void> {
-  const { clock, host } = deps;
+  const { clock } = deps;
   const { report, inPlace } = test;
   const { startedAtMs } = process;
   report.state = 'running';
@@ -285,7 +298,7 @@ async function run(
     delete test.mayLeak;
   }
   for (const { page, listed, before, worked } of [...test.pages]) {
-    const askOld = async () => (inPlace ? before : askerOf(deps, name, host.process(name), page, spec)(pageTimeoutMs));
+    const askOld = async () => (inPlace ? before : askOldProcess(deps, name, page, spec));
     let last: PageResult = { status: null, end: 'cut' };
     const ask: Ask = async (timeoutMs) => {
       const got = await askerOf(deps, name, process, page, spec)(timeoutMs);
