@@ -32,6 +32,9 @@ const exceptions = [
   /^([a-z_]\w*\.)+(errors|exceptions|exc|models)(\.[A-Z]\w+)+: /,
 ];
 
+/** The application says that it ends with this line. */
+const fatalLevel = /^(fatal:|\[fatal\])/i;
+
 const errorWords =
   /\b(error|fatal|panic|exception|failed|cannot|unable|denied|refused|not found|no such|missing|not set)\b/i;
 
@@ -48,7 +51,7 @@ type Sign = (text: string, previous?: string) => boolean;
 
 /** The most reliable sign comes first. */
 export const errorSigns: Sign[] = [
-  (text, previous) => previous !== causeHeading && isException(text),
+  (text, previous) => previous !== causeHeading && (isException(text) || fatalLevel.test(text)),
   (text) => errorWords.test(text),
 ];
 

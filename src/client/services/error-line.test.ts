@@ -14,6 +14,7 @@ it.each([
     `/var/lib/notes/releases/${'a'.repeat(64)}/note.rb:1:in '<main>': uninitialized constant X (NameError)\nDid you mean?  Y\n\tfrom /gems/error.rb:2:in 'run'`,
     "note.rb:1:in '<main>': uninitialized constant X (NameError)",
   ],
+  ['a survived error', 'Error: ENOENT: no .env file\nfatal: KEY is not set\nbye', 'fatal: KEY is not set'],
   ['a shell', 'run.sh: 3: serve: not found\nbye', 'run.sh: 3: serve: not found'],
   ['coloured output', 'one\n\u001b[31mtwo\u001b[0m\u0007', 'two'],
   [
