@@ -452,6 +452,8 @@ export interface ServiceView extends Gate {
 
 export interface DeploymentSummary extends UpdateSummary, Pick<Deployment, 'automatic' | 'partOf'> {
   action: Deployment['action'];
+  /** In the history: it waits for a user. */
+  paused?: true;
 }
 
 /** A move or a restore. The deployments that are its steps name it in `partOf`. */

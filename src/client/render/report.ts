@@ -144,9 +144,9 @@ export function updatesTable(updates: UpdateSummary[]): Line[] {
   );
 }
 
-export function outcomeCell({ kind, state, outcome, aborted }: UpdateSummary): Line {
+export function outcomeCell({ kind, state, outcome, aborted, paused }: UpdateSummary & { paused?: true }): Line {
   const of = kind === 'straggler' ? ' (straggler)' : '';
-  if (outcome === null) return line(`${state}${of}`);
+  if (outcome === null) return paused ? line(`paused${of}`, 'warn') : line(`${state}${of}`);
   if (aborted) return line(`aborted${of}`, 'warn');
   return line(`${outcome}${of}`, (outcomeText[outcome] ?? unknownOutcome(outcome)).style);
 }

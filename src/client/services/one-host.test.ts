@@ -35,3 +35,11 @@ it.each<[string, object, Partial<UpdateRecord>]>([
   expect(result).toContain(text);
   expect(result).not.toMatch(aboutSeveral);
 });
+
+it.each(['stop', 'remove'])('a %s that has reached no host says where the service may still run', (action) => {
+  const record = fakeDeployment({ tasks: [] });
+  Object.assign(record.deployment ?? {}, { action, later: ['n2'] });
+  const result = paintAll(deployResultLines(record), false);
+  expect(result).toContain('shop may still run on n2');
+  expect(result).not.toContain('is stopped');
+});

@@ -198,7 +198,8 @@ function intentText(plan: DeployPlan): string {
     return hosts
       ? `will restart with the changed secrets on ${hosts}.`
       : 'will get the changed secrets without a restart.';
-  if (hosts === '') return action === 'rollback' ? `will be set to ${versionText(target)}.` : 'restarts on no host.';
+  if (hosts === '')
+    return action === 'rollback' ? `will be set to ${versionText(target)}.` : `will ${action} on no host now.`;
   if (plan.process !== undefined) return `will restart its process ${plan.process} on ${hosts}.`;
   if (action !== 'deploy' && action !== 'rollback') return `will ${action} on ${hosts}.`;
   if (plan.isNew) return `is new. It will run on ${hosts}.`;

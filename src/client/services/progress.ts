@@ -220,6 +220,8 @@ function createRemarks(ctx: Context, record: UpdateRecord) {
   const hold = (text: string): void => held.hold(() => print(text));
   let lastPauseMs: number | undefined;
   const event = async (next: UpdateEvent): Promise<void> => {
+    // Its pauses are over.
+    if (record.outcome !== null && next.waiting) return;
     const pause = next.waiting && ['operator', 'approval'].includes(waitCode(next.waiting)) ? next.waiting : null;
     if (pause !== null) held.drop();
     if (pause !== null && pause.atMostMs !== lastPauseMs) await print(waitText(record, pause));

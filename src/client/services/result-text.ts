@@ -293,6 +293,7 @@ function summaryLines(record: UpdateRecord, now: ServiceView | null, commandMs: 
   const share = buildMs > 0 ? `, of which ${secondsText(buildMs)} for the build` : '';
   const took = span(`  Took ${secondsText(commandMs)}${share}`, 'dim');
   const rows = outcome === 'committed' ? [[span(successText(record, now), 'good'), took]] : [];
+  if (outcome === 'committed') rows.push(...stillRunningLines(record));
   if (outcome === 'committed' && now?.watchedUntil !== undefined && record.deployment?.action === 'deploy') {
     const effect = now.watchOnlyNotifies ? 'sends a notification' : 'rolls it back';
     rows.push(line(`It is watched until ${minuteOf(now.watchedUntil)}. Until then, a failure ${effect}.`));
@@ -355,6 +356,14 @@ export function proxyWarnings(record: UpdateRecord): string[] {
   ];
 }
 
+/** A host whose daemon is away may well serve visitors. */
+function stillRunningLines({ service, deployment }: UpdateRecord): Line[] {
+  const { action, later = [] } = deployment ?? {};
+  if ((action !== 'stop' && action !== 'remove') || later.length === 0) return [];
+  const follows = `The ${action === 'stop' ? 'stop' : 'removal'} follows there when the daemon responds again.`;
+  return [line(`${service} may still run on ${nameSome(later)}, which the leader cannot reach. ${follows}`, 'warn')];
+}
+
 function removalLines({ service, deployment }: UpdateRecord): Line[] {
   const { snapshotsKeptIn: keptIn, snapshotsAfter = [] } = deployment ?? {};
   if (keptIn === undefined) return [];
@@ -412,7 +421,8 @@ function successText(record: UpdateRecord, now: ServiceView | null): string {
       ? `The secrets of ${service} are saved for its next deployment or start.`
       : `${service} runs with the changed secrets on ${hosts}.`;
   }
-  if (deployment?.action === 'stop') return `${service} is stopped on ${hosts}.`;
+  if (deployment?.action === 'stop')
+    return done.length === 0 ? `The stop of ${service} is recorded.` : `${service} is stopped on ${hosts}.`;
   if (deployment?.action === 'rollback' && (now?.stopped ?? done.length === 0)) {
     return `${service} stays stopped. \`claudecluster start ${service}\` starts ${targetText(record)}.`;
   }

@@ -23,6 +23,7 @@ it('a pause holds the last host back, and is refused once that host has begun', 
   await early.ask('pause');
   await early.world.clock.pass(60_000);
   expect(early.world.runs()).toBe('2 2 1');
+  expect((await early.world.control.show('shop')).deployments[0]?.paused).toBe(true);
 
   const late = await deployUntilTrialOf('h3');
   await expect(late.ask('pause')).rejects.toMatchObject({

@@ -69,12 +69,13 @@ function withCurrentWait(record: DeploymentRecord, now: string): DeploymentRecor
 
 function endedError(record: DeploymentRecord, action: ControlAction): ClusterError {
   const { id, service, outcome } = record;
+  const next: Partial<Record<ControlAction, string>> = {
+    revert: `return to the previous release: \`claudecluster rollback ${service}\``,
+    abort: `a \`deploy\` that still builds or uploads has no deployment yet: end that command with Ctrl-C. Otherwise see \`claudecluster services show ${service}\``,
+  };
   return new ClusterError('not-found', `deployment ${id} has ended`, {
     seen: `it has ended: ${wasAborted(record) ? 'aborted' : outcome}`,
     wanted: 'a running deployment',
-    next:
-      action === 'revert'
-        ? `return to the previous release: \`claudecluster rollback ${service}\``
-        : `\`claudecluster services show ${service}\``,
+    next: next[action] ?? `\`claudecluster services show ${service}\``,
   });
 }

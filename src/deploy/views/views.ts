@@ -105,7 +105,7 @@ export async function showService(deps: GatherDeps, definition: Definition): Pro
   return {
     ...view,
     releases,
-    deployments: records.map(summariseDeployment),
+    deployments: records.map((one) => ({ ...summariseDeployment(one), ...(awaitedAction(one) && { paused: true }) })),
     ...(view.dataChange && { dataChanges: dataChangesOf(definition) }),
     ...(buildHosts.length > 0 && { buildHosts }),
   };
@@ -217,6 +217,11 @@ export function viewOf(
 function notesOf(definition: Definition, members: NodeInfo[]): string[] {
   const { name, current, hosts, unanswered, afterCommandDue, secrets, stopped } = definition;
   const notes = definition.watch?.note === undefined ? [] : [definition.watch.note];
+  const unreached = members.filter((node) => definition.missed.includes(node.nodeId) && !isOnline(node));
+  if (stopped && unreached.length > 0)
+    notes.push(
+      `it may still run on ${nameSome(unreached.map(({ nodeId }) => nodeId))}, which the stop has not reached`,
+    );
   if (awaitsRetry(definition))
     notes.push('the leader retries the automatic rollback; to keep this release, deploy it with --ignore-errors');
   if (unanswered !== undefined) notes.push(`deployments wait for an answer: ${answerAdvice(name, unanswered.nodeId)}`);
