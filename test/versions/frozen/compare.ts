@@ -9,7 +9,7 @@ const changing = [
   /\/(elapsedMs|commandMs|daysLeft|nextAt)$/,
   // A fixture ages. The leader then renews certificates, runs schedules, saves and tests snapshots, and reports that.
   /\/certificates?(\/\d+)?\/(expiresAt|renewsAt)$/,
-  /\/snapshots\/hosts\/\w+\/(isLate|isTestLate|last|lastTest)$/,
+  /\/snapshots\/hosts\/\w+\/(isLate|isTestLate|last|lastTest|rounds)$/,
   /\/tidy\/(totals\/succeeded|lastSuccessAt)$/,
   /^\/services show shop\/0\/schedules\/tidy\/runs$/,
   /^\/notify list\/0\/\w+\/after$/,

@@ -220,6 +220,7 @@ describe('the state of rounds', () => {
 
   it('is a condition with the age of the last moment, and notifies once of its beginning and its end', async () => {
     const world = await withRounds();
+    await world.clock.pass(3 * minuteMs);
     let reported: Record<string, string> | undefined;
     const notified = async (): Promise<string[]> => {
       const view = await world.control.show('shop');
@@ -241,8 +242,17 @@ describe('the state of rounds', () => {
     expect(await notified()).toEqual([expect.stringContaining('the last save of its Redis is 80 minutes old')]);
   });
 
+  it('is not behind while a new host reports the moments of its predecessor, unless its first round fails', async () => {
+    const world = await withRounds();
+    report(world, { log: 300 * minuteMs });
+    expect(serviceConditions(await world.control.show('shop'))).toEqual([]);
+    report(world, { log: 300 * minuteMs }, { problem: { since: ago(world, 3 * minuteMs), why: 'no', next: '' } });
+    expect(serviceConditions(await world.control.show('shop'))).toMatchObject([{ code: 'snapshot.behind' }]);
+  });
+
   it('is not behind on a host whose clock is', async () => {
     const world = await withRounds(on('h2'));
+    await world.clock.pass(11 * minuteMs);
     const to = ago(world, 10 * minuteMs);
     world.host('h2').instance('shop').rounds = { spans: [{ from: to, to }], parts: {} };
     world.host('h2').info = { clockAheadMs: -10 * minuteMs };

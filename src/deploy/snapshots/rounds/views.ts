@@ -34,17 +34,21 @@ export function viewRounds(
   }
   const reported = summaryOf(node, service)?.rounds;
   const { spans = [], parts = {}, problem: own } = reported ?? {};
-  const { sinceMs = nowMs, failure = '' } = record.rounds ?? {};
+  // A recovered record may lack the delivery of the host's plan.
+  const { sinceMs = reported ? record.createdMs : nowMs, failure = '' } = record.rounds ?? {};
   const problem = own === undefined ? failure : [own.why, own.next].filter(Boolean).join('; ');
   // The times come from the host's clock.
   const hostNowMs = nowMs - ownAheadMs + (node.clockAheadMs ?? 0);
-  if (reported !== undefined && spans.length > 0) {
-    const behind = findBehind(reported, hostNowMs);
-    return { state: 'on', spans, parts, problem, ...(behind && { behind }) };
-  }
-  const failingMs = own === undefined ? nowMs - sinceMs : hostNowMs - Date.parse(own.since);
-  const isBehind = (problem !== '' && failingMs > marginMs) || nowMs - sinceMs > firstWithinMs;
-  return { state: 'starting', spans, parts, problem, ...(isBehind && { behind: { ageMs: null } }) };
+  const plannedMs = nowMs - sinceMs;
+  const failingMs = own === undefined ? plannedMs : hostNowMs - Date.parse(own.since);
+  const isFirstLate = (problem !== '' && failingMs > marginMs) || plannedMs > firstWithinMs;
+  const last = spans.at(-1);
+  if (last === undefined)
+    return { state: 'starting', spans, parts, problem, ...(isFirstLate && { behind: { ageMs: null } }) };
+  // After a move or a restore on a new cluster, the host first reports the moments of its predecessor.
+  const awaitsFirst = hostNowMs - Date.parse(last.to) > plannedMs && !isFirstLate;
+  const behind = awaitsFirst ? undefined : findBehind({ spans, parts }, hostNowMs);
+  return { state: 'on', spans, parts, problem, ...(behind && { behind }) };
 }
 
 /** An idle round advances all times, so they only age while rounds fail or hang. */
