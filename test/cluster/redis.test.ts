@@ -63,7 +63,7 @@ it('a restore brings the jobs back, and a copy gets none', { timeout: 300_000 },
   const dir = tempDir('snapshots');
   await confirm('snapshots', 'setup', 'shop', '--repository', join(dir, 'all'), '--restore-file', join(dir, 'file'));
   await confirm('snapshots', 'save', 'shop');
-  expect((await client.run(['snapshots', 'test', 'shop'])).stdout).toContain('data verified');
+  expect((await client.run(['snapshots', 'test', 'shop'])).stdout).toMatch(/data (and last round )?verified/);
   await shell(`${cli} LPOP jobs`);
   expect(await confirm('snapshots', 'restore', 'shop')).toContain('may run again');
   expect(await jobs()).toBe('2');

@@ -100,7 +100,7 @@ it('a new cluster restores the snapshot of a stopped service from the restore fi
   await client.runsOn({ name: 'shop', version: '3.0.0' }, [node.nodeId]);
   expect([await orders(), await inShop(['printenv', 'TOKEN'])]).toEqual(['lost lost', 'swordfish']);
   await snapshots('save');
-  expect((await snapshots('test')).stdout).toContain('data verified, not started');
+  expect((await snapshots('test')).stdout).toMatch(/data (and last round )?verified, not started/);
 });
 
 it('a snapshot with a damaged release still gives a new service its data', async () => {

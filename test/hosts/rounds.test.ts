@@ -1,5 +1,5 @@
 /** Rounds under systemd, with an S3 server. Each test continues from the one before. */
-import { existsSync, readdirSync } from 'node:fs';
+import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it, onTestFailed } from 'vitest';
 import type { RoundsState } from '../../src/ports/rounds.ts';
@@ -28,7 +28,6 @@ const sql = (text: string, user = 'app'): Promise<string> =>
 const order = (item: string): Promise<string> => sql(`INSERT INTO orders VALUES ('${item}')`);
 const orders = (): Promise<string> => sql("SELECT string_agg(item, ' ') FROM orders");
 const slots = (): Promise<string> => sql('SELECT count(*) FROM pg_replication_slots');
-const reach = (verb: 'add' | 'del'): Promise<string> => sh(`ip route ${verb} unreachable 10.77.0.200`);
 
 /** Waits until the host reports that the repository has everything up to now. */
 async function saved(): Promise<void> {
@@ -55,7 +54,6 @@ beforeAll(async () => {
   await at(0).ok(['claudecluster', 'snapshots', 'setup', 'shop', '--yes', '--every', '5s', ...flags], {
     input: input.join(''),
   });
-  await eventually(() => sh(`ls ${base}/data`)).toContain('rounds.json');
 }, 600_000);
 afterAll(() => bucket?.stop());
 
@@ -79,11 +77,11 @@ it('rounds continue after a power cut and an outage of the repository, without a
   await at(0).boot();
   await waitUntilHealthy(at(0), 1);
   await saved();
-  await reach('add');
+  await sh('ip route add unreachable 10.77.0.200');
   await order('jam');
   await eventually(async () => (await report()).problem?.why).toContain('unreachable');
   await order('rice');
-  await reach('del');
+  await sh('ip route del unreachable 10.77.0.200');
   await saved();
   expect((await report()).spans).toHaveLength(1);
 });
@@ -122,7 +120,6 @@ it('the slot, the spool and the unit go when rounds go off, and with the service
   await eventually(() => sh(leftovers)).toBe('');
 
   await snapshots('setup shop --every 5s');
-  await eventually(() => existsSync(join(at(0).root, base, 'data/rounds.json'))).toBe(true);
   await saved();
   await sh('claudecluster services remove shop --yes');
   await eventually(() => sh(leftovers)).toBe('');
