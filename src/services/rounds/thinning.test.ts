@@ -17,9 +17,9 @@ class Story {
   all: Round[] = [];
   kept: Round[] = [];
   unchanged: Unchanged | undefined;
+  release = 0;
   private host = { cluster: 'c1', nodeId: 'host1' };
   private chain = 0;
-  private release = 0;
   private secrets = 0;
   private bases: string[] = [];
   private saved = new Set<RoundPart>();
@@ -30,7 +30,7 @@ class Story {
     this.begin();
   }
 
-  private add(parts: RoundPart[], more: Partial<Round> = {}): Round {
+  add(parts: RoundPart[], more: Partial<Round> = {}): Round {
     this.nowMs += 1_000;
     for (const part of parts) this.saved.add(part);
     const isWhole = this.saved.has('release') && this.has.every((part) => part === 'log' || this.saved.has(part));
@@ -215,6 +215,30 @@ it('ten days with a round each minute leave few rounds, and nothing from before 
   expect(story.kept.length).toBeLessThan(130);
   const old = story.kept.filter(({ at }) => at < iso(story.nowMs - (days + 1) * dayMs - minuteMs));
   expect(old.map(({ parts }) => parts)).toEqual([['release']]);
+});
+
+it('a base waits for its first log, and a release that has returned stays for the oldest moment', () => {
+  const story = new Story(['files', 'log']);
+  story.deploy(1, true);
+  story.deploy(2, true);
+  story.base();
+  story.idle(dayMs);
+  story.thin();
+  // Its new upload fails, so only the first one has it.
+  story.release = 1;
+  story.round();
+  story.nowMs += 9 * dayMs;
+  story.round();
+  story.thin();
+  expect(lastMoment(story.kept)?.release?.release).toBe('release1');
+
+  story.loseSlot();
+  story.base();
+  story.add(['files']);
+  story.nowMs += dayMs;
+  story.thin();
+  story.round();
+  expect(lastMoment(story.kept)).toEqual(lastMoment(story.all));
 });
 
 it('the last moment of a lost server outlives the retention until its successor has one, or its rounds are off', () => {
