@@ -16,7 +16,7 @@ const parts = ['database', 'files', 'month'];
 const help = `Usage: npm run bench:hosts -- --rounds [--only PART,PART] [--minutes N] [--verbose]
 
   --only PART,PART   of ${parts.join(', ')} (default: all)
-  --minutes N        the length of each measurement (default 3)
+  --minutes N        the length of each measurement, and for the files at least their interval (default 3)
   --verbose          print the output of the commands, and each measurement
 
 Processor time is that of the whole host, less that of the same work without a backup. Our host has 1 GB of memory.
@@ -62,7 +62,7 @@ export const rounds: Comparison = {
       if (hasDatabase) console.log(await compareDatabases(bench, ours, await startPgBackRest(second, bucket, meter)));
       if (only.includes('month')) console.log(await measureMonth(ours, laptop));
       if (only.includes('files')) console.log(await measureFiles(bench, ours));
-      console.log(`Each measurement took ${minutes} minutes. ${measuredOn()}`);
+      console.log(`With --minutes ${minutes}. ${measuredOn()}`);
     };
   },
 };
@@ -163,7 +163,8 @@ async function measureFiles(bench: Bench, ours: OurWay): Promise<string> {
   const filesOf = async () => (await ours.rounds()).parts.files ?? { everyMs: 0 };
   const isSaved = async (): Promise<boolean> => Date.parse((await filesOf()).savedUntil ?? '') > filledMs;
   await waitFor('the upload of all files', isSaved, { timeoutMs, everyMs: 5_000 });
-  const cost = await measure(bench, ours, 'files', work(bench.minutes * 60));
   const { everyMs } = await filesOf();
+  // A shorter measurement could miss the save of the files.
+  const cost = await measure(bench, ours, 'files', work(Math.max(bench.minutes * 60, Math.ceil(everyMs / 1_000))));
   return `With ${fileCount.toLocaleString('en')} files and ten writes a second: ${shareOf(cost, without)} of a core, and ${cost.peakMb.toFixed(0)} MB at the peak. Files are saved every ${(everyMs / 1_000).toFixed(0)} s.\n`;
 }
