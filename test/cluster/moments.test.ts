@@ -33,10 +33,15 @@ const run = async (args: string[], code = 0): Promise<string> => {
 };
 const inside = async (script: string, flags: string[] = [], name = 'shop'): Promise<string> =>
   (await client.run(['run', name, ...flags, '--', 'sh', '-ec', script])).stdout.trim();
-const order = (id: number) =>
-  inside(`touch uploads/${id}; psql -c 'INSERT INTO orders OVERRIDING SYSTEM VALUE VALUES (${id})'`);
-const orders = (flags: string[] = [], name = 'shop') =>
-  inside("echo $CLAUDECLUSTER_VERSION: $(psql -Atc 'SELECT id FROM orders ORDER BY id')", flags, name);
+/** Returns a time just after its commit. */
+const order = async (id: number): Promise<number> =>
+  Number(
+    await inside(
+      `touch uploads/${id}; psql -qc 'INSERT INTO orders OVERRIDING SYSTEM VALUE VALUES (${id})'; date +%s%3N`,
+    ),
+  );
+const printOrders = "echo $CLAUDECLUSTER_VERSION: $(psql -Atc 'SELECT id FROM orders ORDER BY id')";
+const orders = (flags: string[] = [], name = 'shop') => inside(printOrders, flags, name);
 const restore = (...flags: string[]) => run(['snapshots', 'restore', ...flags, '--yes']);
 
 async function untilCovered(at = now()): Promise<void> {
@@ -126,30 +131,26 @@ longer(
   async () => {
     const seed = Number(process.env.MOMENTS_SEED ?? 1);
     const random = createRandom(seed);
-    /** In each span, the service had exactly this state. */
+    /** From the end of each order until the next command, the service had exactly this state. */
     const record: { from: number; to: number; state: string }[] = [];
-    const ids = [1];
-    let version = '1.0.0';
-    for (let id = 10; id < 22; id++) {
-      if (id === 16) {
-        version = '2.0.0';
-        await client.deploy(project('shop', version));
-        await untilCovered();
+    const ids = (await orders()).split(' ').slice(1);
+    for (const version of ['1.0.0', '2.0.0']) {
+      if (version !== '1.0.0') await client.deploy(project('shop', version));
+      await untilCovered();
+      for (let count = 0; count < 5; count++) {
+        ids.push(String(10 + ids.length));
+        const from = await order(Number(ids.at(-1)));
+        record.push({ from, to: Date.now(), state: `${version}: ${ids.join(' ')}` });
       }
-      await order(id);
-      ids.push(id);
-      const from = Date.now();
-      await inside('true');
-      record.push({ from, to: Date.now(), state: `${version}: ${ids.join(' ')}` });
     }
     await untilCovered();
     for (let count = 0; count < 10; count++) {
       const { from, to, state } = random.pick(record);
       const at = new Date(random.int(from, to)).toISOString();
       await restore('shop', '--at', at);
-      expect(await orders(), `${at}, with MOMENTS_SEED=${seed}`).toBe(state);
-      // Every restored row has its upload.
-      expect((await inside('ls uploads/')).split('\n')).toEqual(expect.arrayContaining(state.split(' ').slice(1)));
+      const [rows, ...uploads] = (await inside(`${printOrders}; ls uploads/`)).split('\n');
+      expect(rows, `${at}, with MOMENTS_SEED=${seed}`).toBe(state);
+      expect(uploads).toEqual(expect.arrayContaining(state.split(' ').slice(1)));
     }
   },
   1_200_000,
@@ -172,6 +173,7 @@ longer(
 longer(
   'the test replays the last round, and a missing segment fails it',
   async () => {
+    await run(['snapshots', 'save', 'shop']);
     await order(31);
     await untilCovered();
     expect(await run(['snapshots', 'test', 'shop'])).toContain('data and last round verified');
