@@ -36,7 +36,7 @@ it('a moment is read by `run --at`, tested and restored, and no copy stays', {
 
   await type(guideBlock('snapshots.md', 'Bring deleted rows back').replace('2027-01-08 14:06', at));
   expect(await stored()).toEqual(['early,late', 'early,late']);
-  const probe = `cat; id -un; ls /sys/class/net; echo $SECRET_KEY; cat media/early > /dev/null; touch media/added
+  const probe = `cat; id -un; tail -n +3 /proc/net/dev | cut -d: -f1 | tr -d " "; echo $SECRET_KEY; cat media/early > /dev/null; touch media/added
     psql $DATABASE_URL -Atc "SELECT id FROM orders" -qc "DROP TABLE orders"`;
   expect(await type(`echo typed | claudecluster run shop --at ${at} -- sh -ec '${probe}'`)).toMatch(
     /\ntyped\ncct-shop\nlo\nfirst\nearly\n$/,
