@@ -225,7 +225,8 @@ async function attach(
   const tail = createTail(adviceBytes);
   const keeping =
     (write: OneOffIo['stdout']): OneOffIo['stdout'] =>
-    (chunk) => {
+    async (chunk) => {
+      await beforeOutput?.();
       tail.add(chunk);
       return write(chunk);
     };

@@ -1,6 +1,7 @@
 /** The part of `run --at` that precedes its command. */
 import { printRemark } from '../../client/context.ts';
 import type { When } from '../../ports/moments.ts';
+import type { TaskStatus } from '../../ports/snapshots.ts';
 import { call, explainOlderLeader, follow, type Scope, showing } from './calls.ts';
 import { bothZonesText, partTexts } from './moment-text.ts';
 
@@ -22,13 +23,13 @@ export async function prepareCopy(
   const beginning = call(scope, 'runAt', { ...request, id }).catch(explainOlderLeader('action', '--at'));
   const { moment } = await showing(scope, 'reading the repository', beginning);
   // A script needs these times too, so they do not depend on a terminal.
-  const parts = Object.entries(partTexts(moment)).map(([name, text]) => `\n  ${name.padEnd(10)}${text}`);
-  await printRemark(ctx, `A throwaway copy of ${service} at ${bothZonesText(moment.at)}:${parts.join('')}`);
+  await printRemark(ctx, `A throwaway copy of ${service} at ${bothZonesText(moment.at)}:`);
+  for (const [name, text] of Object.entries(partTexts(moment))) await printRemark(ctx, `  ${name.padEnd(10)}${text}`);
   if (!ctx.stderr.isTty) return { id, stopShowing: async () => {} };
   const over = new AbortController();
-  const shown = follow(scope, {
+  const shown = follow<TaskStatus>(scope, {
     verb: `preparing the copy on ${nodeId}`,
-    first: { state: 'running' } as Awaited<ReturnType<typeof call<'task'>>>,
+    first: { state: 'running' },
     read: () => call(scope, 'task', { id, nodeId }),
     progressOf: (status) => (status.state === 'running' ? (status.progress ?? { step: '' }) : null),
     signal: over.signal,

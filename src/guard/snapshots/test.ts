@@ -48,8 +48,8 @@ async function testRounds(run: Conductor, repository: Repository, moment: FoundM
     const { code, message, detail } = asClusterError(thrown);
     if (code !== 'verify-failed') throw thrown;
     const setup = `claudecluster snapshots setup ${run.service} --every`;
-    const next = `check the repository with \`restic check --read-data\`. To begin with a new base, run \`${setup} off\`, and then \`${setup} 1m\``;
-    throw new ClusterError(code, `the rounds cannot be restored: ${message}`, { ...detail, next }, thrown);
+    const next = `check the repository with \`restic check --read-data\`. The host takes a new base daily. For one now, run \`${setup} off\`, and a minute later \`${setup} 1m\``;
+    throw new ClusterError(code, `in the last round, ${message}`, { ...detail, next }, thrown);
   });
   const { postgres: _replayed, ...others } = found.contents.dumps;
   if (sources.sqlite || sources.redis) await unpackIntact(run, copy, others, 'the last round');
