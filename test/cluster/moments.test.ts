@@ -13,7 +13,7 @@ import { longer } from '../support/longer.ts';
 import { guideBlock } from '../support/manual.ts';
 import { killHard, processesUsing } from '../support/processes.ts';
 import { forgeRepository } from '../support/restic-repository.ts';
-import { loseSegment } from '../support/rounds.ts';
+import { loseSegment, relabelBases } from '../support/rounds.ts';
 import { tempDir } from '../support/temp.ts';
 
 let cluster: DevCluster;
@@ -202,6 +202,22 @@ longer(
     expect(await orders()).toBe(last);
     await restore('shop', '--from', restoreFile, '--at', at);
     expect(await orders()).toBe(earlier);
+  },
+  600_000,
+);
+
+longer(
+  'a host with another major version gets the rows of the snapshot and the files of the last round',
+  async () => {
+    await run(['snapshots', 'save', 'shop']);
+    const saved = await orders();
+    const at = new Date(await order(40)).toISOString();
+    await untilCovered();
+    relabelBases(restic, 9);
+    expect(await run(['snapshots', 'restore', 'shop', '--at', at, '--yes'], 3)).toContain('install postgresql-9');
+    expect(await run(['run', 'shop', '--at', at, '--', 'true'], 3)).toContain('install postgresql-9');
+    expect(await restore('shop', '--at', 'latest')).toContain('Warning: PostgreSQL lacks its writes from');
+    expect([await orders(), await inside('ls uploads/40')]).toEqual([saved, 'uploads/40']);
   },
   600_000,
 );
