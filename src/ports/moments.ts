@@ -29,6 +29,8 @@ export interface ReplaySource {
   /** The sizes of the databases, and of the compressed log. */
   bytes: number;
   logBytes: number;
+  /** The unlogged tables that the rounds around the moment name, if any. */
+  unlogged?: string[];
 }
 
 /** Where each part of a moment comes from. The `meta/` of one more round or snapshot has its secrets and settings. */

@@ -47,6 +47,8 @@ export interface RoundLog {
   markAt: string;
   /** No transaction has ended between the mark and this time. */
   until: string;
+  /** The first unlogged tables at the mark, if there are any. */
+  unlogged?: string[];
   /** The size of its compressed files. */
   bytes: number;
 }

@@ -81,12 +81,14 @@ beforeAll(async () => {
   await type(`cd shop; claudecluster setup root@host1 --yes; claudecluster deploy --yes --version 1.0.0
     claudecluster snapshots setup --repository ${bucket.url}/shop --restore-file ~/shop.restore --every 5s`);
   await untilCovered();
+  await type("claudecluster run shop -- psql -c 'CREATE UNLOGGED TABLE sessions (id int)' -c 'CREATE DATABASE extra'");
   await order(1);
   snapshot = JSON.parse(await type('claudecluster snapshots save shop --json 2> /dev/null')).tasks[0].result.snapshot
     .id;
   await order(2);
   await untilCovered();
   at = new Date().toISOString();
+  await type("claudecluster run shop -- psql -c 'DROP DATABASE extra'");
   await type('cd shop; echo 2 > CHANGES; claudecluster deploy --yes --version 2.0.0');
   await order(3);
   await untilCovered();
@@ -149,8 +151,9 @@ it('Debian 13 says before it starts which writes it cannot replay, and refuses a
 it('another Debian 12 gets that moment, and by an ID the last round of the first server', async () => {
   await replaceServer(hostAt(1), hostAt(2));
   const restore = 'claudecluster snapshots restore shop --from ~/shop.restore --yes';
-  await type(`${restore} --at ${at}`);
+  expect(await type(`${restore} --at ${at}`)).toMatch(/unlogged table sessions comes back empty.*: fetching/);
   expect(await stored()).toBe(thatMoment);
+  await type('claudecluster run shop -- psql -d extra -c SELECT');
   await type(`${restore} --at latest ${snapshot}`);
   expect(await stored()).toMatch(/^2\.0\.0 rows 1 2 3 files 1 2 3 sqlite 1 2 3 redis 1/);
 });

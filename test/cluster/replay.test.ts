@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import * as fs from 'node:fs';
 import { join } from 'node:path';
-import { beforeAll, expect, it } from 'vitest';
+import { beforeAll, expect, it, onTestFinished } from 'vitest';
 import type { ReplayTarget } from '../../src/ports/moments.ts';
 import { startServer } from '../../src/sandbox/postgres/server.ts';
 import { temporarySettings } from '../../src/sandbox/snapshots/data/postgres.ts';
@@ -10,13 +10,24 @@ import { replay } from '../../src/sandbox/snapshots/data/replay.ts';
 import { unpack } from '../../src/sandbox/snapshots/data/unpack.ts';
 import { clientVariables } from '../../src/services/postgres.ts';
 import { psql } from '../support/postgres.ts';
-import { tempDir } from '../support/temp.ts';
+import { removeDir, tempDir } from '../support/temp.ts';
+import { waitFor } from '../support/wait.ts';
 
 const watch = { signal: new AbortController().signal, onProgress() {} };
 const saved = tempDir('saved');
+let afterBase: ReplayTarget;
 let beforeDelete: ReplayTarget;
+let beforeDrop: ReplayTarget;
 let mark: ReplayTarget;
 let major: number;
+let segmentOfDelete: string;
+
+/** Returns a time that shares its millisecond with no write. */
+async function pause(): Promise<ReplayTarget> {
+  const atMs = Date.now() + 1;
+  await waitFor('the next millisecond', () => Date.now() > atMs, { timeoutMs: 30_000, everyMs: 1 });
+  return { kind: 'time', at: new Date(atMs).toISOString() };
+}
 
 beforeAll(async () => {
   const state = tempDir('live');
@@ -31,12 +42,20 @@ beforeAll(async () => {
     psql(state, 'CREATE TABLE orders (id int); CREATE UNLOGGED TABLE cache AS SELECT 1; INSERT INTO orders VALUES (1)');
     asSuperuser(`SELECT pg_create_physical_replication_slot('log', true);
       ALTER SYSTEM SET archive_cleanup_command = 'touch ${saved}/ran'; ALTER SYSTEM SET recovery_end_command = 'touch ${saved}/ran'`);
+    asSuperuser('CREATE DATABASE extra');
     for (const name of ['dumps', 'log']) fs.mkdirSync(join(saved, name));
     run('pg_basebackup', '--wal-method=none', '--checkpoint=fast', '--no-sync', '-D', join(saved, 'dumps/base'));
+    afterBase = await pause();
     psql(state, 'INSERT INTO orders VALUES (2)');
-    beforeDelete = { kind: 'time', at: new Date().toISOString() };
+    beforeDelete = await pause();
     asSuperuser('SELECT pg_switch_wal()');
     psql(state, 'DELETE FROM orders WHERE id = 1');
+    segmentOfDelete = asSuperuser('SELECT pg_walfile_name(pg_current_wal_lsn())');
+    // The search for the last commit reads a few segments at a time.
+    for (let count = 0; count < 4; count++)
+      asSuperuser("SELECT pg_logical_emit_message(false, 'test', ''), pg_switch_wal()");
+    beforeDrop = await pause();
+    asSuperuser('DROP DATABASE extra');
     asSuperuser('SELECT pg_switch_wal()');
     psql(
       state,
@@ -60,6 +79,7 @@ beforeAll(async () => {
 
 function createCopy(): string {
   const copy = tempDir('copy');
+  onTestFinished(() => removeDir(copy));
   fs.cpSync(saved, copy, { recursive: true });
   return copy;
 }
@@ -67,11 +87,11 @@ function createCopy(): string {
 const replayTo = (copy: string, target: ReplayTarget, leaves: 'dump' | 'database' = 'database') =>
   replay({ step: 'replay', order: { target, leaves }, dirs: { copy } }, watch);
 
-async function ordersIn(copy: string): Promise<string> {
+async function ordersIn(copy: string, before = ''): Promise<string> {
   const state = join(copy, 'state');
   const server = await startServer(state, { settings: temporarySettings });
   try {
-    return psql(state, "SELECT string_agg(id::text, ' ' ORDER BY id) FROM orders");
+    return psql(state, `${before}SELECT string_agg(id::text, ' ' ORDER BY id) FROM orders`);
   } finally {
     await server.stop();
   }
@@ -81,7 +101,28 @@ it('a replay to a time has the writes before it, and none after it', async () =>
   const copy = createCopy();
   const { notes } = await replayTo(copy, beforeDelete);
   expect(await ordersIn(copy)).toBe('1 2');
-  expect(notes).toEqual([expect.stringContaining('1 unlogged table is empty')]);
+  expect(notes).toEqual([expect.stringContaining('unlogged table cache is empty')]);
+});
+
+it('a replay to the time before a DROP DATABASE has that database, although no commit lies between them', async () => {
+  const copy = createCopy();
+  await replayTo(copy, beforeDrop);
+  expect(await ordersIn(copy, '\\connect extra\n\\connect app\n')).toBe('2');
+});
+
+it('a replay to a time before the first commit after the base has the rows of the base', async () => {
+  const copy = createCopy();
+  await replayTo(copy, afterBase);
+  expect(await ordersIn(copy)).toBe('1');
+});
+
+it.each<[string, (segment: string) => void]>([
+  ['missing', (segment) => fs.rmSync(segment)],
+  ['truncated', (segment) => fs.truncateSync(segment, 40)],
+])('a replay to a time fails if the segment with its last commit is %s', async (_, damage) => {
+  const copy = createCopy();
+  damage(join(copy, 'log', `${segmentOfDelete}.gz`));
+  await expect(replayTo(copy, beforeDrop)).rejects.toThrow('the log of PostgreSQL is incomplete or damaged');
 });
 
 it('a replay to the mark has all committed writes, runs no command of the saved settings, and its dump loads', async () => {

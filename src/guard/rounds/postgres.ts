@@ -81,8 +81,18 @@ async function fillSpool(chain: Chain, stream: Stream): Promise<void> {
   const result = checked('collect', await collectInSpool(run, order), isLogResult);
   stream.isSettled = result.kind !== 'lost' || result.isIntact;
   if (result.kind === 'marked') {
-    const { mark, markAt, transactions, bytes, limitBytes } = result;
-    stream.spooled = { mark, markAt, transactions, bytes, limitBytes, bases, stamp, until: markAt };
+    const { mark, markAt, transactions, bytes, limitBytes, unlogged } = result;
+    stream.spooled = {
+      mark,
+      markAt,
+      transactions,
+      bytes,
+      limitBytes,
+      bases,
+      stamp,
+      until: markAt,
+      ...(unlogged && { unlogged }),
+    };
   } else if (before !== undefined) {
     // The step has deleted the log of the other bases.
     before.bases = before.bases.filter((name) => bases.includes(name));
@@ -96,8 +106,8 @@ export function spooledLog({ progress, runs }: Chain): (Collected & { spooled: S
   const { stream } = progress;
   const spooled = stream?.spooled;
   if (stream === undefined || spooled === undefined || !stream.isSettled || spooled.bases.length === 0) return null;
-  const { bases, mark, markAt, until, bytes } = spooled;
-  const log = { bases, mark, markAt, until, bytes };
+  const { bases, mark, markAt, until, bytes, unlogged } = spooled;
+  const log = { bases, mark, markAt, until, bytes, ...(unlogged && { unlogged }) };
   return {
     spooled,
     contents: contentsOf(['log'], { log, dirs: { log: spoolOf(runs.quick.store) } }),

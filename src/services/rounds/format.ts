@@ -4,6 +4,7 @@ import { isCount, isRecord, isRevision, isText } from '../../base/strict-fields.
 import { dataParts, pathOfPart, type Round, type RoundBase, type RoundLog } from '../../ports/rounds.ts';
 import { type Check, matches } from '../../release/service-spec.ts';
 import { listOf, shaped } from '../site.ts';
+import { isUnloggedList } from './unlogged.ts';
 
 /** Thinning keeps far fewer. */
 export const listedRoundsMax = 20_000;
@@ -31,6 +32,7 @@ export const isRoundLog = (value: unknown): value is RoundLog =>
     mark: matches(/^[0-9A-F]{1,8}\/[0-9A-F]{1,8}$/),
     markAt: isTime,
     until: isTime,
+    unlogged: absentOr(isUnloggedList),
     bytes: isCount,
   })(value);
 

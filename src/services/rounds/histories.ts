@@ -5,6 +5,7 @@ import type { SnapshotInfo } from '../../ports/snapshots.ts';
 import { hostOf } from '../snapshots/retention.ts';
 import { chooseMoment, coveredSpans, lastMoment, type Moment } from './moments.ts';
 import { historiesMax, spansMax } from './sources-format.ts';
+import { unloggedMax } from './unlogged.ts';
 
 interface Saved {
   rounds: Round[];
@@ -27,6 +28,15 @@ function runsSince(ran: Round, rounds: Round[]): string {
   return earlier[earlier.findLastIndex(({ release }) => release !== ran.release) + 1]?.at ?? ran.at;
 }
 
+/** A table may have been created or dropped between the rounds around the moment. `rounds` has the oldest first. */
+function unloggedAt({ at, ran }: Moment, rounds: Round[]): { unlogged?: string[] } {
+  const logs = rounds.flatMap(({ chain, log }) => (chain === ran.chain && log ? log : []));
+  const before = logs.findLast(({ markAt }) => markAt <= at);
+  const after = before !== undefined && at <= before.until ? undefined : logs.find(({ markAt }) => markAt > at);
+  const names = new Set([before, after].flatMap((log) => log?.unlogged ?? []));
+  return names.size === 0 ? {} : { unlogged: [...names].slice(0, unloggedMax) };
+}
+
 function describeMoment(moment: Moment, { rounds, snapshots }: Saved): FoundMoment {
   const { at, ran, release, postgres } = moment;
   const snapshot = snapshots.find((one) => one.at <= at);
@@ -43,7 +53,16 @@ function describeMoment(moment: Moment, { rounds, snapshots }: Saved): FoundMome
     const { base, log, target } = postgres;
     const sizes = { bytes: base.base.bytes, logBytes: log.log.bytes };
     const system = { major: base.base.major, arch: base.arch };
-    sources.postgres = { kind: 'replay', at, base: base.id, log: log.id, target, ...system, ...sizes };
+    sources.postgres = {
+      kind: 'replay',
+      at,
+      base: base.id,
+      log: log.id,
+      target,
+      ...system,
+      ...sizes,
+      ...unloggedAt(moment, rounds),
+    };
   }
   const { id, cluster, nodeId } = ran;
   const { version } = release ?? ran;

@@ -5,6 +5,7 @@ import type { MomentQuery, MomentSources, When } from '../../ports/moments.ts';
 import { type Check, matches } from '../../release/service-spec.ts';
 import { listOf, shaped } from '../site.ts';
 import { isTime } from './format.ts';
+import { isUnloggedList } from './unlogged.ts';
 
 /** These bound the result of a listing. */
 export const historiesMax = 200;
@@ -45,6 +46,7 @@ const replay = {
   arch: matches(/^[!-~]{1,200}$/),
   bytes: isCount,
   logBytes: isCount,
+  unlogged: absentOr(isUnloggedList),
 };
 
 export const isMomentSources = (value: unknown): value is MomentSources =>

@@ -7,6 +7,7 @@ import type { DatabaseAccess } from '../database-access.ts';
 export interface Mark {
   mark: string;
   markAt: string;
+  unlogged?: string[];
   /** The text of `pg_current_snapshot()` before the mark. It changes with the end of every transaction that writes. */
   transactions: string;
 }

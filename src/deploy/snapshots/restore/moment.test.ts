@@ -114,6 +114,13 @@ describe('a restore with --at', () => {
     expect((await old.plan(at(11))).moment).toMatchObject({ redis: timeOf(10) });
   });
 
+  it('names the unlogged tables of that time in its plan', async () => {
+    const { old, saved } = await setUp();
+    for (const { at, log } of saved.rounds) if (log && at >= timeOf(15)) log.unlogged = ['sessions'];
+    expect((await old.plan(at(15))).notes.join()).toContain('the unlogged table sessions comes back empty');
+    expect((await old.plan(at(14))).notes.join()).not.toContain('unlogged');
+  });
+
   it('does not reuse the plan of another time of the same round', async () => {
     const { old } = await setUp();
     const { snapshot } = await old.plan(at(15));

@@ -1,4 +1,5 @@
 import { engines, postgres, redis } from '../../../services/databases.ts';
+import { unloggedText } from '../../../services/rounds/unlogged.ts';
 import { matchesPlacement } from '../../../services/spec.ts';
 import { hostsLine } from '../../2-preflight/data-notes.ts';
 import { findRelease, recordedEngines } from '../../model/definition.ts';
@@ -61,6 +62,7 @@ function momentNotes({ sources, roundsUntil, postgresMajors, contents, node, isR
   const replay = sources?.postgres?.kind === 'replay' ? sources.postgres : undefined;
   const mayGetOther = postgresMajors?.length === 0 && contents.platform.libc !== node.platform?.libc;
   return [
+    replay?.unlogged && `the ${unloggedText(replay.unlogged, ['comes back', 'come back'])}`,
     roundsUntil &&
       !isRename &&
       `rounds have later writes, until ${secondOf(roundsUntil)} UTC. \`--at\` restores any of their moments, and \`--at latest\` the last`,

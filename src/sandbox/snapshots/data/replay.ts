@@ -7,12 +7,15 @@ import type { ReplayTarget } from '../../../ports/moments.ts';
 import { pathOfPart } from '../../../ports/rounds.ts';
 import { removeTree } from '../../../release/tree.ts';
 import { postgresRoot } from '../../../services/postgres.ts';
+import { unloggedText } from '../../../services/rounds/unlogged.ts';
 import type { Step } from '../../../services/snapshots/steps.ts';
 import { createClient, literal } from '../../postgres/load/client.ts';
 import { programsFor } from '../../postgres/programs.ts';
 import { startServer } from '../../postgres/server.ts';
-import { databaseNames, dumpPostgres, temporarySettings } from './postgres.ts';
+import { findEndOfMoment, type Search } from './last-commit.ts';
+import { dumpPostgres, temporarySettings } from './postgres.ts';
 import { runTool } from './programs.ts';
+import { findUnloggedTables } from './unlogged.ts';
 import { directoryIn } from './unpack.ts';
 
 /**
@@ -67,17 +70,22 @@ async function replaceSettings(root: string, bin: string, signal: AbortSignal): 
   for (const [name, text] of Object.entries(files)) writeFileSync(join(root, name), text);
 }
 
-/** Without a target, PostgreSQL takes a missing segment for the end of the log, and succeeds. */
-const recoverySettings = (target: ReplayTarget): Record<string, string> => ({
+const recoverySettings = {
   ...temporarySettings,
   hot_standby: 'off',
   restore_command: restoreCommand,
   recovery_target_timeline: 'current',
   recovery_target_action: 'promote',
-  ...(target.kind === 'mark'
-    ? { recovery_target_lsn: target.lsn }
-    : { recovery_target_time: target.at.replace('T', ' ').replace('Z', '999+00') }),
-});
+};
+
+/** Without a target, PostgreSQL takes a missing segment for the end of the log, and succeeds. */
+async function targetSettings(target: ReplayTarget, search: Omit<Search, 'at'>): Promise<Record<string, string>> {
+  if (target.kind === 'mark') return { recovery_target_lsn: target.lsn };
+  const end = await findEndOfMoment({ ...search, at: target.at });
+  if (end !== null) return { recovery_target_lsn: end, recovery_target_inclusive: 'off' };
+  // PostgreSQL judges a log that the search could not read, and says what is wrong with it.
+  return { recovery_target_time: target.at.replace('T', ' ').replace('Z', '999+00') };
+}
 
 /** A dump lacks their changes, and would wait for their locks. */
 async function rollBackPrepared(state: string, signal: AbortSignal): Promise<void> {
@@ -85,19 +93,6 @@ async function rollBackPrepared(state: string, signal: AbortSignal): Promise<voi
   const all = await server.sql("SELECT coalesce(json_object_agg(gid, database), '{}') FROM pg_prepared_xacts");
   for (const [id, database] of Object.entries<string>(JSON.parse(all)))
     await server.on(database).sql(`ROLLBACK PREPARED ${literal(id)}`);
-}
-
-/** Returns a note if the database has unlogged tables. */
-async function noteUnlogged(state: string, signal: AbortSignal): Promise<string[]> {
-  const server = createClient(state, signal);
-  let count = 0;
-  for (const name of await databaseNames(server))
-    count += Number(
-      await server.on(name).sql("SELECT count(*) FROM pg_class WHERE relpersistence = 'u' AND relkind = 'r'"),
-    );
-  if (count === 0) return [];
-  const tables = count === 1 ? '1 unlogged table is' : `${count} unlogged tables are`;
-  return [`${tables} empty, because the log does not have their rows. A snapshot has them.`];
 }
 
 export const replay: Step<'replay'> = async ({ order: { target, leaves }, dirs: { copy } }, { signal, onProgress }) => {
@@ -113,13 +108,16 @@ export const replay: Step<'replay'> = async ({ order: { target, leaves }, dirs: 
   );
   const ownSettings = readOrEmpty(join(root, 'postgresql.auto.conf')) ?? '';
   await replaceSettings(root, bin, signal);
-  const server = await startServer(state, { settings: recoverySettings(target), signal }).catch((thrown) =>
+  const search = { bin, base: root, log: join(state, 'log'), scratch: join(state, 'search'), signal };
+  const settings = { ...recoverySettings, ...(await targetSettings(target, search)) };
+  const server = await startServer(state, { settings, signal }).catch((thrown) =>
     Promise.reject(unreplayable('the log of PostgreSQL is incomplete or damaged', thrown)),
   );
   const dumps = join(directoryIn(copy, 'dumps'), 'postgres');
   const finish = async () => {
     await rollBackPrepared(state, signal);
-    const notes = await noteUnlogged(state, signal);
+    const unlogged = await findUnloggedTables(state, signal);
+    const notes = unlogged.length === 0 ? [] : [`The ${unloggedText(unlogged, ['is', 'are'])}.`];
     if (leaves === 'database') return { notes };
     onProgress({ step: 'dumping the replayed database' });
     await removeTree(join(state, 'log'));

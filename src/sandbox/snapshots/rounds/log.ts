@@ -2,6 +2,7 @@
 import { withSignals } from '../../../base/signals.ts';
 import type { Collections, Mark } from '../../../services/rounds/steps.ts';
 import { type Client, createClient } from '../../postgres/load/client.ts';
+import { findUnloggedTables } from '../data/unlogged.ts';
 import { createSlot, dropSlot, inspectSlot, slotName } from './slot.ts';
 import { bytesOfSpool, dropAside, isUnbroken, lastSegment, removeSegments, setAside, takeBack } from './spool.ts';
 
@@ -83,5 +84,7 @@ export async function collectLog(order: Collections['log']['order'], dirs: Dirs,
   dropAside(spool);
   trim();
   if (!isUnbroken(spool, from)) return giveUp("a part of PostgreSQL's log is missing on this host");
-  return { kind: 'marked', ...mark, bytes: bytesOfSpool(spool), limitBytes };
+  // A database that refuses the query must not cost the round.
+  const unlogged = await findUnloggedTables(dirs.state, signal).catch(() => []);
+  return { kind: 'marked', ...mark, bytes: bytesOfSpool(spool), limitBytes, ...(unlogged.length > 0 && { unlogged }) };
 }
