@@ -17,6 +17,7 @@ const watch = { signal: new AbortController().signal, onProgress() {} };
 const saved = tempDir('saved');
 let afterBase: ReplayTarget;
 let beforeDelete: ReplayTarget;
+let duringDrop: ReplayTarget;
 let beforeDrop: ReplayTarget;
 let mark: ReplayTarget;
 let major: number;
@@ -31,8 +32,7 @@ async function pause(): Promise<ReplayTarget> {
 
 beforeAll(async () => {
   const state = tempDir('live');
-  const settings = { ...temporarySettings, max_prepared_transactions: '2' };
-  const server = await startServer(state, { settings });
+  let server = await startServer(state, { settings: temporarySettings });
   major = server.major;
   const env = { ...process.env, ...clientVariables(state, 'postgres') };
   const run = (program: string, ...args: string[]) =>
@@ -56,6 +56,12 @@ beforeAll(async () => {
       asSuperuser("SELECT pg_logical_emit_message(false, 'test', ''), pg_switch_wal()");
     beforeDrop = await pause();
     asSuperuser('DROP DATABASE extra');
+    // This is the first thing that a DROP DATABASE does.
+    asSuperuser("CREATE DATABASE half; UPDATE pg_database SET datconnlimit = -2 WHERE datname = 'half'");
+    duringDrop = await pause();
+    // The base has a lower limit.
+    await server.stop();
+    server = await startServer(state, { settings: { ...temporarySettings, max_prepared_transactions: '2' } });
     asSuperuser('SELECT pg_switch_wal()');
     psql(
       state,
@@ -110,6 +116,13 @@ it('a replay to the time before a DROP DATABASE has that database, although no c
   expect(await ordersIn(copy, '\\connect extra\n\\connect app\n')).toBe('2');
 });
 
+it('a restore to a time at which a database is half dropped fails, unless it may leave objects out', async () => {
+  await expect(replayTo(createCopy(), duringDrop, 'dump')).rejects.toThrow('the database half was being dropped');
+  const order = { target: duringDrop, leaves: 'dump', skipFailed: true } as const;
+  const { notes } = await replay({ step: 'replay', order, dirs: { copy: createCopy() } }, watch);
+  expect(notes.join()).toContain('The database half was being dropped');
+});
+
 it('a replay to a time before the first commit after the base has the rows of the base', async () => {
   const copy = createCopy();
   await replayTo(copy, afterBase);
@@ -125,7 +138,7 @@ it.each<[string, (segment: string) => void]>([
   await expect(replayTo(copy, beforeDrop)).rejects.toThrow('the log of PostgreSQL is incomplete or damaged');
 });
 
-it('a replay to the mark has all committed writes, runs no command of the saved settings, and its dump loads', async () => {
+it('a replay to the mark has all committed writes, also after a limit was raised, runs no command of the saved settings, and its dump loads', async () => {
   const copy = createCopy();
   await replayTo(copy, mark, 'dump');
   const dumps = { sqlite: [], postgres: { major, bytes: 0 } };

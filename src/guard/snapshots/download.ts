@@ -68,8 +68,9 @@ export async function replay(
   found: Found,
   copy: string,
   leaves: Steps['replay']['order']['leaves'],
+  skipFailed = false,
 ): Promise<string[]> {
   const postgres = found.kind === 'moment' ? found.sources.postgres : undefined;
   if (postgres?.kind !== 'replay') return [];
-  return notesOf(run, await step(run, 'replay', { target: postgres.target, leaves }, { copy }));
+  return notesOf(run, await step(run, 'replay', { target: postgres.target, leaves, skipFailed }, { copy }));
 }

@@ -58,7 +58,7 @@ export async function fetch(run: Conductor, task: SnapshotOrder & { does: 'fetch
     });
   }
   const order = { service: run.service, dumps, ...(task.skipFailed && { skipFailed: true }) };
-  const notes = await replay(run, found, copy, 'dump');
+  const notes = await replay(run, found, copy, 'dump', task.skipFailed);
   notes.push(...notesOf(run, await step(run, 'unpack', order, { copy })));
   const state = partOf(run, copy, 'state');
   await requireVolumesStay(run, state);

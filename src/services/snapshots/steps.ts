@@ -136,7 +136,7 @@ export interface Steps {
   };
   /** Replays the base and the log of the copy, and deletes them. It leaves `dumps/postgres/`, or the database in `state/`. */
   replay: {
-    order: { target: ReplayTarget; leaves: 'dump' | 'database' };
+    order: { target: ReplayTarget; leaves: 'dump' | 'database'; skipFailed?: boolean };
     dirs: 'copy';
     result: { notes: string[] };
   };

@@ -1,6 +1,7 @@
 /** The step 'replay': PostgreSQL recovers a base up to a moment, from the log of a round. Both are untrusted. */
 import { chmodSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import { readOrEmpty } from '../../../base/files.ts';
 import { asClusterError, ClusterError } from '../../../errors.ts';
 import type { ReplayTarget } from '../../../ports/moments.ts';
@@ -11,7 +12,7 @@ import { unloggedText } from '../../../services/rounds/unlogged.ts';
 import type { Step } from '../../../services/snapshots/steps.ts';
 import { createClient, literal } from '../../postgres/load/client.ts';
 import { programsFor } from '../../postgres/programs.ts';
-import { startServer } from '../../postgres/server.ts';
+import { type Server, startServer } from '../../postgres/server.ts';
 import { findEndOfMoment, type Search } from './last-commit.ts';
 import { dumpPostgres, temporarySettings } from './postgres.ts';
 import { runTool } from './programs.ts';
@@ -51,14 +52,23 @@ function requireNoLinks(root: string): void {
   });
 }
 
+type Limits = Record<string, number>;
+
+/** Each is at least as large as in `least`. A replay writes their changes to the control file as it passes them. */
+async function readLimits(state: string, least: Limits, signal: AbortSignal): Promise<Limits> {
+  const control = await runTool([join(programsFor(state).bin, 'pg_controldata'), postgresRoot(state)], { signal });
+  const found = Object.entries(keptLimits).map(([setting, label]) => {
+    const value = Number(new RegExp(`^${label} setting: +(\\d+)`, 'm').exec(control)?.[1] ?? 64);
+    return [setting, Math.max(value, least[setting] ?? 0)];
+  });
+  return Object.fromEntries(found);
+}
+
 /** The base has the settings of its host, which may name programs or exceed this host's memory. */
-async function replaceSettings(root: string, bin: string, signal: AbortSignal): Promise<void> {
-  const control = await runTool([join(bin, 'pg_controldata'), root], { signal });
-  const limits = Object.entries(keptLimits).map(
-    ([setting, label]) => `${setting} = ${new RegExp(`^${label} setting: +(\\d+)`, 'm').exec(control)?.[1] ?? 64}\n`,
-  );
+function replaceSettings(root: string, limits: Limits): void {
+  const lines = Object.entries(limits).map(([setting, value]) => `${setting} = ${value}\n`);
   const files = {
-    'postgresql.conf': `timezone = 'UTC'\nmax_wal_size = 256MB\nlog_checkpoints = off\n${limits.join('')}`,
+    'postgresql.conf': `timezone = 'UTC'\nmax_wal_size = 256MB\nlog_checkpoints = off\n${lines.join('')}`,
     'postgresql.auto.conf': '',
     'pg_hba.conf': 'local all all trust\n',
     'pg_ident.conf': '',
@@ -87,6 +97,32 @@ async function targetSettings(target: ReplayTarget, search: Omit<Search, 'at'>):
   return { recovery_target_time: target.at.replace('T', ' ').replace('Z', '999+00') };
 }
 
+/** The log may raise a limit above that of the base. The replay then fails, and continues with the new one. */
+async function recover(state: string, settings: Record<string, string>, signal: AbortSignal): Promise<Server> {
+  for (let limits = await readLimits(state, {}, signal); ;) {
+    replaceSettings(postgresRoot(state), limits);
+    try {
+      return await startServer(state, { settings, signal });
+    } catch (thrown) {
+      const raised = await readLimits(state, limits, signal);
+      if (isDeepStrictEqual(raised, limits))
+        throw unreplayable('the log of PostgreSQL is incomplete or damaged', thrown);
+      limits = raised;
+    }
+  }
+}
+
+/** Returns a note for each database that no dump can read. With `mustBeWhole`, it throws ClusterError instead. */
+async function noteHalfDropped(state: string, mustBeWhole: boolean, signal: AbortSignal): Promise<string[]> {
+  const query = "SELECT coalesce(json_agg(datname), '[]') FROM pg_database WHERE datconnlimit = -2";
+  const names: string[] = JSON.parse(await createClient(state, signal).sql(query));
+  if (mustBeWhole && names.length > 0)
+    throw new ClusterError('verify-failed', `the database ${names[0]} was being dropped at that moment`, {
+      next: 'choose a moment before its DROP DATABASE began, or restore the rest with --skip-failed',
+    });
+  return names.map((name) => `The database ${name} was being dropped at that moment, and is lost.`);
+}
+
 /** A dump lacks their changes, and would wait for their locks. */
 async function rollBackPrepared(state: string, signal: AbortSignal): Promise<void> {
   const server = createClient(state, signal);
@@ -95,7 +131,8 @@ async function rollBackPrepared(state: string, signal: AbortSignal): Promise<voi
     await server.on(database).sql(`ROLLBACK PREPARED ${literal(id)}`);
 }
 
-export const replay: Step<'replay'> = async ({ order: { target, leaves }, dirs: { copy } }, { signal, onProgress }) => {
+export const replay: Step<'replay'> = async ({ order, dirs: { copy } }, { signal, onProgress }) => {
+  const { target, leaves } = order;
   const state = directoryIn(copy, 'replay');
   const root = postgresRoot(state);
   renameSync(directoryIn(copy, pathOfPart.base.slice(1)), root);
@@ -107,17 +144,17 @@ export const replay: Step<'replay'> = async ({ order: { target, leaves }, dirs: 
     Promise.reject(unreplayable('the base of PostgreSQL is damaged', thrown)),
   );
   const ownSettings = readOrEmpty(join(root, 'postgresql.auto.conf')) ?? '';
-  await replaceSettings(root, bin, signal);
   const search = { bin, base: root, log: join(state, 'log'), scratch: join(state, 'search'), signal };
   const settings = { ...recoverySettings, ...(await targetSettings(target, search)) };
-  const server = await startServer(state, { settings, signal }).catch((thrown) =>
-    Promise.reject(unreplayable('the log of PostgreSQL is incomplete or damaged', thrown)),
-  );
+  const server = await recover(state, settings, signal);
+  // The last moment has no alternative, and a throwaway copy replaces nothing.
+  const mustBeWhole = target.kind === 'time' && leaves === 'dump' && !order.skipFailed;
   const dumps = join(directoryIn(copy, 'dumps'), 'postgres');
   const finish = async () => {
     await rollBackPrepared(state, signal);
     const unlogged = await findUnloggedTables(state, signal);
-    const notes = unlogged.length === 0 ? [] : [`The ${unloggedText(unlogged, ['is', 'are'])}.`];
+    const notes = await noteHalfDropped(state, mustBeWhole, signal);
+    if (unlogged.length > 0) notes.push(`The ${unloggedText(unlogged, ['is', 'are'])}.`);
     if (leaves === 'database') return { notes };
     onProgress({ step: 'dumping the replayed database' });
     await removeTree(join(state, 'log'));
