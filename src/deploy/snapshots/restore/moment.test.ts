@@ -85,6 +85,14 @@ describe('a restore without --at', () => {
     expect(plan.notes.join()).toContain('rounds have later writes, until 2026-01-01 10:40:00 UTC');
   });
 
+  it('on a host whose data is missing goes up to the last round', async () => {
+    const { old } = await setUp();
+    const host = old.world.host('h2');
+    const summary = host.node('h2').services?.shop ?? expect.unreachable();
+    Object.assign(host.info, { services: { shop: { ...summary, missingData: { paths: ['/db'] } } } });
+    expect((await old.plan()).moment?.at).toBe(timeOf(40));
+  });
+
   it('on a new server goes up to the last mark, also for a client of 0.9.0, which repeats only the id', async () => {
     const server = (await setUp()).newServer();
     const { snapshot, moment, refusals } = await server.plan();
