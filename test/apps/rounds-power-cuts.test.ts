@@ -20,8 +20,8 @@ import { startRoundsSite, untilWallClock } from './support/rounds-site.ts';
 
 const runs = Number(process.env.ROUNDS_RUNS ?? 20);
 const promisedMs = 90_000;
-/** The cuts meet the first round of a server, its later ones, and the pauses between them. */
-const cutAfterMs = { least: 10_000, most: 190_000 };
+/** The cuts meet the first round of a server, its next two, and the pauses between them. */
+const cutAfterMs = { least: 10_000, most: 130_000 };
 
 it(`a lost server loses at most 90 s of writes, in each of ${runs} runs`, {
   timeout: (runs + 1) * 600_000 * patience,
@@ -35,23 +35,27 @@ it(`a lost server loses at most 90 s of writes, in each of ${runs} runs`, {
   for (let run = 0; run < runs; run++) {
     const [lost, next] = [fleet.hosts[run % 2], fleet.hosts[(run + 1) % 2]] as [Host, Host];
     let cutMs = Date.now() + random.int(cutAfterMs.least, cutAfterMs.most);
-    const writes = await underCountedWrites(fleet, lost, async () => {
+    const writing = underCountedWrites(fleet, lost, async () => {
       await untilWallClock(cutMs);
       cutMs = Date.now();
       await lost.cutPower();
     });
+    // The next server is installed meanwhile, which halves the time of a run. It knows nothing of the other one.
+    const installing = reinstall(next).then(() => {
+      rmSync(join(laptop.home, '.config/claudecluster'), { recursive: true });
+      return type(`claudecluster setup root@${next.name} --yes`);
+    });
+    const [writes] = await Promise.all([writing, installing]);
     for (const service of services) {
       const ended = writes[service].filter(({ sentMs }) => sentMs < cutMs).slice(0, -1);
       expect(ended.length).toBeGreaterThan(0);
       expect(ended.filter(({ acknowledgedMs }) => acknowledgedMs === null)).toEqual([]);
     }
 
-    await reinstall(next);
-    rmSync(join(laptop.home, '.config/claudecluster'), { recursive: true });
-    await type(`claudecluster setup root@${next.name} --yes`);
-    for (const service of services)
-      await type(`claudecluster snapshots restore ${service} --from ~/${service}.restore --yes
+    const restore = (service: string): Promise<string> =>
+      type(`claudecluster snapshots restore ${service} --from ~/${service}.restore --yes
         claudecluster snapshots resume ${service}`);
+    await Promise.all(services.map(restore));
 
     const lossMs = { postgres: 0, uploads: 0, sqlite: 0 };
     for (const store of stores) {

@@ -19,7 +19,7 @@ const help = `Usage: npm run bench:hosts -- --rounds [--only PART,PART] [--minut
   --minutes N        the length of each measurement, and for the files at least their interval (default 3)
   --verbose          print the output of the commands, and each measurement
 
-Processor time is that of the whole host, less that of the same work without a backup. Our host has 1 GB of memory.
+Processor time is that of the whole host, less that of the same work without a backup. Our hosts have 1 GB of memory.
 The hosts run Debian 13, unless HOSTS_DEBIAN=12. It needs micromamba, and 12 GB on the disk.
 Exit codes: 0 measured · 1 measurement failed · 2 usage
 `;
@@ -48,20 +48,31 @@ export const rounds: Comparison = {
     if (!Number.isInteger(minutes) || minutes < 1) throw new Error('--minutes takes a positive whole number');
     if (!only.every((part) => parts.includes(part))) throw new Error(`--only takes ${parts.join(', ')}`);
     return async (packages, defer) => {
-      const hasDatabase = only.includes('database');
-      const { fleet, laptop } = await startWithLaptop(hasDatabase ? 2 : 1, { packages, also: roundsPackages });
+      const { fleet, laptop } = await startWithLaptop(3, { packages, also: roundsPackages });
       defer(() => fleet.stop());
       const bucket = await startBucket(fleet);
       defer(bucket.stop);
       const meter = await startMeter(fleet, bucket);
       defer(meter.stop);
-      const [first, second] = fleet.hosts as [Host, Host];
-      first.limitMemory(1_024);
+      const [first, second, third] = fleet.hosts as [Host, Host, Host];
       const bench = { meter, minutes, verbose };
-      const ours = await startRounds(first, laptop, bucket, meter, verbose);
-      if (hasDatabase) console.log(await compareDatabases(bench, ours, await startPgBackRest(second, bucket, meter)));
-      if (only.includes('month')) console.log(await measureMonth(ours, laptop));
-      if (only.includes('files')) console.log(await measureFiles(bench, ours));
+      const place = { laptop, bucket, verbose };
+      const ofDatabase = async (): Promise<void> => {
+        if (only.every((part) => part === 'files')) return;
+        const ours = await startRounds(first, {
+          ...place,
+          url: `s3:http://${meter.address}:${meter.ports.plain}/bucket`,
+        });
+        if (only.includes('database'))
+          console.log(await compareDatabases(bench, ours, await startPgBackRest(second, bucket, meter)));
+        if (only.includes('month')) console.log(await measureMonth(ours, laptop));
+      };
+      const ofFiles = async (): Promise<void> => {
+        if (only.includes('files'))
+          console.log(await measureFiles(bench, await startRounds(third, { ...place, url: bucket.url })));
+      };
+      // Both mostly wait, and each host has its own count of processor time.
+      await Promise.all([ofDatabase(), ofFiles()]);
       console.log(`With --minutes ${minutes}. ${measuredOn()}`);
     };
   },
@@ -146,7 +157,7 @@ const fill = `for (let n = 0; n < ${fileCount}; n++) {
   fs.writeFileSync('uploads/' + Math.floor(n / 100) + '/' + n, require('crypto').randomBytes(1000));
 }`;
 
-/** The writes go to the database and to new files. */
+/** The writes go to a small database and to new files. */
 async function measureFiles(bench: Bench, ours: OurWay): Promise<string> {
   const work = (seconds: number) => () =>
     ours.client(
@@ -154,10 +165,9 @@ async function measureFiles(bench: Bench, ours: OurWay): Promise<string> {
       '-ec',
       `pgbench -n -N -R 10 -T ${seconds} & while kill -0 $! 2>/dev/null; do date > uploads/0/$(date +%s); sleep 5; done`,
     );
-  await ours.type('snapshots', 'setup', '--every', 'off');
   await ours.client('node', '-e', fill);
-  await ours.client('sh', '-ec', "psql -c 'SELECT FROM pgbench_branches' || pgbench --initialize --quiet");
-  const without = await measure(bench, ours, 'files without a backup', work(60));
+  await ours.client('pgbench', '--initialize', '--quiet');
+  const without = await measure(bench, ours, 'files without a backup', work(bench.minutes * 60));
   const filledMs = Date.now();
   await ours.turnOn();
   const filesOf = async () => (await ours.rounds()).parts.files ?? { everyMs: 0 };

@@ -31,7 +31,7 @@ export async function timeReading({ type }: OurWay, ...planFlags: string[]): Pro
 
 /** Each has the label of a real round in an earlier chain, and adds as many objects to the repository as one does. */
 export async function addEarlierRounds({ host }: OurWay, laptop: Laptop): Promise<void> {
-  const input = readFileSync(join(laptop.home, 'shop.restore'), 'utf8');
+  const input = readFileSync(join(laptop.home, host.name, 'shop.restore'), 'utf8');
   const shell = (script: string): Promise<string> => host.ok(['sh', '-e'], { input: `${input}\n${script}`, timeoutMs });
   const listed: { tags: string[] }[] = JSON.parse(await shell('restic snapshots --json --no-lock'));
   const real = listed.filter(({ tags }) => tags.some((tag) => tag.startsWith('round=')));

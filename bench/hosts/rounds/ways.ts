@@ -28,14 +28,26 @@ export const timeoutMs = 1_200_000;
 
 const manifest = 'name: shop\nrun: sleep infinity\ndatabase: postgres\ndata: [uploads]\nsoak: 1s\n';
 
-export async function startRounds(host: Host, laptop: Laptop, bucket: Bucket, meter: Meter, verbose: boolean) {
-  mkdirSync(join(laptop.home, 'shop'));
-  writeFileSync(join(laptop.home, 'shop/claudecluster.yaml'), manifest);
+interface Place {
+  laptop: Laptop;
+  bucket: Bucket;
+  /** The bucket as restic names it. */
+  url: string;
+  verbose: boolean;
+}
+
+/** The host becomes a cluster with 1 GB of memory, and has its own directory on the laptop. */
+export async function startRounds(host: Host, { laptop, bucket, url, verbose }: Place): Promise<OurWay> {
+  const cwd = `${host.name}/shop`;
+  mkdirSync(join(laptop.home, cwd), { recursive: true });
+  writeFileSync(join(laptop.home, cwd, 'claudecluster.yaml'), manifest);
+  host.limitMemory(1_024);
   await laptop.own();
   const type = async (...words: string[]): Promise<string> => {
-    const options = { cwd: 'shop', env: bucket.env, timeoutMs };
+    const options = { cwd, env: { ...bucket.env, XDG_CONFIG_HOME: `/home/ann/${host.name}/config` }, timeoutMs };
     const { code, stdout, stderr } = await laptop.run(['claudecluster', ...words], options);
-    if (verbose || code !== 0) console.log(`$ claudecluster ${words.join(' ')}\n${stderr}${stdout}`);
+    if ((verbose && !words.includes('--json')) || code !== 0)
+      console.log(`${host.name} $ claudecluster ${words.join(' ')}\n${stderr}${stdout}`);
     if (code !== 0) throw new Error(`${words[0]} ended with exit code ${code}`);
     return stdout;
   };
@@ -44,7 +56,7 @@ export async function startRounds(host: Host, laptop: Laptop, bucket: Bucket, me
   await host.ok(['systemctl', 'disable', '--now', 'postgresql']);
   await type('setup', `root@${host.name}`, '--yes');
   await type('deploy', '--yes');
-  const repository = `s3:http://${meter.address}:${meter.ports.plain}/bucket/shop`;
+  const repository = `${url}/${host.name}`;
   // The daily snapshot must fall into no measurement.
   const at = `0 ${(new Date().getUTCHours() + 12) % 24} * * *`;
   await type(
@@ -74,7 +86,7 @@ export async function startRounds(host: Host, laptop: Laptop, bucket: Bucket, me
       await waitFor('the first round', isCovered, { timeoutMs, everyMs: 5_000 });
     },
     restore: async (time) => void (await type('snapshots', 'restore', 'shop', '--at', time.toISOString(), '--yes')),
-  } satisfies OurWay;
+  };
 }
 
 /** It has its defaults, with encryption like ours. PostgreSQL hands it a segment every minute. */
