@@ -91,8 +91,11 @@ export async function startRounds(host: Host, { laptop, bucket, url, verbose }: 
 
 /** It has its defaults, with encryption like ours. PostgreSQL hands it a segment every minute. */
 export async function startPgBackRest(host: Host, bucket: Bucket, meter: Meter): Promise<Way> {
-  const asPostgres = (...argv: string[]) => host.ok(['runuser', '-u', 'postgres', '--', ...argv], { timeoutMs });
-  const psql = (...commands: string[]) => asPostgres('psql', '-At', ...commands.flatMap((one) => ['-c', one]));
+  // Outside a unit, a command would not count in the host's processor time.
+  const inUnit = ['systemd-run', '--uid=postgres', '--wait', '--pipe', '--quiet', '--collect', '--'];
+  const asPostgres = (...argv: string[]) => host.ok([...inUnit, ...argv], { timeoutMs });
+  const psql = (...commands: string[]) =>
+    host.ok(['runuser', '-u', 'postgres', '--', 'psql', '-At', ...commands.flatMap((one) => ['-c', one])]);
   const pgbackrest = (...args: string[]) => asPostgres('pgbackrest', '--stanza=main', ...args);
   const systemctl = (verb: string) => host.ok(['systemctl', verb, `postgresql@${major}-main`], { timeoutMs });
   const directory = (await psql('SHOW data_directory')).trim();
