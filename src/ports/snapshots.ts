@@ -262,7 +262,7 @@ export interface TaskResults extends MoveResults, LocalCopyResults, RoundsResult
   save: { snapshot: SnapshotInfo; notes: string[]; repositoryId?: string };
   /** Of all hosts and clusters, newest first, at most 1,000. */
   list: { snapshots: SnapshotInfo[]; identity?: RepositoryIdentity; moments?: MomentListing };
-  /** `spareBytes` is this host's free space above its reserve. For a replay, it adds its major versions of PostgreSQL. */
+  /** `spareBytes` is this host's free space above its reserve. For a replay, it adds the needed version of PostgreSQL, or else those that it has. */
   describe: { contents: SnapshotContents; neededBytes: number; spareBytes: number; postgresMajors?: number[] };
   /** The later one's contents, and the names whose values differ. */
   'compare-secrets': { contents: SnapshotContents; secrets: string[]; variables: string[] };

@@ -9,6 +9,9 @@ import { hasFiles, pidFileOf, postgres, rootOf } from './databases.ts';
 export const applicationName = 'app';
 export const superuser = 'postgres';
 
+/** It has a directory of programs for each major version. */
+export const debianPostgresRoot = '/usr/lib/postgresql';
+
 export const postgresRoot = (state: string): string => rootOf(postgres, state);
 export const serverLock = (state: string): string => pidFileOf(postgres, state);
 export const hasDatabase = (state: string): boolean => hasFiles(postgres, state);

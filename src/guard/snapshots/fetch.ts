@@ -1,9 +1,12 @@
 /** The tasks of a restore that read the repository: 'describe' for its plan, and 'fetch'. */
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
 import { isCount, isRecord } from '../../base/strict-fields.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { SnapshotOrder, TaskResults } from '../../ports/snapshots.ts';
 import { storedBytes } from '../../release/hard-links.ts';
 import { restoredDumps } from '../../services/databases.ts';
+import { debianPostgresRoot } from '../../services/postgres.ts';
 import { putAside, rehearseSwap, requireVolumesStay } from './aside.ts';
 import { download, replay, spaceFor } from './download.ts';
 import { importRelease, listOf } from './import-release.ts';
@@ -14,8 +17,10 @@ import { newestSecretFiles } from './newest-secrets.ts';
 import { read, repositoryOf } from './repository.ts';
 import { type Conductor, checked, notesOf, partOf, step, workDir } from './step.ts';
 
-/** The major versions of PostgreSQL that this host has. Throws ClusterError. */
-export async function readPostgresMajors(run: Conductor): Promise<number[]> {
+/** Returns `wanted` if this host has that major version of PostgreSQL, and otherwise those that it has. Throws ClusterError. */
+export async function readPostgresMajors(run: Conductor, wanted: number): Promise<number[]> {
+  // The usual case needs no sandbox, whose start would slow every plan.
+  if (existsSync(join(debianPostgresRoot, String(wanted), 'bin/postgres'))) return [wanted];
   const { postgres } = checked('programs', (await step(run, 'programs', {}, {})).installed, isRecord);
   return checked('programs', postgres, Array.isArray)
     .map((one) => one?.major)
@@ -27,8 +32,13 @@ export async function describe(
   run: Conductor,
   task: SnapshotOrder & { does: 'describe' },
 ): Promise<TaskResults['describe']> {
-  const found = await read(run, repositoryOf(run, task), task, ['release.list']);
-  const postgresMajors = task.sources?.postgres?.kind === 'replay' && (await readPostgresMajors(run));
+  const { snapshot, sources } = task;
+  // Every round lists the SQLite files, which is enough for a plan. So it calls restic no more often than a snapshot's.
+  const sqlite = sources?.sqlite && { sqlite: { ...sources.sqlite, id: snapshot } };
+  const wanted = sources ? { snapshot, sources: { ...sources, ...sqlite } } : { snapshot };
+  const found = await read(run, repositoryOf(run, task), wanted, ['release.list']);
+  const postgres = sources?.postgres;
+  const postgresMajors = postgres?.kind === 'replay' && (await readPostgresMajors(run, postgres.major));
   return { contents: found.contents, ...(await spaceFor(run, found)), ...(postgresMajors && { postgresMajors }) };
 }
 

@@ -29,7 +29,7 @@ export function deleteAbandonedCopies(deps: ConductorDeps): Promise<void> {
 }
 
 async function requireSameMajor(run: Conductor, { sources: { postgres } }: Task): Promise<void> {
-  if (postgres?.kind !== 'replay' || (await readPostgresMajors(run)).includes(postgres.major)) return;
+  if (postgres?.kind !== 'replay' || (await readPostgresMajors(run, postgres.major)).includes(postgres.major)) return;
   throw new ClusterError(
     'refused',
     `only PostgreSQL ${postgres.major} can replay that moment, and this host lacks it`,

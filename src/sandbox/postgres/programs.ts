@@ -4,7 +4,7 @@ import { existsSync, realpathSync } from 'node:fs';
 import { dirname, isAbsolute, join } from 'node:path';
 import { namesIn, orElse, readOrEmpty } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
-import { hasDatabase, postgresRoot } from '../../services/postgres.ts';
+import { debianPostgresRoot, hasDatabase, postgresRoot } from '../../services/postgres.ts';
 
 export interface Programs {
   major: number;
@@ -12,12 +12,13 @@ export interface Programs {
   bin: string;
 }
 
-const debianRoot = '/usr/lib/postgresql';
-
 /** Newest first. Other systems than Debian have them in PATH. */
 export function installedPrograms(): Programs[] {
   const hasServer = (bin: string): boolean => isAbsolute(bin) && existsSync(join(bin, 'postgres'));
-  const ofDebian = namesIn(debianRoot).map((name) => ({ major: Number(name), bin: join(debianRoot, name, 'bin') }));
+  const ofDebian = namesIn(debianPostgresRoot).map((name) => ({
+    major: Number(name),
+    bin: join(debianPostgresRoot, name, 'bin'),
+  }));
   const inPath = (process.env.PATH ?? '').split(':').filter(hasServer).map(askVersion);
   return [...ofDebian, ...inPath]
     .filter(({ major, bin }) => major > 0 && hasServer(bin))

@@ -47,7 +47,7 @@ async function readMeta(session: Session, id: string, names: MetaFile[]): Promis
   return Object.fromEntries(files.filter(([, data]) => data !== undefined));
 }
 
-/** A moment needs at most three. They run at once, so its plan takes no longer than that of a snapshot. */
+/** A moment needs at most three calls of restic, and its plan two. They run at once. */
 export async function readParts(
   session: Session,
   { order }: StepInput<'read-parts'>,
