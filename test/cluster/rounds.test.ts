@@ -318,8 +318,26 @@ it('many files are saved less often, and PostgreSQL is not', async () => {
   expect((await rounds()).filter((round) => round.at > at && round.parts.includes('files'))).toEqual([]);
 });
 
-it('the end of rounds deletes the slot, the spool and the keys, also twice', async () => {
+it('an undo after the end of rounds does not bring their slot back', async () => {
+  const aside = 'a'.repeat(16);
+  const { snapshot } = await host.perform(host.save);
+  await host.perform({ ...host.order, does: 'fetch', snapshot: snapshot.id, release: false, secrets: false }, aside);
+  await host.stopService();
+  await host.perform({ does: 'swap', aside, to: 'restored' });
+  await host.perform({ does: 'end-rounds' });
+  await host.perform({ does: 'swap', aside, to: 'replaced' });
+  await host.database.start();
+  expect(slots()).toBe('0');
+});
+
+it('the end of rounds deletes the slot, the spool and the keys, also twice, and keeps the idle time restorable', async () => {
+  order('tea');
+  await saved();
+  const idle = now();
+  await saved();
   for (const _ of [1, 2]) await host.perform({ does: 'end-rounds' });
   expect([slots(), existsSync(spoolOf(host.conductor.store)), readRoundsState(host.base)]).toEqual(['0', false, null]);
   expect(readdirSync(join(host.base, 'data')).filter((name) => name.startsWith('rounds'))).toEqual([]);
+  const choice = chooseMoment(await rounds(), idle);
+  expect(await ordersOf(choice.kind === 'covered' ? choice.moment : null)).toBe('tea');
 });

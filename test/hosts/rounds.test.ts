@@ -10,7 +10,17 @@ import { lastRelease } from '../versions/support/select-releases.ts';
 import { useHosts, waitUntilHealthy } from './support/cluster.ts';
 import type { Host } from './support/host.ts';
 import { architecture } from './support/packages.ts';
-import { change, dataOf, deployGood, expectCommitted, setSecret } from './support/services.ts';
+import {
+  change,
+  dataOf,
+  deploy,
+  deployGood,
+  expectCommitted,
+  openGate,
+  setSecret,
+  waitForStart,
+  writeApp,
+} from './support/services.ts';
 
 const { at, fleet } = useHosts(2, { also: ['postgresql', 'redis-server', 'restic'], privateNetworks: true });
 const dump = ['sh', '-c', 'cd; echo >> dumped; while [ -e hold ]; do sleep 0.1; done'];
@@ -150,30 +160,36 @@ it('an idle service adds nothing to the repository, stays covered, and takes und
   expect(percent).toBeLessThan(0.5 * patience);
 });
 
-it('during a long save, rounds save writes, a release, secrets and a rollback, and run no dump', slow, async () => {
+it('rounds continue during a long save and the trial of a deployment, and run no dump', slow, async () => {
   const dumps = (): number => readFileSync(dataOf(host, 'shop', 'dumped')).length;
   const before = dumps();
   await sh(`touch ${states}/shop/hold`);
   const saving = snapshots('save shop');
   await eventually(dumps).toBe(before + 1);
+  const gated = writeApp(host, { manifest, first, gated: true });
+  const deploying = deploy(host, gated);
+  await waitForStart([host], gated);
   await order('figs');
   await saved();
-
-  await snapshots('setup shop --every 1h');
-  const ran = (await rounds()).at(-1)?.version;
-  const releaseSaved = async () => (await rounds()).findLast(({ parts }) => parts.includes('release'))?.version;
-  const { version } = await deployGood(host, { manifest, first });
-  await eventually(releaseSaved).toBe(version);
-  expectCommitted(await setSecret(host, 'shop', 'TOKEN', 'replaced'));
-  await eventually(async () =>
-    restic(`restic dump --no-lock ${(await rounds()).at(-1)?.id} /meta/secrets.json`),
-  ).toContain('replaced');
-  expectCommitted(await change(host, 'rollback', 'shop'));
-  await eventually(releaseSaved).toBe(ran);
+  openGate(host, gated);
+  expectCommitted(await deploying);
   expect(dumps()).toBe(before + 1);
-
   await sh(`rm ${states}/shop/hold`);
   await saving;
+});
+
+it('a deployment, a change of secrets and a rollback are saved at once', slow, async () => {
+  await snapshots('setup shop --every 1h');
+  await eventually(async () => (await report()).parts.log?.everyMs).toBe(3_600_000);
+  const ran = (await rounds()).at(-1)?.version;
+  const releaseSaved = async () => (await rounds()).findLast(({ parts }) => parts.includes('release'))?.version;
+  const secretsSaved = async () => restic(`restic dump --no-lock ${(await rounds()).at(-1)?.id} /meta/secrets.json`);
+  const { version } = await deployGood(host, { manifest, first });
+  await eventually(releaseSaved).toBe(version);
+  expectCommitted(await change(host, 'rollback', 'shop'));
+  await eventually(releaseSaved).toBe(ran);
+  expectCommitted(await setSecret(host, 'shop', 'TOKEN', 'replaced'));
+  await eventually(secretsSaved).toContain('replaced');
   await snapshots('setup shop --every 5s');
 });
 
@@ -255,13 +271,17 @@ it('the slot, the spool and the unit go when rounds or snapshots go off, and wit
     await snapshots('setup shop --every 5s --restore-file /root/shop.restore');
     await eventually(slots).toBe('1');
   };
+  await saved();
+  const idle = await saved();
   for (const words of ['setup shop --every off', 'off shop']) {
     await snapshots(words);
     await eventually(slots).toBe('0');
     await eventually(() => sh(leftovers)).toBe('');
     await turnOn();
   }
-  await claudecluster('services remove shop --yes');
+  expect(await ordersAt(idle)).toMatch(/eggs salt$/);
+  await claudecluster('services remove shop --keep-data --yes');
+  expect(await sh(`ls ${database}/pg_replslot`)).toBe('');
   await eventually(() => sh(leftovers)).toBe('');
   expect(existsSync(join(host.root, base))).toBe(false);
 });

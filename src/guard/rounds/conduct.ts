@@ -111,6 +111,16 @@ async function closeChain(chain: Chain): Promise<void> {
   );
 }
 
+/** Closes the chain of the stored plan, while no lane runs. Throws ClusterError. */
+export async function closeRounds(deps: RoundsDeps, signal: AbortSignal): Promise<void> {
+  const host = deps.conductorOf('quick');
+  const order = readOrder(host);
+  if (order === null) return;
+  const chain = openChain(deps, order, signal);
+  await closeChain(chain);
+  quietly(() => writeProgress(host.base, chain.progress));
+}
+
 function hasClockGoneBack(chain: Chain): boolean {
   const lastMs = Date.parse(lastRoundOf(chain)?.at ?? '');
   return lastMs - Date.parse(chain.runs.quick.clock.wallIso()) > clockSlackMs;
@@ -240,12 +250,9 @@ export async function conductRounds(deps: RoundsDeps, stop: AbortSignal): Promis
     try {
       const hasBeenSealed = isSealed(host) && !wasSealed;
       wasSealed = isSealed(host);
-      const order = hasBeenSealed || !mustWait(host) ? readOrder(host) : null;
-      if (order !== null && hasBeenSealed) {
-        const chain = openChain(deps, order, stop);
-        await closeChain(chain);
-        quietly(() => writeProgress(host.base, chain.progress));
-      } else if (order !== null) {
+      if (hasBeenSealed) await closeRounds(deps, stop);
+      const order = mustWait(host) ? null : readOrder(host);
+      if (order !== null) {
         const lock = lockRounds(host);
         try {
           if (lock.held && !mustWait(host)) await followChain(deps, order, stop);

@@ -1,4 +1,13 @@
-import { appendFileSync, chmodSync, mkdirSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  appendFileSync,
+  chmodSync,
+  mkdirSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  utimesSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { expect, it } from 'vitest';
@@ -57,4 +66,16 @@ it('a write to SQLite changes only its own stamp, and a reader changes none', as
   using _writer = run('INSERT INTO orders VALUES (1)');
   expect(await scan()).toEqual(files);
   expect(scanSqlite(state, [path]).stamp).not.toBe(sqlite.stamp);
+});
+
+it('SQLite that is overwritten with the same size and time of modification has changed', async () => {
+  const { state, at } = createState();
+  const write = (text: string): string => {
+    writeFileSync(at('shop.db'), text);
+    utimesSync(at('shop.db'), 1, 1);
+    return scanSqlite(state, ['shop.db']).stamp;
+  };
+  const before = write('tea');
+  // Two writes may fall into one tick of the clock that stamps files.
+  await expect.poll(() => write('jam')).not.toBe(before);
 });

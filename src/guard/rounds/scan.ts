@@ -131,7 +131,9 @@ export function scanSqlite(state: string, paths: string[]): { stamp: string; byt
     for (const ending of ['', '-wal', '-journal']) {
       const stats = dir && statsIn(dir, asName(basename(path)) + ending);
       if (!stats?.size) continue;
-      hash.update(`${path}${ending}\0${stats.ino} ${stats.size} ${stats.mtimeMs}\0`);
+      // `cp -p` keeps the time of modification. A reader as root sets the owner of a log, which changes its other time.
+      const changedMs = ending === '' ? stats.ctimeMs : stats.mtimeMs;
+      hash.update(`${path}${ending}\0${stats.ino} ${stats.size} ${changedMs}\0`);
       bytes += stats.size;
     }
   }

@@ -1,20 +1,24 @@
 /** The tasks that give a host the plan of its rounds, and take it away. */
 import { rmSync } from 'node:fs';
+import { join } from 'node:path';
 import { removeDurable, writeJsonAtomic } from '../../base/files.ts';
 import { isCount } from '../../base/strict-fields.ts';
 import { ClusterError } from '../../errors.ts';
 import { defaultRoundSettings } from '../../ports/rounds.ts';
 import type { RoundsPlan, SnapshotOrder } from '../../ports/snapshots.ts';
 import { deleteTrees } from '../../release/trash.ts';
-import { hasDatabase } from '../../services/postgres.ts';
+import { hasDatabase, postgresRoot } from '../../services/postgres.ts';
 import { readRoundsState, roundsDirOf, roundsStateFile } from '../../services/rounds/state-file.ts';
+import { slotName } from '../../services/rounds/steps.ts';
 import { openRepositoryKeys } from '../../services/snapshots/open-keys.ts';
 import { hostOf } from '../../services/snapshots/retention.ts';
 import type { Steps } from '../../services/snapshots/steps.ts';
 import { readSeal } from '../service/start/seal.ts';
 import type { Conductor } from '../snapshots/step.ts';
+import { closeRounds } from './conduct.ts';
 import { planFile, progressFiles, readPlan } from './files.ts';
 import { collectInSpool } from './postgres.ts';
+import { stampDirectory } from './scan.ts';
 
 async function startRounds(run: Conductor, { plan }: { plan: RoundsPlan }): Promise<object> {
   const { base, service } = run;
@@ -32,14 +36,29 @@ async function startRounds(run: Conductor, { plan }: { plan: RoundsPlan }): Prom
 /** The report goes last, so that the leader repeats a task that has failed. */
 async function endRounds(run: Conductor): Promise<object> {
   const { base, disk } = run;
-  removeDurable(planFile(base), disk);
   await run.rounds?.stop();
+  // Keys that no longer open must not keep the slot.
+  await closeRounds({ conductorOf: () => run, log() {} }, run.signal).catch(() => {});
+  removeDurable(planFile(base), disk);
   for (const file of progressFiles(base)) rmSync(file, { force: true });
   // Nothing may start a sealed database. It writes no log, and the slot has its limit.
   if (hasDatabase(run.state) && readSeal(base) === undefined) await collectInSpool(run, { kind: 'drop-slot' });
   await deleteTrees([roundsDirOf(run.store)]);
   removeDurable(roundsStateFile(base), disk);
   return {};
+}
+
+/**
+ * An undo, a reverted move or kept data may bring back a slot after its rounds have ended. It has its limit, so a failure
+ * here stops no task. Never rejects.
+ * @param isRemoval the plan is about to go
+ */
+export async function dropLeftoverSlot(run: Conductor, isRemoval = false): Promise<void> {
+  if (!isRemoval && readPlan(run.base) !== null) return;
+  const slot = await stampDirectory(run.state, join(postgresRoot(''), 'pg_replslot', slotName)).catch(() => null);
+  if (slot === null) return;
+  await collectInSpool(run, { kind: 'drop-slot' }).catch(() => {});
+  if (readPlan(run.base) === null) await deleteTrees([roundsDirOf(run.store)]);
 }
 
 export const roundsTasks = { 'start-rounds': startRounds, 'end-rounds': endRounds };

@@ -13,7 +13,7 @@ import { planNetwork } from '../../services/network.ts';
 import { isDumps, isSnapshotInfo } from '../../services/snapshots/format.ts';
 import { copyOf } from '../../services/writable.ts';
 import { pauseRounds } from '../rounds/pause.ts';
-import { roundsTasks, thinningOf } from '../rounds/tasks.ts';
+import { dropLeftoverSlot, roundsTasks, thinningOf } from '../rounds/tasks.ts';
 import { forgetUnstarted, recordUnstarted, releaseOfData } from '../service/data/unstarted.ts';
 import { createState, discardAside, swap } from './aside.ts';
 import { rehearse } from './copy.ts';
@@ -50,6 +50,7 @@ async function save(run: Conductor, task: Task<'save'>): Promise<TaskResults['sa
   requireCurrentData(run, hash);
   createState(run);
   for (const { kind } of enginesIn(state)) await run.databases[kind].start();
+  await dropLeftoverSlot(run, task.final !== undefined);
   const access = accessesOf(run.databases);
   run.hide(Object.values(withPasswords({}, access)));
   const given = { port: null, secrets, access, host: run.variables };
@@ -129,6 +130,8 @@ const tasks: { [One in Does]: (run: Conductor, task: Task<One>) => Promise<TaskR
     if (task.unstarted) recordUnstarted(run, task.unstarted);
     else forgetUnstarted(run);
     takeKnownData(run, task.aside);
+    // Restored data has no slot, and a move must not wait.
+    if (task.to === 'replaced') await dropLeftoverSlot(run);
     return { path };
   },
   async discard(run, { aside }) {

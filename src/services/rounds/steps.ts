@@ -3,6 +3,9 @@ import type { RoundBase } from '../../ports/rounds.ts';
 import type { Dumps } from '../../ports/snapshots.ts';
 import type { DatabaseAccess } from '../database-access.ts';
 
+/** PostgreSQL's replication slot, which keeps its log for the next round. */
+export const slotName = 'claudecluster_rounds';
+
 /** A place in PostgreSQL's log, as `RoundLog` describes it. */
 export interface Mark {
   mark: string;

@@ -1,9 +1,9 @@
 /** Sets a mark in PostgreSQL's log, and fills the spool up to it. */
 import { withSignals } from '../../../base/signals.ts';
-import type { Collections, Mark } from '../../../services/rounds/steps.ts';
+import { type Collections, type Mark, slotName } from '../../../services/rounds/steps.ts';
 import { type Client, createClient } from '../../postgres/load/client.ts';
 import { findUnloggedTables } from '../data/unlogged.ts';
-import { createSlot, dropSlot, inspectSlot, slotName } from './slot.ts';
+import { createSlot, dropSlot, inspectSlot } from './slot.ts';
 import { bytesOfSpool, dropAside, isUnbroken, lastSegment, removeSegments, setAside, takeBack } from './spool.ts';
 
 const sizeCheckMs = 200;

@@ -4,9 +4,9 @@ import { join } from 'node:path';
 import { writeTextAtomic } from '../../../base/files.ts';
 import { ClusterError } from '../../../errors.ts';
 import { postgresRoot } from '../../../services/postgres.ts';
+import { slotName } from '../../../services/rounds/steps.ts';
 import type { Client } from '../../postgres/load/client.ts';
 
-export const slotName = 'claudecluster_rounds';
 const mebibyte = 1024 ** 2;
 /** Before, pg_receivewal does not start at the position of its slot. */
 const majorMin = 15;
