@@ -141,8 +141,9 @@ async function watch(chain: Chain): Promise<void> {
       Object.assign(chain, { plan: order.plan, keys: order.keys });
       planStamp = present;
     }
-    if (stampMeta(chain) !== meta) chain.urge();
+    const before = meta;
     meta = stampMeta(chain);
+    if (meta !== before) chain.urge();
   }
 }
 
