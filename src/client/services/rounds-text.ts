@@ -28,15 +28,17 @@ const agoText = (at: string, now: string): string => `${lengthText(Date.parse(no
 export const statementText = ({ words }: Statement, now: string): string =>
   words.map((word) => (typeof word === 'string' ? word : agoText(word.agoOf, now))).join('');
 
-/** Rounds into the span, so that `--at` accepts what it shows. A short span needs seconds for that. */
-function endText(span: Span, end: keyof Span): string {
-  const unitMs = Date.parse(span.to) - Date.parse(span.from) < 120_000 ? 1_000 : 60_000;
+/** Rounds into the span, so that `--at` accepts what it shows. */
+function endText(span: Span, end: keyof Span, unit: 'second' | 'minute' = 'second'): string {
+  const unitMs = unit === 'second' ? 1_000 : 60_000;
   const ms = (end === 'from' ? Math.ceil : Math.floor)(Date.parse(span[end]) / unitMs) * unitMs;
-  return new Date(ms)
-    .toISOString()
-    .slice(0, unitMs === 1_000 ? 19 : 16)
-    .replace('T', ' ');
+  const text = new Date(ms).toISOString().replace('T', ' ');
+  return text.slice(0, unit === 'second' ? 19 : 16);
 }
+
+/** A short span needs seconds. */
+const startText = (span: Span): string =>
+  endText(span, 'from', Date.parse(span.to) - Date.parse(span.from) < 120_000 ? 'second' : 'minute');
 
 const say = (style: Style | undefined, ...words: Word[]): Statement => ({ words, ...(style && { style }) });
 
@@ -61,7 +63,7 @@ function momentsOf(subject: string, { spans, behind }: HostRounds): Statement[] 
     return say('warn', `Gap: no moment between ${between}.`);
   });
   const except = gaps.length === 0 ? '' : `, except for ${gaps.length === 1 ? 'a gap' : `${gaps.length} gaps`}`;
-  const start = `${subject} can be restored to any moment from ${endText(first, 'from')} to `;
+  const start = `${subject} can be restored to any moment from ${startText(first)} to `;
   return [say(behind ? 'bad' : 'good', start, { agoOf: last.to }, ` (UTC)${except}.`), ...gaps];
 }
 

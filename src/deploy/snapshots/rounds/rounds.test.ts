@@ -213,7 +213,7 @@ describe('the state of rounds', () => {
     report(world, { log: 40_000 }, { spans });
     expect((await statusOf(world)).split('\n')).toEqual([
       'shop can be restored to any moment from 2025-12-25 03:12 to 40s ago (UTC), except for a gap.',
-      'Gap: no moment between 2025-12-26 10:00 and 2025-12-26 10:21.',
+      'Gap: no moment between 2025-12-26 10:00:59 and 2025-12-26 10:20:01.',
       'Saved: PostgreSQL 40s ago (every minute), Redis 50 min ago (every hour).',
     ]);
   });
