@@ -60,6 +60,9 @@ export const storedWatchSchema = watchSchema.optional().catch(undefined);
 /** How long the previous release is observed after an automatic rollback, ms. */
 const afterRollbackMs = 5 * 60_000;
 
+/** After a failed deployment, a watch lasts at least this long, unless all of it is shorter, ms. */
+const resumedMs = 60_000;
+
 /** The least pause between two attempts of a rollback, and the time after the first setback in which they begin. */
 export const retries = { pauseMs: 10_000, withinMs: 30 * 60_000 };
 
@@ -123,7 +126,7 @@ export function watchAfter({ watch, current }: Watched, record: DeploymentRecord
     // The watch continues only if every host has the watched release again, and no migration has run.
     const latest = [...new Map(record.tasks.map((task) => [task.nodeId, task])).values()];
     const keptSome = latest.some(({ direction, phase }) => (direction === 'forward') === (phase === 'committed'));
-    return keptSome || Object.keys(jobs).length > 0 ? undefined : watch;
+    return keptSome || Object.keys(jobs).length > 0 ? undefined : resumedAt(watch, record.endedAt);
   }
   if (action !== 'deploy' || ignoreErrors) return undefined;
   const release = record.target.buildHash;
@@ -138,6 +141,14 @@ export function watchAfter({ watch, current }: Watched, record: DeploymentRecord
     ...(hours.length > 0 && { before: hours.reduce(addTallies) }),
     ...(acceptBreaking && { breaksPrevious: true }),
   };
+}
+
+/** The failed release may have starved the watched one, as of connections, so earlier requests no longer count. */
+function resumedAt(watch: Watch | undefined, at: string): Watch | undefined {
+  if (watch === undefined || watch.rollback !== undefined || watch.note !== undefined) return watch;
+  const leftMs = Date.parse(watch.until) - Date.parse(at);
+  const wholeMs = Date.parse(watch.until) - Date.parse(watch.since);
+  return { ...watch, ...periodFrom(at, Math.max(leftMs, Math.min(wholeMs, resumedMs))) };
 }
 
 function afterRollback(watch: Watch | undefined, record: DeploymentRecord): Watch | undefined {

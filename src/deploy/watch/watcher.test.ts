@@ -250,6 +250,21 @@ describe('a watched release', () => {
     expect(world.runs()).toBe('1 1 1');
   });
 
+  it('is not rolled back for the requests that failed while a later release was tried', async () => {
+    const world = await watched();
+    world.host('h1').broken.add('3');
+    await world.clock.pass(5_000);
+    const failedAtMs = world.clock.nowMs();
+    await world.deploy('3', site);
+    for (const host of world.hosts.values())
+      host.requests = ({ forMs }) => {
+        const seen = tally(world.clock.nowMs() - forMs <= failedAtMs ? 40 : 0, 200);
+        return { seen, lastMinute: seen, before: tally(0, 0) };
+      };
+    await world.clock.pass(30_000);
+    expect(world.runs()).toBe('2 2 2');
+  });
+
   it.each([
     ['revert', '2 2 2', true],
     ['abort', '3 2 2', false],
