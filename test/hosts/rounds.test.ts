@@ -173,6 +173,18 @@ it('rounds continue during a long save and the trial of a deployment, and run no
   await saving;
 });
 
+it('rounds continue during the test of a restore', slow, async () => {
+  const began = now();
+  let ended = '';
+  const testing = snapshots('test shop').finally(() => {
+    ended = now();
+  });
+  while (ended === '') await sql('SELECT pg_current_xact_id(), pg_sleep(0.5)');
+  expect(await testing).toContain('last round verified');
+  const marks = (await rounds()).flatMap(({ log }) => log?.markAt ?? []);
+  expect(marks.filter((time) => began < time && time < ended).length).toBeGreaterThan(1);
+});
+
 it('a deployment, a change of secrets and a rollback are saved at once', slow, async () => {
   await snapshots('setup shop --every 1h');
   await eventually(async () => (await report()).parts.log?.everyMs).toBe(3_600_000);
