@@ -121,9 +121,9 @@ export async function startFleet(
     await stop();
     throw thrown;
   }
-  const nft = (host: Host, ...rule: string[]): void => {
-    execFileSync('ip', ['netns', 'exec', `${id}-${host.name}`, 'nft', ...rule], { stdio: 'ignore' });
-  };
+  // This machine's nft may be older than the host's, and 1.0 crashes on the sets of 1.1.
+  const nft = (host: Host, rule: string): void =>
+    ip('netns', 'exec', `${id}-${host.name}`, 'chroot', host.tree, 'nft', rule);
   const filter = (one: Host): void => {
     nft(one, 'add table inet cut');
     nft(one, 'add chain inet cut in { type filter hook input priority 0; }');

@@ -35,6 +35,8 @@ export interface HostOptions {
 export interface Host {
   name: string;
   address: string;
+  /** The cached Debian below its file system. */
+  tree: string;
   /** The host's file system, seen from outside. */
   root: string;
   /** The directory of the cgroup (version 2) that has all its processes. */
@@ -94,6 +96,7 @@ export function createHost(options: HostOptions): Host {
   const host: Host = {
     name,
     address,
+    tree,
     root,
     cgroup,
     async boot() {
