@@ -18,7 +18,9 @@ const image = z
     hostPorts: z.array(z.number()).optional().describe("the further ports of the host's loopback that it reaches"),
   })
   .optional()
-  .describe('present if the release is an image. `isSubstitute`: it names root or no user, and gets an ordinary one');
+  .describe(
+    'present if the release is an image. `isSubstitute`: it names root or no user, but runs as an ordinary one',
+  );
 
 const parts = {
   internal: z.boolean().optional().describe('true: it has no public name, and `urls` works only on its hosts'),

@@ -1,5 +1,5 @@
 /** A container image as a release (design/images.md). */
-import type { NetworkSpec, StopSignal } from './services.ts';
+import type { ImageDefault, NetworkSpec, StopSignal } from './services.ts';
 
 /** The directory of a release that has the image's files. A spec writes the absolute path /a/b as `_image/a/b`. */
 export const imageRoot = '_image';
@@ -34,7 +34,24 @@ export type ImageSource =
  * An image as plans, records and views have it. It lacks the summary until a node has inspected its release. The other
  * fields are as in the manifest, so that advice can name the whole line.
  */
-export type KnownImage = Partial<ImageSummary & NetworkSpec> & { writable: string[]; data: string[] };
+export type KnownImage = Partial<ImageSummary & NetworkSpec> & {
+  writable: string[];
+  data: string[];
+  /** The spec's `imageDefaults`. */
+  defaults?: ImageDefault[];
+};
+
+export interface ImageUser {
+  uid: number;
+  gid: number;
+  name: string;
+  /** The image has no USER or names root, but runs as an ordinary user that its manifest does not name. */
+  isSubstitute: boolean;
+  /** `chown` and a change of user succeed, and have no effect. */
+  ignoresChanges?: true;
+}
+
+export const isRoot = (image: { user?: ImageUser | undefined } | undefined): boolean => image?.user?.uid === 0;
 
 /** What only the image can tell. Root reads it, and a deployer or a build wrote it. */
 export interface ImageSettings {
@@ -51,8 +68,8 @@ export interface ImageSettings {
   workdir: string;
   env: Record<string, string>;
   stopSignal?: StopSignal;
-  /** Never root. `isSubstitute`: the image has no USER, or names root. */
-  user: { uid: number; gid: number; name: string; isSubstitute: boolean };
+  /** The only user of its namespace. On the host, it is the service's user. */
+  user: ImageUser;
   /** The TCP ports of EXPOSE, for advice. */
   exposed: number[];
   /** For each path of the spec's `data`, `writable` and `assets`: its directory in the release, without links. */

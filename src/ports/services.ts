@@ -91,6 +91,10 @@ export interface Assignment {
   onlyWeb?: true;
 }
 
+/** The settings that an image can supply in place of the manifest. */
+export const imageDefaults = ['user', 'port', 'health', 'ready'] as const;
+export type ImageDefault = (typeof imageDefaults)[number];
+
 /** What the manifest says about running its image. */
 export interface ImageSpec {
   /** Replaces the image's ENTRYPOINT. */
@@ -219,6 +223,13 @@ export interface ServiceSpec {
   image?: ImageSpec;
   /** Only with `image`. Each process has a network of its own. */
   network?: NetworkSpec;
+  /** Only with `image`. The manifest's `image.user`, which replaces the image's USER. */
+  imageUser?: string;
+  /**
+   * Only with `image`. The service takes defaults from its image, and the manifest leaves these settings open. Packing
+   * the image has written their values into `network`, `health` and `readyMs`.
+   */
+  imageDefaults?: ImageDefault[];
 }
 
 /** Stands for the host's own file server in `run`. */

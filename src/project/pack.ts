@@ -40,6 +40,7 @@ import { notesOnManifest, notesOnScript } from './manifest/manifest-notes.ts';
 import { askGit, findRepository, type Git, pathBelow, readPackageJson } from './manifest/project.ts';
 import { checkOneWayVersion } from './manifest/quorum-fields.ts';
 import { chooseNodeMajor, recordNodeMajor, usesNode } from './pack/choose-host-node.ts';
+import { chooseImageDefaults, type ExistingService } from './pack/choose-image-defaults.ts';
 import { addDataDirectories } from './pack/data-directories.ts';
 import { cacheDirectory } from './pack/digest-cache.ts';
 import { type Draft, follow, hashDraft } from './pack/draft.ts';
@@ -56,7 +57,7 @@ import type { Tree } from './pack/read-tree.ts';
 import { notesOnBoundModules, notesOnEngines, notesOnNativeModules } from './pack/runtime-notes.ts';
 import { refuseHome } from './pack/secrets.ts';
 import { type Stamped, stampDraft } from './pack/stamp.ts';
-import { hostsOf, pushBytesMaxOf, type TargetNode } from './pack/target-nodes.ts';
+import { hostsOf, pushBytesMaxOf, refuseNewFields, type TargetNode } from './pack/target-nodes.ts';
 import { notesOnGit, notesOnNodeEnv, notesOnPublicVariables } from './pack/variable-notes.ts';
 import { notesOnDependencies } from './pack/workspace.ts';
 import { chooseWorkspace } from './pack/workspace-package.ts';
@@ -97,6 +98,8 @@ export interface PackOptions {
   listSecrets?: ((service: string) => Promise<string[]>) | undefined;
   /** Default: the service does not run yet. */
   findPublished?: FindPublished | undefined;
+  /** Returns null for a new service, which is the default. Only an image asks. */
+  findService?: ((service: string) => Promise<ExistingService | null>) | undefined;
   /** Called for each file, so it must be cheap. The totals are 0 until all files are listed. */
   onProgress?: ((progress: Progress) => void) | undefined;
 }
@@ -365,13 +368,16 @@ async function packWithImage(
   loaded: LoadedManifest & Required<Pick<Variant, 'image'>>,
   options: FullOptions,
 ): Promise<PackedProject> {
-  const { manifest, image, environments, inherited } = loaded;
+  const { image, environments, inherited } = loaded;
   const { repository, git } = openRepository(dir, options);
-  const [{ packImageSource }, gitCommit, version] = await Promise.all([
+  const [{ packImageSource }, gitCommit, version, existing = null] = await Promise.all([
     import('./image/image-source.ts'),
     git('rev-parse', 'HEAD'),
     options.version ?? findVersion(dir, git, false),
+    options.findService?.(loaded.manifest.name),
   ]);
+  const manifest = chooseImageDefaults(loaded.manifest, image.choices, existing, options.nodes);
+  refuseNewFields(manifest, options.nodes);
   const packed = await packImageSource({
     ...image,
     override: options.image,

@@ -67,7 +67,12 @@ export const fieldTraits = {
   routes: { keys: ['routes'], inherited: 'with domain', changedBy: 'operator', withUnit: true },
   access: { keys: ['access', 'isPublic'], inherited: 'with domain', changedBy: 'operator', withUnit: true },
   publicPorts: { keys: ['publicPorts'], inherited: 'with domain', changedBy: 'operator', withUnit: true },
-  image: { keys: ['image', 'network'], inherited: 'always', changedBy: 'anyone', withUnit: false },
+  image: {
+    keys: ['image', 'network', 'imageUser', 'imageDefaults'],
+    inherited: 'always',
+    changedBy: 'anyone',
+    withUnit: false,
+  },
   install: { keys: [], inherited: 'always', changedBy: 'anyone', withUnit: false },
   installFiles: { keys: [], inherited: 'as list', changedBy: 'anyone', withUnit: true },
   buildOutput: { keys: [], inherited: 'always', changedBy: 'anyone', withUnit: true },
@@ -99,6 +104,8 @@ export const keysOf = (field: FieldName): readonly SpecKey[] => fieldTraits[fiel
 const newKeys: { [Key in SpecKey]?: string } = {
   isPublic: 'access: public',
   publicPorts: 'publicPorts',
+  imageUser: 'image.user',
+  imageDefaults: 'image.defaults',
 };
 
 /** A manifest or a spec. For the new keys, the leader's settings of a release will do. */
@@ -109,3 +116,16 @@ export const newKeysOf = (release: WithKeys): SpecKey[] =>
 
 /** The same as `newKeysOf`, by the names that users know. */
 export const newFieldsOf = (release: WithKeys): string[] => newKeysOf(release).flatMap((key) => newKeys[key] ?? []);
+
+/** A manifest does not have these fields, so it needs a line that turns them off. */
+const turnedOffBy: Record<string, string> = { 'image.defaults': '`defaults: false` under `image`' };
+
+/** Says how a manifest gets rid of the fields of `newFieldsOf`. */
+export function describeRemoval(fields: string[], manifest = 'the manifest'): string {
+  const written = fields.filter((field) => !(field in turnedOffBy)).map((field) => `\`${field}\``);
+  const lines = fields.flatMap((field) => turnedOffBy[field] ?? []);
+  return [
+    ...(written.length > 0 ? [`remove ${written.join(', ')} from ${manifest}`] : []),
+    ...(lines.length > 0 ? [`write ${lines.join(' and ')} in ${manifest}`] : []),
+  ].join(', ');
+}

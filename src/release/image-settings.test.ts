@@ -43,7 +43,7 @@ it.each([
   ...['_image/../..', '/etc', '_image', 'other/a', '_image/a\nUser=root', '_image/%h', '_image/app', undefined].map(
     (cache) => ({ places: { ...places, cache } }),
   ),
-  { user: { ...imageSettings().user, uid: 0 } },
+  { user: { ...imageSettings().user, uid: -1 } },
   { stopSignal: 'SIGKILL' },
   { env: { 'A=B': '' } },
   { workdir: 'app' },

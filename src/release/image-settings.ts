@@ -41,12 +41,12 @@ const imageFields: Record<keyof ImageSettings, Check> = {
   // Images have names that no shell accepts, such as discovery.type.
   env: recordOf(matches(/^[^=\0]+$/), isText),
   stopSignal: optional(oneOf(...stopSignals)),
-  // With uid 0, the command would keep the capabilities of its namespace. Group 0 has no such meaning.
   user: shaped({
-    uid: inRange([1, idMax]),
+    uid: inRange([0, idMax]),
     gid: inRange([0, idMax]),
     name: matches(/^[^\p{C}:]{1,256}$/u),
     isSubstitute: oneOf(true, false),
+    ignoresChanges: optional(oneOf(true)),
   }),
   exposed: listOf(inRange(specRanges.port)),
   places: recordOf(isDataPath, isPlace),

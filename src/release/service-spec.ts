@@ -8,6 +8,7 @@ import { isPartName, isServiceName } from '../base/service-names.ts';
 import { isRecord } from '../base/strict-fields.ts';
 import { type OneWay, oneWayMoments } from '../ports/quorum.ts';
 import {
+  imageDefaults,
   type NetworkSpec,
   type ProcessSpec,
   type ScheduleSpec,
@@ -61,6 +62,8 @@ export const specPatterns = {
   assetPrefix: /^(\/[\w@~+-][\w.@~+-]{0,63}){1,4}$/,
   /** Of `routes` and `except`. It is safe in the proxy's maps. */
   pathPrefix: /^(?=.{2,200}$)(?!.*\.\.)(\/\.?[\w@~+-][\w.@~+-]*)+$/,
+  /** A name or a number, and optionally a group after a colon. */
+  imageUser: /^\w[\w.-]{0,63}(:\w[\w.-]{0,63})?$/,
   /** A Debian package. It cannot be an option of apt, or a request to remove one. */
   debianPackage: /^[a-z0-9][a-z0-9+.-]{0,100}[a-z0-9+]$/,
   /** At least two labels, and no address. It is safe in the proxy's configuration, and as the name of a file. */
@@ -342,6 +345,8 @@ const specFields: Record<keyof ServiceSpec, Check> = {
   compress: optional(oneOf(true)),
   image: optional(shaped({ entrypoint: optional(listOf(isText)), login: optional(isVariable) })),
   network: optional(shaped({ port: inRange(specRanges.port), hostPorts: optional(isHostPorts) })),
+  imageUser: optional(matches(specPatterns.imageUser)),
+  imageDefaults: optional(listOf(oneOf(...imageDefaults))),
   built: optional(shaped({ arch: matches(/^\w{1,16}$/), output: optional(isDataPath), node: optional(oneOf(true)) })),
 } satisfies Record<SpecKey | 'v' | 'version', Check>;
 
@@ -426,6 +431,7 @@ export function invalidSpecField(value: unknown): string | null {
   if (dataDirectories?.some((path) => !data.some((top) => path.startsWith(`${top}/`)))) return 'dataDirectories';
   if (spec.domain === undefined && onlyWithDomain.some((name) => spec[name] !== undefined)) return 'domain';
   if (spec.image !== undefined && !suitsImage(spec)) return 'image';
+  if (spec.image === undefined && (spec.imageUser ?? spec.imageDefaults) !== undefined) return 'image';
   if (spec.network !== undefined && !suitsNetwork(spec, spec.network)) return 'network';
   if (!suitsRedirect(spec)) return 'redirect';
   const names = [...(spec.domain ?? []), ...(spec.redirect ?? [])];

@@ -131,11 +131,11 @@ function imageDefaults(host: Variables, image: ImageSettings, dir: string): Vari
   };
 }
 
-/** A HOME that the image has set for root is read-only, unless the manifest lists it. */
+/** A service without the image's defaults ignores a HOME that the image has set for root, unless the manifest lists it. */
 export function homeIn({ env: { HOME: home }, user, places }: ImageSettings): string {
   if (!home) return imageState;
   const isListed = Object.values(places).some((place) => `${home}/`.startsWith(`${withoutImageRoot(place)}/`));
-  return user.isSubstitute && !isListed ? imageState : home;
+  return user.isSubstitute && !user.ignoresChanges && !isListed ? imageState : home;
 }
 
 const redisVariables = ({ port, password }: DatabaseAccess): Variables => ({

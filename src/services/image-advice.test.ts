@@ -5,6 +5,7 @@ import { adviseOnImage, adviseOnImagePort } from './image-advice.ts';
 import { checkSignOfText } from './previous-texts.ts';
 
 const image = { workdir: '/app', exposed: [80, 3000], writable: ['tmp'], data: ['/srv/files'] };
+const asRoot = { ...image, user: { uid: 0, gid: 0, name: 'root', isSubstitute: false } };
 const advise = (text: string): string[] => adviseOnImage(text.split('\n'), image, false);
 const only = (text: string): unknown[] => [expect.stringContaining(text)];
 
@@ -45,8 +46,34 @@ it.each([
   'runuser: may not be used by non-root users',
   'su: must be suid to work properly',
 ])('an image that needs root is told so: %s', (text) => {
-  expect(advise(text)).toEqual(only('it needs root'));
-  expect(advise(text)).toEqual(only("skips the entrypoint's other steps"));
+  expect(advise(text)).toEqual(only('it needs root. Write `user: root` under `image`'));
+  expect(adviseOnImage(text.split('\n'), asRoot, false).join()).not.toContain('root');
+});
+
+it.each([
+  ['initdb: error: cannot be run as root', 'postgres'],
+  ['"root" execution of the PostgreSQL server is not permitted.', 'postgres'],
+  ['java.lang.RuntimeException: can not run elasticsearch as root', '1000'],
+  ['[F] Gitea is not supposed to be run as root. Sorry.', '1000'],
+  ['mariadbd: Please consult the Knowledge Base to find out how to run mysqld as root!', '1000'],
+  ["Error: YIKES! It looks like you're running this as root.", '1000'],
+])('an image that refuses root gets the line with another user: %s', (text, user) => {
+  expect(adviseOnImage([text], asRoot, false)).toEqual(only(`\`user: ${user}\` under \`image\``));
+});
+
+it.each([
+  'Do not run Composer as root/super user!',
+  'CRIT Supervisor is running as root.',
+  "WARNING: Running pip as the 'root' user can result in broken permissions",
+])('a warning about root gets no advice: %s', (text) => {
+  expect(adviseOnImage([text], asRoot, false)).toEqual([]);
+});
+
+it('the line of `hostPorts` comes with a port that the manifest has left to the image', () => {
+  const output = ['connect ECONNREFUSED 127.0.0.1:3306'];
+  expect(adviseOnImage(output, { ...image, port: 80, defaults: ['port'] }, false)).toEqual(
+    only('`hostPorts: [3306]` and `port: 80` under `image`'),
+  );
 });
 
 it.each([
@@ -55,10 +82,10 @@ it.each([
   ['s6-overlay-preinit: fatal: unable to chown /var/run/s6: Operation not permitted', 'without s6-overlay'],
   ['s6-mkdir: warning: unable to mkdir /var/run/s6: Permission denied', 'without s6-overlay'],
   ['- runit: fatal: must be run as process no 1.', 'must be process 1'],
-  ['s6-svscan: fatal: unable to open .s6-svscan/lock: Read-only file system', '`-rootless`'],
+  ['s6-svscan: fatal: unable to open .s6-svscan/lock: Read-only file system', 'with s6'],
   [
     "mkdir: can't create directory '/data/': Read-only file system\ns6-svscan: fatal: unable to mkdir .s6-svscan: Read-only file system",
-    '`-rootless`',
+    'with s6',
   ],
   ['tar: wp-admin/index.php: Cannot open: Function not implemented', '`bsdtar`'],
   ["chmod: changing permissions of '/srv/files': Operation not permitted", 'set-group-ID'],

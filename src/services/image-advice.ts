@@ -1,9 +1,9 @@
-/** The remedies for an image that needs what its sandbox lacks, such as root, a low port or a writable path. Pure. */
+/** The remedies for an image that needs what its sandbox lacks, such as another user, a low port or a writable path. Pure. */
 
 import { posix } from 'node:path';
 import { isWithin } from '../base/paths.ts';
 import type { ReleaseSettings } from '../ports/deployment.ts';
-import type { KnownImage } from '../ports/images.ts';
+import { isRoot, type KnownImage } from '../ports/images.ts';
 import type { SilentPort } from '../ports/services.ts';
 import { type DeniedWrite, parseDeniedWrite } from './denied-write.ts';
 import { likelyHttpPort } from './http-port.ts';
@@ -13,6 +13,7 @@ import {
   needsRoot,
   type Obstacle,
   obstacleIn,
+  refusesRoot,
   wantsLowPort,
   withPythonCalls,
 } from './image-signs.ts';
@@ -35,12 +36,11 @@ const addressAdvice =
   "it uses an address that its own network lacks, such as that of the host's name. Make it listen on 0.0.0.0.";
 const skipEntrypoint =
   "set `entrypoint: []` under `image`, and name the program in `run`. That also skips the entrypoint's other steps, such as writing a configuration or migrating a database.";
-const rootAdvice = `it needs root to change its user or the owner of a file, but an image runs as one ordinary user, who already owns \`data\` and \`writable\`. Use a rootless variant of the image, or remove that step. If it is in the ENTRYPOINT, you can ${skipEntrypoint}`;
 
 const obstacleAdvice: Record<Obstacle, string> = {
-  's6-overlay': `it starts with s6-overlay, which must be process 1 and usually needs root. An image gets neither. Use an image without s6-overlay, such as the application's official one. Or ${skipEntrypoint}`,
+  's6-overlay': `it starts with s6-overlay, which must be process 1, and an image never is. Use an image without s6-overlay, such as the application's official one. Or ${skipEntrypoint}`,
   'process 1': `its init system must be process 1, which an image never is. Use an image without it. Or ${skipEntrypoint}`,
-  s6: "it starts its programs with s6, which expects root, but an image runs as one ordinary user. Use a rootless variant of the image: for Gitea and Forgejo, the tag that ends in `-rootless`. If none of its programs changes its user, list s6's directory under `writable` instead.",
+  s6: 'it starts its programs with s6, which must write to its own directory. List that under `writable`.',
   tar: 'its GNU tar cannot unpack, because the sandbox blocks the system call openat2. Unpack in the Dockerfile, or use `bsdtar` (package libarchive-tools) or `busybox tar`.',
   'set-id':
     'a change of mode was refused. The sandbox forbids the set-user-ID and set-group-ID bits, as in `chmod g+s` or `chmod 2775`. An image has one user and one group, so leave those bits out.',
@@ -107,14 +107,25 @@ export function adviseOnImage(output: readonly string[], image: KnownImage, hide
   const init = initSystems.find((name) => obstacles.includes(name));
   if (init !== undefined) return [obstacleAdvice[init]];
 
-  const withoutRoot = withPythonCalls(output).filter((text) => !needsRoot(text));
+  const withoutRoot = withPythonCalls(output).filter((text) => isRoot(image) || !needsRoot(text));
   const writes = withoutRoot.flatMap((text) => parseDeniedWrite(text, 'image') ?? []);
   return [
-    ...(withoutRoot.length < output.length ? [rootAdvice] : []),
+    ...adviseOnUser(withPythonCalls(output), image),
     ...obstacles.map((name) => obstacleAdvice[name]),
     ...(image.port === undefined ? adviseOnLowPort(output, image) : adviseOnHostPorts(output, image)),
     ...(image.port !== undefined && output.some(bindsForeignAddress) ? [addressAdvice] : []),
     ...(writes.length > 0 ? adviseOnWrites(hidesPath ? [] : writes, image) : []),
+  ];
+}
+
+function adviseOnUser(output: readonly string[], image: KnownImage): string[] {
+  if (!isRoot(image)) return output.some(needsRoot) ? ['it needs root. Write `user: root` under `image`.'] : [];
+  const refusal = output.findLast(refusesRoot);
+  if (refusal === undefined) return [];
+  // Every user owns all files, but PostgreSQL names its superuser after this one.
+  const user = /initdb|pg_ctl|postgres/i.test(refusal) ? 'postgres' : '1000';
+  return [
+    `it refuses to run as root, and a change of user has no effect in an image. Write \`user: ${user}\` under \`image\`, or the name of another ordinary user.`,
   ];
 }
 
@@ -128,13 +139,15 @@ function adviseOnLowPort(output: readonly string[], image: KnownImage): string[]
   ];
 }
 
-function adviseOnHostPorts(output: readonly string[], { port, hostPorts = [] }: KnownImage): string[] {
+function adviseOnHostPorts(output: readonly string[], { port, hostPorts = [], defaults }: KnownImage): string[] {
   const refusals = findRefusedConnections(output);
   const refused = refusals.flatMap((one) => (one.to === 'loopback' ? one.port : []));
   const added = [...new Set(refused)].filter((one) => one !== port && !hostPorts.includes(one)).slice(-refusedPortsMax);
   const why = 'The image has its own loopback';
+  // The manifest needs its own `port` beside them.
+  const ownPort = defaults?.includes('port') ? ` and \`port: ${port}\`` : '';
   const lineWith = (more: (number | string)[]): string =>
-    `\`hostPorts: [${[...hostPorts, ...more].join(', ')}]\` under \`image\``;
+    `\`hostPorts: [${[...hostPorts, ...more].join(', ')}]\`${ownPort} under \`image\``;
   if (added.length > 0)
     return [
       `a connection to port ${added.join(', ')} on localhost was refused. ${why}. If that server runs on the host, write ${lineWith(added)}. If it is part of the image, it has not started.`,

@@ -48,6 +48,13 @@ export function rootSignIn(text: string): string | undefined {
 
 export const needsRoot = (text: string): boolean => rootSignIn(text) !== undefined;
 
+/** Many programs only warn of root and go on, so "should not" and "do not" are no signs. */
+const rejectsRoot =
+  /\b(can ?not|can't|(must|may) not|not supposed to|refus\w+ to) (be )?(run|start)\w*( [\w.-]+)? as (the )?root\b|"root" execution of .* is not permitted|how to run \w+ as root|running this as root/i;
+
+/** A program says this after a change of user, which has had no effect. */
+export const refusesRoot = (text: string): boolean => rejectsRoot.test(text.slice(0, lineLengthMax));
+
 /** The first match counts. The warning of tini that it is not process 1 is harmless, and matches none. */
 const obstacles = {
   's6-overlay': /\bs6-overlay[\w/.-]*: fatal: |\bs6-\w+: \w+: unable to \w+ \/var\/run\/s6\b/,
@@ -82,6 +89,7 @@ export const isImageSign = (text: string): boolean =>
   wantsLowPort(text) ||
   bindsForeignAddress(text) ||
   needsRoot(text) ||
+  refusesRoot(text) ||
   obstacleIn(text) !== undefined ||
   parseDeniedWrite(text, 'image') !== null;
 

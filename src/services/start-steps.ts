@@ -1,23 +1,33 @@
 /** Recognises a step that has failed without ending its process, in output that is untrusted. Pure. */
 import { posix } from 'node:path';
 import { findMissingProgram } from '../base/missing-program.ts';
+import { type ImageUser, isRoot } from '../ports/images.ts';
 import { parseDeniedWrite } from './denied-write.ts';
-import { bindsForeignAddress, isImageSign, obstacleIn, rootSignIn, wantsLowPort } from './image-signs.ts';
+import { bindsForeignAddress, isImageSign, obstacleIn, refusesRoot, rootSignIn, wantsLowPort } from './image-signs.ts';
 import { parseRefusedConnection } from './refused-connection.ts';
 import { isHarmless, isOpenPath, type ReleasePaths } from './release-writes.ts';
 
 export const failedStepsMax = 8;
 
+export interface StartedRelease extends ReleasePaths {
+  /** Only for an image. */
+  user?: ImageUser | undefined;
+}
+
+/** Debian's cron may start as an ordinary user, but it then cannot set the groups of any job. */
+const cronStart = /^\W*Starting (periodic command scheduler|crond?:)/;
 const cronSigns = [
-  // Debian's cron may start, but it cannot set the groups of any job.
-  /^\W*Starting (periodic command scheduler|crond?:)/,
   /^(\/usr\/s?bin\/)?(crond?|crontab)(\[\d+\])?: .*(can't|cannot|not permitted|denied|read-only|unrecognized|must be)/i,
   /\b(crond?|crontab): (command )?not found$/,
   /^(\/var\/spool\/cron\S*|crontabs\S*): .*(read-only file system|permission denied)/i,
   /^seteuid: (Operation not permitted|Invalid argument)$/,
 ];
 
-export const startsCron = (text: string): boolean => cronSigns.some((sign) => sign.test(text.slice(0, 500).trim()));
+/** Whether the line shows a cron that will run no job. */
+export function failsCron(text: string, release: Pick<StartedRelease, 'user'> | undefined): boolean {
+  const line = text.slice(0, 500).trim();
+  return cronSigns.some((sign) => sign.test(line)) || (cronStart.test(line) && !isRoot(release));
+}
 
 const migrationSigns = [
   // A traceback through the command of Django or Alembic
@@ -46,8 +56,8 @@ export const usesSnap = (text: string): boolean =>
  * Returns a name for the step that stays the same from one start and one release to the next, or null for any other line.
  * `text` has no colours.
  */
-export function nameFailedStep(text: string, paths: ReleasePaths): string | null {
-  if (startsCron(text)) return 'cron';
+export function nameFailedStep(text: string, paths: StartedRelease): string | null {
+  if (failsCron(text, paths)) return 'cron';
   if (isHarmless(text)) return null;
   if (usesSnap(text)) return 'snap';
   if (failsMigration(text)) return 'migration';
@@ -56,7 +66,8 @@ export function nameFailedStep(text: string, paths: ReleasePaths): string | null
   const isImage = paths.workdir !== undefined;
   const obstacle = isImage ? obstacleIn(text) : undefined;
   if (obstacle !== undefined) return obstacle;
-  const rootSign = isImage ? rootSignIn(text) : undefined;
+  if (isRoot(paths) && refusesRoot(text)) return 'refused root';
+  const rootSign = isImage && !isRoot(paths) ? rootSignIn(text) : undefined;
   if (rootSign !== undefined) return `root ${rootSign}`;
   if (isImage && wantsLowPort(text)) return 'low port';
   if (isImage && bindsForeignAddress(text)) return 'address';
@@ -74,7 +85,7 @@ const programIn = (text: string): string => /[a-z]{2,}/i.exec(text)?.[0] ?? '';
  * Like `nameFailedStep`, but it also names the lines that get no note, and that advice would take for the cause of a
  * failure. A later release that fails is compared by these names with the one that serves.
  */
-export function nameComplaint(text: string, paths: ReleasePaths): string | null {
+export function nameComplaint(text: string, paths: StartedRelease): string | null {
   const step = nameFailedStep(text, paths);
   if (step !== null) return step;
   const connection = parseRefusedConnection(text);

@@ -37,7 +37,7 @@ function run(argv: string[], { env = {}, data = ['storage'], settings = {} as Pa
   const spec = { data, writable: ['_image/app/cache'] };
   const invocation = invocationOf(argv, { spec, image, env: { PATH: '/bin', ...env } }, 'entrypoint');
   const [file = '', ...args] = throughPipe(invocation.argv);
-  const { status, stdout } = spawnSync(file, args, { env: invocation.env, encoding: 'utf8' });
+  const { status, stdout } = spawnSync(file, args, { env: invocation.env, encoding: 'utf8', timeout: 60_000 });
   return { status, lines: stdout.trim().split('\n') };
 }
 
@@ -53,6 +53,48 @@ it('a command writes only to its own directories, and cannot create a namespace'
     'touch: a: Read-only file system',
     expect.stringMatching(/^unshare.*not permitted/),
   ]);
+});
+
+describe('root of an image', () => {
+  const settings = { user: { uid: 0, gid: 0, name: 'root', isSubstitute: false, ignoresChanges: true as const } };
+  const asRoot = (script: string, user = settings.user) => run(['sh', '-c', script], { settings: { user } });
+
+  it('has no capability, also after another exec', () => {
+    const { lines } = asRoot('id -u; sh -c "grep -E \'^(Cap|NoNewPrivs)\' /proc/self/status"');
+    const empty = ['Inh', 'Prm', 'Eff', 'Bnd', 'Amb'].map((set) => `Cap${set}:\t${'0'.repeat(16)}`);
+    expect(lines).toEqual(['0', ...empty, 'NoNewPrivs:\t1']);
+  });
+
+  it.each(['mount -t tmpfs a /tmp', 'umount /proc', 'chroot /bin /sh', 'unshare -U true', 'mknod /tmp/a c 1 3'])(
+    'cannot run %s',
+    (command) => {
+      expect(asRoot(command).lines).toEqual([expect.stringMatching(/not permitted|permission denied/i)]);
+    },
+  );
+
+  it.each([0, 33])('and a named user change an owner without effect: %i', (uid) => {
+    const script = 'touch /tmp/a && chown 70:70 /tmp/a && chown -h 71 /tmp/a && stat -c %u /tmp/a';
+    expect(asRoot(script, { ...settings.user, uid }).lines).toEqual([String(uid)]);
+  });
+
+  it('differs in that from the user of an older release', () => {
+    expect(run(['sh', '-c', 'touch /tmp/a; chown 70 /tmp/a']).status).toBe(1);
+  });
+
+  /** Starts itself again until it has done so `times` times. */
+  const restarting = (times: number, pause = ''): string =>
+    `export again='${pause} n=$((n+1)); [ $n = ${times} ] && exit 7; export n; exec sh -c "$again"'; exec sh -c "$again"`;
+
+  it('is ended with the line to write if it keeps starting itself', () => {
+    const { status, lines } = asRoot(restarting(-1));
+    expect(lines).toEqual([expect.stringMatching(/keeps starting itself.*`user: 1000`/)]);
+    expect(status).toBeNull();
+  });
+
+  it('may start itself a few times, and has no child that it has not started', () => {
+    expect(asRoot(restarting(10, 'sleep 0.1;'))).toEqual({ status: 7, lines: [''] });
+    expect(asRoot('exec grep -ls "^PPid:.$$$" /proc/[0-9]*/status').lines).toEqual(['']);
+  });
 });
 
 describe('a command of the host beside an image', () => {

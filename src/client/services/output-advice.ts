@@ -1,13 +1,12 @@
 /** Finds the remedy in the output of a process, a job or a run that has failed. Only its readers get this advice. Pure. */
 import { posix } from 'node:path';
 import { isWithin } from '../../base/paths.ts';
-import type { KnownImage } from '../../ports/images.ts';
+import { isRoot, type KnownImage } from '../../ports/images.ts';
 import { dataRoot } from '../../services/data.ts';
 import { type DeniedWrite, findDeniedWrite, parseDeniedWrite } from '../../services/denied-write.ts';
 import { linesOfFailure } from '../../services/failure-lines.ts';
 import { adviseOnImage } from '../../services/image-advice.ts';
-import { needsRoot } from '../../services/image-signs.ts';
-import { failsMigration, missingProgramIn, startsCron, usesSnap } from '../../services/start-steps.ts';
+import { failsCron, failsMigration, missingProgramIn, usesSnap } from '../../services/start-steps.ts';
 import { isCache } from '../../services/writable-paths.ts';
 import { plainOutput } from './error-line.ts';
 
@@ -21,8 +20,12 @@ const missingPort = /Missing environment variable "PORT"|KeyError: 'PORT'|key no
 const portAdvice =
   'the host gives PORT only to `web`, and a fixed `port` also to jobs and runs. Set any number, such as `PORT: 3333`, in `env`, or in the `env` of a worker.';
 
-const cronAdvice =
-  'cron cannot run jobs in a service, which has one ordinary user. Remove its start, and list the jobs under `schedule` in the manifest.';
+function adviseOnCron(image: KnownImage | undefined): string {
+  const schedule = 'Remove its start, and list the jobs under `schedule` in the manifest.';
+  if (isRoot(image)) return `cron has failed, and runs no jobs. ${schedule}`;
+  const asRoot = image === undefined ? '' : ' Or write `user: root` under `image`.';
+  return `cron cannot run jobs as an ordinary user. ${schedule}${asRoot}`;
+}
 
 const snapAdvice = 'a snap cannot run in a service. Install the browser as docs/operating/ubuntu.md#browsers says.';
 
@@ -90,9 +93,9 @@ export const adviseOnOutput = (output: readonly string[], options: AdviceOptions
 
 /** Like `adviseOnOutput`, for lines that are known to matter. */
 export function adviseOnLines(all: readonly string[], options: AdviceOptions): string[] {
-  // Neither root nor a writable directory would help cron.
-  const output = all.filter((text) => !startsCron(plainOutput(text)));
   const { image, hidesPath = false } = options;
+  // The lines of cron have their own remedy.
+  const output = all.filter((text) => !failsCron(plainOutput(text), image));
   const ofOwner = options.isAdopted ? null : adviseOnOwner(output, options);
   const write = image || ofOwner ? null : findDeniedWrite(output);
   return [
@@ -101,14 +104,14 @@ export function adviseOnLines(all: readonly string[], options: AdviceOptions): s
     ...(write === null ? [] : [adviseOnWrite(write, options)]),
     ...(output.some((text) => missingPort.test(text)) ? [portAdvice] : []),
     ...(output.some(usesSnap) ? [snapAdvice] : []),
-    ...(output.length < all.length ? [cronAdvice] : []),
+    ...(output.length < all.length ? [adviseOnCron(image)] : []),
   ];
 }
 
 /** Returns the remedies for the lines of one step, after which the process has gone on. */
 export function adviseOnIgnoredStep(lines: readonly string[], service: string, options: AdviceOptions): string[] {
   const text = lines.at(-1) ?? '';
-  if (startsCron(text)) return [cronAdvice];
+  if (failsCron(text, options.image)) return [adviseOnCron(options.image)];
   if (failsMigration(text))
     return [
       `a migration logged an error, so the schema may be incomplete. Read \`claudecluster logs ${service}\`. Move the migration to \`releaseCommand\`, where a failure stops the deployment.`,
@@ -116,9 +119,5 @@ export function adviseOnIgnoredStep(lines: readonly string[], service: string, o
   const missing = missingProgramIn(text);
   if (missing !== undefined)
     return [`${missing} is not installed. Install it or remove that step, and begin the script with \`set -e\`.`];
-  if (options.image && needsRoot(text))
-    return [
-      'it needs root, but an image runs as one ordinary user. If that step starts a program, such as a worker, the program does not run. Start it without a change of user, or list it under `processes`.',
-    ];
   return adviseOnLines(lines, options);
 }

@@ -3,7 +3,7 @@
 import { jobAt } from '../../deploy/model/jobs.ts';
 import { nameSome } from '../../deploy/model/task-rules.ts';
 import type { DeployOptions, DeployPlan, PlannedHost } from '../../deploy/service-api.ts';
-import type { KnownImage } from '../../ports/images.ts';
+import type { ImageUser, KnownImage } from '../../ports/images.ts';
 import { webProcess } from '../../ports/services.ts';
 import { formatBytes } from '../duration.ts';
 import { type Line, line, releaseText, span, table } from '../render/text.ts';
@@ -65,8 +65,15 @@ export const imageLines = (image: KnownImage | undefined): Line[] =>
 function summaryLines({ id, origin, arch, user }: KnownImage): Line[] {
   if (user === undefined) return [];
   const name = origin === undefined ? id : `${origin.ref.replace(/@.*/, '')}@${origin.digest}`;
-  const instead = user.isSubstitute ? ' instead of root' : '';
-  return [line(`image: ${name} (${arch})`), line(`It runs as the ordinary user ${user.name} (${user.uid})${instead}.`)];
+  return [line(`image: ${name} (${arch})`), line(userText(user))];
+}
+
+function userText({ uid, name, isSubstitute, ignoresChanges }: ImageUser): string {
+  if (uid === 0) return 'It runs as root of its own user namespace, without rights on the host.';
+  const ordinary = `It runs as the ordinary user ${name} (${uid})`;
+  if (!isSubstitute) return `${ordinary}.`;
+  const why = ignoresChanges ? ', because its start script would start itself again as another user' : '';
+  return `${ordinary} instead of root${why}.`;
 }
 
 function networkLines({ port, hostPorts }: KnownImage): Line[] {

@@ -12,8 +12,7 @@ import { adviseOnImagePort } from '../../services/image-advice.ts';
 import { needsRoot } from '../../services/image-signs.ts';
 import { messageIn } from '../../services/logged-write.ts';
 import { signsOfText } from '../../services/previous-texts.ts';
-import type { ReleasePaths } from '../../services/release-writes.ts';
-import { nameComplaint, nameFailedStep, startsCron } from '../../services/start-steps.ts';
+import { failsCron, nameComplaint, nameFailedStep, type StartedRelease } from '../../services/start-steps.ts';
 import { refusedReport, reportOf, type UpdateReport } from '../report.ts';
 import { quoteOf, splitReplica } from './error-line.ts';
 import { adviseOnIgnoredStep, adviseOnLines } from './output-advice.ts';
@@ -162,9 +161,9 @@ export function startStepNotes({ service, deployment, outcome }: UpdateRecord): 
 }
 
 const isPlainWrite = (text: string): boolean =>
-  parseDeniedWrite(text, 'image') !== null && !needsRoot(text) && !startsCron(text);
+  parseDeniedWrite(text, 'image') !== null && !needsRoot(text) && !failsCron(text, undefined);
 
-function pathsOf(deployment: Deployment | undefined): ReleasePaths {
+function pathsOf(deployment: Deployment | undefined): StartedRelease {
   const { image, data = [] } = deployment?.settings ?? {};
   return image ? { ...image, workdir: image.workdir ?? '/' } : { writable: [], data };
 }

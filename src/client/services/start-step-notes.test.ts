@@ -90,6 +90,14 @@ it('each step that needs root gets a note that quotes its line', () => {
   expect(notes.join()).not.toMatch(/entrypoint/i);
 });
 
+it('as root, cron may start, and a program that refuses root is a failed step', () => {
+  const asRoot = { ...image, user: { uid: 0, gid: 0, name: 'root', isSubstitute: false } };
+  const refusal = 'initdb: error: cannot be run as root';
+  expect(nameFailedStep('Starting periodic command scheduler: cron.', asRoot)).toBeNull();
+  expect(refusal).toMatch(new RegExp(startSigns, 'i'));
+  expect(nameFailedStep(refusal, asRoot)).not.toBeNull();
+});
+
 it('a reader without the lines gets the logs command, and a failed deployment gets no such note', () => {
   expect(startStepNotes(recordWith([])).join()).toContain('claudecluster logs shop');
   expect(startStepNotes(recordWith(['seteuid: Invalid argument'], 'reverted'))).toEqual([]);

@@ -2,6 +2,7 @@
 import { isUnknownCall } from '../../api/errors.ts';
 import { ClusterError } from '../../errors.ts';
 import { refuseInheritedAddresses } from '../../project/manifest/inherited-addresses.ts';
+import type { ExistingService } from '../../project/pack/choose-image-defaults.ts';
 import type { PackedService, PackOptions } from '../../project/pack.ts';
 import { sitePathsMax } from '../../services/messages.ts';
 import type { Context } from '../context.ts';
@@ -47,10 +48,20 @@ async function findPublished({ services }: Session, service: string, paths: stri
   return published;
 }
 
+/** A service counts as new until it has committed a release, or got data from a restore. */
+async function findService({ services }: Session, service: string): Promise<ExistingService | null> {
+  const view = await services.show(service).catch((error) => {
+    if (error instanceof ClusterError && error.code === 'not-found') return null;
+    throw error;
+  });
+  return view?.release || view?.restore ? { image: view.image } : null;
+}
+
 /** The questions of packing to the cluster. */
-export const questionsTo = (session: Session): Pick<PackOptions, 'listSecrets' | 'findPublished'> => ({
+export const questionsTo = (session: Session): Pick<PackOptions, 'listSecrets' | 'findPublished' | 'findService'> => ({
   listSecrets: (service) => listSecrets(session, service),
   findPublished: (service, paths) => findPublished(session, service, paths),
+  findService: (service) => findService(session, service),
 });
 
 /** The notes that scripts and agents see before the upload. The plan has all notes. */

@@ -8,7 +8,7 @@ import type { NodeInfo } from '../../ports/membership.ts';
 import type { VersionInfo } from '../../ports/release-info.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import type { Store } from '../../ports/store.ts';
-import { newFieldsOf } from '../../release/field-traits.ts';
+import { describeRemoval, newFieldsOf } from '../../release/field-traits.ts';
 
 /** A part of deploy/model/definition.ts. */
 const definitionSchema = z.object({
@@ -46,7 +46,7 @@ export async function refuseServiceFormats(store: Store, target: VersionInfo, no
     const { name, current, running, releases } = definition;
     const refuse = (names: string[], describe: (fields: string) => string): Refusal => {
       const fields = names.map((field) => `\`${field}\``).join(', ');
-      const next = `remove ${fields} from the manifest of ${name} and run ${deployCommand(name)}; then update again`;
+      const next = `${describeRemoval(names, `the manifest of ${name}`)} and run ${deployCommand(name)}; then update again`;
       return refusal('format', null, `the service ${name} ${describe(fields)}`, `no service with ${fields}`, next);
     };
     // The first release is the target of the latest deployment.

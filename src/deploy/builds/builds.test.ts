@@ -436,3 +436,33 @@ it('each deployment of a reference fetches it, and gets the release of that fetc
   };
   expect(await fetch()).not.toBe(await fetch());
 });
+
+describe('the host that fetches an image', () => {
+  const imageDefaults = ['port', 'health', 'ready'] as const;
+  const exec: ServiceSpec['health'] = { kind: 'exec', argv: ['healthcheck'] };
+  const http: ServiceSpec['health'] = { kind: 'http', host: '127.0.0.1', port: 22, path: '/' };
+  const fetch = async (open: ServiceSpec['imageDefaults'] & {}, changes: Partial<ServiceSpec>) => {
+    const world = await runningShop();
+    const ticket = await ticketFor(world, {
+      spec: { image: {}, imageDefaults: open },
+      recipe: { image: 'a.test/shop:1' },
+    });
+    return world.control.finishBuild(world.build(ticket, changes));
+  };
+
+  it('may fill in the defaults that the manifest leaves open', async () => {
+    const changes = { network: { port: 80 }, health: exec, readyMs: 240_000 };
+    await expect(fetch([...imageDefaults], changes)).resolves.toHaveProperty('release');
+  });
+
+  it.each<[ServiceSpec['imageDefaults'] & {}, Partial<ServiceSpec>]>([
+    [[], { network: { port: 80 } }],
+    [[], { health: exec }],
+    [[], { readyMs: 240_000 }],
+    [[], { imageDefaults: ['health'], health: exec }],
+    [[...imageDefaults], { network: { port: 80, hostPorts: [5432] } }],
+    [[...imageDefaults], { health: http }],
+  ])('with the open settings %j may not write %j', async (open, changes) => {
+    await expect(fetch(open, changes)).rejects.toThrow('has changed the manifest');
+  });
+});

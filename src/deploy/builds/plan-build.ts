@@ -157,8 +157,19 @@ function bestFirst(input: DeployInput, nodes: NodeInfo[], lastHost: string | und
     .map(({ node }) => node);
 }
 
-/** Packing adds `dataDirectories`, which it finds in the build's output. */
-export const specDigest = ({ dataDirectories: _found, ...spec }: ServiceSpec): string => digestOf(spec);
+/**
+ * Packing adds `dataDirectories`, which it finds in the build's output, and the defaults of an image. Those count only
+ * as far as they give a release more than its own code has: ports of the host, or a check that the host makes.
+ */
+export function specDigest({ dataDirectories: _found, ...spec }: ServiceSpec): string {
+  const { imageDefaults = [], network, health } = spec;
+  return digestOf({
+    ...spec,
+    ...(imageDefaults.includes('port') && { network: network?.hostPorts }),
+    ...(imageDefaults.includes('health') && health.kind !== 'http' && { health: undefined }),
+    ...(imageDefaults.includes('ready') && { readyMs: undefined }),
+  });
+}
 
 /** The order of an object's fields does not count. */
 function digestOf(value: object): string {

@@ -311,6 +311,7 @@ export function asKnownRelease({ version, spec, sizeBytes, image, nodeMajor }: S
     image: spec.image && {
       ...image,
       ...spec.network,
+      ...(spec.imageDefaults && { defaults: spec.imageDefaults }),
       writable: (spec.writable ?? []).map(withoutImageRoot),
       data: (spec.data ?? []).map(withoutImageRoot),
     },

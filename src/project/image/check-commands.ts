@@ -35,6 +35,9 @@ export function checkCommands(image: Folded, manifest: Manifest): void {
   }
 }
 
+/** Whether a command that begins with this program certainly fails. */
+export const lacksProgram = (image: Folded, program: string): boolean => findFault(image, program) !== null;
+
 /** An entrypoint may give its arguments any meaning, so only its own program is certain. */
 function firstProgram({ field, argv }: Command, settings: ImageSettings): { source: string; program: string } {
   const entrypoint = directFields.test(field) ? [] : settings.entrypoint;

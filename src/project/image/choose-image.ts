@@ -31,6 +31,9 @@ const runConfig = z.object({
   Env: texts,
   ExposedPorts: keys,
   Volumes: keys,
+  Shell: texts,
+  /** The period is in nanoseconds. */
+  Healthcheck: z.object({ Test: texts, StartPeriod: z.number().nullish() }).nullish(),
 });
 export const imagePlatform = z.object({
   os: z.string(),

@@ -139,7 +139,7 @@ function locate(project: ImageProject, setting: 'archive' | 'dockerfile' | 'cont
 /** Returns a source without files. A host checks it like a release, so its own copy of the spec names no image. */
 function stampManifest({ dir, manifest, gitCommit }: ImageProject, version: string): Stamped {
   const spec = { v: 2, ...manifest, version } as const;
-  const { image: _image, network: _network, ...stored } = spec;
+  const { image: _image, network: _network, imageUser: _user, imageDefaults: _defaults, ...stored } = spec;
   return { ...stampDraft({ root: dir, entries: new Map() }, stored, gitCommit), spec };
 }
 

@@ -2,8 +2,9 @@
  * Describes a container image as a service's release, without unpacking it (design/images.md).
  *
  * open-archive.ts and choose-image.ts find the image. layer-index.ts lists each of its layers, unless index-cache.ts knows
- * it, and apply-layer.ts folds the lists into one tree. image-user.ts and places.ts add what hosts need, and list-tree.ts
- * makes the release's list. contents.ts later reads the files that a receiver asks for.
+ * it, and apply-layer.ts folds the lists into one tree. image-user.ts and places.ts add what hosts need,
+ * image-defaults.ts completes the spec, and list-tree.ts makes the release's list. contents.ts later reads the files that a
+ * receiver asks for.
  */
 
 import { sumBy } from '../../base/sum.ts';
@@ -17,14 +18,16 @@ import type { ReleaseSource } from '../../release/list.ts';
 import { specBytesMax, stopSignals } from '../../release/service-spec.ts';
 import { hasPort } from '../../services/spec.ts';
 import { visible } from '../manifest/field-types.ts';
+import { commandsOf } from '../manifest/manifest.ts';
 import { addEntry, type Draft, fileInMemory } from '../pack/draft.ts';
 import { listPrivateFiles } from '../pack/private-files.ts';
 import { jsonFile, type Stamped, stampDraft } from '../pack/stamp.ts';
 import { applyLayer, checkEntry } from './apply-layer.ts';
-import { checkCommands } from './check-commands.ts';
+import { checkCommands, lacksProgram } from './check-commands.ts';
 import { chooseImage, type Image, type RunConfig } from './choose-image.ts';
 import { refuseClusterKeys } from './cluster-keys.ts';
 import { createContents, type IndexedLayer } from './contents.ts';
+import { withImageDefaults } from './image-defaults.ts';
 import { ImageTree } from './image-tree.ts';
 import { addUser } from './image-user.ts';
 import { openCachedIndex } from './index-cache.ts';
@@ -36,6 +39,7 @@ import { openArchive } from './open-archive.ts';
 import { addMountPoints, addPlaces, addWorkdir, checkAssets, notesOnVolumes } from './places.ts';
 import { findPrivateFiles, refuseInAssets } from './private-files.ts';
 import { Scratch } from './scratch.ts';
+import { findSelfRestart } from './self-restart.ts';
 import type { TarEntry } from './tar-entries.ts';
 import { notesOnTemporaryFiles } from './temporary-files.ts';
 import { notesOnHome } from './user-home.ts';
@@ -102,21 +106,29 @@ async function describeImage(
   for (const { entries } of layers) applyLayer(tree, entries);
 
   addMountPoints(tree, contents);
-  const { user, home } = await addUser(tree, contents, config.User ?? '');
   const workdir = addWorkdir(tree, config.WorkingDir ?? '/');
+  const running = { ...readRunSettings(config, spec.image?.entrypoint), workdir };
+  const commands = [running.entrypoint, running.command, ...commandsOf(spec).map(({ argv }) => argv)];
+  const { user, home } = await addUser(tree, contents, {
+    ofImage: config.User ?? '',
+    ofManifest: spec.imageUser,
+    allowsRoot: spec.imageDefaults?.includes('user') === true,
+    findSelfRestart: () => findSelfRestart({ tree, contents, settings: running }, commands.flat()),
+  });
   const places = addPlaces(tree, spec, workdir);
   const settings: ImageSettings = {
     arch,
     id,
     ...(origin && { origin }),
-    ...readRunSettings(config, spec.image?.entrypoint),
-    workdir,
+    ...running,
     user,
     places: Object.fromEntries(places.map((place) => [place.path, `${imageRoot}${place.real}`])),
   };
   const metadata = draftSettings(settings);
   checkCommands({ tree, settings, places }, spec);
-  const notes = notesOnVolumes(tree, Object.keys(config.Volumes ?? {}), places);
+  const lacks = (program: string): boolean => lacksProgram({ tree, settings, places }, program);
+  const { spec: completed, notes } = withImageDefaults(spec, { config, settings, lacks });
+  notes.push(...notesOnVolumes(tree, Object.keys(config.Volumes ?? {}), places));
   notes.push(...notesOnHome({ tree, settings, places }, spec, home));
   notes.push(...notesOnTemporaryFiles(tree, settings, places));
   const privateFiles = findPrivateFiles(tree, workdir);
@@ -135,7 +147,7 @@ async function describeImage(
   const withKeys = layers.flatMap(({ entries }) => entries.filter(({ keys }) => keys !== undefined));
   refuseClusterKeys(withKeys, listed);
   const version = spec.version ?? `0.0.0+${id.replace('sha256:', '').slice(0, 12)}`;
-  const stamped = stampDraft(metadata, { ...spec, version }, options.gitCommit, listed);
+  const stamped = stampDraft(metadata, { ...completed, version }, options.gitCommit, listed);
   const source: ReleaseSource = {
     list: stamped.source.list,
     prepare: (files) => contents.prepare(files.map(({ content }) => content)).catch(throwReadError),

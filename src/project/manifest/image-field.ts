@@ -2,7 +2,14 @@
 import { posix } from 'node:path';
 import { isRecord } from '../../base/strict-fields.ts';
 import { type ImageSource, imageRoot } from '../../ports/images.ts';
-import { type NetworkSpec, type ServiceSpec, webProcess } from '../../ports/services.ts';
+import {
+  type ImageDefault,
+  imageDefaults,
+  type NetworkSpec,
+  type ServiceSpec,
+  webProcess,
+} from '../../ports/services.ts';
+import { specPatterns } from '../../release/service-spec.ts';
 import { parseReference, referenceForm } from '../../services/image-reference.ts';
 import {
   anyText,
@@ -16,6 +23,7 @@ import {
   type Place,
   refuse,
   visible,
+  yesOrNo,
 } from './field-types.ts';
 import { hasImagePort, networkFields, resolveNetwork } from './image-network.ts';
 import { command, variableName } from './manifest-values.ts';
@@ -83,6 +91,14 @@ const settings = mapping(
     login: described('The secret that has USER:PASSWORD for the registry of `ref`.', login),
     archive: described('The output of `docker save`, or an OCI archive.', localPath('shop.tar')),
     entrypoint: described("Replaces the image's ENTRYPOINT. [] drops it.", entrypoint),
+    user: described(
+      "Replaces the image's USER. `chown` and a change of user then succeed without effect.",
+      matching(specPatterns.imageUser, 'a user of the image or a number, such as root, www-data or 1000:1000'),
+    ),
+    defaults: described(
+      'Whether the image supplies root, `image.port` and `health`. Default: true for a new service, which keeps that.',
+      yesOrNo,
+    ),
     ...networkFields,
   },
   {
@@ -101,6 +117,8 @@ const settings = mapping(
       username: 'login',
       password: 'login',
       tar: 'archive',
+      uid: 'user',
+      runAs: 'user',
       ports: 'port',
       expose: 'port',
       containerPort: 'port',
@@ -122,6 +140,8 @@ interface ImageField {
   source: ImageSource;
   entrypoint?: string[] | undefined;
   network?: NetworkSpec | undefined;
+  user?: string | undefined;
+  defaults?: boolean | undefined;
 }
 
 export const image: Field<ImageField> = {
@@ -138,8 +158,8 @@ export const image: Field<ImageField> = {
     for (const [source, own] of Object.entries(sources))
       for (const name of own.filter((one) => one in value && !(source in value)))
         refuse(name, inside(at, name), `this setting only with \`${source}\``);
-    const { dockerfile, context = '.', target, args = {}, ref, login, archive, entrypoint } = read;
-    const running = { entrypoint, network: resolveNetwork(read, value, at) };
+    const { dockerfile, context = '.', target, args = {}, ref, login, archive, entrypoint, user, defaults } = read;
+    const running = { entrypoint, user, defaults, network: resolveNetwork(read, value, at) };
     if (ref && login && parseReference(ref)?.registry === undefined)
       refuse(ref, inside(at, 'ref'), "the registry's host name before it, because only that registry gets the `login`");
     if (ref) return { source: { kind: 'reference', ref, ...(login && { login }) }, ...running };
@@ -150,7 +170,7 @@ export const image: Field<ImageField> = {
 };
 
 /** The settings that say how an image runs, wherever it comes from. */
-const ofEverySource = ['entrypoint', ...Object.keys(networkFields)];
+const ofEverySource = ['entrypoint', 'user', 'defaults', ...Object.keys(networkFields)];
 
 /** Returns both values as mappings. An environment with another kind of source inherits only `ofEverySource`. */
 export function imagesToMerge(base: unknown, change: string | Written): [Written, Written] {
@@ -204,8 +224,19 @@ export function checkBesideImage(
         ? `\`image: {ref: ${visible(written.image)}, port: ${port}}\``
         : `\`port: ${port}\` under \`image\``;
     const remedy = `if it listens on ${port}, write ${line}, and use \`domain\` for ports 80 and 443`;
-    refuse(written.port, inside(at, 'port'), `a port from 1024, because an image runs without root; ${remedy}`);
+    refuse(
+      written.port,
+      inside(at, 'port'),
+      `a port from 1024, because an image has no rights on the host's network; ${remedy}`,
+    );
   }
+}
+
+/** Returns the settings that the manifest as typed leaves to its image. */
+export function unsetImageDefaults(written: Written): ImageDefault[] {
+  const web = isRecord(written.processes) ? written.processes[webProcess] : undefined;
+  const sections = { user: [written.image], port: [written.image], health: [written, web], ready: [written] };
+  return imageDefaults.filter((name) => !sections[name].some((section) => isRecord(section) && name in section));
 }
 
 /** Without `run`, the image's command is `web`, unless the manifest has only workers or schedules. */

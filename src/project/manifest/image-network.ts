@@ -2,7 +2,17 @@
 import { isRecord } from '../../base/strict-fields.ts';
 import type { NetworkSpec } from '../../ports/services.ts';
 import { hostPortsMax, specRanges } from '../../release/service-spec.ts';
-import { described, type Field, inside, listOf, orEmpty, type Place, refuse, wholeNumber } from './field-types.ts';
+import {
+  described,
+  type Field,
+  inside,
+  listOf,
+  orEmpty,
+  type Place,
+  refuse,
+  wholeNumber,
+  yesOrNo,
+} from './field-types.ts';
 
 type Written = Record<string, unknown>;
 
@@ -20,10 +30,10 @@ function readDockerForm(value: unknown): { outer: number | undefined; inner: num
 /** Returns what to write instead of a value of `image.port` that is no port. */
 function expectedPort(value: unknown): string {
   if (Array.isArray(value))
-    return "one port, such as 80; an image with several public ports needs the host's network, so remove this line";
+    return "one port, such as 80; an image with several public ports needs the host's network, so write `port: false`";
   const form = readDockerForm(value);
   if (form === undefined) return 'the port on which the image listens, a whole number from 1 to 65535';
-  if (form.isUdp) return "a TCP port; an image that serves UDP needs the host's network, so remove this line";
+  if (form.isUdp) return "a TCP port; an image that serves UDP needs the host's network, so write `port: false`";
   if (form.outer === undefined) return `only the number: \`port: ${form.inner}\``;
   return `only the image's own port: \`port: ${form.inner}\`; at the top level, write a \`domain\` or the host's \`port: ${form.outer}\``;
 }
@@ -43,6 +53,14 @@ const portField = (expected: (value: unknown) => string): Field<number> => ({
 
 const hostPort = portField(expectedHostPort);
 const hostPortList = listOf(hostPort);
+
+const imagePort = portField(expectedPort);
+const isOff = (value: unknown): boolean => yesOrNo.read(value, { path: [], problems: [] }) === false;
+
+const portOrOff: Field<number | false> = {
+  schema: { anyOf: [imagePort.schema, { enum: [false, 'false', 'no'] }] },
+  read: (value, at) => (isOff(value) ? false : imagePort.read(value, at)),
+};
 
 const hostPorts: Field<number[]> = {
   schema: {
@@ -65,27 +83,31 @@ const hostPorts: Field<number[]> = {
 
 export const networkFields = {
   port: described(
-    'The image listens on this port, and gets it as PORT. Each process then has a network of its own.',
-    portField(expectedPort),
+    'The image listens on this port, and gets it as PORT. Each process then has a network of its own. false shares that of the host.',
+    portOrOff,
   ),
   hostPorts: described("Further ports on the host's loopback that the image may connect to.", orEmpty(hostPorts)),
 };
 
 /** `written` has the settings of `image` as typed, and `at` is their place. */
 export function resolveNetwork(
-  { port, hostPorts = [] }: Partial<NetworkSpec>,
+  { port, hostPorts = [] }: { port?: number | false; hostPorts?: number[] },
   written: Written,
   at: Place,
 ): NetworkSpec | undefined {
   const place = inside(at, 'hostPorts');
-  if (hostPorts.length > 0 && !('port' in written))
-    refuse(written.hostPorts, place, "`port` under `image` as well; without it, the image shares the host's network");
-  if (port === undefined) return undefined;
+  if (hostPorts.length > 0 && (!('port' in written) || port === false))
+    refuse(
+      written.hostPorts,
+      place,
+      "the image's own `port` under `image` as well; on the host's network, it reaches every port",
+    );
+  if (port === undefined || port === false) return undefined;
   if (hostPorts.includes(port))
     refuse(written.hostPorts, place, `a list without ${port}, because the image itself listens there (\`image.port\`)`);
   return { port, ...(hostPorts.length > 0 && { hostPorts }) };
 }
 
-/** Whether the manifest as typed has `image.port`, valid or not. */
+/** Whether the manifest as typed has a port as `image.port`, valid or not. */
 export const hasImagePort = (written: Written): written is Written & { image: Written } =>
-  isRecord(written.image) && 'port' in written.image;
+  isRecord(written.image) && 'port' in written.image && !isOff(written.image.port);

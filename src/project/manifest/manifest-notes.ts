@@ -42,17 +42,24 @@ function notesOnCommand({ field, argv, variables }: Command, { requires }: Manif
     : [`The script of \`${field}\` has $${quoted} in single quotes, where a shell expands nothing. Use double quotes.`];
 }
 
+/** Returns the port that a command names, unless it also uses $PORT. */
+export function portNamedInRun(run: string[]): number | undefined {
+  const line = run.join(' ');
+  const [, port] = /(?:\bPORT=|--port[= ]|(?:localhost|\d\.\d+\.\d+\.\d+):)(\d{2,5})\b/.exec(line) ?? [];
+  return port === undefined || /\$\{?PORT\b/.test(line) ? undefined : Number(port);
+}
+
 function notesOnPort(manifest: Manifest): string[] {
-  const [, port] =
-    /(?:\bPORT=|--port[= ]|(?:localhost|\d\.\d+\.\d+\.\d+):)(\d{2,5})\b/.exec(manifest.run.join(' ')) ?? [];
-  if (port === undefined || /\$\{?PORT\b/.test(manifest.run.join(' '))) return [];
+  const port = portNamedInRun(manifest.run);
+  if (port === undefined) return [];
   const { network } = manifest;
   if (network !== undefined) {
     const remedy = `If it listens there, write \`port: ${port}\` under \`image\``;
-    const isListed = [network.port, ...(network.hostPorts ?? [])].includes(Number(port));
+    const isListed = [network.port, ...(network.hostPorts ?? [])].includes(port);
     return isListed ? [] : [`\`run\` names port ${port}, but \`image.port\` is ${network.port}. ${remedy}.`];
   }
-  if (manifest.domain === undefined || manifest.port !== null) return [];
+  // The image may expose that port, which shows only when it is packed.
+  if (manifest.domain === undefined || manifest.port !== null || manifest.imageDefaults?.includes('port')) return [];
   return [`\`run\` names port ${port}, but the host chooses the port. If it listens there, write $PORT instead.`];
 }
 

@@ -9,7 +9,7 @@ import { isRecord } from '../../base/strict-fields.ts';
 import { decodeText, findPasteArtifact } from '../../base/user-text.ts';
 import { ClusterError } from '../../errors.ts';
 import type { ImageSource } from '../../ports/images.ts';
-import type { ProcessSpec, ServiceSpec } from '../../ports/services.ts';
+import type { ImageDefault, ProcessSpec, ServiceSpec } from '../../ports/services.ts';
 import { smokeVariable } from '../../ports/smoke.ts';
 import { findNestedPath, specBytesMax } from '../../release/service-spec.ts';
 import { enginesOf, fieldsFor, packagesOf, providedVariablesOf } from '../../services/databases.ts';
@@ -18,7 +18,7 @@ import { type BuildLimits, type BuildSettings, buildLimitsOf, resolveBuild } fro
 import { withDomainDefaults } from './domain-defaults.ts';
 import { applyEnvironment, checkEnvironment, locateProblem, serviceIn } from './environments.ts';
 import { inside, type Place, type Problem, refuse, visible } from './field-types.ts';
-import { checkBesideImage, withImagePaths } from './image-field.ts';
+import { checkBesideImage, unsetImageDefaults, withImagePaths } from './image-field.ts';
 import { fieldsNotWithUnit, type ManifestFields, manifestFields } from './manifest-fields.ts';
 import { clusterName } from './manifest-values.ts';
 import { resolveParts, withInternalName } from './part-fields.ts';
@@ -71,6 +71,13 @@ export function commandsOf(manifest: Manifest): Command[] {
 /** Reads only as much as `parseManifest` needs to refuse a file that is too long. Throws errno errors. */
 export const readManifestFile = (file: string): Buffer => readStart(file, 4 * specBytesMax + 8);
 
+/** What a manifest says about the defaults of its image. Only the cluster knows whether the service is new. */
+export interface ImageChoices {
+  /** Its `image.defaults`. */
+  takesDefaults: boolean | undefined;
+  unset: ImageDefault[];
+}
+
 /** A manifest as it applies without an environment, or with one. */
 export interface Variant {
   environment?: string;
@@ -80,7 +87,7 @@ export interface Variant {
   /** Absent if the project is deployed as it is. */
   build?: BuildSettings;
   /** Never with `build`. The limits apply to the fetch of a reference. */
-  image?: { source: ImageSource; limits: BuildLimits };
+  image?: { source: ImageSource; limits: BuildLimits; choices: ImageChoices };
   /** The name of a saved cluster. */
   cluster?: string;
   /** Its fields as typed, after the merge and without `environments`. */
@@ -246,12 +253,16 @@ function toVariant(
   if (manifest === null) return null;
   const common = { ...(fields.cluster && { cluster: fields.cluster }), written };
   if (fields.image === undefined) return { manifest, ...(build && { build }), ...common };
-  const { source, entrypoint, network } = fields.image;
+  const { source, entrypoint, network, user, defaults } = fields.image;
   const login = source.kind === 'reference' && source.login;
   const image = { ...(entrypoint && { entrypoint }), ...(login && { login }) };
   return {
-    manifest: { ...withImagePaths(manifest), image, ...(network && { network }) },
-    image: { source, limits: buildLimitsOf(fields) },
+    manifest: { ...withImagePaths(manifest), image, ...(network && { network }), ...(user && { imageUser: user }) },
+    image: {
+      source,
+      limits: buildLimitsOf(fields),
+      choices: { takesDefaults: defaults, unset: unsetImageDefaults(written) },
+    },
     ...common,
   };
 }

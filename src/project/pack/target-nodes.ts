@@ -2,7 +2,7 @@
 import { ClusterError } from '../../errors.ts';
 import type { NodeInfo, Platform } from '../../ports/membership.ts';
 import { defaultPushBytesMax } from '../../release/disk-space.ts';
-import { newFieldsOf } from '../../release/field-traits.ts';
+import { describeRemoval, newFieldsOf } from '../../release/field-traits.ts';
 import { protocol9Needs } from '../../release/service-spec.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { namesText, visible } from '../manifest/field-types.ts';
@@ -79,6 +79,6 @@ export function refuseNewFields(manifest: Manifest, nodes: TargetNode[]): void {
   throw new ClusterError('refused', `not all nodes support ${namesText(fields)}`, {
     seen: causes.map(({ seen }) => seen).join(', and '),
     wanted: `claudecluster ${protocol9Needs.version} and its package on all nodes`,
-    next: `${remedies}, or remove ${fields.length === 1 ? 'this field' : 'these fields'} from the manifest`,
+    next: `${remedies}, or ${describeRemoval(newFieldsOf(manifest))}`,
   });
 }

@@ -5,6 +5,7 @@ import { basename, join } from 'node:path';
 import { entriesIn, quietly } from '../../base/files.ts';
 import {
   type ImageSettings,
+  type ImageUser,
   imageCommand,
   imageMounts,
   imageRoot,
@@ -19,6 +20,7 @@ import { ignoresArguments } from '../../services/expand.ts';
 import { lossMarkOf, type NetworkPlan } from '../../services/network.ts';
 import { postgresRoot, socketDirectory } from '../../services/postgres.ts';
 import { isProcessType, throughLauncher } from './buildpacks.ts';
+import { ignoredChangesFilter } from './ignored-changes.ts';
 import { hostsFileOf } from './network/hosts-file.ts';
 import type { KeeperOrder } from './network/keeper.ts';
 import { keepaliveFilter } from './network/old-pasta.ts';
@@ -85,8 +87,18 @@ const recreatedMax = 100;
 export function invocationOf(argv: string[], { spec, env, image }: Destination, entry: Entry): Invocation {
   if (image === undefined) return { argv, env };
   const lastSteps = entry === 'direct' ? ['run', ...argv] : stepsThroughEntrypoint(argv, image, env);
-  return { argv: [...enteringProgram(), ...stepsInto(image, spec).flat(), ...lastSteps], env: numbered(env) };
+  const { user } = image.settings;
+  // The watcher stays in the host's namespaces, where the application cannot trace it.
+  const watch = user.ignoresChanges && entry === 'entrypoint' ? ['watch_restarts'] : [];
+  const steps = [...watch, ...stepsInto(image, spec).flat(), ...stepsAsUser(user), ...lastSteps];
+  return { argv: [...enteringProgram(), ...steps], env: numbered(env) };
 }
+
+/** These come last, because the filter would also skip the calls that drop capabilities. */
+const stepsAsUser = ({ uid, ignoresChanges }: ImageUser): string[] => [
+  ...(uid === 0 ? ['ordinary_root'] : []),
+  ...(ignoresChanges ? ['no_new_privileges', 'seccomp', ignoredChangesFilter()] : []),
+];
 
 /** For a command of the host in a unit that may enter an image: it takes that right away again. */
 export function withoutNamespaces({ argv, env }: Invocation): Invocation {

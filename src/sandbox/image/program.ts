@@ -1,7 +1,7 @@
 /**
  * The program that enters an image and becomes its command (design/images.md). Node.js has threads, so it cannot create
  * a user namespace. Perl makes the system calls itself and loads no module, so the first code of the image runs after
- * `exec`, which drops the capabilities.
+ * `exec`, which drops the capabilities. For uid 0, it does so only after the step `ordinary_root`.
  *
  * Its arguments are steps, each a name with its values. The last one, `run` or `exec`, takes the rest. The keeper of an
  * image's network (network/keeper.ts) uses the same program for the system calls that Node.js lacks.
@@ -17,13 +17,17 @@ const systemCalls: Partial<Record<string, string>> = {
 
 /** Begins the line of a host that cannot run images. */
 export const cannotEnter = 'cannot enter the image';
+/** Begins the line of a command that the step `watch_restarts` has ended. */
+const keepsRestarting = 'the entrypoint keeps starting itself';
+const restartAdvice =
+  'because a change of user has no effect. Name the user that it changes to under `image`, or any ordinary one: `user: 1000`';
 
 const steps = String.raw`
 my ($CLONE_NEWUSER, $CLONE_NEWNS, $MS_BIND, $MS_REC, $MNT_DETACH) = (0x10000000, 0x20000, 0x1000, 0x4000, 2);
 my ($AT_FDCWD, $MOUNT_ATTR_RDONLY, $PR_CAPBSET_DROP, $PR_SET_NO_NEW_PRIVS, $ENOENT) = (-100, 1, 24, 38, 2);
 my ($CLONE_NEWNET, $SIOCSIFFLAGS, $F_SETFD, $F_SETFL, $F_SETOWN, $F_SETSIG) = (0x40000000, 0x8914, 2, 4, 8, 10);
 my ($O_ASYNC, $SIGKILL, $PR_SET_SECCOMP, $PR_CAP_AMBIENT, $CAP_NET_BIND_SERVICE) = (0x2000, 9, 22, 47, 10);
-my $CLONE_NEWCGROUP = 0x2000000;
+my ($CLONE_NEWCGROUP, $PR_SET_SECUREBITS, $NOROOT_AND_LOCKED) = (0x2000000, 28, 3);
 my $keeper;
 
 sub quit { print STDERR "claudecluster: $_[1]\n"; exit $_[0] }
@@ -78,6 +82,28 @@ sub become_keeper {
   exec { $program[0] } @program, $main or fail('starting its network');
 }
 
+sub read_of { open(my $file, '<', "/proc/$_[0]/$_[1]") or return ''; local $/; <$file> // '' }
+
+# Each exec gives the stack another address. A script that retries once a second stays below 25 of them in 20 seconds.
+sub end_if_restarting {
+  my ($main, $ending, %stacks) = @_;
+  call('close', 3) if $ENV{LISTEN_FDS};
+  close STDIN;
+  close STDOUT;
+  $0 = 'claudecluster-restarts';
+  vec(my $watched = '', $ending, 1) = 1;
+  my $end = time + 20;
+  while (time < $end and select(my $ended = $watched, undef, undef, 0.04) <= 0) {
+    my $seen = $stacks{read_of($main, 'cmdline')} //= {};
+    $seen->{(split(' ', read_of($main, 'stat') =~ s/.*\)//sr))[25]} = 1;
+    next if keys %$seen < 25;
+    print STDERR 'claudecluster: ${keepsRestarting}, ${restartAdvice}', "\n";
+    kill($SIGKILL, $main);
+    last;
+  }
+  exit;
+}
+
 # Node.js takes a descriptor that arrives with this message.
 sub send_socket {
   my ($id, $socket) = @_;
@@ -94,6 +120,13 @@ my %steps = (
     return waitpid($child, 0) if $child;
     # The application must not find a child that it has not started.
     (fork // fail('starting its network')) ? exit : become_keeper($main, $channel, @program);
+  },
+  watch_restarts => sub {
+    my $main = $$ + 0;
+    my $child = fork // return;
+    return waitpid($child, 0) if $child;
+    my $ending = syscall($number{pidfd_open}, $main, 0);
+    $ending < 0 || (fork // 1) ? exit : end_if_restarting($main, $ending);
   },
   network => sub {
     call('unshare', $CLONE_NEWNET) or fail('creating a network namespace');
@@ -157,6 +190,7 @@ my %steps = (
     set('uid_map', "$uid $host_uid 1");
     set('gid_map', "$gid $host_gid 1");
   },
+  ordinary_root => sub { call('prctl', $PR_SET_SECUREBITS, $NOROOT_AND_LOCKED, 0, 0, 0) or fail('dropping the rights of root') },
   bind => sub {
     my ($from, $to) = take(2);
     call('mount', $from, $to, 0, $MS_BIND | $MS_REC, 0) or fail("mounting $to");

@@ -20,9 +20,8 @@ import { oneOffJob } from '../../../services/log-sources.ts';
 import { messageIn, parseLoggedWrite, quotesRequest } from '../../../services/logged-write.ts';
 import { logLineSchema } from '../../../services/messages/logs.ts';
 import type { LogLine } from '../../../services/messages.ts';
-import type { ReleasePaths } from '../../../services/release-writes.ts';
 import type { RequestEntry, ServiceHost } from '../../../services/service-host.ts';
-import { failedStepsMax, nameComplaint, nameFailedStep } from '../../../services/start-steps.ts';
+import { failedStepsMax, nameComplaint, nameFailedStep, type StartedRelease } from '../../../services/start-steps.ts';
 import { nameInManifest } from '../../../services/writable-paths.ts';
 import { type InstanceStatus, never } from '../health/instance-status.ts';
 import { VisitorText } from './visitor-text.ts';
@@ -266,11 +265,11 @@ export class LogWatch {
     return (await this.deps.host.logSigns?.search(query))?.lines ?? [];
   }
 
-  private pathsOf(release: string, spec: ServiceSpec): ReleasePaths {
+  private pathsOf(release: string, spec: ServiceSpec): StartedRelease {
     const listed = (field: 'writable' | 'data'): string[] =>
       (spec[field] ?? []).map((path) => nameInManifest(spec, field, path));
     const image = imageSettingsOf(spec, releasePath(this.deps.host.baseOf(this.name), release));
-    return { writable: listed('writable'), data: listed('data'), workdir: image?.workdir };
+    return { writable: listed('writable'), data: listed('data'), workdir: image?.workdir, user: image?.user };
   }
 
   private wallMs(): number {
