@@ -103,6 +103,12 @@ export interface ImageSpec {
   login?: string;
 }
 
+/** A public port of the host, and the port of an image to which it leads. */
+export interface PortPair {
+  host: number;
+  image: number;
+}
+
 /** The manifest's `image.port` and `image.hostPorts`. */
 export interface NetworkSpec {
   /** `web` listens on it in its own network, and gets it as PORT. The host's port leads there. */

@@ -20,7 +20,7 @@ import { redis } from '../services/databases.ts';
 import { readEnvFile } from '../services/env-file.ts';
 import { installedPath, memberVariables, packagedNodeDir, serviceEnvironment } from '../services/environment.ts';
 import { expandArgv } from '../services/expand.ts';
-import { hasAssignedPort, packagedKeeper, planNetwork } from '../services/network.ts';
+import { hasAssignedPort, packagedKeeper, planNetwork, publishedPortsOf } from '../services/network.ts';
 import { specOfProcess, startDirectory } from '../services/spec.ts';
 import { rulesOf } from '../services/spec-format.ts';
 import { readCredential, readDatabaseCredentials } from '../systemd/credentials.ts';
@@ -117,7 +117,9 @@ export function prepareLaunch(
   if (settings) {
     // A held socket already belongs to the host's network.
     const isWeb = job === undefined && !spec.socket;
-    const ports = isWeb ? { door: hasAssignedPort(spec) ? (port ?? null) : null, published: spec.port } : {};
+    const ports = isWeb
+      ? { door: hasAssignedPort(spec) ? (port ?? null) : null, published: publishedPortsOf(spec) }
+      : {};
     const network = ownNetwork(
       planNetwork(spec, { keeper: packagedKeeper(host.package), access, proxyHttp, ...ports }),
     );

@@ -2,7 +2,7 @@
 import { lstatSync, readFileSync, readlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { orElse } from '../base/files.ts';
-import type { NetworkSpec, ServiceSpec } from '../ports/services.ts';
+import type { NetworkSpec, PortPair, ServiceSpec } from '../ports/services.ts';
 import { loopbackAddressOf, loopbackPortOf, publicNames } from '../release/parts.ts';
 import { type Accesses, databaseAddress } from './database-access.ts';
 
@@ -21,8 +21,8 @@ export interface NetworkPlan {
   port: number;
   /** The port on the host's loopback that leads to `port`. */
   door: number | null;
-  /** The port on all addresses of the host that leads to `port`. */
-  published: number | null;
+  /** They are open on all addresses of the host. */
+  published: PortPair[];
   passages: Passage[];
   /** A copy of the service reaches neither other machines nor name servers. A probe waits to see that pasta lasts. */
   reach: 'outside' | 'copy' | 'probe';
@@ -44,11 +44,15 @@ export interface NetworkInput extends Pick<NetworkPlan, 'keeper'>, Partial<Pick<
 export const keeperName = 'claudecluster-network';
 
 export const pastaProgram = '/usr/bin/pasta';
+/** Debian's builds print no version, so a text in the program tells its age. False if pasta is missing. */
+export const pastaLacks = (text: string): boolean => orElse(() => !readFileSync(pastaProgram).includes(text), false);
 /**
- * Whether it is from before November 2024, as in Debian 12 and Ubuntu 24.04. Debian's builds print no version. This text
- * of a log line came with the answers to keepalive probes.
+ * Whether it is from before February 2025, as in Debian 12 and Ubuntu 24.04. It then damages what arrives after the image
+ * has closed its sending side. This option came in the same month as the repair.
  */
-export const hasOldPasta = (): boolean => orElse(() => !readFileSync(pastaProgram).includes('keep-alive'), false);
+export const hasOldPasta = (): boolean => pastaLacks('repair-path');
+/** The keeper of a probe prints it, and the probe passes it on. */
+export const bypassWorks = 'TCP bypasses pasta';
 /** A change of these may keep pasta from starting. */
 export const pastaFiles = [
   pastaProgram,
@@ -84,10 +88,14 @@ export function innerTargetVariables({ uses = {} }: ServiceSpec, network: Networ
   return Object.fromEntries(Object.entries(uses).map(([variable, service]) => [variable, urlOf(service)]));
 }
 
+/** The public ports that lead to `web`. */
+export const publishedPortsOf = ({ port, network }: ServiceSpec): PortPair[] =>
+  port === null || network === undefined ? [] : [{ host: port, image: network.port }];
+
 /** Returns undefined for a release that shares the host's network. */
 export function planNetwork({ network, uses = {}, domain }: ServiceSpec, input: NetworkInput): NetworkPlan | undefined {
   if (network === undefined) return undefined;
-  const { keeper, access, door = null, published = null, proxyHttp = ':80', furtherPorts = [] } = input;
+  const { keeper, access, door = null, published = [], proxyHttp = ':80', furtherPorts = [] } = input;
   const { reach = 'outside' } = input;
   const ofDatabases = Object.values(access).flatMap((one) => (one ? [one.port] : []));
   const ofHost = reach === 'outside' ? [...(network.hostPorts ?? []), ...furtherPorts] : [];

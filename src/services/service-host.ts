@@ -312,10 +312,17 @@ export interface MemoryUse {
   kills: number;
 }
 
+export interface ProbeResult {
+  /** '' if it has passed, or else the step that failed and its error. */
+  reason: string;
+  /** TCP has bypassed an old pasta. The package of 0.9.0 cannot do that. */
+  hasBypass?: true;
+}
+
 /** Whether the host can run the image of a service, which it need not have yet. */
 export interface ImageSupport {
-  /** Enters an empty image in the service's sandbox. Returns '' or why that failed. Throws if it cannot try. */
-  probe(name: string, hasOwnNetwork: boolean): Promise<string>;
+  /** Enters an empty image in the service's sandbox. Throws if it cannot try. */
+  probe(name: string, hasOwnNetwork: boolean): Promise<ProbeResult>;
   /** Changes with the files that set up that sandbox. */
   settings(name: string): string;
   /** Those of them that an operator has added. */

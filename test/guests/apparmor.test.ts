@@ -4,7 +4,7 @@ import { expect, it } from 'vitest';
 import { echoPage, writeStackArchive } from '../hosts/support/network-images.ts';
 import { useGuest } from './support/user.ts';
 
-const { guest, project, type, deploy, get } = useGuest('amd64', undefined, ['apparmor']);
+const { guest, project, type, deploy, get } = useGuest('amd64', undefined, { also: ['apparmor'] });
 
 const fields = { run: undefined, image: { archive: 'image.tar', port: 80 }, ready: '3m' };
 const pastas = (): Promise<string> => guest().sh('ps -o label= -o pid= -C pasta,pasta.avx2 || true');

@@ -6,7 +6,7 @@ import { waitFor } from '../support/wait.ts';
 import { failedUnits, slowly } from './support/observe.ts';
 import { useGuest } from './support/user.ts';
 
-const { guest, type, deploy, get } = useGuest('amd64', undefined, ['apparmor'], 'attached');
+const { guest, type, deploy, get } = useGuest('amd64', undefined, { also: ['apparmor'] }, 'attached');
 const sh = (script: string): Promise<string> => guest().sh(script);
 
 const states = '/var/lib/private/claudecluster-services';

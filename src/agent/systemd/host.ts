@@ -44,7 +44,12 @@ import type { JobStatus, LeftData, LogPage, RunStatus } from '../../services/mes
 import { hasOldPasta } from '../../services/network.ts';
 import { execCodeOfText } from '../../services/previous-texts.ts';
 import { countMemoryKills } from '../../services/process-tracking.ts';
-import { quorumLimitsMs, type ServiceHost, type ServiceProcess } from '../../services/service-host.ts';
+import {
+  type ProbeResult,
+  quorumLimitsMs,
+  type ServiceHost,
+  type ServiceProcess,
+} from '../../services/service-host.ts';
 import { listeningSockets } from '../../services/sockets.ts';
 import { isSlot } from '../../services/spec.ts';
 import { mountsIn } from '../../services/volumes.ts';
@@ -210,9 +215,9 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
       unitOf: servingUnit,
     }),
     images: {
-      async probe(name, hasOwnNetwork) {
+      probe(name, hasOwnNetwork) {
         const network = hasOwnNetwork && ({ network: true } as const);
-        return (await send<{ reason: string }>(of(name), { verb: 'probe-image', ...network })).reason;
+        return send<ProbeResult>(of(name), { verb: 'probe-image', ...network });
       },
       settings: (name) => stampImageSettings(host, name),
       dropIns: operatorsDropIns,

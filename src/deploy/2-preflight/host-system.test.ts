@@ -112,15 +112,17 @@ describe('`packages`', () => {
 describe('an image', () => {
   const image = { v: 2, image: {} } as const;
 
-  it('gets a warning for a host whose pasta damages connections, and a second one for a public port', async () => {
+  it('is refused where an old pasta would damage its connections, but a stored one starts and rolls back', async () => {
     const world = await runningShop(image);
-    const warnings = async (port: number | null): Promise<string[]> =>
-      (await world.plan(world.upload(`2-${port}`, { ...image, port }))).notes.filter((note) => note.includes('pasta'));
-    expect(await warnings(2525)).toEqual([]);
+    await world.deploy('2', image);
     Object.assign(world.host('h2').facts, { hasOldPasta: true });
-    const damage = expect.stringMatching(/^h2 has an old pasta: .* damaged answer\. .*Debian 13/);
-    expect(await warnings(null)).toEqual([damage]);
-    expect(await warnings(2525)).toEqual([damage, expect.stringMatching(/port 2525 .* speaks first/)]);
+    expect((await world.plan(world.upload('3', image))).refusals).toMatchObject([
+      { code: 'image', nodeId: 'h2', next: expect.stringMatching(/policy routing.*Debian 13.*`port: false`/) },
+    ]);
+    const allowed = { refusals: [], notes: expect.arrayContaining([expect.stringContaining('an old pasta on h2')]) };
+    expect(await world.plan({ action: 'rollback' })).toMatchObject(allowed);
+    await world.run({ action: 'stop' });
+    expect(await world.plan({ action: 'start' })).toMatchObject(allowed);
   });
 
   it('has its digest and its user in the plan, and is refused for another architecture', async () => {

@@ -1,7 +1,9 @@
 /** What a release needs of a host's system: its architecture, its Debian packages, and namespaces for an image. Pure. */
 
 import { type Refusal, refusal } from '../../base/refusal.ts';
+import { outdatedPart } from '../../cluster/control/targets.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
+import { describePart } from '../../project/pack/target-nodes.ts';
 import { enginesOf, packagesOf } from '../../services/databases.ts';
 import type { HostFacts } from '../../services/messages.ts';
 import { webServers } from '../../services/proxy-settings.ts';
@@ -26,7 +28,30 @@ export function refuseSystem(input: DeployInput, node: NodeInfo): Refusal[] {
   // A restart would end a process that could not start again.
   const ofImage = refuseImage(node.nodeId, input.facts.get(node.nodeId));
   if (action === 'restart' || action === 'secrets') return ofImage;
-  return [...refuseArchitecture(input, node), ...ofImage, ...refusePackages(input, node)];
+  return [
+    ...refuseArchitecture(input, node),
+    ...ofImage,
+    ...refuseOldPasta(input, node),
+    ...refusePackages(input, node),
+  ];
+}
+
+const pastaDamage = 'which damages the answer if the image closes its sending side of a connection first';
+
+/** A stored release has run with that pasta, or must replace one that is down, so it only gets a note. */
+function refuseOldPasta(input: DeployInput, node: NodeInfo): Refusal[] {
+  const { nodeId } = node;
+  if (!isUsersDeploy(input) || !input.facts.get(nodeId)?.hasOldPasta) return [];
+  const part = outdatedPart(node);
+  const ways = [
+    part === undefined
+      ? `on ${nodeId}, use a kernel with tun and policy routing, as Debian's has`
+      : describePart(part, nodeId).remedy,
+    "install a `passt` from February 2025 or later, such as Debian 13's",
+    "set `port: false` under `image`, so that the image shares the host's network",
+  ];
+  const seen = `the image's TCP would pass through an old pasta on ${nodeId}, ${pastaDamage}`;
+  return [refusal('image', nodeId, seen, 'a host that bypasses that pasta, or has a newer one', ways.join('; or '))];
 }
 
 export function refuseImage(nodeId: string, facts: HostFacts | undefined): Refusal[] {
@@ -92,24 +117,16 @@ export function systemPlanNotes(input: DeployInput, { action, order, refusals }:
   return [
     ...(action === 'rollback' || action === 'start' ? foreignNotes(input.target, left) : []),
     ...(hosts.length === 0 ? [] : [`packages are missing on ${nameSome(hosts)}; ${installAdvice} ${names}`]),
-    ...oldPastaNotes(withOldPasta, input.target),
+    ...(isUsersDeploy(input) ? [] : oldPastaNotes(withOldPasta)),
   ];
 }
 
-/**
- * It is no refusal, because an image that only speaks HTTP is not affected.
- * @param hosts those that get the release and report an old pasta
- */
-export function oldPastaNotes(hosts: string[], { settings }: KnownRelease): string[] {
+/** `hosts` get a stored release, and their images' TCP passes through an old pasta. */
+export function oldPastaNotes(hosts: string[]): string[] {
   if (hosts.length === 0) return [];
-  const damage = 'if the image closes its sending side of a connection first, as `nc` does, it gets a damaged answer';
-  const remedy = 'If it does that, use Debian 13, or remove `image.port`';
-  const notes = [`${nameSome(hosts)} ${hosts.length === 1 ? 'has' : 'have'} an old pasta: ${damage}. ${remedy}`];
-  if (settings.port !== null)
-    notes.push(
-      `with that pasta, clients of port ${settings.port} hang if the server speaks first, as in SMTP or MySQL`,
-    );
-  return notes;
+  return [
+    `the image's TCP passes through an old pasta on ${nameSome(hosts)}, ${pastaDamage} (docs/guides/images.md#an-old-pasta)`,
+  ];
 }
 
 /** Explains why a host that joined or got a label does not run the service. Heartbeats do not list packages. */

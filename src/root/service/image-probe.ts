@@ -1,7 +1,10 @@
 /** Runs the probe for images with a service's user, sandbox and drop-ins. The host need not have the service yet. */
+
 import { randomBytes } from 'node:crypto';
 import { rmSync } from 'node:fs';
 import { readTextOrNull } from '../../base/files.ts';
+import { bypassWorks } from '../../services/network.ts';
+import type { ProbeResult } from '../../services/service-host.ts';
 import { readUnitTemplate, settings, type UnitHost, unitFile, writeUnit } from './derived-unit.ts';
 import { imageSandbox } from './mounts.ts';
 
@@ -15,7 +18,7 @@ const effects = settings(
 );
 
 /** `reason` is '' if the service can run an image. Throws ClusterError 'service-manager' and errno errors. */
-export async function probeImageUnit(host: UnitHost, hasOwnNetwork: boolean): Promise<{ reason: string }> {
+export async function probeImageUnit(host: UnitHost, hasOwnNetwork: boolean): Promise<ProbeResult> {
   const { paths, systemctl } = host;
   // systemd reads a unit with a new name without a reload.
   const unit = `claudecluster-probe-${randomBytes(8).toString('hex')}@${paths.name}.service`;
@@ -30,7 +33,7 @@ export async function probeImageUnit(host: UnitHost, hasOwnNetwork: boolean): Pr
       () => true,
       () => false,
     );
-    if (hasPassed) return { reason: '' };
+    if (hasPassed) return { reason: '', ...(readTextOrNull(output) === bypassWorks && { hasBypass: true }) };
     const unstarted = `the probe did not run; see journalctl -u 'claudecluster-probe-*@${paths.name}.service'`;
     return { reason: readTextOrNull(output)?.slice(0, 300) || unstarted };
   } finally {

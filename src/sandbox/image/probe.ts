@@ -5,7 +5,8 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { programLimitMs } from '../../base/program-limit.ts';
 import { type ImageSettings, imageMounts, imageRoot, imageState } from '../../ports/images.ts';
-import type { NetworkPlan } from '../../services/network.ts';
+import { bypassWorks, type NetworkPlan } from '../../services/network.ts';
+import type { ProbeResult } from '../../services/service-host.ts';
 import { type Image, invocationOf, ownNetwork } from './enter.ts';
 import { cannotEnter } from './program.ts';
 
@@ -24,18 +25,18 @@ const settings: ImageSettings = {
 };
 
 /**
- * Returns '', or the step that failed and its error. Throws errno errors if it cannot write to `parent`.
+ * Throws errno errors if it cannot write to `parent`.
  * @param keeper with it, the image gets its own network
  */
-export async function probeImage(parent: string, keeper?: string[]): Promise<string> {
+export async function probeImage(parent: string, keeper?: string[]): Promise<ProbeResult> {
   using dir = mkdtempDisposableSync(join(parent, 'image-probe-'));
   const state = join(dir.path, 'state');
   mkdirSync(state);
   for (const path of directories) mkdirSync(join(dir.path, imageRoot, path), { recursive: true });
   for (const path of imageMounts.hostFiles) writeFileSync(join(dir.path, imageRoot, path), '');
   return await enter({ settings, dir: dir.path, state, network: ownNetwork(keeper && planOf(keeper)) }).then(
-    () => '',
-    reasonOf,
+    (output) => ({ reason: '', ...(output.includes(bypassWorks) && { hasBypass: true as const }) }),
+    (error) => ({ reason: reasonOf(error) }),
   );
 }
 
@@ -43,21 +44,23 @@ const planOf = (keeper: string[]): NetworkPlan => ({
   keeper,
   port: 80,
   door: null,
-  published: null,
+  published: [],
   passages: [{ address: '127.0.0.1', port: 80, hostPort: 80 }],
   reach: 'probe',
   domains: [],
 });
 
-async function enter(image: Image): Promise<void> {
+/** Returns the standard error. */
+async function enter(image: Image): Promise<string> {
   const { argv, env } = invocationOf([], { spec: {}, env: {}, image }, 'direct');
   const [program = '', ...args] = argv;
-  await promisify(execFile)(program, args, { env, timeout: programLimitMs });
+  return (await promisify(execFile)(program, args, { env, timeout: programLimitMs })).stderr;
 }
 
 function reasonOf({ stderr, signal, message }: Error & { stderr?: string; signal?: string }): string {
   if (signal) return `the probe was ended by ${signal}`;
-  const [first = ''] = (stderr || message).split('\n');
+  const lines = (stderr || message).split('\n');
+  const first = lines.find((line) => line.includes(cannotEnter)) ?? lines[0] ?? '';
   // The leader logs a refusal again whenever its text changes.
   return first.replace(`claudecluster: ${cannotEnter}: `, '').replace(/\S*image-probe-\w+/, 'the image');
 }

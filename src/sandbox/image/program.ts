@@ -168,7 +168,12 @@ my %steps = (
     vec($watched, $_, 1) = 1 for $main, 3;
     $0 = 'claudecluster-sockets';
     while (select(my $ready = $watched, undef, undef, undef)) {
-      exit if vec($ready, $main, 1) or !sysread($channel, $input, 65536, length $input);
+      if (vec($ready, $main, 1)) {
+        vec($watched, $main, 1) = 0;
+        syswrite($channel, qq("ended"\n));
+        next;
+      }
+      sysread($channel, $input, 65536, length $input) or exit;
       while ($input =~ s/(.*)\n//) {
         my ($id, $family, $type, $address, $socket) = $1 =~ /\[(\d+),(\d+),(\d+),"(\w*)"\]/ or next;
         socket($socket, $family, $type, 0) and (!$address or bind($socket, pack('H*', $address))) and send_socket($id, $socket)
@@ -237,12 +242,16 @@ my %steps = (
     exec { $program } @ARGV or quit(126, "cannot run $ARGV[0]: " . explain_exec($program));
   },
 );
-$steps{shift @ARGV}->() while @ARGV;
 `;
 
-/** The words before the steps. Throws an Error on another architecture than those of the package. */
-export function enteringProgram(): string[] {
+/**
+ * The words before the steps. Throws an Error on another architecture than those of the package.
+ * @param furtherSteps Perl's pairs of a name and its function, for steps that no command of an image needs
+ */
+export function enteringProgram(furtherSteps = ''): string[] {
   const numbers = systemCalls[process.arch];
   if (numbers === undefined) throw new Error(`${cannotEnter}: images run only on x64 and arm64`);
-  return ['/usr/bin/perl', '-e', `my %number = (${numbers}, mount_setattr => 442, pidfd_open => 434);${steps}`, '--'];
+  const calls = `my %number = (${numbers}, mount_setattr => 442, pidfd_open => 434);`;
+  const loop = `%steps = (%steps, ${furtherSteps}); $steps{shift @ARGV}->() while @ARGV;`;
+  return ['/usr/bin/perl', '-e', calls + steps + loop, '--'];
 }

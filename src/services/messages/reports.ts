@@ -360,7 +360,7 @@ export const hostFacts = z.object({
   memory: z.object({ availableBytes: amount, webBytes: amount }).exactOptional(),
   /** With `withImage`: why the service cannot enter an image, and the remedy. */
   imageProblem: z.object({ seen: sentence, next: sentence }).exactOptional(),
-  /** With `withImage.network`: the host's pasta mishandles some connections. */
+  /** With `withImage.network`: TCP passes through an old pasta there, which damages some connections. */
   hasOldPasta: z.literal(true).exactOptional(),
   /** With `reach`: why the host cannot connect. */
   unreachable: sentence.exactOptional(),

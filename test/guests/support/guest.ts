@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { freePorts } from '../../support/ports.ts';
 import { waitFor } from '../../support/wait.ts';
-import { guestImage } from './image.ts';
+import { guestImage, type System } from './image.ts';
 import { type Architecture, attachVolume, startQemu } from './qemu.ts';
 
 const run = promisify(execFile);
@@ -33,14 +33,14 @@ export interface Guest {
   cutPower(): Promise<void>;
 }
 
-/** Returns a guest that is switched off, with its files in `dir`. `also` names further Debian packages. */
+/** Returns a guest that is switched off, with its files in `dir`. */
 export async function createGuest(
   arch: Architecture,
   dir: string,
   memoryMib?: number,
-  also?: string[],
+  system?: System,
 ): Promise<Guest> {
-  const image = await guestImage(arch, also);
+  const image = await guestImage(arch, system);
   const at = (name: string): string => join(dir, name);
   await run('cp', ['--sparse=always', join(image, 'disk'), at('disk')]);
   const [sshPort = 0, httpsPort = 0] = await freePorts(2);

@@ -1,4 +1,4 @@
-/** The cached kernel and disk of a bare Debian 13 server with sshd. */
+/** The cached kernel and disk of a bare Debian server with sshd. */
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
@@ -32,11 +32,18 @@ sync
 echo the image is complete
 `;
 
+export interface System {
+  /** Default: '13'. */
+  debian?: '12' | '13';
+  /** Further Debian packages. Default: none. */
+  also?: string[];
+}
+
 /** Returns a directory with `kernel`, `disk`, and root's ssh `key`. The first call takes minutes. */
-export async function guestImage(arch: Architecture, also: string[] = []): Promise<string> {
+export async function guestImage(arch: Architecture, { debian = '13', also = [] }: System = {}): Promise<string> {
   const packages = [...usualPackages, ...also];
   const hash = createHash('sha256').update(`${packages}${unpack}${finish}`).digest('hex');
-  const image = join(cache, `guest-${arch}-${hash.slice(0, 12)}`);
+  const image = join(cache, `guest-${debian}-${arch}-${hash.slice(0, 12)}`);
   if (existsSync(image)) return image;
   const fresh = `${image}.${process.pid}`;
   undoAfterPart('rm', '-rf', '--one-file-system', fresh);
@@ -44,7 +51,7 @@ export async function guestImage(arch: Architecture, also: string[] = []): Promi
   const [work, tree] = [at('work'), at('work/tree')];
   mkdirSync(work, { recursive: true });
   try {
-    await run('cp', ['-a', await hostTree(packages, '13'), tree]);
+    await run('cp', ['-a', await hostTree(packages, debian), tree]);
     await run('bash', ['-c', unpack, 'unpack', arch], { cwd: work });
     renameSync(join(work, 'kernel'), at('kernel'));
     await run('ssh-keygen', ['-q', '-t', 'ed25519', '-N', '', '-f', at('key')]);

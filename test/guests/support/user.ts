@@ -13,6 +13,7 @@ import { cli } from '../../support/cli.ts';
 import { removeDir, tempDir } from '../../support/temp.ts';
 import { nowMs } from '../../support/wait.ts';
 import { createGuest, type Guest } from './guest.ts';
+import type { System } from './image.ts';
 import type { Architecture } from './qemu.ts';
 
 const run = promisify(execFile);
@@ -30,13 +31,13 @@ export interface User {
 }
 
 /** Boots a bare guest for the tests of a file. A test that fails prints the end of the guest's journal. */
-export function useGuest(arch: Architecture, memoryMib?: number, also?: string[], volume?: 'attached'): User {
+export function useGuest(arch: Architecture, memoryMib?: number, system?: System, volume?: 'attached'): User {
   const dir = tempDir('guest');
   const at = (name: string): string => join(dir, name);
   let guest: Guest;
 
   beforeAll(async () => {
-    guest = await createGuest(arch, dir, memoryMib, also);
+    guest = await createGuest(arch, dir, memoryMib, system);
     cpSync(new URL('shop.pl', import.meta.url), at('shop/shop.pl'));
     await Promise.all([guest.boot(volume), installClient(arch, dir)]);
   });

@@ -9,11 +9,13 @@ function setUp() {
     files: 'a',
     nowMs: 0,
     isOld: false,
+    hasBypass: false,
     sysctls: {} as Record<string, string>,
   };
-  const probe = vi.fn(
-    async (_: string, hasOwnNetwork: boolean) => state.reason || (hasOwnNetwork ? state.ofNetwork : ''),
-  );
+  const probe = vi.fn(async (_: string, hasOwnNetwork: boolean) => ({
+    reason: state.reason || (hasOwnNetwork ? state.ofNetwork : ''),
+    ...(state.hasBypass && { hasBypass: true as const }),
+  }));
   const ask = createImageProbe({
     host: { images: { probe, settings: () => state.files, dropIns: () => [], hasOldPasta: () => state.isOld } },
     clock: { nowMs: () => state.nowMs },
@@ -79,5 +81,11 @@ it('an old pasta is reported only to an image that uses it, and only until it is
   expect(await ask('shop', 0)).toEqual({});
   expect(await ask('shop', 0, true)).toEqual({ hasOldPasta: true });
   state.isOld = false;
+  expect(await ask('shop', 0, true)).toEqual({});
+});
+
+it('an old pasta is not reported if TCP has bypassed it in the probe', async () => {
+  const { state, ask } = setUp();
+  Object.assign(state, { isOld: true, hasBypass: true });
   expect(await ask('shop', 0, true)).toEqual({});
 });

@@ -6,7 +6,7 @@ import type { Clock } from '../../../ports/clock.ts';
 import type { Logger } from '../../../ports/logger.ts';
 import type { HostFacts } from '../../../services/messages.ts';
 import { pastaProgram } from '../../../services/network.ts';
-import type { ImageSupport, ServiceHost } from '../../../services/service-host.ts';
+import type { ImageSupport, ProbeResult, ServiceHost } from '../../../services/service-host.ts';
 
 type Answer = Pick<HostFacts, 'imageProblem' | 'hasOldPasta'>;
 
@@ -36,16 +36,15 @@ const obstacles = [
 const readFromProc = (name: string): string =>
   orElse(() => readOrEmpty(`/proc/sys/${name.replace('.', '/')}`)?.trim() ?? '', '');
 
-interface Probed {
-  /** '' if it has passed. */
-  reason: string;
+interface Probed extends ProbeResult {
   /** It has failed only with a network of its own. */
   isOfNetwork: boolean;
 }
 
 async function runProbe(images: ImageSupport, service: string, hasOwnNetwork: boolean): Promise<Probed> {
-  const reason = await images.probe(service, hasOwnNetwork);
-  return { reason, isOfNetwork: reason !== '' && hasOwnNetwork && (await images.probe(service, false)) === '' };
+  const result = await images.probe(service, hasOwnNetwork);
+  const isOfNetwork = result.reason !== '' && hasOwnNetwork && (await images.probe(service, false)).reason === '';
+  return { ...result, isOfNetwork };
 }
 
 /** Returns undefined if the kernel has refused a namespace or a mount. */
@@ -93,7 +92,8 @@ export function createImageProbe(
       }
       known.set(service, last);
     }
-    if (last.reason === '') return hasOwnNetwork && images.hasOldPasta() ? { hasOldPasta: true } : {};
+    if (last.reason === '')
+      return hasOwnNetwork && !last.hasBypass && images.hasOldPasta() ? { hasOldPasta: true } : {};
 
     const dropIns = images.dropIns(service).join(', ');
     const ofUnit =

@@ -125,7 +125,7 @@ async function gatherPart(
   const asked = { requires: [], withData: false, withProxy, ports, ...(packages.length > 0 && { packages }) };
   const facts = await deps.agents(target).call(service, 'facts', asked);
   const { input, refusals: startRefusals } = await planStart(deps, definition, target.nodeId);
-  const startNotes = input.facts.get(target.nodeId)?.hasOldPasta ? oldPastaNotes([target.nodeId], release) : [];
+  const startNotes = input.facts.get(target.nodeId)?.hasOldPasta ? oldPastaNotes([target.nodeId]) : [];
   const part = { definition, release, target: { ...to, facts }, startRefusals, startNotes };
   if (from === undefined) return part;
   // A host describes `writable` only when asked about another release than its own.

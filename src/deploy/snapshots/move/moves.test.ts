@@ -586,10 +586,8 @@ describe('the plan of a move', () => {
     Object.assign(world.host('h2').facts, { hasOldPasta: true });
     expect(await warnings()).toEqual([]);
     Object.assign(world.host('h3').facts, { hasOldPasta: true });
-    expect(await warnings()).toEqual([
-      expect.stringContaining('h3 has an old pasta'),
-      expect.stringContaining('port 2525'),
-    ]);
+    expect(await warnings()).toEqual([expect.stringContaining('an old pasta on h3')]);
+    expect((await plan()).refusals).toEqual([]);
   });
 
   type Rig = Awaited<ReturnType<typeof setUp>>;

@@ -149,7 +149,7 @@ export function planRestore(input: RestoreInput, choice: ReleaseChoice, facts: H
       ...releaseNotes(input, choice),
       ...startNotes(input, choice.release !== null),
       ...restorePlanNotes(input),
-      ...(facts.hasOldPasta && choice.release ? oldPastaNotes([node.nodeId], choice.release) : []),
+      ...(facts.hasOldPasta && choice.release ? oldPastaNotes([node.nodeId]) : []),
       ...missingTargetNotes(caller, [node], targets),
     ],
     refusals: [],

@@ -955,10 +955,8 @@ describe('the plan of a restore', () => {
     const warnings = async (): Promise<string[]> => (await plan()).notes.filter((note) => note.includes('pasta'));
     expect(await warnings()).toEqual([]);
     Object.assign(h2.facts, { hasOldPasta: true });
-    expect(await warnings()).toEqual([
-      expect.stringContaining('h2 has an old pasta'),
-      expect.stringContaining('port 2525'),
-    ]);
+    expect(await warnings()).toEqual([expect.stringContaining('an old pasta on h2')]);
+    expect((await plan()).refusals).toEqual([]);
   });
 
   it('never names a blocked release', async () => {

@@ -9,10 +9,15 @@ import { type Handle, type InnerSockets, openInnerSockets } from './inner-socket
 async function inNewNetwork(): Promise<InnerSockets> {
   const [file = '', ...args] = [...enteringProgram(), 'user', '0', '0', 'network', 'exec', '/bin/cat'];
   const main = spawn(file, args, { stdio: ['pipe', 'pipe', 'inherit'] });
-  onTestFinished(() => void main.stdin.end());
   main.stdin.write('started');
   await once(main.stdout, 'data');
-  return openInnerSockets(main.pid ?? 0);
+  const sockets = openInnerSockets(main.pid ?? 0);
+  onTestFinished(async () => {
+    main.stdin.end();
+    await sockets.ended;
+    sockets.close();
+  });
+  return sockets;
 }
 
 function blocks(handle: Handle): boolean {

@@ -4,7 +4,6 @@
  */
 
 import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { isIPv6 } from 'node:net';
 import { enteringProgram } from '../program.ts';
 import { addressBytes, familyNumberOf } from './addresses.ts';
@@ -13,6 +12,10 @@ import { addressBytes, familyNumberOf } from './addresses.ts';
 export type Handle = { fd: number; close(): void };
 
 export interface InnerSockets {
+  /** Of the child. It outlasts the main process, whose children may still need connections. */
+  pid: number;
+  /** The end of this process has the same effect. */
+  close(): void;
   /** An unconnected TCP socket for this address. Rejects with the system's reason. */
   create(address: string): Promise<Handle>;
   /** Rejects with the system's reason. */
@@ -47,7 +50,13 @@ export function openInnerSockets(pid: number): InnerSockets {
       reject(new Error(reason));
     }
   };
+  const ended = Promise.withResolvers<void>();
+  child.on('error', ended.reject);
+  child.once('exit', (code, signal) =>
+    ended.reject(new Error(`claudecluster-sockets ended with ${signal ?? `exit code ${code}`}`)),
+  );
   child.on('message', (message, handle) => {
+    if (message === 'ended') return ended.resolve();
     const [id, reason = ''] = message as [number, string?];
     if (handle) {
       waiting.get(id)?.resolve(handle as unknown as Handle);
@@ -66,10 +75,10 @@ export function openInnerSockets(pid: number): InnerSockets {
       child.send([id, family, type, address], (error) => error && rejectUpTo(id, 'the process has ended'));
     });
   return {
+    pid: child.pid ?? 0,
+    close: () => void child.kill('SIGKILL'),
     create: (address) => ask(familyNumberOf(address), types.tcp, ''),
     bind: (protocol, address, port) => ask(familyNumberOf(address), types[protocol], encodeAddress(address, port)),
-    ended: once(child, 'exit').then(([code, signal]) => {
-      if (code !== 0) throw new Error(`claudecluster-sockets ended with ${signal ?? `exit code ${code}`}`);
-    }),
+    ended: ended.promise,
   };
 }

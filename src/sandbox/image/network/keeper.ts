@@ -3,6 +3,7 @@
  * program starts it in the host's namespaces, and waits for its answer on standard input. If the keeper dies, the kernel
  * kills the command.
  * - pasta.ts, uplink.ts: other machines. netlink.ts, old-pasta.ts and ipv6-bridge.ts make up for pasta's weaknesses
+ * - bypass/: TCP with other machines, if pasta is old
  * - door.ts: from the host's loopback to the image
  * - passages.ts: from the image to the host's loopback
  * - inner-sockets.ts, streams.ts: what the relays share
@@ -11,8 +12,9 @@
 import { readlinkSync, rmSync, symlinkSync, writeSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { namesIn, orElse, quietly, readOrEmpty } from '../../../base/files.ts';
-import { keeperName, type NetworkPlan } from '../../../services/network.ts';
+import { bypassWorks, hasOldPasta, keeperName, type NetworkPlan } from '../../../services/network.ts';
 import { cannotEnter } from '../program.ts';
+import { Bypass } from './bypass/bypass.ts';
 import { Door } from './door.ts';
 import { type InnerSockets, openInnerSockets } from './inner-sockets.ts';
 import { bridgeIpv6 } from './ipv6-bridge.ts';
@@ -20,7 +22,7 @@ import { announceIpv6 } from './old-pasta.ts';
 import { loopbackResolvers, openPassage, openResolver } from './passages.ts';
 import { type Pasta, startPasta } from './pasta.ts';
 import { createStreams, type Streams } from './streams.ts';
-import { findUplink, type Uplink } from './uplink.ts';
+import { type Family, findUplink, type Uplink } from './uplink.ts';
 
 export interface KeeperOrder extends Omit<NetworkPlan, 'keeper'> {
   /** Tells the guard that a failure of this release may be pasta's. */
@@ -32,6 +34,11 @@ interface Kept {
   /** The image's main process. */
   pid: number;
   sockets: InnerSockets;
+  streams: Streams;
+  /** Undefined until the host has an uplink. Null if pasta carries TCP. */
+  bypass?: Bypass | null;
+  /** Ends the process. */
+  fail(error: Error): void;
 }
 
 /** pasta and the protocols for which it was started. A host without an uplink needs none. */
@@ -61,13 +68,32 @@ function markLoss({ lossMark: { path, release } }: KeeperOrder): void {
   });
 }
 
-async function connectOutside({ order, pid, sockets }: Kept): Promise<Link> {
+/** Returns null if pasta needs none, or the kernel refuses it. A stored release must start on such a host too. */
+async function openBypass({ order, pid, sockets, streams, fail }: Kept, families: Family[]): Promise<Bypass | null> {
+  if (!hasOldPasta()) return null;
+  const bypass = await Bypass.open(pid, sockets, streams, families).catch(({ message }: Error) => message);
+  if (typeof bypass === 'string') {
+    log(`TCP cannot bypass this host's old pasta (${bypass}), which may damage answers; install a newer \`passt\``);
+    return null;
+  }
+  void bypass.packets.ended.then((reason) => fail(new Error(`claudecluster-packets ${reason}`)));
+  await Promise.all(order.published.map((pair) => bypass.publish(pair)));
+  if (order.reach === 'probe') log(bypassWorks);
+  return bypass;
+}
+
+async function connectOutside(kept: Kept): Promise<Link> {
+  const { order, pid, sockets } = kept;
   const uplink = order.reach === 'copy' ? null : findUplink();
+  // The probe's answer must still hold when the host has an address.
+  if (uplink === null && order.reach === 'probe') kept.bypass = await openBypass(kept, ['IPv4']);
   if (uplink === null) return null;
-  const published = order.published === null ? null : { host: order.published, image: order.port };
   try {
-    const pasta = await startPasta({ pid, uplink, published }, order.reach === 'probe' ? probeMs : 0);
-    if (published !== null && uplink.families.includes('IPv6')) void announceIpv6(sockets);
+    if (kept.bypass === undefined) kept.bypass = await openBypass(kept, uplink.families);
+    await kept.bypass?.carry(uplink.families);
+    const tcp = kept.bypass ? 'bypassed' : order.published;
+    const pasta = await startPasta({ pid, uplink, tcp }, order.reach === 'probe' ? probeMs : 0);
+    if (!kept.bypass && order.published.length > 0 && uplink.families.includes('IPv6')) void announceIpv6(sockets);
     return { uplink, pasta };
   } catch (thrown) {
     markLoss(order);
@@ -111,9 +137,11 @@ async function keepLink(kept: Kept, first: Link, signal: AbortSignal): Promise<v
 }
 
 /** The children of the main process get time to stop, and may need their database for that. */
-async function waitUntilUnused(network: string, streams: Streams): Promise<void> {
+async function waitUntilUnused(network: string, { sockets, streams, bypass }: Kept): Promise<void> {
+  const own = [sockets.pid, bypass?.packets.pid];
   const isInside = (pid: string): boolean => orElse(() => readlinkSync(`/proc/${pid}/ns/net`), '') === network;
-  const findInside = (): string | undefined => namesIn('/proc').find((name) => /^\d+$/.test(name) && isInside(name));
+  const isOfImage = (name: string): boolean => /^\d+$/.test(name) && !own.includes(Number(name)) && isInside(name);
+  const findInside = (): string | undefined => namesIn('/proc').find(isOfImage);
   for (let pid = findInside(); pid !== undefined; pid = findInside()) {
     while (isInside(pid)) await sleep(lastProcessPollMs);
   }
@@ -138,8 +166,10 @@ export async function keepNetwork([json = '', mainPid]: string[]): Promise<numbe
   // The entering program has failed, and said why.
   if (network === null) return 1;
   const sockets = openInnerSockets(pid);
-  const kept = { order, pid, sockets };
   const streams = createStreams();
+  const failed = Promise.withResolvers<never>();
+  failed.promise.catch(() => {});
+  const kept: Kept = { order, pid, sockets, streams, fail: failed.reject };
   const ended = new AbortController();
   const mainEnded = sockets.ended.finally(() => ended.abort());
   mainEnded.catch(() => {});
@@ -160,19 +190,20 @@ export async function keepNetwork([json = '', mainPid]: string[]): Promise<numbe
   }
   quietly(() => writeSync(0, 'r'));
   if (order.door !== null) door = new Door(sockets, streams, { host: order.door, image: order.port });
-  if (order.published !== null && link?.uplink.families.length === 2)
-    bridgeIpv6(sockets, streams, pid, order.port).catch(({ message }: Error) =>
-      log(`IPv6 clients cannot reach port ${order.published} (${message}); make the image listen on [::]`),
+  const bridged = link?.uplink.families.length === 2 ? order.published : [];
+  for (const port of new Set(bridged.map(({ image }) => image)))
+    bridgeIpv6(sockets, streams, pid, port).catch(({ message }: Error) =>
+      log(`IPv6 clients cannot reach port ${port} of the image (${message}); make it listen on [::]`),
     );
 
   try {
-    await Promise.race([mainEnded, keepLink(kept, link, ended.signal).then(() => mainEnded)]);
+    await Promise.race([mainEnded, failed.promise, keepLink(kept, link, ended.signal).then(() => mainEnded)]);
   } catch (thrown) {
     markLoss(order);
     log(`the image has lost its network (${(thrown as Error).message}); ending the process`);
     return 1;
   }
   door?.close();
-  await waitUntilUnused(network, streams);
+  await waitUntilUnused(network, kept);
   return 0;
 }

@@ -1,4 +1,4 @@
-/** Makes up for two faults of an old pasta. A plan warns of two others. */
+/** Makes up for two faults of an old pasta, on a host where it must carry TCP because the bypass fails. */
 import { createSocket } from 'node:dgram';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { hasOldPasta } from '../../../services/network.ts';

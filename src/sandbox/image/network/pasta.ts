@@ -1,11 +1,13 @@
 /** Runs pasta, which carries the image's traffic to and from other machines over the host's ordinary sockets. */
 
-import { spawn } from 'node:child_process';
+import { type ChildProcessByStdio, type StdioOptions, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync } from 'node:fs';
+import { closeSync, existsSync, openSync } from 'node:fs';
+import type { Readable, Writable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { readOrEmpty } from '../../../base/files.ts';
-import { pastaProgram } from '../../../services/network.ts';
+import type { PortPair } from '../../../ports/services.ts';
+import { pastaLacks, pastaProgram } from '../../../services/network.ts';
 import { enteringProgram } from '../program.ts';
 import { gateways, innerAddresses } from './addresses.ts';
 import { applyInNetwork, routeThroughPasta } from './netlink.ts';
@@ -23,12 +25,14 @@ export interface PastaOrder {
   /** A process in the network. */
   pid: number;
   uplink: Uplink;
-  published: { host: number; image: number } | null;
+  /** The ports that it publishes, or 'bypassed' if it carries no TCP. */
+  tcp: PortPair[] | 'bypassed';
 }
 
 /** Debian 12's pasta, of March 2023, knows all of these. */
-export function pastaArguments({ pid, uplink, published }: PastaOrder): string[] {
+export function pastaArguments({ uplink, tcp }: PastaOrder): string[] {
   const [only, second] = uplink.families;
+  const published = tcp === 'bypassed' ? [] : tcp.map(({ host, image }) => `${host}:${image}`);
   return [
     ...['--foreground', '--stderr', '--quiet', '--no-netns-quit'],
     // As root, it would become `nobody`.
@@ -40,10 +44,27 @@ export function pastaArguments({ pid, uplink, published }: PastaOrder): string[]
     // A connection over a protocol that the host lacks would time out instead of failing.
     ...(second === undefined ? [only === 'IPv4' ? '--ipv4-only' : '--ipv6-only'] : []),
     ...uplink.families.flatMap((family) => addressing[family]),
-    ...['--tcp-ports', published === null ? 'none' : `${published.host}:${published.image}`],
+    ...(tcp === 'bypassed' ? ['--no-tcp'] : []),
+    ...['--tcp-ports', published.join(',') || 'none'],
     ...['--udp-ports', 'none', '--tcp-ns', 'none', '--udp-ns', 'none'],
-    String(pid),
   ];
+}
+
+/**
+ * Before April 2024, pasta's AppArmor profile denies it the namespaces of another process, but not its own descriptors.
+ * From August 2024 on, pasta closes those at its start.
+ */
+function spawnPasta(order: PastaOrder): ChildProcessByStdio<Writable, null, Readable> {
+  const kinds = pastaLacks('leaked by parent') ? ['user', 'net'] : [];
+  using opened = new DisposableStack();
+  const namespaces = kinds.map((kind) => opened.adopt(openSync(`/proc/${order.pid}/ns/${kind}`, 'r'), closeSync));
+  const target = kinds.length > 0 ? ['--userns', '/proc/self/fd/3', '--netns', '/proc/self/fd/4'] : [String(order.pid)];
+  // It must outlast the SIGTERM of a stop, because the application may still need the network.
+  const [file = '', ...steps] = [...enteringProgram(), 'shield', 'tie', 'exec', pastaProgram];
+  const stdio: StdioOptions = ['pipe', 'ignore', 'pipe', ...namespaces];
+  return spawn(file, [...steps, ...pastaArguments(order), ...target], { stdio, env: {} }) as ReturnType<
+    typeof spawnPasta
+  >;
 }
 
 export interface Pasta {
@@ -62,9 +83,7 @@ function hasGateway({ pid, uplink }: PastaOrder): boolean {
 /** Returns when the network has worked for `lastsMs`. Throws an Error with pasta's reason. */
 export async function startPasta(order: PastaOrder, lastsMs: number): Promise<Pasta> {
   if (!existsSync(pastaProgram)) throw new Error('pasta is not installed');
-  // It must outlast the SIGTERM of a stop, because the application may still need the network.
-  const [file = '', ...args] = [...enteringProgram(), 'shield', 'tie', 'exec', pastaProgram, ...pastaArguments(order)];
-  const child = spawn(file, args, { stdio: ['pipe', 'ignore', 'pipe'], env: {} });
+  const child = spawnPasta(order);
   let output = '';
   child.stderr.on('data', (chunk: Buffer) => (output = `${output}${chunk}`.slice(-2_000)));
   const ended = once(child, 'close').then(

@@ -20,7 +20,7 @@ it.each([
   [{ 'eth0:1': ['203.0.113.7'] }, 'eth0', ['--ipv4-only']],
 ])('pasta gets only the protocols of a host with %j', (interfaces, name, flags) => {
   const uplink = findUplink(hostWith(interfaces));
-  const args = uplink === null ? [] : pastaArguments({ pid: 7, uplink, published: null });
+  const args = uplink === null ? [] : pastaArguments({ pid: 7, uplink, tcp: [] });
   expect([uplink?.interface, args.filter((one) => one.endsWith('-only'))]).toEqual([name, flags]);
 });
 
