@@ -58,6 +58,7 @@ export const clusterFilesInCi = [
   'acme',
   'build',
   'cli',
+  'compose',
   'deploy-features',
   'deploy-old-process',
   'deploy-rollout',

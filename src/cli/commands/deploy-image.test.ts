@@ -157,12 +157,34 @@ it.each([
   ['', ['--yes'], 'run: node server.js'],
 ])('without a manifest, the answer %j about the Dockerfile with %j saves %s', async (answer, flags, line) => {
   builder('docker', `'image inspect scratch') echo '[{"Config": {"ExposedPorts": {"5232/tcp": {}}}}]' ;;`);
+  writeFileSync(at('app/Dockerfile'), 'FROM scratch\nCOPY . .\n');
   writeFileSync(at('app/server.js'), 'listen(process.env.PORT)');
   writeFileSync(at('app/package.json'), '{}');
   const ask = async (question: string): Promise<boolean> => question.startsWith('Save');
   const result = await cli(['deploy', ...flags], undefined, { canAsk: true, ask, askLine: async () => answer });
   expect(readFileSync(at('app/claudecluster.yaml'), 'utf8')).toContain(line);
   expect(result.out().includes("To deploy the project's Dockerfile")).toBe(flags.length > 0);
+});
+
+it.each([
+  [[''], 'dockerfile: Dockerfile, port: 8001'],
+  [['3', 'y', '2'], 'dockerfile: slim.Dockerfile, port: 8002'],
+  [['slim.Dockerfile'], 'dockerfile: slim.Dockerfile, port: 8002'],
+  [['n'], 'run: node server.js'],
+])('among several Dockerfiles, the answers %j save %s', async (answers, line) => {
+  builder('docker');
+  writeFileSync(at('app/Dockerfile'), 'FROM scratch\nCOPY . .\nEXPOSE 8001');
+  writeFileSync(at('app/slim.Dockerfile'), 'FROM scratch\nCOPY . .\nEXPOSE 8002');
+  writeFileSync(at('app/tools.Dockerfile'), 'FROM scratch');
+  writeFileSync(at('app/server.js'), 'listen(process.env.PORT)');
+  writeFileSync(at('app/package.json'), '{}');
+  const ask = async (question: string): Promise<boolean> => question.startsWith('Save');
+  const typed = answers.values();
+  const result = await cli(['deploy'], undefined, { canAsk: true, ask, askLine: async () => typed.next().value ?? '' });
+  expect(readFileSync(at('app/claudecluster.yaml'), 'utf8')).toContain(line);
+  expect(result.out() + result.err()).toMatch(
+    /1\. Dockerfile \(port 8001\)\n +2\. slim.Dockerfile \(port 8002\)\n(?! +3)/,
+  );
 });
 
 it('a new field is refused before any build while a host has the package of 0.9.0', async () => {

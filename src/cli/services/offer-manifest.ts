@@ -11,8 +11,8 @@ import type { Problem } from '../../project/manifest/field-types.ts';
 import { findManifest, manifestName } from '../../project/manifest/manifest.ts';
 import { domain as domainField } from '../../project/manifest/manifest-values.ts';
 import { refuseHome } from '../../project/pack/secrets.ts';
-import { notesOnDockerfile } from '../../project/proposals/first-manifest.ts';
-import { findDockerfile } from '../../project/proposals/image/find-dockerfile.ts';
+import { notesOnDockerfile, notesOnMissingCode } from '../../project/proposals/first-manifest.ts';
+import { type DockerfileChoice, listDockerfiles } from '../../project/proposals/image/find-dockerfile.ts';
 import { type Proposal, type ProposalOptions, proposeManifest } from '../../project/proposals/propose.ts';
 import { type ExtraName, fieldOf } from '../../project/proposals/propose-extras.ts';
 import type { ConsentOptions } from '../consent.ts';
@@ -76,20 +76,61 @@ async function askAbout(
   return { ...flags, accepted, ...(domains && { domain: domains.join() }) };
 }
 
-/** Returns the flags with the user's answer, or null if the user cancels. */
-async function askAboutDockerfile(ctx: Context, dir: string, flags: ProposalFlags): Promise<ProposalFlags | null> {
-  const name = findDockerfile(dir);
-  if (name === undefined) return flags;
-  const { findBuilder } = await import('../../client/services/build-dockerfile.ts');
-  const builder = await findBuilder(ctx.env).catch(() => null);
+/**
+ * Returns false after a no, and null if the user cancels.
+ * @param builder undefined if none works on this machine
+ */
+async function confirmDockerfile(ctx: Context, name: string, builder?: string): Promise<string | false | null> {
   const answer = await ctx.askLine(
-    builder === null
+    builder === undefined
       ? `The project has a ${clean(name)}, but no docker, podman or buildah works here. Use it anyway? [y/N] `
-      : `The project has a ${clean(name)}. Build it here with ${builder.program}, and deploy the image? [Y/n] `,
+      : `The project has a ${clean(name)}. Build it here with ${builder}, and deploy the image? [Y/n] `,
   );
   if (answer === null) return null;
-  const isAccepted = answer.trim() === '' ? builder !== null : /^y(es)?$/i.test(answer.trim());
-  return { ...flags, dockerfile: isAccepted && name };
+  const isAccepted = answer.trim() === '' ? builder !== undefined : /^y(es)?$/i.test(answer.trim());
+  return isAccepted && name;
+}
+
+/** Like `confirmDockerfile`, for several. The first is the default. */
+async function chooseDockerfile(
+  ctx: Context,
+  choices: DockerfileChoice[],
+  builder?: string,
+): Promise<string | false | null> {
+  const paths = choices.map(({ build }) => build.dockerfile);
+  await printRemark(ctx, 'The project has several Dockerfiles:');
+  for (const [index, { build, port, isPortGuessed }] of choices.entries())
+    await printRemark(
+      ctx,
+      `  ${index + 1}. ${clean(build.dockerfile)} (${isPortGuessed ? 'names no port' : `port ${port}`})`,
+    );
+  const question =
+    builder === undefined
+      ? 'No docker, podman or buildah works here. Use one anyway? Enter its number, or n for none [n]: '
+      : `Which one should ${builder} build here for the deployment? Enter its number, or n for none [1]: `;
+  for (;;) {
+    const typed = await ctx.askLine(question);
+    if (typed === null) return null;
+    const answer = typed.trim() || (builder === undefined ? 'n' : '1');
+    if (/^(no?|none)$/i.test(answer)) return false;
+    const path = paths.find((one, index) => answer === one || answer === String(index + 1));
+    if (path !== undefined) return path;
+    await printRemark(ctx, `Enter a number from 1 to ${paths.length}, or n.`);
+  }
+}
+
+/** Returns the flags with the user's answer, or null if the user cancels. */
+async function askAboutDockerfile(ctx: Context, dir: string, flags: ProposalFlags): Promise<ProposalFlags | null> {
+  const { choices, withoutCode } = listDockerfiles(dir);
+  const [first, second] = choices;
+  if (first === undefined) return flags;
+  for (const note of notesOnMissingCode(withoutCode)) await printRemark(ctx, note);
+  const { findBuilder } = await import('../../client/services/build-dockerfile.ts');
+  const builder = await findBuilder(ctx.env).catch(() => null);
+  const dockerfile = await (second === undefined
+    ? confirmDockerfile(ctx, first.build.dockerfile, builder?.program)
+    : chooseDockerfile(ctx, choices, builder?.program));
+  return dockerfile === null ? null : { ...flags, dockerfile };
 }
 
 /** Returns the directory if it needs a proposal. */

@@ -34,8 +34,9 @@ function readInstructions(text: string): Instruction[] {
 
 const withoutOptions = (words: string[]): string[] => words.filter((word) => !word.startsWith('--'));
 
-export const hasStage = (text: string, alias: string): boolean =>
-  readInstructions(text).some(({ name, words }) => name === 'FROM' && withoutOptions(words)[2] === alias);
+/** The names of the stages that have one, in the order of the file. */
+export const stageNamesOf = (text: string): string[] =>
+  readInstructions(text).flatMap(({ name, words }) => (name === 'FROM' ? (withoutOptions(words)[2] ?? []) : []));
 
 /** @param target the stage with which the build ends. Default: the last one of the file */
 export function readLastStage(text: string, target?: string): Stage {

@@ -81,7 +81,7 @@ function readyMsOf({ imageDefaults, readyMs }: Manifest, { Healthcheck }: RunCon
   return Math.max(readyMs, Math.min(2 * startPeriodMs, specRanges.readyMs[1]));
 }
 
-const listsProcesses = /(^|[\s/(;|&])(ps|pgrep|pidof|kill)(\s|$)/;
+export const listsProcesses = /(^|[\s/(;|&])(ps|pgrep|pidof|kill)(\s|$)/;
 /** The second group is the port as written, which may be a variable. */
 const localAddress = /(https:\/\/)?(?:\blocalhost\b|127\.0\.0\.1|0\.0\.0\.0|\[::1\])(?:[: ](\d+|\$\{?\w+))?/;
 

@@ -3,15 +3,13 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { namesIn } from '../../base/files.ts';
 import { isDataPath } from '../../release/service-spec.ts';
-import { lastOf, readLastStage } from '../image/dockerfile.ts';
 import { namesText, visible } from '../manifest/field-types.ts';
 import { readProjectFile } from '../manifest/project.ts';
 import { readToml } from '../manifest/toml.ts';
 import { notesOnPins } from '../pack/toolchain-pins.ts';
 import { fromStartScript, isPhp, readProcfile } from './find-start.ts';
 import { detectBundle, detectFramework } from './frameworks.ts';
-import { listDockerfiles, readStatements, settingsOf } from './image/find-dockerfile.ts';
-import { findImagePort } from './image/propose-image-port.ts';
+import { type DockerfileChoice, listDockerfiles, settingsOf } from './image/find-dockerfile.ts';
 import { findJars } from './jar.ts';
 import { findDevelopmentServer, forProduction } from './production-command.ts';
 import { findRefusal } from './propose.ts';
@@ -77,31 +75,25 @@ function adviseOnProject(dir: string): string {
   return known[1] + orStatic;
 }
 
-function findImageSettings(project: string, dockerfile: string): Record<string, string | number> {
-  const { build, statements } = readStatements(project, dockerfile);
-  const dir = join(project, build.context);
-  const stage = readLastStage(readProjectFile(project, dockerfile), build.target);
-  const command = lastOf(stage, 'CMD');
-  const framework = detectFramework(dir, command, true);
-  const { port } = findImagePort({ dir, stage, command, framework, baseExposes: undefined, statements });
-  return { ...settingsOf(build), port };
+function imageLineOf({ build, port, isPortGuessed }: DockerfileChoice): string {
+  const settings = Object.entries({ ...settingsOf(build), port }).map((entry) => entry.join(': '));
+  return `\`image: {${visible(settings.join(', '), 500)}}\`${isPortGuessed ? ' (that port is a guess)' : ''}`;
 }
 
-/** For those who are not asked whether to deploy it. */
+export const notesOnMissingCode = (paths: string[]): string[] =>
+  paths.map(
+    (path) =>
+      `${visible(path, 200)} copies none of the project's code into its image, so it is not offered. It may be meant for development.`,
+  );
+
+/** For those who are not asked whether to deploy one. */
 export function notesOnDockerfile(dir: string): string[] {
-  const paths = listDockerfiles(dir);
-  const [name] = paths;
-  if (name === undefined) return [];
-  if (paths.length > 1)
-    return [
-      `The project has several Dockerfiles: ${namesText(
-        paths.map((path) => visible(path, 200)),
-        10,
-      )}. To deploy one, write a manifest with \`image: {dockerfile: FILE, port: 80}\`, where \`port\` is the one that it listens on.`,
-    ];
-  const settings = Object.entries(findImageSettings(dir, name)).map((entry) => entry.join(': '));
+  const { choices, withoutCode } = listDockerfiles(dir);
+  const [first, second] = choices;
+  if (first === undefined) return notesOnMissingCode(withoutCode);
+  const which = second ? "one of the project's Dockerfiles" : `the project's ${visible(first.build.dockerfile, 200)}`;
   return [
-    `To deploy the project's ${visible(name, 200)} instead, write a manifest with \`image: {${visible(settings.join(', '), 500)}}\`, where \`port\` is the one that it listens on, or let \`claudecluster deploy\` ask on a terminal.`,
+    `To deploy ${which} instead, let \`claudecluster deploy\` ask on a terminal, or write a manifest with ${choices.map(imageLineOf).join(', or ')}.`,
   ];
 }
 

@@ -43,6 +43,8 @@ export interface Framework {
   /** Further fields of the manifest. */
   fields?: Record<string, unknown>;
   notes?: string[];
+  /** They replace `notes` in the proposal of its Dockerfile. */
+  notesInImage?: string[];
 }
 
 /** `line` is the project's own command, or ''. With `isSource`, a host builds the project, so its outputs may be missing. */

@@ -273,7 +273,7 @@ export function proposeName(dir: string): string {
   return [readPackageJson(dir)?.name, pythonName, resolve(dir)].map(asServiceName).find(isServiceName) ?? 'app';
 }
 
-function asServiceName(text = ''): string {
+export function asServiceName(text = ''): string {
   return basename(text)
     .toLowerCase()
     .replace(/[^a-z0-9]+/g, '-')

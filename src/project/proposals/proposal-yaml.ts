@@ -26,8 +26,9 @@ export function toYaml(fields: Fields): string {
   const document = new Document(fields);
   visit(document, {
     Collection(_, node, path) {
-      const key = path.filter(isPair).map((pair) => String(pair.key))[0];
-      node.flow = isSeq(node) || (key !== undefined && key !== 'env' && key !== 'processes');
+      const [key, inner] = path.filter(isPair).map((pair) => String(pair.key));
+      const hasOwnLines = key === undefined || key === 'processes' || (key === 'env' && inner === undefined);
+      node.flow = isSeq(node) || !hasOwnLines;
     },
   });
   return document.toString({ lineWidth: 0, flowCollectionPadding: false });

@@ -106,7 +106,7 @@ export function detectGo(dir: string, line: string, isSource: boolean): Framewor
     const found = others.find(({ path, name }) => path.startsWith('./cmd/') && pattern.test(name));
     return found && `bin/${found.name}`;
   });
-  const framework = { name: 'Go', start, migrate, worker, notes };
+  const framework = { name: 'Go', start, migrate, worker, notes, notesInImage: [] };
   if (readsPort) return { ...framework, port };
   if (!listens.test(code)) return framework;
   notes.push(

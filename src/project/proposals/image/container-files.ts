@@ -6,9 +6,13 @@ const notSearched = /^\.(?!docker$)|^(node_modules|vendor|venv|third[_-]party|do
 export const otherPurpose =
   /(^|[/._-])(dev|development|devcontainer|debug|local|tests?|ci|nginx|proxy|db|database)([/._-]|$)/i;
 
-/** Returns the paths of the files whose name matches, the top first. Searches three levels, and stops early in a large project. */
+/** Yields the top first. Searches three levels, and stops early in a large project. */
+export const listProjectFiles = (dir: string): ReturnType<typeof walkFiles> =>
+  walkFiles(dir, { enters: (one) => !notSearched.test(one), levelsMax: 4, directoriesMax: 500 });
+
+/** Returns the paths of the files whose name matches. */
 export function listContainerFiles(dir: string, name: RegExp): string[] {
-  return walkFiles(dir, { enters: (one) => !notSearched.test(one), levelsMax: 4, directoriesMax: 500 })
+  return listProjectFiles(dir)
     .filter((file) => name.test(file.name) && !otherPurpose.test(file.path))
     .map(({ path }) => path)
     .toArray();

@@ -1,21 +1,40 @@
-/** Finds the Dockerfile of a project's application, and how the project builds it. */
+/** Finds the Dockerfiles that may be those of a project's application, and how the project builds each. */
 import { existsSync } from 'node:fs';
 import { join, posix } from 'node:path';
 import { namesIn } from '../../../base/files.ts';
-import { baseImageOf, copiedPathsOf, hasStage, readLastStage } from '../../image/dockerfile.ts';
+import { baseImageOf, copiedPathsOf, lastOf, readLastStage, stageNamesOf, wordsOf } from '../../image/dockerfile.ts';
 import { readProjectFile } from '../../manifest/project.ts';
-import { readComposeFiles } from './compose-file.ts';
-import { readComposeStatements } from './compose-statement.ts';
+import { detectFramework } from '../frameworks.ts';
+import { type ComposeProject, readComposeProject } from './compose/compose-project.ts';
+import { findComposeStatements } from './compose/compose-statement.ts';
 import { listContainerFiles, otherPurpose } from './container-files.ts';
+import { leavesOutCode } from './copies-code.ts';
 import { readFlyFile } from './fly-file.ts';
 import type { ImageBuild, Statements } from './image-statement.ts';
+import { findImagePort } from './propose-image-port.ts';
 
+/** What the project's files for other platforms say. */
+interface Platforms {
+  fly: Statements;
+  compose: ComposeProject;
+}
+
+export interface DockerfileChoice {
+  build: ImageBuild;
+  port: number;
+  /** Neither the Dockerfile nor the project names the port. */
+  isPortGuessed: boolean;
+}
+
+/** Nobody reads a longer list. */
+const choicesMax = 20;
 const usualNames = ['Dockerfile', 'Containerfile'];
 const anyName = /^(Docker|Container)file([._-].+)?$|\.([Dd]ocker|[Cc]ontainer)file$/;
 /** The end or the start of a name: a template, a text about a Dockerfile, or an image with tools. */
 const otherVariant =
-  /file.*\.(dockerignore|md|txt|j2|tmpl|template|in|bak|orig)$|(file[._-]|(^|\/)(?=\w+\.\w+file$))(base|build(er)?|docs?|e2e|lint)\b/;
+  /file.*\.(dockerignore|md|txt|j2|tmpl|template|in|bak|orig)$|(file[._-]|(^|\/)(?=\w+\.\w+file$))(base|build(er)?|docs?|e2e|lint|playwright|cypress)\b/;
 const productionVariant = /(^|[/._-])(prod|production|default)([/._-]|$)/i;
+const developmentStage = /dev|(?<!la)test|debug|local/i;
 const otherServer = /(^|\/)(postgres|postgis|mysql|mariadb|mongo|redis|rabbitmq|elasticsearch)([:@]|$)/;
 const projectFile =
   /^(package\.json|requirements\.txt|pyproject\.toml|Gemfile|go\.mod|Cargo\.toml|pom\.xml|composer\.json)$/;
@@ -27,30 +46,66 @@ const isOfApplication = (dir: string, path: string): boolean =>
   !otherPurpose.test(path) &&
   !otherServer.test(baseImageOf(readLastStage(readProjectFile(dir, path))));
 
-/** Returns the Dockerfiles that may be the application's. Several remain if nothing chooses among them. */
-export function listDockerfiles(dir: string): string[] {
-  const ofFly = readFlyFile(dir).statements.flatMap(({ build }) => build?.dockerfile ?? []);
-  const stated = [...ofFly, ...usualNames].find((path) => isDockerfile(dir, path));
-  if (stated !== undefined) return [stated];
-  const built = readComposeFiles(dir)
-    .files.flatMap(({ services }) => Object.values(services).flatMap(({ imageBuild }) => imageBuild?.dockerfile ?? []))
-    .filter((path) => isOfApplication(dir, path));
-  if (built.length > 0) return [...new Set(built)];
-  const found = listContainerFiles(dir, anyName).filter(
-    (path) => !otherVariant.test(path) && isOfApplication(dir, path),
-  );
-  const forProduction = found.filter((path) => productionVariant.test(path));
-  const usual = found.filter((path) => usualNames.includes(posix.basename(path)));
-  // Dockerfiles in several directories may be those of several applications.
-  const areVariants = new Set(found.map((path) => posix.dirname(path))).size === 1;
-  if (areVariants && forProduction.length === 1) return forProduction;
-  return areVariants && usual.length === 1 ? usual : found;
+export const readPlatforms = (dir: string): Platforms => ({ fly: readFlyFile(dir), compose: readComposeProject(dir) });
+
+/** The likeliest one comes first. */
+function listPaths(dir: string, { fly, compose }: Platforms): string[] {
+  const ofFly = fly.statements.flatMap(({ build }) => build?.dockerfile ?? []);
+  const built = compose.services.flatMap(({ imageBuild }) => imageBuild?.dockerfile ?? []);
+  const found = listContainerFiles(dir, anyName).filter((path) => !otherVariant.test(path));
+  const paths = new Set([
+    ...[...ofFly, ...usualNames].filter((path) => isDockerfile(dir, path)),
+    ...[...built, ...found].filter((path) => isOfApplication(dir, path)),
+  ]);
+  const usedDirectories = ['.', ...built.map((path) => posix.dirname(path))];
+  // An earlier sign outweighs all later ones.
+  const signsOf = (path: string): string =>
+    [
+      ofFly.includes(path),
+      usedDirectories.includes(posix.dirname(path)),
+      productionVariant.test(path),
+      built.includes(path),
+      usualNames.includes(posix.basename(path)),
+      /^\s*EXPOSE\s/im.test(readProjectFile(dir, path)),
+    ]
+      .map(Number)
+      .join('');
+  const signed = [...paths].map((path) => ({ path, signs: signsOf(path) }));
+  return signed.sort((one, other) => other.signs.localeCompare(one.signs)).map(({ path }) => path);
 }
 
-/** Returns undefined if the project has no Dockerfile, or several and nothing chooses among them. */
-export function findDockerfile(dir: string): string | undefined {
-  const paths = listDockerfiles(dir);
-  return paths.length === 1 ? paths[0] : undefined;
+/** `withoutCode` are the Dockerfiles that are no choice, because their image would lack the project's code. */
+export function listDockerfiles(project: string): { choices: DockerfileChoice[]; withoutCode: string[] } {
+  const platforms = readPlatforms(project);
+  const choices: DockerfileChoice[] = [];
+  const withoutCode: string[] = [];
+  for (const dockerfile of listPaths(project, platforms).slice(0, choicesMax)) {
+    const { build, statements } = findStatements(project, dockerfile, platforms);
+    const dir = join(project, build.context);
+    const text = readProjectFile(project, dockerfile);
+    const stage = readLastStage(text, build.target);
+    if (leavesOutCode(project, text, stage)) {
+      withoutCode.push(dockerfile);
+      continue;
+    }
+    const command = lastOf(stage, 'CMD');
+    const framework = detectFramework(dir, command, true);
+    const { port, isGuessed } = findImagePort({ dir, stage, command, framework, baseExposes: undefined, statements });
+    choices.push({ build, port, isPortGuessed: isGuessed });
+  }
+  return { choices, withoutCode };
+}
+
+/** A Dockerfile may end with its stage for development. Then the last other stage that starts something counts. */
+function chooseTarget(text: string, stated: string | undefined): string | undefined {
+  const names = stageNamesOf(text);
+  if (stated && names.includes(stated)) return stated;
+  const last = names.at(-1) ?? '';
+  if (wordsOf(readLastStage(text), 'FROM').at(-1) !== last || !developmentStage.test(last)) return undefined;
+  const others = names.filter((name) => !developmentStage.test(name)).slice(-choicesMax);
+  const hasCommand = (name: string): boolean =>
+    readLastStage(text, name).some((instruction) => ['CMD', 'ENTRYPOINT'].includes(instruction.name));
+  return others.findLast((name) => productionVariant.test(name)) ?? others.findLast(hasCommand);
 }
 
 /** Chooses between the project's directory and the Dockerfile's own, by where the files are that it copies. */
@@ -65,13 +120,16 @@ function guessContext(dir: string, dockerfile: string): string {
 }
 
 /** Returns what fly.toml and the Compose files say about this Dockerfile. The first statement has priority. */
-export function readStatements(dir: string, dockerfile: string): Statements & { build: ImageBuild } {
-  const fly = readFlyFile(dir);
-  const compose = readComposeStatements(dir, dockerfile);
+export function findStatements(
+  dir: string,
+  dockerfile: string,
+  platforms: Platforms,
+): Statements & { build: ImageBuild } {
+  const { fly } = platforms;
+  const compose = findComposeStatements(dir, platforms.compose, dockerfile);
   const statements = [...fly.statements, ...compose.statements];
   const stated = statements.find(({ build }) => build?.dockerfile === dockerfile)?.build;
-  const target =
-    stated?.target && hasStage(readProjectFile(dir, dockerfile), stated.target) ? stated.target : undefined;
+  const target = chooseTarget(readProjectFile(dir, dockerfile), stated?.target);
   const build = { dockerfile, context: stated?.context ?? guessContext(dir, dockerfile), target };
   return { statements, notes: [...fly.notes, ...compose.notes], build };
 }

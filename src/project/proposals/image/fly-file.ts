@@ -1,7 +1,7 @@
 /** Reads what fly.toml says about the project's image. */
 import { z } from 'zod';
 import { readProjectFile } from '../../manifest/project.ts';
-import { parseToml } from '../../manifest/toml.ts';
+import { parseToml, type Table } from '../../manifest/toml.ts';
 import type { Extra } from '../propose-extras.ts';
 import {
   describeIssue,
@@ -9,10 +9,12 @@ import {
   listText,
   noteOnUnreadable,
   notesOnBuildArguments,
-  notesOnUnread,
+  notesOnLeftOut,
   pathInProject,
   type Statement,
   type Statements,
+  sizeOf,
+  unreadable,
 } from './image-statement.ts';
 
 const file = 'fly.toml';
@@ -28,24 +30,62 @@ const check = z.object({
   port,
   headers: keys,
 });
+const text = z.string().optional();
+/** A number counts seconds. */
+const timeout = z.union([z.string(), z.number().transform((seconds) => `${seconds}s`)]).optional();
+const mounts = oneOrMore(z.object({ destination: z.string() }));
 const flySchema = z.object({
-  build: z.object({ dockerfile: z.string().optional(), 'build-target': z.string().optional(), args: keys }).optional(),
+  build: z
+    .object({ dockerfile: text, 'build-target': text, build_target: text, ignorefile: text, args: keys })
+    .optional(),
   deploy: z.object({ release_command: z.string().trim().optional() }).optional(),
-  env: keys,
+  env: oneOrMore(z.record(z.string(), z.coerce.string())),
+  kill_signal: text,
+  kill_timeout: timeout,
+  experimental: z.object({ kill_timeout: timeout }).optional(),
   processes: keys,
-  mounts: oneOrMore(z.object({ destination: z.string() })),
+  mount: mounts,
+  mounts,
   http_service: z.object({ internal_port: port, checks: oneOrMore(check) }).optional(),
   services: oneOrMore(
-    z.object({ internal_port: port, protocol: z.string().default('tcp'), http_checks: oneOrMore(check) }),
+    z.object({
+      internal_port: port,
+      protocol: z.string().default('tcp'),
+      http_checks: oneOrMore(check),
+      ports: oneOrMore(z.unknown()),
+    }),
   ),
-  checks: z.record(z.string(), check).default({}),
+  checks: z.union([z.array(check), z.record(z.string(), check).transform((all) => Object.values(all))]).default([]),
 });
 type Fly = z.infer<typeof flySchema>;
 
 function buildOf({ build }: Fly): ImageBuild | undefined {
   const dockerfile = pathInProject(build?.dockerfile?.replace(/^\//, '') || 'Dockerfile');
-  return dockerfile === undefined ? undefined : { dockerfile, context: '.', target: build?.['build-target'] };
+  const target = build?.build_target ?? build?.['build-target'];
+  return dockerfile === undefined ? undefined : { dockerfile, context: '.', target };
 }
+
+/** Settings that change how the image runs, with what replaces each. A command may have a secret. */
+const keysLeftOut: Record<string, string> = {
+  'experimental.cmd': 'write it as `run`',
+  'experimental.entrypoint': 'write it as `entrypoint` under `image`',
+  'experimental.exec': 'write it as `run`, and `entrypoint: []` under `image`',
+  'experimental.machine_config': 'write its commands as `run` and `processes`',
+  machine_config: 'write its commands as `run` and `processes`',
+  files: 'copy them into the image, or let the start script write them from secrets',
+};
+
+function notesOnIgnoreFile({ build }: Fly): string[] {
+  const path = build?.ignorefile?.replace(/^\.?\//, '');
+  if (!path || path === '.dockerignore') return [];
+  return [
+    `${file} keeps the files in ${listText([path])} out of the image, and builders here may not read that list. Copy its lines to .dockerignore before you deploy.`,
+  ];
+}
+
+/** Fly's proxy passes nothing to a service without `ports`. */
+const publicPortsOf = ({ http_service, services }: Fly): number[] =>
+  [http_service, ...services.filter(({ ports }) => ports.length > 0)].flatMap((one) => one?.internal_port ?? []);
 
 /** A further header may have a secret, and the check would fail without it. */
 const isPlainRequest = ({ method, protocol, headers }: z.infer<typeof check>): boolean =>
@@ -61,7 +101,7 @@ function listenerOf(fly: Fly): Pick<Statement, 'ports' | 'healthPath' | 'notes'>
   const checks = [
     ...(fly.http_service?.checks ?? []),
     ...ofPort.flatMap((one) => one.http_checks),
-    ...Object.values(fly.checks).filter((one) => ports.length === 1 && one.port === ports[0]),
+    ...fly.checks.filter((one) => ports.length === 1 && one.port === ports[0]),
   ].filter(({ path }) => path !== undefined);
   const healthPath = checks.find(isPlainRequest)?.path?.replace(/^\/?/, '/');
   const note = `The check in ${file} needs more than a plain GET, so the proposal leaves it out. Write it as \`health\`.`;
@@ -80,10 +120,12 @@ function releaseOf({ deploy }: Fly): Pick<Statement, 'extras' | 'notes'> {
   return { extras: [extra], notes: [] };
 }
 
-function statementOf(fly: Fly): Statement {
+function statementOf(fly: Fly, written: Table): Statement {
   const listener = listenerOf(fly);
   const release = releaseOf(fly);
   const notes = [...listener.notes, ...release.notes, ...notesOnBuildArguments(file, fly.build?.args ?? [])];
+  notes.push(...notesOnIgnoreFile(fly), ...notesOnLeftOut(file, written, keysLeftOut));
+  const variables = fly.env.flatMap((table) => Object.entries(table));
   if (fly.processes.length > 0)
     notes.push(
       `The proposal runs the image's own command. Copy what you need of ${listText(fly.processes)} from ${file} to \`run\` and \`processes\`.`,
@@ -93,21 +135,23 @@ function statementOf(fly: Fly): Statement {
     build: buildOf(fly),
     ports: listener.ports,
     doubtfulPorts: [],
+    publicPorts: publicPortsOf(fly),
     healthPath: listener.healthPath,
-    mounts: fly.mounts.map(({ destination }) => ({ kind: 'volume', target: destination })),
-    setVariables: fly.env,
-    requiredVariables: [],
+    mounts: [...fly.mount, ...fly.mounts].map(({ destination }) => ({ kind: 'volume', target: destination })),
+    variables: Object.fromEntries(variables.map(([name, text]) => [name, { text, origin: 'literal' }])),
+    neighbours: [],
+    stop: { signal: fly.kill_signal, timeout: fly.kill_timeout ?? fly.experimental?.kill_timeout },
     extras: release.extras,
     notes,
   };
 }
 
 export function readFlyFile(dir: string): Statements {
-  const text = readProjectFile(dir, file);
-  if (text === '') return { statements: [], notes: notesOnUnread(dir, file) };
-  const table = parseToml(text);
+  const source = readProjectFile(dir, file);
+  if (source === '') return { statements: [], notes: sizeOf(dir, file) ? [noteOnUnreadable(file, unreadable)] : [] };
+  const table = parseToml(source);
   if (table === null) return { statements: [], notes: [noteOnUnreadable(file, 'it is not valid TOML')] };
   const parsed = flySchema.safeParse(table);
   if (!parsed.success) return { statements: [], notes: [noteOnUnreadable(file, describeIssue(parsed.error))] };
-  return { statements: [statementOf(parsed.data)], notes: [] };
+  return { statements: [statementOf(parsed.data, table)], notes: [] };
 }

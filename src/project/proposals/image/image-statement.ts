@@ -3,7 +3,9 @@ import { statSync } from 'node:fs';
 import { join, posix } from 'node:path';
 import type { z } from 'zod';
 import { orElse } from '../../../base/files.ts';
+import { sumBy } from '../../../base/sum.ts';
 import { namesText, visible } from '../../manifest/field-types.ts';
+import { valueAt } from '../../manifest/toml.ts';
 import type { Extra } from '../propose-extras.ts';
 
 /** Paths start at the project's directory. */
@@ -33,20 +35,36 @@ export interface ImageCheck {
   timings: Record<string, string>;
 }
 
-/** It never has the value of a variable, because that may be a secret. */
+/** The value of a variable. It may be a secret, so only propose-image-variables.ts decides whether to show it. */
+export interface Value {
+  text: string;
+  /** The file itself has it, or a part comes from an environment file, or its user must supply a part. */
+  origin: 'literal' | 'environment' | 'missing';
+}
+
+/** Another service beside the image. */
+export interface Neighbour {
+  /** The names at which the image reaches it. */
+  hosts: string[];
+  /** The field of the manifest that takes its place. */
+  replacement: 'database' | 'redis' | undefined;
+}
+
 export interface Statement {
   file: string;
   build: ImageBuild | undefined;
   ports: number[];
   /** The ports of another command than the image's own, which may listen elsewhere. */
   doubtfulPorts: number[];
+  /** The ports of the image that other machines reach. */
+  publicPorts: number[] | 'all';
   healthPath: string | undefined;
   check?: ImageCheck | undefined;
   mounts: Mount[];
-  /** The variables to which the file gives a value. */
-  setVariables: string[];
-  /** The variables that the file takes from its user, without a default. */
-  requiredVariables: string[];
+  variables: Record<string, Value>;
+  neighbours: Neighbour[];
+  /** As written, such as SIGINT and 1m30s. */
+  stop: { signal: string | undefined; timeout: string | undefined };
   extras: Extra[];
   notes: string[];
 }
@@ -64,6 +82,16 @@ export function pathInProject(...parts: string[]): string | undefined {
   return path.split('/')[0] === '..' ? undefined : path;
 }
 
+/** Takes the name of a stage or of a profile. */
+export const isForDevelopment = (name: string): boolean =>
+  /dev|(?<!la)test|debug|local|^(base|build(er)?|deps|tools?)$/i.test(name);
+
+const unitMs: Record<string, number> = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000 };
+
+/** Takes Docker's form, such as 1m30s. Returns 0 for any other text. */
+export const durationMsOf = (written: string): number =>
+  sumBy(written.matchAll(/(\d+(?:\.\d+)?)(ms|s|m|h)/g), ([, count, unit = '']) => Number(count) * (unitMs[unit] ?? 0));
+
 export const listText = (names: string[]): string =>
   namesText(
     [...new Set(names)].map((name) => visible(name)),
@@ -77,11 +105,18 @@ export const describeIssue = (error: z.ZodError): string =>
 export const noteOnUnreadable = (file: string, reason: string): string =>
   `The proposal leaves out ${file}: ${reason}. Correct the file, or list the directories of its volumes under \`data\` yourself.`;
 
-/** For a file of which `readProjectFile` has returned nothing. A missing or empty one needs no note. */
-export const notesOnUnread = (dir: string, file: string): string[] =>
-  orElse(() => statSync(join(dir, file)).size, 0) > 0
-    ? [noteOnUnreadable(file, 'it is not a readable file of at most 1 MiB')]
-    : [];
+/** Returns undefined for a missing file. */
+export const sizeOf = (dir: string, file: string): number | undefined =>
+  orElse(() => statSync(join(dir, file)).size, undefined);
+
+/** Why `readProjectFile` returns nothing for a file that is not empty. */
+export const unreadable = 'it is not a readable file of at most 1 MiB';
+
+/** @param remedies what replaces each setting, by its keys with dots between them */
+export const notesOnLeftOut = (owner: string, settings: unknown, remedies: Record<string, string>): string[] =>
+  Object.entries(remedies)
+    .filter(([key]) => (valueAt(settings, key) ?? 'false') !== 'false')
+    .map(([key, remedy]) => `The proposal leaves out \`${key}\` of ${owner}: ${remedy}.`);
 
 export const notesOnBuildArguments = (file: string, names: string[]): string[] =>
   names.length === 0

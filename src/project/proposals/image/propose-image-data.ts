@@ -18,6 +18,7 @@ import { readGitIgnore } from '../../pack/git-ignore.ts';
 import type { IsIgnored } from '../../pack/ignore-rules.ts';
 import { findUploadDirectories, uploadsOffer } from '../propose-data.ts';
 import type { Extra } from '../propose-extras.ts';
+import { sourceFile } from './copies-code.ts';
 import { listText, type Mount, type Statement } from './image-statement.ts';
 
 /** The image brings these, and `data` would keep those of the first release for ever. */
@@ -26,7 +27,6 @@ const dependencies =
 const buildOutput = /\/(dist|_?build|deps|target|bin|obj|src|static(files)?|public(\/(assets|packs))?)$/;
 const temporary = /^(\/var)?\/(tmp|run|dev|proc|sys)(\/|$)/;
 const fileName = /\/\.env[^/]*$|[^/]\.(?!d$)[a-z]\w{0,6}$|^\/etc\/(localtime|timezone)$/i;
-const sourceFile = /\.([cm]?[jt]sx?|py|rb|go|php|java|rs|exs?|cs)$/;
 
 const contains = (outer: string, path: string): boolean => `${path}/`.startsWith(outer.replace(/\/?$/, '/'));
 const tidy = (path: string): string => posix.normalize(path).replace(/(?<=.)\/$/, '');

@@ -1,23 +1,27 @@
 /** Turns the HEALTHCHECK of a Dockerfile, and the checks that override it, into `health` and `ready`. */
 import { z } from 'zod';
 import { parseOrNull } from '../../../base/parse-as.ts';
-import { sumBy } from '../../../base/sum.ts';
 import { specRanges } from '../../../release/service-spec.ts';
 import { expand, type Stage, variablesOf } from '../../image/dockerfile.ts';
+import { listsProcesses } from '../../image/image-defaults.ts';
 import { defaultReadyMs } from '../../manifest/manifest.ts';
 import { health as healthField } from '../../manifest/manifest-values.ts';
-import { type ImageCheck, listText, type Statement } from './image-statement.ts';
+import { durationMsOf, type ImageCheck, listText, type Statement } from './image-statement.ts';
 
 type Health = string | { exec: string[] };
 
 interface ProposedCheck {
   health?: Health | undefined;
   ready?: string | undefined;
+  /** Without `health`, the service runs the image's own check. */
+  isOfImage?: boolean;
   notes: string[];
 }
 
+const ownSource = 'the HEALTHCHECK';
+
 function readHealthcheck(stage: Stage): ImageCheck {
-  const source = 'the HEALTHCHECK';
+  const source = ownSource;
   const written = stage.findLast(({ name }) => name === 'HEALTHCHECK')?.text ?? '';
   const [, options = '', line] = /^((?:--\S+\s+)*)CMD\b\s*(.+)/i.exec(written) ?? [];
   if (line === undefined) return { source, command: { kind: 'disabled' }, timings: {} };
@@ -32,6 +36,9 @@ function override(base: ImageCheck, check: ImageCheck): ImageCheck {
   const { source, command } = check.command.kind === 'inherited' ? base : check;
   return { source, command, timings: { ...base.timings, ...check.timings } };
 }
+
+const checkOf = (stage: Stage, statements: Statement[]): ImageCheck =>
+  statements.flatMap((one) => one.check ?? []).reduceRight(override, readHealthcheck(stage));
 
 /** The options of curl and wget that leave the request a plain GET or HEAD. */
 const plainOption =
@@ -53,9 +60,9 @@ function requestOf(argv: string[]): { port: string; path: string } | null {
   return { port: parts[1] ?? '80', path: parts[2] ?? '/' };
 }
 
-/** Returns the port on which the HEALTHCHECK requests a page. */
-export function checkedPortOf(stage: Stage): string | undefined {
-  const { command } = readHealthcheck(stage);
+/** Returns the port on which the check requests a page. */
+export function checkedPortOf(stage: Stage, statements: Statement[]): string | undefined {
+  const { command } = checkOf(stage, statements);
   const request = command.kind === 'command' ? requestOf(command.argv) : null;
   return request === null ? undefined : expand(request.port, variablesOf(stage));
 }
@@ -65,7 +72,10 @@ function isHealth(value: Health): boolean {
 }
 
 function healthOf({ source, command }: ImageCheck, stage: Stage, port: number): ProposedCheck {
-  if (!('argv' in command)) return { notes: [] };
+  if (!('argv' in command)) {
+    const note = `The image's HEALTHCHECK runs, although ${source} turns it off. To replace it, write \`health\`.`;
+    return { notes: 'argv' in readHealthcheck(stage).command ? [note] : [] };
+  }
   const { argv } = command;
   const request = requestOf(argv);
   const variables = new Map([...variablesOf(stage), ['PORT', String(port)]]);
@@ -73,23 +83,18 @@ function healthOf({ source, command }: ImageCheck, stage: Stage, port: number): 
     const note = `\`health\` is the path of ${source}. It must answer with 2xx, and not with a redirect.`;
     return { health: request.path, notes: [note] };
   }
+  const seesProcesses = listsProcesses.test(argv.join(' '));
+  if (source === ownSource) return { isOfImage: !seesProcesses, notes: [] };
   const leftOut = (reason: string): ProposedCheck => ({
     notes: [`The proposal leaves out ${source}, because ${reason}. Write the path of a page as \`health\`.`],
   });
   if (command.kind === 'template') return leftOut('Compose fills in its variables');
-  if (/(^|[\s/(;|&])(ps|pgrep|pidof|kill)(\s|$)/.test(argv.join(' ')))
-    return leftOut("a check does not see the image's processes");
+  if (seesProcesses) return leftOut("a check does not see the image's processes");
   if (/(^|[\s;&(])[A-Z_][A-Z\d_]*=/.test(argv.join(' '))) return leftOut('it sets a variable, which may be a secret');
   // The host would otherwise replace the variables before the command sees them.
   const health = { exec: argv.map((word) => word.split('$').join('$$')) };
   return isHealth(health) ? { health, notes: [] } : leftOut('it is not a valid command');
 }
-
-const unitMs: Record<string, number> = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000 };
-
-/** Takes Docker's form, such as 1m30s. Returns 0 for any other text. */
-const durationMsOf = (written: string): number =>
-  sumBy(written.matchAll(/(\d+(?:\.\d+)?)(ms|s|m|h)/g), ([, count, unit = '']) => Number(count) * (unitMs[unit] ?? 0));
 
 /** Docker keeps waiting after the start period, while `ready` is a deadline. So it gets twice that period. */
 function readyOf({ command, timings }: ImageCheck): ProposedCheck {
@@ -108,10 +113,10 @@ function notesOnTimings({ timings }: ImageCheck): string[] {
 
 /** @param port the port on which the image serves HTTP, which it also gets as PORT */
 export function findImageHealth(stage: Stage, port: number, statements: Statement[]): ProposedCheck {
-  const check = statements.flatMap((one) => one.check ?? []).reduceRight(override, readHealthcheck(stage));
+  const check = checkOf(stage, statements);
   const statedPath = statements.flatMap(({ healthPath }) => healthPath ?? []).find(isHealth);
   const { ready, notes: notesOnReady } = readyOf(check);
   if (statedPath !== undefined) return { health: statedPath, ready, notes: notesOnReady };
-  const { health, notes } = healthOf(check, stage, port);
-  return { health, ready, notes: [...notes, ...notesOnReady, ...(health ? notesOnTimings(check) : [])] };
+  const { health, isOfImage = false, notes } = healthOf(check, stage, port);
+  return { health, ready, isOfImage, notes: [...notes, ...notesOnReady, ...(health ? notesOnTimings(check) : [])] };
 }

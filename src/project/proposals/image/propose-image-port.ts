@@ -36,11 +36,14 @@ interface PortInput {
   statements: Statement[];
 }
 
-/** Returns a note too if the Dockerfile and its command do not name the port. */
-export function findImagePort({ dir, stage, command, framework, baseExposes, statements }: PortInput): {
-  port: number;
-  notes: string[];
-} {
+/** The entries of the stage's own EXPOSE, such as 80 or 53/udp. */
+export function exposedBy(stage: Stage): string[] {
+  const variables = variablesOf(stage);
+  return wordsOf(stage, 'EXPOSE').map((word) => expand(word, variables));
+}
+
+/** Returns undefined if the Dockerfile, its command and the project do not name the port. */
+function findNamedPort({ dir, stage, command, statements }: PortInput): { port: number; notes: string[] } | undefined {
   const variables = variablesOf(stage);
   const line = `${lastOf(stage, 'ENTRYPOINT')} ${command}`;
   // Thruster ignores PORT, and sets it for the server behind it.
@@ -50,7 +53,7 @@ export function findImagePort({ dir, stage, command, framework, baseExposes, sta
   const address = /[\s=](0\.0\.0\.0|\[::\]):|\s\d+(\.\d+){3}:|\shttp\.server (?=\d)/;
   const found = findPort(dir, line.replace(address, ' --bind :'), undefined);
   if (found.isFixed && found.port !== undefined) return { port: found.port, notes: [] };
-  const exposed = httpPortOf(wordsOf(stage, 'EXPOSE').map((word) => expand(word, variables)));
+  const exposed = httpPortOf(exposedBy(stage));
   const stated = statements.find(({ ports }) => ports.length > 0);
   const published = likelyHttpPort(stated?.ports ?? []);
   if (stated !== undefined && published !== undefined) {
@@ -61,9 +64,12 @@ export function findImagePort({ dir, stage, command, framework, baseExposes, sta
       notes: [`${conflict} If the image listens on ${exposed}, correct \`port\` under \`image\`.`],
     };
   }
-  const named = exposed ?? httpPortOf([variables.get('PORT')]) ?? found.port ?? httpPortOf([checkedPortOf(stage)]);
-  if (named !== undefined) return { port: named, notes: [] };
+  const named =
+    exposed ?? httpPortOf([variables.get('PORT')]) ?? found.port ?? httpPortOf([checkedPortOf(stage, statements)]);
+  return named === undefined ? undefined : { port: named, notes: [] };
+}
 
+function guessPort({ stage, framework, baseExposes, statements }: PortInput): { port: number; notes: string[] } {
   const inherited = inheritedPort(baseImageOf(stage), baseExposes);
   const doubtful = likelyHttpPort(statements.flatMap(({ doubtfulPorts }) => doubtfulPorts));
   const port = inherited ?? doubtful ?? framework?.port ?? 3000;
@@ -72,4 +78,9 @@ export function findImagePort({ dir, stage, command, framework, baseExposes, sta
   const guess = `The Dockerfile has no EXPOSE, so the proposal assumes that the image listens on ${port}, ${like}.`;
   const note = `${guess} If it does not, correct \`port\` under \`image\`.`;
   return { port, notes: [inherited === undefined ? `${note} ${ifWorker}` : note] };
+}
+
+export function findImagePort(input: PortInput): { port: number; isGuessed: boolean; notes: string[] } {
+  const named = findNamedPort(input);
+  return { ...(named ?? guessPort(input)), isGuessed: named === undefined };
 }

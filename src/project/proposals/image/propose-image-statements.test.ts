@@ -4,7 +4,7 @@ import { writeProject } from '../../../../test/support/project.ts';
 import { removeDir, tempDir } from '../../../../test/support/temp.ts';
 import { parseManifest } from '../../manifest/manifest.ts';
 import { notesOnDockerfile } from '../first-manifest.ts';
-import { findDockerfile } from './find-dockerfile.ts';
+import { listDockerfiles } from './find-dockerfile.ts';
 import { proposeImage } from './propose-image.ts';
 
 const root = tempDir('propose-image-statements');
@@ -12,9 +12,11 @@ afterAll(() => removeDir(root));
 
 const Dockerfile = 'FROM base\nWORKDIR /app\nCOPY . .\nCMD ["serve"]\n';
 
+const dockerfilesIn = (dir: string): string[] => listDockerfiles(dir).choices.map(({ build }) => build.dockerfile);
+
 async function propose(files: Record<string, string>) {
   const dir = writeProject(root, files);
-  const { text, notes } = await proposeImage(dir, findDockerfile(dir) ?? '', { domain: ['shop.example.com'] });
+  const { text, notes } = await proposeImage(dir, dockerfilesIn(dir)[0] ?? '', { domain: ['shop.example.com'] });
   parseManifest(text);
   expect(text + notes.join()).not.toContain('hunter2');
   return { ...parse(text), notes: notes.join('\n') };
@@ -27,10 +29,10 @@ it.each([
   ['--interval=5s \\\r\n  CMD curl --fail http://localhost:9001/ready || exit 1\r', '/ready'],
   ['CMD ["wget", "-q", "--spider", "http://127.0.0.1:9001"]', '/'],
   ['CMD wget -qO- "http://localhost:$PORT/up" > /dev/null 2>&1', '/up'],
-  ['CMD curl -f localhost:9002/up', { exec: ['/bin/sh', '-c', 'curl -f localhost:9002/up'] }],
-  ['CMD curl -fL localhost:9001', { exec: ['/bin/sh', '-c', 'curl -fL localhost:9001'] }],
-  ['CMD curl localhost:9001/$KEY', { exec: ['/bin/sh', '-c', 'curl localhost:9001/$$KEY'] }],
-  ['CMD ["/healthcheck", "a b"]', { exec: ['/healthcheck', 'a b'] }],
+  ['CMD curl -f localhost:9002/up', undefined],
+  ['CMD curl -fL localhost:9001', undefined],
+  ['CMD curl localhost:9001/$KEY', undefined],
+  ['CMD ["/healthcheck", "a b"]', undefined],
   ['CMD pgrep serve', undefined],
   ['CMD TOKEN=hunter2 check', undefined],
   ['CMD []', undefined],
@@ -39,6 +41,27 @@ it.each([
 ])('HEALTHCHECK %j is proposed as the `health` %j', async (check, health) => {
   const files = { Dockerfile: `${Dockerfile}ENV KEY=hunter2\nEXPOSE 9001\nHEALTHCHECK ${check}\n` };
   expect((await propose(files)).health).toEqual(health);
+});
+
+it.each([
+  ['check', undefined],
+  ['pgrep node', '/'],
+])("with the HEALTHCHECK %j, the framework's `health` is %j", async (check, health) => {
+  const files = {
+    Dockerfile: `${Dockerfile}HEALTHCHECK CMD ${check}`,
+    'package.json': '{"dependencies": {"next": "16"}}',
+  };
+  expect((await propose(files)).health).toBe(health);
+});
+
+it('a note says that the HEALTHCHECK runs although Compose turns it off', async () => {
+  const files = { Dockerfile: `${Dockerfile}HEALTHCHECK CMD check` };
+  expect((await withService('healthcheck: {disable: true}', files)).notes).toContain('HEALTHCHECK runs, although');
+});
+
+it('the offer for an image of Go has no notes on the port in its code', async () => {
+  const files = { Dockerfile, 'go.mod': 'module a', 'a.go': 'package main\nhttp.ListenAndServe(address)' };
+  expect((await propose(files)).notes).not.toContain('os.Getenv');
 });
 
 it('a Dockerfile without EXPOSE is proposed with the port of its HEALTHCHECK', async () => {
@@ -88,6 +111,7 @@ it.each([
   ['ports: ["127.0.0.1:80:8123/tcp", "53:53/udp"]', 8123],
   ['ports: [{target: 8123, published: 80}]', 8123],
   ['expose: [8123]', 8123],
+  ['healthcheck: {test: "curl -f localhost:8123/up"}', 8123],
   ['ports: [5173]\n    command: vite', 5173],
 ])('a Compose service with %j is proposed with `image.port` %i', async (lines, port) => {
   expect((await withService(lines)).image.port).toBe(port);
@@ -116,8 +140,14 @@ services:
 `.replaceAll('\n', '\r\n');
   const { notes, ...fields } = await propose({ Dockerfile, 'docker-compose.yml': compose });
   expect(fields).toMatchObject({ image: { port: 8000 }, database: 'postgres', redis: true });
-  expect(fields.requires).toEqual(['SECRET_KEY', 'API_KEY']);
-  for (const part of ['sets PASSWORD.', 'provide search of', 'Dockerfile as jobs', '`env_file`', 'passes TOKEN'])
+  expect(fields.requires).toEqual(['SECRET_KEY', 'API_KEY', 'PASSWORD']);
+  for (const part of [
+    'needs SECRET_KEY, API_KEY and PASSWORD,',
+    'provide search of',
+    'Dockerfile as jobs',
+    'variables from .env, which the project lacks',
+    'passes TOKEN',
+  ])
     expect(notes).toContain(part);
 });
 
@@ -140,7 +170,7 @@ http_checks = [{path = "/private", headers = {Authorization = "hunter2"}}, {path
     data: ['/data'],
     health: '/up',
     releaseCommand: 'bin/migrate up',
-    notes: expect.stringContaining('fly.toml sets TOKEN.'),
+    requires: ['TOKEN'],
   });
 });
 
@@ -148,7 +178,7 @@ it.each([
   ['compose.yaml', 'services:\n  app: {environment: [A=hunter2', 'is not valid YAML'],
   ['compose.yaml', 'services: *hunter2', 'The proposal leaves out compose.yaml'],
   ['compose.yaml', 'services: {app: {build: ., volumes: hunter2}}', 'services.app.volumes has an unexpected form'],
-  ['compose.yaml', 'services: {app: {build: other, volumes: ["a:/a"]}}', 'No service in compose.yaml builds'],
+  ['compose.yaml', 'services: {app: {build: other, volumes: ["a:/a"]}}', 'No service that compose.yaml starts builds'],
   ['fly.toml', 'env = {A = hunter2', 'not valid TOML'],
   ['fly.toml', 'http_service = {internal_port = "hunter2"}', 'http_service.internal_port has'],
   ['fly.toml', 'deploy = {release_command = "env A=hunter2 migrate"}', 'sets a variable'],
@@ -174,12 +204,13 @@ it.each<[Record<string, string>, string | undefined]>([
     'dockerfile: b/Dockerfile, context: b, target: api',
   ],
   [{ Dockerfile: staged, 'compose.yml': building('{target: dev}') }, 'dockerfile: Dockerfile'],
-  [{ 'a/Dockerfile': Dockerfile, 'b/Dockerfile': Dockerfile }, 'dockerfile: FILE'],
+  [{ Dockerfile: 'FROM a AS app\nCMD a\nFROM a AS assets\nFROM app AS test' }, 'dockerfile: Dockerfile, target: app'],
+  [{ Dockerfile: 'FROM a AS production\nFROM production AS dev' }, 'dockerfile: Dockerfile, target: production'],
   [{ '.devcontainer/Dockerfile': Dockerfile, 'store/Dockerfile': 'FROM postgres:17' }, undefined],
   [{ 'Dockerfile.dev': Dockerfile, 'compose.yml': building('{dockerfile: Dockerfile.dev}') }, undefined],
 ])('the note about the Dockerfile of %j has %j', (files, settings) => {
   const [note = ''] = notesOnDockerfile(writeProject(root, files));
-  expect(/image: \{(.*), port: \d/.exec(note)?.[1]).toBe(settings);
+  expect(/image: \{(.*?), port: \d/.exec(note)?.[1]).toBe(settings);
 });
 
 it.each<[Record<string, string>, number]>([
@@ -198,22 +229,52 @@ it('the offer for a stage without EXPOSE says how to run it as a worker, and tak
   expect(notes).toContain('If it is a worker that serves nothing, remove');
 });
 
-it.each<[string[], string | undefined]>([
-  [['docker/app.Dockerfile'], 'docker/app.Dockerfile'],
-  [['docker/alpine.Dockerfile', 'docker/default.Dockerfile'], 'docker/default.Dockerfile'],
-  [['Dockerfile.alpine', 'Dockerfile.prod', 'Dockerfile.prod.dockerignore'], 'Dockerfile.prod'],
-  [['build/Dockerfile', 'build/Dockerfile.arm64'], 'build/Dockerfile'],
-  [['Dockerfile.dev', 'Dockerfile.build', 'Dockerfile.j2', 'dockerfile.md', 'dockerfile.test.ts'], undefined],
-])('among %j, the Dockerfile of the application is %s', (paths, found) => {
-  const dir = writeProject(root, Object.fromEntries(paths.map((path) => [path, Dockerfile])));
-  expect(findDockerfile(dir)).toBe(found);
-  expect(notesOnDockerfile(dir)).toHaveLength(found === undefined ? 0 : 1);
+it.each<[string[], string[]]>([
+  [['docker/app.Dockerfile'], ['docker/app.Dockerfile']],
+  [
+    ['docker/alpine.Dockerfile', 'docker/default.Dockerfile'],
+    ['docker/default.Dockerfile', 'docker/alpine.Dockerfile'],
+  ],
+  [
+    ['Dockerfile', 'Dockerfile.prod', 'Dockerfile.prod.dockerignore'],
+    ['Dockerfile.prod', 'Dockerfile'],
+  ],
+  [
+    ['Dockerfile', 'worker/Dockerfile.prod'],
+    ['Dockerfile', 'worker/Dockerfile.prod'],
+  ],
+  [
+    ['build/Dockerfile', 'build/Dockerfile.arm64'],
+    ['build/Dockerfile', 'build/Dockerfile.arm64'],
+  ],
+  [['Dockerfile.dev', 'Dockerfile.build', 'Dockerfile.j2', 'dockerfile.md', 'dockerfile.test.ts'], []],
+])('among %j, the choices of a Dockerfile are %j', (paths, choices) => {
+  expect(dockerfilesIn(writeProject(root, Object.fromEntries(paths.map((path) => [path, Dockerfile]))))).toEqual(
+    choices,
+  );
 });
 
-it('a note names the Dockerfiles among which nothing chooses', () => {
-  const dir = writeProject(root, { 'api.Dockerfile': Dockerfile, 'web/Containerfile.arm': Dockerfile });
-  expect(findDockerfile(dir)).toBeUndefined();
-  expect(notesOnDockerfile(dir).join()).toContain('several Dockerfiles: api.Dockerfile and web/Containerfile.arm.');
+it('a note lists several Dockerfiles, each with its own port', () => {
+  const dir = writeProject(root, { 'api.Dockerfile': `${Dockerfile}EXPOSE 8123`, 'web/Containerfile.arm': Dockerfile });
+  expect(notesOnDockerfile(dir).join()).toContain(
+    '`image: {dockerfile: api.Dockerfile, port: 8123}`, or `image: {dockerfile: web/Containerfile.arm, port: 3000}` (that port is a guess).',
+  );
+});
+
+it.each([
+  ['FROM a\nCMD ["node", "a.js"]', 'src/a.js', false],
+  ['FROM a\nCMD ["sh", "start.sh"]', 'start.sh', false],
+  ['FROM a\nCOPY package*.json yarn.lock pnpm-lock.yaml ./\nRUN npm ci', 'a.js', false],
+  ['FROM a\nRUN --mount=type=bind,source=requirements.txt,target=/r pip install -r /r', 'a.py', false],
+  ['FROM a AS other\nCOPY . .\nFROM a', 'a.go', false],
+  ['FROM a AS build\nCOPY . .\nFROM a\nCOPY --from=build /out /', 'a.go', true],
+  ['FROM a\nRUN --mount=type=cache,target=/c --mount=target=. go build -o /shop', 'a.go', true],
+  ['FROM a AS production\nCOPY . .\nFROM a AS dev', 'a.go', true],
+  ['FROM ghost:6', 'backup.sh', true],
+])('the Dockerfile %j of a project with %s is offered: %s', (text, file, isOffered) => {
+  const dir = writeProject(root, { Dockerfile: text, [file]: '' });
+  expect(dockerfilesIn(dir)).toEqual(isOffered ? ['Dockerfile'] : []);
+  expect(notesOnDockerfile(dir).join().includes("copies none of the project's code")).toBe(!isOffered);
 });
 
 it("the paths of a Compose file in a subdirectory start at that file's directory", async () => {
@@ -231,7 +292,6 @@ it("the paths of a Compose file in a subdirectory start at that file's directory
 });
 
 it.each([
-  [['compose.yaml', 'compose.override.yaml'], 'compose.override.yaml'],
   [['compose.yaml', 'docker-compose.postgres.yml'], 'docker-compose.postgres.yml'],
   [['compose.yaml', 'deploy/compose.yaml'], 'deploy/compose.yaml'],
   [['a/compose.yaml', 'b/compose.yaml'], 'a/compose.yaml and b/compose.yaml'],
@@ -241,11 +301,12 @@ it.each([
     `services: {app: {build: ${path.includes('/') ? '..' : '.'}, volumes: ["files:/${path.replace(/\W/g, '')}"]}}`;
   const { data, notes } = await propose({ Dockerfile, ...Object.fromEntries(paths.map((one) => [one, textOf(one)])) });
   expect(data).toEqual(paths.includes('compose.yaml') ? ['/composeyaml'] : undefined);
-  expect(notes).toContain(`does not read ${unread}.`);
+  expect(notes).toContain(`does not merge ${unread}.`);
 });
 
 it.each([
   ['ghcr.io/acme/shop:latest', ['/data']],
+  ['acme/Shop.', ['/data']],
   ['acme/other', undefined],
   ['shop', undefined],
 ])('a Compose service of the project "shop" that runs the image %s gives the `data` %j', async (image, data) => {
@@ -261,6 +322,8 @@ it.each([
   [`{test: "curl -f localhost:\${PORT:-9001}/up"}`, '/up'],
   ['{test: [CMD-SHELL, "check $$HOME"]}', { exec: ['/bin/sh', '-c', 'check $$HOME'] }],
   [`{test: [CMD, check, "\${TOKEN:-hunter2}"]}`, undefined],
+  ['{test: "TOKEN=hunter2 check"}', undefined],
+  ['{test: "pgrep serve"}', undefined],
   [`{test: "curl -f localhost:9001/\${TOKEN:-hunter2}"}`, undefined],
   ['{test: [NONE]}', undefined],
   ['{disable: true}', undefined],
@@ -288,7 +351,9 @@ it.each([
 
 it('a note names the timings of a check that hosts do not take', async () => {
   const files = { Dockerfile: `${Dockerfile}HEALTHCHECK --timeout=30s CMD check` };
-  expect((await withService('healthcheck: {retries: 9}', files)).notes).toContain("check's timeout and retries.");
+  expect((await withService('healthcheck: {test: other, retries: 9}', files)).notes).toContain(
+    "check's timeout and retries.",
+  );
   expect((await withService('healthcheck: {test: check}')).notes).not.toContain("check's");
 });
 

@@ -1,10 +1,12 @@
-/** Proposes `requires` and notes from the names of the variables that a project states. */
+/** Proposes `env`, `requires` and notes from the variables that a project states. */
 import { specPatterns } from '../../../release/service-spec.ts';
 import { readProjectFile } from '../../manifest/project.ts';
 import { listText, type Statement } from './image-statement.ts';
+import { type Judgement, judgeVariable, type Surroundings, secretName } from './judge-variable.ts';
 
 const exampleFiles = ['.env.example', '.env.sample', '.env.template', '.example.env', 'example.env', 'env.example'];
-const secretName = /SECRET|(PASSWORD|TOKEN|_KEY|SALT)$/;
+/** These configure Compose itself, or belong to the host. */
+const reservedName = /^(COMPOSE|DOCKER|CLAUDECLUSTER)_|^STATE_DIRECTORY$/;
 
 /** Under Compose, such variables come from a copy of that file, so the Compose file need not name them. */
 function notesOnExample(dir: string, named: ReadonlySet<string>): string[] {
@@ -19,35 +21,54 @@ function notesOnExample(dir: string, named: ReadonlySet<string>): string[] {
   ];
 }
 
-/** @param provided the variables that the host sets */
+const advice: { [Kind in Exclude<Judgement['kind'], 'copied'>]: (file: string, names: string) => string } = {
+  required: (file, names) =>
+    `${file} needs ${names}, whose values the proposal does not copy. Set each with \`claudecluster secrets set\` or in \`env\`, or remove it from \`requires\` if it is optional.`,
+  debug: (file, names) =>
+    `The proposal leaves out these settings of ${file}, which seem to be for development: ${names}.`,
+  unknown: (file, names) =>
+    `${file} also sets ${names}. Write those that production needs in \`env\`, or set them with \`claudecluster secrets set\`.`,
+};
+
+interface ImageVariables {
+  env: Record<string, string | { expand: string }>;
+  requires: string[];
+  notes: string[];
+}
+
+/** @param image `provided` are the variables that the host sets */
 export function findImageVariables(
   dir: string,
   statements: Statement[],
-  provided: string[],
-): { requires: string[]; notes: string[] } {
-  const requires: string[] = [];
-  const notes: string[] = [];
-  const seen = new Set(provided);
-  for (const { file, requiredVariables, setVariables } of statements) {
-    const names = [...new Set([...requiredVariables, ...setVariables])].filter((name) => !seen.has(name));
-    const required = names.filter((name) => requiredVariables.includes(name) && specPatterns.variable.test(name));
-    const others = names.filter((name) => !required.includes(name));
-    if (required.length > 0)
-      notes.push(
-        `${file} takes ${listText(required)} from its user. Set each with \`claudecluster secrets set\`, or remove it from \`requires\` if it is optional.`,
-      );
-    if (others.length > 0)
-      notes.push(
-        `${file} sets ${listText(others)}. The proposal copies no values: write those that production needs in \`env\`, or set them with \`claudecluster secrets set\`.`,
-      );
-    requires.push(...required);
-    for (const name of names) seen.add(name);
+  image: Pick<Surroundings, 'port' | 'data'> & { provided: string[] },
+): ImageVariables {
+  const found: ImageVariables = { env: {}, requires: [], notes: [] };
+  const seen = new Set(image.provided);
+  for (const { file, variables, neighbours } of statements) {
+    const judged = Object.entries(variables)
+      .filter(([name]) => !seen.has(name) && !reservedName.test(name) && /^[A-Za-z_][\w.-]*$/.test(name))
+      // An environment file often lists each optional setting without a value.
+      .filter(([, { text, origin }]) => text !== '' || origin === 'literal')
+      .map(([name, value]): Judgement & { name: string } => {
+        if (!specPatterns.variable.test(name)) return { name, kind: 'unknown' };
+        return { name, ...judgeVariable(name, value, { ...image, variables, neighbours }) };
+      });
+    for (const one of judged) {
+      seen.add(one.name);
+      if (one.kind === 'copied') found.env[one.name] = one.value;
+      if (one.kind === 'required') found.requires.push(one.name);
+    }
+    for (const [kind, describe] of Object.entries(advice)) {
+      const names = judged.filter((one) => one.kind === kind).map(({ name }) => name);
+      if (names.length > 0) found.notes.push(describe(file, listText(names)));
+    }
   }
-  return { requires, notes: [...notes, ...notesOnExample(dir, seen)] };
+  return { ...found, notes: [...found.notes, ...notesOnExample(dir, seen)] };
 }
 
 /** An image's code often cannot be changed to read a URL. */
-export function notesOnUrlParts(provided: string[]): string[] {
+export function notesOnUrlParts(provided: string[], env: ImageVariables['env']): string[] {
+  const references = JSON.stringify(env);
   const examples = [
     {
       url: 'DATABASE_URL',
@@ -57,7 +78,7 @@ export function notesOnUrlParts(provided: string[]): string[] {
     { url: 'REDIS_URL', line: 'REDIS_HOST: {expand: $CLAUDECLUSTER_REDIS_HOST}', more: '_USER and _PASSWORD' },
   ];
   return examples
-    .filter(({ url }) => provided.includes(url))
+    .filter(({ url }) => provided.includes(url) && !references.includes(url.replace('URL', 'PASSWORD')))
     .map(
       ({ url, line, more }) =>
         `If the application wants the parts of ${url} instead, write lines such as \`${line}\` in \`env\`. The other parts end in _PORT, ${more}.`,

@@ -1,5 +1,5 @@
 /** Proposes a manifest that deploys the project's Dockerfile, with what the project states and the framework's row knows. */
-import { join } from 'node:path';
+import { join, posix } from 'node:path';
 import { parseEnv } from 'node:util';
 import {
   type BaseImage,
@@ -9,6 +9,7 @@ import {
   readLastStage,
   type Stage,
   variablesOf,
+  workdirOf,
 } from '../../image/dockerfile.ts';
 import { splitCommand } from '../../manifest/command-line.ts';
 import { manifestName } from '../../manifest/manifest.ts';
@@ -20,17 +21,18 @@ import { detectFramework } from '../frameworks.ts';
 import type { Framework } from '../proposal-parts.ts';
 import type { ProposalOptions } from '../proposal-plan.ts';
 import { offerExtras, type Proposal, proposeName, singleProcess } from '../proposal-text.ts';
-import { present, toYaml } from '../proposal-yaml.ts';
-import { accessSection } from '../propose-access.ts';
+import { type Fields, present, toYaml } from '../proposal-yaml.ts';
 import { type Extra, type ExtraName, findExtras } from '../propose-extras.ts';
 import { proposedWatch } from '../propose-watch.ts';
 import { notesOnSqlite } from '../sqlite-drivers.ts';
-import { readStatements, settingsOf } from './find-dockerfile.ts';
+import { findStatements, readPlatforms, settingsOf } from './find-dockerfile.ts';
 import type { ImageBuild, Statement } from './image-statement.ts';
+import { findImageAccess } from './propose-image-access.ts';
 import { findImageData, offerImageUploads } from './propose-image-data.ts';
 import { findImageHealth } from './propose-image-health.ts';
 import { findImageHome } from './propose-image-home.ts';
-import { findImagePort } from './propose-image-port.ts';
+import { exposedBy, findImagePort } from './propose-image-port.ts';
+import { findImageStop } from './propose-image-stop.ts';
 import { findImageVariables, notesOnUrlParts } from './propose-image-variables.ts';
 
 interface ImageOptions extends ProposalOptions {
@@ -39,9 +41,6 @@ interface ImageOptions extends ProposalOptions {
   /** For git, which says what the project ignores. Default: no variables. */
   env?: NodeJS.ProcessEnv;
 }
-
-/** The host's proxy needs ports 80 and 443 as soon as any service has a domain. */
-const publicPortFor = (port: number): number => (port < 1024 ? 8000 + port : port);
 
 /** An image has its programs on PATH, wherever the project's directory has them. */
 const withImagePython = (text: string): string => text.replaceAll('.venv/bin/python', 'python');
@@ -66,12 +65,13 @@ function notesOnCopiedManifest(project: string, { dockerfile, context }: ImageBu
 }
 
 /** An image that copies the whole project also gets its .env, which many frameworks read. */
-function describeServer(dir: string, dockerfileText: string, stage: Stage, command: string): Server {
+function describeServer(dir: string, dockerfileText: string, stage: Stage, command: string, env: Fields): Server {
   const copied = copiedPathsOf(dockerfileText);
   const isIgnored = /^(\*\*\/|\/)?(\.env\*?|\*\.env|\.?\*)\s*$/m.test(readProjectFile(dir, '.dockerignore'));
   const hasEnvFile = !isIgnored && copied.some((path) => /^\.(\/|env)?$/.test(path));
   const ofFile = Object.entries(parseEnv(hasEnvFile ? readProjectFile(dir, '.env') : ''));
   const variables = new Map([...ofFile.map(([name, value = '']) => [name, value] as const), ...variablesOf(stage)]);
+  for (const [name, value] of Object.entries(env)) if (typeof value === 'string') variables.set(name, value);
   const line = `${lastOf(stage, 'ENTRYPOINT')} ${command}`;
   return { dir, line, variables, image: { base: baseImageOf(stage), copied } };
 }
@@ -108,7 +108,7 @@ function findImageExtras(
 
 export async function proposeImage(project: string, dockerfile: string, options: ImageOptions): Promise<Proposal> {
   const { domain = [], accepted = [], env = {} } = options;
-  const { build, statements, notes: notesOnFiles } = readStatements(project, dockerfile);
+  const { build, statements, notes: notesOnFiles } = findStatements(project, dockerfile, readPlatforms(project));
   const dir = join(project, build.context);
   const dockerfileText = readProjectFile(project, dockerfile);
   const stage = readLastStage(dockerfileText, build.target);
@@ -143,40 +143,50 @@ export async function proposeImage(project: string, dockerfile: string, options:
     ...(offer.fields.database ? ['DATABASE_URL'] : []),
     ...(offer.fields.redis ? ['REDIS_URL'] : []),
   ];
-  const variables = findImageVariables(dir, statements, provided);
+  const variables = findImageVariables(dir, statements, {
+    provided,
+    port: listener.port,
+    data: data.map((path) => posix.resolve(workdirOf(stage), path)),
+  });
   const requires = [...new Set([...listOf(settings.requires), ...variables.requires])];
   const home = findImageHome(stage, { data, writable: taken.writable });
   const name = proposeName(project);
-  const server = describeServer(dir, dockerfileText, stage, run ?? command);
+  const manifestEnv = { ...(settings.env as Fields), ...variables.env, ...home?.env };
+  const server = describeServer(dir, dockerfileText, stage, run ?? command, manifestEnv);
+  const exposed = [...exposedBy(stage), ...(baseExposes ?? [])];
   const exposure = findExposure(server);
-  // A host publishes an image's top-level `port` on all addresses.
-  const access = accessSection({ service: name, domain, exposure, loopbackPort: undefined });
-  const isBehindProxy = domain.length > 0 || exposure !== undefined;
+  const access = findImageAccess({ service: name, domain, exposure, port: listener.port, exposed, statements });
+  const { isBehindProxy } = access;
+  const stop = findImageStop(statements);
   const fields = present({
     name,
     image: { ...settingsOf(build), port: listener.port },
     run,
-    health: check.health ?? health,
+    health: check.isOfImage ? undefined : (check.health ?? health),
     ready: check.ready,
     domain: domain.length > 1 ? domain : domain[0],
-    port: isBehindProxy ? undefined : publicPortFor(listener.port),
     ...access.fields,
     ...settings,
+    ...present(stop.fields),
     requires: requires.length > 0 ? requires : undefined,
     ...offer.fields,
     data: data.length > 0 ? data : undefined,
     writable: home?.writable.length ? home.writable : writable,
-    ...(home && { env: { ...(settings.env as object), ...home.env } }),
+    env: manifestEnv,
     ...(isBehindProxy && framework?.isSingleProcess && { overlap: singleProcess() }),
   });
   notes.unshift(...access.notes);
-  if (!isBehindProxy) notes.push(`Other machines reach the image on port ${fields.port} of its hosts, without HTTPS.`);
+  notes.push(...stop.notes);
   if ([...readProcfile(dir).lines.keys()].some((name) => name !== 'web'))
     notes.push(
       'The proposal leaves out the Procfile. Copy the commands that you need to `processes` and `releaseCommand`.',
     );
   notes.push(...notesOnFiles, ...volumes.notes, ...variables.notes, ...statements.flatMap((one) => one.notes));
-  notes.push(...(framework?.notes ?? []), ...offer.notes, ...notesOnUrlParts(provided));
+  notes.push(
+    ...(framework?.notesInImage ?? framework?.notes ?? []),
+    ...offer.notes,
+    ...notesOnUrlParts(provided, variables.env),
+  );
   notes.push(...notesOnExtras, ...notesOnDjango(dir, server.line));
   notes.push(...notesOnCopiedManifest(project, build));
   return {

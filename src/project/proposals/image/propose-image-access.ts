@@ -1,0 +1,58 @@
+/** Decides who reaches the ports of an image. A port that the project keeps private stays private. */
+import { commented, type Section } from '../proposal-yaml.ts';
+import { accessSection } from '../propose-access.ts';
+import { listText, type Statement } from './image-statement.ts';
+
+interface AccessInput {
+  service: string;
+  domain: string[];
+  /** Why strangers must not reach it. */
+  exposure: string | undefined;
+  /** The port on which the image serves HTTP. */
+  port: number;
+  /** The entries of its EXPOSE, such as 22 or 53/udp. */
+  exposed: string[];
+  statements: Statement[];
+}
+
+/** The host's proxy needs ports 80 and 443 as soon as any service has a domain, and its own ssh has 22. */
+function publicPortFor(port: number): number {
+  if (port === 22) return 2222;
+  return port < 1024 ? 8000 + port : port;
+}
+
+function notesOnClosedPorts({ port, exposed, statements }: AccessInput, isBehindProxy: boolean): string[] {
+  const stated = statements.flatMap(({ ports }) => ports.map(String));
+  const entries = [...exposed, ...stated].map((entry) => entry.toLowerCase().replace(/\/tcp$/, ''));
+  const closed = [...new Set(entries)].filter((entry) => /^\d/.test(entry) && entry !== String(port));
+  if (closed.length === 0) return [];
+  const fact = `The proposal leaves the image's ${closed.length > 1 ? 'ports' : 'port'} ${listText(closed)} closed.`;
+  const tcp = closed.filter((entry) => !entry.includes('/')).map((entry) => Number.parseInt(entry, 10));
+  const example = tcp.find((one) => one === 22 || one === 2222) ?? tcp[0];
+  if (example === undefined) return [`${fact} UDP needs the host's network: write \`port: false\` under \`image\`.`];
+  const line = `\`publicPorts: ['${publicPortFor(example)}:${example}']\``;
+  const beside = isBehindProxy ? '' : ' beside a `domain`';
+  return [
+    `${fact} If other machines need a TCP port, write a line such as ${line}${beside}, with the host's port first.`,
+  ];
+}
+
+function mainPortSection({ service, domain, exposure, port, statements }: AccessInput): Section {
+  // A host publishes an image's top-level `port` on all addresses.
+  if (domain.length > 0 || exposure !== undefined)
+    return accessSection({ service, domain, exposure, loopbackPort: undefined });
+  const [statement] = statements;
+  if (statement !== undefined && statement.publicPorts !== 'all' && !statement.publicPorts.includes(port)) {
+    const reason = `${statement.file} does not open port ${port} to other machines`;
+    const note = `${reason}, so the proposal keeps them out. To publish it, replace \`internal\` with a \`domain\`, or with \`port: ${publicPortFor(port)}\`.`;
+    return { fields: { internal: commented(true, reason) }, notes: [note] };
+  }
+  const note = `Other machines reach the image on port ${publicPortFor(port)} of its hosts, without HTTPS.`;
+  return { fields: { port: publicPortFor(port) }, notes: [note] };
+}
+
+export function findImageAccess(input: AccessInput): Section & { isBehindProxy: boolean } {
+  const { fields, notes } = mainPortSection(input);
+  const isBehindProxy = fields.port === undefined;
+  return { fields, notes: [...notes, ...notesOnClosedPorts(input, isBehindProxy)], isBehindProxy };
+}
