@@ -15,6 +15,10 @@ const image = z
     origin: z.looseObject({ ref: z.string(), digest: z.string() }).optional(),
     user: z.looseObject({ name: z.string(), isSubstitute: z.boolean() }).optional(),
     port: z.number().optional().describe('it listens on this port, in a network of its own'),
+    publishedPorts: z
+      .array(z.object({ host: z.number(), image: z.number() }))
+      .optional()
+      .describe("the host's public ports that lead to it"),
     hostPorts: z.array(z.number()).optional().describe("the further ports of the host's loopback that it reaches"),
   })
   .optional()

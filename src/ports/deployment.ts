@@ -265,6 +265,7 @@ export type ReleaseSettings = ReleaseTiming &
     /** The name of the secret in `image.login`. Records before 0.9.0 lack it. */
     imageLogin?: string;
     network?: NonNullable<ServiceSpec['network']>;
+    publishedPorts?: NonNullable<ServiceSpec['publishedPorts']>;
     packages?: string[];
     /** All processes by name, with `web` if it has one. Absent if it has only `web`, on all of its hosts. */
     processes?: Record<string, Pick<ProcessSpec, 'count' | 'hosts' | 'singleton'>>;

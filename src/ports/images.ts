@@ -1,5 +1,5 @@
 /** A container image as a release (design/images.md). */
-import type { ImageDefault, NetworkSpec, StopSignal } from './services.ts';
+import type { ImageDefault, NetworkSpec, PortPair, StopSignal } from './services.ts';
 
 /** The directory of a release that has the image's files. A spec writes the absolute path /a/b as `_image/a/b`. */
 export const imageRoot = '_image';
@@ -39,6 +39,7 @@ export type KnownImage = Partial<ImageSummary & NetworkSpec> & {
   data: string[];
   /** The spec's `imageDefaults`. */
   defaults?: ImageDefault[];
+  publishedPorts?: PortPair[];
 };
 
 export interface ImageUser {

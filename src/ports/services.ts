@@ -229,6 +229,8 @@ export interface ServiceSpec {
   image?: ImageSpec;
   /** Only with `image`. Each process has a network of its own. */
   network?: NetworkSpec;
+  /** Protocol 9, only with `network`. What `publicPorts` leads to `web`, apart from `port`. Never empty. */
+  publishedPorts?: PortPair[];
   /** Only with `image`. The manifest's `image.user`, which replaces the image's USER. */
   imageUser?: string;
   /**

@@ -68,7 +68,7 @@ export const fieldTraits = {
   access: { keys: ['access', 'isPublic'], inherited: 'with domain', changedBy: 'operator', withUnit: true },
   publicPorts: { keys: ['publicPorts'], inherited: 'with domain', changedBy: 'operator', withUnit: true },
   image: {
-    keys: ['image', 'network', 'imageUser', 'imageDefaults'],
+    keys: ['image', 'network', 'publishedPorts', 'imageUser', 'imageDefaults'],
     inherited: 'always',
     changedBy: 'anyone',
     withUnit: false,
@@ -104,6 +104,7 @@ export const keysOf = (field: FieldName): readonly SpecKey[] => fieldTraits[fiel
 const newKeys: { [Key in SpecKey]?: string } = {
   isPublic: 'access: public',
   publicPorts: 'publicPorts',
+  publishedPorts: 'publicPorts',
   imageUser: 'image.user',
   imageDefaults: 'image.defaults',
 };
@@ -115,7 +116,9 @@ export const newKeysOf = (release: WithKeys): SpecKey[] =>
   (Object.keys(newKeys) as SpecKey[]).filter((key) => release[key] !== undefined);
 
 /** The same as `newKeysOf`, by the names that users know. */
-export const newFieldsOf = (release: WithKeys): string[] => newKeysOf(release).flatMap((key) => newKeys[key] ?? []);
+export const newFieldsOf = (release: WithKeys): string[] => [
+  ...new Set(newKeysOf(release).flatMap((key) => newKeys[key] ?? [])),
+];
 
 /** A manifest does not have these fields, so it needs a line that turns them off. */
 const turnedOffBy: Record<string, string> = { 'image.defaults': '`defaults: false` under `image`' };

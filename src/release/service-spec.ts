@@ -283,6 +283,11 @@ const isHostPorts: Check = (value) =>
   new Set(value).size === value.length &&
   value.every(inRange(specRanges.port));
 
+const isPortPairs: Check = (value) =>
+  Array.isArray(value) &&
+  inRange([1, publicPortsMax])(value.length) &&
+  value.every(shaped({ host: inRange(specRanges.port), image: inRange(specRanges.port) }));
+
 const specFields: Record<keyof ServiceSpec, Check> = {
   v: oneOf(1, 2),
   name: isServiceName,
@@ -345,6 +350,7 @@ const specFields: Record<keyof ServiceSpec, Check> = {
   compress: optional(oneOf(true)),
   image: optional(shaped({ entrypoint: optional(listOf(isText)), login: optional(isVariable) })),
   network: optional(shaped({ port: inRange(specRanges.port), hostPorts: optional(isHostPorts) })),
+  publishedPorts: optional(isPortPairs),
   imageUser: optional(matches(specPatterns.imageUser)),
   imageDefaults: optional(listOf(oneOf(...imageDefaults))),
   built: optional(shaped({ arch: matches(/^\w{1,16}$/), output: optional(isDataPath), node: optional(oneOf(true)) })),
@@ -413,12 +419,19 @@ const suitsImage = (spec: ServiceSpec): boolean =>
 const namesAddress = ({ health }: Pick<ServiceSpec, 'health'>): boolean =>
   health.kind === 'http' && (health.port !== null || health.host !== '127.0.0.1');
 
-/** The host reaches only one port of such an image, and other members reach none. */
+/** Checks reach only one port of such an image, and other members reach none. */
 const suitsNetwork = (spec: ServiceSpec, { port, hostPorts = [] }: NetworkSpec): boolean =>
   spec.image !== undefined &&
   spec.quorum === undefined &&
   !hostPorts.includes(port) &&
   ![spec, ...Object.values(spec.processes ?? {})].some(namesAddress);
+
+/** Behind the proxy, only the list that operators control opens a port. */
+function suitsPublishing({ network, run, port, domain, publicPorts = [], publishedPorts = [] }: ServiceSpec): boolean {
+  const hosts = publishedPorts.map(({ host }) => host);
+  const isListed = domain === undefined || hosts.every((host) => publicPorts.includes(host));
+  return network !== undefined && run.length > 0 && new Set([port, ...hosts]).size > hosts.length && isListed;
+}
 
 /** Returns the first unknown or invalid field, or null if the value is a ServiceSpec. */
 export function invalidSpecField(value: unknown): string | null {
@@ -433,6 +446,7 @@ export function invalidSpecField(value: unknown): string | null {
   if (spec.image !== undefined && !suitsImage(spec)) return 'image';
   if (spec.image === undefined && (spec.imageUser ?? spec.imageDefaults) !== undefined) return 'image';
   if (spec.network !== undefined && !suitsNetwork(spec, spec.network)) return 'network';
+  if (spec.publishedPorts !== undefined && !suitsPublishing(spec)) return 'publishedPorts';
   if (!suitsRedirect(spec)) return 'redirect';
   const names = [...(spec.domain ?? []), ...(spec.redirect ?? [])];
   if (spec.internal ? String(names) !== internalName(spec.name) : names.some(isInternalName)) return 'internal';

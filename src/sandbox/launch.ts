@@ -115,11 +115,8 @@ export function prepareLaunch(
   createData(state, spec, dir, vanished, earlierDataOf(base, hash));
   const shared = { spec, release: hash, secrets: withPasswords(secrets, access) };
   if (settings) {
-    // A held socket already belongs to the host's network.
-    const isWeb = job === undefined && !spec.socket;
-    const ports = isWeb
-      ? { door: hasAssignedPort(spec) ? (port ?? null) : null, published: publishedPortsOf(spec) }
-      : {};
+    const door = hasAssignedPort(spec) ? (port ?? null) : null;
+    const ports = job === undefined ? { door, published: publishedPortsOf(spec) } : {};
     const network = ownNetwork(
       planNetwork(spec, { keeper: packagedKeeper(host.package), access, proxyHttp, ...ports }),
     );

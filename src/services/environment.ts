@@ -88,7 +88,7 @@ export function serviceEnvironment({
     ...given,
     // A later edit of the environment file must not split the processes between two databases.
     ...Object.fromEntries(enginesOf(spec).map(({ urlVariable }) => [urlVariable, ofDatabases[urlVariable] ?? ''])),
-    ...(network ? innerTargetVariables(spec, network) : targetVariables(spec, proxyHttp)),
+    ...(network ? innerTargetVariables(spec) : targetVariables(spec, proxyHttp)),
     STATE_DIRECTORY: seenState,
     ...(ownPort === null ? {} : { PORT: String(ownPort) }),
   };

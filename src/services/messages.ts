@@ -29,11 +29,11 @@ import {
   clipped,
   count,
   durationMs,
+  fixedPortsSchema,
   hash,
   hashOrNone,
   packageNames,
   partNameSchema,
-  portsSchema,
   revision,
   runIdSchema,
   secretNameSchema,
@@ -163,7 +163,7 @@ export const instanceCommands = {
         .exactOptional(),
       packages: packageNames.exactOptional(),
       /** The ports on which `web` is to listen. */
-      ports: portsSchema.exactOptional(),
+      ports: fixedPortsSchema.exactOptional(),
       /** The release that the host is to run next. */
       replacedBy: hash.exactOptional(),
       /** Asks for the local copies, and with 'measure' also for the size of the next one. A node of 0.9.0 ignores it. */

@@ -14,7 +14,7 @@ it('an image reaches its database, its `hostPorts`, and `uses` on a port that it
   const plan = planNetwork(spec, input);
   const address = loopbackAddressOf('api');
   expect(plan?.passages).toEqual([onLoopback(17_000), onLoopback(3306), { address, port: 7081, hostPort: 80 }]);
-  expect(innerTargetVariables(spec, network)).toEqual({ API_URL: `http://${address}:7081` });
+  expect(innerTargetVariables(spec)).toEqual({ API_URL: `http://${address}:7081` });
   expect(JSON.stringify(plan)).not.toContain('swordfish');
 });
 

@@ -2,7 +2,7 @@
 import { lstatSync, readFileSync, readlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { orElse } from '../base/files.ts';
-import type { NetworkSpec, PortPair, ServiceSpec } from '../ports/services.ts';
+import type { PortPair, ServiceSpec } from '../ports/services.ts';
 import { loopbackAddressOf, loopbackPortOf, publicNames } from '../release/parts.ts';
 import { type Accesses, databaseAddress } from './database-access.ts';
 
@@ -23,6 +23,8 @@ export interface NetworkPlan {
   door: number | null;
   /** They are open on all addresses of the host. */
   published: PortPair[];
+  /** `dev up` has these on the host's loopback instead. Of its nodes, the first one gets each port. */
+  furtherDoors: PortPair[];
   passages: Passage[];
   /** A copy of the service reaches neither other machines nor name servers. A probe waits to see that pasta lasts. */
   reach: 'outside' | 'copy' | 'probe';
@@ -30,7 +32,9 @@ export interface NetworkPlan {
   domains: string[];
 }
 
-export interface NetworkInput extends Pick<NetworkPlan, 'keeper'>, Partial<Pick<NetworkPlan, 'door' | 'published'>> {
+export interface NetworkInput
+  extends Pick<NetworkPlan, 'keeper'>,
+    Partial<Pick<NetworkPlan, 'door' | 'published' | 'furtherDoors'>> {
   access: Accesses;
   /** Where the host's proxy listens for HTTP. Default: port 80. */
   proxyHttp?: string | undefined;
@@ -76,26 +80,39 @@ export const packagedKeeper = (packageDir: string): string[] => [
 ];
 
 /** The image itself may listen on port 80, which is the proxy's on the host. */
-function targetPortIn({ port, hostPorts = [] }: NetworkSpec): number {
+function targetPortIn({ network, publishedPorts = [] }: ServiceSpec): number {
+  const taken = [network?.port, ...(network?.hostPorts ?? []), ...publishedPorts.map(({ image }) => image)];
   let free = 7080;
-  while (free === port || hostPorts.includes(free)) free += 1;
+  while (taken.includes(free)) free += 1;
   return free;
 }
 
 /** The URLs of `uses`, as the image sees them. */
-export function innerTargetVariables({ uses = {} }: ServiceSpec, network: NetworkSpec): Record<string, string> {
-  const urlOf = (service: string): string => `http://${loopbackAddressOf(service)}:${targetPortIn(network)}`;
+export function innerTargetVariables(spec: ServiceSpec): Record<string, string> {
+  const { uses = {} } = spec;
+  const urlOf = (service: string): string => `http://${loopbackAddressOf(service)}:${targetPortIn(spec)}`;
   return Object.fromEntries(Object.entries(uses).map(([variable, service]) => [variable, urlOf(service)]));
 }
 
-/** The public ports that lead to `web`. */
-export const publishedPortsOf = ({ port, network }: ServiceSpec): PortPair[] =>
-  port === null || network === undefined ? [] : [{ host: port, image: network.port }];
+/** The public ports that lead into the network of `web`. A held socket already belongs to the host's network. */
+export const publishedPortsOf = ({ port, socket, network, publishedPorts = [] }: ServiceSpec): PortPair[] =>
+  port === null || socket || network === undefined
+    ? publishedPorts
+    : [{ host: port, image: network.port }, ...publishedPorts];
 
 /** Returns undefined for a release that shares the host's network. */
-export function planNetwork({ network, uses = {}, domain }: ServiceSpec, input: NetworkInput): NetworkPlan | undefined {
+export function planNetwork(spec: ServiceSpec, input: NetworkInput): NetworkPlan | undefined {
+  const { network, uses = {}, domain } = spec;
   if (network === undefined) return undefined;
-  const { keeper, access, door = null, published = [], proxyHttp = ':80', furtherPorts = [] } = input;
+  const {
+    keeper,
+    access,
+    door = null,
+    published = [],
+    furtherDoors = [],
+    proxyHttp = ':80',
+    furtherPorts = [],
+  } = input;
   const { reach = 'outside' } = input;
   const ofDatabases = Object.values(access).flatMap((one) => (one ? [one.port] : []));
   const ofHost = reach === 'outside' ? [...(network.hostPorts ?? []), ...furtherPorts] : [];
@@ -104,11 +121,11 @@ export function planNetwork({ network, uses = {}, domain }: ServiceSpec, input: 
     ...[...new Set([...ofDatabases, ...ofHost])].map((port) => ({ address: databaseAddress, port, hostPort: port })),
     ...targets.map((service) => ({
       address: loopbackAddressOf(service),
-      port: targetPortIn(network),
+      port: targetPortIn(spec),
       hostPort: loopbackPortOf(proxyHttp),
     })),
   ];
-  return { keeper, port: network.port, door, published, passages, reach, domains: publicNames(domain) };
+  return { keeper, port: network.port, door, published, furtherDoors, passages, reach, domains: publicNames(domain) };
 }
 
 /**
@@ -119,10 +136,10 @@ export const hasAssignedPort = (spec: Pick<ServiceSpec, 'port' | 'domain' | 'net
   spec.domain !== undefined && (spec.port === null || (spec.network !== undefined && !spec.socket));
 
 /** The ports that the keeper opens on the image's loopback, apart from those of the service's databases. */
-export const keepersPorts = (network: NetworkSpec): number[] => [
+export const keepersPorts = (spec: ServiceSpec): number[] => [
   53,
-  targetPortIn(network),
-  ...(network.hostPorts ?? []),
+  targetPortIn(spec),
+  ...(spec.network?.hostPorts ?? []),
 ];
 
 /** A link to the name of the release whose pasta has last failed. It is no part of the service's data. */

@@ -39,9 +39,15 @@ export const servesOnlyFiles = (spec: Omit<ServiceSpec, 'v' | 'version'>): boole
 export const hasPort = ({ port, domain }: Pick<ServiceSpec, 'port' | 'domain'>): boolean =>
   port !== null || domain !== undefined;
 
+type WithPorts = Partial<Pick<ServiceSpec, 'port' | 'publishedPorts'>>;
+
+/** The ports of the host that the manifest names for `web`. The leader's settings of a release will do. */
+export const fixedPortsOf = ({ port, publishedPorts = [] }: WithPorts = {}): number[] =>
+  [port ?? [], publishedPorts.map(({ host }) => host)].flat();
+
 /** Whether `web` runs in a slot, so that it can start beside another process of `web`. */
-export const overlaps = (spec: Pick<ServiceSpec, 'domain' | 'port' | 'overlap' | 'quorum'>): boolean =>
-  spec.domain !== undefined && spec.port === null && spec.overlap !== false && spec.quorum === undefined;
+export const overlaps = (spec: Pick<ServiceSpec, 'domain' | 'overlap' | 'quorum'> & WithPorts): boolean =>
+  spec.domain !== undefined && fixedPortsOf(spec).length === 0 && spec.overlap !== false && spec.quorum === undefined;
 
 export const isSlot = (name: unknown): name is Slot => slots.some((slot) => slot === name);
 
@@ -94,7 +100,7 @@ export function specOfProcess(spec: ServiceSpec, replica?: string): ServiceSpec 
   if (replica === undefined) return { ...spec, ...layOver(spec.web) };
   const own = Object.entries(spec.processes ?? {}).find(([name]) => name === process)?.[1];
   if (own === undefined) throw new Error(`the release has no process ${process}`);
-  const { socket: _socket, domain: _domain, overlap: _overlap, ...shared } = spec;
+  const { socket: _socket, domain: _domain, overlap: _overlap, publishedPorts: _published, ...shared } = spec;
   const { run, health, limits, stopMs, stopSignal = 'SIGTERM' } = own;
   return { ...shared, ...layOver(own), run, health, limits, stopMs, stopSignal, port: null };
 }

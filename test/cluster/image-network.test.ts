@@ -8,6 +8,7 @@ import { type Client, clientOf } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
 import { hostsOfDomain, proxyPort } from '../support/domains.ts';
 import { busyboxImage, writeImage } from '../support/images.ts';
+import { freePorts } from '../support/ports.ts';
 import { tempDir } from '../support/temp.ts';
 
 let cluster: DevCluster;
@@ -66,6 +67,12 @@ it('a command reaches `uses`, and the proxy under its own domain', async () => {
 it('a rehearsal starts both releases, and its migration reaches the copy of the database', async () => {
   const fields = { database: 'postgres', rehearse: true, releaseCommand: ['sh', '-ec', askPostgres] };
   expect(await deploy('blog', '4', fields)).toMatch(/✓ 4 answers.*✓ 3 answers/);
+});
+
+it('a port of `publicPorts` leads from loopback to the image', async () => {
+  const [port = 0] = await freePorts(1);
+  await deploy('forge', '1', { publicPorts: [`${port}:9000`] });
+  await expect.poll(async () => (await fetch(`http://127.0.0.1:${port}`)).text()).toBe('forge 1');
 });
 
 it('an image that listens elsewhere fails, and gets the line to write', async () => {

@@ -274,7 +274,6 @@ it('a public port below 1024 shows the real client, on IPv4 and IPv6', async () 
   expectCommitted(await deploy(server(), writeSmallApp(server(), 'open', '1', { port: 81 })));
   const clientAt = (address: string): Promise<string> => stranger().ok(['curl', '-sS', `${address}:81/cgi-bin/client`]);
   expect(await clientAt('10.77.0.1')).toBe('[::ffff:10.77.0.2]\n');
-  // Debian 12's pasta needs a moment after its start.
   await expect.poll(() => clientAt('[fd77::1]'), patiently).toBe('[fd77::2]\n');
 });
 
@@ -322,6 +321,52 @@ it('beside a public port, a POST to the domain waits for a slow start', async ()
   await server().ok(['systemctl', 'restart', 'claudecluster-service@both']);
   expect(await fetchFrom(server(), own, '/cgi-bin/echo', '--data', 'order')).toBe('order');
   expect(await stranger().ok(['curl', '-sS', '10.77.0.1:8091'])).toBe('both 1\n');
+});
+
+/** It greets first, as ssh and SMTP do, and then counts what it gets. */
+const withSsh = (...publicPorts: string[]): object => ({
+  domain: 'forge.test',
+  publicPorts,
+  run: shell("nc -ll -p 22 -e sh -c 'echo greeting; wc -c' & exec httpd -f -p 80"),
+  processes: { worker: { run: ['sleep', '1d'] } },
+});
+
+it('`publicPorts` leads further ports to the image, which then restarts in place', async () => {
+  const forge = (version: string): App => writeSmallApp(server(), 'forge', version, withSsh('2222:22', '82:80'));
+  expectCommitted(await deploy(server(), forge('1')));
+  const { code, text } = await shown(forge('2'));
+  expect([code, text]).toEqual([0, expect.stringContaining('port 2222 leads to its port 22')]);
+  expect(text).toContain('restarts in place');
+  expect(text).not.toMatch(/warning/i);
+  const talk = (script: string): Promise<string> => stranger().ok(shell(script));
+  expect(await talk('head -c 3000000 /dev/zero | busybox nc 10.77.0.1 2222')).toBe('greeting\n3000000\n');
+  expect(await talk('sleep 3 | timeout 2 busybox nc 10.77.0.1 2222 | head -n1')).toBe('greeting\n');
+  await expect.poll(() => talk('busybox nc fd77::1 2222 < /dev/null'), patiently).toBe('greeting\n0\n');
+  expect(await talk('curl -sS 10.77.0.1:82/cgi-bin/client')).toBe('[::ffff:10.77.0.2]\n');
+  expect(await inImage('echo beside', 'forge')).toBe('beside\n');
+});
+
+it('a port that another program or service has is not published', async () => {
+  const { code, text } = await shown(writeSmallApp(server(), 'forge', '3', withSsh('3307:22', '8091:80')));
+  expect([code, text]).toEqual([3, expect.stringMatching(/another program listens on port 3307.*both uses port 8091/)]);
+});
+
+it("an image on the host's network can take its port into a network of its own", async () => {
+  const run = shell('nc -ll -p 2223 -e echo greeting & exec httpd -f -p $PORT');
+  const fields = { domain: 'shared.test', publicPorts: [2223], run };
+  expectCommitted(
+    await deploy(server(), writeSmallApp(server(), 'shared', '1', { ...fields, image: { port: false } })),
+  );
+  expectCommitted(await deploy(server(), writeSmallApp(server(), 'shared', '2', fields)));
+  expect(await stranger().ok(shell('busybox nc 10.77.0.1 2223 < /dev/null'))).toBe('greeting\n');
+});
+
+it('an answer arrives intact after the image has closed its sending side', async () => {
+  const answer = shell('cat > /dev/null; seq 200000');
+  await stranger().ok(['systemd-run', 'busybox', 'nc', '-ll', '-p', '8002', '-e', ...answer]);
+  const compare =
+    'seq 200000 > /tmp/sent; for to in 10.77.0.2 fd77::2; do echo | nc $to 8002 | cmp - /tmp/sent; done; echo same';
+  expect(await inImage(compare, 'api')).toBe('same\n');
 });
 
 it('a pasta that cannot start refuses the deployment, which succeeds after the repair', async () => {

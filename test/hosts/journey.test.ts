@@ -240,7 +240,6 @@ describe('the journey of a shop', { timeout: 600_000 * patience }, () => {
     expect(report).toContain('started beside');
     expect(report.includes('host1 has an old pasta'), report).toBe(process.env.HOSTS_DEBIAN === '12');
     expect(await visit(host1, '/', 'wiki.test')).toBe('hello');
-    // Without `-e`, nc closes its sending side first, which Debian 12's pasta mishandles (guides/images.md#the-network).
     const input = `echo $PORT; netstat -ltn | wc -l; nc ${host2.address} 22 -e sh -c 'head -c 7 >&3' 3>&1`;
     expect(await claudecluster('run wiki -- sh', { input })).toBe('80\n2\nSSH-2.0');
   });

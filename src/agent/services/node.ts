@@ -241,7 +241,7 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
           findMissingPackages(packages),
           replacedBy && describeWritable(host, service, replacedBy),
           reach && deps.tryConnecting?.(reach),
-          Promise.all(ports.map((port) => host.listener(service, port))),
+          Promise.all(ports.map((port) => host.listener(service, port, host.process(service)?.slot))),
           request.localCopies && host.localCopies?.(service, request.localCopies === 'measure'),
           request.nextData && describeLeftData(host, service, request.nextData),
         ]);

@@ -76,10 +76,13 @@ function userText({ uid, name, isSubstitute, ignoresChanges }: ImageUser): strin
   return `${ordinary} instead of root${why}.`;
 }
 
-function networkLines({ port, hostPorts }: KnownImage): Line[] {
+function networkLines({ port, hostPorts, publishedPorts = [] }: KnownImage): Line[] {
   if (port === undefined) return [];
   const reaches = hostPorts === undefined ? '' : ` On the host's loopback, it reaches ${hostPorts.join(', ')}.`;
-  return [line(`It has its own network, and listens there on port ${port}.${reaches}`)];
+  return [
+    line(`It has its own network, and listens there on port ${port}.${reaches}`),
+    ...publishedPorts.map(({ host, image }) => line(`The host's port ${host} leads to its port ${image}.`)),
+  ];
 }
 
 function hostsThat({ order }: DeployPlan, ...does: PlannedHost['does'][]): string {

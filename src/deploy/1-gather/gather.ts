@@ -11,7 +11,7 @@ import { emptyRelease } from '../../services/base-directory.ts';
 import { enginesOf } from '../../services/databases.ts';
 import { manifestVariables } from '../../services/manifest-variables.ts';
 import { type HostFacts, type JobStatus, maxCompared } from '../../services/messages.ts';
-import { matchesPlacement } from '../../services/spec.ts';
+import { fixedPortsOf, matchesPlacement } from '../../services/spec.ts';
 import { bringsNewFields } from '../2-preflight/format.ts';
 import { findBusyHosts } from '../3-observe/observe-requests.ts';
 import { checkOwnUpdate, type ServiceJournal } from '../5-record/service-journal.ts';
@@ -306,7 +306,8 @@ async function askHosts(deps: GatherDeps, input: DeployInput): Promise<DeployInp
     asked.push(...former);
   }
   const requires = target.settings.requires.filter((name) => !input.secrets?.secrets.some((one) => one.name === name));
-  const { packages, image, network, port } = target.settings;
+  const { packages, image, network } = target.settings;
+  const ports = fixedPortsOf(target.settings);
   // The answer shows whether the environment file sets it too.
   requires.push(...enginesOf(target.settings).map(({ urlVariable }) => urlVariable));
   const optional = {
@@ -318,7 +319,7 @@ async function askHosts(deps: GatherDeps, input: DeployInput): Promise<DeployInp
       envNames: [...new Set(manifestVariables(input.comparison.spec).map(({ name }) => name))],
     }),
     ...(changesRelease(input) && { replacedBy: hash }),
-    ...(changesRelease(input) && port !== null && !input.definition?.adopted && { ports: [port] }),
+    ...(changesRelease(input) && ports.length > 0 && !input.definition?.adopted && { ports }),
     ...(image && {
       withImage: {
         retryAfterMs: stragglers === null ? 0 : stragglerProbeMs,

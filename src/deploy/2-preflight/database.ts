@@ -2,7 +2,7 @@
 
 import { type Refusal, refusal } from '../../base/refusal.ts';
 import { type Engine, engines, enginesOf, lineOf, providedVariablesOf, rootOf } from '../../services/databases.ts';
-import { matchesPlacement } from '../../services/spec.ts';
+import { fixedPortsOf, matchesPlacement } from '../../services/spec.ts';
 import { withoutMark } from '../1-gather/data-hosts.ts';
 import { boundHostOf, databaseHostOf } from '../1-gather/database-host.ts';
 import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
@@ -11,6 +11,7 @@ import { nameSome } from '../model/task-rules.ts';
 import type { DeployPlan } from '../service-api.ts';
 import { moveCommand, oldCopyAdvice } from '../snapshots/move/state.ts';
 import { hostsLine } from './data-notes.ts';
+import { fieldOfPort } from './ports.ts';
 
 export function refuseDatabase(input: DeployInput): Refusal[] {
   if (input.stragglers !== null) return [];
@@ -23,16 +24,24 @@ export function refuseDatabase(input: DeployInput): Refusal[] {
 }
 
 function refuseHeldPort(input: DeployInput): Refusal[] {
-  const { port } = input.target.settings;
-  if (port === null || !isUsersDeploy(input)) return [];
+  if (!isUsersDeploy(input)) return [];
+  const { settings } = input.target;
   const hosts = input.members.filter((node) => matchesPlacement(input.hosts, node));
   return hosts.flatMap(({ nodeId, services = {} }) =>
-    engines.flatMap(({ field, noun }) => {
-      const owner = Object.keys(services).find((name) => services[name]?.[`${field}Port`] === port);
-      if (owner === undefined) return [];
-      const seen = `the ${noun} of ${owner} uses port ${port}`;
-      return refusal('port', nodeId, seen, 'a free port', 'change `port` in claudecluster.yaml');
-    }),
+    engines.flatMap(({ field, noun }) =>
+      fixedPortsOf(settings).flatMap((port) => {
+        const owner = Object.keys(services).find((name) => services[name]?.[`${field}Port`] === port);
+        if (owner === undefined) return [];
+        const seen = `the ${noun} of ${owner} uses port ${port}`;
+        return refusal(
+          'port',
+          nodeId,
+          seen,
+          'a free port',
+          `change ${fieldOfPort(settings, port)} in claudecluster.yaml`,
+        );
+      }),
+    ),
   );
 }
 

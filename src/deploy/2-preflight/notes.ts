@@ -108,7 +108,11 @@ function takenPortNotes(
 ): string[] {
   const hosts = members
     .filter(({ nodeId }) => order.some((one) => one.nodeId === nodeId && one.does === 'change'))
-    .filter((node) => selects(settings, webProcess, node) && facts.get(node.nodeId)?.takenPorts?.length)
+    .filter(
+      (node) =>
+        selects(settings, webProcess, node) &&
+        facts.get(node.nodeId)?.takenPorts?.some((port) => port === settings.port),
+    )
     .map(({ nodeId }) => nodeId);
   if (hosts.length === 0) return [];
   return [

@@ -6,6 +6,7 @@ import type { NodeInfo } from '../../ports/membership.ts';
 import { webProcess } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { namesStateDirectory } from '../../services/manifest-variables.ts';
+import { fixedPortsOf } from '../../services/spec.ts';
 import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
 import { findRelease } from '../model/definition.ts';
 import { selects } from '../model/processes.ts';
@@ -25,8 +26,9 @@ export function inheritsInPlace(input: DeployInput): boolean {
   if (request.action !== 'rollback') return false;
   const running = new Set([definition.current, ...[...reports.values()].map(({ installed }) => installed)]);
   return [...running].some((release) => {
-    const { overlap, overlaps, domain, port, quorum } = findRelease(definition, release)?.settings ?? {};
-    return overlap === false || (domain !== undefined && port === null && !quorum && !overlaps);
+    const settings = findRelease(definition, release)?.settings;
+    const { overlap, overlaps, domain, quorum } = settings ?? {};
+    return overlap === false || (domain !== undefined && fixedPortsOf(settings).length === 0 && !quorum && !overlaps);
   });
 }
 
@@ -88,6 +90,7 @@ function whyInPlace(input: DeployInput): string {
   if (settings.overlaps && !inheritsInPlace(input)) return 'files may have to move from `writable` to `data`';
   if (settings.overlaps) return 'its latest deployment has `overlap: false`';
   if (settings.port !== null) return 'it has a fixed `port`';
+  if (settings.publishedPorts !== undefined) return 'only one release can have the ports of `publicPorts`';
   if (settings.hasData && !settings.database) return 'it has `data` without `overlap: true`';
   const { run, expand, web } = input.comparison?.spec ?? {};
   const usesState = !settings.database && namesStateDirectory(run, { ...expand, ...web?.expand });

@@ -3,9 +3,7 @@
 import { type Refusal, refusal } from '../../base/refusal.ts';
 import { deployCommand } from '../../base/service-names.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
-import { webProcess } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
-import { matchesPlacement } from '../../services/spec.ts';
 import { changeOn, type DeployInput, isUsersDeploy, jobsOf, releaseFor, scopeOfInput } from '../1-gather/input.ts';
 import { refuseAccess } from '../domains/access.ts';
 import { refuseLostAccess } from '../domains/lost-access.ts';
@@ -13,10 +11,7 @@ import { refuseMoves } from '../domains/move.ts';
 import { refusePublicPorts } from '../domains/public-ports.ts';
 import { changesDomains, refuseDomains, refuseProxy } from '../domains/rules.ts';
 import { refuseTargets } from '../domains/targets.ts';
-import { hasInstance, summaryOf } from '../hosts.ts';
-import { type Definition, findRelease, type KnownRelease } from '../model/definition.ts';
 import { answerAdvice } from '../model/jobs.ts';
-import { selects, summarisedWeb } from '../model/processes.ts';
 import { nameSome } from '../model/task-rules.ts';
 import { refuseQuorum } from '../quorum/preflight.ts';
 import { refuseHiddenChanges } from '../secrets/hidden-variables.ts';
@@ -36,6 +31,7 @@ import { refuseBelowFloor } from './one-way.ts';
 import { refuseOperatorFields } from './operator-fields.ts';
 import { refuseShare } from './overlap.ts';
 import { refuseProcessHosts, refuseRestart } from './plan-processes.ts';
+import { refusePorts } from './ports.ts';
 
 /** Files take this multiple of their size on a disk. */
 const diskFactor = 1.2;
@@ -269,7 +265,7 @@ function refuseHost(input: DeployInput, node: NodeInfo): Refusal[] {
   if (facts === undefined) return [];
   const { envFile, envProblem, diskAvailableBytes } = facts;
   const missing = missingVariables(input, nodeId);
-  const found = facts.assignsPorts || isOriginal === true ? [] : refusePort(input, node);
+  const found = facts.assignsPorts || isOriginal === true ? [] : refusePorts(input, node);
   found.push(...refuseProxy(input, nodeId));
   if (envProblem !== '')
     found.push(refusal('env-file', nodeId, envProblem, 'a valid environment file', `correct ${envFile} on ${nodeId}`));
@@ -310,32 +306,6 @@ function diskNeeded(input: DeployInput, node: NodeInfo): number {
   if (!sharesFiles) return (1 + diskFactor) * sizeBytes + writableBytes;
   const { missingBytes = 0, addedBytes = 0 } = changeOn(input, report) ?? {};
   return missingBytes + (report?.adopted?.asRoot ? diskFactor * sizeBytes : addedBytes) + writableBytes;
-}
-
-function refusePort({ target, others }: DeployInput, node: NodeInfo): Refusal[] {
-  const { port } = target.settings;
-  const isPlaced = ({ adopted }: Definition, hosts: Definition['hosts']): boolean =>
-    matchesPlacement(hosts, node) && (adopted?.some(({ nodeId }) => nodeId === node.nodeId) ?? true);
-  const hasPort = (release: KnownRelease | undefined): boolean => selects(release?.settings, webProcess, node);
-  const owner = others.find((other) => {
-    const [current, summary] = [findRelease(other, other.current), summaryOf(node, other.name)];
-    return (
-      (current?.settings.port === port && isPlaced(other, other.hosts) && hasPort(current)) ||
-      // A deployment puts its target first among the releases.
-      (other.running?.port === port && isPlaced(other, other.running.hosts) && hasPort(other.releases[0])) ||
-      (hasInstance(node, other.name) && summary?.port === port && summarisedWeb(summary) !== 'absent')
-    );
-  });
-  if (port === null || owner === undefined || !hasPort(target)) return [];
-  return [
-    refusal(
-      'port',
-      node.nodeId,
-      `${owner.name} uses port ${port}`,
-      'a port that no other service uses',
-      'change `port` or `hosts` in claudecluster.yaml',
-    ),
-  ];
 }
 
 function refuseNoChange(

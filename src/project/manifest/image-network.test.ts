@@ -57,7 +57,7 @@ it.each([
   ['image: {ref: shop, port: 53/udp}', 'a TCP port'],
   ['image: {ref: shop, port: "8080:80"}', "`port: 80`; at the top level, write a `domain` or the host's `port: 8080`"],
   ['image: {ref: shop, port: "127.0.0.1:8080:80/tcp"}', "only the image's own port: `port: 80`"],
-  ['image: {ref: shop, port: [80, 443]}', 'one port'],
+  ['image: {ref: shop, port: [80, 443]}', '`publicPorts: [2222:22]`'],
   ['image: {ref: shop, ports: [80]}', 'did you mean port?'],
   ['image: {ref: shop, hostPorts: [25]}', '`port` under `image` as well'],
   ['image: {ref: shop, port: 80, hostPorts: [25, 80]}', 'a list without 80'],

@@ -30,7 +30,7 @@ function readDockerForm(value: unknown): { outer: number | undefined; inner: num
 /** Returns what to write instead of a value of `image.port` that is no port. */
 function expectedPort(value: unknown): string {
   if (Array.isArray(value))
-    return "one port, such as 80; an image with several public ports needs the host's network, so write `port: false`";
+    return 'one port, such as 80; list further ones at the top level, as in `publicPorts: [2222:22]`';
   const form = readDockerForm(value);
   if (form === undefined) return 'the port on which the image listens, a whole number from 1 to 65535';
   if (form.isUdp) return "a TCP port; an image that serves UDP needs the host's network, so write `port: false`";
@@ -43,7 +43,7 @@ function expectedHostPort(value: unknown): string {
   if (form === undefined) return "a port on the host's loopback, a whole number from 1 to 65535";
   if (form.isUdp) return 'a TCP port';
   if (form.outer === undefined) return `only the number: ${form.inner}`;
-  return 'one number for each port of the host that the image connects to; `port` at the top level publishes the image';
+  return 'one number for each port of the host that the image connects to; `port` and `publicPorts` at the top level publish the image';
 }
 
 const portField = (expected: (value: unknown) => string): Field<number> => ({

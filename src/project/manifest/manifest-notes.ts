@@ -49,13 +49,15 @@ export function portNamedInRun(run: string[]): number | undefined {
   return port === undefined || /\$\{?PORT\b/.test(line) ? undefined : Number(port);
 }
 
+const imagePortsOf = ({ publishedPorts = [] }: Manifest): number[] => publishedPorts.map(({ image }) => image);
+
 function notesOnPort(manifest: Manifest): string[] {
   const port = portNamedInRun(manifest.run);
   if (port === undefined) return [];
   const { network } = manifest;
   if (network !== undefined) {
     const remedy = `If it listens there, write \`port: ${port}\` under \`image\``;
-    const isListed = [network.port, ...(network.hostPorts ?? [])].includes(port);
+    const isListed = [network.port, ...imagePortsOf(manifest), ...(network.hostPorts ?? [])].includes(port);
     return isListed ? [] : [`\`run\` names port ${port}, but \`image.port\` is ${network.port}. ${remedy}.`];
   }
   // The image may expose that port, which shows only when it is packed.
@@ -70,7 +72,11 @@ function notesOnImage(manifest: Manifest): string[] {
     notes.push(
       "The image's own command does not run, because the manifest has no `port`, `domain` or `health`. To run it, add `web: {}` to `processes`.",
     );
-  else if (manifest.network !== undefined && !hasPort(manifest))
+  else if (
+    manifest.network !== undefined &&
+    !hasPort(manifest) &&
+    !imagePortsOf(manifest).includes(manifest.network.port)
+  )
     notes.push(
       `Nothing can reach port ${manifest.network.port} of the image, and no check tries it. To serve it, add \`domain\`, \`internal: true\` or a top-level \`port\`.`,
     );

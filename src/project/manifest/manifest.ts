@@ -24,6 +24,7 @@ import { clusterName } from './manifest-values.ts';
 import { resolveParts, withInternalName } from './part-fields.ts';
 import { refuseOwnPort, resolveProcesses } from './processes.ts';
 import { readStart } from './project.ts';
+import { resolvePublicPorts } from './public-ports-field.ts';
 import { resolveOneWay, resolveQuorum } from './quorum-fields.ts';
 import { resolveSite } from './site-fields.ts';
 
@@ -296,6 +297,7 @@ function toManifest(
   );
   taken.push(...providedVariablesOf(enginesOf(fields)));
   const parts = resolveParts(fields, value, at, { environment, taken });
+  const published = resolvePublicPorts(fields, value, at, processes.run.length > 0);
   const provided = [
     ...Object.keys(parts.uses ?? {}),
     ...(hasPort({ port, ...fields }) || fields.image?.network ? ['PORT'] : []),
@@ -337,6 +339,7 @@ function toManifest(
     ...resolveSite(fields, value, at),
     ...(initialData.length > 0 && { initialData }),
     ...parts,
+    ...published,
     ...(fields.rehearse !== undefined && { rehearse: fields.rehearse }),
   };
 }

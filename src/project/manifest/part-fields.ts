@@ -6,7 +6,7 @@ import { isRecord } from '../../base/strict-fields.ts';
 import type { Access } from '../../ports/proxy.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { internalName, isInternalName } from '../../release/parts.ts';
-import { networksMax, publicPortsMax, specPatterns, specRanges, targetsMax } from '../../release/service-spec.ts';
+import { networksMax, specPatterns, targetsMax } from '../../release/service-spec.ts';
 import {
   described,
   type Field,
@@ -17,9 +17,9 @@ import {
   type Place,
   refuse,
   type ValueOf,
-  wholeNumber,
   yesOrNo,
 } from './field-types.ts';
+import { publicPorts } from './public-ports-field.ts';
 import { normalPrefix } from './site-fields.ts';
 
 type Written = Record<string, unknown>;
@@ -104,26 +104,13 @@ const access: Field<Access | 'public'> = {
   },
 };
 
-const portList = listOf(wholeNumber(specRanges.port));
-
-/** `[]` differs from a missing field: it confirms that a port of the running service is closed. */
-const publicPorts: Field<number[]> = {
-  schema: portList.schema,
-  read(value, at) {
-    const ports = portList.read(value, at);
-    if (ports === undefined) return undefined;
-    if (ports.length > publicPortsMax) return refuse(value, at, `at most ${publicPortsMax} ports`);
-    return ports.sort((one, two) => one - two);
-  },
-};
-
 export const partFields = {
   internal: described('Instead of `domain`: behind the proxy, but without a public name. Default: false.', yesOrNo),
   uses: described('The services that this one calls. [api] sets API_URL.', sortedList(target, targetsMax)),
   routes: described('Other services by path prefix, such as {/api: api}. The prefix is not stripped.', orEmpty(routes)),
   access: described('With `domain`: who may visit, such as {password: STAGING_PASSWORD}, or `public`.', access),
   publicPorts: described(
-    'With `domain` or `internal`: the TCP ports that other machines may reach, such as [2222]. Default: none.',
+    "The TCP ports that other machines reach around the proxy, such as [2222]. With `image.port`, 2222:22 leads the host's port to the image's. Default: none.",
     orEmpty(publicPorts),
   ),
 };
@@ -160,7 +147,7 @@ export function resolveParts(
   written: Written,
   at: Place,
   { environment, taken }: { environment: string | undefined; taken: string[] },
-): Pick<ServiceSpec, keyof PartFields | 'isPublic'> {
+): Pick<ServiceSpec, Exclude<keyof PartFields, 'publicPorts'> | 'isPublic'> {
   const serviceOf = (name: string, field: 'uses' | 'routes'): string => {
     const service = environment === undefined ? name : `${name}-${environment}`;
     if (!isServiceName(service)) refuse(service, inside(at, field), 'a service name of at most 27 characters');
@@ -171,12 +158,6 @@ export function resolveParts(
   for (const field of ['routes', 'access'] as const)
     if (fields[field] && !written.domain)
       refuse(written[field], inside(at, field), '`domain` as well, because its proxy applies this field');
-  if (fields.publicPorts && !written.domain)
-    refuse(
-      written.publicPorts,
-      inside(at, 'publicPorts'),
-      '`domain` or `internal` as well; without them, every port is public',
-    );
   const routed = Object.entries(fields.routes ?? {}).map(([path, name]) => [path, serviceOf(name, 'routes')] as const);
   for (const [field, paths] of Object.entries({ smoke: fields.smoke || [], assets: Object.keys(fields.assets ?? {}) }))
     for (const path of paths)
@@ -192,6 +173,5 @@ export function resolveParts(
     ...(used.length > 0 && { uses: Object.fromEntries(used) }),
     ...(routed.length > 0 && { routes: Object.fromEntries(routed) }),
     ...(fields.access === 'public' ? { isPublic: true } : fields.access && { access: fields.access }),
-    ...(fields.publicPorts && { publicPorts: fields.publicPorts }),
   };
 }

@@ -8,14 +8,17 @@ import { specOf } from '../../guard/service/files.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { claimPort, releasePort, takePort } from '../../services/port-claims.ts';
 import { listeningSockets } from '../../services/sockets.ts';
+import { fixedPortsOf } from '../../services/spec.ts';
 import { hostNet } from '../../systemd/listeners.ts';
 
-/** The `port` of every release on this host. A stopped or staged one does not listen yet. */
+/** The fixed ports of every release on this host. A stopped or staged one does not listen yet. */
 const fixedPorts = (services: string): number[] =>
   namesIn(services)
     .filter(isServiceName)
     .map((name) => join(services, name))
-    .flatMap((base) => namesIn(nodePaths(base).releases).flatMap((release) => specOf(base, release)?.port ?? []));
+    .flatMap((base) =>
+      namesIn(nodePaths(base).releases).flatMap((release) => fixedPortsOf(specOf(base, release) ?? {})),
+    );
 
 /** See `claimPort`. `claims` lies beside the directories of the services. */
 export function assignPort(claims: string, owner: string, clock: Pick<Clock, 'randomId'>): number {

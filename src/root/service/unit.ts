@@ -32,7 +32,7 @@ import { envFacts } from '../../services/env-file.ts';
 import { promisedVariables } from '../../services/environment.ts';
 import { hasAssignedPort, hasLostNetwork } from '../../services/network.ts';
 import { claimedPort } from '../../services/port-claims.ts';
-import { childrenStopMs, hasPort } from '../../services/spec.ts';
+import { childrenStopMs, fixedPortsOf, hasPort } from '../../services/spec.ts';
 import { rulesOf } from '../../services/spec-format.ts';
 import { copyOf, ensureCopy } from '../../services/writable.ts';
 import { readDatabaseCredentials, writeCredential } from '../../systemd/credentials.ts';
@@ -154,7 +154,7 @@ export function createSystemdGuard(
       lockedFiles: (locks, release) =>
         findLockedFiles(locks, { state: paths.state, copy: release && copyOf(base, release) }, rootClock),
       portOf(spec, slot) {
-        if (spec.port !== null) yieldToFixedPort(claims, spec.port);
+        for (const port of fixedPortsOf(spec)) yieldToFixedPort(claims, port);
         return hasAssignedPort(spec) ? assignPort(claims, ownerOf(slot), rootClock) : spec.port;
       },
       withhold: (port) => quietly(() => withholdPort(host, events, port, disk)),

@@ -45,6 +45,7 @@ const planOf = (keeper: string[]): NetworkPlan => ({
   port: 80,
   door: null,
   published: [],
+  furtherDoors: [],
   passages: [{ address: '127.0.0.1', port: 80, hostPort: 80 }],
   reach: 'probe',
   domains: [],

@@ -4,7 +4,14 @@ import { isBuildHash } from '../../base/build-hash.ts';
 import { isPartName, isServiceName, partNameRule, serviceNameRule } from '../../base/service-names.ts';
 import { openPortCauses, openPortsMax } from '../../ports/conditions.ts';
 import { type ServiceSpec, whyCodes } from '../../ports/services.ts';
-import { invalidSpecField, packagesMax, specBytesMax, specPatterns, specRanges } from '../../release/service-spec.ts';
+import {
+  invalidSpecField,
+  packagesMax,
+  publicPortsMax,
+  specBytesMax,
+  specPatterns,
+  specRanges,
+} from '../../release/service-spec.ts';
 import { isRunId } from '../job.ts';
 import { isRevision, isSecretName } from '../secrets/format.ts';
 
@@ -41,7 +48,10 @@ export const specSchema = z.custom<ServiceSpec>(
   'a valid manifest',
 );
 
-export const portsSchema = z.array(z.int().min(1).max(65_535)).max(openPortsMax);
+const ports = z.array(z.int().min(1).max(65_535));
+export const portsSchema = ports.max(openPortsMax);
+/** Those of `port` and `publicPorts`. */
+export const fixedPortsSchema = ports.max(1 + publicPortsMax);
 
 export const openPortsSchema = z.object({
   ports: portsSchema,

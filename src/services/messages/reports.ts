@@ -13,6 +13,7 @@ import {
   amount,
   clipped,
   count,
+  fixedPortsSchema,
   hash,
   hashOrNone,
   oldProcessSchema,
@@ -369,7 +370,7 @@ export const hostFacts = z.object({
   /** Those of the requested Debian packages that the host lacks. */
   missingPackages: packageNames.exactOptional(),
   /** Those of the requested ports on which another program listens. */
-  takenPorts: portsSchema.exactOptional(),
+  takenPorts: fixedPortsSchema.exactOptional(),
   /** With `withLastingRequests`, if `web` has any. They can hold up its stop for `stopMs`. */
   lastingRequests: z.object({ count, stopMs: count }).exactOptional(),
   /** With `nextData`, from 0.10.0 on. */

@@ -80,7 +80,7 @@ export interface RunnerDeps {
 export type Planned = Pick<NonNullable<StartPlan['run']>, 'dir' | 'spec' | 'secrets' | 'port'> &
   Pick<RunPlan, 'outside'> &
   Pick<Image, 'scratch'> &
-  Partial<Pick<NetworkPlan, 'door'>>;
+  Partial<Pick<NetworkPlan, 'door' | 'furtherDoors'>>;
 
 interface Run extends Planned {
   release: string;
@@ -155,7 +155,7 @@ export class Runner {
    */
   async prepare(
     release: string,
-    { dir, spec, secrets, port, outside, scratch, door = null }: Planned,
+    { dir, spec, secrets, port, outside, scratch, door = null, furtherDoors = [] }: Planned,
     writer: Pick<LogLine, 'process' | 'job'> = {},
   ): Promise<LaunchOptions> {
     const { paths, guard } = this.deps;
@@ -203,7 +203,7 @@ export class Runner {
       // The domains of a local cluster lead to loopback.
       const furtherPorts = [proxy?.http, proxy?.https].flatMap((one) => (one ? [hostAndPort(one).port] : []));
       const network = ownNetwork(
-        planNetwork(spec, { keeper: this.deps.keeper(), access, proxyHttp, door, furtherPorts }),
+        planNetwork(spec, { keeper: this.deps.keeper(), access, proxyHttp, door, furtherDoors, furtherPorts }),
       );
       return { ...options, image: { settings, dir, copy, state: paths.state, network, ...(scratch && { scratch }) } };
     }
@@ -375,7 +375,12 @@ export class Runner {
     const { tail } = this;
     const prepared = await this.prepare(
       release,
-      { ...planned, scratch: this.scratch, door: planned.spec.socket ? null : planned.port },
+      {
+        ...planned,
+        scratch: this.scratch,
+        door: planned.spec.socket ? null : planned.port,
+        furtherDoors: planned.spec.publishedPorts ?? [],
+      },
       replica === undefined || isSlot(replica) ? {} : { process: replica },
     );
     const onLines = (lines: string[]): void => {

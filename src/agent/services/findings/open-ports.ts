@@ -1,10 +1,12 @@
 /** Finds the ports on which other machines can reach an instance around the proxy, and the further ones of an image. */
+
 import { specOf } from '../../../guard/service/files.ts';
 import { type InstanceFindings, type OpenPorts, openPortsMax } from '../../../ports/conditions.ts';
 import { publicPortsMax } from '../../../release/service-spec.ts';
 import { hasAssignedPort } from '../../../services/network.ts';
 import type { ServiceHost } from '../../../services/service-host.ts';
 import type { reachOf } from '../../../services/sockets.ts';
+import { fixedPortsOf } from '../../../services/spec.ts';
 import type { Checks, DiskFacts } from '../health/instance-status.ts';
 
 interface Deps {
@@ -79,7 +81,8 @@ export function findOpenPorts(
   const proxied = spec.domain !== undefined && reach === 'outside' ? process.port : null;
   const open = [proxied ?? [], otherPorts].flat().flatMap((port): { port: number; cause: OpenPorts['cause'] }[] => {
     const state = host.firewall?.(name, port) ?? (spec.publicPorts?.includes(port) ? 'public' : 'no-firewall');
-    if (state === 'closed' || state === 'public') return [];
+    const isPublished = spec.domain === undefined && fixedPortsOf(spec).includes(port);
+    if (isPublished || state === 'closed' || state === 'public') return [];
     // Without a domain, the firewall has nothing to close.
     return [{ port, cause: state === 'no-rule' || spec.domain === undefined ? 'own' : state }];
   });

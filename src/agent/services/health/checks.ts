@@ -77,9 +77,10 @@ export function healthOf(spec: ServiceSpec, domains: string[] = []): HealthCheck
 }
 
 /** A held socket is the host's, wherever the process runs. */
-export function innerPortOf({ network, socket, domain }: ServiceSpec): InnerPort | undefined {
+export function innerPortOf(spec: ServiceSpec): InnerPort | undefined {
+  const { network, socket, domain } = spec;
   if (network === undefined || socket) return undefined;
-  return { port: network.port, isPublished: domain === undefined, foreign: keepersPorts(network) };
+  return { port: network.port, isPublished: domain === undefined, foreign: keepersPorts(spec) };
 }
 
 /**

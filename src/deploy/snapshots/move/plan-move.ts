@@ -1,4 +1,5 @@
 /** Finds every reason why a host cannot take a service's data, and what the plan of a move says. Pure. */
+
 import { hostAndPort } from '../../../base/address.ts';
 import { type Refusal, refusal } from '../../../base/refusal.ts';
 import { deployCommand } from '../../../base/service-names.ts';
@@ -12,6 +13,7 @@ import { emptyRelease } from '../../../services/base-directory.ts';
 import { postgres, redis } from '../../../services/databases.ts';
 import { describePorts } from '../../../services/further-ports.ts';
 import type { HostFacts, InstanceReport } from '../../../services/messages.ts';
+import { fixedPortsOf } from '../../../services/spec.ts';
 import { isCache } from '../../../services/writable-paths.ts';
 import { hostsLine } from '../../2-preflight/data-notes.ts';
 import { summaryOf } from '../../hosts.ts';
@@ -345,14 +347,15 @@ function notesOf({ definition, release: { settings }, source, target }: CopiedPa
   const [from, to] = [source.node.nodeId, target.node.nodeId];
   const isServing = hasWeb(settings) && !stopped;
   const { takenPorts = [] } = target.facts;
+  const fixedPorts = fixedPortsOf(settings);
   const written = writtenDirectories(source.facts).map((dir) => visible(dir));
   return [
     stopped && `${name} is stopped, and stays so. \`claudecluster start ${name}\` then starts it on ${to}`,
     lastingNote(name, source.facts),
     isServing && domains && 'open WebSockets end at the stop, and their clients must connect again',
     isServing &&
-      settings.port !== null &&
-      `no proxy holds or forwards connections to port ${settings.port} of ${name}: they fail during the pause, and must then go to ${to}`,
+      fixedPorts.length > 0 &&
+      `no proxy holds or forwards connections to ${describePorts(fixedPorts)} of ${name}: they fail during the pause, and must then go to ${to}`,
     !stopped &&
       settings.schedule &&
       `a job of ${name} that runs at the stop is ended. Jobs that become due run on ${to}`,

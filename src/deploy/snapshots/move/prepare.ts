@@ -1,14 +1,16 @@
 /** Gives the target everything but the data while the source serves, and checks that visitors can be forwarded to it. */
+
 import { hostAndPort } from '../../../base/address.ts';
 import { ClusterError } from '../../../errors.ts';
 import type { NodeInfo } from '../../../ports/membership.ts';
 import { bestEffort } from '../../../rollout/attempt.ts';
 import { defaultRolloutOptions } from '../../../rollout/record.ts';
+import { fixedPortsOf } from '../../../services/spec.ts';
 import type { GatherDeps } from '../../1-gather/gather.ts';
 import type { DeployInput } from '../../1-gather/input.ts';
 import { proxyOf } from '../../domains/addresses.ts';
 import { readMembers, summaryOf } from '../../hosts.ts';
-import { type Definition, findRelease, noRelease } from '../../model/definition.ts';
+import { type Definition, findRelease } from '../../model/definition.ts';
 import { deliverSecrets } from '../../secrets/hosts.ts';
 import { throwFirst } from '../rules.ts';
 import { planStart } from './gather.ts';
@@ -49,7 +51,7 @@ export async function prepareTarget(attempt: Attempt, definition: Definition, ta
 
 /** Throws ClusterError, with 'refused' if another program has taken the service's port on the target. */
 export async function requireFreePort({ deps, move }: Attempt, definition: Definition): Promise<void> {
-  if ((findRelease(definition, definition.current) ?? noRelease).settings.port === null) return;
+  if (fixedPortsOf(findRelease(definition, definition.current)?.settings).length === 0) return;
   const { refusals } = await planStart(deps, definition, move.to, move.id);
   throwFirst(refusals.filter(({ code }) => code === 'port'));
 }

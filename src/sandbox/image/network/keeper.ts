@@ -158,9 +158,11 @@ export async function keepNetwork([json = '', mainPid]: string[]): Promise<numbe
   process.title = keeperName;
   const order = JSON.parse(json) as KeeperOrder;
   const pid = Number(mainPid);
-  let door: Door | undefined;
+  const doors: Door[] = [];
   for (const name of ['SIGHUP', 'SIGINT', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2']) process.on(name, () => {});
-  process.on('SIGTERM', () => door?.shut(stoppingMs));
+  process.on('SIGTERM', () => {
+    for (const door of doors) door.shut(stoppingMs);
+  });
 
   const network = orElse(() => readlinkSync(`/proc/${pid}/ns/net`), null);
   // The entering program has failed, and said why.
@@ -189,7 +191,8 @@ export async function keepNetwork([json = '', mainPid]: string[]): Promise<numbe
     return 1;
   }
   quietly(() => writeSync(0, 'r'));
-  if (order.door !== null) door = new Door(sockets, streams, { host: order.door, image: order.port });
+  if (order.door !== null) doors.push(new Door(sockets, streams, { host: order.door, image: order.port }));
+  doors.push(...order.furtherDoors.map((pair) => new Door(sockets, streams, pair)));
   const bridged = link?.uplink.families.length === 2 ? order.published : [];
   for (const port of new Set(bridged.map(({ image }) => image)))
     bridgeIpv6(sockets, streams, pid, port).catch(({ message }: Error) =>
@@ -203,7 +206,7 @@ export async function keepNetwork([json = '', mainPid]: string[]): Promise<numbe
     log(`the image has lost its network (${(thrown as Error).message}); ending the process`);
     return 1;
   }
-  door?.close();
+  for (const door of doors) door.close();
   await waitUntilUnused(network, kept);
   return 0;
 }
