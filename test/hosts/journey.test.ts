@@ -238,7 +238,7 @@ describe('the journey of a shop', { timeout: 600_000 * patience }, () => {
     writeFileSync(manifest, readFileSync(manifest, 'utf8').replace('wiki.tar}', 'wiki.tar, port: 80}'));
     const report = await claudecluster('deploy ../wiki --yes');
     expect(report).toContain('started beside');
-    expect(report.includes('host1 has an old pasta'), report).toBe(process.env.HOSTS_DEBIAN === '12');
+    expect(report).not.toContain('old pasta');
     expect(await visit(host1, '/', 'wiki.test')).toBe('hello');
     const input = `echo $PORT; netstat -ltn | wc -l; nc ${host2.address} 22 -e sh -c 'head -c 7 >&3' 3>&1`;
     expect(await claudecluster('run wiki -- sh', { input })).toBe('80\n2\nSSH-2.0');
