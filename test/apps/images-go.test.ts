@@ -79,5 +79,5 @@ it('a Go program FROM scratch keeps its data through a change, a rollback and a 
   }
   const patiently = { timeout: 60_000 * patience, interval: 1_000 };
   await expect.poll(() => type(`${curl()} https://visits.test/`), patiently).toBe('first\n');
-  await expect.poll(() => type('claudecluster run visits -- report'), patiently).toMatch(/user \S+ [1-9]\d* visits 3/);
+  await expect.poll(() => type('claudecluster run visits -- report'), patiently).toMatch(/user root 0 visits 3/);
 });

@@ -654,12 +654,14 @@ const image = {
   exposed: [],
 };
 
+const root = { uid: 0, gid: 0, name: 'root', isSubstitute: false, ignoresChanges: true as const };
+
 function releaseOf(version: string, more: Partial<ServiceSpec>): ServiceRelease {
   const spec = shopSpec(version, more);
   const buildHash = createHash('sha256').update(JSON.stringify(spec)).digest('hex');
   return {
     spec,
-    ...(spec.image && { image }),
+    ...(spec.image && { image: spec.imageDefaults || spec.imageUser ? { ...image, user: root } : image }),
     sizeBytes: 100,
     inodes: 1,
     version: { buildHash, version, gitCommit: '', builtAt: '', node: '', protocol: { min: 0, max: 0 } },

@@ -7,7 +7,8 @@ import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { writeImage } from '../../../test/support/images.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import type { Context } from '../../client/context.ts';
-import { fakeServices } from '../../client/testing/services.ts';
+import { fakeServiceDetail, fakeServices } from '../../client/testing/services.ts';
+import type { ServiceDetail } from '../../deploy/service-api.ts';
 import { ClusterError } from '../../errors.ts';
 import type { TargetNode } from '../../project/pack.ts';
 import { fakeSession, fakeWorld, run } from '../testing/fakes.ts';
@@ -198,4 +199,26 @@ it('--image keeps the ports of the manifest', async () => {
   manifest('image: {dockerfile: Dockerfile, port: 80, hostPorts: [25]}');
   const { admitBuild } = await cli([...dryRun, '--image', 'shop:2']);
   expect(JSON.stringify(admitBuild.mock.calls)).toContain('"network":{"port":80,"hostPorts":[25]}');
+});
+
+it.each<[string, Partial<ServiceDetail> | null, boolean]>([
+  ['an unknown service', null, true],
+  ['a service whose first deployment has failed', { release: null, image: { data: [], writable: [] } }, true],
+  ['a service that has them', { image: { data: [], writable: [], defaults: [] } }, true],
+  ['a service without them', { image: { data: [], writable: [] } }, false],
+  [
+    'restored data that awaits its release',
+    { release: null, restore: { phase: 'restored', isRunning: false, awaitsResume: false, awaitsStartOn: 'n1' } },
+    false,
+  ],
+])("deploy asks the cluster whether %s gets the image's defaults", async (_, detail, getsThem) => {
+  manifest('image: registry.test/shop:1');
+  const show = async () => (detail ? fakeServiceDetail(detail) : Promise.reject(new ClusterError('not-found', 'none')));
+  const admitBuild = vi.fn(fakeServices().admitBuild);
+  const session = fakeSession(
+    { targets: async () => [node('arm64')] },
+    { services: fakeServices({ admitBuild, show }) },
+  );
+  await run(dryRun, fakeWorld(session, { cwd: at('app') }));
+  expect(admitBuild.mock.calls.map(([{ spec }]) => 'imageDefaults' in spec)).toEqual([getsThem]);
 });

@@ -54,7 +54,7 @@ async function findService({ services }: Session, service: string): Promise<Exis
     if (error instanceof ClusterError && error.code === 'not-found') return null;
     throw error;
   });
-  return view?.release || view?.restore ? { image: view.image } : null;
+  return view?.release || view?.restore?.awaitsStartOn ? { image: view.image } : null;
 }
 
 /** The questions of packing to the cluster. */

@@ -139,3 +139,20 @@ it.each<[string, Partial<ServiceSpec>]>([
   expect((await world.run(accepting(request))).outcome).toBe('committed');
   expect(await refusalsOf(world, world.upload('3', spec))).toBe('');
 });
+
+it.each<[Partial<ServiceSpec>, boolean, Partial<ServiceSpec>, boolean]>([
+  [{}, true, { imageDefaults: ['user'] }, true],
+  [{}, false, { imageDefaults: ['user'] }, false],
+  [{}, true, { imageDefaults: [], imageUser: 'root' }, false],
+  [{}, true, {}, false],
+  [{ imageDefaults: ['user'] }, true, { imageDefaults: ['user'] }, false],
+])(
+  'after an image with %j was removed, keeping its data: %s, one with %j is refused: %s',
+  async (before, keepData, after, isRefused) => {
+    const ofImage = { v: 2, image: {} } as const;
+    const world = await runningShop({ ...ofImage, ...before });
+    await world.run({ action: 'remove', options: { keepData } });
+    const refusals = await refusalsOf(world, world.upload('2', { ...ofImage, ...after }));
+    expect(refusals).toMatch(isRefused ? /ran as app before its removal.*`defaults: false`/s : /^$/);
+  },
+);

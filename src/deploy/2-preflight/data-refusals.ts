@@ -10,6 +10,7 @@ import { dataHostsOf, stillMembers } from '../1-gather/data-hosts.ts';
 import { boundHostOf, databaseHostOf } from '../1-gather/database-host.ts';
 import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
 import { findLeftData, type LeftOnHost } from '../1-gather/left-data.ts';
+import { findRelease } from '../model/definition.ts';
 import { nameSome } from '../model/task-rules.ts';
 import { oldCopyAdvice } from '../snapshots/move/state.ts';
 import { restoredHostOf } from '../snapshots/restore/state.ts';
@@ -55,6 +56,7 @@ function findLosses(input: DeployInput): Loss[] {
       input,
       departing('paths').filter(({ paths }) => paths.length > 0),
     ),
+    ...leftByFormerUser(input),
     ...leftHome(
       input,
       left.filter(({ home }) => home !== undefined),
@@ -121,6 +123,21 @@ function leftHome({ request }: DeployInput, left: LeftOnHost[]): Loss[] {
   const list = `\`claudecluster run ${request.service} -- sh -c 'ls -A ~'\` lists the files`;
   const seen = `HOME changes, so ${request.service} no longer finds its files in ${name} ${filesOn(left)}`;
   return [{ seen, next: `set \`HOME: ${value}\` under \`env\` in claudecluster.yaml; ${list}` }];
+}
+
+/** After a removal the service is new, and no host has a release that tells where its HOME was. */
+function leftByFormerUser({ request, tombstone, target }: DeployInput): Loss[] {
+  const before = tombstone?.keepData && findRelease(tombstone, tombstone.previous)?.settings.image;
+  const { defaults, user } = target.settings.image ?? {};
+  const wasSubstitute = before?.user?.isSubstitute === true && !before.user.ignoresChanges;
+  if (!wasSubstitute || !defaults?.includes('user') || !user?.ignoresChanges) return [];
+  const seen = `${request.service} ran as ${before.user?.name} before its removal, and as ${user.name} it may not find the files in that user's HOME`;
+  return [
+    {
+      seen,
+      next: `write \`defaults: false\` under \`image\` to run as before, or \`user: ${user.name}\` to change the user`,
+    },
+  ];
 }
 
 /** A service that has data on several hosts already keeps them. A database has its own refusal. */

@@ -67,6 +67,7 @@ ${[
   'fpm.conf': `[global]
 error_log = /dev/stderr
 [www]
+user = www-data
 listen = 127.0.0.1:9000
 pm = static
 pm.max_children = 12
