@@ -85,6 +85,20 @@ function isFalse(expression: string, settings: string, variables: Variables): bo
   return isText && !isConverted ? value === '' : isNo(value);
 }
 
+/** Returns the names that ALLOWED_HOSTS lists outside any branch, or that the default of its variable does. */
+export function allowedHostsOf(settings: string): string[] {
+  let hosts: string[] = [];
+  const assignments = /^ALLOWED_HOSTS(?::[^=\n]+)? *(\+?)= *([[(][^\])]*|.*(?:\n[ \t]+.*)*)/gm;
+  for (const [, isAdded, expression = ''] of settings.replace(/(^|\s)#.*/gm, '').matchAll(assignments)) {
+    const texts = [...expression.matchAll(/"([^"]*)"|'([^']*)'/g)].flatMap(([, one, other]) =>
+      (one ?? other ?? '').split(/[ ,]+/),
+    );
+    // Upper case is the name of a variable.
+    hosts = [...(isAdded ? hosts : []), ...texts.filter((text) => /^(\*|[a-z\d.-]+)$/.test(text))];
+  }
+  return hosts;
+}
+
 /** An assignment in a branch may turn DEBUG on, but only one outside any branch turns it off. */
 export function mayHaveDebug(settings: string, variables: Variables): boolean {
   let isOn = false;

@@ -5,7 +5,6 @@ import { namesIn } from '../../base/files.ts';
 import { isDataPath } from '../../release/service-spec.ts';
 import { namesText, visible } from '../manifest/field-types.ts';
 import { readProjectFile } from '../manifest/project.ts';
-import { readToml } from '../manifest/toml.ts';
 import { notesOnPins } from '../pack/toolchain-pins.ts';
 import { fromStartScript, isPhp, readProcfile } from './find-start.ts';
 import { detectBundle, detectFramework } from './frameworks.ts';
@@ -15,7 +14,7 @@ import { findDevelopmentServer, forProduction } from './production-command.ts';
 import { findRefusal } from './propose.ts';
 import { resolveScripts } from './propose-command.ts';
 import { findUploadDirectories } from './propose-data.ts';
-import { findPreview } from './propose-site.ts';
+import { findLocalGenerator, findPreview } from './propose-site.ts';
 import { notesOnSqlite } from './sqlite-drivers.ts';
 
 const create = (run: string): string => `create it with two lines such as \`name: shop\` and \`run: ${run}\``;
@@ -52,9 +51,9 @@ function explainRefusal(dir: string): string | undefined {
     return `${preview}/ holds a preview, which may have drafts: delete it, build the site for production and deploy again`;
   if (bundle && !bundle.needsServer)
     return `${bundle.row.name} builds into ${isDataPath(bundle.output) ? `${bundle.output}/` : 'a directory that its configuration computes'}: ${fields}`;
-  if (readProjectFile(dir, '_config.yml') || 'base_url' in readToml(dir, 'config.toml'))
-    return `build the site and deploy again, or ${fields}`;
-  return undefined;
+  const generator = findLocalGenerator(dir);
+  if (generator === undefined) return undefined;
+  return `hosts do not run ${generator.name}: run \`${generator.command}\` and deploy again, which proposes \`static: ${generator.output}\``;
 }
 
 function adviseOnProject(dir: string): string {

@@ -3,7 +3,7 @@ import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { readPackageJson, readProjectFile } from '../manifest/project.ts';
 import { findWorkspacePackage } from '../pack/workspace-package.ts';
-import { readDjangoSettings } from './django-settings.ts';
+import { allowedHostsOf, readDjangoSettings } from './django-settings.ts';
 import { readConfig } from './framework-config.ts';
 import { findJars } from './jar.ts';
 import type { Detect, Framework } from './proposal-parts.ts';
@@ -65,10 +65,11 @@ export const django: Detect = (dir, line, isSource, domain) => {
   const settings = /DJANGO_SETTINGS_MODULE["'],\s*["']([\w.]+)/.exec(readProjectFile(dir, 'manage.py'))?.[1];
   if (settings === undefined) return null;
   const [project] = settings.split('.');
-  const allowed = /^ALLOWED_HOSTS\s*=\s*[[(]\s*["']\.?([\w.-]+)["']/m;
+  const allowed = allowedHostsOf(readDjangoSettings(dir, line, new Map()));
   const settingsText = readProjectFile(dir, `${settings.replaceAll('.', '/')}.py`);
   // The health check sends the domain, which then must be allowed too.
-  const host = domain === undefined ? allowed.exec(settingsText)?.[1] : undefined;
+  const allowsAll = allowed.includes('*');
+  const host = domain === undefined && !allowsAll ? allowed[0]?.replace(/^\./, '') : undefined;
   const python = pythonIn(dir, isSource);
   const collect = /^STATIC_ROOT\b/m.test(settingsText)
     ? [`SECRET_KEY=unused ${python} manage.py collectstatic --noinput`]
@@ -76,8 +77,8 @@ export const django: Detect = (dir, line, isSource, domain) => {
   const admin = /^\s*path\(\s*["']([\w/-]*)["'],\s*admin\.site\.urls/m.exec(readProjectFile(dir, `${project}/urls.py`));
   const path = admin === null ? '/' : `/${admin[1]}login/`;
   const remedy = domain ? `Add ${domain} to it.` : `Name one: health: {path: ${path}, host: shop.example.com}`;
-  const allowsAll = /^ALLOWED_HOSTS\s*=.*["']\*["']/m.test(settingsText);
-  const isAllowed = allowsAll || (domain === undefined ? host !== undefined : settingsText.includes(domain));
+  const covers = (entry: string): boolean => (entry.startsWith('.') ? `.${domain}`.endsWith(entry) : entry === domain);
+  const isAllowed = allowsAll || (domain === undefined ? host !== undefined : allowed.some(covers));
   return {
     name: 'Django',
     port: 8000,

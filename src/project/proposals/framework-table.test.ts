@@ -185,6 +185,18 @@ it.each<[string, Files, string]>([
   expect(adviseOnManifest(writeProject(root, files))).toContain(advice);
 });
 
+it.each<[string, Files, string]>([
+  ['zola build', { 'config.toml': 'base_url = "/"', 'templates/index.html': '{{ a }}' }, 'public'],
+  ['zola build', { 'zola.toml': 'base_url = "/"\noutput_dir = "docs/"' }, 'docs'],
+  ['mdbook build', { 'book.toml': '[book]' }, 'book'],
+  ['bundle exec jekyll build', { '_config.yml': 'destination: o', Gemfile: '' }, 'o'],
+])('a site for `%s` gets that advice, and then a proposal of its output', (command, files, output) => {
+  expect(propose(files)).toBeNull();
+  expect(adviseOnManifest(writeProject(root, files))).toMatch(new RegExp(`${command}\`.*\`static: ${output}\``));
+  const built = propose({ ...files, [`${output}/index.html`]: '' });
+  expect(built).toMatchObject({ static: output, notes: expect.stringContaining(command) });
+});
+
 it('a script that has installed a server, but not compiled it, gets a build', () => {
   expect(propose({ ...compiled, 'node_modules/a': '' }, true).build).toBe('npm run build');
 });

@@ -23,6 +23,8 @@ export interface Framework {
   cache?: string;
   /** The commands with which `build` starts. */
   beforeBuild?: string[];
+  /** The Node.js that they need, in a project without a package.json at its top. */
+  runtime?: string;
   /** The commands that `build` needs after the installation. */
   afterInstall?: string[];
   /** The command that migrates its database. */

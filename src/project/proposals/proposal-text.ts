@@ -97,6 +97,7 @@ function buildFields({ steps, framework }: Plan): Fields {
     installFiles: steps.installFiles.length > 0 ? steps.installFiles : undefined,
     build: scriptOf(steps.build),
     buildOutput: framework?.buildOutput,
+    runtime: framework?.runtime,
   };
 }
 

@@ -5,13 +5,16 @@ import { entriesIn, orElse } from '../../base/files.ts';
 import { readProjectFile, readStart } from '../manifest/project.ts';
 import { findTraits } from '../pack/traits.ts';
 import { walkDirectories } from '../walk.ts';
+import { embeddedPathsOf, proposeEmbedded } from './go-embed.ts';
 import type { Framework, Toolchain } from './proposal-parts.ts';
 
 interface GoPackage {
   path: string;
   /** The name of its program. */
   name: string;
+  /** Without comments. */
   code: string;
+  embedded: string[];
 }
 
 const directoriesMax = 2_000;
@@ -28,7 +31,8 @@ function readPackages(dir: string): GoPackage[] {
       .map(({ name }) => readProjectFile(dir, `${path}/${name}`));
     const code = texts.filter((text) => !/^\/\/(go:| \+)build (ignore|tools|mage)\b/m.test(text)).join('\n');
     const name = posix.basename(posix.join(module, path).replace(/\/v([2-9]|[1-9]\d+)$/, ''));
-    return { path: path === '.' ? path : `./${path}`, name, code: code.replace(/^[ \t]*\/\/.*/gm, '') };
+    const embedded = embeddedPathsOf(path, code);
+    return { embedded, path: path === '.' ? path : `./${path}`, name, code: code.replace(/^[ \t]*\/\/.*/gm, '') };
   });
 }
 
@@ -106,7 +110,12 @@ export function detectGo(dir: string, line: string, isSource: boolean): Framewor
     const found = others.find(({ path, name }) => path.startsWith('./cmd/') && pattern.test(name));
     return found && `bin/${found.name}`;
   });
-  const framework = { name: 'Go', start, migrate, worker, notes, notesInImage: [] };
+  const embedding = proposeEmbedded(
+    dir,
+    packages.flatMap(({ embedded }) => embedded),
+  );
+  notes.push(...(embedding.notes ?? []));
+  const framework = { ...embedding, name: 'Go', start, migrate, worker, notes, notesInImage: [] };
   if (readsPort) return { ...framework, port };
   if (!listens.test(code)) return framework;
   notes.push(

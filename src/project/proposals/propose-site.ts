@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs';
 import { join, posix } from 'node:path';
 import { isDataPath, specPatterns } from '../../release/service-spec.ts';
 import { readProjectFile } from '../manifest/project.ts';
+import { readToml, textAt } from '../manifest/toml.ts';
 import { chooseManager } from '../pack/choose-manager.ts';
 import { walkFiles } from '../walk.ts';
 import { dependsOn } from './framework-config.ts';
@@ -58,25 +59,54 @@ const isFinished = (dir: string, path: string): boolean => existsSync(join(dir, 
 export const findPreview = (dir: string): string | undefined =>
   [...outputDirectories, ...sourceDirectories.slice(1)].find((path) => isPreview(dir, path));
 
+/** A generator of sites that hosts lack, so the user runs it. */
+interface LocalGenerator {
+  name: string;
+  command: string;
+  output: string;
+}
+
+export function findLocalGenerator(dir: string): LocalGenerator | undefined {
+  const outputOf = (stated: string | undefined, usual: string): string => {
+    const path = posix.join(stated ?? usual, '.');
+    return isDataPath(path) ? path : usual;
+  };
+  const zola = ['zola.toml', 'config.toml'].map((file) => readToml(dir, file)).find((table) => 'base_url' in table);
+  if (zola !== undefined)
+    return { name: 'Zola', command: 'zola build', output: outputOf(textAt(zola, 'output_dir'), 'public') };
+  const book = readToml(dir, 'book.toml');
+  if ('book' in book)
+    return { name: 'mdBook', command: 'mdbook build', output: outputOf(textAt(book, 'build.build-dir'), 'book') };
+  const jekyll = readProjectFile(dir, '_config.yml');
+  if (jekyll === '') return undefined;
+  const command = `JEKYLL_ENV=production ${existsSync(join(dir, 'Gemfile')) ? 'bundle exec ' : ''}jekyll build`;
+  return { name: 'Jekyll', command, output: outputOf(/^destination: *["']?([^\s"'#]+)/m.exec(jekyll)?.[1], '_site') };
+}
+
 function findPlainSite(dir: string, preview: string | undefined): Site | null {
   // Any other tool takes these pages as templates, or may have written them.
   if ((preview && !new RegExp(plainPreview).test(preview)) || findPreview(dir)) return null;
   // The pages of a compiled server may lie behind its login.
   const isCompiled = /\btsc\b/.test(readScripts(dir).get('build') ?? '') && !existsSync(join(dir, 'index.html'));
   const isSource = isCompiled || dependsOn(dir, ...bundlerPackages);
-  const found = [...outputDirectories, ...(isSource ? [] : sourceDirectories)].find(
+  const generator = findLocalGenerator(dir);
+  const generated = generator && isFinished(dir, generator.output) ? [generator.output] : [];
+  const found = [...generated, ...outputDirectories, ...(isSource ? [] : sourceDirectories)].find(
     (path) =>
       existsSync(join(dir, path, 'index.html')) && !unbuiltPage.test(readProjectFile(dir, `${path}/index.html`)),
   );
   if (found === undefined || hasServerFile(join(dir, found))) return null;
   // Jekyll's output lies beside a Gemfile.
-  if (found !== '_site' && hasServerFile(dir, 2)) return null;
+  const isOfJekyll = found === (generator?.name === 'Jekyll' ? generator.output : '_site');
+  if (!isOfJekyll && hasServerFile(dir, 2)) return null;
   const mainFiles = ['index', 'app', 'main', 'src/index', 'src/app', 'src/main'].flatMap((name) =>
     ['js', 'mjs', 'cjs', 'ts'].map((ending) => `${name}.${ending}`),
   );
   if (mainFiles.some((file) => serverCode.test(readProjectFile(dir, file)))) return null;
   const notes: string[] = [];
-  if (outputDirectories.includes(found) || buildScriptOf(dir))
+  if (found === generator?.output)
+    notes.push(`${found}/ is published as it is, so run \`${generator.command}\` before each deployment.`);
+  else if (outputDirectories.includes(found) || buildScriptOf(dir))
     notes.push(
       `The proposal does not know which tool builds this site. Check that ${found}/ is its build for production.`,
     );

@@ -373,6 +373,19 @@ it.each<[string, Files, RegExp]>([
   expect(proposeManifest(writeProject(root, files), { domain: ['shop.example.com'] })?.text).toMatch(setting);
 });
 
+it.each([
+  ['ALLOWED_HOSTS = [\n  "a.test",  # "b"\n  "*",\n]', false],
+  ['ALLOWED_HOSTS: list[str] = os.getenv("HOSTS", "*").split(",")', false],
+  ['ALLOWED_HOSTS = ["a.test"]\nALLOWED_HOSTS += [".example.com"]', false],
+  ['from .common import *', false],
+  ['from .common import *\nALLOWED_HOSTS = ["a.test"]\nSITE = "shop.example.com"', true],
+  ['ALLOWED_HOSTS = os.environ["HOSTS"].split(",")', true],
+])('the Django settings %j get a note on ALLOWED_HOSTS: %s', (settings, isNoted) => {
+  const files = { ...djangoSource, 'shop/settings.py': settings, 'shop/common.py': 'ALLOWED_HOSTS = ["*"]' };
+  const proposal = proposeManifest(writeProject(root, files), { domain: ['shop.example.com'] });
+  expect(proposal?.notes.join().includes('ALLOWED_HOSTS')).toBe(isNoted);
+});
+
 it('Django with a domain is checked with that name, and a note asks to allow it', () => {
   const { text = '', notes } = proposeManifest(writeProject(root, djangoSource), { domain: ['new.example.com'] }) ?? {};
   expect(parseManifest(text).health).not.toHaveProperty('headers');

@@ -137,3 +137,32 @@ it.each([
   const notes = checkToolchains(dir, 'go build', { env: {} }, [{ nodeId: 'n1', arch: 'x64', go }]);
   expect(notes).toEqual([expect.stringContaining(advice)]);
 });
+
+const embedding = (pattern: string): Files => ({
+  ...go,
+  'main.go': server,
+  'ui/files.go': `package ui\n//go:embed ${pattern}\nvar Files embed.FS`,
+});
+const frontEnd = (at: string): Files => ({ [`${at}/package.json`]: '{"scripts": {"build": "vite build"}}' });
+
+it.each<[string, Files, RegExp]>([
+  [
+    'a missing directory of a front end',
+    { ...embedding('build/*'), ...frontEnd('ui'), 'ui/package-lock.json': '{}', ...frontEnd('other') },
+    /\(cd ui && npm ci && npm run build && rm -rf node_modules\)\n.*go build.*runtime: node lts/s,
+  ],
+  [
+    'an ignored directory beside the only front end',
+    { ...embedding('all:dist'), ...frontEnd('web'), 'web/.nvmrc': '24', '.gitignore': 'dist/', 'ui/dist/a.js': '' },
+    /\(cd web && npm install.*runtime: node 24/s,
+  ],
+  [
+    'a directory with only a placeholder',
+    { ...embedding('"dist"'), ...frontEnd('ui'), 'ui/dist/.gitignore': '*\n!.gitignore' },
+    /\(cd ui /,
+  ],
+  ['a missing file without a front end', embedding('a.css'), /embeds ui\/a.css, which a fresh checkout lacks. Add the/],
+  ['committed files', { ...embedding('*.go dist'), ...frontEnd('ui'), 'ui/dist/a.js': '' }, /^(?!.*(npm|embeds))/s],
+])('the proposal for a Go module that embeds %s says how to make it', (_, files, expected) => {
+  expect(propose(files)).toMatch(expected);
+});
