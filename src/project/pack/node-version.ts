@@ -43,7 +43,7 @@ export function findStatedNode(
 export function chooseNode(
   root: string,
   repository: string | null,
-  { node: runtime }: BuildSettings,
+  { node: runtime }: Pick<BuildSettings, 'node'>,
   workspace = root,
 ): { node?: string; notes: string[] } {
   if (runtime !== undefined) return { ...(runtime !== null && { node: runtime }), notes: [] };

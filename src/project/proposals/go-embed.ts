@@ -59,7 +59,7 @@ export function proposeEmbedded(dir: string, embedded: string[]): Pick<Framework
   const [first] = frontEnds;
   if (first === undefined)
     return { notes: [`${fact} Add the commands that make those files to \`build\`, before Go's.`] };
-  const { node = 'lts/*' } = orElse(() => chooseNode(join(dir, first), dir, {}), { node: undefined });
+  const node = orElse(() => chooseNode(join(dir, first), dir, {}).node, undefined) ?? 'lts/*';
   return {
     beforeBuild: frontEnds.map((frontEnd) => buildOf(dir, frontEnd)),
     runtime: `node ${node}`,

@@ -10,7 +10,7 @@ import { findComposeStatements } from './compose/compose-statement.ts';
 import { listContainerFiles, otherPurpose } from './container-files.ts';
 import { leavesOutCode } from './copies-code.ts';
 import { readFlyFile } from './fly-file.ts';
-import type { ImageBuild, Statements } from './image-statement.ts';
+import { type ImageBuild, listText, type Statements } from './image-statement.ts';
 import { findImagePort } from './propose-image-port.ts';
 
 /** What the project's files for other platforms say. */
@@ -99,7 +99,8 @@ export function listDockerfiles(project: string): { choices: DockerfileChoice[];
 /** A Dockerfile may end with its stage for development. Then the last other stage that starts something counts. */
 function chooseTarget(text: string, stated: string | undefined): string | undefined {
   const names = stageNamesOf(text);
-  if (stated && names.includes(stated)) return stated;
+  const named = names.find((name) => name.toLowerCase() === stated?.toLowerCase());
+  if (named !== undefined) return named;
   const last = names.at(-1) ?? '';
   if (wordsOf(readLastStage(text), 'FROM').at(-1) !== last || !developmentStage.test(last)) return undefined;
   const others = names.filter((name) => !developmentStage.test(name)).slice(-choicesMax);
@@ -131,7 +132,12 @@ export function findStatements(
   const stated = statements.find(({ build }) => build?.dockerfile === dockerfile)?.build;
   const target = chooseTarget(readProjectFile(dir, dockerfile), stated?.target);
   const build = { dockerfile, context: stated?.context ?? guessContext(dir, dockerfile), target };
-  return { statements, notes: [...fly.notes, ...compose.notes], build };
+  const notes = [...fly.notes, ...compose.notes];
+  if (stated?.target && stated.target.toLowerCase() !== target?.toLowerCase())
+    notes.push(
+      `The proposal leaves out the target ${listText([stated.target])}, because the Dockerfile has no such stage.`,
+    );
+  return { statements, notes, unreadFile: fly.unreadFile ?? compose.unreadFile, build };
 }
 
 /** The settings of `image` for this build, without those that have their default. */

@@ -6,8 +6,8 @@ import type { Extra } from '../propose-extras.ts';
 import {
   describeIssue,
   type ImageBuild,
+  leaveOutFile,
   listText,
-  noteOnUnreadable,
   notesOnBuildArguments,
   notesOnLeftOut,
   pathInProject,
@@ -148,10 +148,10 @@ function statementOf(fly: Fly, written: Table): Statement {
 
 export function readFlyFile(dir: string): Statements {
   const source = readProjectFile(dir, file);
-  if (source === '') return { statements: [], notes: sizeOf(dir, file) ? [noteOnUnreadable(file, unreadable)] : [] };
+  if (source === '') return sizeOf(dir, file) ? leaveOutFile(file, unreadable) : { statements: [], notes: [] };
   const table = parseToml(source);
-  if (table === null) return { statements: [], notes: [noteOnUnreadable(file, 'it is not valid TOML')] };
+  if (table === null) return leaveOutFile(file, 'it is not valid TOML');
   const parsed = flySchema.safeParse(table);
-  if (!parsed.success) return { statements: [], notes: [noteOnUnreadable(file, describeIssue(parsed.error))] };
+  if (!parsed.success) return leaveOutFile(file, describeIssue(parsed.error));
   return { statements: [statementOf(parsed.data, table)], notes: [] };
 }

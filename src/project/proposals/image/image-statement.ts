@@ -73,6 +73,8 @@ export interface Statements {
   statements: Statement[];
   /** About the files that gave no statement. */
   notes: string[];
+  /** A file that cannot be parsed. */
+  unreadFile?: string | undefined;
 }
 
 /** Returns undefined for a URL, a variable, and a path that leaves the project. */
@@ -102,8 +104,13 @@ export const listText = (names: string[]): string =>
 export const describeIssue = (error: z.ZodError): string =>
   `${visible(error.issues[0]?.path.join('.') || 'its top level')} has an unexpected form`;
 
-export const noteOnUnreadable = (file: string, reason: string): string =>
-  `The proposal leaves out ${file}: ${reason}. Correct the file, or list the directories of its volumes under \`data\` yourself.`;
+export const leaveOutFile = (file: string, reason: string): Statements => ({
+  statements: [],
+  notes: [
+    `The proposal leaves out ${file}: ${reason}. Correct the file, or list the directories of its volumes under \`data\` yourself.`,
+  ],
+  unreadFile: file,
+});
 
 /** Returns undefined for a missing file. */
 export const sizeOf = (dir: string, file: string): number | undefined =>

@@ -53,8 +53,10 @@ function neighbourIn(name: string, text: string, neighbours: Neighbour[]): Neigh
   ];
   // A user or a driver often has the name of its server, such as postgres.
   const whole = /(HOST|HOSTNAME|HOSTS|SERVER|ADDR|ADDRESS|ENDPOINT|URL|URI)$/i.test(name) ? [text] : [];
-  const hosts = [...whole, ...inAddresses.map(([, inUrl, withPort]) => inUrl ?? withPort)];
-  return neighbours.find((neighbour) => neighbour.hosts.some((host) => hosts.includes(host)));
+  const hosts = [...whole, ...inAddresses.map(([, inUrl, withPort]) => inUrl ?? withPort)].map((host) =>
+    host?.toLowerCase(),
+  );
+  return neighbours.find((neighbour) => neighbour.hosts.some((host) => hosts.includes(host.toLowerCase())));
 }
 
 const replacements = {

@@ -1,9 +1,9 @@
 /** Decides who reaches the ports of an image. A port that the project keeps private stays private. */
 import { commented, type Section } from '../proposal-yaml.ts';
 import { accessSection } from '../propose-access.ts';
-import { listText, type Statement } from './image-statement.ts';
+import { listText, type Statements } from './image-statement.ts';
 
-interface AccessInput {
+interface AccessInput extends Pick<Statements, 'statements' | 'unreadFile'> {
   service: string;
   domain: string[];
   /** Why strangers must not reach it. */
@@ -12,7 +12,6 @@ interface AccessInput {
   port: number;
   /** The entries of its EXPOSE, such as 22 or 53/udp. */
   exposed: string[];
-  statements: Statement[];
 }
 
 /** The host's proxy needs ports 80 and 443 as soon as any service has a domain, and its own ssh has 22. */
@@ -37,13 +36,20 @@ function notesOnClosedPorts({ port, exposed, statements }: AccessInput, isBehind
   ];
 }
 
-function mainPortSection({ service, domain, exposure, port, statements }: AccessInput): Section {
+/** Returns why the port counts as private, or undefined. */
+function findPrivacy({ port, statements: [statement], unreadFile }: AccessInput): string | undefined {
+  if (statement === undefined) return unreadFile && `${unreadFile} may keep other machines from port ${port}`;
+  const isPublic = statement.publicPorts === 'all' || statement.publicPorts.includes(port);
+  return isPublic ? undefined : `${statement.file} does not open port ${port} to other machines`;
+}
+
+function mainPortSection(input: AccessInput): Section {
+  const { service, domain, exposure, port } = input;
   // A host publishes an image's top-level `port` on all addresses.
   if (domain.length > 0 || exposure !== undefined)
     return accessSection({ service, domain, exposure, loopbackPort: undefined });
-  const [statement] = statements;
-  if (statement !== undefined && statement.publicPorts !== 'all' && !statement.publicPorts.includes(port)) {
-    const reason = `${statement.file} does not open port ${port} to other machines`;
+  const reason = findPrivacy(input);
+  if (reason !== undefined) {
     const note = `${reason}, so the proposal keeps them out. To publish it, replace \`internal\` with a \`domain\`, or with \`port: ${publicPortFor(port)}\`.`;
     return { fields: { internal: commented(true, reason) }, notes: [note] };
   }

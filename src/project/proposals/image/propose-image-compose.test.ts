@@ -119,7 +119,7 @@ it.each([
   'ZONE',
   `SITE=https://\${UNSET:?}/`,
   'MAIL=smtp://a:hunter2@mail.example.com',
-  'DB_HOST=mysql',
+  'DB_HOST=MySQL',
   'SEARCH=http://finder:7700',
   'BROKERS=search:9092',
 ])('the Compose variable %s becomes `requires`', async (entry) => {
@@ -177,6 +177,7 @@ it('the settings of a server that the host replaces refer to the new one', async
 
 it.each<[Files, object]>([
   [compose('stop_signal: SIGQUIT, stop_grace_period: 10m30s'), { stopSignal: 'SIGQUIT', stop: '630s' }],
+  [{ 'compose.yaml': '# A comment\rservices:\r  web: {build: {target: SLIM}}' }, { image: { target: 'slim' } }],
   [compose('stop_grace_period: 2h'), { stop: '3600s', notes: expect.stringContaining('waits longer') }],
   [{ 'fly.toml': 'kill_signal = "SIGINT"\nkill_timeout = 300' }, { stopSignal: 'SIGINT', stop: '300s' }],
   [{ 'fly.toml': 'experimental = {kill_timeout = "2m"}' }, { stop: '120s' }],
@@ -191,6 +192,7 @@ it.each<[Files, string]>([
   [compose('command: serve hunter2'), '`command` of web'],
   [compose('entrypoint: []'), '`entrypoint` of web'],
   [compose('entrypoint: ""'), '`entrypoint` of web'],
+  [{ 'compose.yaml': web('build: {target: gone}') }, 'the target gone'],
   [compose('working_dir: /srv'), '`working_dir` of web'],
   [compose('user: app'), '`user` of web'],
   [compose('pre_stop: [{command: drain}]'), '`pre_stop` of web'],
@@ -216,6 +218,8 @@ it.each<[Files, boolean]>([
   [compose('ports: [{target: 3000, host_ip: 10.0.0.5}]'), false],
   [compose('ports: ["3000:3000/udp"]'), false],
   [compose('expose: [3000]'), false],
+  [compose('ports: [['), false],
+  [{ 'fly.toml': '[[' }, false],
   [{ ...compose(`ports: ["\${BIND:-0.0.0.0}:80:3000"]`), '.env': 'BIND=127.0.0.1' }, false],
   [{ ...compose('ports: ["80:3000"]'), 'compose.prod.yaml': web('ports: ["127.0.0.1:80:3000"]') }, false],
   [{ 'fly.toml': 'http_service = {internal_port = 3000}' }, true],

@@ -108,7 +108,12 @@ function findImageExtras(
 
 export async function proposeImage(project: string, dockerfile: string, options: ImageOptions): Promise<Proposal> {
   const { domain = [], accepted = [], env = {} } = options;
-  const { build, statements, notes: notesOnFiles } = findStatements(project, dockerfile, readPlatforms(project));
+  const {
+    build,
+    statements,
+    unreadFile,
+    notes: notesOnFiles,
+  } = findStatements(project, dockerfile, readPlatforms(project));
   const dir = join(project, build.context);
   const dockerfileText = readProjectFile(project, dockerfile);
   const stage = readLastStage(dockerfileText, build.target);
@@ -155,7 +160,15 @@ export async function proposeImage(project: string, dockerfile: string, options:
   const server = describeServer(dir, dockerfileText, stage, run ?? command, manifestEnv);
   const exposed = [...exposedBy(stage), ...(baseExposes ?? [])];
   const exposure = findExposure(server);
-  const access = findImageAccess({ service: name, domain, exposure, port: listener.port, exposed, statements });
+  const access = findImageAccess({
+    service: name,
+    domain,
+    exposure,
+    port: listener.port,
+    exposed,
+    statements,
+    unreadFile,
+  });
   const { isBehindProxy } = access;
   const stop = findImageStop(statements);
   const fields = present({

@@ -2,7 +2,14 @@
 import { posix } from 'node:path';
 import { visible } from '../../../manifest/field-types.ts';
 import { listContainerFiles } from '../container-files.ts';
-import { type ImageBuild, isForDevelopment, listText, noteOnUnreadable, pathInProject } from '../image-statement.ts';
+import {
+  type ImageBuild,
+  isForDevelopment,
+  leaveOutFile,
+  listText,
+  pathInProject,
+  type Statements,
+} from '../image-statement.ts';
 import type { ComposeService } from './compose-schema.ts';
 import { InvalidCompose } from './compose-yaml.ts';
 import { mergeCompose, readVariables } from './merge-compose.ts';
@@ -15,13 +22,11 @@ export interface ProjectService extends ComposeService {
   isDevelopment: boolean;
 }
 
-export interface ComposeProject {
+export interface ComposeProject extends Omit<Statements, 'statements'> {
   /** How notes name the merged files. */
   title: string;
   /** Those that Compose starts in production. */
   services: ProjectService[];
-  /** About the files that it leaves out or cannot parse. */
-  notes: string[];
 }
 
 /** In the order of Compose's own search. */
@@ -94,6 +99,7 @@ export function readComposeProject(dir: string): ComposeProject {
     return { title, services: readServices(dir, files), notes };
   } catch (error) {
     if (!(error instanceof InvalidCompose)) throw error;
-    return { title, services: [], notes: [noteOnUnreadable(title, error.message), ...notes] };
+    const leftOut = leaveOutFile(title, error.message);
+    return { title, services: [], notes: [...leftOut.notes, ...notes], unreadFile: leftOut.unreadFile };
   }
 }

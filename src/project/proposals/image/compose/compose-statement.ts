@@ -179,7 +179,7 @@ function statementOf(dir: string, project: ComposeProject, own: [ProjectService,
 }
 
 export function findComposeStatements(dir: string, project: ComposeProject, dockerfile: string): Statements {
-  const { title, services, notes } = project;
+  const { title, services, notes, unreadFile } = project;
   // A project that publishes its image often runs that one, such as acme/shop. A name without an owner is an official image.
   const isBuilt = services.some(({ build, imageBuild }) => build ?? imageBuild);
   const ownNames = isBuilt ? [] : [proposeName(dir), asServiceName(resolve(dir))];
@@ -194,7 +194,7 @@ export function findComposeStatements(dir: string, project: ComposeProject, dock
     .sort((one, other) => rankOf(one) - rankOf(other));
   if (server === undefined) {
     const note = `No service that ${title} starts builds ${listText([dockerfile])}, so the proposal takes nothing from there. If the application needs volumes, list their directories under \`data\`.`;
-    return { statements: [], notes: services.length > 0 ? [note, ...notes] : notes };
+    return { statements: [], notes: services.length > 0 ? [note, ...notes] : notes, unreadFile };
   }
   // Another stage of the Dockerfile is another image, with its own volumes.
   const ofSameStage = workers.filter(({ build }) => !build || build.target === server.build?.target);

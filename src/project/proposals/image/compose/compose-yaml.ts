@@ -76,8 +76,8 @@ function expandDocument(document: Document): ComposeDocument {
 
 /** Compose merges the documents of a file like several files. Throws InvalidCompose. */
 export function parseComposeYaml(text: string): ComposeDocument[] {
-  // The library's search for repeated keys is quadratic too.
-  return parseAllDocuments(text, { uniqueKeys: false, logLevel: 'error' }).map((document) => {
+  // The library takes no lone CR for the end of a line, and its search for repeated keys is quadratic too.
+  return parseAllDocuments(text.replace(/\r\n?/g, '\n'), { uniqueKeys: false, logLevel: 'error' }).map((document) => {
     const [error] = document.errors;
     if (error !== undefined) throw new InvalidCompose(`line ${error.linePos?.[0].line ?? 1} is not valid YAML`);
     return expandDocument(document);
