@@ -47,9 +47,11 @@ const harmless: [name: RegExp, value: RegExp][] = [
 /** Returns the neighbour that a value names as its host, as in `db`, `db:5432` or `redis://db/1`. */
 function neighbourIn(name: string, text: string, neighbours: Neighbour[]): Neighbour | undefined {
   const inAddresses = [
-    ...text.matchAll(
-      /(?:\/\/(?:[^/\s]*@)?|@(?:tcp\()?|\b(?:host|server)=)([\w.-]+)|(?<![\w./-])([\w.-]+):\d+\b(?![^/\s]*@)/gi,
-    ),
+    ...text
+      .slice(0, 1_000)
+      .matchAll(
+        /(?:\/\/(?:[^/\s]*@)?|@(?:tcp\()?|\b(?:host|server)=)([\w.-]+)|(?<![\w./-])([\w.-]+):\d+\b(?![^/\s]*@)/gi,
+      ),
   ];
   // A user or a driver often has the name of its server, such as postgres.
   const whole = /(HOST|HOSTNAME|HOSTS|SERVER|ADDR|ADDRESS|ENDPOINT|URL|URI)$/i.test(name) ? [text] : [];

@@ -20,7 +20,7 @@ function publicPortFor(port: number): number {
   return port < 1024 ? 8000 + port : port;
 }
 
-function notesOnClosedPorts({ port, exposed, statements }: AccessInput, isBehindProxy: boolean): string[] {
+function notesOnClosedPorts({ port, exposed, statements }: AccessInput): string[] {
   const stated = statements.flatMap(({ ports }) => ports.map(String));
   const entries = [...exposed, ...stated].map((entry) => entry.toLowerCase().replace(/\/tcp$/, ''));
   const closed = [...new Set(entries)].filter((entry) => /^\d/.test(entry) && entry !== String(port));
@@ -29,11 +29,8 @@ function notesOnClosedPorts({ port, exposed, statements }: AccessInput, isBehind
   const tcp = closed.filter((entry) => !entry.includes('/')).map((entry) => Number.parseInt(entry, 10));
   const example = tcp.find((one) => one === 22 || one === 2222) ?? tcp[0];
   if (example === undefined) return [`${fact} UDP needs the host's network: write \`port: false\` under \`image\`.`];
-  const line = `\`publicPorts: ['${publicPortFor(example)}:${example}']\``;
-  const beside = isBehindProxy ? '' : ' beside a `domain`';
-  return [
-    `${fact} If other machines need a TCP port, write a line such as ${line}${beside}, with the host's port first.`,
-  ];
+  const line = `\`publicPorts: [${publicPortFor(example)}:${example}]\``;
+  return [`${fact} If other machines need a TCP port, write a line such as ${line}, with the host's port first.`];
 }
 
 /** Returns why the port counts as private, or undefined. */
@@ -60,5 +57,5 @@ function mainPortSection(input: AccessInput): Section {
 export function findImageAccess(input: AccessInput): Section & { isBehindProxy: boolean } {
   const { fields, notes } = mainPortSection(input);
   const isBehindProxy = fields.port === undefined;
-  return { fields, notes: [...notes, ...notesOnClosedPorts(input, isBehindProxy)], isBehindProxy };
+  return { fields, notes: [...notes, ...notesOnClosedPorts(input)], isBehindProxy };
 }

@@ -82,6 +82,8 @@ it.each([
     `x-0: &a0 [v]\n${many(40, (at) => `x-${at + 1}: &a${at + 1} [*a${at}, *a${at}]`)}`,
     'too many values',
   ],
+  ['repeats a long text', `x-a: &a ${'$$'.repeat(50_000)}\nx-b: [${'*a,'.repeat(100)}]`, 'too many values'],
+  ['has endless documents', '---\n'.repeat(100), 'more than 20 documents'],
   ['contains itself', 'x-a: &a {<<: *a}', 'endless alias'],
   ['repeats a key', web('build: ., build: hunter2'), 'the same key twice'],
   ['extends itself', web('extends: other', 'other: {extends: web}'), 'extends itself'],
@@ -232,9 +234,16 @@ it.each<[Files, boolean]>([
 
 it.each([
   ['EXPOSE 3000/tcp', undefined],
-  ['EXPOSE 9100 3000 22 53/udp', /ports 9100, 22 and 53\/udp closed.*`publicPorts: \['2222:22'\]`/],
-  ['EXPOSE 3000\nENV SMTP=2525\nEXPOSE $SMTP', /port 2525 closed.*'2525:2525'/],
+  ['EXPOSE 9100 3000 22 53/udp', /ports 9100, 22 and 53\/udp closed.*`publicPorts: \[2222:22\]`/],
+  ['EXPOSE 3000\nENV SMTP=2525\nEXPOSE $SMTP', /port 2525 closed.*2525:2525/],
   ['EXPOSE 3000 53/udp', /port 53\/udp closed\. UDP/],
 ])('the offer for %j names the ports that it leaves closed: %s', async (lines, note) => {
   expect((await propose({ Dockerfile: `FROM base\n${lines}` })).notes).toMatch(note ?? /^$/);
+});
+
+it.each([[[]], [['shop.example.com']]])('with the domains %j, the line for a closed port is valid', async (domain) => {
+  const dir = writeProject(root, { Dockerfile: 'FROM base\nEXPOSE 3000 22' });
+  const { text, notes } = await proposeImage(dir, 'Dockerfile', { domain });
+  const line = /`(publicPorts: [^`]+)`/.exec(notes.join())?.[1];
+  expect(parseManifest(text + line).publishedPorts).toEqual([{ host: 2222, image: 22 }]);
 });

@@ -26,6 +26,9 @@ export interface ComposeDocument {
 /** Aliases can multiply a small file, or contain themselves. Compose has a similar limit. */
 const valuesMax = 100_000;
 const depthMax = 64;
+const documentsMax = 20;
+/** A long text counts as one value for each so many characters. */
+const charactersPerValue = 64;
 
 /** The library searches the whole document for each alias, so its time grows with the square of their number. */
 function resolveAliases(document: Document): Map<Alias, Node | undefined> {
@@ -49,7 +52,7 @@ function expandDocument(document: Document): ComposeDocument {
     if (!isNode(written)) return null;
     const node = isAlias(written) ? targets.get(written) : written;
     if (node === undefined) throw new InvalidCompose('an alias has no anchor');
-    count += 1;
+    count += 1 + (isScalar(node) ? String(node.value).length / charactersPerValue : 0);
     if (count > valuesMax || depth > depthMax) throw new InvalidCompose('it has too many values, or an endless alias');
     if (node.tag === '!reset' || node.tag === '!override') replaced.push(path);
     if (node.tag === '!reset') return undefined;
@@ -77,7 +80,9 @@ function expandDocument(document: Document): ComposeDocument {
 /** Compose merges the documents of a file like several files. Throws InvalidCompose. */
 export function parseComposeYaml(text: string): ComposeDocument[] {
   // The library takes no lone CR for the end of a line, and its search for repeated keys is quadratic too.
-  return parseAllDocuments(text.replace(/\r\n?/g, '\n'), { uniqueKeys: false, logLevel: 'error' }).map((document) => {
+  const documents = parseAllDocuments(text.replace(/\r\n?/g, '\n'), { uniqueKeys: false, logLevel: 'error' });
+  if (documents.length > documentsMax) throw new InvalidCompose(`it has more than ${documentsMax} documents`);
+  return documents.map((document) => {
     const [error] = document.errors;
     if (error !== undefined) throw new InvalidCompose(`line ${error.linePos?.[0].line ?? 1} is not valid YAML`);
     return expandDocument(document);
