@@ -328,6 +328,7 @@ it("the leader's commands and their results lose no field, and the audit log get
         ports: [8123],
         requires: ['A'],
         envNames: ['B'],
+        nextKept: { paths: ['storage'], workdir: '/app' },
         withData: false,
         withProxy: true,
         localCopies: 'measure',
@@ -341,6 +342,11 @@ it("the leader's commands and their results lose no field, and the audit log get
       },
       {
         reachablePorts: [2222],
+        overlays: {
+          hasData: true,
+          left: [{ path: 'data', isListable: true, count: 2, hasDatabase: true }],
+          leftInherited: ['/srv'],
+        },
         lastingRequests: { count: 2, stopMs: 30_000 },
         takenPorts: [8123],
         unreachable: 'no answer',
@@ -407,6 +413,7 @@ it("the leader's commands and their results lose no field, and the audit log get
       {
         ...fence,
         release: hash,
+        leavesOverlays: true,
         trialMs: 1,
         healthTimeoutMs: 1,
         bootsMax: 3,

@@ -21,6 +21,7 @@ export type ConditionCode =
   | `service.${'quorum-lost' | 'member-missing' | 'singleton-unknown' | 'singleton-down'}`
   | 'service.collation-changed'
   | 'service.data-missing'
+  | 'service.data-in-overlay'
   | `service.data-${DataFault['kind']}`
   | 'service.database-outdated'
   | 'service.exposed'
@@ -68,6 +69,8 @@ export interface InstanceFindings {
   databaseOutdated?: OutdatedDatabase;
   missingData?: MissingData;
   dataFault?: DataFault;
+  /** Some directories in which its overlays have data, as a manifest names them. */
+  overlayData?: string[];
   /** Its log shows a denied write to the release. The path stays on the host, for readers of the log. */
   writeDenied?: true;
   openPorts?: OpenPorts;

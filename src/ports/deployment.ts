@@ -122,6 +122,8 @@ export interface Deployment {
   keepData?: true;
   /** For 'start': hosts forget the data that they miss. */
   acceptEmptyData?: true;
+  /** For 'deploy': the release starts without the data that the overlays of its hosts have. */
+  leavesOverlays?: true;
   /** Failed requests do not count against the release, and it is not watched. */
   ignoreErrors?: true;
   /** Its migration may break the previous release, so its watch only notifies. */

@@ -1,7 +1,15 @@
 /** What takes the space on a node's disks. A node measures it only on request. Programs read these names. */
 
 export type UsageKind =
-  'releases' | 'build-caches' | 'data' | 'replaced-data' | 'local-copies' | 'journal' | 'snapshots' | 'store';
+  | 'releases'
+  | 'build-caches'
+  | 'data'
+  | 'overlays'
+  | 'replaced-data'
+  | 'local-copies'
+  | 'journal'
+  | 'snapshots'
+  | 'store';
 
 export interface UsagePart {
   /** A `UsageKind`, or a kind of a newer release. */

@@ -8,6 +8,11 @@ export const withoutImageRoot = (path: string): string =>
   path.startsWith(`${imageRoot}/`) ? path.slice(imageRoot.length) : path;
 /** The hashed file with the release's `ImageSettings`. */
 export const imageSettingsFile = '.claudecluster/image.json';
+/**
+ * The processes of a release with this hashed file write to overlays. Without it, as in the releases of 0.9.0, the image is
+ * read-only. It is not in service.json, because 0.9.0 refuses unknown keys there.
+ */
+export const imageOverlayFile = '.claudecluster/overlay.json';
 /** Where the service's state directory appears in the image. */
 export const imageState = '/.claudecluster/state';
 /** The other paths on which a host mounts something. The temporary ones start with only the image's directories. */

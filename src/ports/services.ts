@@ -233,6 +233,8 @@ export interface ServiceSpec {
   publishedPorts?: PortPair[];
   /** Only with `image`. The manifest's `image.user`, which replaces the image's USER. */
   imageUser?: string;
+  /** Only with `image`. Packing gives such a release no `imageOverlayFile`. */
+  imageReadOnly?: true;
   /**
    * Only with `image`. The service takes defaults from its image, and the manifest leaves these settings open. Packing
    * the image has written their values into `network`, `health` and `readyMs`.

@@ -68,7 +68,7 @@ export const fieldTraits = {
   access: { keys: ['access', 'isPublic'], inherited: 'with domain', changedBy: 'operator', withUnit: true },
   publicPorts: { keys: ['publicPorts'], inherited: 'with domain', changedBy: 'operator', withUnit: true },
   image: {
-    keys: ['image', 'network', 'publishedPorts', 'imageUser', 'imageDefaults'],
+    keys: ['image', 'network', 'publishedPorts', 'imageUser', 'imageDefaults', 'imageReadOnly'],
     inherited: 'always',
     changedBy: 'anyone',
     withUnit: false,
@@ -107,6 +107,7 @@ const newKeys: { [Key in SpecKey]?: string } = {
   publishedPorts: 'publicPorts',
   imageUser: 'image.user',
   imageDefaults: 'image.defaults',
+  imageReadOnly: 'image.readOnly',
 };
 
 /** A manifest or a spec. For the new keys, the leader's settings of a release will do. */

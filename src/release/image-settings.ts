@@ -2,9 +2,16 @@
  * Reads and validates the settings of an image in a release. Root reads them and a deployer wrote them, so only checked
  * paths and the stop signal pass into the spec. It uses only Node.js builtins.
  */
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { isRecord } from '../base/strict-fields.ts';
-import { type ImageSettings, imageRoot, imageSettingsFile, withoutImageRoot } from '../ports/images.ts';
+import {
+  type ImageSettings,
+  imageOverlayFile,
+  imageRoot,
+  imageSettingsFile,
+  withoutImageRoot,
+} from '../ports/images.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import { invalid, invalidFieldIn, readMetadata } from './metadata.ts';
 import {
@@ -63,6 +70,9 @@ export function readImageSettings(releaseDir: string): ImageSettings {
   if (field !== null) throw invalidFieldIn(imageSettingsFile, field);
   return value as ImageSettings;
 }
+
+/** Whether the release is an image whose processes write to overlays. Never throws. */
+export const hasOverlay = (releaseDir: string): boolean => existsSync(join(releaseDir, imageOverlayFile));
 
 /** Returns undefined unless the release is an image. Throws like `readImageSettings`. */
 export const imageSettingsOf = (spec: ServiceSpec | null, releaseDir: string): ImageSettings | undefined =>

@@ -352,6 +352,7 @@ const specFields: Record<keyof ServiceSpec, Check> = {
   network: optional(shaped({ port: inRange(specRanges.port), hostPorts: optional(isHostPorts) })),
   publishedPorts: optional(isPortPairs),
   imageUser: optional(matches(specPatterns.imageUser)),
+  imageReadOnly: optional(oneOf(true)),
   imageDefaults: optional(listOf(oneOf(...imageDefaults))),
   built: optional(shaped({ arch: matches(/^\w{1,16}$/), output: optional(isDataPath), node: optional(oneOf(true)) })),
 } satisfies Record<SpecKey | 'v' | 'version', Check>;
@@ -444,7 +445,8 @@ export function invalidSpecField(value: unknown): string | null {
   if (dataDirectories?.some((path) => !data.some((top) => path.startsWith(`${top}/`)))) return 'dataDirectories';
   if (spec.domain === undefined && onlyWithDomain.some((name) => spec[name] !== undefined)) return 'domain';
   if (spec.image !== undefined && !suitsImage(spec)) return 'image';
-  if (spec.image === undefined && (spec.imageUser ?? spec.imageDefaults) !== undefined) return 'image';
+  if (spec.image === undefined && (spec.imageUser ?? spec.imageDefaults ?? spec.imageReadOnly) !== undefined)
+    return 'image';
   if (spec.network !== undefined && !suitsNetwork(spec, spec.network)) return 'network';
   if (spec.publishedPorts !== undefined && !suitsPublishing(spec)) return 'publishedPorts';
   if (!suitsRedirect(spec)) return 'redirect';

@@ -87,8 +87,8 @@ async function answerTo<R extends Queued>(deps: QueueDeps<R>, request: R): Promi
   const about = { ...(updateId && { updateId }), ...(release && { release }), ...(epoch !== undefined && { epoch }) };
   try {
     const answer = await deps.work(request);
-    // That request only reads, and may come twice a second.
-    if (verb !== 'streams') deps.log(`${verb}: done`, about);
+    // These requests only observe, and the daemon repeats them.
+    if (verb !== 'streams' && verb !== 'check-overlays') deps.log(`${verb}: done`, about);
     return { answer };
   } catch (thrown) {
     const error = asClusterError(thrown);

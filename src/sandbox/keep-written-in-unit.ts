@@ -1,14 +1,20 @@
 /** What keep-written.ts needs in a unit of an installed host. */
+
 import { writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { namesIn, orElse, readOrEmpty } from '../base/files.ts';
 import { nodePaths } from '../base/paths.ts';
+import { viewsInUnit } from '../services/overlays/views.ts';
 import { readUnitStart } from '../systemd/events.ts';
 import { rootClock } from '../systemd/program-ports.ts';
 import { eventsOf, type ServicePaths } from '../systemd/service-paths.ts';
 import type { KeepDeps } from './keep-written.ts';
 
-export function keepDepsInUnit(paths: ServicePaths, release: string, log = writeLine): KeepDeps {
+export function keepDepsInUnit(
+  paths: ServicePaths,
+  { release, unit }: { release: string; unit: string },
+  log = writeLine,
+): KeepDeps {
   return {
     base: paths.base,
     state: process.env.STATE_DIRECTORY ?? '',
@@ -16,6 +22,7 @@ export function keepDepsInUnit(paths: ServicePaths, release: string, log = write
     clock: rootClock,
     // Root has mounted the copies there.
     treeOf: (from) => join(nodePaths(paths.base).releases, from),
+    views: join(viewsInUnit, unit),
     findProcess: (from) => findReplica(paths, from) ?? (hasRun(paths, from) ? 'a command' : undefined),
     log,
   };

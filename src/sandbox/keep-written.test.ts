@@ -78,6 +78,7 @@ async function createHost(fields: Partial<ServiceSpec> = {}, files: Files = {}) 
   const deps: KeepDeps = {
     ...{ base, state, clock, release: next },
     treeOf: (release) => copyOf(base, release),
+    views: join(base, 'views'),
     findProcess: () => undefined,
     log: (line) => lines.push(line),
   };

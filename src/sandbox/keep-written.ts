@@ -1,10 +1,11 @@
 /**
- * Carries out a change from `writable` to `data` as the service's user (design/instances.md). Each process of the new
- * release calls it before it starts: one copies, and the others wait. A mark names what the copy adds before it begins,
- * so an interrupted copy and that of a failed trial can both be taken back. Neither is deleted.
+ * Carries out a change from `writable` or an overlay to `data` as the service's user (design/instances.md). Each process
+ * of the new release calls it before it starts: one copies, and the others wait. A mark names what the copy adds before
+ * it begins, so an interrupted copy and that of a failed trial can both be taken back. Neither is deleted.
  */
 
 import { execFile } from 'node:child_process';
+import { createHash } from 'node:crypto';
 import { accessSync, constants, existsSync } from 'node:fs';
 import { lstat, mkdir, readdir, readFile, readlink, rename, rm, symlink, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -16,10 +17,12 @@ import { readFields } from '../base/strict-fields.ts';
 import { ClusterError } from '../errors.ts';
 import { readInstalled } from '../guard/trial/trial-view.ts';
 import type { Clock } from '../ports/clock.ts';
-import { withoutImageRoot } from '../ports/images.ts';
+import { imageRoot, withoutImageRoot } from '../ports/images.ts';
 import { readSpec } from '../release/service-tree.ts';
 import { createData, dataRoot, vanishedData } from '../services/data.ts';
 import { initialDataDir, initialMarksDir } from '../services/initial-data.ts';
+import { databaseMarkers } from '../services/overlays/rule.ts';
+import { keyOf } from '../services/overlays/store.ts';
 import { copiedMark, type Move, type MoveOrder, readMoves } from '../services/writable-move.ts';
 import { asideDir } from '../services/writable-paths.ts';
 import { withoutFileNames } from '../services/written-names.ts';
@@ -33,6 +36,8 @@ export interface KeepDeps {
   clock: Pick<Clock, 'sleep' | 'wallIso'>;
   /** Where this process sees the `writable` directories of a release. */
   treeOf(release: string): string;
+  /** The directory with this unit's views of overlays. */
+  views: string;
   /** Names a process of that release that still runs. */
   findProcess(release: string): string | undefined;
   log(line: string): void;
@@ -44,9 +49,11 @@ interface Places {
   /** As in the manifest, and below the root of the data. */
   name: string;
   path: string;
-  /** The directory of `writable` that has `source`. */
+  /** The directory of `writable`, or the overlay, that has `source`. */
   top: string;
   source: string;
+  /** For an overlay: the same directory in its image. It has written nothing while both are equal. */
+  unwritten?: string;
   target: string;
   /** What the release puts into a new directory. */
   initial: string;
@@ -62,8 +69,6 @@ const pollMs = 100;
 const argumentsMax = 200;
 /** SQLite applies these to whatever database has their name. */
 const journals = ['-wal', '-shm', '-journal'];
-/** A database that is a whole directory must get no file of another one. */
-const databaseMarkers = ['CURRENT', 'PG_VERSION', 'WiredTiger', 'ibdata1'];
 
 /**
  * Copies what the previous release has under `writable` into `data`, once its processes have ended. Call it after
@@ -76,7 +81,10 @@ export async function keepWritten(deps: KeepDeps): Promise<void> {
   if (findDue(deps) === null && existsSync(copiedMark(state, order))) return;
   await waitForEnd(deps, order.from);
   await withLock(deps, async () => {
-    for (const places of findDue(deps)?.all ?? []) await copy(deps, order, places);
+    const all = findDue(deps)?.all ?? [];
+    // Several overlays may fill one directory, so no copy begins before all earlier ones are out of the way.
+    for (const places of all) await undoEarlier(deps, order, places);
+    for (const places of all) await copy(deps, order, places);
     completeData(deps);
     await writeFile(copiedMark(state, order), '');
   });
@@ -110,6 +118,7 @@ export async function lendWritten(deps: KeepDeps, { isImage }: { isImage: boolea
     for (const places of due.all) {
       const { source, target, path } = places;
       await undoEarlier(deps, due.order, places);
+      if (loan.lent.some((lent) => lent.path === path)) continue;
       if (!(await hasSource(places)) || !(await isUnused(target, places.initial))) continue;
       loan.lent.push({ source, path });
       if (isImage) continue;
@@ -131,18 +140,22 @@ function findDue(deps: KeepDeps): { order: MoveOrder; all: Places[] } | null {
   return all.length === 0 ? null : { order, all };
 }
 
-function placesOf({ base, state, release, treeOf }: KeepDeps, { from }: MoveOrder, move: Move): Places {
+function placesOf({ base, state, release, treeOf, views }: KeepDeps, { from }: MoveOrder, move: Move): Places {
   const path = join(move.data, move.belowData);
   const own = join(dataRoot(state), initialMarksDir, path.replaceAll('/', ':'));
-  const top = join(treeOf(from), move.writable);
+  const { overlay } = move;
+  const top = overlay === undefined ? join(treeOf(from), move.writable) : join(views, overlay);
+  const image = overlay && join(nodePaths(base).releases, keyOf(overlay)?.release ?? '', imageRoot);
+  const source = overlay && `-${overlay}-${createHash('sha256').update(move.belowWritable).digest('hex').slice(0, 8)}`;
   return {
     name: withoutImageRoot(path),
     path,
     top,
     source: join(top, move.belowWritable),
+    ...(image && { unwritten: join(image, move.belowWritable) }),
     target: join(dataRoot(state), path),
     initial: join(nodePaths(base).releases, release, initialDataDir, path),
-    mark: join(own, 'moved.json'),
+    mark: join(own, `moved${source ?? ''}.json`),
     parked: join(own, 'parked'),
   };
 }
@@ -177,7 +190,7 @@ async function withLock({ state, clock, signal }: KeepDeps, work: () => Promise<
     const next = 'the previous release still has them. Correct that, then deploy again';
     throw new ClusterError(
       'disk',
-      `cannot move the files of \`writable\` to \`data\`: ${withoutFileNames(seen).slice(0, 300)}`,
+      `cannot move the previous release's files to \`data\`: ${withoutFileNames(seen).slice(0, 300)}`,
       { next },
       cause,
     );
@@ -191,7 +204,6 @@ const copyFlags = ['-RP', '--preserve=mode,timestamps,links', '--reflink=auto'];
 
 async function copy(deps: KeepDeps, order: MoveOrder, places: Places): Promise<void> {
   const { source, target, initial, mark } = places;
-  await undoEarlier(deps, order, places);
   const added = await planCopy(deps, places);
   writeJsonAtomic(mark, { series: order.series, added });
   if (added === 'all') {
@@ -237,9 +249,10 @@ async function planCopy(deps: KeepDeps, places: Places): Promise<Added> {
 }
 
 /** Without its mount, the directory would show the read-only files that the release came with. */
-async function hasSource({ top, source }: Places): Promise<boolean> {
+async function hasSource({ top, source, unwritten }: Places): Promise<boolean> {
   accessSync(top, constants.W_OK);
-  return (await statOf(source))?.isDirectory() === true;
+  if (!(await statOf(source))?.isDirectory()) return false;
+  return unwritten === undefined || !(await isUnused(source, unwritten));
 }
 
 const statOf = (path: string) => lstat(path).catch(() => null);

@@ -10,8 +10,9 @@ import { readRevisions } from '../guard/service/files.ts';
 import { findLostLayer } from '../guard/service/releases/lost-layers.ts';
 import { readInstalled } from '../guard/trial/trial-view.ts';
 import type { ServiceSpec } from '../ports/services.ts';
+import { webProcess } from '../ports/services.ts';
 import { readNodeMajor } from '../release/host-node.ts';
-import { readImageSettings } from '../release/image-settings.ts';
+import { hasOverlay, readImageSettings } from '../release/image-settings.ts';
 import { findUnmounted } from '../release/layers.ts';
 import { readSpec } from '../release/service-tree.ts';
 import { createData, dataRoot, vanishedData } from '../services/data.ts';
@@ -21,6 +22,8 @@ import { readEnvFile } from '../services/env-file.ts';
 import { installedPath, memberVariables, packagedNodeDir, serviceEnvironment } from '../services/environment.ts';
 import { expandArgv } from '../services/expand.ts';
 import { hasAssignedPort, packagedKeeper, planNetwork, publishedPortsOf } from '../services/network.ts';
+import { readInherited } from '../services/overlays/kept-paths.ts';
+import { findOwnView, unitOfRun, viewsInUnit } from '../services/overlays/views.ts';
 import { specOfProcess, startDirectory } from '../services/spec.ts';
 import { rulesOf } from '../services/spec-format.ts';
 import { readCredential, readDatabaseCredentials } from '../systemd/credentials.ts';
@@ -61,7 +64,7 @@ export function prepareLaunch(
   unitEnv = process.env as Record<string, string>,
   checked?: string,
   named?: string,
-): Launch & { release: string } {
+): Launch & { release: string; unit: string } {
   const paths = servicePaths(host, name);
   const { base } = paths;
   const { STATE_DIRECTORY: state = '', CREDENTIALS_DIRECTORY: credentials = '/nonexistent' } = unitEnv;
@@ -76,6 +79,7 @@ export function prepareLaunch(
   if (lacking !== undefined)
     throw new Error(`release ${whole.version} is damaged on this host: ${lacking} is missing. Deploy it again`);
   const spec = job === undefined ? specOfProcess(whole, replica?.name ?? checked) : whole;
+  const unit = job === undefined ? (replica?.name ?? checked ?? webProcess) : job.isRun ? unitOfRun(job.id) : 'job';
   const unguarded = (named ?? job ?? replica) === undefined && start?.incarnation === start?.invocation;
   if (unguarded && revision !== readRevisions(base).installed)
     throw new Error(`the secrets of ${name} were not decrypted; see journalctl -u claudecluster-start@${name}`);
@@ -106,6 +110,7 @@ export function prepareLaunch(
       cwd: code,
       spec,
       release: hash,
+      unit,
       secrets,
       env: { ...env, ...unitEnv, ...readEnvFile(envFile).values, ...secrets },
     };
@@ -113,18 +118,25 @@ export function prepareLaunch(
   const vanished = vanishedData(base, state, spec);
   if (unguarded && vanished.length > 0) throw new Error(`the data of ${name} is missing: ${vanished.join(', ')}`);
   createData(state, spec, dir, vanished, earlierDataOf(base, hash));
-  const shared = { spec, release: hash, secrets: withPasswords(secrets, access) };
+  const shared = { spec, release: hash, unit, secrets: withPasswords(secrets, access) };
   if (settings) {
     const door = hasAssignedPort(spec) ? (port ?? null) : null;
     const ports = job === undefined ? { door, published: publishedPortsOf(spec) } : {};
     const network = ownNetwork(
       planNetwork(spec, { keeper: packagedKeeper(host.package), access, proxyHttp, ...ports }),
     );
-    return { ...shared, cwd: dir, env, image: { settings, dir, state, scratch: imageScratch, network } };
+    const written = { overlay: findOwnView(viewsInUnit, unit, hash), inherited: readInherited(base, hash) };
+    return { ...shared, cwd: dir, env, image: { settings, dir, state, scratch: imageScratch, network, ...written } };
   }
   if (spec.image) return { ...shared, ...outsideImage(spec, env, installedPath(host.package)) };
   const path = (env.PATH ?? '').split(':').filter((dir) => dir !== fallback);
   return { ...shared, cwd: join(dir, startDirectory(spec)), env: { ...env, PATH: [...path, fallback].join(':') } };
+}
+
+/** A check or a one-off command can do without its overlay, as on a full disk. Throws for the others. */
+export function requireOverlay({ image }: Launch): void {
+  if (image !== undefined && image.overlay === undefined && hasOverlay(image.dir))
+    throw new Error('this host cannot give the image its overlay. The previous lines of the log have the reason');
 }
 
 /**

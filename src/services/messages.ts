@@ -69,6 +69,7 @@ export {
   type LeftData,
   type MemberReport,
   maxCompared,
+  type OverlayFacts,
   type ReleaseChange,
   type Rotation,
   type RunStatus,
@@ -170,6 +171,10 @@ export const instanceCommands = {
       localCopies: z.enum(['list', 'measure']).exactOptional(),
       /** Where that release expects its files. A node of 0.9.0 ignores it. */
       nextData: dataLayout.exactOptional(),
+      /** The `data` and `writable` of the next release, for the data check of overlays. A node of 0.9.0 has none. */
+      nextKept: z
+        .object({ paths: z.array(z.string().max(200)).max(200), workdir: z.string().max(4096).exactOptional() })
+        .exactOptional(),
       /** The proxy of another node, to which the host tries to connect. */
       reach: z.object({ host: z.string().refine(isHost), port: z.int().min(1).max(65_535) }).exactOptional(),
     }),
@@ -356,6 +361,8 @@ export const instanceCommands = {
       smoke,
       worked,
       checkPrivate,
+      /** The release starts without the data of the earlier overlays. */
+      leavesOverlays: z.literal(true).exactOptional(),
       /** Failed requests may fail the trial, by the limits of the release. */
       judge: z.literal(true).exactOptional(),
       /** The last hour that they are compared with. Default: that of the release that serves on this host. */

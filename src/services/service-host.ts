@@ -39,6 +39,15 @@ type Forwarded<Verb, Command extends keyof InstanceCommands> = { verb: Verb } & 
 /** With `judge`: the 5xx of `usual`, for a guard that knows no other outcomes. Default: there were no requests. */
 type Judged = { before?: Tally };
 
+export interface HealthyStart {
+  release: string;
+  /** The revision, or ''. */
+  secrets: string;
+  /** Otherwise its replicas are healthy too. */
+  onlyWeb: boolean;
+  wallMs: number;
+}
+
 export type RunRequest =
   | { verb: 'start-run'; id: string; schedule: string; timeoutMs: number }
   /** `outside` is as in `Command`. */
@@ -97,6 +106,8 @@ export type HostRequest =
   | { verb: 'query-baseline'; release: string }
   /** Looks for missing data again, and starts what has waited for it, or else forgets that data. */
   | { verb: 'check-data'; acceptEmpty?: true }
+  /** Records that a start has become healthy, or else runs the data check of the overlays. */
+  | { verb: 'check-overlays'; healthy?: HealthyStart }
   | { verb: 'floor'; below: string }
   | RunRequest
   | BuildCommand

@@ -1,18 +1,19 @@
 /**
- * The guard's record of a change from `writable` to `data` (design/instances.md). It names the release whose files the
- * service's user must copy, which ../sandbox/keep-written.ts does. It uses only Node.js builtins.
+ * The guard's record of a change from `writable` or an overlay to `data` (design/instances.md). It names the release
+ * whose files the service's user must copy, which ../sandbox/keep-written.ts does. It uses only Node.js builtins.
  */
 import { lstatSync } from 'node:fs';
 import { join } from 'node:path';
 import { isBuildHash } from '../base/build-hash.ts';
 import { type Disk, orElse, quietly, removeDurable, writeJsonAtomic } from '../base/files.ts';
 import { nodePaths } from '../base/paths.ts';
-import { readFields } from '../base/strict-fields.ts';
+import { isRecord, readFields } from '../base/strict-fields.ts';
 import type { Clock } from '../ports/clock.ts';
 import { imageSettingsOf, placeOf } from '../release/image-settings.ts';
 import { readStoredSpec } from '../release/service-tree.ts';
 import { dataRoot } from './data.ts';
 import { initialMarksDir } from './initial-data.ts';
+import { findOverlayMoves, type OverlayMove } from './overlays/moves.ts';
 import { findSharedPaths, nameInManifest, type SharedPath, type WrittenPaths } from './writable-paths.ts';
 
 export interface MoveOrder {
@@ -23,10 +24,15 @@ export interface MoveOrder {
   attempt: string;
   /** It stays the same until a deployment has succeeded. Until then, the next attempt replaces the copy. */
   series: string;
+  /** Only root can list overlays, so the order names those from which the release `to` copies. */
+  overlays?: { to: string; moves: OverlayMove[] };
 }
 
-/** `writable` is a directory of the release `from`, and `data` is a path of the other release's spec. */
-export type Move = SharedPath;
+/**
+ * `writable` is a directory of the release `from`, and `data` is a path of the other release's spec. With `overlay`,
+ * `writable` is '', which stands for the top of that overlay.
+ */
+export type Move = SharedPath & { overlay?: string };
 
 /** What the paths of one field are in the release's spec, by their names in the manifest. */
 type Listed = WrittenPaths & { stored: Map<string, string> };
@@ -69,11 +75,23 @@ function movesBetween(base: string, from: string, to: string): Move[] {
   }));
 }
 
+function movesOf(base: string, { from, overlays }: Pick<MoveOrder, 'from' | 'overlays'>, to: string): Move[] {
+  const ofOverlays = (overlays?.to === to ? overlays.moves : []).map(({ overlay, path, place }) => ({
+    overlay,
+    writable: '',
+    belowWritable: place.slice(1),
+    data: path,
+    belowData: '',
+  }));
+  return [...movesBetween(base, from, to), ...ofOverlays];
+}
+
 function readOrder(base: string): (MoveOrder & { hasSucceeded: boolean }) | null {
-  const { from, updateId, attempt, series, hasSucceeded } = readFields(orderFile(base));
+  const { from, updateId, attempt, series, hasSucceeded, overlays } = readFields(orderFile(base));
   if (!isBuildHash(from) || typeof updateId !== 'string') return null;
   if (typeof attempt !== 'string' || typeof series !== 'string') return null;
-  return { from, updateId, attempt, series, hasSucceeded: hasSucceeded === true };
+  const order = { from, updateId, attempt, series, hasSucceeded: hasSucceeded === true };
+  return isRecord(overlays) ? { ...order, overlays: overlays as NonNullable<MoveOrder['overlays']> } : order;
 }
 
 function readOpenOrder(base: string): MoveOrder | null {
@@ -87,8 +105,14 @@ function readOpenOrder(base: string): MoveOrder | null {
  */
 export function readMoves(base: string, release: string): { order: MoveOrder; moves: Move[] } | null {
   const order = readOpenOrder(base);
-  const moves = order === null ? [] : movesBetween(base, order.from, release);
+  const moves = order === null ? [] : movesOf(base, order, release);
   return order === null || moves.length === 0 ? null : { order, moves };
+}
+
+/** The directories of overlays that this release has copied into `data`. Never throws. */
+export function readCopiedOverlays(base: string, release: string): OverlayMove[] {
+  const { overlays } = readOrder(base) ?? {};
+  return overlays?.to === release && readOpenOrder(base) === null ? overlays.moves : [];
 }
 
 /** Closes the order once the files are copied. The daemon cannot see the data, so the guard does this. Never throws. */
@@ -118,14 +142,16 @@ export function orderMove(
   const last = readOrder(base);
   // A revert has the id of the deployment that it undoes, so that one has not succeeded.
   const succeedsNow =
-    last?.hasSucceeded === false && last.updateId !== updateId && movesBetween(base, last.from, from).length > 0;
-  if (movesBetween(base, from, to).length === 0) {
+    last?.hasSucceeded === false && last.updateId !== updateId && movesOf(base, last, from).length > 0;
+  const moves = findOverlayMoves(base, from, to);
+  const sources = { from, ...(moves.length > 0 && { overlays: { to, moves } }) };
+  if (movesOf(base, sources, to).length === 0) {
     if (succeedsNow) writeJsonAtomic(orderFile(base), { v: 1, ...last, hasSucceeded: true }, disk);
   } else if (isBeside) {
     removeDurable(orderFile(base), disk);
   } else {
     const attempt = clock.randomId(8);
     const series = last === null || last.hasSucceeded || succeedsNow ? attempt : last.series;
-    writeJsonAtomic(orderFile(base), { v: 1, from, updateId, attempt, series }, disk);
+    writeJsonAtomic(orderFile(base), { v: 1, ...sources, updateId, attempt, series }, disk);
   }
 }

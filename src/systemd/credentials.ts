@@ -26,7 +26,7 @@ export interface Credential {
   isPortTaken?: true | undefined;
   replica?: { name: string; release: string };
   /** A job or a run. A one-off command has no arguments here. */
-  job?: { id: string; release: string; argv: string[]; outside?: true };
+  job?: { id: string; release: string; argv: string[]; outside?: true; isRun?: true };
 }
 
 type Writer = ServiceGuardDeps & { paths: ServicePaths };

@@ -48,6 +48,7 @@ import { emptyRelease, emptyReleaseRef } from '../../services/base-directory.ts'
 import { withExcuses } from '../../services/blame/excuses.ts';
 import { minuteMs } from '../../services/messages/traffic.ts';
 import type { InstanceCommand, InstanceReport, LogLine, ServiceAgent } from '../../services/messages.ts';
+import { overlaysOf } from '../../services/overlays/store.ts';
 import { digestsOf } from '../../services/secrets/revisions.ts';
 import type { HostRequest } from '../../services/service-host.ts';
 import { createChangeCommands, type Handlers } from './commands/commands.ts';
@@ -55,6 +56,7 @@ import { findMissingPackages } from './commands/debian-packages.ts';
 import { createHostHold, type Holder, openTrialOf, ownUpdateOf } from './commands/hold.ts';
 import { createImageProbe } from './commands/image-probe.ts';
 import { describeLeftData } from './commands/left-data-facts.ts';
+import { describeOverlays } from './commands/overlay-facts.ts';
 import { createHostReboot, type HostReboot, type RebootDeps } from './commands/reboot.ts';
 import { createUnheldCommands, type SnapshotSupport } from './commands/unheld-commands.ts';
 import { readHostFacts } from './commands/variable-facts.ts';
@@ -245,6 +247,8 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
           request.localCopies && host.localCopies?.(service, request.localCopies === 'measure'),
           request.nextData && describeLeftData(host, service, request.nextData),
         ]);
+      const overlays =
+        request.nextKept && (await describeOverlays(host, service, filesOf(deps, service), request.nextKept));
       const takenPorts = facts.assignsPorts ? [] : ports.filter((_, at) => listeners[at]?.owner === 'other');
       const reachablePorts = request.withReachablePorts ? await findReachablePorts(deps, service) : [];
       const stopMs = monitorOf(service)?.status().spec?.stopMs;
@@ -257,6 +261,9 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
         ...lists,
         ...(writable && { writable }),
         ...(leftData && { leftData }),
+        ...(overlays && { overlays }),
+        // The plan of a removal names what it deletes.
+        ...(withData && overlays?.hasData && { data: [...(facts.data ?? []), overlaysOf(host.baseOf(service))] }),
         ...(unreachable && { unreachable }),
         ...(localCopies && { localCopies }),
         ...(lastingRequests && { lastingRequests }),

@@ -10,6 +10,7 @@ const labels = new Map<string, string>(
     releases: 'releases',
     'build-caches': 'build caches',
     data: 'data',
+    overlays: 'overlays',
     'replaced-data': 'replaced data',
     'local-copies': 'local database copies',
     journal: 'journal',

@@ -166,6 +166,7 @@ const summarySchema = z.object({
     })
     .optional()
     .catch(undefined),
+  overlayData: z.array(text(200)).max(3).optional().catch(undefined),
   dataFault: z
     .object({ kind: z.enum(['read-only', 'replaced']), path: text(400) })
     .optional()

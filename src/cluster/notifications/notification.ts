@@ -50,6 +50,8 @@ export const notificationTypes = [
   'service.stop-failed-ended',
   'service.data-missing',
   'service.data-missing-ended',
+  'service.data-in-overlay',
+  'service.data-in-overlay-ended',
   'service.data-read-only',
   'service.data-read-only-ended',
   'service.data-replaced',

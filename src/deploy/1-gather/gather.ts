@@ -52,7 +52,7 @@ import { questionAboutCopies } from '../snapshots/plan-local-copies.ts';
 import { omittedStart, refuseDuringRestore } from '../snapshots/restore/state.ts';
 import type { HostRecord } from '../snapshots/stored.ts';
 import { changesRelease, type DeployInput, isUsersDeploy, judgesRequests, startsRestored } from './input.ts';
-import { nextLayoutOn } from './left-data.ts';
+import { keptOn, nextLayoutOn } from './left-data.ts';
 import { withPlacement } from './placement.ts';
 
 export interface GatherDeps extends DeploymentsDeps {
@@ -333,7 +333,7 @@ async function askHosts(deps: GatherDeps, input: DeployInput): Promise<DeployInp
   const readFacts = async (node: NodeInfo): Promise<void> => {
     try {
       const nextData = nextLayoutOn(input, node);
-      const own = { ...request, ...(nextData && { nextData }) };
+      const own = { ...request, ...(nextData && { nextData }), nextKept: keptOn(input, node) };
       facts.set(node.nodeId, await deps.agents(node).call(service, 'facts', own, { timeoutMs }));
     } catch (thrown) {
       // The host checks the same before it starts the release, so one host cannot block a fix here.

@@ -1,6 +1,7 @@
 /** Concludes which hosts would keep files that the service no longer sees after a user's deployment. Pure. */
 
 import { outdatedPart } from '../../cluster/control/targets.ts';
+import { withoutImageRoot } from '../../ports/images.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import { webProcess } from '../../ports/services.ts';
 import { type DataLayout, findOverlaps, noData, respelled, unlistedPaths } from '../../services/data-layout.ts';
@@ -55,6 +56,17 @@ export function nextLayoutOn(input: DeployInput, node: NodeInfo): DataLayout | u
   if (departure !== 'paths') return departure && noData;
   // A release that is not built yet is checked after its build, and one that is repeated has been checked.
   return input.comparison && (input.comparison.dataLayout ?? layoutOfKnown(input.target));
+}
+
+/** The directories whose files a host need not keep in overlays after the deployment. */
+export function keptOn(
+  { target, hosts, request, comparison }: DeployInput,
+  node: NodeInfo,
+): { paths: string[]; workdir?: string } {
+  if (request.action === 'remove' || !matchesPlacement(hosts, node)) return { paths: [] };
+  const { data = [], image } = target.settings;
+  const writable = image?.writable ?? comparison?.spec.writable ?? [];
+  return { paths: [...data, ...writable].map(withoutImageRoot), ...(image?.workdir && { workdir: image.workdir }) };
 }
 
 /** The release whose files a host has. After a removal, it has only the files. */

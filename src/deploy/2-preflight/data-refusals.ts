@@ -15,6 +15,7 @@ import { nameSome } from '../model/task-rules.ts';
 import { oldCopyAdvice } from '../snapshots/move/state.ts';
 import { restoredHostOf } from '../snapshots/restore/state.ts';
 import { hostsLine, lostText, moveAdvice } from './data-notes.ts';
+import { leftOverlayData } from './overlay-data.ts';
 import { leftDatabases } from './writable.ts';
 
 /** A way in which a deployment separates a service from its files. */
@@ -50,6 +51,7 @@ function findLosses(input: DeployInput): Loss[] {
   return [
     ...lostHosts(input),
     ...leftDatabases(input),
+    ...leftOverlayData(input),
     ...leftHosts(input, departing('service')),
     ...leftByWeb(input, departing('web')),
     ...leftDirectories(

@@ -39,6 +39,7 @@ import type { DeployPlan, PlannedHost } from '../service-api.ts';
 import { portNotesOf } from './image-twins.ts';
 import { hostsWithoutRollback, oneWayPartsOf } from './one-way.ts';
 import { besideNotesOf, inheritsInPlace } from './overlap.ts';
+import { leavesOverlayData } from './overlay-data.ts';
 import { plannedPages } from './pages.ts';
 import { rotationOf, webAtOnceOf, webHostsOf } from './preflight.ts';
 
@@ -145,6 +146,7 @@ function optionalPartsOf(input: DeployInput, plan: DeployPlan): Partial<Deployme
   if (input.target.isOriginal === true) parts.isOriginal = true;
   if (action === 'remove' && input.request.options?.keepData === true) parts.keepData = true;
   if (givesUpMissingData(input)) parts.acceptEmptyData = true;
+  if (input.request.options?.acceptEmptyData && leavesOverlayData(input)) parts.leavesOverlays = true;
   return parts;
 }
 

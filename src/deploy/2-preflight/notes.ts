@@ -25,6 +25,7 @@ import { lossNotes } from './loss-notes.ts';
 import { nodeChangeNotes } from './node-notes.ts';
 import { oneWayNotes } from './one-way.ts';
 import { overlapNotes } from './overlap.ts';
+import { overlayNotes } from './overlay-data.ts';
 import { plannedWeb, processPlanNotes, sparesWeb } from './plan-processes.ts';
 import { writableNotes } from './writable.ts';
 
@@ -94,6 +95,7 @@ export function procedureOf(input: DeployInput, plan: DeployPlan): string[] {
   if (input.obstacles.length > 0 || isRenewal(input)) return [];
   return [
     ...writableNotes(input, plan),
+    ...overlayNotes(input, plan),
     ...watchNotes(input, plan),
     ...overlapNotes(input, plan),
     ...quorumNotes(input, plan),

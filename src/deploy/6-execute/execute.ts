@@ -367,6 +367,7 @@ async function sendActivation(
       bootsMax: record.options.bootsMax,
       ...(secrets === undefined ? {} : { secrets }),
       ...beside,
+      ...(record.deployment.leavesOverlays && { leavesOverlays: true as const }),
       ...(beside.beside === undefined && smokeOrderOf(record, task)),
       ...(await judgeOf(deps, record, task)),
     };

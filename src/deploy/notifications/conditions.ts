@@ -9,6 +9,7 @@ import { isDeploying } from '../views/conditions.ts';
 const rules = [
   { code: 'service.errors', holds: 'found', end: 'requests no longer keep failing' },
   { code: 'service.data-missing', holds: 'found', end: 'its data is no longer missing' },
+  { code: 'service.data-in-overlay', holds: 'found', end: 'it has no data outside `data`' },
   { code: 'service.data-read-only', holds: 'found', end: 'its data is no longer read-only' },
   { code: 'service.data-replaced', holds: 'found', end: 'its processes use the directories that the host has now' },
   { code: 'service.database-down', holds: 'found', end: 'its database accepts connections again' },

@@ -155,6 +155,7 @@ it.each([
   ['service.data-replaced', { dataFault: { kind: 'replaced' as const, path: '/mnt' } }],
   ['service.stop-failed', { oldProcess: { state: 'killed' as const, stopMs: 30_000 } }],
   ['service.stop-failed', { oldProcess: { state: 'stuck' as const, stopMs: 30_000 } }],
+  ['service.data-in-overlay', { overlayData: ['data'] }],
   ['service.write-denied', { writeDenied: true as const }],
   ['service.collation-changed', { collationChanged: true as const }],
   ['service.out-of-memory', { memoryKill: { process: 'web', why: 'out of memory' } }],

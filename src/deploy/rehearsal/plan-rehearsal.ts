@@ -10,6 +10,7 @@ import { checkSignOfText } from '../../services/previous-texts.ts';
 import { isCache } from '../../services/writable-paths.ts';
 import type { DeployInput, RehearsalInput } from '../1-gather/input.ts';
 import { floorOn, isBelowFloor } from '../2-preflight/one-way.ts';
+import { pathsInOverlays } from '../2-preflight/overlay-data.ts';
 import { movedOn } from '../2-preflight/writable.ts';
 import { migration } from '../model/jobs.ts';
 import type { DeployPlan } from '../service-api.ts';
@@ -47,8 +48,10 @@ function planRehearsal(input: DeployInput, { isNew }: DeployPlan): Outcome {
   if (host === null) return impossible(input, null, 'no responding host in `hosts` has the data', 'start such a host');
   if (Array.isArray(rehearse) && areSame && missing.length === 0)
     return skipped(`nothing has changed in ${rehearse.map(withoutImageRoot).join(', ')}`);
-  const uncopied = movedOn(input, host.nodeId).filter((path) => !isCache(path));
-  const lack = `the copy lacks the files of ${namesText(uncopied)}, which are still under \`writable\``;
+  const uncopied = [...movedOn(input, host.nodeId), ...pathsInOverlays(input, host.nodeId)].filter(
+    (path) => !isCache(path),
+  );
+  const lack = `the copy lacks the files of ${namesText(uncopied)}, which are not under \`data\` yet`;
   // Without PostgreSQL, the migration would pass on an empty directory in place of the files that it changes.
   if (uncopied.length > 0 && !database)
     return impossible(

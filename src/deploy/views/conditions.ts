@@ -16,6 +16,7 @@ import {
   severities,
 } from '../../ports/conditions.ts';
 import type { QuorumView } from '../../ports/quorum.ts';
+import { namesText, visible } from '../../project/manifest/field-types.ts';
 import { remedyOfReplaced } from '../../services/data-faults.ts';
 import { byKind, type Engine, engines, tooManyConnections, unitOf } from '../../services/databases.ts';
 import { percentOf } from '../../services/errors.ts';
@@ -188,6 +189,17 @@ const instanceRules: InstanceRule[] = [
         detail: `${fault.path} was mounted, unmounted or renamed, so its writes or snapshots may use the wrong copy`,
         values: { path: fault.path },
         next: remedyOfReplaced(name),
+      },
+  },
+  {
+    code: 'service.data-in-overlay',
+    severity: 'warning',
+    of: ({ overlayData: paths }) =>
+      paths && {
+        what: 'snapshots lack some of its data',
+        detail: `it has written data in ${namesText(paths.map((path) => visible(path, 200)))}, outside \`data\``,
+        values: { path: paths[0] ?? null },
+        next: 'list that under `data` in claudecluster.yaml, or under `writable` if it may be deleted, and deploy. `data` takes the files along',
       },
   },
   {

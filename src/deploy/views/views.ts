@@ -290,6 +290,7 @@ function instanceOf(definition: Definition, node: NodeInfo): InstanceView {
     ...(summary.collationChanged && { collationChanged: summary.collationChanged }),
     ...(summary.databaseOutdated && { databaseOutdated: summary.databaseOutdated }),
     ...(summary.missingData && { missingData: summary.missingData }),
+    ...(summary.overlayData && { overlayData: summary.overlayData }),
     ...(summary.dataFault && { dataFault: summary.dataFault }),
     ...(summary.writeDenied && { writeDenied: true }),
     ...(summary.memoryKill && { memoryKill: summary.memoryKill }),

@@ -7,7 +7,8 @@
  * - slots/: two processes of `web` side by side (slots.ts), and which of them gets the proxy's requests (traffic.ts)
  * - verdict/: a trial's guard (run.ts), its deadlines (watch.ts), its failed requests (counting.ts), and what the
  *   host saw at a failure (failure-facts.ts)
- * - data/: the data without which nothing starts (missing-data.ts), and what root records about the databases
+ * - data/: the data without which nothing starts (missing-data.ts), that in overlays (overlay-data.ts), and what root
+ *   records about the databases
  * - releases/: their import (import.ts) and their damage (verify.ts)
  */
 
@@ -275,6 +276,8 @@ export interface ServiceGuardDeps extends InstanceFiles, Partial<DataPlace> {
   releases: ServiceReleases;
   /** The application cannot change its releases, so their damage can excuse a failed trial. Default false. */
   readOnlyReleases?: boolean;
+  /** The directory with the views of its units (../../services/overlays/views.ts). Default: none is in use. */
+  overlayViews?: string;
   /** The host's private key, outside the base directory. Default: secrets are refused. */
   keyFile?: string;
 }

@@ -1,10 +1,12 @@
 /** Starts and stops the tasks of snapshots and moves, and seals the data for a move. All functions run in the service's request queue. */
+
 import { existsSync } from 'node:fs';
 import { ClusterError } from '../../errors.ts';
 import type { TaskStatus } from '../../ports/snapshots.ts';
 import { releasePath } from '../../release/store.ts';
 import { createServiceBase, emptyRelease } from '../../services/base-directory.ts';
 import type { HostRequest, SealRequest, SnapshotTaskRequest } from '../../services/service-host.ts';
+import { readOverlayData, surveyOverlays } from '../service/data/overlay-data.ts';
 import { isStopped, readProcess } from '../service/files.ts';
 import type { ServiceGuardDeps, SnapshotRunner } from '../service/ports.ts';
 import { readReplicas } from '../service/replicas.ts';
@@ -87,6 +89,14 @@ export async function applySealRequest(deps: ServiceGuardDeps, request: SealRequ
   // The seal comes first, so that nothing starts in the place of what ends.
   writeSeal(deps, request);
   await endUsersOfData(deps);
+  // The service may have written its first data since the plan.
+  surveyOverlays(deps);
+  if (readOverlayData(deps).directories.length > 0) {
+    const next = 'move it again, and that plan names the line for `data`';
+    throw new ClusterError('refused', `${deps.service} has written data outside \`data\`, which a move does not copy`, {
+      next,
+    });
+  }
 }
 
 async function runningTasks(deps: ServiceGuardDeps, kinds: unknown[]): Promise<string[]> {

@@ -10,7 +10,7 @@
 import { sumBy } from '../../base/sum.ts';
 import { temporaryRoot } from '../../base/temporary-root.ts';
 import { ClusterError } from '../../errors.ts';
-import { type ImageSettings, imageRoot, imageSettingsFile } from '../../ports/images.ts';
+import { type ImageSettings, imageOverlayFile, imageRoot, imageSettingsFile } from '../../ports/images.ts';
 import type { ServiceSpec, StopSignal } from '../../ports/services.ts';
 import type { Progress } from '../../ports/transfer.ts';
 import { invalidImageField } from '../../release/image-settings.ts';
@@ -125,6 +125,7 @@ async function describeImage(
     places: Object.fromEntries(places.map((place) => [place.path, `${imageRoot}${place.real}`])),
   };
   const metadata = draftSettings(settings);
+  if (!spec.imageReadOnly) addEntry(metadata, fileInMemory(imageOverlayFile, jsonFile({})));
   checkCommands({ tree, settings, places }, spec);
   const lacks = (program: string): boolean => lacksProgram({ tree, settings, places }, program);
   const { spec: completed, notes } = withImageDefaults(spec, { config, settings, lacks });

@@ -95,6 +95,7 @@ const settings = mapping(
       "Replaces the image's USER. `chown` and a change of user then succeed without effect.",
       matching(specPatterns.imageUser, 'a user of the image or a number, such as root, www-data or 1000:1000'),
     ),
+    readOnly: described('Its processes can write only to `data`, `writable` and /tmp. Default: false.', yesOrNo),
     defaults: described(
       'Whether the image supplies root, `image.port` and `health`. Default: true for a new service, which keeps that.',
       yesOrNo,
@@ -119,6 +120,7 @@ const settings = mapping(
       tar: 'archive',
       uid: 'user',
       runAs: 'user',
+      readOnlyRootFilesystem: 'readOnly',
       ports: 'port',
       expose: 'port',
       containerPort: 'port',
@@ -142,6 +144,7 @@ interface ImageField {
   network?: NetworkSpec | undefined;
   user?: string | undefined;
   defaults?: boolean | undefined;
+  readOnly?: boolean | undefined;
 }
 
 export const image: Field<ImageField> = {
@@ -158,8 +161,20 @@ export const image: Field<ImageField> = {
     for (const [source, own] of Object.entries(sources))
       for (const name of own.filter((one) => one in value && !(source in value)))
         refuse(name, inside(at, name), `this setting only with \`${source}\``);
-    const { dockerfile, context = '.', target, args = {}, ref, login, archive, entrypoint, user, defaults } = read;
-    const running = { entrypoint, user, defaults, network: resolveNetwork(read, value, at) };
+    const {
+      dockerfile,
+      context = '.',
+      target,
+      args = {},
+      ref,
+      login,
+      archive,
+      entrypoint,
+      user,
+      defaults,
+      readOnly,
+    } = read;
+    const running = { entrypoint, user, defaults, readOnly, network: resolveNetwork(read, value, at) };
     if (ref && login && parseReference(ref)?.registry === undefined)
       refuse(ref, inside(at, 'ref'), "the registry's host name before it, because only that registry gets the `login`");
     if (ref) return { source: { kind: 'reference', ref, ...(login && { login }) }, ...running };
@@ -170,7 +185,7 @@ export const image: Field<ImageField> = {
 };
 
 /** The settings that say how an image runs, wherever it comes from. */
-const ofEverySource = ['entrypoint', 'user', 'defaults', ...Object.keys(networkFields)];
+const ofEverySource = ['entrypoint', 'user', 'defaults', 'readOnly', ...Object.keys(networkFields)];
 
 /** Returns both values as mappings. An environment with another kind of source inherits only `ofEverySource`. */
 export function imagesToMerge(base: unknown, change: string | Written): [Written, Written] {

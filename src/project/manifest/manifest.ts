@@ -254,11 +254,17 @@ function toVariant(
   if (manifest === null) return null;
   const common = { ...(fields.cluster && { cluster: fields.cluster }), written };
   if (fields.image === undefined) return { manifest, ...(build && { build }), ...common };
-  const { source, entrypoint, network, user, defaults } = fields.image;
+  const { source, entrypoint, network, user, defaults, readOnly } = fields.image;
   const login = source.kind === 'reference' && source.login;
   const image = { ...(entrypoint && { entrypoint }), ...(login && { login }) };
   return {
-    manifest: { ...withImagePaths(manifest), image, ...(network && { network }), ...(user && { imageUser: user }) },
+    manifest: {
+      ...withImagePaths(manifest),
+      image,
+      ...(network && { network }),
+      ...(user && { imageUser: user }),
+      ...(readOnly && { imageReadOnly: true }),
+    },
     image: {
       source,
       limits: buildLimitsOf(fields),

@@ -8,12 +8,14 @@ import { constants } from 'node:os';
 import { dirname } from 'node:path';
 import { writeTextAtomic } from '../../base/files.ts';
 import { fieldsOf, isCount } from '../../base/strict-fields.ts';
+import { readRevisions } from '../../guard/service/files.ts';
 import type { JobPlan, ServiceGuardDeps } from '../../guard/service/ports.ts';
 import { afterJob } from '../../guard/service/requests/jobs.ts';
 import type { ServiceExit } from '../../guard/service/start/exit.ts';
 import { linkData } from '../../services/data.ts';
 import { parseJobDatabase } from '../../services/job-database.ts';
 import { killedForMemory } from '../../services/out-of-memory.ts';
+import { jobOwner } from '../../services/overlays/store.ts';
 import { credentialFile, writeCredential } from '../../systemd/credentials.ts';
 import type { JobOutput } from '../../systemd/events.ts';
 import { eventFile, readEvent } from '../../systemd/events.ts';
@@ -23,6 +25,7 @@ import { readSmall } from '../as-owner.ts';
 import { writeDropIn } from '../unit-conf.ts';
 import { requestDatabase } from './database.ts';
 import { prepareMounts } from './mounts.ts';
+import { orderOverlays } from './overlays.ts';
 import { admitMounts } from './volumes.ts';
 
 type JobHost = ServiceGuardDeps & { paths: ServicePaths; systemctl: Systemctl };
@@ -40,6 +43,7 @@ export async function startJobUnit(guard: JobHost, { id, release, argv, spec, se
     await admitMounts(guard);
     await requestDatabase(guard, spec);
     const reload = (): Promise<string> => guard.systemctl(['daemon-reload']);
+    orderOverlays(guard, 'job', { release, secrets: readRevisions(paths.base).installed, owner: jobOwner() }, spec);
     const mounts = prepareMounts(paths, release, spec, { handOver: true, unit: 'job' });
     await writeDropIn({ dropIns: paths.jobDropIns, disk: guard.disk, reload }, mounts);
   }

@@ -7,9 +7,12 @@ import { nodePaths } from '../../base/paths.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { mountsOf, readLayers } from '../../release/layers.ts';
 import { buildPath } from '../../services/build-protocol.ts';
+import { usesOverlays } from '../../services/overlays/begin.ts';
+import { unitOfRun } from '../../services/overlays/views.ts';
 import { copyOf } from '../../services/writable.ts';
 import { readMoves } from '../../services/writable-move.ts';
 import type { ServicePaths } from '../../systemd/service-paths.ts';
+import { mountViews } from './overlays.ts';
 
 /** pasta's own sandbox needs the last two namespaces. */
 const forOwnNetwork = ['RestrictNamespaces=net ipc uts', 'BindPaths=-/dev/net/tun', 'DeviceAllow=/dev/net/tun rw'];
@@ -27,19 +30,22 @@ export const imageSandbox = ({ hasOwnNetwork }: { hasOwnNetwork: boolean }): str
  * Returns a drop-in, or '' if the release needs no mount. The service's user exists only while one of its units runs, so
  * with `handOver` the unit gives it the copies of the `writable` directories before the start (design/instances.md).
  * `unit` names a unit that runs one release after another: 'web', 'job' or a replica. Call this before each of its starts.
- * The unit of an image may make mounts of its own, unless it runs programs `outside` the image.
+ * `run` is the id of a run. The unit of an image may make mounts of its own, unless it runs programs `outside` the image.
  */
 export function prepareMounts(
   paths: ServicePaths,
   release: string,
   { writable = [], built, image, network }: Pick<ServiceSpec, 'writable' | 'built' | 'image' | 'network'>,
-  { handOver, unit, outside }: { handOver: boolean; unit?: string; outside?: boolean | undefined },
+  { handOver, unit, run, outside }: { handOver: boolean; unit?: string; run?: string; outside?: boolean | undefined },
 ): string {
   const lines = mountCopies(paths, release, writable, handOver);
   // The service's user copies them into `data`.
   const due = readMoves(paths.base, release);
+  const ofWritable = due?.moves.filter(({ overlay }) => overlay === undefined) ?? [];
   if (due !== null)
-    lines.push(...mountCopies(paths, due.order.from, [...new Set(due.moves.map((move) => move.writable))], handOver));
+    lines.push(...mountCopies(paths, due.order.from, [...new Set(ofWritable.map((move) => move.writable))], handOver));
+  const viewer = run === undefined ? unit : unitOfRun(run);
+  if (viewer !== undefined && usesOverlays(paths.base, release)) lines.push(...mountViews(paths, viewer, handOver));
   if (built) lines.push(`BindReadOnlyPaths=-${linkBuildPath(paths, release, built.output)}:${dirname(buildPath)}`);
   lines.push(...mountLayers(paths, release, unit));
   if (image && !outside) lines.push(...imageSandbox({ hasOwnNetwork: network !== undefined }));

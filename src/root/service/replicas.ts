@@ -12,6 +12,7 @@ import { followSlot } from '../../guard/service/slots/slot-requests.ts';
 import { orderFor, readSlots } from '../../guard/service/slots/slots.ts';
 import { afterExit, type ServiceExit } from '../../guard/service/start/exit.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
+import { processOwner } from '../../services/overlays/store.ts';
 import { isSlot, specOfProcess } from '../../services/spec.ts';
 import { credentialFile, writeCredential } from '../../systemd/credentials.ts';
 import { eventFile, readUnitStart } from '../../systemd/events.ts';
@@ -29,6 +30,7 @@ import { showUnit } from '../../systemd/systemctl.ts';
 import { requestDatabase } from './database.ts';
 import { readUnitTemplate, unitFile, writeUnit } from './derived-unit.ts';
 import { prepareMounts } from './mounts.ts';
+import { orderOverlays } from './overlays.ts';
 import { writeCheckUnits } from './slot-checks.ts';
 import {
   connectData,
@@ -196,6 +198,8 @@ export async function planReplicaStart(
     writeStop(guard, events, run.spec);
     await admitMounts(guard);
     await requestDatabase(guard, run.spec);
+    const revision = readProcess(guard, replica)?.secrets ?? '';
+    orderOverlays(guard, replica, { release, secrets: revision, owner: processOwner(replica) }, run.spec);
     const complete = await readUnitTemplate(guard);
     const hasChanged = writeUnit(guard, unit, complete(formatUnit(paths, replica, { release, spec: run.spec })));
     const isChecked = isSlot(replica) && run.spec.health.kind === 'exec';

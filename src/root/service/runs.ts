@@ -6,12 +6,15 @@
 
 import { existsSync, rmSync } from 'node:fs';
 import { namesIn, readTextOrNull, writeTextAtomic } from '../../base/files.ts';
+import { readRevisions } from '../../guard/service/files.ts';
 import type { RunPlan, RunRunner } from '../../guard/service/ports.ts';
 import { neverRan } from '../../guard/service/requests/jobs.ts';
 import { afterRun, runStopMs, timedOut } from '../../guard/service/requests/runs.ts';
 import type { ServiceExit } from '../../guard/service/start/exit.ts';
 import { linkData } from '../../services/data.ts';
 import { killedForMemory } from '../../services/out-of-memory.ts';
+import { jobOwner, runOwner } from '../../services/overlays/store.ts';
+import { unitOfRun } from '../../services/overlays/views.ts';
 import { ensureCopy } from '../../services/writable.ts';
 import { credentialFile, writeCredential } from '../../systemd/credentials.ts';
 import { parseMemory } from '../../systemd/events.ts';
@@ -22,6 +25,7 @@ import { requestDatabase } from './database.ts';
 import { formatSocket, readUnitTemplate, unitFile, writeUnit } from './derived-unit.ts';
 import { exitOfCode } from './jobs.ts';
 import { prepareMounts } from './mounts.ts';
+import { orderOverlays, overlayOrderFile } from './overlays.ts';
 import { formatLimits, type SystemdGuard } from './unit.ts';
 import { admitMounts, requirePlainState } from './volumes.ts';
 
@@ -48,9 +52,11 @@ async function start(guard: SystemdGuard, plan: RunPlan): Promise<void> {
     await admitMounts(guard);
     await requestDatabase(guard, spec);
     await ensureCopy(paths.base, release, 'writable');
+    const owner = schedule === null ? runOwner(id) : jobOwner(plan.name);
+    orderOverlays(guard, unitOfRun(id), { release, secrets: readRevisions(paths.base).installed, owner }, spec);
     writeCredential(guard, `run-${id}`, {
       secrets,
-      job: { id, release, argv: schedule?.argv ?? [], ...(outside && { outside }) },
+      job: { id, release, argv: schedule?.argv ?? [], isRun: true, ...(outside && { outside }) },
     });
     const socket = formatSocket('streams of a one-off command', streamSocket(paths, id), { untilUnneeded: true });
     if (schedule === null) writeUnit(guard, runUnit(paths, id, 'socket'), socket);
@@ -86,7 +92,7 @@ function formatUnit(paths: ServicePaths, { id, name, release, spec, schedule, ou
     ...(schedule === null ? [] : [`RuntimeMaxSec=${Math.max(1, schedule.timeoutMs)}ms`]),
   ];
   const limits = formatLimits({ stopMs: runStopMs, limits: spec.limits });
-  return `${lines.join('\n')}\n${limits}${prepareMounts(paths, release, spec, { handOver: true, outside })}`;
+  return `${lines.join('\n')}\n${limits}${prepareMounts(paths, release, spec, { handOver: true, run: id, outside })}`;
 }
 
 /** Records the result of a run that has ended, and removes its files. */
@@ -107,7 +113,7 @@ async function isRunning(guard: SystemdGuard, id: string): Promise<boolean> {
 /** The credential goes first, because the unit cannot start again without it. */
 function removeFiles(paths: ServicePaths, id: string): void {
   const units = ['service', 'socket'].map((type) => unitFile(paths, runUnit(paths, id, type)));
-  const events = [runEvent(paths, id, 'stopped'), runEvent(paths, id, 'ended')];
+  const events = [runEvent(paths, id, 'stopped'), runEvent(paths, id, 'ended'), overlayOrderFile(paths, unitOfRun(id))];
   for (const file of [credentialFile(paths, `run-${id}`), ...units, ...events]) rmSync(file, { force: true });
 }
 

@@ -1,6 +1,6 @@
 /**
  * Connects the guard of a service (../../guard/service/) to systemd.
- * - replicas.ts, derived-unit.ts, slot-checks.ts, mounts.ts: the units of its slots and its other processes
+ * - replicas.ts, derived-unit.ts, slot-checks.ts, mounts.ts, overlays.ts: the units of its slots and its other processes
  * - queue-guard.ts, unit-state.ts: the starts that root's queue decides itself
  * - boot-guard.ts: the first starts of a boot, which one process decides for all services
  * - jobs.ts, runs.ts, builds.ts: the units of its jobs, runs and builds
@@ -31,6 +31,7 @@ import { linkData } from '../../services/data.ts';
 import { envFacts } from '../../services/env-file.ts';
 import { promisedVariables } from '../../services/environment.ts';
 import { hasAssignedPort, hasLostNetwork } from '../../services/network.ts';
+import { hostViewsOf } from '../../services/overlays/views.ts';
 import { claimedPort } from '../../services/port-claims.ts';
 import { childrenStopMs, fixedPortsOf, hasPort } from '../../services/spec.ts';
 import { rulesOf } from '../../services/spec-format.ts';
@@ -65,6 +66,7 @@ import { assignPort, yieldToFixedPort } from './assigned-ports.ts';
 import { requestDatabase } from './database.ts';
 import { readJobOutput, recordEndedJob, startJobUnit, stopJobUnit } from './jobs.ts';
 import { prepareMounts } from './mounts.ts';
+import { orderOverlays } from './overlays.ts';
 import { withholdPort } from './port-rule.ts';
 import { isBeingStopped, readUnitState, unitOf } from './unit-state.ts';
 import { admitMounts, findVolumeProblem } from './volumes.ts';
@@ -123,6 +125,7 @@ export function createSystemdGuard(
     disk,
     releases,
     readOnlyReleases: true,
+    overlayViews: hostViewsOf(service),
     keyFile: hostKeyFile(host),
     bootId: readBootId(),
     clock: rootClock,
@@ -372,6 +375,8 @@ async function applySettings(guard: SystemdGuard, plan: StartPlan): Promise<void
   if (port !== null) await write(paths.portDropIns, `[Socket]\nListenStream=${port}\nEnvironment=PORT=${port}\n`);
   const sockets = port === null ? '' : `[Service]\nSockets=${portUnit(service)}\n`;
   const mounts = (handOver: boolean): string => prepareMounts(paths, release, spec ?? {}, { handOver, unit: 'web' });
+  const { secrets = '' } = readProcess(guard) ?? {};
+  if (plan.run !== null) orderOverlays(guard, webProcess, { release, secrets, owner: webProcess }, plan.run.spec);
   // The mounts of both units change together, so one reload serves both.
   await writeDropIn({ dropIns: paths.checkDropIns, disk, reload: async () => {} }, mounts(false));
   // Without a port, the main process is a worker.

@@ -2,13 +2,15 @@
  * Runs each step of a task in a unit of its own. systemd connects the unit's three streams to root's sockets, so the
  * keys and the step's output reach no file, no property and no journal.
  */
+
 import { execFile } from 'node:child_process';
 import { EventEmitter, once } from 'node:events';
 import { lstatSync, mkdirSync, rmSync } from 'node:fs';
 import { createServer, type Server, type Socket } from 'node:net';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { promisify } from 'node:util';
 import { ClusterError } from '../../errors.ts';
+import { hasOverlay } from '../../release/image-settings.ts';
 import { followStep } from '../../services/snapshots/follow-step.ts';
 import {
   hasSocket,
@@ -20,6 +22,7 @@ import {
 import { streamSocket } from '../../systemd/service-paths.ts';
 import { showUnit } from '../../systemd/systemctl.ts';
 import { formatSocket, type UnitHost, unitFile, writeUnit } from '../service/derived-unit.ts';
+import { orderFreshOverlays } from '../service/overlays.ts';
 import { prepareSandbox, type Sandbox } from './sandboxes.ts';
 import { roundsId, taskDirectory, taskUnit } from './task-unit.ts';
 
@@ -44,6 +47,13 @@ export function createStepRunner(host: UnitHost, id: string): RunStep {
       writeUnit(host, socket, formatSocket('stream of a step', streamSocket(paths, id), { untilUnneeded: true }));
       text.push(formatSocketUser(socket));
     }
+    const writable = findWritableImages(input);
+    if (writable.length > 0) {
+      const overlays = orderFreshOverlays(host, id, writable);
+      writeUnit(host, overlays.name, overlays.text);
+      units.push(overlays.name);
+      text.push(overlays.settings);
+    }
     writeUnit(host, unit, text.join('\n'));
     const servers = streams.map((_, fd) => createServer({ allowHalfOpen: fd === 0 }).listen(join(dir, String(fd))));
     const connections = servers.map(firstConnection);
@@ -61,6 +71,13 @@ export function createStepRunner(host: UnitHost, id: string): RunStep {
       rmSync(dir, { recursive: true, force: true });
     }
   };
+}
+
+/** A rehearsal uses the host's releases. Every other step has a copy, into which an image may write. */
+function findWritableImages(input: StepInput): string[] {
+  if (input.step !== 'rehearse') return [];
+  const { running, next } = (input as StepInput<'rehearse'>).order;
+  return [...new Set([running.dir, next.dir])].filter(hasOverlay).map((dir) => basename(dir));
 }
 
 /** Only a collection frees the buffers of a stream, so frequent ones save such a step 55 MB. */

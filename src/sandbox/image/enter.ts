@@ -18,6 +18,7 @@ import { dataRoot } from '../../services/data.ts';
 import type { Variables } from '../../services/environment.ts';
 import { ignoresArguments } from '../../services/expand.ts';
 import { lossMarkOf, type NetworkPlan } from '../../services/network.ts';
+import type { KeptPath } from '../../services/overlays/kept-paths.ts';
 import { postgresRoot, socketDirectory } from '../../services/postgres.ts';
 import { isProcessType, throughLauncher } from './buildpacks.ts';
 import { ignoredChangesFilter } from './ignored-changes.ts';
@@ -34,6 +35,10 @@ export interface Image {
   dir: string;
   /** The tree with the copies of its `writable` directories. Default: `dir`, where a unit has mounted them. */
   copy?: string;
+  /** The merged tree of the overlay on which it runs. Default: the image is read-only. */
+  overlay?: string | undefined;
+  /** The result of `readInherited`. Default: none. */
+  inherited?: KeptPath[];
   /** Directories that a job sees in place of paths below the root of the data. Default: none. */
   lent?: { source: string; path: string }[];
   /** The state directory, after `createData`. */
@@ -159,19 +164,16 @@ function createNamespaces({ settings, dir, state, network }: Image): string[][] 
 }
 
 function stepsInto(image: Image, spec: Destination['spec']): string[][] {
-  const { settings, dir, copy = dir, state, scratch, network, lent = [] } = image;
+  const { settings, dir, state, scratch, network, lent = [], inherited = [] } = image;
   const hostsFile = network && scratch && hostsFileOf(scratch, network.kind === 'own' ? network.plan.domains : []);
-  const { data = [], writable = [] } = spec;
+  const { data = [] } = spec;
   const sockets = socketDirectory(state);
   const hasSocketsElsewhere = sockets !== postgresRoot(state) && existsSync(sockets);
   return [
     ...createNamespaces(image),
     ['bind', dir, dir],
     ['chdir', dir],
-    ['bind', imageRoot, imageRoot],
-    ...writable.map((place) => ['bind', join(copy, place), place]),
-    // Linux has this step since 5.12. A service's unit has made the release read-only anyway.
-    ['protect', imageRoot],
+    ...mountImage(image, spec),
     // The sandbox of a copy has no name servers.
     ...ofHost.filter((path) => existsSync(path)).map((path) => ['bind', path, join(imageRoot, path)]),
     ...(hostsFile ? [['bind', hostsFile, join(imageRoot, '/etc/hosts')]] : []),
@@ -186,9 +188,25 @@ function stepsInto(image: Image, spec: Destination['spec']): string[][] {
     // The application can replace the following paths by links. From here on, those lead nowhere outside the image.
     ...temporary.flatMap((path) => directoriesBelow(join(dir, imageRoot), path)).map((path) => ['mkdir', path]),
     ...data.map((path) => ['bind', join(dataRoot(imageState), path), withoutImageRoot(placeOf(settings, path))]),
+    ...inherited.filter(({ path }) => existsSync(join(dataRoot(state), path))).flatMap(mountInherited),
     ['chdir', settings.workdir],
     ...(network?.kind === 'own' ? [['ready']] : []),
   ];
+}
+
+/** The copies of `writable` lie over an overlay too, because all processes and jobs of the release share them. */
+function mountImage({ dir, copy = dir, overlay }: Image, { writable = [] }: Destination['spec']): string[][] {
+  const copiesOn = (tree: string): string[][] =>
+    writable.map((place) => ['bind', join(copy, place), join(tree, withoutImageRoot(place))]);
+  if (overlay !== undefined) return [...copiesOn(overlay), ['bind', overlay, imageRoot]];
+  // Linux has `protect` since 5.12. A service's unit has made the release read-only anyway.
+  return [['bind', imageRoot, imageRoot], ...copiesOn(imageRoot), ['protect', imageRoot]];
+}
+
+/** The image may lack the directory, and its parents. */
+function mountInherited({ path, place }: KeptPath): string[][] {
+  const directories = place.split('/').map((_, at, names) => names.slice(0, at + 1).join('/'));
+  return [...directories.slice(1).map((dir) => ['mkdir', dir]), ['bind', join(dataRoot(imageState), path), place]];
 }
 
 /** On a full disk, the service starts with a directory in memory. */

@@ -1,4 +1,5 @@
 /** The host's end of a one-off command. It runs as the service's user, so the arguments and the streams never reach root. */
+
 import { once } from 'node:events';
 import type { Server, Socket } from 'node:net';
 import { constants } from 'node:os';
@@ -7,6 +8,7 @@ import { realTimers, within } from '../../base/within.ts';
 import { runStopMs } from '../../guard/service/requests/runs.ts';
 import { importCommand, reindexCommand } from '../../services/database-import.ts';
 import { type FrameKind, readFrames, receivedCommand, writeFrame, written } from '../../services/one-off-protocol.ts';
+import { isOfOneOff } from '../../services/overlays/views.ts';
 import { type Destination, describeEntrypoint, type Entry, invocationOf } from '../image/enter.ts';
 import { programExists, whyNotLaunchable } from '../launch.ts';
 import { preparePipes, type Streams, type Surroundings, signalGroup, startOnTerminal } from './streams.ts';
@@ -33,6 +35,9 @@ const connectMs = 120_000;
 const aliveEveryMs = 1_000;
 /** A process that the command left behind may keep its output open. */
 const lastOutput = { polls: 20, everyMs: 100 };
+
+const thrownAwayNote =
+  'claudecluster: this command has its own overlay of the image. Its changes outside `data` and `writable` are thrown away\n';
 
 /** The last line of a detached command in the log, which is the only place that shows its result. */
 export const detachedEnd = (id: string, code: number): string =>
@@ -68,6 +73,7 @@ export async function serveOneOff(socket: Socket, host: OneOffHost): Promise<num
     const argv = withOwnProgram(given, host);
     const invocation = invocationOf(argv, host, entry);
     const why = whyNotLaunchable(argv, host);
+    if (isOfOneOff(host.image?.overlay)) await writeFrame(socket, 'stderr', thrownAwayNote);
     if (why !== '') {
       await writeFrame(socket, 'stderr', `claudecluster: cannot run ${argv[0]}: ${why}\n`);
       result = programExists(argv[0] ?? '', host.cwd, host.env.PATH) ? 126 : 127;

@@ -20,7 +20,7 @@ import { servicePaths } from '../../systemd/service-paths.ts';
 import { type Entry, invocationOf } from '../image/enter.ts';
 import { keepWritten, lendWritten } from '../keep-written.ts';
 import { keepDepsInUnit } from '../keep-written-in-unit.ts';
-import { explain, type Launch, prepareLaunch, resolveCommand, throughPipe } from '../launch.ts';
+import { explain, type Launch, prepareLaunch, requireOverlay, resolveCommand, throughPipe } from '../launch.ts';
 import { acceptDaemon, detachedEnd, serveOneOff, shellCodeOf } from '../one-off/serve.ts';
 import { monitorJob } from '../postgres/job-monitor.ts';
 import { readLines } from '../read-lines.ts';
@@ -60,7 +60,8 @@ async function run(): Promise<number> {
   // They describe the daemon's socket, which the command does not get.
   for (const key of Object.keys(process.env)) if (key.startsWith('LISTEN_')) delete process.env[key];
   const launch = prepareLaunch(hostPaths(), name);
-  const written = keepDepsInUnit(servicePaths(hostPaths(), name), launch.release, (line) => print([line]));
+  const written = keepDepsInUnit(servicePaths(hostPaths(), name), launch, (line) => print([line]));
+  if (job.argv.length > 0) requireOverlay(launch);
   if (mode !== 'run') {
     const argv = resolveCommand(job.argv, launch);
     const { image } = launch;

@@ -12,14 +12,15 @@ import { siteCommand } from '../files/command.ts';
 import { invocationOf } from '../image/enter.ts';
 import { keepWritten } from '../keep-written.ts';
 import { keepDepsInUnit } from '../keep-written-in-unit.ts';
-import { explain, prepareLaunch, resolveCommand, throughPipe } from '../launch.ts';
+import { explain, prepareLaunch, requireOverlay, resolveCommand, throughPipe } from '../launch.ts';
 
 async function main(name: string): Promise<void> {
   const { port, isPortTaken } = readCredential(process.env.CREDENTIALS_DIRECTORY ?? '/nonexistent');
   if (isPortTaken) throw takenPortError(port);
   const launch = prepareLaunch(hostPaths(), name);
-  const { cwd, spec, release } = launch;
-  await keepWritten(keepDepsInUnit(servicePaths(hostPaths(), name), release));
+  const { cwd, spec } = launch;
+  requireOverlay(launch);
+  await keepWritten(keepDepsInUnit(servicePaths(hostPaths(), name), launch));
   const site = siteCommand(spec, launch.env, [process.execPath, join(hostPaths().package, 'service-files.js')]);
   const { argv, env } = invocationOf(resolveCommand(site?.argv ?? spec.run, launch), launch, 'entrypoint');
   // The script service-launch has moved the socket to standard input.

@@ -84,10 +84,12 @@ export function measuredPlaces(layout: DiskLayout): Place[] {
   const below = (dir: string, names: string[]): string[] => names.map((name) => join(dir, name));
   const ofAll = (...names: string[]): string[] =>
     servicesOn(layout).flatMap((one) => below(baseOf(layout, one), names));
+  const overlays = join(base, 'services/.overlays');
   const setsIn = (dir: string): string[] => below(dir, namesIn(dir).filter(isRunId));
   return [
     ...at('releases', below(base, ['releases', 'runtimes', 'compiled', 'services/.assets', 'services/.trash'])),
     ...at('releases', ofAll('releases', 'layers', 'prepared', 'writable')),
+    ...servicesIn(overlays).flatMap((service) => at('overlays', [join(overlays, service)], service)),
     ...at('build-caches', ofAll(builds)),
     ...at('journal', [journal, ...ofAll('log')]),
     // Root follows no link that the daemon can plant.

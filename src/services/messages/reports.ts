@@ -320,6 +320,16 @@ const leftData = z.object({
 });
 export type LeftData = z.infer<typeof leftData>;
 
+/** The result of the data check of a host's overlays. Paths are as in a manifest. */
+const overlayFacts = z.object({
+  hasData: z.boolean(),
+  /** The directories with data that the next release does not list. `data` cannot have one that is not listable. */
+  left: z.array(z.object({ path: sentence, isListable: z.boolean(), count, hasDatabase: z.boolean() })).max(20),
+  /** Those that the host's release has from the `data` of a later one. */
+  leftInherited: z.array(sentence).max(200),
+});
+export type OverlayFacts = z.infer<typeof overlayFacts>;
+
 /** What preflight needs to know about a host. */
 export const hostFacts = z.object({
   /** The requested variables that the host does not set, and the file that sets them. */
@@ -375,6 +385,8 @@ export const hostFacts = z.object({
   lastingRequests: z.object({ count, stopMs: count }).exactOptional(),
   /** With `nextData`, from 0.10.0 on. */
   leftData: leftData.exactOptional(),
+  /** With `nextKept`, if the service has overlays there. */
+  overlays: overlayFacts.exactOptional(),
   /** With `withReachablePorts`, from 0.10.0 on: where other machines reach the service, apart from assigned ports. */
   reachablePorts: z.custom<number[]>(isPublicPorts, 'ports').exactOptional(),
   /** With `replacedBy`: the `writable` of the committed release, unless that is the one named. */

@@ -44,6 +44,8 @@ export interface ServicePaths {
   socket: string;
   /** The temporary directories of an image's processes. */
   scratch: string;
+  /** The views of its overlays. */
+  views: string;
   /** These two are outside the base directory, so they outlive the service. */
   state: string;
   envFile: string;
@@ -62,6 +64,7 @@ export function servicePaths(nodeBase: string, name: string): ServicePaths {
     main: join(run, 'main.json'),
     socket: join(run, 'socket-inode'),
     scratch: join(run, 'scratch'),
+    views: join(run, 'views'),
     state,
     envFile: `${base}.env`,
     nodeConfig: join(nodeBase, 'config.yaml'),

@@ -43,6 +43,10 @@ import {
 } from '../../services/environment.ts';
 import type { LogLine } from '../../services/messages.ts';
 import { keeperName, type NetworkPlan, planNetwork } from '../../services/network.ts';
+import { usesOverlays } from '../../services/overlays/begin.ts';
+import { readInherited } from '../../services/overlays/kept-paths.ts';
+import { type OverlayKey, processOwner } from '../../services/overlays/store.ts';
+import { findOwnView } from '../../services/overlays/views.ts';
 import {
   type ExceededLimit,
   exceededLimit,
@@ -60,6 +64,7 @@ import { type HeldSocket, holdSocket } from './held-socket.ts';
 import { type Launched, type LaunchOptions, launch } from './launch.ts';
 import type { ServicePaths } from './layout.ts';
 import { familyFiles } from './layout.ts';
+import type { ViewOrder, Views } from './overlays.ts';
 import { proxyAddresses } from './ports.ts';
 
 export interface RunnerDeps {
@@ -67,6 +72,7 @@ export interface RunnerDeps {
   paths: ServicePaths;
   logger: Logger;
   databases: DatabaseRunners;
+  views: Views;
   /** Added to the environment of every process. */
   env: Record<string, string>;
   fileServerArgv(): string[];
@@ -80,6 +86,7 @@ export interface RunnerDeps {
 export type Planned = Pick<NonNullable<StartPlan['run']>, 'dir' | 'spec' | 'secrets' | 'port'> &
   Pick<RunPlan, 'outside'> &
   Pick<Image, 'scratch'> &
+  Pick<ViewOrder, 'unit'> &
   Partial<Pick<NetworkPlan, 'door' | 'furtherDoors'>>;
 
 interface Run extends Planned {
@@ -116,6 +123,7 @@ export class Runner {
   private readonly files: ReturnType<typeof familyFiles>;
   /** The temporary directories of an image, which its checks share. Each start gets empty ones. */
   private readonly scratch: string;
+  private readonly unit: string;
   /** Aborts to end the current run or pause. */
   private interrupt = new AbortController();
   private loop: Promise<void> | null = null;
@@ -129,7 +137,8 @@ export class Runner {
   constructor(deps: RunnerDeps) {
     this.deps = deps;
     this.files = familyFiles(deps.paths, deps.replica);
-    this.scratch = join(deps.paths.scratch, deps.replica ?? webProcess);
+    this.unit = deps.replica ?? webProcess;
+    this.scratch = join(deps.paths.scratch, this.unit);
   }
 
   restart(): void {
@@ -152,11 +161,13 @@ export class Runner {
   /**
    * Creates the directories of a release, and returns the options that start it. Throws errno errors or ClusterError.
    * @param writer names its lines in the log
+   * @param overlay the one to open for a start. Default: the unit keeps its views
    */
   async prepare(
     release: string,
-    { dir, spec, secrets, port, outside, scratch, door = null, furtherDoors = [] }: Planned,
+    { dir, spec, secrets, port, outside, scratch, unit, door = null, furtherDoors = [] }: Planned,
     writer: Pick<LogLine, 'process' | 'job'> = {},
+    overlay?: Omit<OverlayKey, 'release'>,
   ): Promise<LaunchOptions> {
     const { paths, guard } = this.deps;
     const { clock } = guard;
@@ -174,6 +185,8 @@ export class Runner {
       const at = clock.wallIso();
       this.deps.writeLog(lines.map((line) => ({ at, release, version: spec.version, ...writer, text: mask(line) })));
     };
+    if (overlay !== undefined && usesOverlays(paths.base, release))
+      await this.deps.views.open({ unit, key: { release, ...overlay }, spec, log: (line) => onLines([line]) });
     // Without mounts, only a copy of the whole release can have writable directories.
     await ensureCopy(paths.base, release, 'release');
     const copy = copyOf(paths.base, release);
@@ -205,12 +218,20 @@ export class Runner {
       const network = ownNetwork(
         planNetwork(spec, { keeper: this.deps.keeper(), access, proxyHttp, door, furtherDoors, furtherPorts }),
       );
-      return { ...options, image: { settings, dir, copy, state: paths.state, network, ...(scratch && { scratch }) } };
+      const written = {
+        copy,
+        overlay: findOwnView(paths.views, unit, release),
+        inherited: readInherited(paths.base, release),
+      };
+      return {
+        ...options,
+        image: { settings, dir, ...written, state: paths.state, network, ...(scratch && { scratch }) },
+      };
     }
     return spec.image ? { ...options, ...outsideImage(spec, env, host.PATH) } : options;
   }
 
-  keepDeps(release: string, { onLines }: Pick<LaunchOptions, 'onLines'>): KeepDeps {
+  keepDeps(release: string, unit: string, { onLines }: Pick<LaunchOptions, 'onLines'>): KeepDeps {
     const { guard, paths } = this.deps;
     const findProcess = (from: string): string | undefined => {
       const records = [...readSlots(guard), ...readReplicas(guard)];
@@ -219,7 +240,16 @@ export class Runner {
     };
     const { base, state } = paths;
     const treeOf = (from: string): string => copyOf(base, from);
-    return { base, state, release, clock: guard.clock, treeOf, findProcess, log: (line) => onLines([line]) };
+    return {
+      base,
+      state,
+      release,
+      clock: guard.clock,
+      treeOf,
+      views: join(paths.views, unit),
+      findProcess,
+      log: (line) => onLines([line]),
+    };
   }
 
   logTail(release: string): string[] {
@@ -332,7 +362,7 @@ export class Runner {
       });
       throw thrown;
     });
-    if (run === null) return whenAborted(signal);
+    if (run === null) return this.deps.views.close(this.unit).then(() => whenAborted(signal));
     this.run = run;
     const exit = await Promise.race([run.launched.exited, whenAborted(signal).then(() => null)]);
     this.run = null;
@@ -347,6 +377,7 @@ export class Runner {
     const hasForked = exit?.exitCode === 0 && membersOf(run.launched.family, scanProcesses()).some(isOfApplication);
     await run.launched.end(() => (this.closed ? Math.min(graceMs, shutdownGraceMs) : graceMs), first);
     quietly(() => rmSync(this.files.main));
+    await this.deps.views.close(this.unit);
     const late = guard.clock.nowMs() - toldAtMs >= graceMs && ({ timedOut: true } as const);
     if (exit === null)
       ended({ how: this.closed ? 'by-hand' : 'requested', exitCode: null, signal: 'SIGTERM', ...late });
@@ -372,29 +403,32 @@ export class Runner {
     if (planned === null) return null;
     const { guard, replica } = this.deps;
     const { clock } = guard;
-    const { tail } = this;
+    const { tail, unit } = this;
     const prepared = await this.prepare(
       release,
       {
         ...planned,
+        unit,
         scratch: this.scratch,
         door: planned.spec.socket ? null : planned.port,
         furtherDoors: planned.spec.publishedPorts ?? [],
       },
       replica === undefined || isSlot(replica) ? {} : { process: replica },
+      { secrets: readProcess(guard, replica)?.secrets ?? '', owner: processOwner(unit) },
     );
     const onLines = (lines: string[]): void => {
       tail.lines = [...tail.lines, ...lines].slice(-logTailLines);
       prepared.onLines(lines);
     };
     const options = { ...prepared, onLines };
-    await keepWritten({ ...this.keepDeps(release, options), signal });
+    await keepWritten({ ...this.keepDeps(release, unit, options), signal });
     const site = siteCommand(planned.spec, options.env, this.deps.fileServerArgv());
     const launched = launch({ ...options, ...site, socket: this.socket?.descriptor() });
     quietly(() => writeFileSync(this.files.main, JSON.stringify(launched.family.main)));
     const runQuorumCommand = createQuorumRunner(guard.base, prepared.onLines);
     return {
       ...planned,
+      unit,
       release,
       runQuorumCommand,
       options,

@@ -10,6 +10,7 @@ import { applyWithAssets } from '../../guard/assets/keep.ts';
 import { createServiceProxy } from '../../guard/proxy/route.ts';
 import { applySiteCommand, removeSite } from '../../guard/proxy/store.ts';
 import { isDatabaseMissing } from '../../guard/service/data/missing-data.ts';
+import { readRevisions } from '../../guard/service/files.ts';
 import type { ServiceGuardDeps, ServiceUnit } from '../../guard/service/ports.ts';
 import { recordedReplicas } from '../../guard/service/replicas.ts';
 import { afterJob, jobStatus } from '../../guard/service/requests/jobs.ts';
@@ -40,6 +41,8 @@ import { promisedVariables } from '../../services/environment.ts';
 import { deploymentJob } from '../../services/job.ts';
 import type { SiteCommands } from '../../services/messages.ts';
 import { hasLostNetwork } from '../../services/network.ts';
+import { jobOwner, runOwner } from '../../services/overlays/store.ts';
+import { unitOfRun } from '../../services/overlays/views.ts';
 import { localCopiesIn } from '../../services/snapshots/local-copies.ts';
 import { hasPort } from '../../services/spec.ts';
 import { requireNoMount } from '../../services/volumes.ts';
@@ -52,6 +55,7 @@ import { createJobs } from './jobs.ts';
 import type { LaunchOptions } from './launch.ts';
 import { servicePaths, supervisedLayout, supervisorPaths } from './layout.ts';
 import { createLogWriter } from './log-files.ts';
+import { Views } from './overlays.ts';
 import { assignPort, findListener, holderOf, isTakenFromProxy } from './ports.ts';
 import type { Message } from './protocol.ts';
 import type { SupervisedProxy } from './proxy.ts';
@@ -105,8 +109,16 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
   };
   const portOfJob = ({ env, expand }: Planned['spec']): number | null =>
     'PORT' in { ...env, ...expand } ? null : (ports.get(undefined) ?? null);
-  const prepareJob = (plan: Omit<Planned, 'port'> & { release: string }, writer = {}): Promise<LaunchOptions> =>
-    runner.prepare(plan.release, { ...plan, port: portOfJob(plan.spec) }, writer);
+  const views = new Views(base, paths.views, clock);
+  const prepareJob = (
+    plan: Omit<Planned, 'port'> & { release: string },
+    owner: string,
+    writer = {},
+  ): Promise<LaunchOptions> =>
+    runner.prepare(plan.release, { ...plan, port: portOfJob(plan.spec) }, writer, {
+      secrets: readRevisions(base).installed,
+      owner,
+    });
   const databases = byKind((engine) =>
     createSupervisedDatabase(engine, {
       nodeBase: deps.base,
@@ -119,16 +131,27 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
     }),
   );
   const jobs = createJobs({
-    prepare: prepareJob,
+    prepare: (plan) => prepareJob({ ...plan, unit: 'job' }, jobOwner()),
     lend: (release, options) =>
-      lendWritten(runner.keepDeps(release, options), { isImage: options.image !== undefined }),
-    ended: (id, exit) => afterJob(guard, id, exit),
+      lendWritten(runner.keepDeps(release, 'job', options), { isImage: options.image !== undefined }),
+    ended(id, exit) {
+      void views.close('job');
+      afterJob(guard, id, exit);
+    },
   });
   const runs = createRuns({
     base,
-    prepare: (plan) => prepareJob(plan, { job: plan.name }),
+    prepare: (plan) =>
+      prepareJob(
+        { ...plan, unit: unitOfRun(plan.id) },
+        plan.schedule === null ? runOwner(plan.id) : jobOwner(plan.name),
+        { job: plan.name },
+      ),
     importProgram: () => [...childArgv(deps.base, deps.program), '--database-import'],
-    ended: (id, exit) => afterRun(guard, id, exit),
+    ended(id, exit) {
+      void views.close(unitOfRun(id));
+      afterRun(guard, id, exit);
+    },
   });
   const builds = createSupervisedBuilds({
     base,
@@ -193,6 +216,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
     clock,
     unit,
     state: paths.state,
+    overlayViews: paths.views,
     bootId: readBootId(),
     disk,
     keyFile: supervisorPaths(deps.base).keyFile,
@@ -218,7 +242,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
     },
   };
   const fileServerArgv = (): string[] => [...childArgv(deps.base, deps.program), '--files'];
-  const shared = { guard, paths, env, databases, fileServerArgv, keeper, writeLog: createLogWriter(paths.log) };
+  const shared = { guard, paths, env, databases, views, fileServerArgv, keeper, writeLog: createLogWriter(paths.log) };
   const runner = new Runner({ ...shared, logger });
   const runners = new Map<string | undefined, Runner>([[undefined, runner]]);
   const restartReplicas = (names: string[]): void => {

@@ -61,7 +61,7 @@ function createWorkstation(laptop: Laptop): string {
 
 /** Boots one bare server for each of these versions of Debian. */
 export async function startImageSite(debians: string[]): Promise<ImageSite> {
-  const { fleet, laptop } = await startWithLaptop(debians.length, { debians, privateNetworks: true });
+  const { fleet, laptop } = await startWithLaptop(debians.length, { debians, plainDisk: true, privateNetworks: true });
   const first = fleet.hosts[0] as Host;
   const home = createWorkstation(laptop);
   const prepareClient = (): { client: string[]; env: Record<string, string> } => {

@@ -38,6 +38,7 @@ export interface FleetOptions {
   packages: string;
   /** See HostOptions. */
   diskMiB?: number | undefined;
+  plainDisk?: boolean | undefined;
   privateNetworks?: boolean | undefined;
   /** How hosts address each other: 10.77.0.1 (default), [fd77::1], or host1.example. */
   by?: keyof typeof addressBy | undefined;
@@ -63,7 +64,7 @@ function hostsFile(count: number, own: number): string {
 /** Boots `count` hosts, host1 and so on. */
 export async function startFleet(
   count: number,
-  { packages, diskMiB, privateNetworks, also, debians, by = 'ipv4' }: FleetOptions,
+  { packages, diskMiB, plainDisk, privateNetworks, also, debians, by = 'ipv4' }: FleetOptions,
 ): Promise<Fleet> {
   const id = `cc${randomBytes(2).toString('hex')}`;
   const dir = mkdtempSync(join(tmpdir(), `claudecluster-hosts-${id}-`));
@@ -108,7 +109,9 @@ export async function startFleet(
       const names = by === 'name' ? hostsFile(count, number) : undefined;
       const tree = await hostTree(also, debians?.[number - 1]);
       const address = addressBy[by](number);
-      hosts.push(createHost({ fleet: id, name, address, dir, tree, packages, names, diskMiB, privateNetworks }));
+      hosts.push(
+        createHost({ fleet: id, name, address, dir, tree, packages, names, diskMiB, plainDisk, privateNetworks }),
+      );
     }
     const client = `${id}-client`;
     connectTo(client, 'v0', 200);

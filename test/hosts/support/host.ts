@@ -28,6 +28,8 @@ export interface HostOptions {
   packages: string;
   /** If set, claudecluster's state is on a separate disk of this size in MiB, which survives a power cut. */
   diskMiB?: number | undefined;
+  /** Puts /var/lib on this machine's disk, so that images get real overlays. Those of other hosts are copies. */
+  plainDisk?: boolean | undefined;
   /** Lets its systemd apply PrivateNetwork=, as on a real server. By default, it ignores that setting. */
   privateNetworks?: boolean | undefined;
 }
@@ -69,7 +71,7 @@ const withoutClock = ['setpriv', '--bounding-set=-sys_time', '--inh-caps=-sys_ti
 export const bootedHosts = new Set<Host>();
 
 export function createHost(options: HostOptions): Host {
-  const { fleet, name, address, dir, tree, packages, names, diskMiB, privateNetworks } = options;
+  const { fleet, name, address, dir, tree, packages, names, diskMiB, plainDisk, privateNetworks } = options;
   const at = join(dir, name);
   const root = join(at, 'root');
   const machine = `${fleet}-${name}`;
@@ -87,6 +89,10 @@ export function createHost(options: HostOptions): Host {
     // On a server, udev sets this mode.
     writeFileSync(join(root, 'etc/tmpfiles.d/tun.conf'), 'z /dev/net/tun 0666\n');
     if (names !== undefined) writeFileSync(join(root, 'etc/hosts'), names);
+    if (plainDisk) {
+      execFileSync('cp', ['-a', join(root, 'var/lib'), join(at, 'lib')]);
+      execFileSync('mount', ['--bind', join(at, 'lib'), join(root, 'var/lib')]);
+    }
     if (diskMiB === undefined) return;
     const disk = join(root, 'var/lib/claudecluster');
     mkdirSync(disk);

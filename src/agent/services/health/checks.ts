@@ -28,7 +28,7 @@ export const failedResult = (seen: string, portTaken = false): CheckResult => ({
 
 /** The result while `awaitsCopy`. A check of the process alone, or of a held socket, would pass meanwhile. */
 export const stillCopying: CheckResult = failedResult(
-  'it has not copied the files of `writable` to `data` yet; raise `ready` for a large directory or a slow worker',
+  "it has not copied the previous release's files to `data` yet; raise `ready` for a large directory or a slow worker",
 );
 
 export interface CheckRequest {

@@ -22,6 +22,7 @@ import { createFaultWatch } from '../findings/fault-watch.ts';
 import { createFindings, type Findings, type FindingsDeps } from '../findings/findings.ts';
 import { LogWatch } from '../findings/log-watch.ts';
 import { findImagePorts, findOpenPorts, findOtherPorts } from '../findings/open-ports.ts';
+import { createOverlayWatch } from '../findings/overlay-watch.ts';
 import { type SurroundingsDeps, TrialSurroundings } from '../findings/trial-surroundings.ts';
 import { type BesideDeps, closelyMs, createBesideMonitor } from './beside-monitor.ts';
 import { type CheckResult, examine, stillCopying } from './checks.ts';
@@ -186,6 +187,7 @@ function createParts(deps: MonitorDeps, name: string, monitor: PartCallbacks) {
     findings: createFindings(deps, name),
     baseline: createBaselineKeeper(deps, name, filesOf(deps, name)),
     watchData: createDataWatch(deps, name, filesOf(deps, name)),
+    watchOverlays: createOverlayWatch(deps, name, filesOf(deps, name)),
     watchFaults: createFaultWatch(deps, name, filesOf(deps, name)),
     log: new LogWatch(deps, name),
     surroundings: new TrialSurroundings(deps, name),
@@ -360,6 +362,7 @@ function updateSummary(
     ...summariseOutdated(filesOf(deps, name), nowMs),
     ...summariseRounds(deps.host.baseOf(name)),
     ...instance.watchData(all, faults.dataFault),
+    ...instance.watchOverlays(all),
     ...faults,
     ...instance.log.observe(all),
     ...replicas.assigned(),

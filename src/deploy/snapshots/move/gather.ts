@@ -129,7 +129,13 @@ async function gatherPart(
   const part = { definition, release, target: { ...to, facts }, startRefusals, startNotes };
   if (from === undefined) return part;
   // A host describes `writable` only when asked about another release than its own.
-  const ofSource = { requires: [], withData: false, replacedBy: emptyRelease, withLastingRequests: true };
+  const ofSource = {
+    requires: [],
+    withData: false,
+    replacedBy: emptyRelease,
+    withLastingRequests: true,
+    nextKept: { paths: [] },
+  };
   return { ...part, source: { ...from, facts: await deps.agents(from.node).call(service, 'facts', ofSource) } };
 }
 

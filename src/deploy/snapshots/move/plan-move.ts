@@ -16,6 +16,7 @@ import type { HostFacts, InstanceReport } from '../../../services/messages.ts';
 import { fixedPortsOf } from '../../../services/spec.ts';
 import { isCache } from '../../../services/writable-paths.ts';
 import { hostsLine } from '../../2-preflight/data-notes.ts';
+import { adviseOnLeft, allLeft, describeLeft } from '../../2-preflight/overlay-data.ts';
 import { summaryOf } from '../../hosts.ts';
 import type { Definition, KnownRelease } from '../../model/definition.ts';
 import { guessPace } from '../../model/pace.ts';
@@ -239,6 +240,13 @@ function refuseSource({ definition, release, source, target }: CopiedPart): Refu
   const show = `see \`claudecluster services show ${name}\``;
   if (missingData || dataFault?.kind === 'replaced')
     refuse(`${name} has lost a directory of its data on ${nodeId}`, 'all of its data', show);
+  const left = allLeft(source.facts.overlays);
+  if (left.length > 0)
+    refuse(
+      `${name} has written ${describeLeft(left)} on ${nodeId}, which a move does not take along`,
+      'all of its data under `data`',
+      `first ${adviseOnLeft(left, release.settings)}`,
+    );
   // After a start that has failed, the host has the data and no release.
   if (report.trial !== null || ![current, emptyRelease].includes(report.installed))
     refuse(

@@ -1,9 +1,11 @@
 /** Validates the daemon's requests for a service, for root's queue and for the service supervisor. Builtins only. */
 
+import { isBuildHash } from '../../../base/build-hash.ts';
 import { isPartName } from '../../../base/service-names.ts';
 import { isCount } from '../../../base/strict-fields.ts';
 import type { JobKind } from '../../../ports/services.ts';
 import { isFloor } from '../../../release/floor.ts';
+import { oneOf, shaped } from '../../../release/service-spec.ts';
 import { assignmentFields } from '../../../services/assignment.ts';
 import { type DataLayout, isDataLayout } from '../../../services/data-layout.ts';
 import { isOutcomes, isTally } from '../../../services/errors.ts';
@@ -76,6 +78,7 @@ const fieldsOfChange: { [V in HostRequest['verb']]: readonly FieldOf<V>[] } = {
   unseal: ['move'],
   'query-baseline': ['release'],
   'check-data': [],
+  'check-overlays': [],
   remove: [],
   'start-beside': [...fenced, 'release', 'bootsMax'],
   'stop-beside': fenced,
@@ -115,7 +118,7 @@ export const fieldsOfVerb: Record<Verb, readonly string[]> = {
 };
 const optionalFields: Partial<typeof fieldsOfVerb> = {
   assets: ['release', 'lackBytes'],
-  activate: ['secrets', 'beside', 'judge', 'before', 'usual'],
+  activate: ['secrets', 'beside', 'leavesOverlays', 'judge', 'before', 'usual'],
   share: ['judge', 'before', 'usual'],
   'probe-image': ['network'],
   restart: ['process', 'beside'],
@@ -124,6 +127,7 @@ const optionalFields: Partial<typeof fieldsOfVerb> = {
   assign: ['members', 'onlyWeb'],
   remove: ['keepData'],
   'check-data': ['acceptEmpty'],
+  'check-overlays': ['healthy'],
   'start-one-off': ['outside'],
   'start-build': ['memoryBytes'],
 };
@@ -159,6 +163,8 @@ const fields = {
   network: (value: unknown) => value === true,
   outside: (value: unknown) => value === true,
   acceptEmpty: (value: unknown) => value === true,
+  leavesOverlays: (value: unknown) => value === true,
+  healthy: shaped({ release: isBuildHash, secrets: isRevision, onlyWeb: oneOf(true, false), wallMs: isCount }),
   before: isTally,
   usual: isOutcomes,
   below: isFloor,

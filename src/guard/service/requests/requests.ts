@@ -39,6 +39,15 @@ import { unmarkDamaged } from '../../trial/release-integrity.ts';
 import { openTrial, readInstalled } from '../../trial/trial-view.ts';
 import { recordPathChange } from '../data/earlier-data.ts';
 import { acceptEmptyData, checkData, isHeld, rememberData, requireData } from '../data/missing-data.ts';
+import {
+  claimRestartForData,
+  markGivenUp,
+  pruneOverlays,
+  recordHealthy,
+  removeOverlays,
+  settleOverlays,
+  surveyOverlays,
+} from '../data/overlay-data.ts';
 import { outdateBaseline, renewBaseline } from '../data/query-baseline.ts';
 import { forgetUnstarted, readUnstarted } from '../data/unstarted.ts';
 import { hasInstalledSecrets, isStopped, readProcess, readRevisions, specOf, stopMark } from '../files.ts';
@@ -116,6 +125,7 @@ const actions: Record<Exclude<HostRequest['verb'], 'assets'>, string> = {
   unseal: 'unseal',
   'query-baseline': 'count the queries of',
   'check-data': 'check the data of',
+  'check-overlays': 'check the overlays of',
   share: 'share the clients of',
   'start-beside': 'start a process of',
   'stop-beside': 'stop a process of',
@@ -153,6 +163,7 @@ export async function applyRequest(deps: ServiceGuardDeps, request: HostRequest)
     if (mayMeetSwap(deps, request)) await requireNoRestore(deps);
     if (request.verb === 'start-job' && deps.unit.snapshots) await endRehearsals(deps);
     if (request.verb === 'check-data') return await resumeWithData(deps, request.acceptEmpty === true);
+    if (request.verb === 'check-overlays') return await checkOverlays(deps, request);
     if ('id' in request) return await applyRunRequest(deps, request);
     requireUpdateId(request.updateId);
     if (request.verb === 'start-job' || request.verb === 'stop-job') {
@@ -186,13 +197,23 @@ export function asRequestError(thrown: unknown, message: string): ClusterError {
   return new ClusterError('disk', message, detail, thrown);
 }
 
-async function prune(deps: ServiceGuardDeps, ...protect: string[]): Promise<unknown> {
+async function prune(deps: ServiceGuardDeps, ...protect: string[]): Promise<void> {
   // After a rollback, a replica may still finish its task in the release that failed.
   const users = [unfinishedJob(deps), ...unfinishedRuns(deps), ...readReplicas(deps).values()];
   const inUse = [...users, ...versionsInSlots(deps), readUnstarted(deps.base)].flatMap((one) => one?.release ?? []);
   recordCopy(deps);
   const uncopied = readMoves(deps.base, readInstalled(deps.base) ?? emptyRelease)?.order.from ?? [];
-  return deps.releases.prune([emptyRelease, ...protect, ...inUse, ...releasesOfTasks(deps)].concat(uncopied));
+  await deps.releases.prune([emptyRelease, ...protect, ...inUse, ...releasesOfTasks(deps)].concat(uncopied));
+  await pruneOverlays(deps);
+}
+
+async function checkOverlays(deps: ServiceGuardDeps, { healthy }: Request<'check-overlays'>): Promise<void> {
+  if (healthy !== undefined) return recordHealthy(deps, healthy);
+  if (!existsSync(deps.base)) createServiceBase(deps.base, deps.disk);
+  recordCopy(deps);
+  settleOverlays(deps);
+  surveyOverlays(deps);
+  if (claimRestartForData(deps)) await mountAgain(deps);
 }
 
 /** Adapts the node commands. Any of them may find an expired trial, and every rollback ends with a start. */
@@ -259,7 +280,7 @@ async function importRelease(deps: ServiceGuardDeps, release: string): Promise<v
   if (hadDeletedLayer && !hasDeletedLayer(deps.base)) await mountAgain(deps);
 }
 
-/** A process keeps the mount of a deleted directory, so only a restart gives it the new one. Never rejects. */
+/** Only a restart gives a process a layer that has been repaired, or the data of another overlay. Never rejects. */
 async function mountAgain(deps: ServiceGuardDeps): Promise<void> {
   if (isStopped(deps.base)) return;
   const updateId = `repair-${deps.clock.randomId(8)}`;
@@ -288,6 +309,7 @@ async function activateRelease(
     if (release !== emptyRelease) openRevision(deps, version.secrets);
     if (beside !== undefined) requireSoundShare(deps);
     await beginCounting(deps, { ...request, isShare: false }, beside === undefined ? null : readBeside(deps));
+    markGivenUp(deps, release, request.leavesOverlays === true);
     orderMove(deps, {
       updateId,
       from: readInstalled(base) ?? emptyRelease,
@@ -374,6 +396,8 @@ async function commitRelease(
   // Before the commit, a rollback must not hand a new, empty database to a release that never had one.
   quietly(() => healthy && keepDatabases(enginesOf(specOf(deps.base, healthy.release)), deps));
   rememberData(deps);
+  // The next data check repeats it, and reports a failure.
+  quietly(() => settleOverlays(deps));
   // Only a committed process can be the proxy's last resort.
   await tryRouting(deps);
   // A slot that ended during the commit waits for a rollback that will not come.
@@ -386,7 +410,9 @@ function requireCopy(deps: ServiceGuardDeps): void {
   recordCopy(deps);
   if (!awaitsCopy(deps.base) || !hasProcess(deps)) return;
   const next = `wait until it has; otherwise it rolls back automatically. See \`claudecluster logs ${deps.service}\``;
-  throw new ClusterError('refused', `${deps.service} has not copied the files of \`writable\` to \`data\``, { next });
+  throw new ClusterError('refused', `${deps.service} has not copied the previous release's files to \`data\``, {
+    next,
+  });
 }
 
 const hasProcess = (deps: ServiceGuardDeps): boolean =>
@@ -509,6 +535,7 @@ async function remove(deps: ServiceGuardDeps, keepData: boolean): Promise<void> 
   await endTasksBeforeRemoval(deps);
   await requireNoJob(deps);
   await endAllRuns(deps);
+  await removeOverlays(deps, keepData);
   await deps.releases.removeAll(keepData);
 }
 

@@ -2,14 +2,18 @@
 
 import { statSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { type PageResponse, requestLoopbackPage } from '../../../agent/services/pages/page-request.ts';
 import { pageTargetOf, pageTimeoutMs, requestAtAny, testPage } from '../../../agent/services/pages/smoke-page.ts';
 import { realTimers } from '../../../base/within.ts';
 import { asClusterError, ClusterError } from '../../../errors.ts';
+import { imageRoot } from '../../../ports/images.ts';
 import { type Findings, healthCheck, type RehearsedCheck } from '../../../ports/rehearsal.ts';
 import type { ServiceSpec } from '../../../ports/services.ts';
 import { smokeVariable } from '../../../ports/smoke.ts';
+import { hasOverlay } from '../../../release/image-settings.ts';
+import { copyImage } from '../../../services/overlays/copy.ts';
+import { findFreshView } from '../../../services/overlays/views.ts';
 import { describeResponse } from '../../../services/page-results.ts';
 import { readDataLayout } from '../../../services/read-data-layout.ts';
 import { notIsolated, type RehearsedRelease, type Step, type Steps } from '../../../services/snapshots/steps.ts';
@@ -131,8 +135,16 @@ export const rehearse: Step<'rehearse'> = async ({ order, dirs: { copy } }, { si
   void rm(dumped, { recursive: true }).catch(() => {});
   const logs: Steps['rehearse']['result']['logs'] = [];
   const hasImage = [running, next].some(({ spec }) => spec.image !== undefined);
+  const overlays = new Map<string, string>();
+  for (const { dir } of [running, next].filter(({ dir }) => hasOverlay(dir))) {
+    const own = join(copy, 'overlays', basename(dir));
+    overlays.set(dir, findFreshView(basename(dir)) ?? (await copyImage([join(dir, imageRoot)], own)));
+  }
   const enter: Enter = (release) => ({
-    ...enterRelease(copy, release, { layouts: [readDataLayout(running.dir)], mayRun: release === running }),
+    ...enterRelease(copy, release, {
+      earlier: { layouts: [readDataLayout(running.dir)], mayRun: release === running },
+      overlay: overlays.get(release.dir),
+    }),
     isBesideImage: hasImage && release.spec.image === undefined,
   });
   const start = (release: RehearsedRelease, pages: string[], givesUp: WebTrial['givesUp']): Promise<Round> => {

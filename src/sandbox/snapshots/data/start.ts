@@ -13,7 +13,9 @@ import { type CheckOutcome, probeLoopback } from '../../../agent/services/health
 import { orElse } from '../../../base/files.ts';
 import { withSignals } from '../../../base/signals.ts';
 import { realTimers, within } from '../../../base/within.ts';
+import { imageRoot } from '../../../ports/images.ts';
 import type { CheckSign, ServiceSpec } from '../../../ports/services.ts';
+import { hasOverlay } from '../../../release/image-settings.ts';
 import { sharedLink } from '../../../release/tree-hash.js';
 import { buildPath } from '../../../services/build-protocol.ts';
 import { dataRoot, type EarlierData } from '../../../services/data.ts';
@@ -49,14 +51,23 @@ export function isIsolated(hostNetwork: string): boolean {
   return orElse(() => isOther() && Object.keys(networkInterfaces()).join() === 'lo', false);
 }
 
-/** Gives a release its data directories, and the paths of its build, which the sandbox leads to `built/` of the copy. */
-export function enterRelease(copy: string, release: RehearsedRelease, earlier?: EarlierData): Application {
+/**
+ * Gives a release its data directories, and the paths of its build, which the sandbox leads to `built/` of the copy.
+ * An image writes to `overlay`. By default that is its own tree, because a restored release is a copy already.
+ */
+export function enterRelease(
+  copy: string,
+  release: RehearsedRelease,
+  { earlier, overlay = join(release.dir, imageRoot) }: { earlier?: EarlierData; overlay?: string | undefined } = {},
+): Application {
   const { dir, spec } = release;
   const link = join(copy, 'built', basename(buildPath), spec.built?.output ?? '');
   rmSync(join(copy, 'built'), { recursive: true, force: true });
   mkdirSync(dirname(link), { recursive: true });
   symlinkSync(dir, link);
-  return prepareApplication(release, join(copy, 'state'), dir, earlier);
+  const application = prepareApplication(release, join(copy, 'state'), dir, earlier);
+  const { image } = application;
+  return image && hasOverlay(dir) ? { ...application, image: { ...image, overlay } } : application;
 }
 
 /** Turns the copy into a base directory, in which the release's links to `data` work. Returns the release's new place. */

@@ -1,0 +1,67 @@
+/** Prepares the overlays of a unit before its start. The guard calls it, on installed hosts and in `dev up`. */
+
+import { mkdirSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { orElse, quietly, writeJsonAtomic } from '../../base/files.ts';
+import { nodePaths } from '../../base/paths.ts';
+import type { ServiceSpec } from '../../ports/services.ts';
+import { hasOverlay, readImageSettings } from '../../release/image-settings.ts';
+import { releasePath } from '../../release/store.ts';
+import { readMoves } from '../writable-move.ts';
+import { findCarries } from './carry.ts';
+import { isThrownAway, type Overlay, type OverlayKey, overlaysOf, readOverlay, type StartRecord } from './store.ts';
+import { surveyOverlay } from './survey.ts';
+
+/** A process without a check is healthy as soon as it runs, so its entrypoint gets this time. */
+const uncheckedStartMs = 5_000;
+
+export interface Beginning {
+  spec: Pick<ServiceSpec, 'health' | 'readyMs'>;
+  wallMs: number;
+  /** The ids of the overlays that other units have mounted. */
+  inUse: Set<string>;
+}
+
+export interface UnitOverlays {
+  /** Absent for a directory, and for a read-only image. */
+  own?: Overlay;
+  /** Whether `carryInto` has work for `own`. */
+  awaitsData: boolean;
+  /** The ids of earlier overlays, from which the service's user copies into `data`. */
+  earlier: string[];
+}
+
+const earlierOf = (base: string, release: string): string[] => [
+  ...new Set(readMoves(base, release)?.moves.flatMap(({ overlay }) => overlay ?? [])),
+];
+
+/** Whether the units of a release need views. Never throws. */
+export const usesOverlays = (base: string, release: string): boolean =>
+  hasOverlay(join(nodePaths(base).releases, release)) || earlierOf(base, release).length > 0;
+
+/** Never throws: a rollback must start on a full disk too. */
+export function beginOverlays(base: string, key: OverlayKey, now: Beginning): UnitOverlays {
+  const earlier = earlierOf(base, key.release);
+  if (!hasOverlay(releasePath(base, key.release))) return { awaitsData: false, earlier };
+  const own = readOverlay(base, key);
+  quietly(() => recordStart(base, own, now));
+  return { own, awaitsData: orElse(() => findCarries(base, own).length > 0, true), earlier };
+}
+
+/** The start may rewrite files whose times show that they are data, so the record names them. */
+function recordStart(base: string, overlay: Overlay, { spec, wallMs, inUse }: Beginning): void {
+  mkdirSync(dirname(overlaysOf(base)), { recursive: true, mode: 0o755 });
+  mkdirSync(overlay.dir, { recursive: true, mode: 0o700 });
+  if (isThrownAway(overlay)) return;
+  const { data, ofStart } = surveyOverlay(base, overlay);
+  const isChecked = spec.health.kind !== 'process';
+  const isServing = inUse.has(overlay.id) && overlay.fate.healthyMs !== undefined;
+  const start: StartRecord = {
+    startedMs: wallMs,
+    endsBetweenMs: [wallMs + (isChecked ? 0 : uncheckedStartMs), wallMs + Math.max(spec.readyMs, uncheckedStartMs)],
+    workdir: Buffer.from(readImageSettings(releasePath(base, overlay.release)).workdir).toString('latin1'),
+    data: data.map(({ path }) => path),
+    ...(isServing && { ofEarlierStart: ofStart }),
+  };
+  writeJsonAtomic(join(overlay.dir, 'start.json'), start);
+}

@@ -1,0 +1,78 @@
+/** The overlays of an image on an installed host. */
+import { mkdtempSync } from 'node:fs';
+import { basename, join } from 'node:path';
+import { beforeAll, expect, it } from 'vitest';
+import { createNotes, handleOtherWrites, keepForgottenData, type OverlayStage } from '../support/overlay-data.ts';
+import { initCluster, useHosts, waitUntilHealthy } from './support/cluster.ts';
+import { networkPackages } from './support/network-images.ts';
+import { recoverAfterFailures } from './support/services.ts';
+
+const { hosts, at } = useHosts(1, { voters: 0, also: networkPackages, plainDisk: true, privateNetworks: true });
+recoverAfterFailures(hosts);
+
+beforeAll(async () => {
+  await initCluster(at(0));
+  await waitUntilHealthy(at(0), 1);
+}, 400_000);
+
+const stage: OverlayStage = {
+  async cli(args, code, input = '') {
+    const result = await at(0).run(['claudecluster', ...args], { input, timeoutMs: 200_000 });
+    expect(result.code, `${args.join(' ')}\n${result.stdout}${result.stderr}`).toBe(code);
+    return result;
+  },
+  createProject() {
+    const dir = mkdtempSync(join(at(0).root, 'root/notes-'));
+    return { dir, path: `/root/${basename(dir)}` };
+  },
+};
+
+const store = '/var/lib/claudecluster/services/.overlays';
+const shell = (script: string): Promise<string> => at(0).ok(['sh', '-ec', script]);
+const patiently = { timeout: 120_000, interval: 1_000 };
+
+it('a process keeps its overlay through a crash and a power cut, and its check sees it', {
+  timeout: 600_000,
+}, async () => {
+  const { deploy, inside, both } = createNotes(stage, 'board');
+  const health = { exec: ['grep', '-q', 'rendered', '/app/index.html'] };
+  await deploy('1.0.0', { health, processes: { worker: { run: 'obey worker', health } } });
+  expect(await inside('1.0.0', 'awk \'$2 == "/" { print $3 }\' /proc/mounts; echo 1 > store/note; sync')).toBe(
+    'overlay\n',
+  );
+
+  await shell("systemctl kill --signal=KILL 'claudecluster-process-web.*@board.service'");
+  await expect.poll(() => inside('1.0.0', 'cat /var/starts store/note'), patiently).toBe('start\nstart\n1\n');
+  await at(0).cutPower();
+  await at(0).boot();
+  await waitUntilHealthy(at(0), 1);
+  await expect.poll(() => inside('1.0.0', 'cat /var/starts store/note'), patiently).toBe('start\nstart\nstart\n1\n');
+  expect(await shell('cat /var/lib/claudecluster/services/board/dist/_image/app/index.html')).toBe('template\n');
+
+  // The overlay with data outlasts its release, and that of the worker does not.
+  await both(['services', 'remove', 'board', '--keep-data', '--yes']);
+  await expect.poll(() => shell(`ls ${store}/board | sed s/.*_//`), patiently).toBe('web\n');
+  expect(await deploy('2.0.0', {}, { code: 3 })).toContain('`data: [store]`');
+  await deploy('2.0.0', { data: ['store'] });
+  expect(await inside('2.0.0', 'cat store/note')).toBe('1\n');
+  await both(['services', 'remove', 'board', '--yes']);
+  await expect
+    .poll(() => shell(`ls ${store}; grep -c claudecluster-overlays /proc/1/mounts || true`), patiently)
+    .toBe('0\n');
+});
+
+it('a rehearsal writes to fresh overlays, which it leaves nowhere', { timeout: 600_000 }, async () => {
+  const { deploy, both } = createNotes(stage, 'ledger');
+  await deploy('1.0.0', { data: ['store'] });
+  const isOverlay = `[ "$(awk '$2 == "/" { print $3 }' /proc/mounts)" = overlay ]`;
+  const fields = { data: ['store'], rehearse: true, releaseCommand: ['sh', '-ec', isOverlay] };
+  expect(await deploy('1.1.0', fields)).toContain('Rehearsal');
+  expect(await shell(`ls ${store}/ledger /run/claudecluster-overlays/ledger`)).not.toMatch(/run\+|copy-/);
+  await both(['services', 'remove', 'ledger', '--yes']);
+});
+
+it('an image without a `data` line loses nothing', { timeout: 900_000 }, () => keepForgottenData(stage));
+
+it('late writes, false alarms and the files of a job each have a way out', { timeout: 900_000 }, () =>
+  handleOtherWrites(stage),
+);
