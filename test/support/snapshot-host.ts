@@ -39,6 +39,7 @@ export async function createSnapshotHost(keys: RepositoryKeys, runStep: RunStep)
     ...deps,
     keyFile,
     keeper: () => ['keeper'],
+    log: vi.fn(),
     databases: { postgres: database, redis },
     runStep,
     envFile: join(dir, 'shop.env'),

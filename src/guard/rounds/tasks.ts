@@ -1,9 +1,9 @@
 /** The tasks that give a host the plan of its rounds, and take it away. */
-import { rmSync } from 'node:fs';
+import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { removeDurable, writeJsonAtomic } from '../../base/files.ts';
 import { isCount } from '../../base/strict-fields.ts';
-import { ClusterError } from '../../errors.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
 import { defaultRoundSettings } from '../../ports/rounds.ts';
 import type { RoundsPlan, SnapshotOrder } from '../../ports/snapshots.ts';
 import { deleteTrees } from '../../release/trash.ts';
@@ -33,12 +33,20 @@ async function startRounds(run: Conductor, { plan }: { plan: RoundsPlan }): Prom
   return {};
 }
 
+/** Reports a failure after which the task continues. */
+function logFailure({ log, mask }: Conductor, consequence: string, thrown: unknown): void {
+  const { message, detail } = asClusterError(thrown);
+  log(`rounds: ${consequence}: ${mask([message, detail.seen].filter(Boolean).join(': '))}`);
+}
+
 /** The report goes last, so that the leader repeats a task that has failed. */
 async function endRounds(run: Conductor): Promise<object> {
   const { base, disk } = run;
   await run.rounds?.stop();
   // Keys that no longer open must not keep the slot.
-  await closeRounds({ conductorOf: () => run, log() {} }, run.signal).catch(() => {});
+  await closeRounds({ conductorOf: () => run, log: run.log }, run.signal).catch((thrown: unknown) =>
+    logFailure(run, 'cannot save the closing round, so restores reach only up to the last one', thrown),
+  );
   removeDurable(planFile(base), disk);
   for (const file of progressFiles(base)) rmSync(file, { force: true });
   // Nothing may start a sealed database. It writes no log, and the slot has its limit.
@@ -55,9 +63,13 @@ async function endRounds(run: Conductor): Promise<object> {
  */
 export async function dropLeftoverSlot(run: Conductor, isRemoval = false): Promise<void> {
   if (!isRemoval && readPlan(run.base) !== null) return;
-  const slot = await stampDirectory(run.state, join(postgresRoot(''), 'pg_replslot', slotName)).catch(() => null);
-  if (slot === null) return;
-  await collectInSpool(run, { kind: 'drop-slot' }).catch(() => {});
+  if (!existsSync(run.state)) return;
+  try {
+    if ((await stampDirectory(run.state, join(postgresRoot(''), 'pg_replslot', slotName))) === null) return;
+    await collectInSpool(run, { kind: 'drop-slot' });
+  } catch (thrown) {
+    logFailure(run, 'cannot drop a leftover replication slot, so the next snapshot tries again', thrown);
+  }
   if (readPlan(run.base) === null) await deleteTrees([roundsDirOf(run.store)]);
 }
 

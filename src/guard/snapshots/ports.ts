@@ -77,6 +77,8 @@ export interface ConductorDeps extends InstanceFiles {
   findOperatorFiles?(): string[];
   /** Whether the service can keep files only in its state directory. Default: it can elsewhere too. */
   isConfined?(): boolean;
+  /** Writes to the host's log, for a failure that ends no task. */
+  log(line: string): void;
   /** Keeps the output of a step that failed, which viewers must not see. Returns where to read it. */
   keepOutput?(lines: string[]): string;
   /** Adds output of a rehearsal to the service's log. Never throws. */

@@ -69,6 +69,7 @@ async function main([service = '', id = '']: string[]): Promise<number> {
     withLayerGate: (work) => withLayerGate(paths, work),
     keeper: () => packagedKeeper(host.package),
     hostNetwork: read('network'),
+    log,
     keepOutput(lines) {
       for (const line of lines) log(line);
       return `journalctl -u ${taskUnit(paths, id)} on that host`;

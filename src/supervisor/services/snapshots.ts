@@ -66,6 +66,7 @@ export function createSupervisedSnapshots(deps: SnapshotDeps): SupervisedSnapsho
   const conductorOf = (id: string): ConductorDeps => ({
     ...deps,
     ...paths,
+    log: deps.log,
     store,
     metaDir,
     rounds,
