@@ -13,7 +13,14 @@ import {
 } from '../../client/context.ts';
 import { parseCount } from '../../client/duration.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
-import { failureLines, nodesTable, recordHead, reportLines, updatesTable } from '../../client/render/report.ts';
+import {
+  failureLines,
+  markInterrupted,
+  nodesTable,
+  recordHead,
+  reportLines,
+  updatesTable,
+} from '../../client/render/report.ts';
 import { type Line, line } from '../../client/render/text.ts';
 import { reportOf } from '../../client/report.ts';
 import { deploymentOf, updateToControl, updateToShow } from '../../client/select-update.ts';
@@ -156,7 +163,7 @@ function recordBody(record: UpdateRecord): Line[] {
   // The result has the output of a failed job already.
   const failure = record.failure && record.failure.kind !== 'job' ? [[], ...failureLines(record.failure)] : [];
   const wait = record.waiting && record.outcome === null ? [line(waitText(record, record.waiting))] : [];
-  const nodes = nodesTable(deployReportOf(record, 0, 0).nodes, line('-'));
+  const nodes = nodesTable(markInterrupted(deployReportOf(record, 0, 0).nodes, record), line('-'));
   return [...deployResultLines(record), ...wait, [], ...nodes, ...failure];
 }
 

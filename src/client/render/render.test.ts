@@ -3,7 +3,7 @@ import { clusterConditions } from '../../cluster/control/conditions.ts';
 import { reportOf } from '../report.ts';
 import { fakePlan, fakeRecord, fakeStatus, fakeTask, newRelease, oldRelease } from '../testing/documents.ts';
 import { conditionLines } from './conditions.ts';
-import { recordHead, releasesTable, reportLines, updatesTable } from './report.ts';
+import { markInterrupted, recordHead, releasesTable, reportLines, updatesTable } from './report.ts';
 import { statusLines } from './status.ts';
 import { fit, type Line, line, paint, paintAll, span, table } from './text.ts';
 import { planLines } from './update-plan.ts';
@@ -158,6 +158,16 @@ took 30.0s, transferred 8.0 kB, Raft leader changes 1, from 0.1.0 09ab09ab09
 details: claudecluster updates show u-1
 `,
     );
+  });
+
+  it('calls only the nodes interrupted at which an operator has stopped the rollout', () => {
+    const endedAt = (nodeId: string, kind: 'operator' | 'health') => {
+      const failure = { nodeId, kind, phase: 'staged' as const, seen: '', wanted: '', next: '', evidence: [] };
+      return { ...fakeTask(nodeId), phase: 'failed' as const, failure };
+    };
+    const record = fakeRecord({ tasks: [fakeTask('n1'), endedAt('n2', 'operator'), endedAt('n3', 'health')] });
+    const nodes = markInterrupted(reportOf(record, 0, 0).nodes, record);
+    expect(nodes.map(({ phase }) => phase)).toEqual(['committed', 'interrupted', 'failed']);
   });
 
   it('of a failure carries the evidence and what an operator must do', () => {

@@ -92,6 +92,14 @@ export function nodesTable(nodes: UpdateReport['nodes'], noRelease = line('unkno
   return table(head, rows, '  ');
 }
 
+/** A node at which an operator has stopped the rollout has not failed. `--json` keeps the stored phase. */
+export function markInterrupted(nodes: UpdateReport['nodes'], { tasks }: UpdateRecord): UpdateReport['nodes'] {
+  return nodes.map((node) => {
+    const { phase, failure } = tasks.findLast(({ nodeId }) => nodeId === node.nodeId) ?? {};
+    return phase === 'failed' && failure?.kind === 'operator' ? { ...node, phase: 'interrupted' } : node;
+  });
+}
+
 /** "stage 1.2s, health 800ms" */
 export function stepsText(durationsMs: Record<string, number>): string {
   return Object.entries(durationsMs)
