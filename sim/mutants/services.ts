@@ -191,8 +191,18 @@ const processMutants: Mutant[] = [
   ]),
   mutant('a rollback leaves the workers on the failed release', 'one trial', [
     'guard/service/requests/replica-requests.ts',
-    'if (web?.series === undefined) return;',
-    "if (web?.series === undefined || (web.trialId === '' && recordedReplicas(deps).length > 0)) return;",
+    'if (web?.series === undefined) return [];',
+    "if (web?.series === undefined || (web.trialId === '' && recordedReplicas(deps).length > 0)) return [];",
+  ]),
+  mutant('the soak of a replica begins before its program runs', 'one trial', [
+    'agent/services/health/confirm-program.ts',
+    '!host.isStartingOrEnding?.(name, replica)',
+    'host',
+  ]),
+  mutant('a replica that has just got the release restarts again', 'one start', [
+    'guard/service/requests/replica-requests.ts',
+    'restartReplicas?.(names, findDue)',
+    'restartReplicas?.(names)',
   ]),
 ];
 

@@ -28,6 +28,8 @@ export interface Features {
   oneWay: boolean;
   /** Only with `processes`: good workers recycle, and `web` leaves checks unanswered on trial. */
   busy: boolean;
+  /** Only with `processes`: the guard of a replica takes time before and after it records a start. */
+  slowStarts: boolean;
   /** The manifests have the default `ready` and `soak`. */
   defaultTimes: boolean;
   /** Only with `errors`: each host gets 1 to 20 requests a second. */
@@ -63,6 +65,7 @@ export const featureNames = [
   'quorum',
   'oneWay',
   'busy',
+  'slowStarts',
   'defaultTimes',
   'fewRequests',
   'watch',
@@ -90,6 +93,7 @@ export const noFeatures: Features = {
   quorum: 0,
   oneWay: false,
   busy: false,
+  slowStarts: false,
   defaultTimes: false,
   fewRequests: false,
   watch: false,
@@ -124,6 +128,8 @@ export function featuresOf(seed: number): Features {
   const mayCopy = main.jobs && !main.snapshots && main.quorum === 0;
   // With this name, no seed of an older mutant has local copies.
   const localCopies = mayCopy && random.fork('local copies 898').chance(0.15);
+  // With this name, no seed of an older mutant has slow starts.
+  const slowStarts = main.processes && !main.busy && random.fork('slow starts 1699').chance(0.2);
   const times = { defaultTimes: defaultTimes || unattendedTrial };
   return {
     ...main,
@@ -135,6 +141,7 @@ export function featuresOf(seed: number): Features {
     surroundings,
     unattendedTrial,
     localCopies,
+    slowStarts,
   };
 }
 

@@ -261,10 +261,10 @@ export class SimInstance implements Instance {
         jobs,
         runs,
         ...(world.moves && { snapshots: world.moves.tasksOf(this, proc, () => this.guard) }),
-        async restartReplicas(names) {
+        async restartReplicas(names, findDue = () => names) {
           for (const name of names) {
             if (isSlot(name)) web.restart(name, 'requested');
-            else replicas.restart(name);
+            else replicas.restart(name, () => findDue().includes(name));
           }
         },
         ...(world.features.domains && {

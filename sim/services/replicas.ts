@@ -1,8 +1,11 @@
 /** A model of the service manager's replicas, for one instance in one boot. The real guard decides about each start. */
 
+import { readProcess } from '../../src/guard/service/files.ts';
 import type { ServiceGuardDeps } from '../../src/guard/service/ports.ts';
+import { isCurrent, readSelection } from '../../src/guard/service/replicas.ts';
 import { afterExit, type ServiceExit } from '../../src/guard/service/start/exit.ts';
 import { beforeReplicaStart } from '../../src/guard/service/start/replica-start.ts';
+import type { StartPlan } from '../../src/guard/service/start/start.ts';
 import type { Event, Proc } from '../world/scheduler.ts';
 import type { Release } from './applications.ts';
 import type { Instance, ReplicaApp, Replicas } from './types.ts';
@@ -10,6 +13,9 @@ import type { Instance, ReplicaApp, Replicas } from './types.ts';
 export class SimReplicas implements Replicas {
   readonly running = new Map<string, ReplicaApp>();
   readonly recycling = new Map<string, ReplicaApp>();
+  readonly launching = new Set<string>();
+  /** By each replica whose slow guard runs: the requests to restart it that wait for that guard. */
+  private readonly waiting = new Map<string, (() => boolean)[]>();
   private readonly launchedAtMs = new Map<string, number>();
   private readonly instance: Instance;
   private readonly proc: Proc;
@@ -23,10 +29,14 @@ export class SimReplicas implements Replicas {
     this.guard = guard;
   }
 
-  restart(name: string): void {
+  restart(name: string, isDue: () => boolean): void {
     const { world } = this.instance;
     const app = this.running.get(name);
     if (this.proc.dead || app?.isStopping) return;
+    const waiting = this.waiting.get(name);
+    if (waiting !== undefined) return void waiting.push(isDue);
+    if (app !== undefined && world.features.slowStarts && this.isUpToDate(name))
+      world.violate('one start', `${this.instance.name} restarts ${name}, which is up to date`);
     if (app !== undefined) app.isStopping = true;
     const stopMs = app?.release.slowReplicas ? app.stopMs : world.random.pick([1, 30, 30, 200]);
     this.schedule(name, stopMs, () => {
@@ -50,12 +60,19 @@ export class SimReplicas implements Replicas {
     if (isOrderly) for (const name of this.running.keys()) this.exit(name, 'by-hand');
     this.running.clear();
     this.recycling.clear();
+    this.launching.clear();
   }
 
   illness(name: string): string {
     const app = this.running.get(name);
     if (app === undefined) return 'not running';
     return this.instance.world.sched.now() >= app.failsAtMs ? 'exit code 1' : '';
+  }
+
+  private isUpToDate(name: string): boolean {
+    const guard = this.guard();
+    const wanted = readSelection(guard, readProcess(guard)).wanted.find((one) => one.name === name);
+    return wanted !== undefined && isCurrent(wanted, readProcess(guard, name));
   }
 
   private schedule(name: string, ms: number, act: () => void): void {
@@ -85,8 +102,28 @@ export class SimReplicas implements Replicas {
   }
 
   private start(name: string, backoffMs: number): void {
+    if (this.instance.world.features.slowStarts) this.startSlowly(name, backoffMs);
+    else this.follow(name, beforeReplicaStart(this.guard(), name), backoffMs);
+  }
+
+  private startSlowly(name: string, backoffMs: number): void {
+    const { random } = this.instance.world;
+    const waiting: (() => boolean)[] = [];
+    this.waiting.set(name, waiting);
+    this.schedule(name, random.pick([1, 100, 300]), () => {
+      const plan = beforeReplicaStart(this.guard(), name);
+      this.launching.add(name);
+      this.schedule(name, random.pick([1, 100, 400]), () => {
+        this.launching.delete(name);
+        this.waiting.delete(name);
+        this.follow(name, plan, backoffMs);
+        if (waiting.some((isDue) => isDue())) this.restart(name, () => true);
+      });
+    });
+  }
+
+  private follow(name: string, { run, release, why }: StartPlan, backoffMs: number): void {
     const { world } = this.instance;
-    const { run, release, why } = beforeReplicaStart(this.guard(), name);
     if (this.proc.dead) return;
     world.trace.line(`${this.instance.name} ${name} starts ${run === null ? `nothing: ${why}` : world.label(release)}`);
     if (run !== null) this.launch(name, world.release(release), run.secrets.PASSWORD, backoffMs);

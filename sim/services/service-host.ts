@@ -77,6 +77,7 @@ export function serviceHostOf(host: Host, proc: Proc): ServiceHost {
     request: (name, request) => host.instance(name).request(proc, request),
     process: (name) => readProcess(filesOf(name)),
     replicas: (name) => readReplicas(filesOf(name)),
+    isStartingOrEnding: (name, replica = '') => host.instance(name).replicas.launching.has(replica),
     ...(host.world.features.domains && { proxy: proxyOf(host, proc), beside: (name) => readBeside(filesOf(name)) }),
     ...(host.world.features.surroundings && { memoryUse: (name) => host.instance(name).surroundings.memoryUse() }),
     note(name, note) {

@@ -256,6 +256,8 @@ export interface Replicas {
   readonly running: ReadonlyMap<string, ReplicaApp>;
   /** Those that have exited with 0 after their work, until their next start. */
   readonly recycling: ReadonlyMap<string, ReplicaApp>;
+  /** Those whose start the guard has recorded, until their program runs. */
+  readonly launching: ReadonlySet<string>;
   crash(name: string): void;
   /** Returns why its check would fail now, or ''. */
   illness(name: string): string;

@@ -363,6 +363,11 @@ export interface ServiceHost {
   process(name: string): ServiceProcess | null;
   /** The replicas that have started and have not been retired, by name. It throws errno errors. Default: none. */
   replicas?(name: string): Map<string, ServiceProcess>;
+  /**
+   * Whether the service manager is still preparing the start of `web` or of a replica, or has yet to record its exit. Its
+   * record then says 'running' although its program does not run. Never throws. Default, and in doubt: false.
+   */
+  isStartingOrEnding?(name: string, replica?: string): boolean;
   /** Returns null if no process runs beside `web`, or is about to. Reads only a few small files. Default: null. */
   beside?(name: string): BesideProcess | null;
   /** The bytes that `web` and the other processes of each service use. Default: unknown. */

@@ -11,7 +11,11 @@ import { type Account, type UnitSettings, wordsOf } from './unit-settings.ts';
 /** A server opens its ports and files before its connections, of which it may have many thousands. */
 const descriptorsMax = 2_000;
 
-/** Unlike the rest, it needs no root. */
+/** Returns undefined if the control group does not exist. It needs no root. */
+export const directoryOf = (controlGroup: string): string | undefined =>
+  ['', 'unified', 'systemd'].map((kind) => join('/sys/fs/cgroup', kind, controlGroup)).find(existsSync);
+
+/** It needs no root either. */
 export function processesOf(controlGroup: string): string[] {
   const pids: string[] = [];
   const walk = (dir: string): void =>
@@ -20,7 +24,7 @@ export function processesOf(controlGroup: string): string[] {
       for (const entry of readdirSync(dir, { withFileTypes: true }))
         if (entry.isDirectory()) walk(join(dir, entry.name));
     });
-  const dir = ['', 'unified', 'systemd'].map((kind) => join('/sys/fs/cgroup', kind, controlGroup)).find(existsSync);
+  const dir = directoryOf(controlGroup);
   if (controlGroup !== '' && dir !== undefined) walk(dir);
   return pids;
 }

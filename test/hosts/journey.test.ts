@@ -114,14 +114,9 @@ describe('the journey of a shop', { timeout: 600_000 * patience }, () => {
   step('a release whose worker crashes is rolled back', async () => {
     await writeVersion('1.2.0');
     writeFileSync(join(laptop.home, 'shop/worker.js'), "throw new Error('no such queue');");
-    // A slow host needs all of the short soak to start the worker, so this release gets the default.
-    const manifest = join(laptop.home, 'shop/claudecluster.yaml');
-    const usual = readFileSync(manifest, 'utf8');
-    writeFileSync(manifest, usual.replace('soak: 2s\n', ''));
     await withVisitors([host1], async () => {
       expect(await claudecluster('deploy --yes', { exitCode: 4 })).toMatch(/no such queue.*rolled back to 1.1.0/s);
     });
-    writeFileSync(manifest, usual);
     expect(await visit(host1, '/echo/0')).toBe('host1 1.1.0');
     expect(await order(host1, 'berries')).toBe('shipped by 1.1.0');
   });

@@ -1,7 +1,7 @@
 /** A service with several processes under systemd, on one host. */
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { beforeAll, expect, it } from 'vitest';
+import { beforeAll, expect, it, onTestFinished } from 'vitest';
 import { readTextOrNull } from '../../src/base/files.ts';
 import { waitFor } from '../support/wait.ts';
 import { addWorkerScript, eventsOf, work } from '../support/workers.ts';
@@ -76,6 +76,14 @@ it('a worker that crashes on trial rolls back web and the other processes, witho
   const { failure, text } = await waitForResult(host, 'shop');
   expect(failure?.seen, text).toBe('mail.1 started 3 times, exit code 3');
   expect(failure?.evidence).toContain('mail.1: cannot import tasks');
+});
+
+it('a worker that crashes at once is not committed although its launch takes longer than the soak', async () => {
+  const launcher = '/usr/lib/claudecluster/service-launch';
+  await host.ok(['sed', '-i', '1a sleep 5', launcher]);
+  onTestFinished(async () => void (await host.ok(['sed', '-i', '2d', launcher])));
+  const { failure, text } = await deploy(host, release({ worker: { run: ['false'] } }, { soak: '2s' }));
+  expect(failure?.seen, text).toMatch(/worker\.1 started 3 times|then (failed|ended)/);
 });
 
 it("replicas have the service's user, sandbox, secrets and drop-ins, and their own limits", async () => {

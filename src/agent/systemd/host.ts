@@ -95,6 +95,7 @@ import { measureUnits, sampleMemory } from './memory.ts';
 import { operatorsDropIns, stampBuildSettings, stampImageSettings } from './sandbox-settings.ts';
 import { createSignFollower } from './sign-follower.ts';
 import { createSocketUnits } from './socket-units.ts';
+import { isStartingOrEnding } from './unit-program.ts';
 
 export interface SystemdHostDeps {
   paths: HostPaths;
@@ -188,6 +189,7 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
         }),
       );
     },
+    isStartingOrEnding: (name, replica) => isStartingOrEnding(of(name), replica),
     beside(name) {
       const paths = of(name);
       const record = readBeside({ ...paths, bootId });

@@ -196,8 +196,9 @@ export interface ServiceUnit {
    * Like `restart` for each of these replicas, with `beforeReplicaStart`. That runs only when all processes of the
    * replica have ended, also before a restart after a crash. A `Slot` is such a name too, and `followSlot` follows each
    * of its starts. Default: releases have only `web`.
+   * @param findDue a manager that has had to wait asks it last, and restarts only the names that it still returns
    */
-  restartReplicas?(names: string[]): Promise<void>;
+  restartReplicas?(names: string[], findDue?: () => string[]): Promise<void>;
   /**
    * The next stop of the running `web`, in place or in this slot, gets `spec.stopMs` instead of the time with which it has
    * started. Never throws. Default: it keeps that time.

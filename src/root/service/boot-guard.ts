@@ -83,10 +83,10 @@ function needsOwnGuard(guard: SystemdGuard): boolean {
 async function decideStarts(plain: SystemdGuard, log: RootLog): Promise<Decided[]> {
   const guard = withReplicas(plain);
   const slots: Slot[] = [];
-  const restartReplicas = async (names: string[]): Promise<void> => {
+  const restartReplicas = async (names: string[], findDue?: () => string[]): Promise<void> => {
     slots.push(...names.filter(isSlot));
     const others = names.filter((name) => !isSlot(name));
-    if (others.length > 0) await guard.unit.restartReplicas?.(others);
+    if (others.length > 0) await guard.unit.restartReplicas?.(others, findDue);
   };
   await prepareStart({ ...guard, unit: { ...guard.unit, restartReplicas } }, log);
   for (const slot of slots) await planReplicaStart(plain, slot, log, async (hasChanged) => hasChanged);

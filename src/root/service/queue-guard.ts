@@ -37,10 +37,10 @@ export function withQueueGuard(guard: SystemdGuard, log: RootLog): SystemdGuard 
         // A failed attempt may have recorded a start that never happened.
         if (result !== 'done') await unit.restart(result === 'declined' ? isDone : undefined);
       },
-      async restartReplicas(names) {
+      async restartReplicas(names, findDue) {
         const [name] = names;
-        if (names.length > 1 || !isSlot(name) || (await restartHere(guard, log, name)) !== 'done')
-          await unit.restartReplicas?.(names);
+        const result = names.length === 1 && isSlot(name) ? await restartHere(guard, log, name) : 'declined';
+        if (result !== 'done') await unit.restartReplicas?.(names, result === 'declined' ? findDue : undefined);
       },
     },
   };

@@ -7,7 +7,9 @@ import { tempDir } from '../../../test/support/temp.ts';
 import { createSystemdHost } from '../../agent/systemd/host.ts';
 import { switchLink } from '../../base/files.ts';
 import { readProcess } from '../../guard/service/files.ts';
+import { applyRequest } from '../../guard/service/requests/requests.ts';
 import { startBeside } from '../../guard/service/slots/slot-requests.ts';
+import { afterExit } from '../../guard/service/start/exit.ts';
 import type { ProcessSpec } from '../../ports/services.ts';
 import { createServiceBase } from '../../services/base-directory.ts';
 import { addServiceRelease } from '../../services/testing/service-tree.ts';
@@ -17,7 +19,7 @@ import { hostPaths } from '../../systemd/host-paths.ts';
 import { checkUnit, eventsOf, replicaUnit, servicePaths } from '../../systemd/service-paths.ts';
 import { unitFile } from './derived-unit.ts';
 import { prepareReplicaStart, withReplicas } from './replicas.ts';
-import { createSystemdGuard, noReleaseWork, prepareStart } from './unit.ts';
+import { createSystemdGuard, decidingMark, noReleaseWork, prepareStart } from './unit.ts';
 
 const template = join(repoRoot, 'packaging/files/systemd/claudecluster-service@.service');
 const worker: ProcessSpec = {
@@ -41,10 +43,16 @@ function setUp() {
     switchLink(join(paths.base, 'dist'), `releases/${addServiceRelease(paths.base, spec)}`);
   };
   install();
-  const systemd = { state: 'inactive', refuses: '', calls: [] as string[] };
+  const systemd = {
+    state: 'inactive',
+    refuses: '',
+    calls: [] as string[],
+    meanwhile: (_verb: string): unknown => null,
+  };
   const guard = withReplicas(
     createSystemdGuard(hostPaths(root), paths, noReleaseWork, async ([verb = '']) => {
       systemd.calls.push(verb);
+      await systemd.meanwhile(verb);
       if (verb === systemd.refuses) throw new Error('timed out');
       const dropIns = `${join(paths.dropIns, '10-release.conf')} ${override}`;
       return `ActiveState=${systemd.state}\nFragmentPath=${template}\nDropInPaths=${dropIns}\n`;
@@ -57,6 +65,10 @@ function setUp() {
     host: createSystemdHost({ paths: hostPaths(root), clock: guard.clock }),
     startWeb: () => prepareStart(guard, () => {}),
     startWorker: () => prepareReplicaStart(guard, 'worker.1', () => {}),
+    markStarted(replica?: string): void {
+      const { incarnation, release } = readProcess(guard, replica) ?? {};
+      writeFileSync(eventFile(eventsOf(paths, replica), 'started'), `i1 ${incarnation} ${release} 7`);
+    },
     hasPlan: (replica?: string) => existsSync(eventFile(eventsOf(paths, replica), 'plan')),
     unit: () => readFileSync(unitFile(paths, replicaUnit('shop', 'worker.1')), 'utf8').split('\n'),
   };
@@ -141,4 +153,50 @@ it('a slot gets a port that stays and a check of its own, and the daemon sees it
   expect(host.beside?.('shop')).toMatchObject({ state: 'exited', why: 'exit code 1', crashes: 1 });
   expect([await start(), host.beside?.('shop')?.crashes]).toEqual([port, 1]);
   expect(port).toBeGreaterThanOrEqual(11_000);
+});
+
+type SetUp = ReturnType<typeof setUp>;
+const fenced = { updateId: 'd1', epoch: 1 };
+
+it.each<[string, (all: SetUp) => Promise<void>]>([
+  [
+    'another release',
+    ({ install, startWeb }) => {
+      install({ stopMs: 2_000 });
+      return startWeb();
+    },
+  ],
+  ['a restart', ({ guard }) => applyRequest(guard, { verb: 'restart', process: 'worker', ...fenced })],
+  ['a start', ({ guard }) => applyRequest(guard, { verb: 'start', ...fenced })],
+])('a crashed replica that systemd starts during the request for %s is not restarted again', async (_, request) => {
+  const all = setUp();
+  const { guard, systemd, startWeb, startWorker } = all;
+  await startWeb();
+  await startWorker();
+  all.markStarted();
+  afterExit(guard, { how: 'itself', exitCode: 1, signal: null }, 'worker.1');
+  systemd.calls = [];
+  systemd.meanwhile = (verb) => verb === 'reset-failed' && startWorker();
+  await request(all);
+  expect(readProcess(guard, 'worker.1')).toMatchObject({ state: 'running', release: readProcess(guard)?.release });
+  expect(systemd.calls).not.toContain('restart');
+});
+
+it('the daemon knows that systemd has yet to start a replica that the guard has recorded', async () => {
+  const { host, startWeb, startWorker, markStarted } = setUp();
+  await startWeb();
+  await startWorker();
+  expect(host.isStartingOrEnding?.('shop', 'worker.1')).toBe(true);
+  markStarted('worker.1');
+  expect(host.isStartingOrEnding?.('shop', 'worker.1')).toBe(false);
+});
+
+it('a start that a hanging queue has only recorded is repeated', async () => {
+  const { guard, systemd, startWeb } = setUp();
+  await startWeb();
+  writeFileSync(decidingMark(guard.paths, 'worker.1'), '');
+  systemd.calls = [];
+  const hurried = withReplicas({ ...guard, clock: { ...guard.clock, sleep: async () => {} } });
+  await hurried.unit.restartReplicas?.(['worker.1'], () => []);
+  expect(systemd.calls).toContain('restart');
 });

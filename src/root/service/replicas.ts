@@ -54,7 +54,7 @@ export function withReplicas(guard: SystemdGuard): SystemdGuard {
     ...guard,
     unit: {
       ...unit,
-      restartReplicas: (names) => restartReplicas(guard, names),
+      restartReplicas: (names, findDue) => restartReplicas(guard, names, findDue),
       async refresh() {
         await unit.refresh?.();
         await recordExits(guard, readSlots(guard));
@@ -89,19 +89,22 @@ ${settings ?? ''}`;
 }
 
 /** See `ServiceUnit.restartReplicas`. */
-async function restartReplicas(guard: SystemdGuard, names: string[]): Promise<void> {
+async function restartReplicas(guard: SystemdGuard, names: string[], findDue = () => names): Promise<void> {
   const { paths, service, disk, systemctl } = guard;
   await createUnits(guard, names);
-  await waitForGuards(guard, names);
-  const units = names.map((name) => replicaUnit(service, name));
+  const abandoned = await waitForGuards(guard, names);
+  const unitOf = (name: string): string => replicaUnit(service, name);
   // An operator may have added a start limit. The command fails for a unit that is not loaded.
-  await systemctl(['reset-failed', ...units]).catch(() => '');
-  for (const name of names) {
+  await systemctl(['reset-failed', ...names.map(unitOf)]).catch(() => '');
+  const stillDue = [...findDue(), ...abandoned];
+  const due = names.filter((name) => stillDue.includes(name));
+  if (due.length === 0) return;
+  for (const name of due) {
     disk.mkdir(eventsOf(paths, name));
     writeTextAtomic(eventFile(eventsOf(paths, name), 'requested'), '', disk);
     rmSync(eventFile(eventsOf(paths, name), 'retiring'), { force: true });
   }
-  await systemctl(['restart', '--no-block', ...units]);
+  await systemctl(['restart', '--no-block', ...due.map(unitOf)]);
 }
 
 /** A unit that exists keeps its text, because its process must stop with the settings that it started with. */
@@ -120,19 +123,24 @@ async function createUnits(guard: SystemdGuard, names: string[]): Promise<void> 
   }
 }
 
-/** A restart would join a running guard, which may have read the state before our change. */
-async function waitForGuards({ paths, service, clock, systemctl }: SystemdGuard, names: string[]): Promise<void> {
+/**
+ * A restart would join a running guard, which may have read the state before our change. Returns the names for which the
+ * queue hangs: it may have recorded a start that never happens.
+ */
+async function waitForGuards({ paths, service, clock, systemctl }: SystemdGuard, names: string[]): Promise<string[]> {
   const untilMs = clock.nowMs() + programLimitMs;
   let busy = names;
   for (let poll = 0; poll < guardPolls && clock.nowMs() < untilMs; poll += 1) {
     const units = busy.map((name) => startUnit(service, name));
     const states = (await systemctl(['show', ...units, '--property=ActiveState'])).match(/(?<=^ActiveState=).*/gm);
     busy = busy.filter((name, at) => states?.[at]?.endsWith('activating') || existsSync(decidingMark(paths, name)));
-    if (busy.length === 0) return;
+    if (busy.length === 0) return [];
     await clock.sleep(50);
   }
   // A queue that hangs must not keep a guard from running (P3).
-  for (const name of busy) rmSync(decidingMark(paths, name), { force: true });
+  const abandoned = busy.filter((name) => existsSync(decidingMark(paths, name)));
+  for (const name of abandoned) rmSync(decidingMark(paths, name), { force: true });
+  return abandoned;
 }
 
 /** Runs before each start of the instance. Its choice of a slot depends on which of them still run. */

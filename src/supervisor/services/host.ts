@@ -95,6 +95,11 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
     },
     beside: (name) => readBeside({ base: pathsOf(name).base, bootId }),
     replicas: (name) => readReplicas({ base: pathsOf(name).base, bootId }),
+    isStartingOrEnding(name, replica) {
+      const family = recordedFamily(pathsOf(name), replica);
+      // A full disk has no room for the record of the main process.
+      return family.main === null && membersOf(family, scanProcesses()).length === 0;
+    },
     async memory() {
       const table = scanProcesses();
       const bytesOf = (name: string): number => {

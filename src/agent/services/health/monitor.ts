@@ -26,6 +26,7 @@ import { createOverlayWatch } from '../findings/overlay-watch.ts';
 import { type SurroundingsDeps, TrialSurroundings } from '../findings/trial-surroundings.ts';
 import { type BesideDeps, closelyMs, createBesideMonitor } from './beside-monitor.ts';
 import { type CheckResult, examine, stillCopying } from './checks.ts';
+import { confirmProgram } from './confirm-program.ts';
 import { createFactsReader } from './disk-facts.ts';
 import {
   announcedOf,
@@ -432,7 +433,7 @@ async function checkOnce(instance: Monitored, before: InstanceStatus): Promise<v
   if (note.kind === 'write') instance.notes.write(note.process, all, state.watchingSinceMs, note.check);
 }
 
-/** Runs the health check. Returns null if it says nothing, because `web` is a worker that recycles. */
+/** Runs the health check. Returns null if it says nothing, because `web` is a worker that recycles, or has just ended. */
 function ask({ deps, name, state, notes }: Monitored, started: StartedCheck): Promise<CheckResult | null> {
   const { clock, host } = deps;
   const { before, checks, ownsSocket } = started;
@@ -447,9 +448,13 @@ function ask({ deps, name, state, notes }: Monitored, started: StartedCheck): Pr
     return excuseRateLimit(checks, result, { nowMs: clock.nowMs(), isNew, committedLimitedMs });
   };
   const check = (): Promise<CheckResult> => notes.timed(examine(deps, name, before, ownsSocket, excuse));
-  const isWorker = process?.port === null && process.state === 'running';
-  if (!isWorker || spec === null || spec.quorum || isPrevious) return check();
-  return checkWorker(clock, { process, readyMs: spec.readyMs, checks, check, read: () => host.process(name) });
+  if (process?.state !== 'running' || spec === null || isPrevious) return check();
+  const isWorker = process.port === null && !spec.quorum;
+  const answer = isWorker
+    ? checkWorker(clock, { process, readyMs: spec.readyMs, checks, check, read: () => host.process(name) })
+    : check();
+  const checked = { name, process, spec, checks, onTrial: before.onTrial };
+  return answer.then((result) => confirmProgram(host, checked, result, clock.nowMs()));
 }
 
 function checkReplicas(instance: Monitored, maxAgeMs: (intervalMs: number) => number): Promise<void> | undefined {

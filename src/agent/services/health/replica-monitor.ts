@@ -20,6 +20,7 @@ import type { ServiceHost, ServiceProcess } from '../../../services/service-host
 import { hasProcesses, specOfProcess } from '../../../services/spec.ts';
 import type { Crashes } from '../findings/findings.ts';
 import { type CheckResult, checkHealth, failedResult, healthOf, stillCopying } from './checks.ts';
+import { confirmProgram } from './confirm-program.ts';
 import {
   countRestarts,
   excuseRateLimit,
@@ -85,8 +86,10 @@ export function createReplicaMonitor(deps: ReplicaDeps, name: string, files: Ins
       return excuseRateLimit(checks, outcome, around);
     };
     const read = () => host.replicas?.(name).get(replica);
-    const result = await (record &&
+    const answer = await (record &&
       checkWorker(clock, { process: record, readyMs: spec.readyMs, checks, check, read }));
+    const result =
+      record && confirmProgram(host, { name, replica, process: record, spec, checks, onTrial }, answer, clock.nowMs());
     if (result !== null) recordCheck(checks, result, clock.nowMs());
     checking.delete(replica);
   };

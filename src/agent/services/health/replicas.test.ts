@@ -105,6 +105,7 @@ function setUp() {
     process: () => readProcess(guard),
     replicas: () => readReplicas(guard),
     listener: async () => ({ owner: 'service', ownPorts: [3000] }),
+    isStartingOrEnding: vi.fn((_name: string, _replica?: string) => false),
     note: vi.fn(),
     execCheck: vi.fn<ServiceHost['execCheck']>(async () => ({ failure: '' })),
     facts: vi.fn(),
@@ -742,5 +743,40 @@ describe('an assignment', () => {
     await refuses(commit());
     await clock.pass(1_500);
     await commit();
+  });
+});
+
+describe.each<[string, Partial<ServiceSpec>, string?]>([
+  ['`web` without a check', { port: null, health: { kind: 'process' } }],
+  ['a worker without a check', workers, 'worker.2'],
+  [
+    'a worker with a command',
+    { processes: { worker: process({ health: { kind: 'exec', argv: ['ok'] } }) } },
+    'worker.1',
+  ],
+])('on a slow host, %s', (_, spec, slow) => {
+  const isSlow = (_name: string, replica?: string): boolean => replica === slow;
+
+  it('begins its soak only when its program runs', async () => {
+    const { host, activate, clock, report, commit } = setUp();
+    host.isStartingOrEnding.mockImplementation(isSlow);
+    await activate('1', spec);
+    await clock.pass(3_000);
+    expect(await report()).toMatchObject({ state: 'starting', reason: expect.stringContaining('has not started yet') });
+    host.isStartingOrEnding.mockReturnValue(false);
+    await clock.pass(1_500);
+    await refuses(commit());
+    await clock.pass(2_000);
+    await commit();
+  });
+
+  it('gains no soak while its exit is being recorded', async () => {
+    const { host, activate, clock, report, commit } = setUp();
+    await activate('1', spec);
+    await clock.pass(1_200);
+    host.isStartingOrEnding.mockImplementation(isSlow);
+    await clock.pass(3_000);
+    expect((await report()).state).toBe('healthy');
+    await refuses(commit());
   });
 });

@@ -16,8 +16,13 @@ import { isSameVersion } from '../slots/slots.ts';
 import { placeOf } from '../slots/stored-slots.ts';
 import { drainMs, restartInstance, tryRouting } from '../slots/traffic.ts';
 
-async function restart({ unit }: ServiceGuardDeps, names: string[]): Promise<void> {
-  if (names.length > 0) await unit.restartReplicas?.(names);
+/**
+ * Restarts the replicas and slots that `findDue` selects from the records. The service manager may start a crashed one
+ * meanwhile, and the leader would take a second restart for another crash. Throws ClusterError.
+ */
+export async function restartDueReplicas({ unit }: ServiceGuardDeps, findDue: () => string[]): Promise<void> {
+  const names = findDue();
+  if (names.length > 0) await unit.restartReplicas?.(names, findDue);
 }
 
 /**
@@ -26,10 +31,13 @@ async function restart({ unit }: ServiceGuardDeps, names: string[]): Promise<voi
  */
 export async function followWeb(deps: ServiceGuardDeps): Promise<void> {
   if (deps.unit.proxy !== undefined) await tryRouting(deps);
-  const outdated = outdatedSlots(deps);
-  if (outdated.length > 0) await restart(deps, outdated);
+  await restartDueReplicas(deps, () => outdatedSlots(deps));
+  await restartDueReplicas(deps, () => findOutdatedReplicas(deps));
+}
+
+function findOutdatedReplicas(deps: ServiceGuardDeps): string[] {
   const web = readProcess(deps);
-  if (web?.series === undefined) return;
+  if (web?.series === undefined) return [];
   const { wanted } = readSelection(deps, web);
   const isOver = openTrial(deps.base) === null;
   const current = wanted.flatMap((one) => {
@@ -37,10 +45,7 @@ export async function followWeb(deps: ServiceGuardDeps): Promise<void> {
     return isCurrent(one, record) && !(isOver && hasEndedOnTrial(record)) ? one.name : [];
   });
   const all = new Set([...wanted.map(({ name }) => name), ...recordedReplicas(deps)]);
-  await restart(
-    deps,
-    [...all].filter((name) => !current.includes(name)),
-  );
+  return [...all].filter((name) => !current.includes(name));
 }
 
 /** Such a process may wait for a rollback, which does not come if the floor keeps its release. */
@@ -54,6 +59,13 @@ export function isKept(deps: ServiceGuardDeps): boolean {
   const last = readServiceRollback(deps);
   return last?.kept === true && last.release === web.release && hasInstalledSecrets(base, web);
 }
+
+/** Starts the release of a new trial, unless a start after a crash has done that meanwhile. Throws ClusterError. */
+export const restartForTrial = (deps: ServiceGuardDeps): Promise<void> =>
+  restartInstance(deps, drainMs.request, () => {
+    const web = readProcess(deps);
+    return web?.state === 'running' && web.trialId === openTrial(deps.base)?.id;
+  });
 
 /**
  * Starts what a failed trial has left installed. If the floor has kept the release, only the processes that have ended
@@ -95,7 +107,7 @@ export async function assign(deps: ServiceGuardDeps, assignment: Assignment): Pr
   const web = readProcess(deps);
   const selection = readSelection(deps, web);
   const wanted = selection.wanted.map(({ name }) => name);
-  await restart(deps, [
+  await restartDueReplicas(deps, () => [
     ...wanted.filter((name) => readProcess(deps, name) === null),
     ...recordedReplicas(deps).filter((name) => !wanted.includes(name)),
     ...unwantedSlots(deps),
@@ -142,17 +154,11 @@ export function endSuccession(deps: ServiceGuardDeps, web: ProcessRecord | null)
 /** Restarts the replicas of one process, once for each `id`. Throws ClusterError. */
 export async function restartProcess(deps: ServiceGuardDeps, id: string, process: string): Promise<void> {
   const names = markForRestart(deps, id, process);
-  await restart(
-    deps,
-    names.filter((name) => readProcess(deps, name)?.restartId !== id),
-  );
+  await restartDueReplicas(deps, () => names.filter((name) => readProcess(deps, name)?.restartId !== id));
 }
 
 /** Starts the replicas that do not run, as after a manual stop. Throws ClusterError. */
 export async function startStoppedReplicas(deps: ServiceGuardDeps): Promise<void> {
   const names = readSelection(deps, readProcess(deps)).wanted.map(({ name }) => name);
-  await restart(
-    deps,
-    names.filter((name) => readProcess(deps, name)?.state !== 'running'),
-  );
+  await restartDueReplicas(deps, () => names.filter((name) => readProcess(deps, name)?.state !== 'running'));
 }

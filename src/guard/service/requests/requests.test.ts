@@ -244,3 +244,14 @@ it('a stop that is repeated while the process ends needs no room on the disk', a
 
   expect(host.start().run).toBeNull();
 });
+
+it('an activation does not restart a process that got the new release after a crash of the old one', async () => {
+  const host = await createHost();
+  let isNeeded: boolean | undefined;
+  host.deps.unit.restart = async (isDone) => {
+    host.start('itself');
+    isNeeded = !isDone?.();
+  };
+  await host.activate(host.v2);
+  expect([readProcess(host.deps)?.release, isNeeded]).toEqual([host.v2, false]);
+});

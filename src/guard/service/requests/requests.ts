@@ -98,6 +98,8 @@ import {
   markForRestart,
   markWebReplaced,
   restartAfterTrial,
+  restartDueReplicas,
+  restartForTrial,
   restartProcess,
   startStoppedReplicas,
 } from './replica-requests.ts';
@@ -244,7 +246,7 @@ async function withCommands(
       // The watcher ends when it finds no trial.
       disarmTrial: async () => {},
       async requestRestart() {
-        await (restartDue || isRollback ? restartAfterTrial(deps) : restartInstance(deps, drainMs.request));
+        await (restartDue || isRollback ? restartAfterTrial(deps) : restartForTrial(deps));
         restartDue = false;
       },
     },
@@ -262,8 +264,7 @@ async function resumeWithData(deps: ServiceGuardDeps, acceptEmpty: boolean): Pro
   if (!existsSync(deps.base)) return;
   if (acceptEmpty) acceptEmptyData(deps);
   if (checkData(deps, readInstalled(deps.base) ?? emptyRelease) !== null || acceptEmpty) return;
-  const held = [...readReplicas(deps)].flatMap(([name, start]) => (isHeld(start) ? name : []));
-  if (held.length > 0) await deps.unit.restartReplicas?.(held);
+  await restartDueReplicas(deps, () => [...readReplicas(deps)].flatMap(([name, start]) => (isHeld(start) ? name : [])));
   if (isHeld(readProcess(deps))) await restartInstance(deps, drainMs.request);
 }
 

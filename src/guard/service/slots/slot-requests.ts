@@ -103,7 +103,8 @@ export async function startBeside(deps: ServiceGuardDeps, request: Request<'star
     writeOrder(deps, { ...order, heldBefore: orElse(() => deps.unit.holdings?.(start?.slot), undefined) });
   // If the proxy needs a reload for this release, it happens now and not at the switch.
   await tryRouting(deps);
-  if (recordOf(deps, order) === null) await deps.unit.restartReplicas?.([slot]);
+  const findDue = (): Slot[] => (recordOf(deps, order) === null ? [slot] : []);
+  if (findDue().length > 0) await deps.unit.restartReplicas?.([slot], findDue);
 }
 
 /** The process beside, if it may stay for this request. */
