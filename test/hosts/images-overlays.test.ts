@@ -1,8 +1,10 @@
 /** The overlays of an image on an installed host. */
-import { mkdtempSync } from 'node:fs';
+import { execFileSync } from 'node:child_process';
+import { mkdirSync, mkdtempSync, statfsSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { beforeAll, expect, it } from 'vitest';
 import { createNotes, handleOtherWrites, keepForgottenData, type OverlayStage } from '../support/overlay-data.ts';
+import { tempDir } from '../support/temp.ts';
 import { initCluster, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import { networkPackages } from './support/network-images.ts';
 import { recoverAfterFailures } from './support/services.ts';
@@ -76,3 +78,24 @@ it('an image without a `data` line loses nothing', { timeout: 900_000 }, () => k
 it('late writes, false alarms and the files of a job each have a way out', { timeout: 900_000 }, () =>
   handleOtherWrites(stage),
 );
+
+it("an overlay cannot use root's reserve, and a purge keeps it", { timeout: 600_000 }, async () => {
+  const disk = join(tempDir('small-disk'), 'disk');
+  execFileSync('mke2fs', ['-q', '-t', 'ext4', '-m', '25', disk, '32M']);
+  const point = join(at(0).root, store, 'album');
+  mkdirSync(point, { recursive: true });
+  await at(0).cutPower();
+  execFileSync('mount', ['-o', 'loop', disk, point]);
+  await at(0).boot();
+  await waitUntilHealthy(at(0), 1);
+  const { deploy, inside } = createNotes(stage, 'album');
+  await deploy('1.0.0');
+  expect(await inside('1.0.0', 'cat /dev/zero > store/photo || true')).toContain('No space left');
+  expect(statfsSync(point).bfree * statfsSync(point).bsize).toBeGreaterThan(7 * 2 ** 20);
+
+  await at(0).cutPower();
+  execFileSync('umount', [point]);
+  await at(0).boot();
+  expect(await at(0).ok(['apt-get', 'purge', '-qq', '-y', 'claudecluster'])).toContain('kept the files that images');
+  expect(await shell('ls /var/lib/private/claudecluster-overlays.*/services')).toContain('album');
+});

@@ -218,8 +218,12 @@ describe('the journey of a shop', { timeout: 600_000 * patience }, () => {
 
   step('an image serves its page, and its commands can create no namespace', async () => {
     const manifest = ['name: wiki', 'image: {archive: wiki.tar}', 'domain: wiki.test', 'hosts: [host1]', 'soak: 0s'];
+    const edit = '#!/bin/sh\n/bin/mkdir -p ../pages; echo edit >> ../pages/home; echo; /bin/cat ../pages/home';
     // This variable would stop the program that enters the image.
-    writeImage(join(laptop.home, 'wiki/wiki.tar'), busyboxImage({}, { Env: ['PERL5OPT=-Mmissing'] }));
+    writeImage(
+      join(laptop.home, 'wiki/wiki.tar'),
+      busyboxImage({ 'app/cgi-bin/edit': edit }, { Env: ['PERL5OPT=-Mmissing'] }),
+    );
     writeFileSync(join(laptop.home, 'wiki/claudecluster.yaml'), manifest.join('\n'));
     await laptop.own();
     await claudecluster('deploy ../wiki --yes');
@@ -237,6 +241,16 @@ describe('the journey of a shop', { timeout: 600_000 * patience }, () => {
     expect(await visit(host1, '/', 'wiki.test')).toBe('hello');
     const input = `echo $PORT; netstat -ltn | wc -l; nc ${host2.address} 22 -e sh -c 'head -c 7 >&3' 3>&1`;
     expect(await claudecluster('run wiki -- sh', { input })).toBe('80\n2\nSSH-2.0');
+  });
+
+  step('a deployment that would lose what the image has written is refused, and its line keeps that', async () => {
+    const manifest = join(laptop.home, 'wiki/claudecluster.yaml');
+    expect(await visit(host1, '/cgi-bin/edit', 'wiki.test')).toBe('edit');
+    appendFileSync(manifest, '\nenv: {THEME: dark}');
+    await claudecluster('deploy ../wiki --yes', { exitCode: 3 });
+    appendFileSync(manifest, '\ndata: [pages]');
+    await claudecluster('deploy ../wiki --yes');
+    expect(await visit(host1, '/cgi-bin/edit', 'wiki.test')).toBe('edit\nedit');
   });
 
   step('the schedule has fired again since the power cut', () => waitForReport(powerCutMs));
