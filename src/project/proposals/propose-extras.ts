@@ -29,6 +29,8 @@ export interface Extra {
   purpose: string;
   /** What else the user must do for it. */
   advice?: string | undefined;
+  /** The application does not use this `data` directory yet. */
+  isUnused?: true;
 }
 
 /** These match the names of packages of Node.js, Python, Ruby and Go. */
@@ -100,7 +102,7 @@ export function readSources(dir: string): [string, string][] {
 }
 
 /** `data` hides the project's own files, so a directory with migrations or code cannot be one. */
-function placeSqlite(dir: string, sources: [string, string][]): Pick<Extra, 'value' | 'advice'> {
+function placeSqlite(dir: string, sources: [string, string][]): Pick<Extra, 'value' | 'advice' | 'isUnused'> {
   const isFree = (path: string): boolean =>
     isDataPath(path) &&
     !/^(tmp|public|static|dist|build)\b/.test(path) &&
@@ -119,6 +121,7 @@ function placeSqlite(dir: string, sources: [string, string][]): Pick<Extra, 'val
   const value = ['data', 'storage'].find(isFree) ?? 'sqlite-data';
   return {
     value,
+    isUnused: true,
     advice: `A release is read-only, so the application must open ${posix.basename(file ?? 'its SQLite file')} in ${value}/.`,
   };
 }

@@ -58,8 +58,8 @@ interface DataInput {
   /** Undefined if no builder has that image. */
   base: BaseImage | undefined;
   statements: Statement[];
-  /** The paths that the proposal already has under `data` and `writable`. */
-  taken: { data: string[]; writable: string[] };
+  /** The paths that the proposal already has under `data`. */
+  taken: string[];
   env: NodeJS.ProcessEnv;
 }
 
@@ -111,10 +111,10 @@ export async function findImageData(input: DataInput): Promise<{ data: string[];
     .filter((path) => !temporary.test(path))
     .map(asWritten)
     .filter((path) => isDataPath(path.replace(/^\//, '')));
-  const data = [...taken.data];
+  const data = [...taken];
   // An outer directory comes first, because it includes the inner ones.
   for (const path of paths.toSorted((one, other) => one.split('/').length - other.split('/').length))
-    if (findNestedPath([...data, ...taken.writable, path]) === undefined) data.push(path);
+    if (findNestedPath([...data, path]) === undefined) data.push(path);
 
   const notes = statements.flatMap(({ file }) => {
     const missed = mounts
@@ -134,11 +134,11 @@ export function offerImageUploads({ dir, context, stage, statements, taken }: Om
   const mounts = statements.flatMap((statement) => statement.mounts);
   // Such a directory serves only on the developer's machine. The image has it at another path, which `data` keeps.
   const isElsewhere = (path: string): boolean =>
-    taken.data.some((kept) => posix.basename(kept) === posix.basename(path)) ||
+    taken.some((kept) => posix.basename(kept) === posix.basename(path)) ||
     mounts.some((mount) => mount.kind === 'project' && mount.source === posix.join(context, path));
   const paths = findUploadDirectories(join(dir, context))
     .filter((path) => !isElsewhere(path))
     .map((path) => (root === workdir ? path : posix.join(root, path)));
-  const others = [...taken.data, ...taken.writable];
-  return uploadsOffer(paths.filter((path) => others.every((other) => findNestedPath([other, path]) === undefined)));
+  const uncovered = paths.filter((path) => taken.every((other) => findNestedPath([other, path]) === undefined));
+  return uploadsOffer(uncovered).map((offer) => ({ ...offer, purpose: 'keep those files across releases' }));
 }

@@ -42,7 +42,6 @@ it('the Dockerfile of Rails is proposed with Thruster on port 80, its storage an
     releaseCommand: 'bin/rails db:prepare',
     rehearse: true,
     data: ['storage'],
-    writable: ['tmp'],
   });
 });
 
@@ -63,7 +62,7 @@ it.each([
   ['CMD python3 -m http.server 8001', {}, 8001, {}],
   ['ENV HTTP_PORT=8080\nEXPOSE 80\nCMD thrust serve', {}, 8080, {}],
   ['CMD node app.js', { 'app.js': 'listen(process.env.PORT)' }, 3000, {}],
-  ['EXPOSE 3000', { 'package.json': '{"dependencies": {"next": "16"}}' }, 3000, { health: '/', writable: ['.next'] }],
+  ['EXPOSE 3000', { 'package.json': '{"dependencies": {"next": "16"}}' }, 3000, { health: '/' }],
   [
     'CMD gunicorn -b :8001 shop.wsgi',
     { 'manage.py': 'setdefault("DJANGO_SETTINGS_MODULE", "shop.settings")' },
@@ -119,7 +118,7 @@ it('an image with `data` and without `database` restarts in place, because a vol
 
 const app = 'FROM base\nWORKDIR /app\nCOPY . .\n';
 const uploads = { '.gitignore': 'public/uploads/\n', 'public/index.html': '' };
-const sqlite = { 'package.json': '{"dependencies": {"better-sqlite3": "12"}}' };
+const sqlite = { 'package.json': '{"dependencies": {"better-sqlite3": "12"}}', 'a.js': 'open("data/shop.db")' };
 
 it('a VOLUME with a variable of the Dockerfile is proposed as `data`', async () => {
   expect((await propose({ Dockerfile: `${app}ENV STORE=/store\nVOLUME $STORE` })).fields.data).toEqual(['/store']);
@@ -150,24 +149,29 @@ it.each([
   expect(extras.map(({ name }) => name)).toEqual(names);
 });
 
-it.each([
-  ['an indirect driver of SQLite gets a note', { Dockerfile: app, 'Cargo.lock': 'name = "libsqlite3-sys"' }, true],
-  ['a driver of SQLite beside a VOLUME gets a note', { Dockerfile: `${app}VOLUME /data`, ...sqlite }, true],
-  ['a driver of SQLite that gets a question gets no second note', { Dockerfile: app, ...sqlite }, false],
-])('in the offer for a Dockerfile, %s', async (_, files, isNoted) => {
-  expect((await propose(files)).notes.includes('keeps a database file')).toBe(isNoted);
-});
+it.each([{ 'Cargo.lock': 'name = "libsqlite3-sys"' }, { ...sqlite, 'a.js': '' }])(
+  'an image whose SQLite file is unknown is left to the data check: %j',
+  async (files) => {
+    const { text, extras, notes } = await proposeImage(
+      writeProject(root, { Dockerfile: app, ...files }),
+      'Dockerfile',
+      {},
+    );
+    expect(extras).toEqual([]);
+    expect(text + notes.join()).not.toMatch(/SQLite|read-only|data:/);
+  },
+);
 
 it.each([
-  ['USER node\nVOLUME /home/node/.n8n', '/home/node', ['/home/node/.cache']],
-  ['WORKDIR /home/node\nVOLUME /home/node/.n8n', '/home/node', ['/home/node/.cache']],
-  ['VOLUME /root', '/root', undefined],
-  ['ENV HOME=/config\nVOLUME /config/db', '/config', ['/config/.cache']],
-  ['USER node\nWORKDIR /home/node/app\nVOLUME /home/node/app/uploads', undefined, undefined],
-  ['USER web\nVOLUME /home/shared', undefined, undefined],
-])('an image with %j is proposed with the HOME %s', async (lines, home, writable) => {
+  ['USER node\nVOLUME /home/node/.n8n', '/home/node'],
+  ['WORKDIR /home/node\nVOLUME /home/node/.n8n', '/home/node'],
+  ['VOLUME /root', '/root'],
+  ['ENV HOME=/config\nVOLUME /config/db', '/config'],
+  ['USER node\nWORKDIR /home/node/app\nVOLUME /home/node/app/uploads', undefined],
+  ['USER web\nVOLUME /home/shared', undefined],
+])('an image with %j is proposed with the HOME %s', async (lines, home) => {
   const { fields } = await propose({ Dockerfile: `FROM base\n${lines}\nEXPOSE 80\n` });
-  expect([fields.env?.HOME, fields.writable]).toEqual([home, writable]);
+  expect([fields.env?.HOME, fields.writable]).toEqual([home, undefined]);
 });
 
 it.each(['.env.example', '.example.env', '.env.sample'])('a note names the secrets that %s lists', async (file) => {

@@ -24,7 +24,6 @@ import { offerExtras, type Proposal, proposeName, singleProcess } from '../propo
 import { type Fields, present, toYaml } from '../proposal-yaml.ts';
 import { type Extra, type ExtraName, findExtras } from '../propose-extras.ts';
 import { proposedWatch } from '../propose-watch.ts';
-import { notesOnSqlite } from '../sqlite-drivers.ts';
 import { findStatements, readPlatforms, settingsOf } from './find-dockerfile.ts';
 import type { ImageBuild, Statement } from './image-statement.ts';
 import { findImageAccess } from './propose-image-access.ts';
@@ -82,9 +81,11 @@ function findImageExtras(
   framework: Framework | null,
   statements: Statement[],
   hasData: boolean,
-): { extras: Extra[]; certain: ExtraName[]; notes: string[] } {
+): { extras: Extra[]; certain: ExtraName[] } {
   const known = Object.entries(framework?.inImage?.extras ?? {}) as [ExtraName, string][];
-  const found = findExtras(dir, { migrate: framework?.migrate && withImagePython(framework.migrate) });
+  const migrate = framework?.migrate && withImagePython(framework.migrate);
+  // The data check names the directory of a database that the project's files do not reveal.
+  const found = findExtras(dir, { migrate }).filter(({ isUnused }) => !isUnused);
   const stated = statements.flatMap((statement) => statement.extras);
   const ofFramework = known.map(([name, value]) => ({
     reason: '',
@@ -98,12 +99,7 @@ function findImageExtras(
   const extras = [...stated, ...guessed, ...ofFramework].filter(
     ({ name }, index, all) => all.findIndex((other) => other.name === name) === index,
   );
-  const certain = [...ofFramework, ...stated].map(({ name }) => name);
-  if (extras.some(({ name }) => name === 'data')) return { extras, certain, notes: [] };
-  const sqlite = found.find(({ name }) => name === 'data');
-  if (sqlite === undefined) return { extras, certain, notes: notesOnSqlite(dir) };
-  const note = `${sqlite.reason} If it keeps a database file, that must lie in a directory that \`data\` lists.`;
-  return { extras, certain, notes: [note] };
+  return { extras, certain: [...ofFramework, ...stated].map(({ name }) => name) };
 }
 
 export async function proposeImage(project: string, dockerfile: string, options: ImageOptions): Promise<Proposal> {
@@ -125,14 +121,15 @@ export async function proposeImage(project: string, dockerfile: string, options:
   const listener = findImagePort({ dir, stage, command: run ?? command, framework, baseExposes, statements });
   const check = findImageHealth(stage, listener.port, statements);
   const notes = [note, listener.notes, check.notes].flat();
-  const { health, writable, ...settings } = framework?.fields ?? {};
-  const taken = { data: listOf(framework?.inImage?.extras?.data), writable: listOf(writable) };
+  // An image can write everywhere.
+  const { health, writable: _writable, ...settings } = framework?.fields ?? {};
+  const taken = listOf(framework?.inImage?.extras?.data);
   const image = { dir: project, context: build.context, stage, base, statements };
   const volumes = await findImageData({ ...image, taken, env });
   const hasData = volumes.data.length > 0;
-  const { extras, certain, notes: notesOnExtras } = findImageExtras(dir, framework, statements, hasData);
+  const { extras, certain } = findImageExtras(dir, framework, statements, hasData);
   const offeredData = extras.filter(({ name }) => name === 'data').map(({ value }) => value);
-  extras.push(...offerImageUploads({ ...image, taken: { ...taken, data: [...volumes.data, ...offeredData] } }));
+  extras.push(...offerImageUploads({ ...image, taken: [...volumes.data, ...offeredData] }));
   const offer = offerExtras(
     { dir, build: null, release: null, extras, options: { accepted: [...accepted, ...certain] } },
     {
@@ -154,9 +151,9 @@ export async function proposeImage(project: string, dockerfile: string, options:
     data: data.map((path) => posix.resolve(workdirOf(stage), path)),
   });
   const requires = [...new Set([...listOf(settings.requires), ...variables.requires])];
-  const home = findImageHome(stage, { data, writable: taken.writable });
+  const home = findImageHome(stage, data);
   const name = proposeName(project);
-  const manifestEnv = { ...(settings.env as Fields), ...variables.env, ...home?.env };
+  const manifestEnv = { ...(settings.env as Fields), ...variables.env, ...(home && { HOME: home }) };
   const server = describeServer(dir, dockerfileText, stage, run ?? command, manifestEnv);
   const exposed = [...exposedBy(stage), ...(baseExposes ?? [])];
   const exposure = findExposure(server);
@@ -184,7 +181,6 @@ export async function proposeImage(project: string, dockerfile: string, options:
     requires: requires.length > 0 ? requires : undefined,
     ...offer.fields,
     data: data.length > 0 ? data : undefined,
-    writable: home?.writable.length ? home.writable : writable,
     env: manifestEnv,
     ...(isBehindProxy && framework?.isSingleProcess && { overlap: singleProcess() }),
   });
@@ -200,7 +196,7 @@ export async function proposeImage(project: string, dockerfile: string, options:
     ...offer.notes,
     ...notesOnUrlParts(provided, variables.env),
   );
-  notes.push(...notesOnExtras, ...notesOnDjango(dir, server.line));
+  notes.push(...notesOnDjango(dir, server.line));
   notes.push(...notesOnCopiedManifest(project, build));
   return {
     source: [dockerfile, ...statements.map(({ file }) => file)].join(', '),
