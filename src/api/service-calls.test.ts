@@ -344,7 +344,7 @@ it("the leader's commands and their results lose no field, and the audit log get
         reachablePorts: [2222],
         overlays: {
           hasData: true,
-          left: [{ path: 'data', isListable: true, count: 2, hasDatabase: true }],
+          left: [{ path: 'data', isListable: true, count: 2, hasDatabase: true, replacesCode: false }],
           leftInherited: ['/srv'],
         },
         lastingRequests: { count: 2, stopMs: 30_000 },

@@ -137,6 +137,10 @@ export async function handleOtherWrites(stage: OverlayStage): Promise<void> {
   await deploy('1.4.0', { writable: ['conf'], data: ['/exports'] });
   expect(await inside('1.4.0', 'cat /exports/report')).toBe('1\n');
 
+  await inside('1.4.0', 'echo kept > diary.db');
+  expect(await deploy('1.4.1', { writable: ['conf'], data: ['/exports'] })).toContain('takes 1 file in /app along');
+  expect(await inside('1.4.1', 'cat diary.db; rm diary.db')).toBe('kept\n');
+
   const readOnly = { image: { archive: 'image.tar', readOnly: true }, data: ['/exports'], ready: '10s' };
   expect(await deploy('1.5.0', readOnly, { code: 4 })).toContain('Read-only file system');
   await both(['services', 'remove', 'diary', '--yes']);

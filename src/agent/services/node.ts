@@ -248,7 +248,8 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
           request.nextData && describeLeftData(host, service, request.nextData),
         ]);
       const overlays =
-        request.nextKept && (await describeOverlays(host, service, filesOf(deps, service), request.nextKept));
+        request.nextKept &&
+        (await describeOverlays(host, service, filesOf(deps, service), request.nextKept, replacedBy));
       const takenPorts = facts.assignsPorts ? [] : ports.filter((_, at) => listeners[at]?.owner === 'other');
       const reachablePorts = request.withReachablePorts ? await findReachablePorts(deps, service) : [];
       const stopMs = monitorOf(service)?.status().spec?.stopMs;

@@ -5,7 +5,13 @@ import type { OverlayFacts } from '../../services/messages.ts';
 import { adviseOnLeft } from './overlay-data.ts';
 
 const site: Partial<ServiceSpec> = { v: 2, domain: ['shop.test'], hosts: { names: [], roles: ['voter', 'worker'] } };
-const place = (path: string, isListable = true) => ({ path, isListable, count: 2, hasDatabase: true });
+const place = (path: string, isListable = true) => ({
+  path,
+  isListable,
+  count: 2,
+  hasDatabase: true,
+  replacesCode: false,
+});
 
 async function shopWith(overlays: Partial<OverlayFacts>): Promise<World> {
   const world = await runningShop(site);
@@ -18,6 +24,17 @@ it('a deployment that would leave data in an overlay is refused with its line', 
   const { refusals } = await planOf(await shopWith({ hasData: true, left: [place('data')] }));
   expect(refusals).toMatchObject([{ seen: expect.stringContaining('2 files, including a database, in data on h2') }]);
   expect(refusals[0]?.next).toContain('write `data: [data]` in claudecluster.yaml');
+});
+
+it('a database beside the code comes along to another overlay, and changed code does not', async () => {
+  const refusalsOf = async (replacesCode: boolean, spec: Partial<ServiceSpec>) => {
+    const world = await shopWith({ hasData: true, left: [{ ...place('/app', false), replacesCode }] });
+    return (await planOf(world, spec)).refusals.filter(({ seen }) => seen.includes('in /app'));
+  };
+  expect(await refusalsOf(false, { image: {} })).toEqual([]);
+  expect(await refusalsOf(true, { image: {} })).toHaveLength(1);
+  expect(await refusalsOf(false, { image: {}, imageReadOnly: true })).toHaveLength(1);
+  expect(await refusalsOf(false, {})).toHaveLength(1);
 });
 
 it('a deployment that would drop an inherited directory is refused', async () => {

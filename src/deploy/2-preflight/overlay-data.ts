@@ -38,7 +38,14 @@ export function mayMoveOverlayData(input: DeployInput): boolean {
 /** The host has not counted the files of an inherited directory. */
 export function allLeft(overlays: OverlayFacts | undefined): Left {
   const { left = [], leftInherited = [] } = overlays ?? {};
-  return [...left, ...leftInherited.map((path) => ({ path, isListable: true, count: 0, hasDatabase: false }))];
+  return [
+    ...left,
+    ...leftInherited.map((path) => ({ path, isListable: true, count: 0, hasDatabase: false, replacesCode: false })),
+  ];
+}
+
+function getsOverlay({ target: { settings }, facts }: DeployInput, nodeId: string): boolean {
+  return settings.image !== undefined && !settings.imageReadOnly && !facts.get(nodeId)?.overlays?.nextHasNone;
 }
 
 /** The hosts whose overlays have data that a user's deployment leaves behind. A rollback takes it along instead. */
@@ -47,9 +54,14 @@ function leftOnHosts(input: DeployInput): { nodeId: string; left: Left }[] {
   return input.members.flatMap((node) => {
     const { nodeId } = node;
     const left = allLeft(input.facts.get(nodeId)?.overlays);
-    const isSame = input.reports.get(nodeId)?.installed === input.target.version.buildHash;
-    if (isSame && matchesPlacement(input.hosts, node)) return [];
-    return left.length === 0 ? [] : { nodeId, left };
+    const stays = matchesPlacement(input.hosts, node);
+    if (stays && input.reports.get(nodeId)?.installed === input.target.version.buildHash) return [];
+    // No line can cover a file beside the code, so it goes from overlay to overlay.
+    const lost = left.filter(
+      (place) => !(stays && getsOverlay(input, nodeId)) || place.isListable || place.replacesCode,
+    );
+    if (lost.length === 0) return [];
+    return { nodeId, left: input.request.options?.acceptEmptyData ? left : lost };
   });
 }
 
@@ -110,6 +122,10 @@ export function overlayNotes(input: DeployInput, { service, action, order }: Dep
   const left = holders.flatMap((nodeId) => input.facts.get(nodeId)?.overlays?.left ?? []);
   if (left.length === 0)
     return [`On ${nameSome(holders)}, the files that ${service} has written in new directories of \`data\` move there`];
+  if (!holders.every((nodeId) => getsOverlay(input, nodeId)))
+    return [
+      `On ${nameSome(holders)}, ${service} has written ${describeLeft(left)}, which this read-only release does not see. The next release with overlays gets them`,
+    ];
   return [
     `On ${nameSome(holders)}, ${service} takes ${describeLeft(left)} along. Files with the same name are set aside, and its log names their place`,
   ];

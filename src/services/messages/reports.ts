@@ -323,8 +323,14 @@ export type LeftData = z.infer<typeof leftData>;
 /** The result of the data check of a host's overlays. Paths are as in a manifest. */
 const overlayFacts = z.object({
   hasData: z.boolean(),
+  /** The host has the next release already, and that one has no overlays. */
+  nextHasNone: z.literal(true).exactOptional(),
   /** The directories with data that the next release does not list. `data` cannot have one that is not listable. */
-  left: z.array(z.object({ path: sentence, isListable: z.boolean(), count, hasDatabase: z.boolean() })).max(20),
+  left: z
+    .array(
+      z.object({ path: sentence, isListable: z.boolean(), count, hasDatabase: z.boolean(), replacesCode: z.boolean() }),
+    )
+    .max(20),
   /** Those that the host's release has from the `data` of a later one. */
   leftInherited: z.array(sentence).max(200),
 });

@@ -96,7 +96,8 @@ export function endOfStartMs({ start, fate: { healthyMs = 0 } }: Overlay): numbe
 }
 
 export interface Survey {
-  data: { path: string; isDatabase: boolean }[];
+  /** `replacesCode`: the image has that file too, and it is no database. */
+  data: { path: string; isDatabase: boolean; replacesCode: boolean }[];
   /** The other files that it has written, apart from disposable ones. */
   ofStart: string[];
 }
@@ -137,7 +138,7 @@ export function surveyOverlay(base: string, overlay: Overlay): Survey {
     const isGenerated = (): boolean => !isJob(overlay) && stats.size <= keyBytesMax && isKey(path, head) && isNew(path);
     // An interrupted move may have separated a journal from its database.
     if (isLater || isOfDatabase || sqliteJournal.test(path) || isGenerated())
-      survey.data.push({ path, isDatabase: isOfDatabase });
+      survey.data.push({ path, isDatabase: isOfDatabase, replacesCode: !isOfDatabase && !isNew(path) });
     else survey.ofStart.push(path);
   }
   // Nobody has used the database or the key of a start that has failed.

@@ -5,6 +5,9 @@ import { isWithin } from '../../../base/paths.ts';
 import { sumBy } from '../../../base/sum.ts';
 import { type DataDirectory, readOverlayData } from '../../../guard/service/data/overlay-data.ts';
 import type { InstanceFiles } from '../../../guard/service/ports.ts';
+import { isOnDisk } from '../../../guard/service/releases/damage.ts';
+import { hasOverlay } from '../../../release/image-settings.ts';
+import { releasePath } from '../../../release/store.ts';
 import type { OverlayFacts } from '../../../services/messages.ts';
 import { placesIn } from '../../../services/overlays/kept-paths.ts';
 import { overlaysOf } from '../../../services/overlays/store.ts';
@@ -29,26 +32,31 @@ export function placesOf(directories: DataDirectory[]): OverlayFacts['left'] {
     isListable: parts.some(({ cover }) => cover !== undefined),
     count: sumBy(parts, ({ count }) => count),
     hasDatabase: parts.some(({ hasDatabase }) => hasDatabase),
+    replacesCode: parts.some(({ replacesCode }) => replacesCode),
   }));
 }
 
 /**
  * Returns undefined for a service without overlays. Throws ClusterError.
  * @param next the `data` and `writable` of the next release
+ * @param replacedBy that release, if it is another one
  */
 export async function describeOverlays(
   host: Pick<ServiceHost, 'request'>,
   service: string,
   files: InstanceFiles,
   next: WrittenPaths,
+  replacedBy: string | undefined,
 ): Promise<OverlayFacts | undefined> {
   if (!existsSync(overlaysOf(files.base))) return undefined;
   await host.request(service, { verb: 'check-overlays' });
   const { directories, inherited } = readOverlayData(files);
   const isLeft = ({ dir, workdir }: Pick<DataDirectory, 'dir' | 'workdir'>): boolean =>
     !placesIn(workdir, next).some((place) => isWithin(dir, place));
+  const isKnown = replacedBy !== undefined && isOnDisk(files.base, replacedBy);
   return {
     hasData: directories.length > 0,
+    ...(isKnown && !hasOverlay(releasePath(files.base, replacedBy)) && { nextHasNone: true }),
     left: placesOf(directories.filter(isLeft)),
     leftInherited: inherited.filter(isLeft).map(({ dir, workdir }) => nameOf(dir, workdir)),
   };

@@ -35,6 +35,8 @@ export interface DataDirectory {
   workdir: string;
   count: number;
   hasDatabase: boolean;
+  /** In another overlay, one of its files would hide that of the image. */
+  replacesCode: boolean;
 }
 
 export interface OverlayData {
@@ -124,7 +126,9 @@ function findDirectories(base: string, overlay: Overlay): DataDirectory[] {
   return [...groups].slice(0, directoriesMax).map(([dir, files]) => {
     const cover = findCover(files[0]?.path ?? '');
     const hasDatabase = files.some(({ isDatabase }) => isDatabase);
-    return { dir, ...(cover && { cover }), workdir: overlay.start.workdir, count: files.length, hasDatabase };
+    const replacesCode = files.some((file) => file.replacesCode);
+    const { workdir } = overlay.start;
+    return { dir, ...(cover && { cover }), workdir, count: files.length, hasDatabase, replacesCode };
   });
 }
 
