@@ -243,6 +243,8 @@ export type ReleaseSettings = ReleaseTiming &
     /** Its manifest has `access: public`. */
     isPublic?: true;
     publicPorts?: number[];
+    /** It is present, as a digest, if its manifest has `image.readOnly`. */
+    imageReadOnly?: string;
     compress?: true;
     watchMs?: number;
     /** Its `web` runs in a slot. */
