@@ -19,7 +19,13 @@ beforeAll(async () => {
 }, 900_000);
 
 describe.each(['13', '12'])('on Debian %s', (debian) => {
-  const { at, fleet } = useHosts(1, { voters: 0, also: networkPackages, debians: [debian], privateNetworks: true });
+  const { at, fleet } = useHosts(1, {
+    voters: 0,
+    also: networkPackages,
+    debians: [debian],
+    plainDisk: true,
+    privateNetworks: true,
+  });
   const sites = {} as Record<(typeof names)[number], Site>;
 
   const release = (name: string, version: Version): Promise<Result> => {

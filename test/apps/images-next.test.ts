@@ -11,7 +11,7 @@ health: /
 soak: 2s
 `;
 
-it("Next.js runs from Fly.io's Dockerfile, after the remedy that its first failure names", {
+it("Next.js runs from Fly.io's Dockerfile", {
   timeout: 1_200_000 * patience,
 }, async () => {
   const project = await nextProject();
@@ -21,9 +21,7 @@ it("Next.js runs from Fly.io's Dockerfile, after the remedy that its first failu
   await type('claudecluster setup root@host1 --yes');
 
   // The entrypoint renders the pages into .next at each start.
-  expect(await deploy(project, '1.0.0', 4)).toContain('writable: [/app/.next]');
-  project.write('claudecluster.yaml', `${manifest}writable: [/app/.next]\n`);
-  await deploy(project, '1.0.1');
+  await deploy(project, '1.0.0');
 
   await type('claudecluster domains export-ca > ca.pem');
   const page = await type(`${curl()} https://web.test/`);

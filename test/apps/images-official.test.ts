@@ -6,6 +6,7 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import { parse, stringify } from 'yaml';
 import { offerPackages } from '../hosts/support/debian-archive.ts';
 import type { Host } from '../hosts/support/host.ts';
+import { withoutOverlayNote } from '../support/images.ts';
 import { patience } from '../support/patience.ts';
 import { tempDir } from '../support/temp.ts';
 import { type ImageSite, startImageSite } from './support/image-site.ts';
@@ -48,9 +49,7 @@ it('nginx serves its pages and its rendered template, and loses no request', lon
     'default.conf.template':
       'server { listen $PORT; root /usr/share/nginx/html; location /who { return 200 "$CLAUDECLUSTER_SERVICE $scheme"; } }\n',
   });
-  const failure = await site.acceptOffer(project, 'site.test', 4);
-  follow(project, failure, 'writable: [/etc/nginx/conf.d, /var/cache/nginx]');
-  follow(project, await site.deploy(project, '1.0.0'), 'health: /');
+  follow(project, await site.acceptOffer(project, 'site.test'), 'health: /');
   await trustCluster();
   expect(await visit('https://site.test/who')).toBe('site http');
 
@@ -80,7 +79,6 @@ it('an image that seeds its volume as Ghost does needs no edit, and keeps its po
   expect(await post('b')).toBe('casper\nsecond\nab');
   await site.type('claudecluster rollback news --yes');
   expect(await post('c')).toBe('casper\nfirst\nabc');
-  expect(await site.type('claudecluster run news -- touch content.orig/logs/x || true')).toContain('Read-only');
 });
 
 const compose = `services:
@@ -131,7 +129,7 @@ it('WordPress installs itself, can change its own files, and keeps its posts and
   await create('posts', '-d status=publish -d title=Greetings');
   const attachment = await create('media', `-F 'file=attached;filename=note.txt;type=text/plain'`);
   // An update of the core, a plugin or the permalinks writes to these.
-  expect(await site.type('claudecluster run blog -- find . ! -type l ! -writable')).toBe('');
+  expect(withoutOverlayNote(await site.type('claudecluster run blog -- find . ! -type l ! -writable'))).toBe('');
 
   const expectWhole = async (edition: string): Promise<void> => {
     expect(await visit('https://blog.test/edition', "-o /dev/null -w '%{redirect_url}'")).toBe(

@@ -25,7 +25,6 @@ database: postgres
 releaseCommand: bin/rails db:prepare
 rehearse: true
 data: [storage]
-writable: [tmp]
 `;
 
 const routes = `$&

@@ -45,19 +45,19 @@ async function startCluster(): Promise<void> {
 beforeAll(startCluster, 300_000);
 afterAll(() => cluster?.stop());
 
-it('runs an image read-only with its data, and refuses a migration that breaks it on a copy', async () => {
+it('runs an image with its data, and refuses a migration that breaks it on a copy', async () => {
   await deploy({ version: '1.0.0', migration: createUsers });
-  await run(`${sql('SELECT name FROM users')}; touch files/photo; if chmod u+w /app; then exit 1; fi`);
+  await run(`${sql('SELECT name FROM users')}; touch files/photo /var/lib/thrown-away`);
   const migration = `rm files/photo /var/lib/shop/notes.db; touch tmp/new; psql -c 'ALTER TABLE users DROP name'`;
   expect(await deploy({ version: '2.0.0', migration }, { code: 3 })).toMatch(
     /drops the column users.name.*column "name" does not exist.*✓ 2.0.0 answers.*✓ 1.0.0 answers/s,
   );
-  expect(await run(`${sql('SELECT name FROM users')}; echo $ENTERED files/* tmp/* /var/lib/shop/*`)).toBe(
-    'yes files/photo tmp/pid /var/lib/shop/notes.db',
+  expect(await run(`${sql('SELECT name FROM users')}; echo $ENTERED files/* tmp/* /var/lib/* /var/lib/shop/*`)).toBe(
+    'yes files/photo tmp/pid /var/lib/shop /var/lib/shop/notes.db',
   );
 });
 
-longer('copies only the writable directories of an image', () => {
+longer('keeps only the `writable` directories of an image in its shared copy', () => {
   const copies = join(cluster.nodes[0]?.base ?? '', 'services/shop/writable');
   expect(readdirSync(join(copies, readdirSync(copies)[0] ?? '', '_image'))).toEqual(['app']);
 });

@@ -2,19 +2,19 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { busyboxImage, writeImage } from '../support/images.ts';
+import { busyboxImage, withoutOverlayNote, writeImage } from '../support/images.ts';
 import { patience } from '../support/patience.ts';
 import { useHosts } from './support/cluster.ts';
 import { networkPackages } from './support/network-images.ts';
 
-const { at } = useHosts(1, { also: networkPackages, privateNetworks: true });
+const { at } = useHosts(1, { also: networkPackages, plainDisk: true, privateNetworks: true });
 const timeout = 400_000 * patience;
 const data = '/var/lib/private/claudecluster-services/wiki/.claudecluster-data';
 
 const sh = (script: string): Promise<string> => at(0).ok(['sh', '-ec', script], { timeoutMs: timeout });
 async function attempt(script: string): Promise<string> {
   const { stdout } = await at(0).run(['sh', '-c', `${script} 2>&1`], { timeoutMs: timeout });
-  return stdout.replace(/\s+/g, ' ');
+  return withoutOverlayNote(stdout).replace(/\s+/g, ' ');
 }
 const inside = (script: string): Promise<string> => attempt(`claudecluster run wiki -- sh -ec '${script}'`);
 

@@ -19,7 +19,7 @@ import { initCluster, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import { networkPackages } from './support/network-images.ts';
 import { hostTree } from './support/tree.ts';
 
-const { at } = useHosts(1, { voters: 0, also: networkPackages, privateNetworks: true });
+const { at } = useHosts(1, { voters: 0, also: networkPackages, plainDisk: true, privateNetworks: true });
 
 const slowly = { timeout: 400_000 };
 /** Trees that only supply files. No host boots from them. */
@@ -91,6 +91,7 @@ beforeAll(async () => {
 }, 900_000);
 
 const shop = {
+  image: { archive: 'image.tar', defaults: false, readOnly: true },
   domain: 'shop.localhost',
   database: 'postgres',
   writable: ['cache'],
@@ -127,7 +128,7 @@ it('a host that cannot run images is refused before the plan, and passes once it
 });
 
 it('runs, schedules, jobs, rehearsals and workers name their remedies', slowly, async () => {
-  const line = '`writable: [cache, /srv/reports]`';
+  const line = 'this release of the image is read-only';
   expect.soft(await cli('run shop -- psql')).toMatch(/run --outside.*exit 127/s);
   expect.soft(await cli("run shop --outside -- psql -Atc 'SELECT 42'")).toBe('42\nexit 0\n');
   expect.soft(await cli('run shop -- touch /srv/reports/a')).toContain(line);
@@ -141,7 +142,8 @@ it('runs, schedules, jobs, rehearsals and workers name their remedies', slowly, 
 
   const processes = { worker: ['sh', '-ec', 'touch /srv/reports/worker; exec httpd -f -p 9100'] };
   const failed = await deploy('shop', shopImage, { ...shop, processes, soak: '10s' });
-  const fixed = await deploy('shop', shopImage, { ...rehearsed, processes, soak: '5s', ...advised(failed, 'data') });
+  expect.soft(failed).toContain(line);
+  const fixed = await deploy('shop', shopImage, { ...rehearsed, processes, soak: '5s', data: ['/srv/reports'] });
   // The host closes the worker's port, so nothing warns of it.
   expect.soft(fixed).toMatch(/exit 0\n$/);
   expect.soft(fixed).not.toContain('other machines');
@@ -149,17 +151,12 @@ it('runs, schedules, jobs, rehearsals and workers name their remedies', slowly, 
 
 it("the remedies lead Debian's nginx to a working deployment", slowly, async () => {
   const fields = { domain: 'site.localhost' };
-  const asRoot = await deploy('site', nginxImage(80), fields);
-  Object.assign(fields, { image: { archive: 'image.tar', ...advised(asRoot, 'entrypoint') } });
-
-  let output = await deploy('site', nginxImage(80), fields);
-  for (let round = 0; round < 3 && output.includes('cannot write'); round += 1)
-    output = await deploy('site', nginxImage(80), Object.assign(fields, advised(output, 'writable')));
+  const output = await deploy('site', nginxImage(80), fields);
   expect(output).toContain('cannot listen on a port below 1024');
 
   const elsewhere = await deploy('site', nginxImage(8088), fields);
   expect([advised(output, 'port'), advised(elsewhere, 'port')]).toEqual([{ port: 80 }, { port: 8088 }]);
-  const image = { archive: 'image.tar', ...advised(asRoot, 'entrypoint'), ...advised(output, 'port') };
+  const image = { archive: 'image.tar', ...advised(output, 'port') };
   expect(await deploy('site', nginxImage(80), { ...fields, image })).toContain('exit 0');
   const visit = () => at(0).ok(['curl', '-sSk', 'https://site.localhost']);
   await expect.poll(visit, { timeout: 60_000 }).toContain('Welcome to nginx');

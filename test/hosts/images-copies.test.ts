@@ -28,7 +28,12 @@ const inside = async (host: Host, script: string, service = 'shop'): Promise<str
 
 describe('an image on copies of its data', () => {
   // It needs only PostgreSQL, but shares the hosts' tree with the other rehearsals.
-  const { at } = useHosts(2, { voters: 1, also: [...djangoPackages, 'haproxy', 'restic'], privateNetworks: true });
+  const { at } = useHosts(2, {
+    voters: 1,
+    also: [...djangoPackages, 'haproxy', 'restic'],
+    plainDisk: true,
+    privateNetworks: true,
+  });
   function deploy(options: ShopOptions, { code = 0, write = writeImageShop } = {}): Promise<string> {
     const dir = `/root/shop-${options.version}`;
     write(join(at(0).root, dir), { ...options, systemFiles: layerEntriesMin });

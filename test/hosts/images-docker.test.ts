@@ -8,7 +8,7 @@ import { expect, it } from 'vitest';
 import { useHosts } from './support/cluster.ts';
 import { deploy, expectCommitted, waitForAnswer } from './support/services.ts';
 
-const { at } = useHosts(1, { also: ['docker.io', 'docker-cli', 'docker-buildx'], debians: ['13'] });
+const { at } = useHosts(1, { also: ['docker.io', 'docker-cli', 'docker-buildx'], debians: ['13'], plainDisk: true });
 
 const dockerfile = `FROM scratch AS web
 ARG VERSION

@@ -9,7 +9,7 @@ import type { Host } from './support/host.ts';
 import { networkPackages, shell, writeSmallApp } from './support/network-images.ts';
 import { type App, change, dataOf, deploy, expectCommitted, waitForState, writeApp } from './support/services.ts';
 
-const { at } = useHosts(2, { voters: 0, also: networkPackages, privateNetworks: true });
+const { at } = useHosts(2, { voters: 0, also: networkPackages, plainDisk: true, privateNetworks: true });
 const server = (): Host => at(0);
 const stranger = (): Host => at(1);
 const patiently = { timeout: 90_000, interval: 250 };

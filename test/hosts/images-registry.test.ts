@@ -14,7 +14,7 @@ import { busyboxImage } from '../support/images.ts';
 import { useHosts } from './support/cluster.ts';
 import { answerOf, change, expectCommitted, setSecret } from './support/services.ts';
 
-const { hosts, at, fleet } = useHosts(3, { also: ['skopeo'] });
+const { hosts, at, fleet } = useHosts(3, { also: ['skopeo'], plainDisk: true });
 let registry: Registry;
 
 const push = (tag: string, text: string): Promise<string> =>

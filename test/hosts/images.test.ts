@@ -22,7 +22,7 @@ import {
   waitForAnswer,
 } from './support/services.ts';
 
-const { at } = useHosts(1, { voters: 0, also: ['haproxy', 'postgresql', 'redis-server'] });
+const { at } = useHosts(1, { voters: 0, also: ['haproxy', 'postgresql', 'redis-server'], plainDisk: true });
 
 const secret = 'tulip-4711';
 const patiently = { timeout: 60_000, interval: 500 };
@@ -32,6 +32,10 @@ const recorded = (who: string, name = 'shop'): string =>
   readFileSync(dataOf(at(0), name, `.claudecluster-data/storage/${who}`), 'utf8').trim();
 const run = (...words: string[]): Promise<Ran> => at(0).run(['claudecluster', 'run', 'shop', ...words]);
 const printed = (stdout: string): Partial<Ran> => ({ code: 0, stdout, stderr: '' });
+const printedInImage = (stdout: string): Partial<Ran> => ({
+  ...printed(stdout),
+  stderr: expect.stringMatching(/^claudecluster: .* thrown away\n$/),
+});
 const property = async (unit: string, name: string): Promise<string> =>
   (await at(0).ok(['systemctl', 'show', '--value', '-p', name, unit])).trim();
 
@@ -116,7 +120,8 @@ it.each([
     'for dir in ~ /tmp /var/tmp /run /dev/shm /srv/uploads /usr/lib/cache; do touch $dir/a; done',
     '',
   ],
-  ['a read-only root', '! touch /app/a 2>&1', 'touch: /app/a: Read-only file system\n'],
+  ['a writable root', 'echo changed > /usr/lib/8; cat /usr/lib/8', 'changed\n'],
+  ['no change of an earlier command', 'cat /usr/lib/8', 'in a layer\n'],
   ['its database', 'test -S $PGHOST/.s.PGSQL.5432; echo $DATABASE_URL | cut -d: -f1', 'postgresql\n'],
   [
     'its Redis',
@@ -130,12 +135,12 @@ it.each([
     '',
   ],
 ])('a command in the image has %s', async (_, script, stdout) => {
-  expect(await run('--', ...shell(script))).toMatchObject(printed(stdout));
+  expect(await run('--', ...shell(script))).toMatchObject(printedInImage(stdout));
 });
 
 it('a command in the image resolves names as the host does', async () => {
   const read = ['cat', '/etc/hosts', '/etc/resolv.conf'];
-  expect(await run('--', ...read)).toMatchObject(printed(await at(0).ok(read)));
+  expect(await run('--', ...read)).toMatchObject(printedInImage(await at(0).ok(read)));
 });
 
 it('no program of the host gets the variables, also with a terminal', async () => {

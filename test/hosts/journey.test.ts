@@ -41,7 +41,7 @@ let unfinished: string | undefined;
 
 // The first run on a machine also installs the hosts' Debian and fills the mirror.
 beforeAll(async () => {
-  ({ fleet, laptop } = await startWithLaptop(2, { fetchesRuntime: true, privateNetworks: true }));
+  ({ fleet, laptop } = await startWithLaptop(2, { fetchesRuntime: true, plainDisk: true, privateNetworks: true }));
   [host1, host2] = fleet.hosts as [Host, Host];
   writeFileSync(join(laptop.home, '.ssh/config'), `Host my-server\n  HostName ${host1.address}\n`);
   await writeVersion('1.0.0');

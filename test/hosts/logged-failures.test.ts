@@ -26,7 +26,8 @@ const waitForCondition = (service: string, wanted = true): Promise<unknown> =>
   });
 
 function writeCart(version: string, fields: object = {}): App {
-  const app = writeSmallApp(at(0), 'cart', version, { domain: 'cart.localhost', ...fields });
+  const readOnly = { archive: 'image.tar', port: 80, defaults: false, readOnly: true };
+  const app = writeSmallApp(at(0), 'cart', version, { image: readOnly, domain: 'cart.localhost', ...fields });
   const files = {
     'app/enter.sh': `sed -i s/hello/${version}/ /app/index.html\necho '* * * * * true' | crontab -\nexec "$@"\n`,
     'app/cgi-bin/upload': "#!/bin/sh\ntouch /app/uploads/cv.pdf\nprintf 'Content-Type: text/plain\\r\\n\\r\\nok'\n",
@@ -61,17 +62,17 @@ const shopApp = behindProxy('shop.localhost', {
   });`,
 });
 
-it('failed start steps of an image are notes of its first deployment only', async () => {
+it('failed start steps of a read-only image are notes of its first deployment only', async () => {
   const first = await cli(...deployWords(writeCart('1')), '--yes');
   expect(first).toMatch(
-    /Note: cart runs, but a step of its start failed with "sed: .*": it cannot write \/app\/index\.html.*`writable/,
+    /Note: cart runs, but a step of its start failed with "sed: .*": this release of the image is read-only/,
   );
   expect(first).toMatch(/Note: .*cron.*`schedule`/);
   const second = await deploy(at(0), writeCart('2'));
   expect([second.code, second.startStepNotes]).toEqual([0, undefined]);
 });
 
-it("a visitor's text and a known start step raise nothing, but a denied write in an image does", async () => {
+it("a visitor's text and a known start step raise nothing, but a denied write in a read-only image does", async () => {
   const app = await deployGood(at(0), shopApp);
   shop = await localSite(at(0), 'shop.localhost');
   await waitForSite(at(0), shop, app);
@@ -90,7 +91,7 @@ it("a visitor's text and a known start step raise nothing, but a denied write in
   await fetchFrom(at(0), await localSite(at(0), 'cart.localhost'), '/cgi-bin/upload');
   await fetchFrom(at(0), shop, '/upload');
   await waitForCondition('cart');
-  expect(await cli('logs', 'cart', '-n', '0')).toContain('`data: [/app/uploads]`');
+  expect(await cli('logs', 'cart', '-n', '0')).toContain('this release of the image is read-only');
 }, 180_000);
 
 it('every view names the logs command, and only the log has the path', async () => {

@@ -165,3 +165,6 @@ export function busyboxImage(layer: TestLayer = {}, config: TestImage['config'] 
     },
   };
 }
+
+/** Removes the line that `run` prints in an image, for a test that reads both outputs as one. */
+export const withoutOverlayNote = (output: string): string => output.replace(/^claudecluster: .* thrown away\n/m, '');

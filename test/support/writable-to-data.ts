@@ -2,7 +2,7 @@
 import { copyFileSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
-import { busyboxImage, writeImage } from './images.ts';
+import { busyboxImage, withoutOverlayNote, writeImage } from './images.ts';
 
 export interface Stage {
   /** Returns both outputs, and expects the exit code. */
@@ -48,7 +48,8 @@ export async function moveWritableToData({ cli, createProject }: Stage, kind: 'd
     writeProject(dir, kind, { env: { FAILS, BUSYBOX: kind === 'image' ? '' : './busybox' }, ...fields });
     return cli(['deploy', path, '--version', version, flag], code);
   };
-  const run = (script: string): Promise<string> => cli(['run', kind, '--', 'sh', '-ec', script], 0);
+  const run = async (script: string): Promise<string> =>
+    withoutOverlayNote(await cli(['run', kind, '--', 'sh', '-ec', script], 0));
   const orders = async (): Promise<string[]> => (await run('cat var/orders')).trim().split('\n');
   const written = kind === 'image' ? '/app/var' : 'var';
   const before = { writable: [written, 'tmp'] };
