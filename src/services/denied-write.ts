@@ -17,14 +17,15 @@ const releaseTop = /^\/.*?\/((releases|writable)\/[0-9a-f]{64}|services\/[\w-]+\
 const besideImage = /^\/(proc|sys|dev|\.claudecluster)\//;
 
 /** With a question mark, a script only guesses why it skips an optional step. */
-const readOnly = /read-only file system(?!\?)/i;
+export const saysReadOnly = (text: string): boolean => /read-only file system(?!\?)/i.test(text);
+
 const sqlite = /attempt to write a readonly database|unable to open database file|SQLITE_(READONLY|CANTOPEN)/;
 /** A sandbox mounts the release read-only. Without one, only the modes of its files prevent the write. */
 const reason = '(?:[Rr]ead-only file system|[Pp]ermission denied)';
 const label = '(?:[\\w.]*(?:Error|Exception)|error|ERROR|[Ff]atal|FATAL|panic|[Ff]ailed|[Ww]arning)';
 /** GNU tar's paths start at the directory into which it unpacks, and the message lacks that one. */
 const fromTar = /\btar: .*: Cannot [\w ]+: /;
-const mayBeDenied = new RegExp(`${reason}|AccessDeniedException|, mkdir '|, but \\S+ is not writable`);
+const mayBeDenied = new RegExp(`${reason}|AccessDeniedException|, mkdir '`);
 
 /** The first match counts, and its group is the path. */
 const messages = [
@@ -41,8 +42,6 @@ const messages = [
   `"([^"]+)" (?:and it )?could not be (?:opened|created).*${reason}`,
   // nginx
   `\\[(?:emerg|alert|crit)\\].* (?:open|mkdir)\\(\\) "([^"]+)" failed \\(\\d+: ${reason}`,
-  // The entrypoint of nginx's image skips its templates.
-  'ERROR: \\S+ exists, but (\\S+) is not writable',
   // Apache names the reason first, and may end with a full stop.
   `\\(\\d+\\)${reason}: AH\\d+: .*\\b(?:create|open)\\b[^/]* (/\\S*[^\\s.])`,
   // MariaDB and MySQL
@@ -65,6 +64,7 @@ const messages = [
 
 const fromRelease = (path: string): string => path.replace(releaseTop, '').replace(/^\.\//, '');
 
+/** @param within for an image, a denied permission counts at any of its paths, because one may lie in `data` */
 export function parseDeniedWrite(raw: string, within: 'directory' | 'image' = 'directory'): DeniedWrite | null {
   const text = stripVTControlCharacters(raw.slice(0, lineLengthMax)).trim();
   if (sqlite.test(text)) {
@@ -73,11 +73,11 @@ export function parseDeniedWrite(raw: string, within: 'directory' | 'image' = 'd
   }
   if (!mayBeDenied.test(text)) return null;
 
-  const target = /mkdir|create directory|is not writable/.test(text) ? 'directory' : 'file';
+  const target = /mkdir|create directory/.test(text) ? 'directory' : 'file';
   const [named] = fromTar.test(text) ? [] : messages.flatMap((message) => message.exec(text)?.[1] ?? []);
   const path = named === undefined ? null : fromRelease(named);
   if (within === 'image' && path !== null) return besideImage.test(path) ? null : { path, target };
-  if (readOnly.test(text)) return { path, target };
+  if (saysReadOnly(text)) return { path, target };
   // PHP's mkdir names no path.
   if (path === null) return text.includes('mkdir(): ') ? { path, target } : null;
   // Everybody may read the release, so only there does a lack of permission prove a write.

@@ -6,7 +6,7 @@ import { checkSignOfText } from './previous-texts.ts';
 
 const image = { workdir: '/app', exposed: [80, 3000], writable: ['tmp'], data: ['/srv/files'] };
 const asRoot = { ...image, user: { uid: 0, gid: 0, name: 'root', isSubstitute: false } };
-const advise = (text: string): string[] => adviseOnImage(text.split('\n'), image, false);
+const advise = (text: string): string[] => adviseOnImage(text.split('\n'), image);
 const only = (text: string): unknown[] => [expect.stringContaining(text)];
 
 it.each([
@@ -19,7 +19,7 @@ it.each([
   'httpd: bind: Permission denied',
 ])('an image that wants a low port is told so: %s', (text) => {
   expect(advise(text)).toEqual(only('a port below 1024. Write `port: 80` under `image`'));
-  expect(adviseOnImage(text.split('\n'), { ...image, port: 80 }, false)).toEqual([]);
+  expect(adviseOnImage(text.split('\n'), { ...image, port: 80 })).toEqual([]);
 });
 
 it.each([
@@ -47,7 +47,7 @@ it.each([
   'su: must be suid to work properly',
 ])('an image that needs root is told so: %s', (text) => {
   expect(advise(text)).toEqual(only('it needs root. Write `user: root` under `image`'));
-  expect(adviseOnImage(text.split('\n'), asRoot, false).join()).not.toContain('root');
+  expect(adviseOnImage(text.split('\n'), asRoot).join()).not.toContain('root');
 });
 
 it.each([
@@ -58,7 +58,7 @@ it.each([
   ['mariadbd: Please consult the Knowledge Base to find out how to run mysqld as root!', '1000'],
   ["Error: YIKES! It looks like you're running this as root.", '1000'],
 ])('an image that refuses root gets the line with another user: %s', (text, user) => {
-  expect(adviseOnImage([text], asRoot, false)).toEqual(only(`\`user: ${user}\` under \`image\``));
+  expect(adviseOnImage([text], asRoot)).toEqual(only(`\`user: ${user}\` under \`image\``));
 });
 
 it.each([
@@ -66,12 +66,12 @@ it.each([
   'CRIT Supervisor is running as root.',
   "WARNING: Running pip as the 'root' user can result in broken permissions",
 ])('a warning about root gets no advice: %s', (text) => {
-  expect(adviseOnImage([text], asRoot, false)).toEqual([]);
+  expect(adviseOnImage([text], asRoot)).toEqual([]);
 });
 
 it('the line of `hostPorts` comes with a port that the manifest has left to the image', () => {
   const output = ['connect ECONNREFUSED 127.0.0.1:3306'];
-  expect(adviseOnImage(output, { ...image, port: 80, defaults: ['port'] }, false)).toEqual(
+  expect(adviseOnImage(output, { ...image, port: 80, defaults: ['port'] })).toEqual(
     only('`hostPorts: [3306]` and `port: 80` under `image`'),
   );
 });
@@ -82,11 +82,6 @@ it.each([
   ['s6-overlay-preinit: fatal: unable to chown /var/run/s6: Operation not permitted', 'without s6-overlay'],
   ['s6-mkdir: warning: unable to mkdir /var/run/s6: Permission denied', 'without s6-overlay'],
   ['- runit: fatal: must be run as process no 1.', 'must be process 1'],
-  ['s6-svscan: fatal: unable to open .s6-svscan/lock: Read-only file system', 'with s6'],
-  [
-    "mkdir: can't create directory '/data/': Read-only file system\ns6-svscan: fatal: unable to mkdir .s6-svscan: Read-only file system",
-    'with s6',
-  ],
   ['tar: wp-admin/index.php: Cannot open: Function not implemented', '`bsdtar`'],
   ["chmod: changing permissions of '/srv/files': Operation not permitted", 'set-group-ID'],
   ["Error: EPERM: operation not permitted, chmod '/srv/files'", 'set-group-ID'],
@@ -114,35 +109,13 @@ it.each([
 });
 
 it.each([
-  ['nginx: [emerg] mkdir() "/var/lib/nginx/body" failed (30: Read-only file system)', '/var/lib/nginx'],
-  ['nginx: [emerg] open() "/var/log/nginx/error.log" failed (13: Permission denied)', '/var/log/nginx'],
-  ['  File "<frozen os>", line 225, in makedirs\nOSError: [Errno 30] Read-only file system: \'media\'', '/app/media'],
-  ["PermissionError: [Errno 13] Permission denied: '/app/log/a'", '/app/log'],
-  ["Error: ENOENT: no such file or directory, mkdir '/app/.next/cache'", '/app/.next/cache'],
-  ['listen unix /sockets/app.sock: bind: permission denied', '/sockets'],
-  [
-    'rsync: [generator] recv_generator: mkdir "/srv/html/3rdparty" failed: Read-only file system (30)',
-    '/srv/html/3rdparty',
-  ],
-  ['rsync: [receiver] mkstemp "/srv/html/.index.php.a1B2c3" failed: Read-only file system (30)', '/srv/html'],
-  ['Errno::EROFS: Read-only file system @ rb_sysopen - /app/log/a', '/app/log'],
-  ["mkdir: can't create directory '/data/': Read-only file system", '/data'],
-  ['open /a/b/c: read-only file system\nopen /a/d: read-only file system\nmkdir /e: read-only file system', '/a, /e'],
-])('a write to an image gets both whole lines: %s', (text, dirs) => {
-  expect(advise(text)).toEqual(only(`\`writable: [tmp, ${dirs}]\``));
-  expect(advise(text)).toEqual(only(`\`data: [/srv/files, ${dirs}]\``));
-});
-
-it.each([
-  ['app.db', '`writable: [/app]`'],
-  ['/etc/app.conf', '`writable: [tmp, /etc]`'],
-  ['/app.pid', 'write to /tmp'],
-  ['/srv/beside-data', 'write to /tmp'],
-  ['/a]`b/c', 'cannot write a file'],
-])('no line of `data` covers the code, the system or another mount: %s', (path, wanted) => {
-  const advice = advise(`open ${path}: read-only file system`);
-  expect(advice).toEqual(only(wanted));
-  expect(advice.join()).not.toContain('`data: ');
+  'nginx: [emerg] mkdir() "/var/lib/nginx/body" failed (30: Read-only file system)',
+  'open /a/b/c: read-only file system\nmkdir /e: read-only file system',
+  'tar: data: Cannot mkdir: Read-only file system',
+  's6-svscan: fatal: unable to open .s6-svscan/lock: Read-only file system',
+  'Error: Read-only file system (os error 30)',
+])('a write to a read-only image gets one sentence: %s', (text) => {
+  expect(advise(text)).toEqual(only('is read-only. Deploy it without `image.readOnly`, or list the directory'));
 });
 
 it.each([
@@ -150,15 +123,16 @@ it.each([
   'ERROR:  permission denied for table users',
   'open /proc/1/environ: permission denied',
   "Error: ENOENT: no such file or directory, mkdir '/app/tmp/a/b'",
+  "PermissionError: [Errno 13] Permission denied: '/app/log/a'",
+  'sqlite3.OperationalError: unable to open database file',
+  "mkdir: can't create directory '/sys/fs/cgroup/a': Read-only file system",
+  'sh: 1: cannot create /etc/hostname: Read-only file system',
+  'sysctl: setting key "vm.overcommit_memory": Read-only file system',
   '+ chown app /srv/files',
   'java.net.UnknownHostException: db: Name or service not known',
   'ssh: Could not resolve hostname: Name or service not known',
 ])('another line of an image gets no advice: %s', (text) => {
   expect(advise(text)).toEqual([]);
-});
-
-it('a reader who does not get the output of an image gets no path', () => {
-  expect(adviseOnImage(['open /ann/a: read-only file system'], image, true)).toEqual(only('cannot write a file,'));
 });
 
 it.each([
@@ -208,8 +182,8 @@ it.each([
   [[unnamed, 'Error: connect ECONNREFUSED 10.0.0.1:3306'], []],
   [[refused(80), refused(25)], []],
 ])('with `image.port`, the output %j gets the whole line of `hostPorts`', (output, advice) => {
-  expect(adviseOnImage(output, { ...image, port: 80, hostPorts: [25] }, false)).toEqual(advice);
-  expect(adviseOnImage(output, image, false)).toEqual([]);
+  expect(adviseOnImage(output, { ...image, port: 80, hostPorts: [25] })).toEqual(advice);
+  expect(adviseOnImage(output, image)).toEqual([]);
 });
 
 it('an image is not told to set a `port` that the host has replaced', () => {
@@ -231,80 +205,7 @@ it.each([
   'OSError: [Errno 99] Cannot assign requested address',
   'nginx: [emerg] bind() to 203.0.113.7:80 failed (99: Cannot assign requested address)',
 ])('with its own network, "%s" gets the advice to listen on 0.0.0.0', (line) => {
-  expect(adviseOnImage([line], { ...image, port: 80 }, false)).toEqual([expect.stringContaining('listen on 0.0.0.0')]);
-});
-
-it.each([
-  ['/app/var/a.db', /^[^`]*`data: \[\/srv\/files, \/app\/var\]` in the manifest/],
-  ['/app/cache/a', /^[^`]*`writable: \[tmp, \/app\/cache\]`/],
-  ['/app/a.db', /^[^`]*`data`.*`writable: \[\/app\]`/],
-  ['/app/var/a /app/cache/a', /^[^`]*`data: \[\/srv\/files, \/app\/var\]` and `writable: \[tmp, \/app\/cache\]`/],
-])('`data` comes first unless the path is a cache: %s', (paths, wanted) => {
-  const output = paths.split(' ').map((path) => `open ${path}: read-only file system`);
-  expect(advise(output.join('\n'))).toEqual([expect.stringMatching(wanted)]);
-});
-
-it.each(['tar: data: Cannot mkdir: Read-only file system', 'tar: ./index.php: Cannot open: Read-only file system'])(
-  'no directory is guessed from a path of tar, which starts at an unknown one: %s',
-  (text) => {
-    expect(advise(text)).toEqual(only('it cannot write a file, because the image is read-only. List its directory'));
-  },
-);
-
-it("nginx's rendered configuration is advised as `writable`, because `data` would freeze the image's", () => {
-  const skipped = '20-envsubst: ERROR: /etc/nginx/templates exists, but /etc/nginx/conf.d is not writable';
-  expect(advise(skipped)).toEqual(only('read-only. Set `writable: [tmp, /etc/nginx/conf.d]` in the manifest.'));
-});
-
-it.each([
-  [
-    '/start: 12: cannot create /usr/local/etc/php/conf.d/session.ini: Read-only file system',
-    '/usr/local/etc/php/conf.d',
-  ],
-  ['Could not remove /etc/apache2/conf-enabled/proxy.conf: Read-only file system', '/etc/apache2/conf-enabled'],
-  ['/start: 3: cannot create /etc/supervisor/conf.d/queue.conf: Read-only file system', '/etc/supervisor/conf.d'],
-  [
-    '[core:error] (30)Read-only file system: AH00099: could not create /opt/httpd/logs/httpd.pid.7PrBlo',
-    '/opt/httpd/logs',
-  ],
-  ['open /opt/shop/run/shop.pid: read-only file system', '/opt/shop/run'],
-])('a file that each start writes anew is advised as `writable`: %s', (text, dir) => {
-  expect(advise(text)).toEqual(only(`read-only. Set \`writable: [tmp, ${dir}]\` in the manifest.`));
-});
-
-it.each([
-  ['open /etc/forge/app.ini: read-only file system', '/etc/forge'],
-  ['open /var/lib/shop/shop.pid: read-only file system', '/var/lib/shop'],
-  [
-    '(30)Read-only file system: AH00091: httpd: could not open error log file /opt/httpd/logs/error_log.',
-    '/opt/httpd/logs',
-  ],
-  [`[ERROR] mariadbd: Can't create/write to file '/db/aria_log' (Errcode: 30 "Read-only file system")`, '/db'],
-  [`[ERROR] mysqld: Can't create/write to file '/db/ibdata1' (OS errno 30 - Read-only file system)`, '/db'],
-])('a directory that may have state is advised as `data`: %s', (text, dir) => {
-  expect(advise(text)).toEqual(only(`To keep its files, set \`data: [/srv/files, ${dir}]\``));
-});
-
-it('a WORKDIR that may be a volume gets its line for `data` before the one that discards its files', () => {
-  const output = ['/start: 9: cannot create /app/setup.lock: Read-only file system'];
-  expect(adviseOnImage(output, { ...image, writable: [] }, false)).toEqual(
-    only('To keep its files, set `data: [/srv/files, /app]` if that directory is a VOLUME or has no code. Otherwise'),
-  );
-  const withoutData = [image, { ...image, writable: [], workdir: '/app/server' }];
-  for (const one of withoutData) expect(adviseOnImage(output, one, false)).toEqual(only('To keep its files, move'));
-});
-
-it.each([
-  'Error: Read-only file system (os error 30)',
-  'ERROR search: cannot open the index: Read-only file system (os error 30)',
-  'java.io.IOException: Read-only file system',
-  'fatal: read-only file system',
-])('a word before the reason is not taken for a path: %s', (text) => {
-  expect(advise(text)).toEqual(only("It is usually the image's VOLUME"));
-});
-
-it("a path before Rust's reason is named", () => {
-  expect(advise('cannot open /db/index: Read-only file system (os error 30)')).toEqual(only('[/srv/files, /db]'));
+  expect(adviseOnImage([line], { ...image, port: 80 })).toEqual([expect.stringContaining('listen on 0.0.0.0')]);
 });
 
 it("the guess of nginx's entrypoint at an optional step adds nothing to the advice on a failure", () => {

@@ -1,15 +1,13 @@
-/** The remedies for an image that needs what its sandbox lacks, such as another user, a low port or a writable path. Pure. */
+/** The remedies for an image that needs what its sandbox lacks, such as another user or a low port. Pure. */
 
-import { posix } from 'node:path';
-import { isWithin } from '../base/paths.ts';
 import type { ReleaseSettings } from '../ports/deployment.ts';
 import { isRoot, type KnownImage } from '../ports/images.ts';
 import type { SilentPort } from '../ports/services.ts';
-import { type DeniedWrite, parseDeniedWrite } from './denied-write.ts';
 import { likelyHttpPort } from './http-port.ts';
 import {
   bindsForeignAddress,
   lowPortIn,
+  meetsReadOnlyImage,
   needsRoot,
   type Obstacle,
   obstacleIn,
@@ -18,14 +16,9 @@ import {
   withPythonCalls,
 } from './image-signs.ts';
 import { findRefusedConnections } from './refused-connection.ts';
-import { isOpenPath } from './release-writes.ts';
-import { isCache } from './writable-paths.ts';
 
 const lowestPort = 1024;
-const directoriesMax = 5;
 const refusedPortsMax = 5;
-/** Any other path would need quotes in the manifest, or could hide commands for the terminal. */
-const plainPath = /^[\w./@+-]{1,200}$/;
 
 const onPort = 'make it listen on $PORT, through `run` or a variable in `env`';
 const ifSlow = 'If it only starts slowly, raise `ready`.';
@@ -34,13 +27,14 @@ export const ifWorker =
   'If it is a worker that serves nothing, remove `domain`, `internal`, `health` and the top-level `port`.';
 const addressAdvice =
   "it uses an address that its own network lacks, such as that of the host's name. Make it listen on 0.0.0.0.";
+const readOnlyAdvice =
+  'this release of the image is read-only. Deploy it without `image.readOnly`, or list the directory under `data` or `writable`.';
 const skipEntrypoint =
   "set `entrypoint: []` under `image`, and name the program in `run`. That also skips the entrypoint's other steps, such as writing a configuration or migrating a database.";
 
 const obstacleAdvice: Record<Obstacle, string> = {
   's6-overlay': `it starts with s6-overlay, which must be process 1, and an image never is. Use an image without s6-overlay, such as the application's official one. Or ${skipEntrypoint}`,
   'process 1': `its init system must be process 1, which an image never is. Use an image without it. Or ${skipEntrypoint}`,
-  s6: 'it starts its programs with s6, which must write to its own directory. List that under `writable`.',
   tar: 'its GNU tar cannot unpack, because the sandbox blocks the system call openat2. Unpack in the Dockerfile, or use `bsdtar` (package libarchive-tools) or `busybox tar`.',
   'set-id':
     'a change of mode was refused. The sandbox forbids the set-user-ID and set-group-ID bits, as in `chmod g+s` or `chmod 2775`. An image has one user and one group, so leave those bits out.',
@@ -49,7 +43,7 @@ const obstacleAdvice: Record<Obstacle, string> = {
     'it cannot resolve its host name. An image has the name and the /etc/hosts of its host, so add the line `127.0.1.1 NAME` there, with the name that `hostname` prints. If the release is blocked, deploy it with --again.',
 };
 /** Their image cannot start at all, so advice on its other lines would mislead. */
-const initSystems: Obstacle[] = ['s6-overlay', 'process 1', 's6'];
+const initSystems: Obstacle[] = ['s6-overlay', 'process 1'];
 
 /** A reference may be written as a plain value, which has no room for a setting. */
 function portLine(port: number, { origin, port: present }: KnownImage): string {
@@ -101,20 +95,18 @@ const adviseOnMemberPort = (actual: number | undefined): string =>
     ? `it does not listen on $PORT. Correct \`port\`, or ${onPort}. ${ifSlow}`
     : `it listens on port ${actual} instead of $PORT. Set \`port: ${actual}\` in the manifest, or ${onPort}.`;
 
-/** `output` has no colours. With `hidesPath`, the sentences quote nothing of it but the number of a port. */
-export function adviseOnImage(output: readonly string[], image: KnownImage, hidesPath: boolean): string[] {
+/** `output` has no colours. The sentences quote nothing of it but the number of a port. */
+export function adviseOnImage(output: readonly string[], image: KnownImage): string[] {
   const obstacles = [...new Set(output.flatMap((text) => obstacleIn(text) ?? []))];
   const init = initSystems.find((name) => obstacles.includes(name));
   if (init !== undefined) return [obstacleAdvice[init]];
 
-  const withoutRoot = withPythonCalls(output).filter((text) => isRoot(image) || !needsRoot(text));
-  const writes = withoutRoot.flatMap((text) => parseDeniedWrite(text, 'image') ?? []);
   return [
     ...adviseOnUser(withPythonCalls(output), image),
     ...obstacles.map((name) => obstacleAdvice[name]),
     ...(image.port === undefined ? adviseOnLowPort(output, image) : adviseOnHostPorts(output, image)),
     ...(image.port !== undefined && output.some(bindsForeignAddress) ? [addressAdvice] : []),
-    ...(writes.length > 0 ? adviseOnWrites(hidesPath ? [] : writes, image) : []),
+    ...(output.some((text) => meetsReadOnlyImage(text) && (isRoot(image) || !needsRoot(text))) ? [readOnlyAdvice] : []),
   ];
 }
 
@@ -156,71 +148,4 @@ function adviseOnHostPorts(output: readonly string[], { port, hostPorts = [], de
   return [
     `a connection was refused. ${why}. If that server runs on the host's localhost, add its port: ${lineWith(['PORT'])}.`,
   ];
-}
-
-function adviseOnWrites(writes: DeniedWrite[], { workdir = '/', writable, data }: KnownImage): string[] {
-  const resolve = (path: string): string => posix.resolve(workdir, path);
-  const named = writes.flatMap(({ path, target }) =>
-    path && plainPath.test(path) ? { path: resolve(path), target } : [],
-  );
-  if (named.length === 0)
-    return [
-      "it cannot write a file, because the image is read-only. List its directory in the manifest: under `data` if its files must survive deployments, or under `writable` for a cache. It is usually the image's VOLUME, or what its documentation mounts with `docker run -v`.",
-    ];
-
-  const denied = named.filter(({ path }) => !isOpenPath(path, { workdir, writable, data }));
-  const last = denied.at(-1);
-  if (last === undefined) return [];
-  const problem = `it cannot write ${last.path}, because the image is read-only`;
-  const contains = (dir: string, paths: string[]): boolean => paths.some((path) => isWithin(resolve(path), dir));
-  const canList = (dir: string): boolean => dir !== '/' && !contains(dir, data);
-  if (!canList(directoryOf(last)))
-    return [
-      `${problem}. Make it write to /tmp, or to a directory of its own that you list under \`data\`, or under \`writable\` for a cache.`,
-    ];
-
-  const added = [...new Set(denied.map(directoryOf))].filter(canList).slice(-directoriesMax);
-  const lineOf = (field: string, listed: string[], more: string[]): string => {
-    const outermost = [...listed, ...more].filter((path) => !more.some((dir) => dir !== path && contains(dir, [path])));
-    return `\`${field}: [${outermost.join(', ')}]\``;
-  };
-  const kept = added.filter((dir) => denied.some((write) => directoryOf(write) === dir && !isRecreated(write)));
-  const caches = added.filter((dir) => !kept.includes(dir));
-  const allWritable = lineOf('writable', writable, added);
-  // `data` around the code or the system would keep their first version forever.
-  const holdsSystem = (dir: string): boolean => contains(dir, ['/etc', '/usr/lib', '/var/lib', ...writable]);
-  const canKeep = !added.some((dir) => contains(dir, [workdir]) || holdsSystem(dir));
-  const ownDirectory = 'move them to a directory of their own, and list that under `data`';
-  if (kept.length === 0) {
-    const toKeep = canKeep ? `set ${lineOf('data', data, added)} instead` : ownDirectory;
-    return [`${problem}. Set ${allWritable} in the manifest. If those files must survive deployments, ${toKeep}.`];
-  }
-  const toDiscard = `If each deployment may discard them, set ${allWritable}`;
-  if (!canKeep) {
-    // Some images keep all their state in the WORKDIR, and only the plan knows their volumes.
-    const mayBeVolume = kept.includes(workdir) && !holdsSystem(workdir);
-    const inPlace = `set ${lineOf('data', data, [workdir])} if that directory is a VOLUME or has no code. Otherwise `;
-    return [
-      `${problem}. To keep its files, ${mayBeVolume ? inPlace : ''}${ownDirectory}. ${toDiscard} in the manifest.`,
-    ];
-  }
-  const apart = caches.filter((dir) => !kept.some((outer) => isWithin(dir, outer)));
-  const lines = [lineOf('data', data, kept), ...(apart.length > 0 ? [lineOf('writable', writable, apart)] : [])];
-  return [`${problem}. To keep its files, set ${lines.join(' and ')} in the manifest. ${toDiscard} instead.`];
-}
-
-/** Entrypoints render such configuration at each start. `data` would keep the rest of it from the first image. */
-const renderedConfiguration = /^(\/usr\/local)?\/etc\/((nginx|apache2|httpd|php\d*)(\/|$)|.*\.d$)/;
-/** Elsewhere a pid file may lie beside the state. Apache adds a random suffix until it has written the file. */
-const lonePidFile = /\/(logs?|run)\/[^/]+\.pid(\.\w+)?$/;
-
-function isRecreated(write: DeniedWrite & { path: string }): boolean {
-  const dir = directoryOf(write);
-  return isCache(dir) || renderedConfiguration.test(dir) || lonePidFile.test(write.path);
-}
-
-/** A server creates several directories in its own part of /var, and reports only the first. */
-function directoryOf({ path, target }: DeniedWrite & { path: string }): string {
-  const dir = target === 'directory' ? path : posix.dirname(path);
-  return /^\/var\/(cache|lib|log|spool)\/[^/]+/.exec(dir)?.[0] ?? dir;
 }

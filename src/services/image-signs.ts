@@ -1,5 +1,6 @@
 /** Recognises what an image may not do in an application's output, which is untrusted. Pure. */
-import { parseDeniedWrite } from './denied-write.ts';
+import { imageMounts } from '../ports/images.ts';
+import { parseDeniedWrite, saysReadOnly } from './denied-write.ts';
 import { parseRefusedConnection } from './refused-connection.ts';
 
 const lineLengthMax = 500;
@@ -59,7 +60,6 @@ export const refusesRoot = (text: string): boolean => rejectsRoot.test(text.slic
 const obstacles = {
   's6-overlay': /\bs6-overlay[\w/.-]*: fatal: |\bs6-\w+: \w+: unable to \w+ \/var\/run\/s6\b/,
   'process 1': /\b(can only|must|needs to) (be |run |be run )as (pid|process( no\.?)?) ?1\b/i,
-  s6: /\bs6-(svscan|supervise)\b.*: fatal: unable to .*(read-only file system|permission denied)/i,
   tar: /\btar: .*Function not implemented/,
   'set-id': /\b(f?chmod\b.*not permitted|not permitted, f?chmod\b|Cannot change mode to \S*s.*not permitted)/i,
   'log of process 1': /^(?=.*\/proc\/1\/fd\/[12]\b).*(denied|no such (file|device)|nonexistent|ENOENT|EACCES)/i,
@@ -68,18 +68,24 @@ const obstacles = {
     /(^|: )hostname: (\S+: )?(Name or service not known|Temporary failure in name|Unknown host|Host name lookup failure|No address associated)|UnknownHostException: ([\w.-]+): \4\b|gethostbyname\(socket\.gethostname\(\)\)/,
 };
 
-/** Something that works under Docker, and that neither `data` nor `writable` allows. */
+/** Something that works under Docker, and that no line of the manifest allows. */
 export type Obstacle = keyof typeof obstacles;
 
 export const obstacleIn = (text: string): Obstacle | undefined =>
   (Object.keys(obstacles) as Obstacle[]).find((name) => obstacles[name].test(text.slice(0, lineLengthMax)));
+
+/** Whether the line shows an image without an overlay. With one, only the paths of the host are read-only. */
+export function meetsReadOnlyImage(text: string): boolean {
+  const write = saysReadOnly(text) && !/^sysctl: /.test(text) ? parseDeniedWrite(text, 'image') : null;
+  return write !== null && !imageMounts.hostFiles.includes(write.path ?? '');
+}
 
 /** Python names a failed call only in its traceback. This puts it before the error. */
 export function withPythonCalls(output: readonly string[]): string[] {
   return output.map((text, at) => {
     if (!/Error: \[Errno \d+\]/.test(text)) return text;
     const frame = output.slice(Math.max(0, at - 2), at).join(' ');
-    const call = /\b(mkdir|makedirs)\b/.test(frame) ? 'mkdir' : privileged.exec(frame)?.[0];
+    const call = privileged.exec(frame)?.[0];
     return call === undefined ? text : `${call}: ${text}`;
   });
 }

@@ -6,7 +6,7 @@ import type { LogQuery } from './messages.ts';
 
 export const writeSigns = 'read-only file system|readonly database|permission denied|AccessDeniedException|, mkdir ';
 
-export const startSigns = `${writeSigns}|not permitted|invalid argument|cron|command scheduler|\\broot\\b|nonroot|\\b(su|sudo|runuser): |suexec|not implemented|/proc/1/fd/|not writable|EADDRNOTAVAIL|assign requested|\\bsnap\\b|migrat|Traceback|s FAIL|psql:|: (command )?not found|ECONNREFUSED|connection refused`;
+export const startSigns = `${writeSigns}|not permitted|invalid argument|cron|command scheduler|\\broot\\b|nonroot|\\b(su|sudo|runuser): |suexec|not implemented|/proc/1/fd/|EADDRNOTAVAIL|assign requested|\\bsnap\\b|migrat|Traceback|s FAIL|psql:|: (command )?not found|ECONNREFUSED|connection refused`;
 
 /** `writeSigns` as a request has them, where a space or a hyphen may be encoded. */
 export const quotedSigns = 'only.{1,6}(file|database)|permission.{1,6}denied|AccessDeniedException|mkdir';

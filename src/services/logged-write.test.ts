@@ -40,12 +40,14 @@ it.each([
   ['Go', '2027/01/04 15:48:48 rename index.html uploads/a.png: read-only file system'],
   ['dash', 'sh: 1: cannot create uploads/a.png: Read-only file system'],
   ['cp', "cp: cannot create regular file 'uploads/a.png': Read-only file system"],
-])('a denied write of %s is an error with its path, in a directory and in an image: %s', (_, text) => {
-  for (const paths of [directory, image]) {
-    const write = parseLoggedWrite(text, hash, paths);
-    expect(write?.form).toBe('error');
-    expect(parseDeniedWrite(write?.message ?? '')?.path).toMatch(/^uploads\/(a\.png|2027|2027\/01)$/);
-  }
+])('a denied write of %s is an error with its path, in a directory: %s', (_, text) => {
+  const write = parseLoggedWrite(text, hash, directory);
+  expect(write?.form).toBe('error');
+  expect(parseDeniedWrite(write?.message ?? '')?.path).toMatch(/^uploads\/(a\.png|2027|2027\/01)$/);
+});
+
+it.each([`Error: ${denied}`, 'open /srv/a: read-only file system'])('so is one to a read-only image: %s', (text) => {
+  expect(parseLoggedWrite(text, hash, image)?.form).toBe('error');
 });
 
 it.each([
@@ -75,7 +77,9 @@ it.each([
   [directory, 'open /var/log/a: read-only file system'],
   [directory, 'ERROR:  permission denied for table users'],
   [directory, 'the upstream server has a read-only file system'],
-  [image, 'open /data/a: read-only file system'],
+  [image, "Error: EACCES: permission denied, open 'uploads/a'"],
+  [image, "ENOENT: no such file or directory, mkdir 'uploads/a'"],
+  [image, 'sqlite3.OperationalError: attempt to write a readonly database'],
   [image, 'open /sys/fs/cgroup/a: read-only file system'],
 ])('an error that is about no path of the release is none: %j %s', (paths, text) => {
   expect(parseLoggedWrite(text, hash, paths)).toBeNull();

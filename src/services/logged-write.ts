@@ -4,7 +4,8 @@
  */
 import { stripVTControlCharacters } from 'node:util';
 import { fieldsOf } from '../base/strict-fields.ts';
-import { parseDeniedWrite } from './denied-write.ts';
+import { type DeniedWrite, parseDeniedWrite } from './denied-write.ts';
+import { meetsReadOnlyImage } from './image-signs.ts';
 import { writeSigns } from './log-signs.ts';
 import { isHarmless, isOpenPath, type ReleasePaths } from './release-writes.ts';
 
@@ -81,6 +82,10 @@ export const quotesRequest = (text: string): boolean => {
   return requestPart.test(before) || bodyPart.test(before);
 };
 
+/** Only SQLite and PHP's mkdir name no path. Any other such line may be about another file system. */
+const isOfRelease = ({ path, target }: DeniedWrite, paths: ReleasePaths): boolean =>
+  path === null ? target !== 'file' : !path.startsWith('/') && !isOpenPath(path, paths);
+
 /** @param release the buildHash of the release that wrote the line */
 export function parseLoggedWrite(raw: string, release: string, paths: ReleasePaths): LoggedWrite | null {
   const message = messageIn(raw);
@@ -89,12 +94,12 @@ export function parseLoggedWrite(raw: string, release: string, paths: ReleasePat
   const before = message.slice(0, at);
   if (bodyPart.test(before) || otherError.test(message.replace(recursiveMkdir, ''))) return null;
 
-  const isImage = paths.workdir !== undefined;
-  const write = parseDeniedWrite(message, isImage ? 'image' : 'directory');
+  const write = parseDeniedWrite(message);
   if (write === null) return null;
-  const { path, target } = write;
-  // Only SQLite and PHP's mkdir name no path. Any other such line may be about another file system.
-  if (path === null ? target === 'file' : isOpenPath(path, paths) || (!isImage && path.startsWith('/'))) return null;
+  const { path } = write;
+  const isDenied =
+    paths.workdir === undefined ? isOfRelease(write, paths) : path !== null && meetsReadOnlyImage(message);
+  if (!isDenied) return null;
 
   const script = /^(?:read-only file system|permission denied) in (\S+)/i.exec(message.slice(at))?.[1] ?? '';
   const namesRelease = message.includes(`/${release}/${path}`) || script.includes(`/${release}/`);

@@ -1,7 +1,5 @@
 /** Decides whether a denied write was meant for the release, and whether it matters. Pure. */
-import { posix } from 'node:path';
 import { isWithin } from '../base/paths.ts';
-import { imageMounts } from '../ports/images.ts';
 
 /** The paths of a release as its manifest has them. */
 export interface ReleasePaths {
@@ -23,9 +21,6 @@ const harmless = [
 
 export const isHarmless = (text: string): boolean => harmless.some((pattern) => pattern.test(text));
 
-/** Returns true if the service may write there. `path` is that of a `DeniedWrite`. */
-export function isOpenPath(path: string, { workdir, writable, data }: ReleasePaths): boolean {
-  if (workdir === undefined) return [...writable, ...data].some((dir) => isWithin(path, dir));
-  const open = [...imageMounts.temporary, '/var/run', ...writable, ...data];
-  return open.some((dir) => isWithin(posix.resolve(workdir, path), posix.resolve(workdir, dir)));
-}
+/** Returns true if a release that is no image may write there. `path` is that of a `DeniedWrite`. */
+export const isOpenPath = (path: string, { writable, data }: ReleasePaths): boolean =>
+  [...writable, ...data].some((dir) => isWithin(path, dir));

@@ -3,7 +3,15 @@ import { posix } from 'node:path';
 import { findMissingProgram } from '../base/missing-program.ts';
 import { type ImageUser, isRoot } from '../ports/images.ts';
 import { parseDeniedWrite } from './denied-write.ts';
-import { bindsForeignAddress, isImageSign, obstacleIn, refusesRoot, rootSignIn, wantsLowPort } from './image-signs.ts';
+import {
+  bindsForeignAddress,
+  isImageSign,
+  meetsReadOnlyImage,
+  obstacleIn,
+  refusesRoot,
+  rootSignIn,
+  wantsLowPort,
+} from './image-signs.ts';
 import { parseRefusedConnection } from './refused-connection.ts';
 import { isHarmless, isOpenPath, type ReleasePaths } from './release-writes.ts';
 
@@ -71,9 +79,10 @@ export function nameFailedStep(text: string, paths: StartedRelease): string | nu
   if (rootSign !== undefined) return `root ${rootSign}`;
   if (isImage && wantsLowPort(text)) return 'low port';
   if (isImage && bindsForeignAddress(text)) return 'address';
+  if (isImage && !meetsReadOnlyImage(text)) return null;
 
-  const write = parseDeniedWrite(text, isImage ? 'image' : 'directory');
-  if (write === null || (write.path !== null && isOpenPath(write.path, paths))) return null;
+  const write = parseDeniedWrite(text);
+  if (write === null || (!isImage && write.path !== null && isOpenPath(write.path, paths))) return null;
   if (/^\/(proc|sys|dev)\//.test(write.path ?? '') || /^sysctl: /.test(text)) return null;
   // A temporary file has another name each time.
   return `${programIn(text)} ${posix.dirname(write.path ?? '')}`.slice(0, 200);

@@ -37,14 +37,14 @@ it.each<[string, string, string[], string[], string]>([
   ['a chown that ends a worker', 'start', [`w.1: ${chown}`, 'w.1: exit code 1'], [], 'needs root'],
   ['a chown of another directory', 'start', [chown, 'chown: /data: Invalid argument'], [chown], 'needs root'],
   ['another step that needs root', 'health', [su, "Error: Can't drop privilege as nonroot user"], [su], 'needs root'],
-  ['a denied write after a known chown', 'start', [chown, denied], [chown], '/app/log'],
-  ['a known exception that now ends the process', 'start', [denied, '    at open (node:fs:1)'], [denied], '/app/log'],
+  ['a denied write after a known chown', 'start', [chown, denied], [chown], 'read-only'],
+  ['a known exception that now ends the process', 'start', [denied, '    at open (node:fs:1)'], [denied], 'read-only'],
   [
     'a denied write that leaves a file empty',
     'start',
     [sed('A'), 'SyntaxError: Unexpected end of JSON input'],
     [],
-    'dist',
+    'read-only',
   ],
   ['a connection to another port', 'health', [refused(8126), refused(6379)], [refused(8126)], '[6379]'],
 ])('%s gets its advice', (_, kind, evidence, healthy, wanted) => {

@@ -93,14 +93,14 @@ export const adviseOnOutput = (output: readonly string[], options: AdviceOptions
 
 /** Like `adviseOnOutput`, for lines that are known to matter. */
 export function adviseOnLines(all: readonly string[], options: AdviceOptions): string[] {
-  const { image, hidesPath = false } = options;
+  const { image } = options;
   // The lines of cron have their own remedy.
   const output = all.filter((text) => !failsCron(plainOutput(text), image));
   const ofOwner = options.isAdopted ? null : adviseOnOwner(output, options);
   const write = image || ofOwner ? null : findDeniedWrite(output);
   return [
     ...(ofOwner ?? []),
-    ...(image ? adviseOnImage(output.map(plainOutput), image, hidesPath) : []),
+    ...(image ? adviseOnImage(output.map(plainOutput), image) : []),
     ...(write === null ? [] : [adviseOnWrite(write, options)]),
     ...(output.some((text) => missingPort.test(text)) ? [portAdvice] : []),
     ...(output.some(usesSnap) ? [snapAdvice] : []),

@@ -6,10 +6,9 @@ import { failingPages, findBreakage, redirectedCall } from '../../deploy/model/p
 import type { Deployment } from '../../ports/deployment.ts';
 import type { FailingPage, PageResult } from '../../ports/smoke.ts';
 import type { Comparison } from '../../ports/traffic.ts';
-import { parseDeniedWrite } from '../../services/denied-write.ts';
 import { linesOfFailure } from '../../services/failure-lines.ts';
 import { adviseOnImagePort } from '../../services/image-advice.ts';
-import { needsRoot } from '../../services/image-signs.ts';
+import { meetsReadOnlyImage, needsRoot } from '../../services/image-signs.ts';
 import { messageIn } from '../../services/logged-write.ts';
 import { signsOfText } from '../../services/previous-texts.ts';
 import { failsCron, nameComplaint, nameFailedStep, type StartedRelease } from '../../services/start-steps.ts';
@@ -149,7 +148,7 @@ export function startStepNotes({ service, deployment, outcome }: UpdateRecord): 
     return [`${seen}. \`claudecluster logs ${service}\` shows it to a role that may read logs.`];
   const { unit, image } = deployment.settings ?? {};
   const paths = pathsOf(deployment);
-  // Each host reports its own line of a step. The advice for an image covers all of its directories at once.
+  // Each host reports its own line of a step. All writes to a read-only image have one remedy.
   const steps = Map.groupBy(evidence, (text) =>
     image && isPlainWrite(text) ? 'writes' : (nameFailedStep(text, paths) ?? text),
   );
@@ -161,7 +160,7 @@ export function startStepNotes({ service, deployment, outcome }: UpdateRecord): 
 }
 
 const isPlainWrite = (text: string): boolean =>
-  parseDeniedWrite(text, 'image') !== null && !needsRoot(text) && !failsCron(text, undefined);
+  meetsReadOnlyImage(text) && !needsRoot(text) && !failsCron(text, undefined);
 
 function pathsOf(deployment: Deployment | undefined): StartedRelease {
   const { image, data = [] } = deployment?.settings ?? {};

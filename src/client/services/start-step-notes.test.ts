@@ -14,12 +14,8 @@ const recordWith = (evidence: string[], outcome = 'committed') =>
   }) as unknown as UpdateRecord;
 
 it.each([
-  ["sed: couldn't open temporary file /app/dist/sedJl2Mzd: Read-only file system", '`writable: [/app/dist]`'],
-  ["sed: can't create temp file 'dist/index.html9NO0fN': Read-only file system", '`writable: [/app/dist]`'],
-  [
-    '20-envsubst-on-templates.sh: ERROR: /etc/nginx/templates exists, but /etc/nginx/conf.d is not writable',
-    '[/etc/nginx/conf.d]',
-  ],
+  ["sed: couldn't open temporary file /app/dist/sedJl2Mzd: Read-only file system", '`image.readOnly`'],
+  ["sed: can't create temp file 'dist/index.html9NO0fN': Read-only file system", '`image.readOnly`'],
   ['Starting periodic command scheduler: cronseteuid: Invalid argument', '`schedule`'],
   ['Starting periodic command scheduler: cron.', '`schedule`'],
   ['seteuid: Invalid argument', '`schedule`'],
@@ -65,6 +61,7 @@ it.each([
   'Starting cron jobs',
   'cron: job "cleanup" scheduled',
   'touch: /tmp/a: Permission denied',
+  "touch: cannot touch 'dist/a': Permission denied",
   'connect ECONNREFUSED 127.0.0.1:5432',
   '  Applying shop.0007_owner... OK',
   'Migrations: 3 applied, 0 failed',

@@ -22,23 +22,15 @@ describe("the note about the home of an image's user", () => {
   const browser = 'home/web/.cache/browser';
 
   it.each<[string, Case, string]>([
-    ['a browser', { files: [browser] }, '`env: {HOME: /home/web}`, and write `writable: [/home/web]`.'],
+    ['a browser', { files: [browser] }, 'write `env: {HOME: /home/web}`.'],
     ['a numeric user', { files: [browser], config: { User: '4321:0' } }, '~/.cache in'],
-    ['root', { files: ['root/.cache/browser'], config: { User: '' } }, '{HOME: /root}`, and write `writable: [/root]`'],
+    ['root', { files: ['root/.cache/browser'], config: { User: '' } }, '{HOME: /root}`'],
     ["root's ENV HOME", { files: ['config/a'], config: { User: 'root', Env: ['HOME=/config'] } }, '{HOME: /config}'],
     ['the WORKDIR', { files: [browser, 'home/web/a.js'], config: { WorkingDir: '/home/web' } }, 'find ~/.cache in'],
-    [
-      'other lines',
-      { files: [browser], lines: 'env: {A: b}\nwritable: [/cache]' },
-      'add `HOME: /home/web` to `env`, and write `writable: [/cache, /home/web]`.',
-    ],
-    [
-      'data in it',
-      { files: ['home/web/.local/tool'], lines: 'data: [/home/web/.n8n]' },
-      '`writable: [/home/web/.cache, /home/web/.local]`.',
-    ],
+    ['other variables', { files: [browser], lines: 'env: {A: b}' }, 'add `HOME: /home/web` to `env`.'],
+    ['data in it', { files: ['home/web/.local/tool'], lines: 'data: [/home/web/.n8n]' }, '~/.n8n'],
     ['data that is the home', { lines: 'data: [/home/web]' }, 'write `env: {HOME: /home/web}`.'],
-  ])('has the lines to write for %s', async (_, image, expected) => {
+  ])('has the line to write for %s', async (_, image, expected) => {
     expect(await notesOf(image)).toContain(expected);
   });
 

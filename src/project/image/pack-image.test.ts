@@ -365,7 +365,9 @@ describe("an image's settings", () => {
       places,
     });
     expect(packed.notes).toEqual([
-      expect.stringContaining('VOLUME /uploads is read-only. Write `data: [storage, /uploads]`'),
+      expect.stringContaining(
+        'VOLUME /uploads is not in `data`, so snapshots lack its files. Write `data: [storage, /uploads]`',
+      ),
     ]);
     const top = join(await unpack(packed), '_image');
     for (const dir of ['srv/v1/storage', 'cache', 'proc', 'var/tmp', '.claudecluster/state'])

@@ -137,15 +137,15 @@ export async function checkAssets(
 }
 
 export function notesOnVolumes(tree: ImageTree, volumes: string[], places: Place[]): string[] {
-  const isReadOnly = (real: string): boolean => !isTemporary(real) && !isChangeable(places, real);
+  const isUnlisted = (real: string): boolean => !isTemporary(real) && !isChangeable(places, real);
   const noteOn = (volume: string): string => {
     const real = realPath(tree, volume);
     const others = places.filter(({ field, real: other }) => field === 'data' && !isWithin(other, real));
     const line = `data: [${[...others.map(({ path }) => withoutImageRoot(path)), visible(volume)].join(', ')}]`;
-    return `The image's VOLUME ${visible(volume)} is read-only. Write \`${line}\` to keep its files, which later images then do not replace. Or list it in \`writable\` to discard them with each release.`;
+    return `The image's VOLUME ${visible(volume)} is not in \`data\`, so snapshots lack its files. Write \`${line}\` to keep them. Later images then do not replace them. Or list it in \`writable\` to discard them with each release.`;
   };
   return volumes
-    .filter((volume) => isReadOnly(realPath(tree, volume)))
+    .filter((volume) => isUnlisted(realPath(tree, volume)))
     .slice(0, 10)
     .map(noteOn);
 }

@@ -1,12 +1,11 @@
 /** Finds what an image keeps in its user's home. Docker would set HOME to that directory, and hosts do not. */
 import { isWithin } from '../../base/paths.ts';
-import { type ImageSettings, imageRoot, imageState, withoutImageRoot } from '../../ports/images.ts';
+import { type ImageSettings, imageRoot, imageState } from '../../ports/images.ts';
 import { isDataPath } from '../../release/service-spec.ts';
 import { belongsToHome } from '../../services/data-layout.ts';
 import { homeIn } from '../../services/environment.ts';
 import { namesText, visible } from '../manifest/field-types.ts';
 import type { Manifest } from '../manifest/manifest.ts';
-import { writableForHome } from './home-paths.ts';
 import { type ImageTree, isDirectory, namesOf, walk } from './image-tree.ts';
 import { isTemporary, type Place, realPath } from './places.ts';
 
@@ -40,17 +39,6 @@ function findOwnEntries({ tree, settings: { workdir } }: Folded, home: string): 
   return [...tops].sort();
 }
 
-function editsFor({ tree, places }: Folded, manifest: Manifest, home: string, entries: string[]): string[] {
-  const variable =
-    Object.keys(manifest.env).length > 0 ? `add \`HOME: ${home}\` to \`env\`` : `write \`env: {HOME: ${home}}\``;
-  const directories = entries.filter((path) => isMountable(path) && isDirectory(tree.get(namesOf(path))));
-  const listed = places.filter(({ field }) => field === 'data' || field === 'writable').map(({ real }) => real);
-  const added = writableForHome(home, directories, listed);
-  if (added.length === 0) return [variable];
-  const writable = [...(manifest.writable ?? []).map(withoutImageRoot), ...added];
-  return [variable, `write \`writable: [${writable.join(', ')}]\``];
-}
-
 /** @param accountHome the home of the image's USER in its /etc/passwd, or '' */
 export function notesOnHome(image: Folded, manifest: Manifest, accountHome: string): string[] {
   const { tree, settings, places } = image;
@@ -64,8 +52,9 @@ export function notesOnHome(image: Folded, manifest: Manifest, accountHome: stri
   const found = [...new Set([...data.map(({ real }) => real), ...entries])];
   if (found.length === 0) return [];
   const names = found.map((path) => visible(`~${path.slice(home.length)}`));
-  const edits = editsFor(image, manifest, home, entries).join(', and ');
+  const edit =
+    Object.keys(manifest.env).length > 0 ? `add \`HOME: ${home}\` to \`env\`` : `write \`env: {HOME: ${home}}\``;
   return [
-    `HOME is ${imageState}, so the application may not find ${namesText(names, 4)} in its user's home ${home}. To use that home, ${edits}.`,
+    `HOME is ${imageState}, so the application may not find ${namesText(names, 4)} in its user's home ${home}. To use that home, ${edit}.`,
   ];
 }
