@@ -22,10 +22,10 @@ import type { KeptPath } from '../../services/overlays/kept-paths.ts';
 import { postgresRoot, socketDirectory } from '../../services/postgres.ts';
 import { isProcessType, throughLauncher } from './buildpacks.ts';
 import { ignoredChangesFilter } from './ignored-changes.ts';
-import { hostsFileOf } from './network/hosts-file.ts';
 import type { KeeperOrder } from './network/keeper.ts';
 import { keepaliveFilter } from './network/old-pasta.ts';
 import { enteringProgram } from './program.ts';
+import { createCopies, findCopies, type ResolverCopy } from './resolver-files.ts';
 import { namespaceFilter } from './seccomp.ts';
 
 /** An image with the directories of the host that it uses. The paths are absolute. */
@@ -43,7 +43,10 @@ export interface Image {
   lent?: { source: string; path: string }[];
   /** The state directory, after `createData`. */
   state: string;
-  /** Holds /tmp, /var/tmp and /run, which a process shares with its checks. Default: new ones in memory. */
+  /**
+   * Holds /tmp, /var/tmp, /run and the resolver's files, which a process shares with its checks. Default: new directories
+   * in memory, and the host's present files.
+   */
   scratch?: string;
   /** Default: it shares the host's network. */
   network?: ImageNetwork | undefined;
@@ -95,7 +98,7 @@ export function invocationOf(argv: string[], { spec, env, image }: Destination, 
   const { user } = image.settings;
   // The watcher stays in the host's namespaces, where the application cannot trace it.
   const watch = user.ignoresChanges && entry === 'entrypoint' ? ['watch_restarts'] : [];
-  const steps = [...watch, ...stepsInto(image, spec).flat(), ...stepsAsUser(user), ...lastSteps];
+  const steps = [...watch, ...stepsInto(image, spec, entry).flat(), ...stepsAsUser(user), ...lastSteps];
   return { argv: [...enteringProgram(), ...steps], env: numbered(env) };
 }
 
@@ -150,12 +153,31 @@ export function describeEntrypoint({ image }: Destination, entry: Entry): string
   return `claudecluster: the image's entrypoint, ${entrypoint[0]}, got this command as its arguments. To skip it, use claudecluster run --no-entrypoint\n`;
 }
 
-function createNamespaces({ settings, dir, state, network }: Image): string[][] {
+/** A command that has its own copies also keeps them up to date. A check uses those of its process. */
+function prepareResolver({ scratch, network }: Image, entry: Entry): { copies: ResolverCopy[]; steps: string[][] } {
+  if (scratch === undefined) return { copies: [], steps: [] };
+  // The keeper follows the host there.
+  if (network?.kind === 'own') return { copies: createCopies(scratch, network.plan.domains), steps: [] };
+  if (entry === 'direct') return { copies: findCopies(scratch), steps: [] };
+  const copies = createCopies(scratch, []);
+  const pairs = copies.flatMap(({ path, copy }) => [path, copy]);
+  return { copies, steps: pairs.length === 0 ? [] : [['follow', String(pairs.length), ...pairs]] };
+}
+
+function mountHostPath(path: string, copies: ResolverCopy[], { overlay }: Image): string[][] {
+  const target = join(imageRoot, path);
+  const { copy } = copies.find((one) => one.path === path) ?? {};
+  // The sandbox of a copy of the service has no name servers.
+  if (copy === undefined) return existsSync(path) ? [['bind', path, target]] : [];
+  return [['bind', copy, target], ...(overlay === undefined ? [['protect', target]] : [])];
+}
+
+function createNamespaces({ settings, dir, state, network }: Image, resolverCopies: ResolverCopy[]): string[][] {
   const user = ['user', String(settings.user.uid), String(settings.user.gid)];
   if (network === undefined) return [user];
   if (network.kind === 'joined') return [['join', String(network.pid)], user];
   const { keeper, ...plan } = network.plan;
-  const order: KeeperOrder = { ...plan, lossMark: { path: lossMarkOf(state), release: basename(dir) } };
+  const order: KeeperOrder = { ...plan, resolverCopies, lossMark: { path: lossMarkOf(state), release: basename(dir) } };
   const program = [...keeper, JSON.stringify(order)];
   // The keeper stays in the host's namespaces, so it comes first.
   const steps = [['keeper', String(program.length), ...program], user, ['network']];
@@ -163,20 +185,19 @@ function createNamespaces({ settings, dir, state, network }: Image): string[][] 
   return filter === null ? steps : [...steps, ['seccomp', filter]];
 }
 
-function stepsInto(image: Image, spec: Destination['spec']): string[][] {
+function stepsInto(image: Image, spec: Destination['spec'], entry: Entry): string[][] {
   const { settings, dir, state, scratch, network, lent = [], inherited = [] } = image;
-  const hostsFile = network && scratch && hostsFileOf(scratch, network.kind === 'own' ? network.plan.domains : []);
+  const resolver = prepareResolver(image, entry);
   const { data = [] } = spec;
   const sockets = socketDirectory(state);
   const hasSocketsElsewhere = sockets !== postgresRoot(state) && existsSync(sockets);
   return [
-    ...createNamespaces(image),
+    ...resolver.steps,
+    ...createNamespaces(image, resolver.copies),
     ['bind', dir, dir],
     ['chdir', dir],
     ...mountImage(image, spec),
-    // The sandbox of a copy has no name servers.
-    ...ofHost.filter((path) => existsSync(path)).map((path) => ['bind', path, join(imageRoot, path)]),
-    ...(hostsFile ? [['bind', hostsFile, join(imageRoot, '/etc/hosts')]] : []),
+    ...ofHost.flatMap((path) => mountHostPath(path, resolver.copies, image)),
     ['process_one', join(imageRoot, '/proc')],
     ['cgroup', join(imageRoot, '/sys/fs/cgroup')],
     ['tmpfs', join(imageRoot, '/dev/shm')],

@@ -6,6 +6,7 @@
  * Its arguments are steps, each a name with its values. The last one, `run` or `exec`, takes the rest. The keeper of an
  * image's network (network/keeper.ts) uses the same program for the system calls that Node.js lacks.
  */
+import { followEveryMs, followerName } from './resolver-files.ts';
 
 /** The numbers of the system calls. Those that Linux has added since 5.1 are the same everywhere. */
 const systemCalls: Partial<Record<string, string>> = {
@@ -17,6 +18,8 @@ const systemCalls: Partial<Record<string, string>> = {
 
 /** Begins the line of a host that cannot run images. */
 export const cannotEnter = 'cannot enter the image';
+/** As `ps` shows the process of the step `watch_restarts`. */
+export const watcherName = 'claudecluster-restarts';
 /** Begins the line of a command that the step `watch_restarts` has ended. */
 const keepsRestarting = 'the entrypoint keeps starting itself';
 const restartAdvice =
@@ -82,18 +85,36 @@ sub become_keeper {
   exec { $program[0] } @program, $main or fail('starting its network');
 }
 
-sub read_of { open(my $file, '<', "/proc/$_[0]/$_[1]") or return ''; local $/; <$file> // '' }
+sub text_of { open(my $file, '<', $_[0]) or return; local $/; scalar <$file> }
+sub read_of { text_of("/proc/$_[0]/$_[1]") // '' }
+
+# Runs a function in a process that is no child of the application. It gets the pid of that one, and a pidfd for it.
+sub accompany {
+  my ($name, $work) = @_;
+  my $main = $$ + 0;
+  my $child = fork // return;
+  return waitpid($child, 0) if $child;
+  $0 = $name;
+  my $ending = syscall($number{pidfd_open}, $main, 0);
+  exit if $ending < 0 || (fork // 1);
+  call('close', 3) if $ENV{LISTEN_FDS};
+  close STDIN;
+  close STDOUT;
+  $work->($main, $ending);
+  exit;
+}
+
+sub ends_within {
+  my ($ending, $seconds) = @_;
+  vec(my $watched = '', $ending, 1) = 1;
+  select($watched, undef, undef, $seconds) > 0;
+}
 
 # Each exec gives the stack another address. A script that retries once a second stays below 25 of them in 20 seconds.
 sub end_if_restarting {
   my ($main, $ending, %stacks) = @_;
-  call('close', 3) if $ENV{LISTEN_FDS};
-  close STDIN;
-  close STDOUT;
-  $0 = 'claudecluster-restarts';
-  vec(my $watched = '', $ending, 1) = 1;
   my $end = time + 20;
-  while (time < $end and select(my $ended = $watched, undef, undef, 0.04) <= 0) {
+  while (time < $end and !ends_within($ending, 0.04)) {
     my $seen = $stacks{read_of($main, 'cmdline')} //= {};
     $seen->{(split(' ', read_of($main, 'stat') =~ s/.*\)//sr))[25]} = 1;
     next if keys %$seen < 25;
@@ -101,7 +122,21 @@ sub end_if_restarting {
     kill($SIGKILL, $main);
     last;
   }
-  exit;
+}
+
+# Like followHost in resolver-files.ts, for an image without a keeper.
+sub follow_host {
+  my ($ending, $copies, $written) = @_;
+  close STDERR;
+  $SIG{$_} = 'IGNORE' for qw(HUP INT QUIT USR1 USR2);
+  until (ends_within($ending, ${followEveryMs / 1000})) {
+    for my $path (keys %$copies) {
+      my ($text, $file) = text_of($path) // next;
+      next if $text eq $written->{$path};
+      open($file, '+<', $copies->{$path}) and syswrite($file, $text) == length $text and truncate($file, length $text)
+        and $written->{$path} = $text;
+    }
+  }
 }
 
 # Node.js takes a descriptor that arrives with this message.
@@ -121,12 +156,11 @@ my %steps = (
     # The application must not find a child that it has not started.
     (fork // fail('starting its network')) ? exit : become_keeper($main, $channel, @program);
   },
-  watch_restarts => sub {
-    my $main = $$ + 0;
-    my $child = fork // return;
-    return waitpid($child, 0) if $child;
-    my $ending = syscall($number{pidfd_open}, $main, 0);
-    $ending < 0 || (fork // 1) ? exit : end_if_restarting($main, $ending);
+  watch_restarts => sub { accompany('${watcherName}', \&end_if_restarting) },
+  follow => sub {
+    my %copies = take(shift @ARGV);
+    my %written = map { ($_, scalar text_of($copies{$_})) } keys %copies;
+    accompany('${followerName}', sub { follow_host($_[1], \%copies, \%written) });
   },
   network => sub {
     call('unshare', $CLONE_NEWNET) or fail('creating a network namespace');

@@ -28,6 +28,8 @@ import { releasePath } from '../../release/store.ts';
 import { deleteTrees } from '../../release/trash.ts';
 import { siteCommand } from '../../sandbox/files/command.ts';
 import { besideProcess, type Image, ownNetwork } from '../../sandbox/image/enter.ts';
+import { watcherName } from '../../sandbox/image/program.ts';
+import { followerName } from '../../sandbox/image/resolver-files.ts';
 import { type KeepDeps, keepWritten } from '../../sandbox/keep-written.ts';
 import { explain, outsideImage } from '../../sandbox/launch.ts';
 import { createQuorumRunner, noResult } from '../../sandbox/quorum-command.ts';
@@ -115,7 +117,9 @@ function isOfApplication({ pid, parent }: ProcessRow): boolean {
   const [own, ofParent] = [pid, parent].map((one) => readOrEmpty(`/proc/${one}/cmdline`) ?? '');
   // A process that exits has no command line.
   if (!own || (!ofParent && parent !== 1)) return false;
-  return !own.startsWith(keeperName) && !ofParent?.startsWith(keeperName);
+  return (
+    ![keeperName, followerName, watcherName].some((name) => own.startsWith(name)) && !ofParent?.startsWith(keeperName)
+  );
 }
 
 export class Runner {

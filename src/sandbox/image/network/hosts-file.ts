@@ -1,7 +1,4 @@
 /** Keeps a service's domain reachable if the host's /etc/hosts puts it on loopback, which in the image is its own. */
-import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
-import { orElse, readOrEmpty } from '../../../base/files.ts';
 import { findUplink } from './uplink.ts';
 
 /** Returns the text with these domains at `address`, or null if it has none of them on loopback. */
@@ -18,17 +15,8 @@ export function moveOffLoopback(hosts: string, domains: string[], address: strin
   return moved.size === 0 ? null : [[address, ...moved].join(' '), ...lines].join('\n');
 }
 
-/** Returns the file to mount instead of the host's, if the process needs one. Its checks find it there. Never throws. */
-export function hostsFileOf(scratch: string, domains: string[]): string | undefined {
-  const file = join(scratch, 'hosts');
-  if (existsSync(file)) return file;
-  const write = (): string | undefined => {
-    const address = domains.length === 0 ? undefined : findUplink()?.address;
-    const text = address && moveOffLoopback(readOrEmpty('/etc/hosts') ?? '', domains, address);
-    if (!text) return undefined;
-    mkdirSync(scratch, { recursive: true });
-    writeFileSync(file, text);
-    return file;
-  };
-  return orElse(write, undefined);
+/** Returns the host's text as an image with its own network needs it. */
+export function hostsInOwnNetwork(hosts: string, domains: string[]): string {
+  const address = domains.length === 0 ? undefined : findUplink()?.address;
+  return (address && moveOffLoopback(hosts, domains, address)) || hosts;
 }

@@ -14,6 +14,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { namesIn, orElse, quietly, readOrEmpty } from '../../../base/files.ts';
 import { bypassWorks, hasOldPasta, keeperName, type NetworkPlan } from '../../../services/network.ts';
 import { cannotEnter } from '../program.ts';
+import { followEveryMs, followHost, type ResolverCopy } from '../resolver-files.ts';
 import { Bypass } from './bypass/bypass.ts';
 import { Door } from './door.ts';
 import { type InnerSockets, openInnerSockets } from './inner-sockets.ts';
@@ -27,6 +28,8 @@ import { type Family, findUplink, type Uplink } from './uplink.ts';
 export interface KeeperOrder extends Omit<NetworkPlan, 'keeper'> {
   /** Tells the guard that a failure of this release may be pasta's. */
   lossMark: { path: string; release: string };
+  /** The keeper updates them when the host's files change. Default: none. */
+  resolverCopies?: ResolverCopy[];
 }
 
 interface Kept {
@@ -136,6 +139,20 @@ async function keepLink(kept: Kept, first: Link, signal: AbortSignal): Promise<v
   }
 }
 
+/** Opens the host's name servers on loopback, and from then on follows the host's changes. Never rejects. */
+async function followResolver({ order, sockets, streams }: Kept): Promise<void> {
+  const updateCopies = followHost(order.resolverCopies ?? [], order.domains);
+  const opened = new Set<string>();
+  const openNew = async (): Promise<void> => {
+    const servers = order.reach === 'outside' ? loopbackResolvers(readOrEmpty('/etc/resolv.conf') ?? '') : [];
+    const added = servers.filter((address) => !opened.has(address));
+    for (const address of added) opened.add(address);
+    await Promise.all(added.map((address) => openResolver(sockets, streams, address)));
+  };
+  await openNew();
+  setInterval(() => void openNew().then(updateCopies), followEveryMs).unref();
+}
+
 /** The children of the main process get time to stop, and may need their database for that. */
 async function waitUntilUnused(network: string, { sockets, streams, bypass }: Kept): Promise<void> {
   const own = [sockets.pid, bypass?.packets.pid];
@@ -175,10 +192,9 @@ export async function keepNetwork([json = '', mainPid]: string[]): Promise<numbe
   const ended = new AbortController();
   const mainEnded = sockets.ended.finally(() => ended.abort());
   mainEnded.catch(() => {});
-  const resolvers = order.reach === 'outside' ? loopbackResolvers(readOrEmpty('/etc/resolv.conf') ?? '') : [];
   const openLoopback = async (): Promise<void> => {
     await Promise.all(order.passages.map((passage) => openPassage(sockets, streams, passage)));
-    await Promise.all(resolvers.map((address) => openResolver(sockets, streams, address)));
+    await followResolver(kept);
   };
   let link: Link;
   try {
