@@ -1,5 +1,5 @@
 /**
- * Stand-ins for three of Docker's official images, made of Debian's packages. The scripts are ours. They keep what the
+ * Stand-ins for some of Docker's official images, made of Debian's packages. The scripts are ours. They keep what the
  * originals do at a start, with and without root, and the images keep their layout, volumes, logs and signals.
  */
 import { writeFileSync } from 'node:fs';
@@ -161,4 +161,85 @@ RUN useradd -m -u 1000 node && mkdir -p current/cgi-bin current/casper content c
 VOLUME $GHOST_CONTENT`;
   const programs = { enter: enterGhost, serve: serveGhost, page: ghostPage };
   await buildOfficial('ghost:6', steps, programs, 'ENTRYPOINT ["enter"]\nEXPOSE 2368\nCMD ["serve"]');
+}
+
+const httpdConf = [
+  ...['mpm_event', 'authz_core', 'dir'].map(
+    (name) => `LoadModule ${name}_module /usr/lib/apache2/modules/mod_${name}.so`,
+  ),
+  'ServerRoot /usr/local/apache2',
+  'ServerName localhost',
+  'Listen 80',
+  'User www-data',
+  'Group www-data',
+  'PidFile logs/httpd.pid',
+  'DefaultRuntimeDir logs',
+  // Some builds choose this kind of lock, and give it to their user.
+  'Mutex sysvsem',
+  'Listen 81',
+  'ErrorLog /proc/self/fd/2',
+  'DocumentRoot htdocs',
+].join('\\n');
+
+/** It needs the image of `buildWordpress`. */
+export async function buildHttpd(): Promise<void> {
+  const steps = `FROM php:apache
+WORKDIR /usr/local/apache2
+RUN mkdir logs htdocs && echo 'It works!' > htdocs/index.html && printf '${httpdConf}\\n' > httpd.conf`;
+  const serve = '#!/bin/sh -e\nrm -f logs/httpd.pid\nexec apache2 -f "$PWD/httpd.conf" -DFOREGROUND\n';
+  await buildOfficial('httpd:2', steps, { 'httpd-foreground': serve }, 'CMD ["httpd-foreground"]');
+}
+
+/** As root it gives the copy to Apache's user, and installs as that user. */
+const enterNextcloud = `#!/bin/sh
+set -eu
+if [ -n "\${REDIS_HOST:-}" ]; then echo 'session.save_handler = files' > /usr/local/etc/php/conf.d/session.ini; fi
+if [ ! -e index.php ] && [ "$(id -u)" = 0 ]; then
+  rsync -rlDog --chown www-data:www-data /usr/src/nextcloud/ ./
+  su -p www-data -s /bin/sh -c 'php install.php'
+elif [ ! -e index.php ]; then
+  rsync -rlD /usr/src/nextcloud/ ./
+  php install.php
+fi
+exec "$@"
+`;
+
+/** It needs the image of `buildWordpress`. Like the original, its installer must run as the owner of its files. */
+export async function buildNextcloud(): Promise<void> {
+  const steps = `FROM php:apache
+${installing(['rsync'])}
+RUN mkdir -p /usr/src/nextcloud /usr/local/etc/php/conf.d && cd /usr/src/nextcloud \\
+ && echo '<?php readfile("state");' > index.php \\
+ && echo '<?php posix_getuid() === fileowner("index.php") or exit(1); file_put_contents("state", "installed");' > install.php
+VOLUME /var/www/html`;
+  await buildOfficial(
+    'nextcloud:32',
+    steps,
+    { enter: enterNextcloud },
+    'ENTRYPOINT ["enter"]\nCMD ["apache2-foreground"]',
+  );
+}
+
+const enterMariadb = `#!/bin/bash
+set -e
+if [ "$(id -u)" = 0 ]; then
+  find /var/lib/mysql ! -user mysql -exec chown mysql: {} +
+  exec gosu mysql "\${BASH_SOURCE[0]}" "$@"
+fi
+[ -d /var/lib/mysql/mysql ] || mariadb-install-db --datadir=/var/lib/mysql --skip-test-db
+exec "$@"
+`;
+
+export async function buildMariadb(): Promise<void> {
+  const steps = `FROM ${await debianImage()}
+${installing(['mariadb-server', 'gosu'])}
+RUN rm -r /var/lib/mysql && mkdir -p /var/lib/mysql /run/mysqld \\
+ && sed -i -E '/^(bind-address|user) /d' /etc/mysql/mariadb.conf.d/50-server.cnf
+VOLUME /var/lib/mysql`;
+  await buildOfficial(
+    'mariadb:11',
+    steps,
+    { enter: enterMariadb },
+    'ENTRYPOINT ["enter"]\nEXPOSE 3306\nCMD ["mariadbd"]',
+  );
 }
