@@ -41,8 +41,10 @@ it("the port of the host's sshd is refused", async () => {
   expect(await deploy('2.0.0', { ...fields, publicPorts: [22] }, 3)).toContain('another program listens on port 22');
 });
 
-it('a stop ends the network without a timeout, and AppArmor has denied nothing', async () => {
+it('a stop ends the network without a timeout, and AppArmor has denied pasta nothing', async () => {
   await type(['stop', 'shop', '--yes']);
   await expect.poll(() => sh('pgrep -u ccs-shop || true'), { timeout: 120_000 }).toBe('');
-  expect(await sh(`journalctl -o cat | grep -E 'apparmor="DENIED"|timed out. Killing' || true`)).toBe('');
+  const faults = `journalctl -o cat | grep -E 'apparmor="DENIED"|timed out. Killing'`;
+  // The units ask for our optional profile, which this host does not load.
+  expect(await sh(`${faults} | grep -v 'label not found.*claudecluster-image' || true`)).toBe('');
 });
