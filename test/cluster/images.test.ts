@@ -95,6 +95,8 @@ longer("runs the host's programs with --outside, without the image's variables",
 longer('rehearses the change from an image to a directory, and keeps the data through a rollback', async () => {
   const options = { version: '3.0.0', migration: 'ls files/photo' };
   const write = writeDirectoryShop;
+  // A file that is still as the image has supplied it is no loss.
+  await run('touch /var/lib/shop/notes.db');
   expect(await deploy(options, { write, code: 3 })).toContain('no longer sees its files in /var/lib/shop');
   const deployed = await deploy(options, { write, flags: ['--accept-empty-data'] });
   expect(deployed).toMatch(/✓ 3.0.0 answers.*✓ 2.0.2 answers/s);
