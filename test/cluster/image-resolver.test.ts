@@ -36,7 +36,7 @@ it.concurrent.for([
     onTestFinished(() => removeDir(root));
     const isolated = ['--user', '--map-root-user', '--mount', '--net'];
     const prepare = ['sh', '-ec', 'ip link set lo up; mount --bind etc /etc; exec "$@"', 'sh'];
-    const program = [process.execPath, join(repoRoot, 'test/support/replace-resolver.ts'), root, network, files];
+    const program = [process.execPath, join(repoRoot, 'test/cluster/resolver-driver.ts'), root, network, files];
     const { stdout } = await promisify(execFile)('unshare', [...isolated, ...prepare, ...program], { cwd: root });
     // The last command would list a child that the application has not started.
     expect(stdout).toBe(`nameserver 127.0.0.77\n::1 new\nNXDOMAIN\n${files}\n`);

@@ -58,7 +58,9 @@ function nginxImage(port: number): TestImage {
   const libraries = String(inTree('ldd', '/usr/sbin/nginx')).match(/\/\S+/g) ?? [];
   const site = 'etc/nginx/sites-available/default';
   const files = [
-    ...['usr/sbin/nginx', 'usr/sbin/gosu', 'etc/nginx', 'etc/passwd', 'etc/group', 'var/log/nginx', 'var/www'].flatMap(filesOf),
+    ...['usr/sbin/nginx', 'usr/sbin/gosu', 'etc/nginx', 'etc/passwd', 'etc/group', 'var/log/nginx', 'var/www'].flatMap(
+      filesOf,
+    ),
     ...libraries.map((path) => ({ path: path.slice(1), content: inTree('cat', path), mode: 0o755 })),
     { path: 'var/lib/nginx/' },
     { path: site, content: readFileSync(join(debian13, site), 'utf8').replaceAll('80 default', `${port} default`) },

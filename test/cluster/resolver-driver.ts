@@ -1,5 +1,5 @@
 /**
- * `node replace-resolver.ts DIR NETWORK FILES` starts an image, replaces /etc/resolv.conf and /etc/hosts, and prints what
+ * `node resolver-driver.ts DIR NETWORK FILES` starts an image, replaces /etc/resolv.conf and /etc/hosts, and prints what
  * the image then sees. It must have its own mount and network namespaces, with DIR/etc mounted on /etc.
  */
 import { spawn } from 'node:child_process';
