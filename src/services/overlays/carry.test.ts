@@ -1,4 +1,4 @@
-import { existsSync, mkdirSync, readdirSync, renameSync, symlinkSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, renameSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, it, vi } from 'vitest';
 import { createOverlayHost, readTree, sqlite } from '../../../test/support/overlay-host.ts';
@@ -70,12 +70,15 @@ it('two databases that are directories do not mix', () => {
 });
 
 it.each(['app', 'app/data'])('a link at %s leads no file out of the overlay', (path) => {
-  const { target, carry } = createPair();
+  const { target, carry, lines } = createPair();
   const outside = tempDir('outside');
+  mkdirSync(join(outside, 'data'));
+  for (const name of ['db', 'data/db']) writeFileSync(join(outside, name), 'of the host');
   mkdirSync(join(filesOf(target.read()), path, '..'), { recursive: true });
   symlinkSync(outside, join(filesOf(target.read()), path));
   carry();
-  expect([readdirSync(outside), target.files()]).toEqual([[], stored]);
+  expect(readTree(outside)).toEqual({ '/db': 'of the host', '/data/db': 'of the host' });
+  expect([target.files(), lines.join()]).toEqual([stored, expect.stringContaining('1 file had the same name')]);
   removeDir(outside);
 });
 
