@@ -68,7 +68,7 @@ it('a rehearsal writes to fresh overlays, which it leaves nowhere', { timeout: 6
   await deploy('1.0.0', { data: ['store'] });
   const isOverlay = `[ "$(awk '$2 == "/" { print $3 }' /proc/mounts)" = overlay ]`;
   const fields = { data: ['store'], rehearse: true, releaseCommand: ['sh', '-ec', isOverlay] };
-  expect(await deploy('1.1.0', fields)).toContain('Rehearsal');
+  expect(await deploy('1.1.0', fields)).toContain('Rehearsed on a copy');
   expect(await shell(`ls ${store}/ledger /run/claudecluster-overlays/ledger`)).not.toMatch(/run\+|copy-/);
   await both(['services', 'remove', 'ledger', '--yes']);
 });
@@ -96,6 +96,7 @@ it("an overlay cannot use root's reserve, and a purge keeps it", { timeout: 600_
   await at(0).cutPower();
   execFileSync('umount', [point]);
   await at(0).boot();
+  await shell("systemctl stop 'claudecluster-service@*' 'claudecluster-process-*'");
   expect(await at(0).ok(['apt-get', 'purge', '-qq', '-y', 'claudecluster'])).toContain('kept the files that images');
   expect(await shell('ls /var/lib/private/claudecluster-overlays.*/services')).toContain('album');
 });
