@@ -673,6 +673,14 @@ describe('the plan of a move', () => {
     expect(await notes()).toEqual([expect.stringContaining('has written in logs and public/photos are not copied')]);
   });
 
+  it('refuses to leave the data of an overlay behind', async () => {
+    const { world, plan } = await setUp();
+    const left = [{ path: 'feeds', isListable: true, count: 1, hasDatabase: true, replacesCode: false }];
+    world.host('h2').facts.overlays = { hasData: true, left, leftInherited: [] };
+
+    expect((await plan()).refusals).toMatchObject([{ next: expect.stringMatching(/`data: \[.*feeds\]`/) }]);
+  });
+
   it('accepts a locale in another spelling, and one that the source lacks too', async () => {
     const { surveys, plan } = await setUp();
     const installed = { postgres: [postgres(17)], locales: ['C', 'de_DE.utf8', 'sr_RS.utf8@latin'] };

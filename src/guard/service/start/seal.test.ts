@@ -1,9 +1,10 @@
 /** Runs the guard of a service on a real disk, and seals it for a move. */
-import { readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { repoRoot } from '../../../../test/support/cli.ts';
 import { createHost, type Host } from '../../../../test/support/service-guard.ts';
+import { filesOf, overlaysOf, readOverlay } from '../../../services/overlays/store.ts';
 import { applyRequest } from '../requests/requests.ts';
 
 const [move, other] = ['a'.repeat(16), 'b'.repeat(16)];
@@ -24,6 +25,18 @@ it('refuses to seal a service that runs', async () => {
 
   await expect(seal(host)).rejects.toMatchObject({ code: 'refused' });
   expect(host.view().sealed).toBeUndefined();
+});
+
+it('a move does not go on if the service has written data into its overlay since the plan', async () => {
+  const host = await createHost();
+  await host.ask('stop', 'd-2');
+  host.start();
+  const upper = filesOf(readOverlay(host.base, { release: host.v2, secrets: '', owner: 'web' }));
+  mkdirSync(upper, { recursive: true });
+  writeFileSync(join(upper, 'first-upload'), '1');
+
+  await expect(seal(host)).rejects.toThrow('has written data outside `data`');
+  rmSync(overlaysOf(host.base), { recursive: true });
 });
 
 it('a sealed host starts nothing, whoever asks, and also after a reboot', async () => {
