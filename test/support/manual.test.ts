@@ -67,7 +67,7 @@ describe('the documentation', () => {
   it('names each program of root, and each request that root accepts', () => {
     const section = /## Root's programs[\s\S]*?\n## /.exec(readDocument('docs/operating/security.md'))?.[0] ?? '';
     const programs = paths.flatMap((path) => /^src\/root\/programs\/(.+)\.ts$/.exec(path)?.[1]?.concat('.js') ?? []);
-    expect(programs).toHaveLength(13);
+    expect(programs).toHaveLength(14);
     const names = [...programs, ...rootCommands, ...Object.keys(fieldsOfVerb)];
     expect(names.filter((name) => !section.includes(`\`${name}\``))).toEqual([]);
   });

@@ -209,7 +209,7 @@ it.each<[string, Partial<ServiceSpec>]>([
   await activate('2', { ...unchecked, data: ['var'] });
   await clock.pass(2_500);
   const copying = await report();
-  expect(copying).toMatchObject({ state: 'starting', reason: expect.stringContaining('has not copied the files') });
+  expect(copying).toMatchObject({ state: 'starting', reason: expect.stringContaining('has not copied the previous') });
   const mark = copiedMark(guard.state, readMoves(base, copying.installed)?.order ?? expect.unreachable());
   mkdirSync(dirname(mark), { recursive: true });
   writeFileSync(mark, '');
