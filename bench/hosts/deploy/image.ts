@@ -36,12 +36,12 @@ export async function addLayer(base: string, dir: string, target: string): Promi
 }
 
 /** As in a usual Dockerfile, the dependencies have their own image layer, which a change leaves alone. */
-function asImage(app: App, unchanging: string): App {
+function asImage(app: App, unchanging: string, readOnly: boolean): App {
   const { run, domain } = app;
   return {
     ...app,
-    name: `${app.name}-image`,
-    manifest: () => ({ image: { archive }, run, domain, health: '/healthz', drain: '0s', settle: '0s' }),
+    name: `${app.name}-${readOnly ? 'read-only' : 'image'}`,
+    manifest: () => ({ image: { archive, readOnly }, run, domain, health: '/healthz', drain: '0s', settle: '0s' }),
     async create(dir) {
       const files = join(dir, 'files');
       mkdirSync(files);
@@ -63,15 +63,19 @@ async function measureRows(site: Site, choice: Choice, { title, app }: Subject):
   const costsOf = (one: App): Promise<Costs> =>
     withApp({ ...choice, site, method: claudecluster, app: one }, measureCosts);
   const unchanging = `localhost/bench-${app.name}`;
-  const imageApp = asImage(app, unchanging);
+  const imageApp = asImage(app, unchanging, false);
   const directory = await costsOf(app);
   const image = await costsOf(imageApp);
   await buildah('rmi', unchanging);
+  const readOnly = await costsOf(asImage(app, unchanging, true));
+  await buildah('rmi', unchanging);
   const { size } = statSync(join(site.desk.root, sourceOf(imageApp), archive));
   const disk = ({ changeDiskBytes }: Costs): string => `${(changeDiskBytes / 1e6).toFixed(1)} MB`;
+  const headline = `**${title}, an image of ${(size / 1e6).toFixed(0)} MB**: one changed file`;
+  const ofReadOnly = costRows(headline, readOnly, directory).map(([, cell]) => cell);
   return [
-    ...costRows(`**${title}, an image of ${(size / 1e6).toFixed(0)} MB**: one changed file`, image, directory),
-    ["the server's disk for one changed file", disk(image), disk(directory)],
+    ...costRows(headline, image, directory).map((row, at) => row.toSpliced(2, 0, ofReadOnly[at])),
+    ["the server's disk for one changed file", disk(image), disk(readOnly), disk(directory)],
   ];
 }
 
@@ -81,5 +85,5 @@ export async function compareWithImage(site: Site, choice: Choice): Promise<Tabl
   for (const [part, subject] of Object.entries(subjects)) {
     if (choice.parts.includes(part)) rows.push(...(await measureRows(site, choice, subject)));
   }
-  return { figures: markdownTable(['', 'image', 'directory'], rows) };
+  return { figures: markdownTable(['', 'image', 'read-only image', 'directory'], rows) };
 }

@@ -16,7 +16,7 @@ const names = deployMethods.map(({ name }) => name.toLowerCase());
 /** Each table has its own hosts. */
 const tables = {
   server: { hostCount: 1, also: [], parts: serverParts, compare: compareOnServer },
-  image: { hostCount: 1, also: [], parts: imageParts, compare: compareWithImage },
+  image: { hostCount: 1, also: [], plainDisk: true, parts: imageParts, compare: compareWithImage },
   methods: { hostCount: 3, also: ['ansible-core', 'capistrano', 'socat'], parts, compare: compareDeployments },
 };
 /** The other parts take longer than their rows are worth in each release. */

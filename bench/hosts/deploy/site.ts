@@ -26,11 +26,13 @@ export interface SiteOptions {
   hostCount: number;
   /** Debian packages besides ssh, git and HAProxy. */
   also: string[];
+  /** As in `FleetOptions`. */
+  plainDisk?: boolean;
 }
 
 /** @param packages directory with `this.deb` */
-export async function startSite(packages: string, { hostCount, also }: SiteOptions): Promise<Site> {
-  const fleet = await startFleet(hostCount + 1, { packages, also: [...withSsh, ...also] });
+export async function startSite(packages: string, { hostCount, also, plainDisk }: SiteOptions): Promise<Site> {
+  const fleet = await startFleet(hostCount + 1, { packages, plainDisk, also: [...withSsh, ...also] });
   const [hosts, desk] = [fleet.hosts.slice(0, hostCount), fleet.hosts[hostCount] as Host];
   const names = fleet.hosts.map(({ address, name }) => `${address} ${name}\n`).join('');
   try {

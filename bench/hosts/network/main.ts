@@ -58,7 +58,7 @@ export const network: Comparison = {
       const loadBefore = (loadavg()[0] ?? 0).toFixed(1);
       const image = await buildNginxImage();
       await packageInto(packages, { debOnly: true });
-      const fleet = await startFleet(1, { packages, also: networkPackages, privateNetworks: true });
+      const fleet = await startFleet(1, { packages, also: networkPackages, plainDisk: true, privateNetworks: true });
       defer(() => fleet.stop());
       defer(await startOtherServer(fleet));
       const results = await measure(fleet, image, { parts, runs, verbose: values.verbose ?? false });
