@@ -7,16 +7,7 @@ import { initCluster, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import { fetchFrom, localSite, type Site, waitForSite } from './support/domains.ts';
 import type { Host } from './support/host.ts';
 import { networkPackages, shell, writeSmallApp } from './support/network-images.ts';
-import {
-  type App,
-  change,
-  dataOf,
-  deploy,
-  expectCommitted,
-  waitForResult,
-  waitForState,
-  writeApp,
-} from './support/services.ts';
+import { type App, change, dataOf, deploy, expectCommitted, waitForState, writeApp } from './support/services.ts';
 
 const { at } = useHosts(2, { voters: 0, also: networkPackages, plainDisk: true, privateNetworks: true });
 const server = (): Host => at(0);
@@ -406,8 +397,6 @@ it.each([
   await server().ok(['chmod', '666', '/dev/net/tun']);
   expect([code === 0, text]).toEqual([false, expect.stringContaining("pasta, which carries the image's network")]);
   await expect.poll(() => fetchFrom(server(), site), patiently).toMatch(/^blog [56]$/);
-  // The missing device may have failed the watch of the previous release too.
-  await waitForResult(server(), 'blog');
   await waitForState(server(), 'blog', 'healthy');
   const go = dataOf(server(), 'blog', '.claudecluster-data/storage/go');
   writeFileSync(go, '');
