@@ -129,6 +129,13 @@ export function switchLink(linkPath: string, target: string, disk: Disk = create
   moveIntoPlace(tmp, linkPath, disk);
 }
 
+/** Replaces `path` by a hard link to `existing`, atomically and durably. Throws errno errors. */
+export function linkAtomic(existing: string, path: string, disk: Disk = createDisk()): void {
+  const tmp = tmpName(path);
+  disk.link(existing, tmp);
+  moveIntoPlace(tmp, path, disk);
+}
+
 /** Replaces a file atomically: temporary file, fsync, rename, fsync of the directory. */
 export function writeTextAtomic(
   path: string,

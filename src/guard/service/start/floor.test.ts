@@ -112,6 +112,13 @@ it('a release that crashes three times stays if its rollback target is below the
   await expect(host.commit()).rejects.toThrow('d-2 has failed on this node');
 });
 
+it('a release that stays above a floor keeps its secrets on a full disk too', async () => {
+  const host = await onTrial({ withSecret: true });
+  host.world.full = true;
+  await host.ask('rollback');
+  expect(host.start('itself').run).toMatchObject({ spec: { version: '2.0.0' }, secrets: { TOKEN: 'new' } });
+});
+
 it.each<[string, (host: Host) => unknown]>([
   ['a deadline', ({ deps }) => watchTrial(deps)],
   ["the leader's request", ({ ask }) => ask('rollback')],

@@ -3,15 +3,17 @@
  * file in the base directory, such as `floor-3.5`. So it cannot be half-written, it needs no free block, and the
  * highest one counts.
  */
-import { readdirSync } from 'node:fs';
+import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { errno, orElse, quietly, writeJsonAtomic } from '../../../base/files.ts';
+import { errno, linkAtomic, orElse, quietly } from '../../../base/files.ts';
+import { nodePaths } from '../../../base/paths.ts';
 import { noteCommitted } from '../../../release/committed.ts';
 import { higherFloor, isBelow, isFloor } from '../../../release/floor.ts';
 import { readServiceVersion } from '../../../release/service-tree.ts';
 import { releasePath } from '../../../release/store.ts';
 import { createServiceBase, emptyRelease } from '../../../services/base-directory.ts';
-import { committedTrialFile, type Trial } from '../../trial/trial-file.ts';
+import { committedTrialFile } from '../../trial/trial-file.ts';
+import { openTrial } from '../../trial/trial-view.ts';
 import { hasArrived } from '../data/unstarted.ts';
 import { specOf } from '../files.ts';
 import type { ServiceGuardDeps } from '../ports.ts';
@@ -66,9 +68,12 @@ export const barredOf = (base: string, releases: string[]): string[] =>
 
 /**
  * Gives the release of a failed trial the place of a committed one, with the secrets of that trial. Call it before the
- * trial ends, so that a crash repeats it. A full disk leaves the previous secrets. Never throws.
+ * trial ends, so that a crash repeats it. Never throws.
  */
-export function keepRelease({ base, clock, disk }: ServiceGuardDeps, release: string, trial: Trial | null): void {
-  if (trial?.secrets !== undefined) quietly(() => writeJsonAtomic(join(base, committedTrialFile), trial, disk));
+export function keepRelease({ base, clock, disk }: ServiceGuardDeps, release: string): void {
+  const { trial, trialEnding } = nodePaths(base);
+  // A link needs no free block. After a move, the previous secrets are none at all.
+  if (openTrial(base)?.secrets !== undefined)
+    quietly(() => linkAtomic(existsSync(trial) ? trial : trialEnding, join(base, committedTrialFile), disk));
   quietly(() => noteCommitted(base, release, clock.wallIso(), disk));
 }

@@ -90,7 +90,7 @@ export function runServiceGuard(
       const evidence = earlier() ?? collected;
       const kept = findKept(deps, record.knownGood);
       isKept = kept !== null;
-      if (kept !== null) keepRelease(deps, kept.release, openTrial(base));
+      if (kept !== null) keepRelease(deps, kept.release);
       writeRunFile(deps, 'last-rollback.json', { ...evidence, ...kept });
       return { ...evidence, knownGood: record.knownGood, ...kept };
     },
