@@ -71,6 +71,16 @@ it("deploy builds a Dockerfile for the hosts' architecture, keeps its output off
   expect(readdirSync(at('tmp'))).toEqual([]);
 });
 
+it("a builder that must be told gets the Dockerfile's own list of ignored files", async () => {
+  manifest('image: {dockerfile: Dockerfile}');
+  builder('docker', "'build --help') echo '  --ignorefile string' ;;");
+  await cli(dryRun);
+  expect(calls()).not.toContain('--ignorefile');
+  writeFileSync(at('app/Dockerfile.dockerignore'), '.env\n');
+  await cli(dryRun);
+  expect(calls()).toContain(`--ignorefile ${at('app/Dockerfile.dockerignore')} `);
+});
+
 it('deploy passes over a docker without its daemon, and names the other sources without any builder', async () => {
   manifest('image: {dockerfile: Dockerfile}');
   builder('docker', '*) echo "Cannot connect to the Docker daemon" >&2; exit 1 ;;');

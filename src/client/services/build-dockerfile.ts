@@ -2,6 +2,7 @@
 
 import { execFile, spawn, spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
+import { existsSync } from 'node:fs';
 import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { promisify } from 'node:util';
@@ -12,6 +13,7 @@ import { onTermination, removeOnTermination } from '../../base/termination.ts';
 import { userCache } from '../../base/user-cache.ts';
 import { ClusterError } from '../../errors.ts';
 import { imagePlatformOf } from '../../ports/images.ts';
+import { ownIgnoreFileOf } from '../../project/image/dockerfile.ts';
 import type { DockerfileBuild } from '../../project/image/image-source.ts';
 import { linesOfFailure } from '../../services/failure-lines.ts';
 import type { Context } from '../context.ts';
@@ -110,6 +112,8 @@ function buildArguments(request: ImageRequest, tag: string, help: string): strin
     // The OCI format ignores SHELL.
     ifKnown('--format', 'docker'),
     ifKnown('--force-rm'),
+    // BuildKit finds that file itself, and older versions of podman and buildah do not.
+    existsSync(ownIgnoreFileOf(path)) ? ifKnown('--ignorefile', ownIgnoreFileOf(path)) : [],
     arch === undefined ? [] : ['--platform', imagePlatformOf(arch)],
     target === undefined ? [] : ['--target', target],
     ...Object.entries(args).map(([name, value]) => ['--build-arg', `${name}=${value}`]),

@@ -144,3 +144,6 @@ export function codeRootsOf(stage: Stage): string[] {
   });
   return [workdirOf(stage), ...copies];
 }
+
+/** If that file exists, it replaces the .dockerignore of the build's directory. */
+export const ownIgnoreFileOf = (dockerfile: string): string => `${dockerfile}.dockerignore`;

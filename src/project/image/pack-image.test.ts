@@ -364,10 +364,10 @@ describe("an image's settings", () => {
       exposed: [80],
       places,
     });
-    expect(packed.notes).toEqual([
-      expect.stringContaining(
-        'VOLUME /uploads is not in `data`, so snapshots lack its files. Write `data: [storage, /uploads]`',
-      ),
+    expect(packed.notes).toEqual([]);
+    const readOnly = await pack(imageWith([layer], config), { spec: { ...spec, imageReadOnly: true } });
+    expect(readOnly.notes).toEqual([
+      expect.stringContaining('/uploads is read-only. Write `data: [storage, /uploads]`'),
     ]);
     const top = join(await unpack(packed), '_image');
     for (const dir of ['srv/v1/storage', 'cache', 'proc', 'var/tmp', '.claudecluster/state'])

@@ -129,7 +129,7 @@ async function describeImage(
   checkCommands({ tree, settings, places }, spec);
   const lacks = (program: string): boolean => lacksProgram({ tree, settings, places }, program);
   const { spec: completed, notes } = withImageDefaults(spec, { config, settings, lacks });
-  notes.push(...notesOnVolumes(tree, Object.keys(config.Volumes ?? {}), places));
+  if (spec.imageReadOnly) notes.push(...notesOnVolumes(tree, Object.keys(config.Volumes ?? {}), places));
   notes.push(...notesOnHome({ tree, settings, places }, spec, home));
   notes.push(...notesOnTemporaryFiles(tree, settings, places));
   const privateFiles = findPrivateFiles(tree, workdir);

@@ -136,13 +136,14 @@ export async function checkAssets(
   return link ? [`\`assets\` keeps no links, such as ${shownNames(link.names)}. Use copies instead.`] : [];
 }
 
+/** For a read-only image. In an overlay, the data check finds what a process keeps in a volume. */
 export function notesOnVolumes(tree: ImageTree, volumes: string[], places: Place[]): string[] {
   const isUnlisted = (real: string): boolean => !isTemporary(real) && !isChangeable(places, real);
   const noteOn = (volume: string): string => {
     const real = realPath(tree, volume);
     const others = places.filter(({ field, real: other }) => field === 'data' && !isWithin(other, real));
     const line = `data: [${[...others.map(({ path }) => withoutImageRoot(path)), visible(volume)].join(', ')}]`;
-    return `The image's VOLUME ${visible(volume)} is not in \`data\`, so snapshots lack its files. Write \`${line}\` to keep them. Later images then do not replace them. Or list it in \`writable\` to discard them with each release.`;
+    return `The image's VOLUME ${visible(volume)} is read-only. Write \`${line}\` to keep its files across releases, or list it in \`writable\` to discard them with each release.`;
   };
   return volumes
     .filter((volume) => isUnlisted(realPath(tree, volume)))

@@ -75,14 +75,6 @@ const keysLeftOut: Record<string, string> = {
   files: 'copy them into the image, or let the start script write them from secrets',
 };
 
-function notesOnIgnoreFile({ build }: Fly): string[] {
-  const path = build?.ignorefile?.replace(/^\.?\//, '');
-  if (!path || path === '.dockerignore') return [];
-  return [
-    `${file} keeps the files in ${listText([path])} out of the image, and builders here may not read that list. Copy its lines to .dockerignore before you deploy.`,
-  ];
-}
-
 /** Fly's proxy passes nothing to a service without `ports`. */
 const publicPortsOf = ({ http_service, services }: Fly): number[] =>
   [http_service, ...services.filter(({ ports }) => ports.length > 0)].flatMap((one) => one?.internal_port ?? []);
@@ -124,7 +116,7 @@ function statementOf(fly: Fly, written: Table): Statement {
   const listener = listenerOf(fly);
   const release = releaseOf(fly);
   const notes = [...listener.notes, ...release.notes, ...notesOnBuildArguments(file, fly.build?.args ?? [])];
-  notes.push(...notesOnIgnoreFile(fly), ...notesOnLeftOut(file, written, keysLeftOut));
+  notes.push(...notesOnLeftOut(file, written, keysLeftOut));
   const variables = fly.env.flatMap((table) => Object.entries(table));
   if (fly.processes.length > 0)
     notes.push(
@@ -133,6 +125,7 @@ function statementOf(fly: Fly, written: Table): Statement {
   return {
     file,
     build: buildOf(fly),
+    ignoreFile: fly.build?.ignorefile ? pathInProject(fly.build.ignorefile.replace(/^\//, '')) : undefined,
     ports: listener.ports,
     doubtfulPorts: [],
     publicPorts: publicPortsOf(fly),

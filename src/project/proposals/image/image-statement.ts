@@ -53,6 +53,8 @@ export interface Neighbour {
 export interface Statement {
   file: string;
   build: ImageBuild | undefined;
+  /** The list that it uses in place of .dockerignore. */
+  ignoreFile?: string | undefined;
   ports: number[];
   /** The ports of another command than the image's own, which may listen elsewhere. */
   doubtfulPorts: number[];

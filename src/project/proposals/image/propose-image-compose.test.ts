@@ -204,9 +204,20 @@ it.each<[Files, string]>([
   [{ 'fly.toml': 'experimental = {entrypoint = ["a"]}' }, '`experimental.entrypoint` of fly.toml'],
   [{ 'fly.toml': 'experimental = {exec = ["a"]}' }, '`experimental.exec` of fly.toml'],
   [{ 'fly.toml': 'files = [{guest_path = "/a", raw_value = "hunter2"}]' }, '`files` of fly.toml'],
-  [{ 'fly.toml': 'build = {ignorefile = "/fly.ignore"}' }, 'the files in fly.ignore'],
 ])('the settings %j are named as %j', async (files, note) => {
   expect((await propose(files)).notes).toContain(note);
+});
+
+it("nothing is offered while the builder would copy files that Fly's own list keeps out", async () => {
+  const fly = {
+    'fly.toml': 'build = {ignorefile = "/fly.ignore"}',
+    'fly.ignore': '\ufeff# private\r\n.env\r\nkeys\r\n',
+  };
+  const detail = { seen: '.dockerignore lacks keys', next: expect.stringContaining('fly.ignore to .dockerignore') };
+  await expect(propose({ ...fly, '.dockerignore': '.env' })).rejects.toMatchObject({ code: 'refused', detail });
+  const complete = { ...fly, '.dockerignore': 'keys\n.env\n' };
+  expect((await propose(complete)).notes).not.toContain('fly.ignore');
+  await expect(propose({ ...complete, 'Dockerfile.dockerignore': '' })).rejects.toMatchObject({ code: 'refused' });
 });
 
 it.each<[Files, boolean]>([

@@ -12,7 +12,6 @@ import {
   workdirOf,
 } from '../../image/dockerfile.ts';
 import { splitCommand } from '../../manifest/command-line.ts';
-import { manifestName } from '../../manifest/manifest.ts';
 import { readPackageJson, readProjectFile } from '../../manifest/project.ts';
 import { findExposure, type Server } from '../exposures.ts';
 import { readProcfile } from '../find-start.ts';
@@ -25,7 +24,8 @@ import { type Fields, present, toYaml } from '../proposal-yaml.ts';
 import { type Extra, type ExtraName, findExtras } from '../propose-extras.ts';
 import { proposedWatch } from '../propose-watch.ts';
 import { findStatements, readPlatforms, settingsOf } from './find-dockerfile.ts';
-import type { ImageBuild, Statement } from './image-statement.ts';
+import { notesOnCopiedManifest, refuseUnignored } from './ignore-list.ts';
+import type { Statement } from './image-statement.ts';
 import { findImageAccess } from './propose-image-access.ts';
 import { findImageData, offerImageUploads } from './propose-image-data.ts';
 import { findImageHealth } from './propose-image-health.ts';
@@ -52,16 +52,6 @@ function commandInImage(dir: string, line: string): string | string[] {
 }
 
 const listOf = (field: unknown): string[] => [field ?? []].flat().map(String);
-
-/** The first deployments often need edits of the manifest, and each would build the image again. */
-function notesOnCopiedManifest(project: string, { dockerfile, context }: ImageBuild): string[] {
-  const copiesAll = copiedPathsOf(readProjectFile(project, dockerfile)).some((path) => /^\.\/?$/.test(path));
-  const isIgnored = /^(\*\*\/|\/)?(claudecluster[.*].*|\*+|\*\.yaml)\s*$/m.test(
-    readProjectFile(project, '.dockerignore'),
-  );
-  if (context !== '.' || !copiesAll || isIgnored) return [];
-  return [`List ${manifestName} in .dockerignore. Otherwise each edit of it repeats the build from \`COPY .\` on.`];
-}
 
 /** An image that copies the whole project also gets its .env, which many frameworks read. */
 function describeServer(dir: string, dockerfileText: string, stage: Stage, command: string, env: Fields): Server {
@@ -110,6 +100,7 @@ export async function proposeImage(project: string, dockerfile: string, options:
     unreadFile,
     notes: notesOnFiles,
   } = findStatements(project, dockerfile, readPlatforms(project));
+  refuseUnignored(project, build, statements);
   const dir = join(project, build.context);
   const dockerfileText = readProjectFile(project, dockerfile);
   const stage = readLastStage(dockerfileText, build.target);
