@@ -22,7 +22,7 @@ const deploymentMutants: Mutant[] = [
     'disk.unlink(dist);',
   ]),
   mutant('a trial has no watcher', 'P3', [
-    'guard/service/requests/requests.ts',
+    'guard/service/requests/trial-commands.ts',
     'armTrial: () => unit.watch(),',
     'armTrial: async () => {},',
   ]),
@@ -247,7 +247,7 @@ const scheduleMutants: Mutant[] = [
     '',
   ]),
   mutant('a deployment may delete the release of a run', 'run release', [
-    'guard/service/requests/requests.ts',
+    'guard/service/requests/trial-commands.ts',
     '...unfinishedRuns(deps)',
     '...[]',
   ]),
