@@ -1,6 +1,7 @@
 /** Measures what good deployments cost, from outside and identically for every method. No load balancer is involved. */
 import { execFileSync } from 'node:child_process';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { sumBy } from '../../../src/base/sum.ts';
 import { eventText } from '../../../src/client/live-view.ts';
 import type { UpdateEvent } from '../../../src/cluster/update/record.ts';
 import { nowMs, waitFor } from '../../../test/support/wait.ts';
@@ -85,9 +86,6 @@ async function diskBytes({ site, method }: Run): Promise<number[]> {
   return (await Promise.all(usages)).map((text) => Number.parseInt(text, 10));
 }
 
-const largestGrowth = (before: number[], after: number[]): number =>
-  Math.max(...after.map((bytes, at) => bytes - (before[at] ?? 0)));
-
 export interface Costs {
   first: Cost;
   /** The medians. */
@@ -98,31 +96,56 @@ export interface Costs {
   changeDiskBytes: number;
 }
 
-/** Deploys the application to hosts that do not have it, and then changes one file `runs` times. */
-export async function measureCosts(run: Run): Promise<Costs> {
-  await untilIdle(run.site.hosts);
-  const before = await diskBytes(run);
-  const first = await deploy(run, 1);
-  let latest = await diskBytes(run);
-  let changeDiskBytes = 0;
-  const changes: Cost[] = [];
-  let grown: number | undefined;
-  for (let version = 2; version <= run.runs + 1; version += 1) {
-    changes.push(await deploy(run, version));
-    if (version > 4) continue;
-    const now = await diskBytes(run);
-    changeDiskBytes = Math.max(changeDiskBytes, largestGrowth(latest, now));
-    if (version === 4) grown = largestGrowth(before, now);
-    latest = now;
+/** The deployments of one application, which may take turns with those of others. */
+class Series {
+  private readonly run: Run;
+  private readonly costs: Cost[] = [];
+  /** By how much each of the first four deployments has grown the store of each host. */
+  private readonly growths: number[][] = [];
+
+  constructor(run: Run) {
+    this.run = run;
   }
-  const middle = (key: keyof Cost): number => median(changes.map((cost) => cost[key]));
-  const change = {
-    seconds: middle('seconds'),
-    cpuSeconds: middle('cpuSeconds'),
-    hostCpuSeconds: middle('hostCpuSeconds'),
-  };
-  return { first, change, diskBytes: grown, changeDiskBytes };
+
+  async deployNext(): Promise<void> {
+    const { run, costs, growths } = this;
+    await untilIdle(run.site.hosts);
+    const before = costs.length < 4 ? await diskBytes(run) : null;
+    costs.push(await deploy(run, costs.length + 1));
+    if (before !== null) growths.push((await diskBytes(run)).map((bytes, at) => bytes - (before[at] ?? 0)));
+  }
+
+  result(): Costs {
+    const { run, costs, growths } = this;
+    const [first, ...changes] = costs as [Cost, ...Cost[]];
+    const middle = (key: keyof Cost): number => median(changes.map((cost) => cost[key]));
+    const totals = run.site.hosts.map((_, at) => sumBy(growths, (growth) => growth[at] ?? 0));
+    return {
+      first,
+      change: {
+        seconds: middle('seconds'),
+        cpuSeconds: middle('cpuSeconds'),
+        hostCpuSeconds: middle('hostCpuSeconds'),
+      },
+      diskBytes: growths.length < 4 ? undefined : Math.max(...totals),
+      changeDiskBytes: Math.max(0, ...growths.slice(1).flat()),
+    };
+  }
 }
+
+/**
+ * Deploys each application to hosts that do not have it, and then changes one file `runs` times. The applications take
+ * turns, because the speed of a virtual machine drifts.
+ */
+export async function measureInTurns<Runs extends Run[]>(...runs: Runs): Promise<{ [At in keyof Runs]: Costs }> {
+  const all = runs.map((run) => new Series(run));
+  for (let round = 0; round <= (runs[0]?.runs ?? 0); round += 1) {
+    for (const series of round % 2 === 0 ? all : all.toReversed()) await series.deployNext();
+  }
+  return all.map((series) => series.result()) as { [At in keyof Runs]: Costs };
+}
+
+export const measureCosts = async (run: Run): Promise<Costs> => (await measureInTurns(run))[0];
 
 /** Returns the seconds of claudecluster's rollback after `measureCosts`. */
 export const measureRollback = async (run: Run): Promise<number> =>

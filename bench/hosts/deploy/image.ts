@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { buildah, nodeImage } from '../../../test/apps/support/image-builder.ts';
 import { type App, nodeRed, shop } from './apps.ts';
 import type { Choice, Tables } from './compare.ts';
-import { type Costs, measureCosts } from './costs.ts';
+import { type Costs, measureCosts, measureInTurns, type Run } from './costs.ts';
 import { claudecluster, withApp } from './methods.ts';
 import { costRows, markdownTable } from './rows.ts';
 import { type Site, sourceOf } from './site.ts';
@@ -35,12 +35,18 @@ export async function addLayer(base: string, dir: string, target: string): Promi
   }
 }
 
+const unchangingOf = (name: string): string => `localhost/bench-${name}`;
+
 /** As in a usual Dockerfile, the dependencies have their own image layer, which a change leaves alone. */
-function asImage(app: App, unchanging: string, readOnly: boolean): App {
-  const { run, domain } = app;
+function asImage(app: App, readOnly: boolean): App {
+  const name = `${app.name}-${readOnly ? 'read-only' : 'image'}`;
+  const domain = `${name}.test`;
+  const unchanging = unchangingOf(name);
+  const { run } = app;
   return {
     ...app,
-    name: `${app.name}-${readOnly ? 'read-only' : 'image'}`,
+    name,
+    domain,
     manifest: () => ({ image: { archive, readOnly }, run, domain, health: '/healthz', drain: '0s', settle: '0s' }),
     async create(dir) {
       const files = join(dir, 'files');
@@ -60,15 +66,14 @@ function asImage(app: App, unchanging: string, readOnly: boolean): App {
 }
 
 async function measureRows(site: Site, choice: Choice, { title, app }: Subject): Promise<(string | undefined)[][]> {
-  const costsOf = (one: App): Promise<Costs> =>
-    withApp({ ...choice, site, method: claudecluster, app: one }, measureCosts);
-  const unchanging = `localhost/bench-${app.name}`;
-  const imageApp = asImage(app, unchanging, false);
-  const directory = await costsOf(app);
-  const image = await costsOf(imageApp);
-  await buildah('rmi', unchanging);
-  const readOnly = await costsOf(asImage(app, unchanging, true));
-  await buildah('rmi', unchanging);
+  const runOf = (one: App): Run => ({ ...choice, site, method: claudecluster, app: one });
+  const imageApp = asImage(app, false);
+  const readOnlyApp = asImage(app, true);
+  const directory = await withApp(runOf(app), measureCosts);
+  const [image, readOnly] = await withApp(runOf(imageApp), (one) =>
+    withApp(runOf(readOnlyApp), (other) => measureInTurns(one, other)),
+  );
+  await buildah('rmi', unchangingOf(imageApp.name), unchangingOf(readOnlyApp.name));
   const { size } = statSync(join(site.desk.root, sourceOf(imageApp), archive));
   const disk = ({ changeDiskBytes }: Costs): string => `${(changeDiskBytes / 1e6).toFixed(1)} MB`;
   const headline = `**${title}, an image of ${(size / 1e6).toFixed(0)} MB**: one changed file`;
