@@ -396,13 +396,14 @@ it.each([
   const { code, text } = await deployed;
   await server().ok(['chmod', '666', '/dev/net/tun']);
   expect([code === 0, text]).toEqual([false, expect.stringContaining("pasta, which carries the image's network")]);
-  await expect.poll(() => fetchFrom(server(), site), patiently).toMatch(/^blog [56]$/);
+  await expect.poll(() => fetchFrom(server(), site), patiently).toMatch(/^blog 5$/);
   await waitForState(server(), 'blog', 'healthy');
   const go = dataOf(server(), 'blog', '.claudecluster-data/storage/go');
   writeFileSync(go, '');
   expectCommitted(await deploy(server(), blog));
   await server().ok(['rm', '/var/lib/private/claudecluster-services/blog/.claudecluster-network']);
-  expectCommitted(await deploy(server(), writeSmallApp(server(), 'blog', '5', blogFields)));
+  // After a failure in place it crashes too, and a watch would then roll it back at an unknown moment.
+  expectCommitted(await deploy(server(), writeSmallApp(server(), 'blog', '5', { ...blogFields, watch: 'off' })));
   await server().ok(['rm', go.replace(join(server().root, '/'), '/')]);
 });
 
