@@ -23,6 +23,7 @@ import { createData, dataRoot, vanishedData } from '../services/data.ts';
 import { initialDataDir, initialMarksDir } from '../services/initial-data.ts';
 import { databaseMarkers } from '../services/overlays/rule.ts';
 import { keyOf } from '../services/overlays/store.ts';
+import { companions } from '../services/snapshots/sqlite-files.ts';
 import { copiedMark, type Move, type MoveOrder, readMoves } from '../services/writable-move.ts';
 import { asideDir } from '../services/writable-paths.ts';
 import { withoutFileNames } from '../services/written-names.ts';
@@ -67,8 +68,6 @@ type Added = 'all' | string[];
 
 const pollMs = 100;
 const argumentsMax = 200;
-/** SQLite applies these to whatever database has their name. */
-const journals = ['-wal', '-shm', '-journal'];
 
 /**
  * Copies what the previous release has under `writable` into `data`, once its processes have ended. Call it after
@@ -293,7 +292,7 @@ async function compare(places: Places, dir: string): Promise<{ added: string[]; 
     const path = join(dir, name);
     if (!present.has(name)) {
       const database = name.replace(/-(wal|shm|journal)$/, '');
-      const meetsOther = [database, ...journals.map((end) => database + end)].some((one) => present.has(one));
+      const meetsOther = [database, ...companions.map((end) => database + end)].some((one) => present.has(one));
       (isDatabase || meetsOther ? refused : added).push([path]);
     } else if (entry.isDirectory() && !isDatabase && (await statOf(join(to, name)))?.isDirectory()) {
       const inner = await compare(places, path);
@@ -317,7 +316,7 @@ async function undoEarlier(deps: KeepDeps, { series }: MoveOrder, places: Places
     const aside = await createAside(deps, places, 'attempt');
     if (earlier.added === 'all')
       await run(deps, target, 'find', '.', '-mindepth', '1', '-maxdepth', '1', '-exec', 'mv', '-t', aside, '{}', '+');
-    for (const path of listed.flatMap((one) => [one, ...journals.map((end) => one + end)])) {
+    for (const path of listed.flatMap((one) => [one, ...companions.map((end) => one + end)])) {
       if ((await statOf(join(target, path))) === null) continue;
       await mkdir(dirname(join(aside, path)), { recursive: true });
       await rename(join(target, path), join(aside, path)).catch(() =>

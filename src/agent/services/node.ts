@@ -235,21 +235,29 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
       const { requires, withData = true, withProxy, withImage, packages = [], ports = [], replacedBy, reach } = request;
       const secrets = digestsOf(host.baseOf(service), readRevisions(host.baseOf(service)).committed);
       const noProxy = { proxyProblem: { seen: `${nodeId} has no proxy`, next: 'run `claudecluster setup`' } };
-      const [facts, ofProxy, ofImage, missingPackages, writable, unreachable, listeners, localCopies, leftData] =
-        await Promise.all([
-          readHostFacts(host, service, requires, request.envNames ?? [], withData),
-          withProxy && (host.proxy?.facts(service) ?? noProxy),
-          withImage && probeImage(service, withImage.retryAfterMs, withImage.network),
-          findMissingPackages(packages),
-          replacedBy && describeWritable(host, service, replacedBy),
-          reach && deps.tryConnecting?.(reach),
-          Promise.all(ports.map((port) => host.listener(service, port, host.process(service)?.slot))),
-          request.localCopies && host.localCopies?.(service, request.localCopies === 'measure'),
-          request.nextData && describeLeftData(host, service, request.nextData),
-        ]);
-      const overlays =
-        request.nextKept &&
-        (await describeOverlays(host, service, filesOf(deps, service), request.nextKept, replacedBy));
+      const [
+        facts,
+        ofProxy,
+        ofImage,
+        missingPackages,
+        writable,
+        unreachable,
+        listeners,
+        localCopies,
+        leftData,
+        overlays,
+      ] = await Promise.all([
+        readHostFacts(host, service, requires, request.envNames ?? [], withData),
+        withProxy && (host.proxy?.facts(service) ?? noProxy),
+        withImage && probeImage(service, withImage.retryAfterMs, withImage.network),
+        findMissingPackages(packages),
+        replacedBy && describeWritable(host, service, replacedBy),
+        reach && deps.tryConnecting?.(reach),
+        Promise.all(ports.map((port) => host.listener(service, port, host.process(service)?.slot))),
+        request.localCopies && host.localCopies?.(service, request.localCopies === 'measure'),
+        request.nextData && describeLeftData(host, service, request.nextData),
+        request.nextKept && describeOverlays(host, service, filesOf(deps, service), request.nextKept, replacedBy),
+      ]);
       const takenPorts = facts.assignsPorts ? [] : ports.filter((_, at) => listeners[at]?.owner === 'other');
       const reachablePorts = request.withReachablePorts ? await findReachablePorts(deps, service) : [];
       const stopMs = monitorOf(service)?.status().spec?.stopMs;

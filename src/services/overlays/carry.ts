@@ -6,6 +6,7 @@ import { lstatSync, mkdirSync, readdirSync, renameSync, rmSync, type Stats } fro
 import { join, posix } from 'node:path';
 import { errno, orElse, quietly, writeJsonAtomic } from '../../base/files.ts';
 import { isWithin } from '../../base/paths.ts';
+import { companions } from '../snapshots/sqlite-files.ts';
 import { filesText } from '../written-names.ts';
 import { keptPathsOf } from './kept-paths.ts';
 import { databaseMarkers, isDisposable, sqliteJournal } from './rule.ts';
@@ -140,7 +141,7 @@ function findConflicts(base: string, entries: Entry[], target: Overlay): Set<str
     if (databaseMarkers.includes(posix.basename(path)))
       return readdirSync(pathIn(tree, dir), 'latin1').map((name) => posix.join(dir, name));
     // SQLite applies a journal to whatever database has its name.
-    return [path, ...['-wal', '-shm', '-journal'].map((end) => path + end).filter(has)];
+    return [path, ...companions.map((end) => path + end).filter(has)];
   });
   return new Set(conflicts);
 }

@@ -2,6 +2,7 @@
 import { posix } from 'node:path';
 import { isWithin } from '../../base/paths.ts';
 import { isDataPath } from '../../release/service-spec.ts';
+import { companions } from '../snapshots/sqlite-files.ts';
 import { isCache } from '../writable-paths.ts';
 
 const disposableDirectory = /\/(_?logs?|sessions?|locks?|templates_c|framework\/views)$/i;
@@ -19,7 +20,7 @@ export function isDisposable(path: string, isDirectory: boolean): boolean {
 /** How many bytes of a file `isDatabase` and `isKey` need. */
 export const headBytes = 256;
 export const keyBytesMax = 16 * 1024;
-export const sqliteJournal = /-(wal|shm|journal)$/;
+export const sqliteJournal = new RegExp(`(${companions.join('|')})$`);
 /** A database that is a whole directory must get no file of another one. */
 export const databaseMarkers = ['CURRENT', 'PG_VERSION', 'WiredTiger', 'ibdata1'];
 
