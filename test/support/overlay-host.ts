@@ -59,9 +59,13 @@ export function createOverlayHost(root: string) {
     const read = () => readOverlay(base, key);
     const self = {
       read,
-      start({ isBeside = false, health = { kind: 'exec', argv: ['check'] } as ServiceSpec['health'] } = {}) {
+      start({
+        isBeside = false,
+        variables = {},
+        health = { kind: 'exec', argv: ['check'] } as ServiceSpec['health'],
+      } = {}) {
         const inUse = new Set(isBeside ? [read().id] : []);
-        beginOverlays(base, key, { spec: { health, readyMs: 60_000 }, wallMs: tick(), inUse });
+        beginOverlays(base, key, { spec: { health, readyMs: 60_000, env: {} }, variables, wallMs: tick(), inUse });
         return self;
       },
       write(written: Files) {

@@ -11,6 +11,8 @@ it('a rollback is not refused for a directory that stays behind, and names it', 
   world.host('h1').facts.leftData = { paths: ['media'] };
   expect((await world.plan({ action: 'rollback' })).refusals).toEqual([]);
   expect(await notesOf(world, { action: 'rollback' })).toContain('no longer sees its files in media. ');
+  world.host('h1').facts.overlays = { hasData: false, left: [], leftInherited: [], nextInherits: ['media'] };
+  expect(await notesOf(world, { action: 'rollback' })).not.toContain('no longer sees');
 });
 
 it('a rollback from an aborted deployment names the directory of that release', async () => {

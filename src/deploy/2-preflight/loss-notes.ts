@@ -15,13 +15,17 @@ export const lossNotes = (input: DeployInput): string[] => [
 ];
 
 /** A deployment is refused for this, but nothing may stop a rollback. */
-function rollbackNotes({ request, stragglers, definition, target, reports }: DeployInput): string[] {
+function rollbackNotes({ request, stragglers, definition, target, reports, facts }: DeployInput): string[] {
   // The directories of an adopted service stay linked without `data`.
   if (request.action !== 'rollback' || stragglers !== null || definition?.adopted) return [];
   // An aborted deployment leaves hosts on its release.
   const inUse = new Set([definition?.current, ...[...reports.values()].map(({ installed }) => installed)]);
   const replaced = [...inUse].flatMap((hash) => findRelease(definition, hash) ?? []);
-  const left = new Set(replaced.flatMap((one) => droppedPaths(layoutOfKnown(one), layoutOfKnown(target))));
+  const dropped = replaced.flatMap((one) => droppedPaths(layoutOfKnown(one), layoutOfKnown(target)));
+  const overlays = [...facts.values()].flatMap((one) => one.overlays ?? []);
+  const isInherited = (path: string): boolean =>
+    overlays.length > 0 && overlays.every(({ nextInherits }) => nextInherits?.includes(path));
+  const left = new Set(dropped.filter((path) => !isInherited(path)));
   if (left.size === 0 || !knowsDataPaths(target.settings)) return [];
   const names = [...left].map(withoutImageRoot).join(', ');
   return [

@@ -43,7 +43,8 @@ export async function startJobUnit(guard: JobHost, { id, release, argv, spec, se
     await admitMounts(guard);
     await requestDatabase(guard, spec);
     const reload = (): Promise<string> => guard.systemctl(['daemon-reload']);
-    orderOverlays(guard, 'job', { release, secrets: readRevisions(paths.base).installed, owner: jobOwner() }, spec);
+    const key = { release, secrets: readRevisions(paths.base).installed, owner: jobOwner() };
+    orderOverlays(guard, 'job', key, { spec, secrets });
     const mounts = prepareMounts(paths, release, spec, { handOver: true, unit: 'job' });
     await writeDropIn({ dropIns: paths.jobDropIns, disk: guard.disk, reload }, mounts);
   }

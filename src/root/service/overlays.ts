@@ -4,6 +4,8 @@ import { join } from 'node:path';
 import { type Disk, writeTextAtomic } from '../../base/files.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
+import { readEnvFile } from '../../services/env-file.ts';
+import type { Variables } from '../../services/environment.ts';
 import { beginOverlays, usesOverlays } from '../../services/overlays/begin.ts';
 import { idOf, imageTreesOf, keyOf, type OverlayKey, runOwner } from '../../services/overlays/store.ts';
 import { hostViewsOf, overlaysInUse, viewsInUnit } from '../../services/overlays/views.ts';
@@ -12,6 +14,11 @@ import type { ServicePaths } from '../../systemd/service-paths.ts';
 interface Host {
   paths: ServicePaths;
   disk: Disk;
+}
+
+interface Start {
+  spec: ServiceSpec;
+  secrets: Variables;
 }
 
 /** `carry` is the unit's own overlay, which first gets the data of others. */
@@ -37,10 +44,16 @@ export function mountViews(paths: ServicePaths, unit: string, isOwner: boolean):
 }
 
 /** Call it before each start of a unit that has `mountViews`. Throws errno errors. */
-export function orderOverlays(host: Host & { clock: Clock }, unit: string, key: OverlayKey, spec: ServiceSpec): void {
-  const { base, name } = host.paths;
+export function orderOverlays(
+  host: Host & { clock: Clock },
+  unit: string,
+  key: OverlayKey,
+  { spec, secrets }: Start,
+): void {
+  const { base, name, envFile } = host.paths;
   if (!usesOverlays(base, key.release)) return;
-  const now = { spec, wallMs: Date.parse(host.clock.wallIso()), inUse: overlaysInUse(hostViewsOf(name)) };
+  const variables = { ...readEnvFile(envFile).values, ...secrets };
+  const now = { spec, variables, wallMs: Date.parse(host.clock.wallIso()), inUse: overlaysInUse(hostViewsOf(name)) };
   const { own, awaitsData, earlier } = beginOverlays(base, key, now);
   const lines = earlier.map((id): OrderLine => ['other', id]);
   if (own !== undefined) lines.unshift([awaitsData ? 'carry' : 'own', own.id]);

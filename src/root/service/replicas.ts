@@ -207,7 +207,7 @@ export async function planReplicaStart(
     await admitMounts(guard);
     await requestDatabase(guard, run.spec);
     const revision = readProcess(guard, replica)?.secrets ?? '';
-    orderOverlays(guard, replica, { release, secrets: revision, owner: processOwner(replica) }, run.spec);
+    orderOverlays(guard, replica, { release, secrets: revision, owner: processOwner(replica) }, run);
     const complete = await readUnitTemplate(guard);
     const hasChanged = writeUnit(guard, unit, complete(formatUnit(paths, replica, { release, spec: run.spec })));
     const isChecked = isSlot(replica) && run.spec.health.kind === 'exec';

@@ -53,7 +53,7 @@ async function start(guard: SystemdGuard, plan: RunPlan): Promise<void> {
     await requestDatabase(guard, spec);
     await ensureCopy(paths.base, release, 'writable');
     const owner = schedule === null ? runOwner(id) : jobOwner(plan.name);
-    orderOverlays(guard, unitOfRun(id), { release, secrets: readRevisions(paths.base).installed, owner }, spec);
+    orderOverlays(guard, unitOfRun(id), { release, secrets: readRevisions(paths.base).installed, owner }, plan);
     writeCredential(guard, `run-${id}`, {
       secrets,
       job: { id, release, argv: schedule?.argv ?? [], isRun: true, ...(outside && { outside }) },

@@ -376,7 +376,7 @@ async function applySettings(guard: SystemdGuard, plan: StartPlan): Promise<void
   const sockets = port === null ? '' : `[Service]\nSockets=${portUnit(service)}\n`;
   const mounts = (handOver: boolean): string => prepareMounts(paths, release, spec ?? {}, { handOver, unit: 'web' });
   const { secrets = '' } = readProcess(guard) ?? {};
-  if (plan.run !== null) orderOverlays(guard, webProcess, { release, secrets, owner: webProcess }, plan.run.spec);
+  if (plan.run !== null) orderOverlays(guard, webProcess, { release, secrets, owner: webProcess }, plan.run);
   // The mounts of both units change together, so one reload serves both.
   await writeDropIn({ dropIns: paths.checkDropIns, disk, reload: async () => {} }, mounts(false));
   // Without a port, the main process is a worker.

@@ -325,6 +325,8 @@ const overlayFacts = z.object({
   hasData: z.boolean(),
   /** The host has the next release already, and that one has no overlays. */
   nextHasNone: z.literal(true).exactOptional(),
+  /** The paths of a later release's `data` that the next release mounts too, as the spec has them. */
+  nextInherits: z.array(sentence).max(200).exactOptional(),
   /** The directories with data that the next release does not list. `data` cannot have one that is not listable. */
   left: z
     .array(

@@ -7,8 +7,10 @@ import { nodePaths } from '../../base/paths.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { hasOverlay, readImageSettings } from '../../release/image-settings.ts';
 import { releasePath } from '../../release/store.ts';
+import type { Variables } from '../environment.ts';
 import { readMoves } from '../writable-move.ts';
 import { findCarries } from './carry.ts';
+import { digestsOfGiven } from './keys.ts';
 import { isThrownAway, type Overlay, type OverlayKey, overlaysOf, readOverlay, type StartRecord } from './store.ts';
 import { surveyOverlay } from './survey.ts';
 
@@ -16,7 +18,9 @@ import { surveyOverlay } from './survey.ts';
 const uncheckedStartMs = 5_000;
 
 export interface Beginning {
-  spec: Pick<ServiceSpec, 'health' | 'readyMs'>;
+  spec: Pick<ServiceSpec, 'health' | 'readyMs' | 'env'>;
+  /** The variables that neither the spec nor the image has: secrets, and those of the host. */
+  variables: Variables;
   wallMs: number;
   /** The ids of the overlays that other units have mounted. */
   inUse: Set<string>;
@@ -49,18 +53,20 @@ export function beginOverlays(base: string, key: OverlayKey, now: Beginning): Un
 }
 
 /** The start may rewrite files whose times show that they are data, so the record names them. */
-function recordStart(base: string, overlay: Overlay, { spec, wallMs, inUse }: Beginning): void {
+function recordStart(base: string, overlay: Overlay, { spec, variables, wallMs, inUse }: Beginning): void {
   mkdirSync(dirname(overlaysOf(base)), { recursive: true, mode: 0o755 });
   mkdirSync(overlay.dir, { recursive: true, mode: 0o700 });
   if (isThrownAway(overlay)) return;
   const { data, ofStart } = surveyOverlay(base, overlay);
   const isChecked = spec.health.kind !== 'process';
   const isServing = inUse.has(overlay.id) && overlay.fate.healthyMs !== undefined;
+  const image = readImageSettings(releasePath(base, overlay.release));
   const start: StartRecord = {
     startedMs: wallMs,
     endsBetweenMs: [wallMs + (isChecked ? 0 : uncheckedStartMs), wallMs + Math.max(spec.readyMs, uncheckedStartMs)],
-    workdir: Buffer.from(readImageSettings(releasePath(base, overlay.release)).workdir).toString('latin1'),
+    workdir: Buffer.from(image.workdir).toString('latin1'),
     data: data.map(({ path }) => path),
+    given: digestsOfGiven(Object.values({ ...image.env, ...spec.env, ...variables })),
     ...(isServing && { ofEarlierStart: ofStart }),
   };
   writeJsonAtomic(join(overlay.dir, 'start.json'), start);

@@ -17,9 +17,6 @@ export function isDisposable(path: string, isDirectory: boolean): boolean {
   return isDirectory ? disposableDirectory.test(path) : logFile.test(name) || ofOneProcess.test(name);
 }
 
-/** How many bytes of a file `isDatabase` and `isKey` need. */
-export const headBytes = 256;
-export const keyBytesMax = 16 * 1024;
 export const sqliteJournal = new RegExp(`(${companions.join('|')})$`);
 /** A database that is a whole directory must get no file of another one. */
 export const databaseMarkers = ['CURRENT', 'PG_VERSION', 'WiredTiger', 'ibdata1'];
@@ -27,16 +24,6 @@ export const databaseMarkers = ['CURRENT', 'PG_VERSION', 'WiredTiger', 'ibdata1'
 /** A new database is empty until its first transaction. */
 export const isDatabase = (path: string, head: string): boolean =>
   head.startsWith('SQLite format 3\0') || /\.sqlite3?$/.test(path);
-
-const keyName =
-  /(^|[._-])(secrets?(_?key)?|keys?|(api|app|private|master)key|token|salt|jwt|credentials)([._-]|$)|^id_/i;
-const ofLibrary = /\/(node_modules|vendor|(site|dist)-packages)\//;
-const privateKey = /^-----BEGIN [A-Z ]*PRIVATE KEY-----/;
-const randomWord = /^(?=.*\d)(?=.*[a-z])[\w+/=-]{32,200}\n?$/i;
-
-/** For a small file that a start has created. */
-export const isKey = (path: string, head: string): boolean =>
-  !ofLibrary.test(path) && (keyName.test(posix.basename(path)) || privateKey.test(head) || randomWord.test(head));
 
 /** These hold other programs' files too, or cannot be listed under `data`. */
 const ofSystem =

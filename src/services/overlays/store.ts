@@ -1,7 +1,7 @@
 /**
  * Where a host keeps the overlays of a service, and what it knows about each (design/overlays.md). Root's programs use
  * this folder, so it uses only Node.js builtins.
- * - rule.ts, survey.ts: which files are data, and the directory that covers them
+ * - rule.ts, keys.ts, survey.ts: which files are data, and the directory that covers them
  * - begin.ts, copy.ts, carry.ts: before a start
  * - views.ts: what the service's user sees of them
  *
@@ -36,6 +36,8 @@ export interface StartRecord {
   workdir: string;
   /** The files that were data when this start began. It may rewrite them. */
   data: string[];
+  /** The result of `digestsOfGiven` for its variables. */
+  given: string[];
   /** If an earlier process still served at that time: the files that its start had written. */
   ofEarlierStart?: string[];
 }
@@ -80,7 +82,7 @@ export function keyOf(id: string): OverlayKey | undefined {
 }
 
 /** Without a record of its start, as after a full disk, every file that an overlay has written counts as data. */
-const noStart: StartRecord = { startedMs: 0, endsBetweenMs: [0, 0], workdir: '/', data: [] };
+const noStart: StartRecord = { startedMs: 0, endsBetweenMs: [0, 0], workdir: '/', data: [], given: [] };
 
 /** Never throws. The overlay need not exist. */
 export function readOverlay(base: string, key: OverlayKey): Overlay {

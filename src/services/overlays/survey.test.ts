@@ -1,14 +1,16 @@
 import { chmodSync, cpSync, mkdirSync, rmSync, symlinkSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
-import { createOverlayHost, type Files, sqlite } from '../../../test/support/overlay-host.ts';
+import { createOverlayHost, type Files, readTree, sqlite } from '../../../test/support/overlay-host.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { copyImage } from './copy.ts';
-import { filesOf, imageTreesOf, jobOwner, pathIn } from './store.ts';
+import { filesOf, imageTreesOf, jobOwner, overlaysOf, pathIn } from './store.ts';
 import { createCoverFinder } from './survey.ts';
 
 const root = tempDir('overlay-survey');
 afterAll(() => removeDir(root));
+
+const key = 'q3Jx+9aP/7LmZ0c2Vt8wKd5RyBn1HsUe=';
 
 function startWeb(image: Files = {}) {
   const host = createOverlayHost(root);
@@ -23,6 +25,12 @@ it.each([
   ['/etc/ssh/ssh_host_ed25519_key', 'x'],
   ['/app/server.pem', '-----BEGIN PRIVATE KEY-----\n'],
   ['/app/.instance', `${'5f3a9c01'.repeat(8)}\n`],
+  ['/etc/runner/config.json', `{\n  "port": 80,\n  "access_key_encryption": "${key}",\n  "name": "a"\n}`],
+  ['/app/.env', `${'# a remark\n'.repeat(2000)}APP_KEY=base64:${key}\n`],
+  ['/app/local_settings.py', "SECRET_KEY = 'k7$w!b(2=x@p&n4^r-z_9c*t)e5+m#q1'"],
+  ['/srv/config.php', `define('AUTH_SALT',   '${key}');`],
+  ['/config/config.xml', `<ApiKey>${'5f3a9c01'.repeat(4)}</ApiKey>`],
+  ['/etc/php.ini', `shipped\nsession_secret = ${key}`],
 ])('%s is data although the start has written it', (path, text) => {
   expect(
     startWeb()
@@ -46,6 +54,21 @@ it.each([
       .healthy()
       .data(),
   ).toEqual([]);
+});
+
+it.each([
+  ['/app/config.json', `{"secret": "${key}"}`],
+  ['/etc/nginx/conf.d/api.conf', `set $a "token=${key}";`],
+  ['/app/secret_key', `${key}\n`],
+  ['/app/server.pem', '-----BEGIN PRIVATE KEY-----\nä\n'],
+  ['/app/shipped.yml', `port: 81\nsecret: ${'5f3a9c01'.repeat(4)}`],
+  ['/app/config.yml', 'key_file: /etc/ssl/private/shop-2027-01.key\ntoken: change-this-before-you-go-live'],
+])('%s is no data if its key comes from a variable or the image, or is none', (path, text) => {
+  const { web, base } = startWeb({ '/app/shipped.yml': `secret: ${'5f3a9c01'.repeat(4)}` });
+  web.start({ variables: { TOKEN: key, PEM: '-----BEGIN PRIVATE KEY-----\nä' } });
+  const files = { [path]: Buffer.from(text).toString('latin1') };
+  expect(web.write(files).healthy().data()).toEqual([]);
+  expect(readTree(overlaysOf(base))[`/${web.read().id}/start.json`]).not.toContain(key);
 });
 
 it.each([

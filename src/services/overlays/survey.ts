@@ -4,16 +4,8 @@ import { posix } from 'node:path';
 import { errno, orElse } from '../../base/files.ts';
 import { openFile } from '../../base/open-file.ts';
 import { isWithin } from '../../base/paths.ts';
-import {
-  coverOf,
-  headBytes,
-  isDatabase,
-  isDisposable,
-  isKey,
-  isPlaceholder,
-  keyBytesMax,
-  sqliteJournal,
-} from './rule.ts';
+import { hasGeneratedKey, keyBytesMax } from './keys.ts';
+import { coverOf, isDatabase, isDisposable, isPlaceholder, sqliteJournal } from './rule.ts';
 import {
   copiedMarkOf,
   filesOf,
@@ -80,11 +72,12 @@ export function createWrittenTest(base: string, overlay: Overlay): (entry: Entry
   return (entry) => known.has(entry.path) || (writtenMsOf(entry.stats) > copiedMs && !isOfImage(entry));
 }
 
-function headOf({ opened }: Entry): string {
+/** Returns '' if it cannot be read. */
+function headOf(path: Buffer, bytes: number): string {
   const read = (): string => {
-    using file = openFile(opened, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
-    const head = Buffer.alloc(headBytes);
-    return head.toString('latin1', 0, readSync(file.fd, head, 0, headBytes, 0));
+    using file = openFile(path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
+    const head = Buffer.allocUnsafe(bytes);
+    return head.toString('latin1', 0, readSync(file.fd, head, 0, bytes, 0));
   };
   return orElse(read, '');
 }
@@ -112,7 +105,16 @@ export function surveyOverlay(base: string, overlay: Overlay): Survey {
   const ofEarlierStart = start.ofEarlierStart && new Set(start.ofEarlierStart);
   const isWritten = createWrittenTest(base, overlay);
   const trees = imageTreesOf(base, overlay.release);
-  const isNew = (path: string): boolean => trees.every((tree) => statsOf(pathIn(tree, path)) === undefined);
+  const findOriginal = (path: string): Buffer | undefined =>
+    trees.map((tree) => pathIn(tree, path)).find((one) => statsOf(one) !== undefined);
+  const isGenerated = ({ path, stats, opened }: Entry): boolean => {
+    if (isJob(overlay) || stats.size > keyBytesMax) return false;
+    const original = (): string | undefined => {
+      const found = findOriginal(path);
+      return found && headOf(found, keyBytesMax);
+    };
+    return hasGeneratedKey({ path, text: headOf(opened, stats.size), original }, start.given);
+  };
   const ofProcesses = isJob(overlay) ? findStartFiles(base) : undefined;
   const endMs = endOfStartMs(overlay);
 
@@ -130,15 +132,18 @@ export function surveyOverlay(base: string, overlay: Overlay): Survey {
     const { path, stats, isOpaque } = entry;
     if (!isOpaque && (!stats.isFile() || !isWritten(entry))) continue;
     // A database consists of pages.
-    const head = stats.size <= keyBytesMax || stats.size % 512 === 0 ? headOf(entry) : '';
+    const head = stats.size % 512 === 0 ? headOf(entry.opened, 16) : '';
     if (isDatabase(path, head)) databases.add(path);
     const isOfDatabase = databases.has(path.replace(sqliteJournal, ''));
     const isLater = isOpaque || known.has(path) || !isOfStart(entry);
     hasServed ||= isLater;
-    const isGenerated = (): boolean => !isJob(overlay) && stats.size <= keyBytesMax && isKey(path, head) && isNew(path);
     // An interrupted move may have separated a journal from its database.
-    if (isLater || isOfDatabase || sqliteJournal.test(path) || isGenerated())
-      survey.data.push({ path, isDatabase: isOfDatabase, replacesCode: !isOfDatabase && !isNew(path) });
+    if (isLater || isOfDatabase || sqliteJournal.test(path) || isGenerated(entry))
+      survey.data.push({
+        path,
+        isDatabase: isOfDatabase,
+        replacesCode: !isOfDatabase && findOriginal(path) !== undefined,
+      });
     else survey.ofStart.push(path);
   }
   // Nobody has used the database or the key of a start that has failed.

@@ -10,11 +10,10 @@ import { copyImage } from '../../services/overlays/copy.ts';
 import { imageTreesOf, isThrownAway, keyOf, type OverlayKey, overlaysOf } from '../../services/overlays/store.ts';
 import { overlaysInUse } from '../../services/overlays/views.ts';
 
-export interface ViewOrder {
+export interface ViewOrder extends Pick<Beginning, 'spec' | 'variables'> {
   /** A name that no other running process of the service has. */
   unit: string;
   key: OverlayKey;
-  spec: Beginning['spec'];
   log(line: string): void;
 }
 
@@ -47,11 +46,11 @@ export class Views {
     await deleteTrees(oneOffs.map((id) => join(overlaysOf(this.base), id)));
   }
 
-  private async create({ unit, key, spec, log }: ViewOrder): Promise<void> {
+  private async create({ unit, key, log, ...start }: ViewOrder): Promise<void> {
     const { base, dir, clock } = this;
     await this.close(unit);
     const [inUse, wallIso] = [overlaysInUse(dir), clock.wallIso()];
-    const { own, awaitsData, earlier } = beginOverlays(base, key, { spec, wallMs: Date.parse(wallIso), inUse });
+    const { own, awaitsData, earlier } = beginOverlays(base, key, { ...start, wallMs: Date.parse(wallIso), inUse });
     const link = async (id: string): Promise<void> => {
       const tree = await copyImage(imageTreesOf(base, keyOf(id)?.release ?? ''), join(overlaysOf(base), id));
       mkdirSync(join(dir, unit), { recursive: true });

@@ -36,6 +36,7 @@ import { createQuorumRunner, noResult } from '../../sandbox/quorum-command.ts';
 import { createData, linkData, vanishedData } from '../../services/data.ts';
 import { accessesOf, type DatabaseRunners, withPasswords } from '../../services/database-access.ts';
 import { usedEngines } from '../../services/databases.ts';
+import { readEnvFile } from '../../services/env-file.ts';
 import {
   defaultPath,
   memberVariables,
@@ -189,8 +190,11 @@ export class Runner {
       const at = clock.wallIso();
       this.deps.writeLog(lines.map((line) => ({ at, release, version: spec.version, ...writer, text: mask(line) })));
     };
-    if (overlay !== undefined && usesOverlays(paths.base, release))
-      await this.deps.views.open({ unit, key: { release, ...overlay }, spec, log: (line) => onLines([line]) });
+    if (overlay !== undefined && usesOverlays(paths.base, release)) {
+      const variables = { ...readEnvFile(paths.envFile).values, ...secrets };
+      const log = (line: string): void => onLines([line]);
+      await this.deps.views.open({ unit, key: { release, ...overlay }, spec, variables, log });
+    }
     // Without mounts, only a copy of the whole release can have writable directories.
     await ensureCopy(paths.base, release, 'release');
     const copy = copyOf(paths.base, release);

@@ -9,7 +9,7 @@ import { isOnDisk } from '../../../guard/service/releases/damage.ts';
 import { hasOverlay } from '../../../release/image-settings.ts';
 import { releasePath } from '../../../release/store.ts';
 import type { OverlayFacts } from '../../../services/messages.ts';
-import { placesIn } from '../../../services/overlays/kept-paths.ts';
+import { placesIn, readInherited } from '../../../services/overlays/kept-paths.ts';
 import { overlaysOf } from '../../../services/overlays/store.ts';
 import type { ServiceHost } from '../../../services/service-host.ts';
 import type { WrittenPaths } from '../../../services/writable-paths.ts';
@@ -57,6 +57,7 @@ export async function describeOverlays(
   return {
     hasData: directories.length > 0,
     ...(isKnown && !hasOverlay(releasePath(files.base, replacedBy)) && { nextHasNone: true }),
+    ...(isKnown && { nextInherits: readInherited(files.base, replacedBy).map(({ path }) => path) }),
     left: placesOf(directories.filter(isLeft)),
     leftInherited: inherited.filter(isLeft).map(({ dir, workdir }) => nameOf(dir, workdir)),
   };
