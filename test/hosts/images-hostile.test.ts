@@ -16,11 +16,15 @@ const settingAttribute = (path: string, name: string, hex: string): string =>
 /** CAP_SETUID, as `setcap` writes it. */
 const fileCapability = '0100000280000000000000000000000000000000';
 
+/** The `chmod` succeeds, as start scripts expect, but must leave the bit unset. */
+const settingBit = (bit: 'u' | 'g', path: string): string =>
+  `chmod ${bit}+s ${path} 2> /dev/null || exit; test -${bit} ${path} || ! echo not permitted`;
+
 /** `$own` is a file of the service in that directory. */
 const refusedIn = (dir: string): Record<string, string> => ({
   [`device in ${dir}`]: `mknod ${dir}/$own.device b 8 0`,
-  [`set-user-ID in ${dir}`]: `chmod u+s ${dir}/$own`,
-  [`set-group-ID in ${dir}`]: `chmod g+s ${dir}/$own`,
+  [`set-user-ID in ${dir}`]: settingBit('u', `${dir}/$own`),
+  [`set-group-ID in ${dir}`]: settingBit('g', `${dir}/$own`),
   [`file capability in ${dir}`]: settingAttribute(`${dir}/$own`, 'security.capability', fileCapability),
 });
 
@@ -35,7 +39,7 @@ const refusedToRoot = {
   'network namespace': 'unshare -n true',
   ...refusedIn('/data'),
   ...refusedIn('/app'),
-  'set-user-ID on a program of the image': 'chmod u+s /usr/bin/perl',
+  'set-user-ID on a program of the image': settingBit('u', '/usr/bin/perl'),
   'set-id bits for the overlay': 'mount -o remount,bind,suid,dev /',
   whiteout: 'mknod /app/$own.whiteout c 0 0',
   'opaque directory': settingAttribute('/app', 'trusted.overlay.opaque', '79'),

@@ -110,7 +110,7 @@ export async function keepForgottenData(stage: OverlayStage): Promise<void> {
   expect(await run(`${kept}; ls store; echo fourth >> store/2027/note`)).toBe(`${notes}made by 1.1.0\n2027\nconfig\n`);
   await expect.poll(conditions, patiently).toBe('');
 
-  await both(['rollback', 'notes', '1.0.0', '--yes']);
+  expect(await both(['rollback', 'notes', '1.0.0', '--yes'])).not.toContain('no longer sees');
   expect(await inside('1.0.0', 'cat store/2027/note; echo fifth >> store/2027/note')).toBe(`${notes}fourth\n`);
   expect(await deploy('2.2.0', worker, { code: 3 })).toContain('`data: [store]`');
   await deploy('2.3.0', listed);

@@ -4,6 +4,7 @@ import { adviseOnBuild } from './build-dockerfile.ts';
 it.each([
   'Error: building at STEP "ECHO ": Build error: Unknown instruction: "ECHO"',
   'Error: building at STEP "COPY --link a /a": COPY only supports the --chmod=<permissions> --chown=<uid:gid> flags',
+  'Error: building at STEP "HEALTHCHECK --start-interval=5s CMD true": flag provided but not defined: -start-interval',
   'resolving mountpoints for container "1d25": invalid container path "package.json", must be an absolute path',
 ])("a build that fails on BuildKit's syntax is told that its builder may be too old: %s", (output) => {
   expect(adviseOnBuild(output, 'buildah', process.arch)).toContain('this buildah is too old for');

@@ -225,7 +225,8 @@ export async function withBuiltImage<T>(
 }
 
 /** How buildah and podman refuse a relative target of `RUN --mount`, a heredoc, and options such as `COPY --link`. */
-const newerSyntax = /must be an absolute path|unknown instruction|COPY only supports the/i;
+const newerSyntax =
+  /must be an absolute path|unknown instruction|COPY only supports the|flag provided but not defined/i;
 
 export function adviseOnBuild(output: string, program: string, arch: string | undefined): string {
   if (arch !== process.arch && /exec format error/i.test(output))

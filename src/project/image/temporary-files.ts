@@ -7,7 +7,7 @@ import type { Place } from './places.ts';
 
 /** Base images and builds leave these behind, and no application misses them. */
 const leftovers = [
-  /^\/run\/(systemd|blkid|mount|lock|utmp|secrets|\.containerenv)(\/|$)/,
+  /^\/run\/(systemd|blkid|mount|lock|shm|utmp|secrets|\.containerenv)(\/|$)/,
   /^(\/var)?\/tmp\/([^/]*cache[^/]*|hsperfdata_[^/]*|(yarn-|npm|pip|go-build|bundler|tmp)[^/]*|pear)\//,
   /\/(requirements[^/]*\.txt|pyproject\.toml|package(-lock)?\.json|Gemfile|Pipfile)$/,
   /\.(pid|lock|log|tar|t?gz|xz|bz2|zip|deb|rpm|apk|whl)$/,

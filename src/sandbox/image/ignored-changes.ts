@@ -1,6 +1,7 @@
 /**
  * Lets `chown` and a change of user succeed without effect. An image's namespace has one user, who owns every file of the
- * image, so Linux would refuse them. The filter only skips calls, and so cannot give a process any right.
+ * image, so Linux would refuse them. The same goes for a `chmod` with set-id bits, which the unit refuses. The filter
+ * only skips calls, and so cannot give a process any right.
  */
 import { assembleFilter, type Rule } from './seccomp.ts';
 
@@ -21,13 +22,21 @@ export const changingCalls: Record<string, { x64: number; arm64?: number }> = {
   capset: { x64: 126, arm64: 91 },
   semctl: { x64: 66, arm64: 191 },
   shmctl: { x64: 31, arm64: 195 },
+  chmod: { x64: 90 },
+  fchmod: { x64: 91, arm64: 52 },
+  fchmodat: { x64: 268, arm64: 53 },
 };
 
 /** These calls change an owner only with the command IPC_SET, which Apache uses for its locks. */
 const ipcSet = 1;
+/** Start scripts and s6 share a directory with a group in this way. */
+const setIdBits = 0o6000;
 const conditions: Record<string, Rule['when']> = {
   semctl: [['third', 'equals', ipcSet]],
   shmctl: [['second', 'equals', ipcSet]],
+  chmod: [['second', 'hasAnyBit', setIdBits]],
+  fchmod: [['second', 'hasAnyBit', setIdBits]],
+  fchmodat: [['third', 'hasAnyBit', setIdBits]],
 };
 
 /** Returns the seccomp filter in hexadecimal. */

@@ -20,15 +20,22 @@ function publicPortFor(port: number): number {
   return port < 1024 ? 8000 + port : port;
 }
 
-function notesOnClosedPorts({ port, exposed, statements }: AccessInput): string[] {
+/** PHP's images expose it. It has no login, and runs any file that its client names. */
+const fastCgiPort = 9000;
+
+/** Suggests a line only for a port that the project does not keep private. */
+function notesOnClosedPorts(input: AccessInput): string[] {
+  const { port, exposed, statements } = input;
   const stated = statements.flatMap(({ ports }) => ports.map(String));
   const entries = [...exposed, ...stated].map((entry) => entry.toLowerCase().replace(/\/tcp$/, ''));
   const closed = [...new Set(entries)].filter((entry) => /^\d/.test(entry) && entry !== String(port));
   if (closed.length === 0) return [];
   const fact = `The proposal leaves the image's ${closed.length > 1 ? 'ports' : 'port'} ${listText(closed)} closed.`;
   const tcp = closed.filter((entry) => !entry.includes('/')).map((entry) => Number.parseInt(entry, 10));
-  const example = tcp.find((one) => one === 22 || one === 2222) ?? tcp[0];
-  if (example === undefined) return [`${fact} UDP needs the host's network: write \`port: false\` under \`image\`.`];
+  if (tcp.length === 0) return [`${fact} UDP needs the host's network: write \`port: false\` under \`image\`.`];
+  const suitable = tcp.filter((one) => one !== fastCgiPort && findPrivacy({ ...input, port: one }) === undefined);
+  const example = suitable.find((one) => one === 22 || one === 2222) ?? suitable[0];
+  if (example === undefined) return [fact];
   const line = `\`publicPorts: [${publicPortFor(example)}:${example}]\``;
   return [`${fact} If other machines need a TCP port, write a line such as ${line}, with the host's port first.`];
 }

@@ -247,9 +247,15 @@ it.each([
   ['EXPOSE 3000/tcp', undefined],
   ['EXPOSE 9100 3000 22 53/udp', /ports 9100, 22 and 53\/udp closed.*`publicPorts: \[2222:22\]`/],
   ['EXPOSE 3000\nENV SMTP=2525\nEXPOSE $SMTP', /port 2525 closed.*2525:2525/],
+  ['EXPOSE 3000 9000', /port 9000 closed\.$/],
   ['EXPOSE 3000 53/udp', /port 53\/udp closed\. UDP/],
 ])('the offer for %j names the ports that it leaves closed: %s', async (lines, note) => {
   expect((await propose({ Dockerfile: `FROM base\n${lines}` })).notes).toMatch(note ?? /^$/);
+});
+
+it('no line is suggested for a port that Compose keeps private', async () => {
+  const files = { Dockerfile: 'FROM base\nEXPOSE 3000 9100', ...compose('ports: ["80:3000"]') };
+  expect((await propose(files)).notes).toMatch(/port 9100 closed\.$/m);
 });
 
 it.each([[[]], [['shop.example.com']]])('with the domains %j, the line for a closed port is valid', async (domain) => {

@@ -40,13 +40,15 @@ async function readIgnored(dir: string, env: NodeJS.ProcessEnv): Promise<IsIgnor
   return (path) => orElse(() => git?.isIgnored(path) ?? false, false);
 }
 
-/** Whether a fresh checkout has at most placeholders in this directory. */
+/** Whether a fresh checkout has at most placeholders in this directory, or a seed among files that git ignores. */
 function isEmptyInGit(dir: string, path: string, isIgnored: IsIgnored): boolean {
   if (isIgnored(`${path}/`)) return true;
+  const ignoresNewFiles = isIgnored(posix.join(path, 'any-new-file'));
   return entriesIn(join(dir, path)).every((entry) => {
     const child = posix.join(path, entry.name);
     if (entry.isDirectory()) return isEmptyInGit(dir, child, isIgnored);
-    return /^\.(gitkeep|keep|gitignore|DS_Store)$/.test(entry.name) || isIgnored(child);
+    const isSeed = ignoresNewFiles && !sourceFile.test(entry.name);
+    return /^\.(gitkeep|keep|gitignore|DS_Store)$/.test(entry.name) || isSeed || isIgnored(child);
   });
 }
 

@@ -70,7 +70,8 @@ it('a Dockerfile without EXPOSE is proposed with the port of its HEALTHCHECK', a
 });
 
 const tree = {
-  '.gitignore': 'ignored/\npartly/*\n!partly/.gitkeep\n*.db\n',
+  '.gitignore': 'ignored/\npartly/*\n!partly/.gitkeep\n*.db\nseeded/*\n!seeded/empty.db\n',
+  'seeded/empty.db': '',
   'ignored/photo.jpg': '',
   'partly/.gitkeep': '',
   'partly/photo.jpg': '',
@@ -82,6 +83,7 @@ it.each([
   ['"files:/app/var/"', ['var']],
   ['"inner:/data/inner", {type: volume, source: files, target: /data}', ['/data']],
   ['"./ignored:/a:rw,z", "./partly:/b", "./missing:/c"', ['/a', '/b', '/c']],
+  ['"./seeded:/app/seeded"', ['seeded']],
 ])('the Compose volumes %s are proposed as the `data` %j', async (volumes, data) => {
   const notes = expect.not.stringContaining('mounts at');
   expect(await withService(`volumes: [${volumes}]`, tree)).toMatchObject({ data, notes });
