@@ -12,7 +12,7 @@ import { findRelease } from '../model/definition.ts';
 import { selects } from '../model/processes.ts';
 import { nameSome } from '../model/task-rules.ts';
 import type { DeployPlan, PlannedHost } from '../service-api.ts';
-import { mayMoveOverlayData } from './overlay-data.ts';
+import { cannotShareOverlay, mayMoveOverlayData } from './overlay-data.ts';
 import { plannedWeb, sparesWeb } from './plan-processes.ts';
 import { mayMoveFiles } from './writable.ts';
 
@@ -38,7 +38,8 @@ export const overlapsIn = (input: DeployInput): boolean =>
   restartsWeb(input) &&
   !inheritsInPlace(input) &&
   !mayMoveFiles(input) &&
-  !mayMoveOverlayData(input);
+  !mayMoveOverlayData(input) &&
+  !cannotShareOverlay(input);
 
 /**
  * Whether all hosts switch together. The previous release has served already, so no host has to prove it while the
@@ -93,6 +94,7 @@ function whyInPlace(input: DeployInput): string {
   if (settings.unit !== undefined || definition?.adopted !== undefined) return 'it runs under an adopted unit';
   if (settings.quorum !== undefined) return 'it has `quorum`';
   if (settings.overlaps && mayMoveOverlayData(input)) return 'files may have to move out of its overlay';
+  if (settings.overlaps && cannotShareOverlay(input)) return 'its overlay has data, a pid file or a lock';
   if (settings.overlaps && !inheritsInPlace(input)) return 'files may have to move from `writable` to `data`';
   if (settings.overlaps) return 'its latest deployment has `overlap: false`';
   if (settings.port !== null) return 'it has a fixed `port`';

@@ -49,6 +49,17 @@ it('releases start side by side only while no file has to leave an overlay', asy
   expect((await planOf(await shopWith({ hasData: true }))).overlap).toBeFalsy();
 });
 
+it.each<[Partial<OverlayFacts>, boolean]>([
+  [{}, true],
+  [{ hasLocks: true }, false],
+  [{ hasData: true }, false],
+])('a restart shares an overlay with %j: %s', async (facts, isShared) => {
+  const world = await shopWith(facts);
+  const { overlap = false, notes } = await world.plan({ service: 'shop', action: 'restart' });
+  expect([Boolean(overlap), notes.join().includes('a pid file or a lock')]).toEqual([isShared, !isShared]);
+  expect((await planOf(await shopWith({ hasLocks: true }))).overlap).toBeTruthy();
+});
+
 it('the lines keep the other paths of the manifest, and none that would overlap', () => {
   const image = { workdir: '/app', data: [], writable: ['storage/cache', 'tmp'] };
   expect(adviseOnLeft([place('storage')], { data: ['_image/srv', '_image/app/storage/db'], image })).toBe(

@@ -35,6 +35,10 @@ export function mayMoveOverlayData(input: DeployInput): boolean {
   );
 }
 
+/** Both processes of a restart would use one overlay, and so meet each other's locks or overwrite each other's data. */
+export const cannotShareOverlay = ({ request, facts }: DeployInput): boolean =>
+  request.action === 'restart' && [...facts.values()].some(({ overlays }) => overlays?.hasLocks || overlays?.hasData);
+
 /** The host has not counted the files of an inherited directory. */
 export function allLeft(overlays: OverlayFacts | undefined): Left {
   const { left = [], leftInherited = [] } = overlays ?? {};

@@ -323,6 +323,8 @@ export type LeftData = z.infer<typeof leftData>;
 /** The result of the data check of a host's overlays. Paths are as in a manifest. */
 const overlayFacts = z.object({
   hasData: z.boolean(),
+  /** `web` has a pid file, a lock or a socket in its overlay. */
+  hasLocks: z.literal(true).exactOptional(),
   /** The host has the next release already, and that one has no overlays. */
   nextHasNone: z.literal(true).exactOptional(),
   /** The paths of a later release's `data` that the next release mounts too, as the spec has them. */

@@ -8,14 +8,20 @@ import { isCache } from '../writable-paths.ts';
 const disposableDirectory = /\/(_?logs?|sessions?|locks?|templates_c|framework\/views)$/i;
 /** The numbered logs of LevelDB and its relatives are data. */
 const logFile = /^(?!\d+\.log$).*[._]log(\.\d+|[.-]\d[\d-]+)?(\.gz)?$|^(nohup\.out|log\.txt)$/i;
-const ofOneProcess = /\.(pid|lock|lck|sock|pyc)$|^(sess_|lock$)|^\.\w+_history$/i;
+const lockFile = /\.(pid|lock|lck|sock)$|^(lock|pid)$/i;
+const ofOneProcess = /\.pyc$|^sess_|^\.\w+_history$/i;
 
 /** Whether the path is a cache, a log, a session or a lock, or a directory for those. */
 export function isDisposable(path: string, isDirectory: boolean): boolean {
   if (isCache(path)) return true;
   const name = posix.basename(path);
-  return isDirectory ? disposableDirectory.test(path) : logFile.test(name) || ofOneProcess.test(name);
+  return isDirectory
+    ? disposableDirectory.test(path)
+    : [logFile, lockFile, ofOneProcess].some((kind) => kind.test(name));
 }
+
+/** Whether a file of this name tells a second process that another one runs. */
+export const isLock = (path: string): boolean => lockFile.test(posix.basename(path));
 
 export const sqliteJournal = new RegExp(`(${companions.join('|')})$`);
 /** A database that is a whole directory must get no file of another one. */

@@ -50,12 +50,13 @@ export async function describeOverlays(
 ): Promise<OverlayFacts | undefined> {
   if (!existsSync(overlaysOf(files.base))) return undefined;
   await host.request(service, { verb: 'check-overlays' });
-  const { directories, inherited } = readOverlayData(files);
+  const { directories, inherited, hasLocks } = readOverlayData(files);
   const isLeft = ({ dir, workdir }: Pick<DataDirectory, 'dir' | 'workdir'>): boolean =>
     !placesIn(workdir, next).some((place) => isWithin(dir, place));
   const isKnown = replacedBy !== undefined && isOnDisk(files.base, replacedBy);
   return {
     hasData: directories.length > 0,
+    ...(hasLocks && { hasLocks }),
     ...(isKnown && !hasOverlay(releasePath(files.base, replacedBy)) && { nextHasNone: true }),
     ...(isKnown && { nextInherits: readInherited(files.base, replacedBy).map(({ path }) => path) }),
     left: placesOf(directories.filter(isLeft)),

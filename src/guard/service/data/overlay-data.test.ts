@@ -48,6 +48,19 @@ it('an overlay goes with its release, unless it has data or is in use', async ()
   expect(covers()).toEqual(['/app/data']);
 });
 
+it.each([
+  ['/app/tmp/pids/server.pid', true],
+  ['/usr/local/apache2/logs/httpd.pid', true],
+  ['/app/level/LOCK', true],
+  ['/app/tmp/cache/entry.lock', undefined],
+  ['/app/log/web.log', undefined],
+])('that the running web has written %s keeps a second one out of its overlay: %s', (path, hasLocks) => {
+  const { deps, web } = createHost();
+  web.use().write({ [path]: '1' });
+  surveyOverlays(deps);
+  expect(readOverlayData(deps).hasLocks).toBe(hasLocks);
+});
+
 it('an overlay of earlier secrets goes once its process has another one', async () => {
   const { deps, base, old, processOf } = createHost();
   processOf(old, { owner: 'mail.1', secrets: 'a'.repeat(16) }).start();

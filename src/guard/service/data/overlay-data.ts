@@ -18,7 +18,7 @@ import {
   type Overlay,
   overlaysOf,
 } from '../../../services/overlays/store.ts';
-import { createCoverFinder, surveyOverlay } from '../../../services/overlays/survey.ts';
+import { createCoverFinder, hasLocks, surveyOverlay } from '../../../services/overlays/survey.ts';
 import { overlaysInUse } from '../../../services/overlays/views.ts';
 import type { HealthyStart } from '../../../services/service-host.ts';
 import { readCopiedOverlays } from '../../../services/writable-move.ts';
@@ -43,6 +43,8 @@ export interface OverlayData {
   directories: DataDirectory[];
   /** The directories of `data` that the installed release has from a later one. Snapshots have those. */
   inherited: Pick<DataDirectory, 'dir' | 'workdir'>[];
+  /** The running `web` has locks in its overlay, which a restart beside it would share. */
+  hasLocks?: true;
 }
 
 const directoriesMax = 200;
@@ -106,11 +108,14 @@ export function surveyOverlays(deps: ServiceGuardDeps): void {
   const release = committedRelease(base);
   const all = lasting(base).filter((one) => !one.fate.isGivenUp || one.release === release);
   const { workdir = '/' } = all.find((one) => one.release === release)?.start ?? {};
+  const inUse = inUseOf(deps);
+  const ofWeb = all.filter(({ id, owner }) => owner === webProcess && inUse.has(id));
   const found: OverlayData = {
     directories: all.flatMap((overlay) => findDirectories(base, overlay)),
     inherited: readInherited(base, release)
       .filter(({ path }) => state !== undefined && existsSync(join(dataRoot(state), path)))
       .map(({ place }) => ({ dir: place, workdir })),
+    ...(ofWeb.some((overlay) => hasLocks(base, overlay)) && { hasLocks: true }),
   };
   if (JSON.stringify(found) !== JSON.stringify(readOverlayData(deps))) writeRunFile(deps, 'overlay-data.json', found);
 }
