@@ -33,12 +33,12 @@ const store = '/var/lib/claudecluster/services/.overlays';
 const shell = (script: string): Promise<string> => at(0).ok(['sh', '-ec', script]);
 const patiently = { timeout: 120_000, interval: 1_000 };
 
-it('a process keeps its overlay through a crash and a power cut, and its check sees it', {
+it('a process keeps its overlay but no pid file through a crash and a power cut, and its check sees it', {
   timeout: 600_000,
 }, async () => {
   const { deploy, inside, both } = createNotes(stage, 'board');
   const health = { exec: ['grep', '-q', 'rendered', '/app/index.html'] };
-  await deploy('1.0.0', { health, processes: { worker: { run: 'obey worker', health } } });
+  await deploy('1.0.0', { health, env: { LOCKS: 'yes' }, processes: { worker: { run: 'obey worker', health } } });
   expect(await inside('1.0.0', 'awk \'$2 == "/" { print $3 }\' /proc/mounts; echo 1 > store/note; sync')).toBe(
     'overlay\n',
   );

@@ -21,6 +21,7 @@ const files = {
     while sleep 0.1; do mv $job.sh $job.now 2> /dev/null && { sh -e $job.now > $job.part 2>&1; mv $job.part $job.out; }; done`,
   'bin/web': `#!/bin/sh
     [ -z "$FAILS" ] || exit 1
+    [ ! -e web.pid ] || exit 1; [ -z "$LOCKS" ] || echo $$ > web.pid
     echo start >> /var/starts; [ -e store/config ] || echo "made by $CLAUDECLUSTER_VERSION" > store/config
     trap '[ ! -e /run/late ] || echo late > store/late; kill $(jobs -p); exit' TERM
     obey web & httpd -f -p 127.0.0.1:$PORT & wait`,
@@ -143,5 +144,8 @@ export async function handleOtherWrites(stage: OverlayStage): Promise<void> {
 
   const readOnly = { image: { archive: 'image.tar', readOnly: true }, data: ['/exports'], ready: '10s' };
   expect(await deploy('1.5.0', readOnly, { code: 4 })).toContain('Read-only file system');
+
+  await deploy('1.6.0', { data: ['/exports'], overlap: true, env: { LOCKS: 'yes' } });
+  expect(await both(['restart', 'diary', '--yes'])).toContain('restarts in place');
   await both(['services', 'remove', 'diary', '--yes']);
 }

@@ -21,8 +21,8 @@ interface Start {
   secrets: Variables;
 }
 
-/** `carry` is the unit's own overlay, which first gets the data of others. */
-type OrderLine = [role: 'own' | 'carry' | 'other', id: string];
+/** `prepare` is the unit's own overlay, which needs `prepareOverlay` first. */
+type OrderLine = [role: 'own' | 'prepare' | 'other', id: string];
 
 const commandOf = ({ name }: ServicePaths, verb: string, unit: string): string =>
   `+/usr/lib/claudecluster/service-overlay ${verb} ${name} ${unit}`;
@@ -54,9 +54,9 @@ export function orderOverlays(
   if (!usesOverlays(base, key.release)) return;
   const variables = { ...readEnvFile(envFile).values, ...secrets };
   const now = { spec, variables, wallMs: Date.parse(host.clock.wallIso()), inUse: overlaysInUse(hostViewsOf(name)) };
-  const { own, awaitsData, earlier } = beginOverlays(base, key, now);
+  const { own, isUnprepared, earlier } = beginOverlays(base, key, now);
   const lines = earlier.map((id): OrderLine => ['other', id]);
-  if (own !== undefined) lines.unshift([awaitsData ? 'carry' : 'own', own.id]);
+  if (own !== undefined) lines.unshift([isUnprepared ? 'prepare' : 'own', own.id]);
   writeOrder(host, unit, lines);
 }
 

@@ -9,8 +9,9 @@ import { hasOverlay, readImageSettings } from '../../release/image-settings.ts';
 import { releasePath } from '../../release/store.ts';
 import type { Variables } from '../environment.ts';
 import { readMoves } from '../writable-move.ts';
-import { findCarries } from './carry.ts';
+import { type Carrying, carryInto, findCarries } from './carry.ts';
 import { digestsOfGiven } from './keys.ts';
+import { hasStaleLocks, removeStaleLocks } from './locks.ts';
 import { isThrownAway, type Overlay, type OverlayKey, overlaysOf, readOverlay, type StartRecord } from './store.ts';
 import { surveyOverlay } from './survey.ts';
 
@@ -29,8 +30,8 @@ export interface Beginning {
 export interface UnitOverlays {
   /** Absent for a directory, and for a read-only image. */
   own?: Overlay;
-  /** Whether `carryInto` has work for `own`. */
-  awaitsData: boolean;
+  /** Whether `prepareOverlay` has work for `own`. */
+  isUnprepared: boolean;
   /** The ids of earlier overlays, from which the service's user copies into `data`. */
   earlier: string[];
 }
@@ -46,10 +47,17 @@ export const usesOverlays = (base: string, release: string): boolean =>
 /** Never throws: a rollback must start on a full disk too. */
 export function beginOverlays(base: string, key: OverlayKey, now: Beginning): UnitOverlays {
   const earlier = earlierOf(base, key.release);
-  if (!hasOverlay(releasePath(base, key.release))) return { awaitsData: false, earlier };
+  if (!hasOverlay(releasePath(base, key.release))) return { isUnprepared: false, earlier };
   const own = readOverlay(base, key);
   quietly(() => recordStart(base, own, now));
-  return { own, awaitsData: orElse(() => findCarries(base, own).length > 0, true), earlier };
+  const awaitsData = orElse(() => findCarries(base, own).length > 0, true);
+  return { own, isUnprepared: awaitsData || hasStaleLocks(base, own), earlier };
+}
+
+/** Does the rare work that changes the files of an overlay before its start. No process may use it. Never throws. */
+export function prepareOverlay(base: string, own: Overlay, carrying: Carrying): void {
+  carryInto(base, own, carrying);
+  removeStaleLocks(base, own);
 }
 
 /** The start may rewrite files whose times show that they are data, so the record names them. */

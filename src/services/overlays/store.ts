@@ -2,7 +2,7 @@
  * Where a host keeps the overlays of a service, and what it knows about each (design/overlays.md). Root's programs use
  * this folder, so it uses only Node.js builtins.
  * - rule.ts, keys.ts, survey.ts: which files are data, and the directory that covers them
- * - begin.ts, copy.ts, carry.ts: before a start
+ * - begin.ts, copy.ts, carry.ts, locks.ts: before a start
  * - views.ts: what the service's user sees of them
  *
  *   .overlays/NAME/ID/upper/ or copy/   the changed files, or without a mount the whole image

@@ -5,7 +5,7 @@ import { errno, orElse } from '../../base/files.ts';
 import { openFile } from '../../base/open-file.ts';
 import { isWithin } from '../../base/paths.ts';
 import { hasGeneratedKey, keyBytesMax } from './keys.ts';
-import { coverOf, isDatabase, isDisposable, isLock, isPlaceholder, sqliteJournal } from './rule.ts';
+import { coverOf, isDatabase, isDisposable, isPlaceholder, sqliteJournal } from './rule.ts';
 import {
   copiedMarkOf,
   filesOf,
@@ -150,18 +150,6 @@ export function surveyOverlay(base: string, overlay: Overlay): Survey {
   return hasServed || isJob(overlay)
     ? survey
     : { data: [], ofStart: [...survey.ofStart, ...survey.data.map(({ path }) => path)] };
-}
-
-/** Whether a second process would meet the pid file, a lock or a socket of the first. Never throws. */
-export function hasLocks(base: string, overlay: Overlay): boolean {
-  // Caches can be large, and their locks are made for several processes.
-  const skips = ({ path }: Entry): boolean => /cache|node_modules/i.test(posix.basename(path));
-  const search = (): boolean => {
-    const isWritten = createWrittenTest(base, overlay);
-    const marks = (entry: Entry): boolean => entry.stats.isSocket() || (isLock(entry.path) && isWritten(entry));
-    return walk(filesOf(overlay), skips).some(marks);
-  };
-  return orElse(search, false);
 }
 
 /** The files that the start of any process of the service has written. */

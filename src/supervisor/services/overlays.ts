@@ -4,8 +4,7 @@ import { join } from 'node:path';
 import { namesIn, quietly } from '../../base/files.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { deleteTrees } from '../../release/trash.ts';
-import { type Beginning, beginOverlays } from '../../services/overlays/begin.ts';
-import { carryInto } from '../../services/overlays/carry.ts';
+import { type Beginning, beginOverlays, prepareOverlay } from '../../services/overlays/begin.ts';
 import { copyImage } from '../../services/overlays/copy.ts';
 import { imageTreesOf, isThrownAway, keyOf, type OverlayKey, overlaysOf } from '../../services/overlays/store.ts';
 import { overlaysInUse } from '../../services/overlays/views.ts';
@@ -50,7 +49,7 @@ export class Views {
     const { base, dir, clock } = this;
     await this.close(unit);
     const [inUse, wallIso] = [overlaysInUse(dir), clock.wallIso()];
-    const { own, awaitsData, earlier } = beginOverlays(base, key, { ...start, wallMs: Date.parse(wallIso), inUse });
+    const { own, isUnprepared, earlier } = beginOverlays(base, key, { ...start, wallMs: Date.parse(wallIso), inUse });
     const link = async (id: string): Promise<void> => {
       const tree = await copyImage(imageTreesOf(base, keyOf(id)?.release ?? ''), join(overlaysOf(base), id));
       mkdirSync(join(dir, unit), { recursive: true });
@@ -60,7 +59,7 @@ export class Views {
     if (own === undefined) return;
     await link(own.id);
     symlinkSync(own.id, join(dir, unit, 'own'));
-    if (awaitsData && !inUse.has(own.id))
-      carryInto(base, own, { inUse, wallIso, log: (line) => log(`claudecluster: ${line}`) });
+    if (isUnprepared && !inUse.has(own.id))
+      prepareOverlay(base, own, { inUse, wallIso, log: (line) => log(`claudecluster: ${line}`) });
   }
 }

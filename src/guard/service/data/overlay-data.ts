@@ -9,6 +9,7 @@ import { emptyRelease } from '../../../services/base-directory.ts';
 import { dataRoot } from '../../../services/data.ts';
 import { findCarries } from '../../../services/overlays/carry.ts';
 import { type KeptPath, listKept, readInherited, writeInherited } from '../../../services/overlays/kept-paths.ts';
+import { hasLocks } from '../../../services/overlays/locks.ts';
 import {
   asideOf,
   changeFate,
@@ -18,7 +19,7 @@ import {
   type Overlay,
   overlaysOf,
 } from '../../../services/overlays/store.ts';
-import { createCoverFinder, hasLocks, surveyOverlay } from '../../../services/overlays/survey.ts';
+import { createCoverFinder, surveyOverlay } from '../../../services/overlays/survey.ts';
 import { overlaysInUse } from '../../../services/overlays/views.ts';
 import type { HealthyStart } from '../../../services/service-host.ts';
 import { readCopiedOverlays } from '../../../services/writable-move.ts';
