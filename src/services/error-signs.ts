@@ -15,6 +15,7 @@ const noise = [
   /^#\d+ (\/|\{main\}|\[internal)/,
   /^(Node\.js v\d|Traceback \(|Require stack:|goroutine \d|exit status \d|npm (ERR!|error) |note: run with )/,
   /^(throw|raise) /,
+  /^exit(ing|ed) with (error |exit )?(code|status) \d+\.?$/i,
   /^\(Use `node --trace-/,
   /^(- \/|\.\.\. \d+ )/,
   /^(code|errno|syscall|requireStack): /,

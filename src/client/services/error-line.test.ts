@@ -15,6 +15,11 @@ it.each([
     "note.rb:1:in '<main>': uninitialized constant X (NameError)",
   ],
   ['a survived error', 'Error: ENOENT: no .env file\nfatal: KEY is not set\nbye', 'fatal: KEY is not set'],
+  [
+    'a list',
+    '=====\n Missing environment variables:\n    JWT_SECRET: undefined\n=====\n\n Exiting with error code 1',
+    'Missing environment variables: JWT_SECRET: undefined',
+  ],
   ['a shell', 'run.sh: 3: serve: not found\nbye', 'run.sh: 3: serve: not found'],
   ['coloured output', 'one\n\u001b[31mtwo\u001b[0m\u0007', 'two'],
   [

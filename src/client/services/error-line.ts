@@ -35,14 +35,16 @@ export const isErrorLine = (text: string): boolean => errorSigns.some((sign) => 
 export const jobErrorLine = (output: readonly string[]): string => errorLine(createErrorCollector()(output));
 
 function findError(output: readonly string[]): string {
-  const lines = output
+  const all = output
     .flatMap((text) => text.split('\n'))
-    .map((text) => plainOutput(text.slice(0, 5 * maxLength)).trim())
-    .filter((text) => !isNoise(text));
+    .map((text) => plainOutput(text.slice(0, 5 * maxLength)).trim());
+  const lines = all.filter((text) => !isNoise(text));
   const [found = lines.at(-1) ?? ''] = errorSigns.flatMap(
     (sign) => lines.findLast((text, at) => sign(text, lines[at - 1])) ?? [],
   );
-  return quoteOf(found.replace(/^Error: /, ''));
+  // A heading such as "Missing variables:" says little without its first item.
+  const item = /^[^:]+:$/.test(found) ? (all[all.lastIndexOf(found) + 1] ?? '') : '';
+  return quoteOf(`${found.replace(/^Error: /, '')} ${item}`);
 }
 
 /** A line of an application, short enough for a sentence. */

@@ -40,7 +40,7 @@ const harmless: [name: RegExp, value: RegExp][] = [
     /^(pg|pgsql|postgres(ql|db)?|mysql2?|mariadb|(better-)?sqlite3?)$/,
   ],
   [/(HOST|HOSTNAME|ADDR|ADDRESS|BIND)$/i, /^0\.0\.0\.0$/],
-  [/(^|_)(WORKERS|THREADS|CONCURRENCY|TIMEOUT|INTERVAL|SIZE|POOL)$/i, /^\d{1,9}[a-z]{0,3}$/i],
+  [/(WORKERS|THREADS|CONCURRENCY|TIMEOUT|INTERVAL|SIZE|POOL)$/i, /^\d{1,9}[a-z]{0,3}$/i],
   [/./, /^(true|false|yes|no|on|off|0|1)$/i],
 ];
 
