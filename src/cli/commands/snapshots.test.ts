@@ -335,6 +335,12 @@ describe('services', () => {
     );
   });
 
+  it('names the data of an overlay, which snapshots lack', async () => {
+    const nodes = fakeServiceDetail().nodes.map((node) => ({ ...node, overlayData: ['/app'] }));
+    const { out } = await cluster({ restoreStatus: [null] }, { nodes }).cli('snapshots status shop');
+    expect(out()).toContain('Warning: snapshots lack what the image has written in /app');
+  });
+
   it('has one line for data without snapshots', async () => {
     const { out } = await cluster({}, { lacksSnapshots: true }).cli('services');
     expect(out().match(/.*snapshot.*/g)).toEqual(['  Its data has no snapshots: claudecluster snapshots setup shop']);

@@ -4,7 +4,7 @@ import { shellWord } from '../../base/shell.ts';
 import { type Context, jsonLine, printLines, printRemark, printResult } from '../../client/context.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { line } from '../../client/render/text.ts';
-import { idText, snapshotsDetail, snapshotsTable } from '../../client/services/snapshot-text.ts';
+import { idText, overlayLines, snapshotsDetail, snapshotsTable } from '../../client/services/snapshot-text.ts';
 import { listText } from '../../client/services/words.ts';
 import type { RestoreChoice, RestorePlan, RestoreView } from '../../deploy/snapshots/api.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
@@ -272,6 +272,7 @@ export async function showStatus(scope: Scope): Promise<ExitCode> {
   return printResult(ctx, options, { service, snapshots, restore: report?.document ?? null, replacedData }, [
     line(`Snapshots of ${service} are ${snapshots === null ? 'off' : 'on'}.`),
     ...snapshotsDetail(view, ctx.clock.wallIso()),
+    ...overlayLines(view),
     ...(report === null ? [] : [[], line('Last restore:', 'bold'), ...report.rows]),
     ...replacedLines(scope, replacedData),
   ]);

@@ -2,9 +2,10 @@
 import type { ServiceView } from '../../deploy/service-api.ts';
 import type { SnapshotsView } from '../../deploy/snapshots/api.ts';
 import type { Coverage, SnapshotInfo, TestResult } from '../../ports/snapshots.ts';
+import { overlayGapText } from '../../services/snapshots/coverage.ts';
 import { formatBytes } from '../duration.ts';
 import { minuteOf } from '../render/report.ts';
-import { type Line, line, span, table } from '../render/text.ts';
+import { clean, type Line, line, span, table } from '../render/text.ts';
 import { intervalText, lastMomentText, roundsStatements, statementText } from './rounds-text.ts';
 
 export const idText = ({ id }: SnapshotInfo): string => id.slice(0, 8);
@@ -23,6 +24,11 @@ export function coverageLines(coverage: Coverage | undefined, subject = 'The sna
   if (coverage === undefined) return [];
   const holds = line(`${subject} holds ${coverage.holds.join('; ')}.`);
   return coverage.warning === undefined ? [holds] : [holds, [span('Warning: ', 'warn'), span(coverage.warning)]];
+}
+
+export function overlayLines({ nodes }: ServiceView): Line[] {
+  const paths = [...new Set(nodes.flatMap(({ overlayData = [] }) => overlayData.map(clean)))];
+  return paths.length === 0 ? [] : [[span('Warning: ', 'warn'), span(overlayGapText(paths))]];
 }
 
 export function policyText({ at, keep, rounds }: SnapshotsView): string {

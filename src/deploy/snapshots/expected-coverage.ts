@@ -1,5 +1,6 @@
 /** Predicts for `snapshots setup` what the service's next snapshot will hold. */
 import type { NodeInfo } from '../../ports/membership.ts';
+import { visible } from '../../project/manifest/field-types.ts';
 import { providedVariablesOf, redis } from '../../services/databases.ts';
 import { coverageOf, usualDatabaseVariables } from '../../services/snapshots/coverage.ts';
 import type { GatherDeps } from '../1-gather/gather.ts';
@@ -17,10 +18,11 @@ export async function expectedCoverage(
 ): Promise<ExpectedCoverage> {
   const { name: service, current } = definition;
   const agent = deps.agents(host);
+  const question = { requires: usualDatabaseVariables, withData: false, nextKept: { paths: [] } };
   const [{ secrets }, inspected, facts] = await Promise.all([
     readSecrets(deps.store, service, definition.secrets?.revision ?? ''),
     current === null ? null : agent.call(service, 'inspect', { release: current }, limits).catch(() => null),
-    agent.call(service, 'facts', { requires: usualDatabaseVariables, withData: false }, limits).catch(() => null),
+    agent.call(service, 'facts', question, limits).catch(() => null),
   ]);
   const { data = [], packages = [], requires = [] } = findRelease(definition, current)?.settings ?? {};
   const engines = [...new Set([...currentEngines(definition), ...recordedEngines(definition)])];
@@ -31,6 +33,7 @@ export async function expectedCoverage(
     spec: inspected?.spec ?? { data, packages },
     engines,
     names: [...secrets.map(({ name }) => name), ...inFile, ...required],
+    inOverlays: facts?.overlays?.left.map(({ path }) => visible(path, 200)) ?? [],
   });
   return {
     coverage,

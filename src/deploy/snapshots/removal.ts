@@ -9,7 +9,7 @@ import { isEntitled } from './rules.ts';
 
 /** Returns every host that may have data. One that cannot save it has the reason. */
 export function finalSnapshots(input: DeployInput, definition: Definition, order: PlannedHost[]): HostSnapshot[] {
-  const { members, reports, facts } = input;
+  const { members, reports, facts, request } = input;
   const { installedOn = [], dataOn = [], databaseOn, current } = definition;
   const retiring = new Set(order.flatMap(({ nodeId, does }) => (does === 'retire' ? nodeId : [])));
   const [installed, withData] = [new Set(installedOn), new Set([...dataOn, databaseOn])];
@@ -20,6 +20,8 @@ export function finalSnapshots(input: DeployInput, definition: Definition, order
   const whyNot = (node: NodeInfo): string | undefined => {
     if (!reports.has(node.nodeId)) return 'it is offline';
     if (!isEntitled(definition, node)) return '`hosts` no longer matches it';
+    if (facts.get(node.nodeId)?.overlays?.hasData && !request.options?.keepData)
+      return 'the image has written data outside `data`';
     return current === null && !retiring.has(node.nodeId) ? 'it has no release' : undefined;
   };
   return members.filter(mayHaveData).map((node) => {

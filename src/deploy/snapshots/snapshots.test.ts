@@ -521,6 +521,10 @@ describe('a removal with snapshots', () => {
     ...failures,
     ['it is offline', (world) => Object.assign(world.host('h1'), { online: false })],
     [
+      'the image has written data outside `data`',
+      (world) => Object.assign(world.host('h1').facts, { overlays: { hasData: true, left: [], leftInherited: [] } }),
+    ],
+    [
       'the host has not confirmed the stop',
       (world) => intercept(world, 'h1', 'hold', () => Object.assign(world.host('h1'), { online: false })),
     ],

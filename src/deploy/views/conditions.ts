@@ -199,7 +199,7 @@ const instanceRules: InstanceRule[] = [
         what: 'snapshots lack some of its data',
         detail: `it has written data in ${namesText(paths.map((path) => visible(path, 200)))}, outside \`data\``,
         values: { path: paths[0] ?? null },
-        next: 'list that under `data` in claudecluster.yaml, or under `writable` if it may be deleted, and deploy. `data` takes the files along',
+        next: 'list that under `data` in claudecluster.yaml, or under `writable` if it may be deleted, and deploy. `data` takes the files along. If the code lies there too, let the application keep its files in a directory of their own first',
       },
   },
   {

@@ -43,3 +43,7 @@ it('a snapshot with a dump command names its parts, and warns that a restore doe
     warning: expect.stringContaining('does not load that dump'),
   });
 });
+
+it('data in an overlay is named beside a database outside the snapshot', () => {
+  expect(coverage({ inOverlays: ['/app'], names: ['PGHOST'] }).warning).toMatch(/written in \/app.*variable PGHOST/);
+});

@@ -13,6 +13,8 @@ export interface CoverageInput {
   sqliteFiles?: number;
   /** The secrets and the variables of the environment file, whose values are unknown here. */
   names: string[];
+  /** The directories in which an image has written data outside `data`. Default: none. */
+  inOverlays?: string[];
 }
 
 interface Signs {
@@ -96,14 +98,22 @@ function partsOf({ spec, engines, sqliteFiles = 0 }: CoverageInput): string[] {
   return [...parts, spec === null ? 'secrets and settings' : 'release, secrets and settings'];
 }
 
-export function coverageOf(input: CoverageInput): Coverage {
-  const holds = partsOf(input);
+export const overlayGapText = (paths: string[]): string =>
+  `snapshots lack what the image has written in ${someOf(paths)}, outside \`data\`, and a restore leaves those files as they are`;
+
+function warnOfDatabase(input: CoverageInput): string[] {
   const found = findSigns(input);
-  if (found.length === 0) return { holds };
+  if (found.length === 0) return [];
   const advice = input.spec?.snapshots?.dump
     ? 'Only `snapshots.dump` can save it, and a restore does not load that dump: use --no-start, and load it with `claudecluster run`'
     : 'It is neither saved nor restored. Dump it into a `data` directory with `snapshots.dump`, or back it up separately';
-  return { holds, warning: `the service seems to use a database outside the snapshot (${someOf(found)}). ${advice}` };
+  return [`the service seems to use a database outside the snapshot (${someOf(found)}). ${advice}`];
+}
+
+export function coverageOf(input: CoverageInput): Coverage {
+  const { inOverlays = [] } = input;
+  const warnings = [...(inOverlays.length > 0 ? [overlayGapText(inOverlays)] : []), ...warnOfDatabase(input)];
+  return { holds: partsOf(input), ...(warnings.length > 0 && { warning: warnings.join('. Also, ') }) };
 }
 
 export function coverageOfSnapshot({ release, dumps, secrets, variables }: SnapshotContents): Coverage {

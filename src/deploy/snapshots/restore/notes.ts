@@ -1,7 +1,10 @@
+import { visible } from '../../../project/manifest/field-types.ts';
 import { engines, postgres, redis } from '../../../services/databases.ts';
 import { unloggedText } from '../../../services/rounds/unlogged.ts';
+import { overlayGapText } from '../../../services/snapshots/coverage.ts';
 import { matchesPlacement } from '../../../services/spec.ts';
 import { hostsLine } from '../../2-preflight/data-notes.ts';
+import { summaryOf } from '../../hosts.ts';
 import { findRelease, recordedEngines } from '../../model/definition.ts';
 import { nameSome } from '../../model/task-rules.ts';
 import { isEntitled } from '../rules.ts';
@@ -47,6 +50,7 @@ function dataNotes({ service, definition, tombstone, contents, node, members, pa
   const elsewhere = keptOn.filter((nodeId) => nodeId !== node.nodeId);
   const isKeptHere = keptOn.includes(node.nodeId);
   const excluded = excludedOf(contents);
+  const inOverlays = summaryOf(node, service)?.overlayData?.map((path) => visible(path, 200));
   const onlyCopy = !isNew || isKeptHere ? ', so only the replaced data will have those files' : '';
   return [
     passedOver && `this passes over snapshot ${snapshotText(passedOver.snapshot)}, which may have other writes`,
@@ -55,6 +59,7 @@ function dataNotes({ service, definition, tombstone, contents, node, members, pa
     elsewhere.length > 0 &&
       `${service} still has data on ${nameSome(elsewhere)}, which may be newer than the snapshot and is not copied`,
     excluded.length > 0 && `the snapshot lacks ${excluded.join(', ')} (\`snapshots.exclude\`)${onlyCopy}`,
+    inOverlays && overlayGapText(inOverlays),
   ];
 }
 
