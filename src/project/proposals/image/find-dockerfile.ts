@@ -29,12 +29,13 @@ export interface DockerfileChoice {
 /** Nobody reads a longer list. */
 const choicesMax = 20;
 const usualNames = ['Dockerfile', 'Containerfile'];
-const anyName = /^(Docker|Container)file([._-].+)?$|\.([Dd]ocker|[Cc]ontainer)file$/;
+const anyName = /^(Docker|Container)file([._-].+)?$|(^|\.)([Dd]ocker|[Cc]ontainer)file$/;
 /** The end or the start of a name: a template, a text about a Dockerfile, or an image with tools. */
 const otherVariant =
-  /file.*\.(dockerignore|md|txt|j2|tmpl|template|in|bak|orig)$|(file[._-]|(^|\/)(?=\w+\.\w+file$))(base|build(er)?|docs?|e2e|lint|playwright|cypress)\b/;
+  /file.*\.(dockerignore|md|txt|j2|tmpl|template|in|bak|orig)$|(file[._-]|(^|\/)(?=[\w-]+\.\w+file$))(base|build(er)?|docs?|e2e|lint|playwright|cypress)\b/;
 const productionVariant = /(^|[/._-])(prod|production|default)([/._-]|$)/i;
-const developmentStage = /dev|(?<!la)test|debug|local/i;
+/** For development, or for a pipeline that publishes what it builds. */
+const otherStage = /dev|(?<!la)test|debug|local|upload|artifact|export|nightly/i;
 const otherServer = /(^|\/)(postgres|postgis|mysql|mariadb|mongo|redis|rabbitmq|elasticsearch)([:@]|$)/;
 const projectFile =
   /^(package\.json|requirements\.txt|pyproject\.toml|Gemfile|go\.mod|Cargo\.toml|pom\.xml|composer\.json)$/;
@@ -65,7 +66,7 @@ function listPaths(dir: string, { fly, compose }: Platforms): string[] {
       usedDirectories.includes(posix.dirname(path)),
       productionVariant.test(path),
       built.includes(path),
-      usualNames.includes(posix.basename(path)),
+      /^(docker|container)file$/i.test(posix.basename(path)),
       /^\s*EXPOSE\s/im.test(readProjectFile(dir, path)),
     ]
       .map(Number)
@@ -96,17 +97,18 @@ export function listDockerfiles(project: string): { choices: DockerfileChoice[];
   return { choices, withoutCode };
 }
 
-/** A Dockerfile may end with its stage for development. Then the last other stage that starts something counts. */
+/** A Dockerfile may end with a stage for another purpose. Then the last other stage that starts something counts. */
 function chooseTarget(text: string, stated: string | undefined): string | undefined {
   const names = stageNamesOf(text);
   const named = names.find((name) => name.toLowerCase() === stated?.toLowerCase());
   if (named !== undefined) return named;
   const last = names.at(-1) ?? '';
-  if (wordsOf(readLastStage(text), 'FROM').at(-1) !== last || !developmentStage.test(last)) return undefined;
-  const others = names.filter((name) => !developmentStage.test(name)).slice(-choicesMax);
+  if (wordsOf(readLastStage(text), 'FROM').at(-1) !== last || !otherStage.test(last)) return undefined;
+  const others = names.filter((name) => !otherStage.test(name)).slice(-choicesMax);
   const hasCommand = (name: string): boolean =>
     readLastStage(text, name).some((instruction) => ['CMD', 'ENTRYPOINT'].includes(instruction.name));
-  return others.findLast((name) => productionVariant.test(name)) ?? others.findLast(hasCommand);
+  const isRelease = (name: string): boolean => /^release$/i.test(name) && hasCommand(name);
+  return others.findLast((name) => productionVariant.test(name) || isRelease(name)) ?? others.findLast(hasCommand);
 }
 
 /** Chooses between the project's directory and the Dockerfile's own, by where the files are that it copies. */

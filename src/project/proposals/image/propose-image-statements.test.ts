@@ -369,3 +369,18 @@ it('a note says how to pass on the parts of the URL of a database', async () => 
   expect(notes).toContain('`REDIS_HOST: {expand: $CLAUDECLUSTER_REDIS_HOST}`');
   expect(notes).not.toContain('CLAUDECLUSTER_DATABASE');
 });
+
+it('a dockerfile in lower case comes first, and its release stage replaces one that uploads', () => {
+  const stages = ['release', 'rootless', 'nightly'].map(
+    (name) => `FROM base AS ${name}\nCOPY . .\nEXPOSE 81\nCMD serve`,
+  );
+  const dir = writeProject(root, {
+    'docker/dockerfile': `${stages.join('\n')}\nFROM base AS upload-artifact\nRUN upload`,
+    'docker/builder-go.dockerfile': 'FROM golang\nCOPY . .',
+    'extra/push/Dockerfile': 'FROM base\nCOPY . .',
+  });
+  expect(listDockerfiles(dir).choices.map(({ build }) => [build.dockerfile, build.target])).toEqual([
+    ['docker/dockerfile', 'release'],
+    ['extra/push/Dockerfile', undefined],
+  ]);
+});
