@@ -123,6 +123,19 @@ it.each([
   expect([result.code, calls()]).toEqual([3, '']);
 });
 
+it.each(['dockerfile: Dockerfile', 'ref: registry.example.com/shop:1'])(
+  'every setting of an image works with `%s`',
+  async (source) => {
+    manifest(
+      `image: {${source}, port: 80, user: '7', readOnly: true, defaults: true}\ndomain: a.test\npublicPorts: [2222:22]`,
+    );
+    for (const args of [['services', 'check'], dryRun]) {
+      const result = await cli(args);
+      expect(result.code, result.err()).toBe(0);
+    }
+  },
+);
+
 it('services check accepts a context inside the repository, and never builds', async () => {
   manifest('image: {dockerfile: Dockerfile, context: ..}');
   mkdirSync(at('.git'));

@@ -8,7 +8,9 @@ import { userCache } from '../../base/user-cache.ts';
 import { ClusterError } from '../../errors.ts';
 import type { BuildRecipe } from '../../ports/builds.ts';
 import type { ImageSource } from '../../ports/images.ts';
+import type { ServiceSpec } from '../../ports/services.ts';
 import type { Progress } from '../../ports/transfer.ts';
+import { fieldTraits } from '../../release/field-traits.ts';
 import { specPatterns } from '../../release/service-spec.ts';
 import { fetchRecipe, parseReference } from '../../services/image-reference.ts';
 import type { BuildLimits } from '../manifest/build-fields.ts';
@@ -139,7 +141,8 @@ function locate(project: ImageProject, setting: 'archive' | 'dockerfile' | 'cont
 /** Returns a source without files. A host checks it like a release, so its own copy of the spec names no image. */
 function stampManifest({ dir, manifest, gitCommit }: ImageProject, version: string): Stamped {
   const spec = { v: 2, ...manifest, version } as const;
-  const { image: _image, network: _network, imageUser: _user, imageDefaults: _defaults, ...stored } = spec;
+  const stored: ServiceSpec = { ...spec };
+  for (const key of fieldTraits.image.keys) delete stored[key];
   return { ...stampDraft({ root: dir, entries: new Map() }, stored, gitCommit), spec };
 }
 
