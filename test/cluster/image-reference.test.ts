@@ -20,7 +20,7 @@ beforeAll(async () => {
   client = clientOf(cluster);
   const manifest = {
     name: 'shop',
-    image: { ref: `${registry.address}/shop:stable`, login: 'LOGIN' },
+    image: { ref: `${registry.address}/shop:stable`, login: 'LOGIN', readOnly: true },
     env: { NODE_EXTRA_CA_CERTS: registry.caFile },
     port: 3000,
     health: '/',

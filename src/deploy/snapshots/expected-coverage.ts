@@ -29,8 +29,9 @@ export async function expectedCoverage(
   const inFile = usualDatabaseVariables.filter((name) => facts?.missing.includes(name) === false);
   const provided = providedVariablesOf(engines);
   const required = requires.filter((name) => !provided.includes(name));
+  const spec = inspected?.spec ?? { data, packages };
   const coverage = coverageOf({
-    spec: inspected?.spec ?? { data, packages },
+    spec: { ...spec, data: [...(spec.data ?? []), ...(facts?.overlays?.leftInherited ?? [])] },
     engines,
     names: [...secrets.map(({ name }) => name), ...inFile, ...required],
     inOverlays: facts?.overlays?.left.map(({ path }) => visible(path, 200)) ?? [],

@@ -135,6 +135,9 @@ export function destinationsOf(stage: Stage, baseWorkdir: string): string[] {
   });
 }
 
+/** The name of a file with code. */
+export const sourceFile = /\.([cm]?[jt]sx?|py|rb|go|php|java|kt|rs|exs?|cs)$/;
+
 /** The working directory, and the directories into which the stage copies the whole project. */
 export function codeRootsOf(stage: Stage): string[] {
   const copies = stage.flatMap((instruction, index) => {

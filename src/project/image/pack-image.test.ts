@@ -413,6 +413,7 @@ describe("an image's settings", () => {
     [/\/etc is a directory of the system/, {}, { data: ['_image/etc'] }],
     [/part of \/proc/, {}, { writable: ['_image/proc/a'] }],
     [/lies in \/app\/a of `writable`/, {}, { data: ['a/b'], writable: ['_image/app/a'] }],
+    [/has the image's code/, {}, { data: ['_image/app'], imageDefaults: [] }],
     [/cannot be mounted/, { WorkingDir: '/my app' }, { data: ['a'] }],
     [/no files to serve/, {}, assets('dist')],
     [/whole WORKDIR/, {}, assets('_image/app')],

@@ -8,7 +8,8 @@ import { visible } from '../manifest/field-types.ts';
 import type { Manifest } from '../manifest/manifest.ts';
 import { containsKey, keyTextBytesMax } from '../pack/published-keys.ts';
 import type { Contents } from './contents.ts';
-import { type ImageTree, isDirectory, leafOf, namesOf, shownNames, walk } from './image-tree.ts';
+import { sourceFile } from './dockerfile.ts';
+import { type ImageTree, isDirectory, leafOf, namesOf, shownNames, type TreeNode, walk } from './image-tree.ts';
 
 const { hostFiles, temporary: temporaryDirectories } = imageMounts;
 const hostDirectories = [...imageMounts.hostDirectories, imageState];
@@ -84,6 +85,22 @@ function checkPlace(tree: ImageTree, place: Place, others: Place[]): void {
     );
 }
 
+/** Later images do not replace the files in `data`, so each deployment would succeed and change nothing. */
+function refuseFrozenCode(tree: ImageTree, place: Place, workdir: string): void {
+  const dir = tree.get(namesOfText(workdir));
+  if (!isWithin(workdir, place.real) || !isDirectory(dir)) return;
+  const isCode = (name: string, node: TreeNode): boolean => {
+    const { kind } = leafOf(node) ?? {};
+    return kind === 'executable' || (kind === 'file' && sourceFile.test(name));
+  };
+  if (!walk(dir).some(({ names, node }) => isCode(names.at(-1) ?? '', node))) return;
+  throw invalidPlace(
+    place,
+    "has the image's code, which no later deployment would replace",
+    'let the application keep its files in a directory without code, and list that. If it updates its own code there, write `defaults: false` under `image`',
+  );
+}
+
 /** Creates the missing directories of `data` and `writable`. Throws ClusterError 'release-invalid'. */
 export function addPlaces(tree: ImageTree, manifest: Manifest, workdir: string): Place[] {
   const placesOf = (field: Place['field'], paths: string[] = []): Place[] =>
@@ -99,6 +116,8 @@ export function addPlaces(tree: ImageTree, manifest: Manifest, workdir: string):
   ];
   for (const [index, place] of places.entries()) {
     checkPlace(tree, place, places.toSpliced(index, 1));
+    // A service without the defaults may have had that line for long.
+    if (place.field === 'data' && manifest.imageDefaults) refuseFrozenCode(tree, place, workdir);
     if (isMounted(place)) tree.makeDirectory(namesOf(place.real));
   }
   // The plan reports a path of `rehearse` that has no place as missing.

@@ -17,7 +17,7 @@ export function accessSection({ service, domain, exposure, loopbackPort }: Audie
   const reason = exposure ?? (domain.some(suggestsPrivacy) ? 'Anybody can visit a name under .internal' : undefined);
   if (reason === undefined) return { fields: {}, notes: [] };
   if (domain.length > 0) {
-    const note = `${reason}, so the proposal asks for a password. Run \`claudecluster secrets set ${service} ${secret}\`, and enter user:password.`;
+    const note = `${reason}, so the proposal asks for a password. Run \`claudecluster secrets set ${service} ${secret}\`, and enter user:password. Once that no longer holds, \`access: public\` opens it.`;
     return { fields: { access: commented({ password: secret }, reason) }, notes: [note] };
   }
   const orDomain = `a \`domain\` and \`access: {password: ${secret}}\``;

@@ -5,7 +5,8 @@ import { isDataPath } from '../../release/service-spec.ts';
 import { companions } from '../snapshots/sqlite-files.ts';
 import { isCache } from '../writable-paths.ts';
 
-const disposableDirectory = /\/(_?logs?|sessions?|locks?|templates_c|framework\/views)$/i;
+/** s6, runit and daemontools keep the state of their processes in `supervise`. */
+const disposableDirectory = /\/(_?logs?|sessions?|locks?|supervise|templates_c|framework\/views)$/i;
 /** The numbered logs of LevelDB and its relatives are data. */
 const logFile = /^(?!\d+\.log$).*[._]log(\.\d+|[.-]\d[\d-]+)?(\.gz)?$|^(nohup\.out|log\.txt)$/i;
 const lockFile = /\.(pid|lock|lck|sock)$|^(lock|pid)$/i;

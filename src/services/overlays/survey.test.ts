@@ -96,6 +96,7 @@ it.each([
   '/var/lib/php/sessions/a',
   '/app/data/sess_4711',
   '/app/server.pid',
+  '/etc/services.d/nginx/supervise/status',
   '/app/db/LOCK',
   '/app/lib/__pycache__/a.pyc',
   '/app/storage/framework/views/1.php',

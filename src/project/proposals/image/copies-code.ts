@@ -1,10 +1,9 @@
 /** Recognizes a Dockerfile for development, whose image lacks the project's code because Compose mounts that. */
 import { posix } from 'node:path';
 import type { Stage } from '../../image/dockerfile.ts';
-import { copiedPathsOf, wordsOf } from '../../image/dockerfile.ts';
+import { copiedPathsOf, sourceFile, wordsOf } from '../../image/dockerfile.ts';
 import { listProjectFiles } from './container-files.ts';
 
-export const sourceFile = /\.([cm]?[jt]sx?|py|rb|go|php|java|kt|rs|exs?|cs)$/;
 const dependencyList =
   /^(package[\w*-]*\.json|[\w.*-]*[.-]lock[\w.*]*|requirements[\w.*-]*|pyproject\.toml|Pipfile|Gemfile|go\.(mod|sum|\*)|composer\.(json|\*)|\.npmrc)\*?$/;
 

@@ -9,6 +9,7 @@ import {
   destinationsOf,
   expand,
   type Stage,
+  sourceFile,
   variablesOf,
   wordsOf,
   workdirOf,
@@ -18,7 +19,6 @@ import { readGitIgnore } from '../../pack/git-ignore.ts';
 import type { IsIgnored } from '../../pack/ignore-rules.ts';
 import { findUploadDirectories, uploadsOffer } from '../propose-data.ts';
 import type { Extra } from '../propose-extras.ts';
-import { sourceFile } from './copies-code.ts';
 import { listText, type Mount, type Statement } from './image-statement.ts';
 
 /** The image brings these, and `data` would keep those of the first release for ever. */
@@ -90,7 +90,7 @@ function expandKnown(word: string, stage: Stage): string {
   return word.replace(/\$(\w+|\{[^}]*\})/g, (reference) => expand(reference, variables) || reference);
 }
 
-/** `data` would keep the first version of the files that the stage copies into a volume. The plan names such a volume. */
+/** `data` would keep the first version of the files that the stage copies into a volume. */
 function inheritedVolumes({ stage, base }: DataInput): string[] {
   if (base === undefined) return [];
   const destinations = destinationsOf(stage, base.workdir);
@@ -108,7 +108,11 @@ export async function findImageData(input: DataInput): Promise<{ data: string[];
   );
   const isIgnored = mounts.length > 0 ? await readIgnored(dir, env) : () => false;
   const kept = mounts.filter((mount) => holdsData(mount, input, isIgnored)).map(({ target }) => target);
-  const volumes = wordsOf(stage, 'VOLUME').map((word) => tidy(expandKnown(word, stage)));
+  const hasCode = (volume: string): boolean =>
+    contains(volume, workdir) && destinationsOf(stage, '/').some((path) => contains(volume, path));
+  const volumes = wordsOf(stage, 'VOLUME')
+    .map((word) => tidy(expandKnown(word, stage)))
+    .filter((volume) => !hasCode(volume));
   const paths = [...volumes, ...inheritedVolumes(input), ...kept]
     .filter((path) => !temporary.test(path))
     .map(asWritten)

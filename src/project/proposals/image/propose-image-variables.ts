@@ -23,7 +23,7 @@ function notesOnExample(dir: string, named: ReadonlySet<string>): string[] {
 
 const advice: { [Kind in Exclude<Judgement['kind'], 'copied'>]: (file: string, names: string) => string } = {
   required: (file, names) =>
-    `${file} needs ${names}, whose values the proposal does not copy. Set each with \`claudecluster secrets set\` or in \`env\`, or remove it from \`requires\` if it is optional.`,
+    `${file} needs ${names}, whose values the proposal does not copy. Set each with \`claudecluster secrets set\` or in \`env\`, or remove it from \`requires\` if it is optional. With \`--from FILE\`, that command reads an environment file.`,
   debug: (file, names) =>
     `The proposal leaves out these settings of ${file}, which seem to be for development: ${names}.`,
   unknown: (file, names) =>

@@ -120,6 +120,11 @@ const app = 'FROM base\nWORKDIR /app\nCOPY . .\n';
 const uploads = { '.gitignore': 'public/uploads/\n', 'public/index.html': '' };
 const sqlite = { 'package.json': '{"dependencies": {"better-sqlite3": "12"}}', 'a.js': 'open("data/shop.db")' };
 
+it('a VOLUME with the code is not proposed as `data`', async () => {
+  const Dockerfile = 'FROM base\nWORKDIR /app\nCOPY . .\nVOLUME /app /store';
+  expect((await propose({ Dockerfile })).fields.data).toEqual(['/store']);
+});
+
 it('a VOLUME with a variable of the Dockerfile is proposed as `data`', async () => {
   expect((await propose({ Dockerfile: `${app}ENV STORE=/store\nVOLUME $STORE` })).fields.data).toEqual(['/store']);
 });
