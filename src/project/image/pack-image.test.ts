@@ -375,6 +375,11 @@ describe("an image's settings", () => {
     expect(fs.lstatSync(join(top, 'etc/resolv.conf')).isFile()).toBe(true);
   });
 
+  it.each([[undefined], [[]]])('with the defaults %j decide whether it has /.dockerenv', async (imageDefaults) => {
+    const packed = await pack(imageWith([{}]), { spec: { imageDefaults } });
+    expect(fs.existsSync(join(await unpack(packed), '_image/.dockerenv'))).toBe(imageDefaults !== undefined);
+  });
+
   it.each(['missing', 'empty'])('fill %s data with the files and links of the image', async (before) => {
     const links = { theme: '/opt/thème 100%', up: '../../../../../../..', near: 'seed' };
     const layer = Object.entries(links).map(([name, link]) => ({ path: `a/storage/${name}`, link }));

@@ -106,6 +106,8 @@ async function describeImage(
   for (const { entries } of layers) applyLayer(tree, entries);
 
   addMountPoints(tree, contents);
+  // Applications look for it before they use what their Dockerfile has prepared.
+  if (spec.imageDefaults) tree.put(['.dockerenv'], contents.add(''));
   const workdir = addWorkdir(tree, config.WorkingDir ?? '/');
   const running = { ...readRunSettings(config, spec.image?.entrypoint), workdir };
   const commands = [running.entrypoint, running.command, ...commandsOf(spec).map(({ argv }) => argv)];
