@@ -124,8 +124,10 @@ export function overlayNotes(input: DeployInput, { service, action, order }: Dep
   const holders = changed.filter((nodeId) => input.facts.get(nodeId)?.overlays?.hasData);
   if (holders.length === 0 || !mayMoveOverlayData(input) || leavesOverlayData(input) || action === 'start') return [];
   const left = holders.flatMap((nodeId) => input.facts.get(nodeId)?.overlays?.left ?? []);
-  if (left.length === 0)
-    return [`On ${nameSome(holders)}, the files that ${service} has written in new directories of \`data\` move there`];
+  if (left.length === 0) {
+    const note = `On ${nameSome(holders)}, the files that ${service} has written in new directories of \`data\` move there`;
+    return holders.some((nodeId) => addedPaths(input, nodeId).length > 0) ? [note] : [];
+  }
   if (!holders.every((nodeId) => getsOverlay(input, nodeId)))
     return [
       `On ${nameSome(holders)}, ${service} has written ${describeLeft(left)}, which this read-only release does not see. The next release with overlays gets them`,

@@ -14,6 +14,8 @@ export interface Surroundings extends Pick<Statement, 'variables' | 'neighbours'
   port: number;
   /** The absolute paths of `data`. */
   data: string[];
+  /** The first name of `domain`. */
+  domain: string | undefined;
 }
 
 export const secretName = /SECRET|(PASS(WORD|WD|PHRASE)|TOKEN|_KEY|APIKEY|SALT|CREDENTIALS|(^|_)(PASS|PWD?|PIN|DSN))$/i;
@@ -92,6 +94,18 @@ function referenceFor(name: string, { text }: Value, { variables, neighbours }: 
   return text.includes(':') ? `$${parts}_HOST:$${parts}_PORT` : `$${parts}_HOST`;
 }
 
+/** Returns the public form of a value that names the application itself on localhost, from which it makes its links. */
+export function ownAddressFor(
+  name: string,
+  text: string,
+  { port, domain }: Pick<Surroundings, 'port' | 'domain'>,
+): string | undefined {
+  const isPublicName = /(DOMAIN|URL|ORIGIN|SITE_ROOT)$/i.test(name) && !/INTERNAL|LISTEN|BIND|HEALTH/i.test(name);
+  const [, scheme, ownPort, path = ''] = /^(https?:\/\/)?(?:localhost|127\.0\.0\.1):(\d+)(\/?)$/.exec(text) ?? [];
+  if (!isPublicName || domain === undefined || domain.includes('*') || Number(ownPort) !== port) return undefined;
+  return scheme === undefined ? domain + path : `https://${domain}${path}`;
+}
+
 function isHarmless(name: string, text: string, { port, data }: Surroundings): boolean {
   if (debugName.test(name)) return isOff(text);
   if (protectionName.test(name)) return false;
@@ -106,6 +120,8 @@ export function judgeVariable(name: string, value: Value, surroundings: Surround
   const { text, origin } = value;
   const expand = referenceFor(name, value, surroundings);
   if (expand !== undefined) return { kind: 'copied', value: { expand } };
+  const address = ownAddressFor(name, text, surroundings);
+  if (address !== undefined) return { kind: 'copied', value: address };
   const isSwitch = /^(true|false)$/i.test(text);
   if (text === '') return { kind: 'unknown' };
   if (secretName.test(name) && !isSwitch) return { kind: 'required' };

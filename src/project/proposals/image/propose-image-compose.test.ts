@@ -264,3 +264,15 @@ it.each([[[]], [['shop.example.com']]])('with the domains %j, the line for a clo
   const line = /`(publicPorts: [^`]+)`/.exec(notes.join())?.[1];
   expect(parseManifest(text + line).publishedPorts).toEqual([{ host: 2222, image: 22 }]);
 });
+
+it("the application's own address on localhost becomes its domain", async () => {
+  const files = {
+    ...compose('environment: {APP_URL: "http://localhost:3000/", API_URL: "http://localhost:4000"}'),
+    '.env.example': 'DEFAULT_DOMAIN=localhost:3000\nINTERNAL_URL=http://localhost:3000\nAPP_URL=http://localhost:3000',
+  };
+  expect((await propose(files)).env).toEqual({
+    APP_URL: 'https://shop.example.com/',
+    DEFAULT_DOMAIN: 'shop.example.com',
+  });
+  expect((await propose(files, [])).env).toBeUndefined();
+});

@@ -1,24 +1,33 @@
 /** Proposes `env`, `requires` and notes from the variables that a project states. */
+import { parseEnv } from 'node:util';
 import { specPatterns } from '../../../release/service-spec.ts';
 import { readProjectFile } from '../../manifest/project.ts';
 import { listText, type Statement } from './image-statement.ts';
-import { type Judgement, judgeVariable, type Surroundings, secretName } from './judge-variable.ts';
+import { type Judgement, judgeVariable, ownAddressFor, type Surroundings, secretName } from './judge-variable.ts';
 
 const exampleFiles = ['.env.example', '.env.sample', '.env.template', '.example.env', 'example.env', 'env.example'];
 /** These configure Compose itself, or belong to the host. */
 const reservedName = /^(COMPOSE|DOCKER|CLAUDECLUSTER)_|^STATE_DIRECTORY$/;
 
 /** Under Compose, such variables come from a copy of that file, so the Compose file need not name them. */
-function notesOnExample(dir: string, named: ReadonlySet<string>): string[] {
+function readExample(
+  dir: string,
+  named: ReadonlySet<string>,
+  image: Pick<Surroundings, 'port' | 'domain'>,
+): Pick<ImageVariables, 'env' | 'notes'> {
   const file = exampleFiles.find((name) => readProjectFile(dir, name) !== '');
-  if (file === undefined) return [];
-  const names = [...readProjectFile(dir, file).matchAll(/^(?:export )?(\w+)=/gm)]
-    .map(([, name = '']) => name)
-    .filter((name) => secretName.test(name) && !named.has(name));
-  if (names.length === 0) return [];
-  return [
-    `${file} lists ${listText(names)}. Set those that production needs with \`claudecluster secrets set\`, and write its other settings in \`env\`.`,
-  ];
+  if (file === undefined) return { env: {}, notes: [] };
+  const variables = Object.entries(parseEnv(readProjectFile(dir, file))).filter(
+    ([name]) => !named.has(name) && specPatterns.variable.test(name),
+  );
+  const env: ImageVariables['env'] = {};
+  for (const [name, text = ''] of variables) {
+    const address = ownAddressFor(name, text, image);
+    if (address !== undefined) env[name] = address;
+  }
+  const secrets = variables.map(([name]) => name).filter((name) => secretName.test(name));
+  const note = `${file} lists ${listText(secrets)}. Set those that production needs with \`claudecluster secrets set\`, and write its other settings in \`env\`.`;
+  return { env, notes: secrets.length === 0 ? [] : [note] };
 }
 
 const advice: { [Kind in Exclude<Judgement['kind'], 'copied'>]: (file: string, names: string) => string } = {
@@ -40,7 +49,7 @@ interface ImageVariables {
 export function findImageVariables(
   dir: string,
   statements: Statement[],
-  image: Pick<Surroundings, 'port' | 'data'> & { provided: string[] },
+  image: Pick<Surroundings, 'port' | 'data' | 'domain'> & { provided: string[] },
 ): ImageVariables {
   const found: ImageVariables = { env: {}, requires: [], notes: [] };
   const seen = new Set(image.provided);
@@ -63,7 +72,8 @@ export function findImageVariables(
       if (names.length > 0) found.notes.push(describe(file, listText(names)));
     }
   }
-  return { ...found, notes: [...found.notes, ...notesOnExample(dir, seen)] };
+  const example = readExample(dir, seen, image);
+  return { ...found, env: { ...found.env, ...example.env }, notes: [...found.notes, ...example.notes] };
 }
 
 /** An image's code often cannot be changed to read a URL. */

@@ -184,7 +184,7 @@ it.each(['.env.example', '.example.env', '.env.sample'])('a note names the secre
     'PORT=80\r\nJWT_SECRET=\r\nexport API_KEY=hunter2\n# OLD_TOKEN=\nKEY_LENGTH=8\nSECRET_KEY_BASE=\nDB_PASSWORD=';
   const compose = 'services: {app: {build: ., environment: [DB_PASSWORD]}}';
   const { notes } = await propose({ Dockerfile: app, [file]: text, 'compose.yaml': compose });
-  expect(notes).toContain(`${file} lists JWT_SECRET, API_KEY and SECRET_KEY_BASE. Set those`);
+  expect(notes).toContain(`${file} lists API_KEY, JWT_SECRET and SECRET_KEY_BASE. Set those`);
   expect(notes).not.toContain('hunter2');
 });
 

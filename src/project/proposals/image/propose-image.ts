@@ -139,6 +139,7 @@ export async function proposeImage(project: string, dockerfile: string, options:
   const variables = findImageVariables(dir, statements, {
     provided,
     port: listener.port,
+    domain: domain[0],
     data: data.map((path) => posix.resolve(workdirOf(stage), path)),
   });
   const requires = [...new Set([...listOf(settings.requires), ...variables.requires])];
