@@ -189,8 +189,10 @@ it(
     expect.soft(await cli('run logs -- sh')).toMatch(/unknown argument sh.*run --no-entrypoint\nexit 2/s);
     const direct = (script: string, flags = ''): Promise<string> =>
       cli(`run logs --no-entrypoint ${flags} -- sh -c '${script}'`);
-    expect.soft(await direct('tar -c index.html | tar -xvC /tmp; exit 5')).toBe('index.html\nexit 5\n');
-    expect.soft(await direct('chmod g+s /tmp')).toContain('leave those bits out');
+    expect
+      .soft(await direct('tar -c index.html | tar -xvC /tmp; exit 5'))
+      .toMatch(/thrown away\nindex.html\nexit 5\n$/);
+    expect.soft(await direct('chmod g+s /tmp')).toMatch(/thrown away\nexit 0\n$/);
     expect.soft(await direct('mkdir /sys/fs/cgroup/a; unshare -U true')).toMatch(/Read-only.*not permitted/s);
     await direct('echo detached-$((1+1))', '--detach');
     await expect.poll(() => cli('logs logs --job run'), { timeout: 30_000 }).toContain('detached-2');
@@ -211,7 +213,7 @@ it('a Buildpacks image runs its jobs and workers instead of its web server', slo
     ...['web', 'worker'].map((type) => ({ path: `cnb/process/${type}`, link: '/cnb/lifecycle/launcher' })),
     { path: 'layers/shop/tools/bin/manage', content: '#!/bin/sh\necho "managed $1"' },
   ];
-  const image = busyboxImage(files, { Entrypoint: ['/cnb/process/web'], Cmd: [] });
+  const image = busyboxImage(files, { Entrypoint: ['/cnb/process/web'], Cmd: [], User: '1000' });
   const fields = {
     domain: 'packed.localhost',
     releaseCommand: 'manage migrate',
@@ -222,7 +224,8 @@ it('a Buildpacks image runs its jobs and workers instead of its web server', slo
   expect.soft(await cli('logs packed')).toContain('working');
   expect.soft(await cli('jobs run packed bill')).toContain('exit 0');
   expect.soft(await cli('logs packed --job bill')).toContain('managed bills');
-  expect.soft(await cli("run packed -- manage '$HOME'")).toBe('managed $HOME\nexit 0\n');
+  expect.soft(await cli("run packed -- manage '$HOME'")).toMatch(/thrown away\nmanaged \$HOME\nexit 0\n$/);
+  expect.soft(await cli('run packed -- chmod g+s /tmp')).toContain('leave those bits out');
 });
 
 it('an image that has only a worker warns about its listener', slowly, async () => {
