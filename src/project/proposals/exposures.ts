@@ -77,6 +77,10 @@ const toolsWithoutLogin = [
 /** These let their first visitor create the administrator. */
 const imagesWithInstaller = 'wordpress|ghost|nextcloud|n8n|gitea|forgejo|uptime-kuma|matomo|joomla|drupal|metabase';
 const programsWithInstaller = /(^|[\s/])(n8n( start)?$|strapi (start|develop)\b)/m;
+const installerPages = ['install.php', 'app/install.php', 'install/index.php'];
+
+const hasInstallerPage = ({ dir, image }: Server): boolean =>
+  image !== undefined && installerPages.some((path) => readProjectFile(dir, path) !== '');
 
 /** Only an image runs these. Other proposals replace them. */
 const developmentBundler = /(^|[\s/])(vite( dev| serve)?( +-|$)|(next|nux[ti]|astro) dev\b|(ng|webpack) serve\b)/m;
@@ -103,7 +107,8 @@ const exposures: { reason: string; fits(server: Server): boolean }[] = [
   { reason: 'This tool has no login', fits: ({ line }) => toolsWithoutLogin.some((tool) => tool.test(line)) },
   {
     reason: 'The first visitor becomes the administrator until the application is installed',
-    fits: (server) => startsFrom(server, imagesWithInstaller) || programsWithInstaller.test(server.line),
+    fits: (server) =>
+      startsFrom(server, imagesWithInstaller) || programsWithInstaller.test(server.line) || hasInstallerPage(server),
   },
 ];
 

@@ -276,3 +276,7 @@ it("the application's own address on localhost becomes its domain", async () => 
   });
   expect((await propose(files, [])).env).toBeUndefined();
 });
+
+it("an image with PHP's page of an installer gets a password", async () => {
+  expect((await propose({ 'app/install.php': '<?php' })).access).toEqual({ password: 'ACCESS_PASSWORD' });
+});
