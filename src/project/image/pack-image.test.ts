@@ -375,9 +375,9 @@ describe("an image's settings", () => {
     expect(fs.lstatSync(join(top, 'etc/resolv.conf')).isFile()).toBe(true);
   });
 
-  it.each([[undefined], [[]]])('with the defaults %j decide whether it has /.dockerenv', async (imageDefaults) => {
-    const packed = await pack(imageWith([{}]), { spec: { imageDefaults } });
-    expect(fs.existsSync(join(await unpack(packed), '_image/.dockerenv'))).toBe(imageDefaults !== undefined);
+  it.each([false, true])('with the defaults (%s) decide whether it has /.dockerenv', async (hasDefaults) => {
+    const packed = await pack(imageWith([{}]), { spec: hasDefaults ? { imageDefaults: [] } : {} });
+    expect(fs.existsSync(join(await unpack(packed), '_image/.dockerenv'))).toBe(hasDefaults);
   });
 
   it.each(['missing', 'empty'])('fill %s data with the files and links of the image', async (before) => {
