@@ -22,6 +22,7 @@ export class Views {
   private readonly clock: Clock;
   /** Two starts must neither copy the same image, nor move data that the other is about to use. */
   private latest: Promise<unknown> = Promise.resolve();
+  private readonly deletions = new Set<Promise<void>>();
 
   /** No process of an earlier supervisor has survived it. */
   constructor(base: string, dir: string, clock: Clock) {
@@ -42,7 +43,15 @@ export class Views {
   async close(unit: string): Promise<void> {
     const oneOffs = namesIn(join(this.dir, unit)).filter((id) => isThrownAway(keyOf(id) ?? { owner: '' }));
     quietly(() => rmSync(join(this.dir, unit), { recursive: true, force: true }));
-    await deleteTrees(oneOffs.map((id) => join(overlaysOf(this.base), id)));
+    const deletion = deleteTrees(oneOffs.map((id) => join(overlaysOf(this.base), id)));
+    this.deletions.add(deletion);
+    await deletion;
+    this.deletions.delete(deletion);
+  }
+
+  /** Waits for the deletions that `close` has begun, so that none outlives the supervisor. Never rejects. */
+  async drained(): Promise<void> {
+    await Promise.all(this.deletions);
   }
 
   private async create({ unit, key, log, ...start }: ViewOrder): Promise<void> {

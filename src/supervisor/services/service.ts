@@ -302,7 +302,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
         .drained()
         .then(() => Promise.all([jobs.close(), runs.close(), builds.close(), snapshots.close()]));
       await Promise.all([...[...runners.values()].map((one) => one.close()), commands, watchers.drained()]);
-      await stopDatabases(databases);
+      await Promise.all([stopDatabases(databases), views.drained()]);
     },
   };
 }
