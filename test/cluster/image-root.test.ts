@@ -8,6 +8,7 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import { parse } from 'yaml';
 import { buildah, buildImage, debianImage, installing } from '../apps/support/image-builder.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
+import { withoutOverlayNote } from '../support/images.ts';
 import { patience } from '../support/patience.ts';
 import { tempDir } from '../support/temp.ts';
 
@@ -99,12 +100,12 @@ it('a step that needs root then names root again', long, async () => {
 it('an entrypoint that starts itself again as another user works by default', long, async () => {
   const deployed = await deploy({ entrypoint: ['/enter.sh'] });
   expect(deployed).toMatch(/ordinary user mail \(8\) instead of root, because its start script.*exit 0\n$/s);
-  expect(await cli('run', 'tools', '--', 'ls', 'done')).toMatch(/^done\n.*thrown away\nexit 0\n$/);
+  expect(withoutOverlayNote(await cli('run', 'tools', '--', 'ls', 'done'))).toBe('done\nexit 0\n');
 });
 
 it('as root, it fails its deployment instead of looping, and works with the line that this names', long, async () => {
   const failure = await deploy({ entrypoint: ['/enter.sh'], user: 'root' });
   expect(failure).toMatch(/keeps starting itself.*exit 4\n$/s);
   await follow(failure);
-  expect(await runAsMain(startingItself)).toMatch(/^.*thrown away\nexit 0\n$/);
+  expect(withoutOverlayNote(await runAsMain(startingItself))).toBe('exit 0\n');
 });

@@ -14,7 +14,7 @@ import {
 import { dirname, join } from 'node:path';
 import { beforeAll, expect, it } from 'vitest';
 import { parse } from 'yaml';
-import { busyboxImage, type TarItem, type TestImage, writeImage } from '../support/images.ts';
+import { busyboxImage, type TarItem, type TestImage, withoutOverlayNote, writeImage } from '../support/images.ts';
 import { initCluster, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import { networkPackages } from './support/network-images.ts';
 import { hostTree } from './support/tree.ts';
@@ -190,9 +190,9 @@ it(
     const direct = (script: string, flags = ''): Promise<string> =>
       cli(`run logs --no-entrypoint ${flags} -- sh -c '${script}'`);
     expect
-      .soft(await direct('tar -c index.html | tar -xvC /tmp; exit 5'))
-      .toMatch(/thrown away\nindex.html\nexit 5\n$/);
-    expect.soft(await direct('chmod g+s /tmp')).toMatch(/thrown away\nexit 0\n$/);
+      .soft(withoutOverlayNote(await direct('tar -c index.html | tar -xvC /tmp; exit 5')))
+      .toBe('index.html\nexit 5\n');
+    expect.soft(withoutOverlayNote(await direct('chmod g+s /tmp'))).toBe('exit 0\n');
     expect.soft(await direct('mkdir /sys/fs/cgroup/a; unshare -U true')).toMatch(/Read-only.*not permitted/s);
     await direct('echo detached-$((1+1))', '--detach');
     await expect.poll(() => cli('logs logs --job run'), { timeout: 30_000 }).toContain('detached-2');
@@ -224,7 +224,7 @@ it('a Buildpacks image runs its jobs and workers instead of its web server', slo
   expect.soft(await cli('logs packed')).toContain('working');
   expect.soft(await cli('jobs run packed bill')).toContain('exit 0');
   expect.soft(await cli('logs packed --job bill')).toContain('managed bills');
-  expect.soft(await cli("run packed -- manage '$HOME'")).toMatch(/thrown away\nmanaged \$HOME\nexit 0\n$/);
+  expect.soft(withoutOverlayNote(await cli("run packed -- manage '$HOME'"))).toBe('managed $HOME\nexit 0\n');
   expect.soft(await cli('run packed -- chmod g+s /tmp')).toContain('leave those bits out');
 });
 

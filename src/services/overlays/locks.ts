@@ -14,8 +14,12 @@ function* findLocks(base: string, overlay: Overlay): Generator<Entry> {
     if (entry.stats.isSocket() || (entry.stats.isFile() && isLock(entry.path) && isWritten(entry))) yield entry;
 }
 
+/** A larger file of that name is a document. */
+const pidFileBytesMax = 512;
+
 /** These mean nothing without their process. A name such as yarn.lock may be a file that the next one needs. */
-const endsWithProcess = ({ path, stats }: Entry): boolean => stats.isSocket() || path.endsWith('.pid');
+const endsWithProcess = ({ path, stats }: Entry): boolean =>
+  stats.isSocket() || (path.endsWith('.pid') && stats.size <= pidFileBytesMax);
 
 export const hasLocks = (base: string, overlay: Overlay): boolean =>
   orElse(() => findLocks(base, overlay).some(() => true), false);
