@@ -75,18 +75,17 @@ export async function writeTree(assembly: Assembly, method: AssemblyMethod): Pro
   const hardLinks = [...findHardLinks(written)].filter(([link]) => tree.pending.delete(link.path));
 
   if (method.kind !== 'copy') await linkFromEarlier(tree, taken);
-  await requireSpace(tree, [...tree.pending.values()]);
+  const fresh = [...tree.pending.values()];
+  await requireSpace(tree, fresh);
   await writeFromReceived(tree);
   await copyFromEarlier(tree);
   requireComplete(tree);
 
   const unlinked = await inSlices(addHardLinks(tree, hardLinks));
-  await requireSpace(
-    tree,
-    unlinked.map(([link]) => link),
-  );
+  const copies = unlinked.map(([link]) => link);
+  await requireSpace(tree, copies);
   await inSlices(copyInstead(tree, unlinked));
-  return finish(tree, skeleton);
+  return finish(tree, [...skeleton, ...fresh, ...copies]);
 }
 
 const pathsOf = (layers: Layer[]): string[] => layers.map(({ path }) => path);
@@ -147,14 +146,17 @@ function requireComplete({ list, pending }: Tree): void {
   throw new ClusterError('verify-failed', `this node has no intact copy of ${seen}`, detail);
 }
 
-/** Stamps the tree, and checks that it is a release of this service. */
-function finish({ base, dir, list }: Tree, skeleton: ListEntry[]): VerifiedRelease {
+/**
+ * Stamps the tree, and checks that it is a release of this service.
+ * @param created the entries that are not on the disk yet
+ */
+function finish({ base, dir, list }: Tree, created: ListEntry[]): VerifiedRelease {
   writeStamp(join(dir, serviceStampFile), list);
   // `admitList` has checked the modes of the files, and no later step needs their entries.
   const links = treeOf({ ...list, entries: list.entries.filter(({ kind }) => kind === 'link') });
   const version = checkServiceTree(serviceOfBase(base) ?? '', dir, links);
   const { hash, totalBytes } = list;
-  const tree = treeOf({ ...list, entries: skeleton });
+  const tree = treeOf({ ...list, entries: created });
   return { hash, path: dir, version, totalBytes, inodes: list.entries.length + 2, tree };
 }
 

@@ -21,8 +21,8 @@ import { kindOfBase } from './service-tree.ts';
 import type { Admit } from './signed/admit.ts';
 import { isDirectory, partialPath, releaseHashes, releasePath } from './store.ts';
 import { listOfTree } from './stored-list.ts';
-import { below, removeTree, sealedMode, sealLargeTree, sealTree, syncDirectory } from './tree.ts';
-import type { TreeEntry } from './tree-hash.js';
+import { below, removeTree, sealEntries, sealedMode, sealTree, syncDirectory } from './tree.ts';
+import { serviceStampFile, type TreeEntry } from './tree-hash.js';
 import { type VerifiedRelease, verifyRelease, verifyTreeFor } from './verify.ts';
 
 export interface Installed {
@@ -30,9 +30,6 @@ export interface Installed {
   /** The release already existed and passed verification. */
   alreadyThere: boolean;
 }
-
-/** Above this size, one sync of the file system is cheaper than a sync of each file. */
-const largeTreeInodes = 1_000;
 
 const admitAll: Admit = async () => 'unasked';
 
@@ -168,7 +165,8 @@ interface PlaceOptions {
 
 /**
  * Makes a verified partial read-only and durable, and gives it its name. It replaces a release of that name. `list` is
- * null for a release of claudecluster. Throws errno errors.
+ * null for a release of claudecluster. The tree of a service's release may omit the files that are links to those of
+ * another release. Throws errno errors.
  */
 export async function placeRelease(
   base: string,
@@ -181,10 +179,8 @@ export async function placeRelease(
   const order = Math.max(0, ...(await Promise.all((await releaseHashes(base)).map((one) => readOrder(base, one))))) + 1;
   await (list === null ? writeManifest(base, hash, { order, entries: tree.entries }) : writeList(base, order, list));
   if (list !== null) await dropPreparedTree(base);
-  if (!isCache)
-    await (list !== null && verified.inodes > largeTreeInodes
-      ? sealLargeTree(partial, tree.entries)
-      : sealTree(partial));
+  const stamp = { kind: 'file', path: Buffer.from(serviceStampFile) } as const;
+  if (!isCache) await (list === null ? sealTree(partial) : sealEntries(partial, [...tree.entries, stamp]));
   keepLayers(base, hash, layers);
   for (const layer of layers) if (!reused.includes(layer)) await placeLayer(base, partial, layer);
   if (layers.length > 0) await syncDirectory(layersDir(base));

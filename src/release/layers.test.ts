@@ -3,7 +3,7 @@ import * as fs from 'node:fs';
 import { dirname, join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import * as fc from 'fast-check';
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { tempDir } from '../../test/support/temp.ts';
 import { createDisk, namesIn, switchLink } from '../base/files.ts';
 import { isUpToDate, publishTree } from '../guard/assets/trees.ts';
@@ -31,6 +31,25 @@ import { deleteTrees } from './trash.ts';
 import { hashServiceTreeSync } from './tree-hash.js';
 import { changedDuringUpload } from './upload.ts';
 import { verifyRelease } from './verify.ts';
+
+const synced = vi.hoisted(() => ({ paths: [] as string[], fileSystems: 0 }));
+vi.mock('node:fs/promises', async (original) => {
+  const real = await original<typeof import('node:fs/promises')>();
+  const open: typeof real.open = async (path, ...rest) => {
+    const handle = await real.open(path, ...rest);
+    const sync = handle.sync.bind(handle);
+    return Object.assign(handle, { sync: () => sync().then(() => void synced.paths.push(String(path))) });
+  };
+  return { ...real, open };
+});
+vi.mock('node:child_process', async (original) => {
+  const real = await original<typeof import('node:child_process')>();
+  const execFile = (...args: Parameters<typeof real.execFile>) => {
+    if (args[0] === '/bin/sync') synced.fileSystems += 1;
+    return real.execFile(...args);
+  };
+  return { ...real, execFile };
+});
 
 type Files = Record<string, string>;
 
@@ -116,6 +135,22 @@ function describeMounted(base: string, hash: string): string[] {
     });
   return [...new Set([...find(release, ''), ...mounted])].sort();
 }
+
+it('an import syncs the files that it has written and its directories, and not the whole file system', async () => {
+  const host = createHost();
+  const large = { ...filler('node_modules/more', 1_000), ...filler('pictures', 1_000), 'src/kept.js': 'kept' };
+  Object.assign(synced, { paths: [], fileSystems: 0 });
+  await host.deploy(large);
+  expect(synced.fileSystems).toBe(1);
+
+  Object.assign(synced, { paths: [], fileSystems: 0 });
+  const hash = await host.deploy({ ...large, 'src/new.js': 'new', 'src/copied.js': 'kept' });
+  const inTree = synced.paths.flatMap((path) => path.split(`${hash}.partial`).slice(1));
+  const directories = ['', '/.claudecluster', '/node_modules', '/pictures', '/src'];
+  const files = ['/.claudecluster/version.json', '/src/copied.js', '/src/new.js'];
+  expect(inTree.sort()).toEqual([...directories, ...files].sort());
+  expect(synced.fileSystems).toBe(0);
+});
 
 it('layered and flat storage give the same tree through any series of releases', { timeout: 120_000 }, async () => {
   const large = ['node_modules', 'apps/web/node_modules', 'node_modules/a/vendor', '.venv'];

@@ -91,8 +91,13 @@ const syncsAtOnce = 16;
  */
 export const sealedMode = (path: string): number => (`${path}/`.startsWith(`${imageRoot}/`) ? 0o755 : 0o555);
 
-/** Like `sealTree`, with one syncfs(2) for all `entries`. If that call fails or is unavailable, it syncs each file. */
-export async function sealLargeTree(dir: string, entries: Pick<TreeEntry, 'path' | 'kind'>[]): Promise<void> {
+type Named = Pick<TreeEntry, 'path' | 'kind'>;
+
+/** Above this many files and directories, one sync of the file system is cheaper than a sync of each. */
+const largeTreeInodes = 1_000;
+
+/** Returns the directories, including `dir` itself. */
+async function setSealedModes(dir: string, entries: Named[]): Promise<Buffer[]> {
   const directories = [...entries.filter(({ kind }) => kind === 'dir').map(({ path }) => path), Buffer.alloc(0)];
   // A trip to the thread pool costs more than this call.
   for (const [index, path] of directories.entries()) {
@@ -101,8 +106,29 @@ export async function sealLargeTree(dir: string, entries: Pick<TreeEntry, 'path'
     } catch (error) {
       ignoreDenied(error);
     }
-    if (index % 500 === 0) await nextTurn();
+    if (index % 500 === 499) await nextTurn();
   }
+  return directories.map((path) => below(dir, path));
+}
+
+async function syncEach(paths: Buffer[]): Promise<void> {
+  for (let start = 0; start < paths.length; start += syncsAtOnce)
+    await Promise.all(paths.slice(start, start + syncsAtOnce).map(syncPath));
+}
+
+/**
+ * Like `sealTree`, for a tree with the directories in `entries`, whose other files are links to durable ones. A sync of
+ * the file system would also wait for everything that other programs have written.
+ */
+export async function sealEntries(dir: string, entries: Named[]): Promise<void> {
+  if (entries.length > largeTreeInodes) return sealLargeTree(dir, entries);
+  const files = entries.filter(({ kind }) => kind === 'file').map(({ path }) => below(dir, path));
+  await syncEach([...files, ...(await setSealedModes(dir, entries))]);
+}
+
+/** Like `sealTree`, with one syncfs(2) for all `entries`. If that call fails or is unavailable, it syncs each file. */
+export async function sealLargeTree(dir: string, entries: Named[]): Promise<void> {
+  await setSealedModes(dir, entries);
   const failure = await new Promise((done) => execFile('/bin/sync', ['--file-system', '--', dir], { env: {} }, done));
   if (failure !== null) await sealTree(dir);
 }
@@ -120,9 +146,7 @@ async function sealBelow(top: Buffer, at: Buffer): Promise<void> {
     if (stats.isDirectory()) await sealBelow(top, child);
     else if (stats.isFile()) fresh.push(child);
   }
-  for (let start = 0; start < fresh.length; start += syncsAtOnce) {
-    await Promise.all(fresh.slice(start, start + syncsAtOnce).map(syncPath));
-  }
+  await syncEach(fresh);
   await setMode(at, sealedMode(at.toString('latin1', top.length + 1)));
   await syncPath(at);
 }
