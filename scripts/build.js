@@ -5,10 +5,10 @@
  */
 import { realpathSync } from 'node:fs';
 import { chmod, cp, lstat, mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
-import { dirname, join, resolve } from 'node:path';
+import { basename, dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build as esbuild } from 'esbuild';
-import { chunksFile, nodeTarget, oldestNode, packChunks } from './lib/chunks.js';
+import { nodeTarget, oldestNode, packChunks, withLazyBuiltins, withLoader } from './lib/chunks.js';
 import { bundleProtoFiles, smallerZod } from './lib/patch-libraries.js';
 import { isMain, messageOf, readOptions } from './script-support.js';
 import { writeVersion } from './write-version.js';
@@ -21,6 +21,8 @@ import { writeVersion } from './write-version.js';
  * @property {string} outfile
  * @property {boolean} [inBrowser]
  * @property {boolean} [shebang] It becomes an executable that loads its code in chunks.
+ * @property {boolean} [cached] It becomes one chunk, whose loader keeps the compiled code in NODE_COMPILE_CACHE.
+ * @property {boolean} [lazy] It loads the costly builtins only if it uses them.
  */
 
 /**
@@ -68,7 +70,7 @@ const inChunks = { format: 'esm', splitting: true, outdir: 'dist', entryNames: '
  * Bundles one entry point. Returns the directories of the bundled packages, relative to `repo`.
  * @param {Entry & ReleaseParts & { repo: string }} options
  */
-async function bundle({ repo, entry, outfile, inBrowser, shebang, ...own }) {
+async function bundle({ repo, entry, outfile, inBrowser, shebang, cached, lazy, ...own }) {
   const result = await esbuild({
     ...(inBrowser ? forBrowsers : forNode(own)),
     entryPoints: [entry],
@@ -86,18 +88,20 @@ async function bundle({ repo, entry, outfile, inBrowser, shebang, ...own }) {
     logLevel: 'warning',
     logOverride: { 'empty-import-meta': 'error', 'unsupported-dynamic-import': 'error' },
   });
-  const packed = shebang ? await packChunks(result) : null;
+  const name = basename(outfile, '.js');
+  const asOneChunk = () => withLoader(name, [{ name, code: result.outputFiles[0]?.text ?? '' }], `${name}.txt`);
+  const packed = shebang ? await packChunks(result) : cached ? await asOneChunk() : null;
   const files =
     packed === null
       ? result.outputFiles
       : [
           { path: outfile, text: packed.loader },
-          { path: join(dirname(outfile), chunksFile), text: packed.chunks },
+          { path: join(dirname(outfile), packed.file), text: packed.chunks },
         ];
   for (const { path, text } of files) {
     if (text.includes(repo)) throw new Error(`${path} holds the path ${repo}: the build would not be reproducible`);
     await mkdir(dirname(path), { recursive: true });
-    await writeFile(path, text);
+    await writeFile(path, lazy ? withLazyBuiltins(text) : text);
   }
   return Object.keys(result.metafile.inputs).flatMap(
     (input) => /^.*node_modules\/(?:@[^/]+\/)?[^/]+/.exec(input)?.[0] ?? [],

@@ -8,7 +8,7 @@ import { transform } from 'esbuild';
 
 /** @typedef {import('esbuild').Metafile['outputs']} Outputs */
 
-export const chunksFile = 'chunks.txt';
+const chunksFile = 'chunks.txt';
 
 /** The oldest major version of Node.js that a release runs on. */
 export const oldestNode = 26;
@@ -93,9 +93,29 @@ export async function packChunks({ outputFiles, metafile: { inputs, outputs } })
     };
   };
   const chunks = (await Promise.all(Object.entries(outputs).map(convert))).sort((a, b) => (a.name < b.name ? -1 : 1));
+  return withLoader(names.get('index.js'), chunks, chunksFile);
+}
+
+/**
+ * Returns the texts of a program's two files, and the name of the second.
+ * @param {string | undefined} entry
+ * @param {{ name: string, code: string, isKept?: boolean }[]} chunks
+ * @param {string} file
+ */
+export async function withLoader(entry, chunks, file) {
   const parts = chunks.map(({ name, code }) => [name, Buffer.byteLength(code)]);
   const keep = chunks.flatMap(({ isKept }, at) => (isKept ? [at] : []));
-  const table = JSON.stringify({ entry: names.get('index.js'), oldestNode, parts, keep });
-  const loader = await readFile(new URL('loader.cjs', import.meta.url), 'utf8');
-  return { loader, chunks: `${table}\n${chunks.map(({ code }) => code).join('')}` };
+  const table = JSON.stringify({ entry, oldestNode, parts, keep });
+  const loader = (await readFile(new URL('loader.cjs', import.meta.url), 'utf8')).replaceAll(chunksFile, file);
+  return { loader, file, chunks: `${table}\n${chunks.map(({ code }) => code).join('')}` };
 }
+
+/**
+ * Makes a bundle load the costly builtins when it first uses them.
+ * @param {string} code
+ */
+export const withLazyBuiltins = (code) =>
+  code.replace(lazyBuiltins, (_, assignment, rest) => {
+    const [target] = assignment.split('=');
+    return `${target}=new Proxy({},{get:(_,key)=>require("${rest}[key]})`;
+  });

@@ -10,4 +10,6 @@ export function keepHeapSmall(): void {
   // Node.js would write the cache at the exit, with the changed flag.
   flushCompileCache();
   setFlagsFromString('--heap-growing-percent=50');
+  // The loader writes its cache at the exit too, and the next process reads that without the flag.
+  process.prependListener('exit', () => setFlagsFromString('--heap-growing-percent=0'));
 }

@@ -6,6 +6,7 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { checkBuildHash } from '../base/build-hash.ts';
+import { serializeCodeCache } from '../base/code-cache.ts';
 import { quietly, readLinkHash } from '../base/files.ts';
 import { nodePaths } from '../base/paths.ts';
 
@@ -18,7 +19,7 @@ const dirOf = (base: string): string => join(base, 'compiled');
 
 /** Returns the cache of the code that this process has run, or undefined without `compileVariables`. */
 export function ownCompileCache(): Uint8Array | undefined {
-  return (globalThis as { claudeclusterCompileCache?: () => Uint8Array }).claudeclusterCompileCache?.();
+  return process.env.CLAUDECLUSTER_COMPILE === undefined ? undefined : serializeCodeCache();
 }
 
 export interface CacheCollector {

@@ -2,6 +2,7 @@ import { execFile, spawn } from 'node:child_process';
 import { hash } from 'node:crypto';
 import {
   chmodSync,
+  chownSync,
   cpSync,
   existsSync,
   mkdirSync,
@@ -188,7 +189,7 @@ describe('a build', () => {
     const cached = scratchRepo(join(scratch, 'cached'));
     writeFileSync(
       join(cached, 'src/cli/main.ts'),
-      "const word = 'one'; process.stdout.write(globalThis.claudeclusterCompileCache?.() ?? word);",
+      "const word = 'one'; process.stdout.write(process.env.CLAUDECLUSTER_COMPILE ? claudeclusterCodeCache.serialize() : word);",
     );
     const [base, hash] = [join(scratch, 'cached base'), 'a'.repeat(64)];
     const [release, file] = [join(base, 'releases', hash), join(base, 'compiled', hash)];
@@ -226,6 +227,42 @@ describe('a build', () => {
     chmodSync(chunks, 0o644);
     writeFileSync(chunks, edit(readFileSync(chunks), '"one"', '"two"'));
     expect(await output(cache)).toBe('two');
+  });
+
+  it('outside a store keeps the code that has run in a cache of its user, and mends a damaged one', async () => {
+    const repo = scratchRepo(join(scratch, 'own cache'));
+    const main =
+      "(process.argv[2] === 'one' ? import('./say-one.ts') : import('./say-two.ts')).then((it) => it.say());";
+    writeFileSync(join(repo, 'src/cli/main.ts'), main);
+    for (const word of ['one', 'two'])
+      writeFileSync(join(repo, `src/cli/say-${word}.ts`), `export const say = () => process.stdout.write('${word}');`);
+    const client = join(repo, 'client');
+    const dir = join(repo, 'cache');
+    const spy = join(repo, 'spy.cjs');
+    await run(process.execPath, [script('build.js'), '--repo', repo, '--out', client]);
+    writeFileSync(
+      spy,
+      `const vm = require('node:vm');
+      vm.Script = class extends vm.Script {
+        constructor(...args) { super(...args); if (this.cachedDataRejected !== false) process.stdout.write('+'); }
+      };`,
+    );
+    const env = { NODE_COMPILE_CACHE: dir };
+    const say = async (word: string): Promise<string> => {
+      const { stdout } = await run(process.execPath, ['--require', spy, join(client, 'index.js'), word], { env });
+      return stdout.replace(/\++/, 'compiled ');
+    };
+    const file = join(dir, `claudecluster-${process.getuid?.()}-cli.main.entry.js`);
+    const outputs = [await say('one'), await say('one'), await say('two'), await say('one'), await say('two')];
+    expect(outputs).toEqual(['compiled one', 'one', 'compiled two', 'one', 'two']);
+    const intact = readFileSync(file, 'latin1');
+    for (const damaged of [intact.replaceAll('\0one', '\0bad'), intact.slice(0, -1), '']) {
+      writeFileSync(file, damaged, 'latin1');
+      expect([await say('one'), await say('one')]).toEqual(['compiled one', 'one']);
+    }
+    if (process.getuid?.() !== 0) return;
+    chownSync(file, 1234, 1234);
+    expect([await say('one'), await say('one')]).toEqual(['compiled one', 'one']);
   });
 
   it('that fails leaves the previous build unchanged', async () => {

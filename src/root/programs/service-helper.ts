@@ -8,6 +8,7 @@ import { execFileSync } from 'node:child_process';
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { readBootId } from '../../base/boot.ts';
+import { extendCodeCache } from '../../base/code-cache.ts';
 import { keepHeapSmall } from '../../base/small-heap.ts';
 import { ClusterError } from '../../errors.ts';
 import { applyWithAssets } from '../../guard/assets/keep.ts';
@@ -215,6 +216,7 @@ async function main([command = '', name]: string[]): Promise<number> {
     async work(request) {
       const answer = await ahead.following(request, () => work(createGuard(request), request));
       follow(request);
+      if (request.verb === 'commit') extendCodeCache();
       return answer;
     },
   };
