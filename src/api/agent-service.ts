@@ -50,6 +50,8 @@ export interface AgentDeps extends AgentContext {
   tasks: TaskRegistry;
   /** `forNode` is true if another node asks, as the leader does twice a second during an update. */
   health: (forNode: boolean) => Promise<NodeHealth> | NodeHealth;
+  /** The part of its health that every command of a client asks for. Default: the client gets all of it. */
+  self?: Pick<NodeHealth, 'nodeId' | 'release'>;
   /** The summaries of its services. Default: they are not reported. */
   instances?: () => object;
   /** Begins or ends the drain; throws 'stale-epoch' for a former leader. */
@@ -88,7 +90,8 @@ function executeTask(deps: AgentDeps): UntypedHandleCall {
 }
 
 function healthCheck(deps: AgentDeps): UntypedHandleCall {
-  return unary<HealthCheckRequestMessage, HealthCheckReplyMessage>(deps.logger, async (request, caller) => {
+  return unary<HealthCheckRequestMessage, Partial<HealthCheckReplyMessage>>(deps.logger, async (request, caller) => {
+    if (request.releaseOnly && deps.self) return { json: documentFor(caller, deps.self) };
     const services = request.withServices ? { services: deps.instances?.() } : {};
     const health = { ...(await deps.health(caller.role === 'node')), ...services };
     return {

@@ -62,6 +62,17 @@ describe("the client's check of a node's release", () => {
     expect([healthCheck.mock.calls.length, approveNode.mock.calls.length]).toEqual([1, 1]);
   });
 
+  it('costs a node of this release no health check', async () => {
+    const fixture = await openFixture();
+    const agent = {
+      health: vi.fn(async () => health),
+      self: { ...health, release: { ...health.release, version: '0.8.0' } },
+    };
+    const { address } = await fixture.serve({ agent, control: { status: async () => fakeStatus() } });
+    await expect((await connect(fixture, [address])).status()).rejects.toMatchObject(refusal);
+    expect(agent.health).not.toHaveBeenCalled();
+  });
+
   it('does not delay a read', async () => {
     const fixture = await openFixture();
     const wasRead = Promise.withResolvers<void>();

@@ -35,7 +35,7 @@ export function createReleaseCheck(proto: Proto, role: Role): ReleaseCheck {
 
 /** The health check needs no quorum, and every release has it. */
 async function findOldByHealth(proto: Proto, channel: Channel): Promise<string | null> {
-  const { json } = await channel.unary(proto.agent.HealthCheck, {}, limits);
+  const { json } = await channel.unary(proto.agent.HealthCheck, { releaseOnly: true }, limits);
   const health = parseOrNull(json, healthSchema);
   if (health === null || !isUnsupportedVersion(health.release.version)) return null;
   return `${health.nodeId} runs ${health.release.version}`;

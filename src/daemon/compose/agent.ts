@@ -52,6 +52,7 @@ export function composeAgent(context: NodeContext, parts: AgentParts): AgentServ
     logger,
     // Leaders ask the members themselves how far they are.
     health: (forNode) => healthReport(forNode ? recentIndex : appliedIndex),
+    self: { nodeId: config.nodeId, release: context.release },
     instances: services.summaries,
     drain: async ({ draining, epoch }) => {
       await nodeSocket.admit(Number(epoch)); // A former leader must not drain the node.
