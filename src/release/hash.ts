@@ -3,9 +3,10 @@
  * A manifest, in data/manifests, records the entries and the install order of a release, so that a failed verification
  * can name the changed files. A service's release keeps its entries in a list beside it. A release is valid without them.
  */
-import { readFileSync } from 'node:fs';
-import { mkdir, open, readFile, rename, rm, writeFile } from 'node:fs/promises';
+import { readFileSync, readSync } from 'node:fs';
+import { mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join, posix } from 'node:path';
+import { openFile } from '../base/open-file.ts';
 import { nodePaths } from '../base/paths.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import { decodeList, encodeList, type ReleaseList, treeOf } from './list.ts';
@@ -125,19 +126,18 @@ function parseManifest(text: string): Manifest | null {
 /** The manifest of a release; null when there is none that can be read. */
 export async function readManifest(base: string, hash: string): Promise<Manifest | null> {
   const list = readList(base, hash);
-  if (list !== null) return { order: await readOrder(base, hash), entries: treeOf(list).entries };
+  if (list !== null) return { order: readOrder(base, hash), entries: treeOf(list).entries };
   const text = await readFile(manifestFile(base, hash), 'utf8').catch(() => null);
   return text === null ? null : parseManifest(text);
 }
 
 /** Reads only the install order, from the first bytes of the file. Returns 0 if there is no manifest. */
-export async function readOrder(base: string, hash: string): Promise<number> {
-  await using handle = await open(manifestFile(base, hash)).catch(() => null);
-  if (handle === null) return 0;
+export function readOrder(base: string, hash: string): number {
   try {
-    const { buffer, bytesRead } = await handle.read(Buffer.alloc(40), 0, 40, 0);
-    const order = /^\{"order":(\d{1,15}),/.exec(buffer.toString('latin1', 0, bytesRead))?.[1];
-    return order === undefined ? 0 : Number(order);
+    using manifest = openFile(manifestFile(base, hash), 'r');
+    const buffer = Buffer.alloc(40);
+    const order = /^\{"order":(\d{1,15}),/.exec(buffer.toString('latin1', 0, readSync(manifest.fd, buffer)))?.[1];
+    return Number(order ?? 0);
   } catch {
     return 0;
   }

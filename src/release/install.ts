@@ -176,7 +176,7 @@ export async function placeRelease(
 ): Promise<VerifiedRelease> {
   const { hash, tree } = verified;
   const [partial, release] = [partialPath(base, hash), releasePath(base, hash)];
-  const order = Math.max(0, ...(await Promise.all((await releaseHashes(base)).map((one) => readOrder(base, one))))) + 1;
+  const order = Math.max(0, ...(await releaseHashes(base)).map((one) => readOrder(base, one))) + 1;
   await (list === null ? writeManifest(base, hash, { order, entries: tree.entries }) : writeList(base, order, list));
   if (list !== null) await dropPreparedTree(base);
   const stamp = { kind: 'file', path: Buffer.from(serviceStampFile) } as const;

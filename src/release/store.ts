@@ -6,9 +6,11 @@
  * disk-space.ts protects the disk reserve, and cleanup.ts cleans up after crashes. The release of a service travels as
  * a list (list.ts): upload.ts and list-transfer.ts move it, assemble.ts builds it, and trash.ts deletes it.
  */
+import { lstatSync } from 'node:fs';
 import { lstat, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { checkBuildHash, isBuildHash } from '../base/build-hash.ts';
+import { orElse } from '../base/files.ts';
 import { nodePaths } from '../base/paths.ts';
 import { readOrder } from './hash.ts';
 
@@ -36,11 +38,10 @@ export async function releaseHashes(base: string): Promise<string[]> {
 
 /** Hashes of the releases on disk, the last installed first. */
 export async function hashesByInstall(base: string): Promise<string[]> {
-  const found = await Promise.all(
-    (await releaseHashes(base)).map(async (hash) => {
-      const stats = await lstat(releasePath(base, hash)).catch(() => null);
-      return { hash, order: await readOrder(base, hash), changedMs: stats?.ctimeMs ?? 0 };
-    }),
-  );
+  // For a few small files, the trips to the thread pool would cost more than the calls.
+  const found = (await releaseHashes(base)).map((hash) => {
+    const changedMs = orElse(() => lstatSync(releasePath(base, hash)).ctimeMs, 0);
+    return { hash, order: readOrder(base, hash), changedMs };
+  });
   return found.sort((a, b) => b.order - a.order || b.changedMs - a.changedMs).map(({ hash }) => hash);
 }

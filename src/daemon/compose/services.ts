@@ -57,6 +57,8 @@ export interface LocalServices extends Pick<ServiceNode, 'run' | 'summaries' | '
   heartbeatFields(recordBytes: number): Pick<HeartbeatFields, 'services' | 'lowDisks' | 'rebootNeed'>;
   /** What other nodes and clients call. */
   served: NodeServices;
+  /** Starts the sandbox for a release that a client is about to pack. Never throws. */
+  expectUpload(): void;
   /** Makes `node activate` wait for a deployment that holds the host. */
   withHostHold(queries: ClusterQueries): ClusterQueries;
 }
@@ -157,6 +159,7 @@ export function composeServices(
   };
   return {
     summaries,
+    expectUpload: releases.expectUpload,
     heartbeatFields(recordBytes) {
       const [lowDisks, rebootNeed] = [diskWatch.lowDisks(), rebootHost?.need()];
       const ofHost = { ...(lowDisks.length > 0 && { lowDisks }), ...(rebootNeed && { rebootNeed }) };

@@ -10,6 +10,7 @@
  */
 
 import { GrpcClientPool } from '../../api/client-pool.ts';
+import type { Control } from '../../cluster/control/control-api.ts';
 import { supersedeOlderLeader } from '../../cluster/leadership/supersede.ts';
 import { createAttached } from '../../cluster/members/attached.ts';
 import { isNamed, knownClusterId } from '../../cluster/members/bootstrap-files.ts';
@@ -60,7 +61,12 @@ export function composeVoter(context: StoreContext, work: LocalWork, { findEtcd,
   );
   const exclusion = readExclusion(context.boot.data);
   const redirect = exclusion === null ? null : excludedVoterControl(nodeId, exclusion);
-  const control = redirect ?? ownControl;
+  // Only a client that is about to pack a release asks for the targets.
+  const targets: Control['targets'] = () => {
+    if (raft.isLeader()) local.expectUpload();
+    return ownControl.targets();
+  };
+  const control = redirect ?? { ...ownControl, targets };
   const { raft, journal } = cluster;
   const deployments = { ...cluster.deployments, control: redirect ?? cluster.deployments.control };
   const nextEtcd = findEtcd === null ? undefined : watchNextEtcd(findEtcd, clock);

@@ -52,6 +52,11 @@ export function createWorkAhead({ base, clock, reserveBytes, armWatcher }: WorkA
     armedMs = sinceMs;
   };
 
+  /** The first read parses the node's configuration, and the import that follows a wake-up needs it. */
+  function* readRules(): Generator<unknown, void> {
+    yield reserveBytes();
+  }
+
   function* compare(hash: string): Generator<unknown, void> {
     const list = readOwnList(base, hash);
     if (list !== null && (yield* compareInSteps(base, list, 'own')))
@@ -76,6 +81,7 @@ export function createWorkAhead({ base, clock, reserveBytes, armWatcher }: WorkA
       const answer = await serve();
       if (request.verb === 'import' && request.release !== emptyRelease)
         last = { did: 'import', hash: request.release, atMs: clock.nowMs() };
+      if (request.verb === 'import' && request.release === emptyRelease) steps = readRules();
       if (request.verb === 'start-beside') {
         steps = compare(request.release);
         last.did = '';

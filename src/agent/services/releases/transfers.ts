@@ -60,6 +60,8 @@ type ServeRequest = Pick<ServeOptions, 'direction' | 'hash' | 'input' | 'output'
   Pick<ReceiveOptions, 'isOnlyAttempt' | 'isSpooled'>;
 
 export interface ServiceTransfers extends Handlers<'inspect' | 'stage'> {
+  /** Starts a receiver before the service of an upload is known. Never throws. */
+  expectUpload(): void;
   /** Starts the programs that a push needs, while a build packs. Never throws. */
   expectPush(service: string): void;
   /** See the command `wake`. It does nothing for a service that this host does not have. Never throws. */
@@ -117,6 +119,10 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
       return { bytesTransferred };
     },
     progress: (service) => staging.progressOf(service),
+    expectUpload() {
+      // The sandbox mounts only directories that exist at its start.
+      if (existsSync(deps.inboxes)) deps.startSandboxes?.('receive', 1);
+    },
     expectPush: (service) => startPrograms(parts, service, { receivers: 1, senders: 0 }),
     wake(service, sandboxes) {
       if (existsSync(deps.host.baseOf(service))) startPrograms(parts, service, sandboxes);
