@@ -148,20 +148,30 @@ export async function writeManifest(base: string, hash: string, manifest: Manife
   const rows = manifest.entries.map(
     (entry): Row => [entry.path.toString('hex'), entry.kind, entry.mode, entry.size, entry.content],
   );
-  await replaceFile(manifestFile(base, hash), JSON.stringify({ order: manifest.order, entries: rows }), 0o600);
+  await replaceFile(manifestFile(base, hash), JSON.stringify({ order: manifest.order, entries: rows }), {
+    mode: 0o600,
+    flush: true,
+  });
 }
 
-/** Writes the manifest of a service's release, which the daemon and the sandboxes read too. Throws errno errors. */
-export async function writeList(base: string, order: number, list: ReleaseList): Promise<void> {
-  await replaceFile(listFile(base, list.hash), encodeList(list), 0o644);
+/**
+ * Writes the manifest of a service's release, which the daemon and the sandboxes read too. Throws errno errors.
+ * @param flush whether to wait for the disk
+ */
+export async function writeList(base: string, order: number, list: ReleaseList, flush = true): Promise<void> {
+  await replaceFile(listFile(base, list.hash), encodeList(list), { mode: 0o644, flush });
   // This file only has the order.
-  await replaceFile(manifestFile(base, list.hash), JSON.stringify({ order, entries: null }), 0o644);
+  await replaceFile(manifestFile(base, list.hash), JSON.stringify({ order, entries: null }), { mode: 0o644, flush });
 }
 
-async function replaceFile(file: string, content: string | Buffer, mode: number): Promise<void> {
+async function replaceFile(
+  file: string,
+  content: string | Buffer,
+  how: { mode: number; flush: boolean },
+): Promise<void> {
   await mkdir(join(file, '..'), { recursive: true });
   const temporary = `${file}.tmp`;
-  await writeFile(temporary, content, { mode, flush: true });
+  await writeFile(temporary, content, how);
   await rename(temporary, file);
 }
 

@@ -177,7 +177,9 @@ export async function placeRelease(
   const { hash, tree } = verified;
   const [partial, release] = [partialPath(base, hash), releasePath(base, hash)];
   const order = Math.max(0, ...(await releaseHashes(base)).map((one) => readOrder(base, one))) + 1;
-  await (list === null ? writeManifest(base, hash, { order, entries: tree.entries }) : writeList(base, order, list));
+  await (list === null
+    ? writeManifest(base, hash, { order, entries: tree.entries })
+    : writeList(base, order, list, !isCache));
   if (list !== null) await dropPreparedTree(base);
   const stamp = { kind: 'file', path: Buffer.from(serviceStampFile) } as const;
   if (!isCache) await (list === null ? sealTree(partial) : sealEntries(partial, [...tree.entries, stamp]));

@@ -152,6 +152,19 @@ it('an import syncs the files that it has written and its directories, and not t
   expect(synced.fileSystems).toBe(0);
 });
 
+it('a small copy of the writable directories is synced file by file, and a large one with its file system', async () => {
+  const host = createHost();
+  const copy = async (files: Files): Promise<string[]> => {
+    const hash = await host.deploy(files, { v: 2, writable: ['cache'] });
+    Object.assign(synced, { paths: [], fileSystems: 0 });
+    await ensureCopy(host.base, hash, 'writable');
+    return synced.paths.flatMap((path) => path.split(new RegExp(`${hash}\\.\\w+`)).slice(1)).sort();
+  };
+  const small = await copy({ 'cache/a': 'a', 'cache/deep/b': 'b', 'cache/link': '->a' });
+  expect([small, synced.fileSystems]).toEqual([['', '/cache', '/cache/a', '/cache/deep', '/cache/deep/b'], 0]);
+  expect([await copy(filler('cache', 1_000)), synced.fileSystems]).toEqual([[], 1]);
+});
+
 it('layered and flat storage give the same tree through any series of releases', { timeout: 120_000 }, async () => {
   const large = ['node_modules', 'apps/web/node_modules', 'node_modules/a/vendor', '.venv'];
   // Some of these sort between a layer's directory and its contents, or right after them.

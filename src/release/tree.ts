@@ -1,6 +1,6 @@
 /** Removes, syncs and sets the modes of directory trees. File names are bytes, and symlinks are never followed. */
 import { execFile } from 'node:child_process';
-import { chmodSync, constants } from 'node:fs';
+import { chmodSync, constants, readdirSync } from 'node:fs';
 import { chmod, lstat, open, readdir, rm, rmdir, unlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
@@ -111,7 +111,8 @@ async function setSealedModes(dir: string, entries: Named[]): Promise<Buffer[]> 
   return directories.map((path) => below(dir, path));
 }
 
-async function syncEach(paths: Buffer[]): Promise<void> {
+/** Makes files and directories durable. Concurrent calls share the commits of the file system's journal. */
+export async function syncEach(paths: (string | Buffer)[]): Promise<void> {
   for (let start = 0; start < paths.length; start += syncsAtOnce)
     await Promise.all(paths.slice(start, start + syncsAtOnce).map(syncPath));
 }
@@ -129,8 +130,26 @@ export async function sealEntries(dir: string, entries: Named[]): Promise<void> 
 /** Like `sealTree`, with one syncfs(2) for all `entries`. If that call fails or is unavailable, it syncs each file. */
 export async function sealLargeTree(dir: string, entries: Named[]): Promise<void> {
   await setSealedModes(dir, entries);
-  const failure = await new Promise((done) => execFile('/bin/sync', ['--file-system', '--', dir], { env: {} }, done));
-  if (failure !== null) await sealTree(dir);
+  await syncFileSystem(dir).catch(() => sealTree(dir));
+}
+
+const syncFileSystem = (dir: string): Promise<void> =>
+  new Promise((resolve, reject) => {
+    execFile('/bin/sync', ['--file-system', '--', dir], { env: {} }, (error) => (error ? reject(error) : resolve()));
+  });
+
+/** Makes a tree durable that nothing changes meanwhile, and leaves its modes alone. Throws errno errors, or that of `sync`. */
+export async function syncTree(dir: string): Promise<void> {
+  const directories: Buffer[] = [Buffer.from(dir)];
+  const files: Buffer[] = [];
+  for (const parent of directories) {
+    for (const entry of readdirSync(parent, { withFileTypes: true, encoding: 'buffer' })) {
+      if (entry.isDirectory()) directories.push(below(parent, entry.name));
+      else if (entry.isFile()) files.push(below(parent, entry.name));
+    }
+    if (directories.length + files.length > largeTreeInodes) return syncFileSystem(dir);
+  }
+  await syncEach([...files, ...directories]);
 }
 
 /** Gives each directory its `sealedMode`, and makes the tree durable, bottom-up. A file's mode is part of the hash. */

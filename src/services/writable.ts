@@ -11,7 +11,7 @@ import { ClusterError } from '../errors.ts';
 import { createTreeFinder } from '../release/layers.ts';
 import { readSpec } from '../release/service-tree.ts';
 import { discard } from '../release/trash.ts';
-import { syncDirectory } from '../release/tree.ts';
+import { syncDirectory, syncTree } from '../release/tree.ts';
 
 const copiesOf = (base: string): string => join(base, 'writable');
 /** It is as deep in the base directory as a release, so the relative links to `data` work in it. */
@@ -57,7 +57,7 @@ export async function ensureCopy(
     }
     await run(partial, 'chmod', '-R', 'u+w', '--', ...paths);
     chmodSync(partial, 0o555);
-    await run(partial, 'sync', '--file-system', '.');
+    await syncTree(partial);
     renameSync(partial, copy);
     await syncDirectory(copiesOf(into));
   } catch (cause) {

@@ -21,7 +21,7 @@ import type { ServiceSpec } from '../../ports/services.ts';
 import { entryBytes } from '../../release/disk-space.ts';
 import { createTreeFinder } from '../../release/layers.ts';
 import { releasePath } from '../../release/store.ts';
-import { syncFile } from '../../release/tree.ts';
+import { syncEach } from '../../release/tree.ts';
 import { inSlices, serviceStampFile } from '../../release/tree-hash.js';
 import { arePrefixes } from '../../services/assets.ts';
 import { rulesFile } from '../../services/site-rules.ts';
@@ -82,7 +82,7 @@ export async function publishTree(
     const from = reach(dir);
     if (from !== null) await inSlices(mirror(from, join(tree, prefix), written));
   }
-  for (const path of [...written.copies, ...written.directories]) await syncFile(path);
+  await syncEach([...written.copies, ...written.directories]);
   if (!isUpToDate(tree, releaseDir) || readPublished(tree) === null)
     writeJsonAtomic(recordOf(tree), { prefixes: Object.keys(assets), stamp }, disk);
 }
