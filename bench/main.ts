@@ -21,21 +21,19 @@ import { leaderKilled } from './leader-killed.ts';
 import { describeMachine } from './machine.ts';
 import { overhead } from './overhead.ts';
 import { page } from './page.ts';
-import { proxy } from './proxy.ts';
 import { relay } from './relay.ts';
 import { asText, withResults } from './report.ts';
 import { siege } from './siege.ts';
 import { speed } from './speed.ts';
 import { spread } from './spread.ts';
 import { start } from './start.ts';
-import { staticFiles } from './static-files.ts';
 import { streams } from './streams.ts';
 import { writeGap, writeGapOnDisk } from './write-gap.ts';
 
 const benchmarks: Benchmark[] = [
   ...[writeGap, writeGapOnDisk, overhead, delta, crash, idle, leaderKilled, hang, guard],
   ...[growth, deployGrowth, crowdIdle, crowdUpdate, streams, spread], // large clusters
-  ...[siege, page, deploy, idleServices, speed, start, proxy, staticFiles, relay, foldImage],
+  ...[siege, page, deploy, idleServices, speed, start, relay, foldImage],
 ];
 
 const help = `Usage: npm run bench -- [--only NAME]… [--runs N] [--json] [--write]

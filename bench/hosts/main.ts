@@ -2,8 +2,8 @@
  * `npm run bench:hosts` compares claudecluster with other methods on the same hosts: its own updates, or with `--deploy`
  * deployments of applications. `--setup` measures the way from bare hosts to HTTPS, `--quorum` the gap between writes
  * to clustered services, `--snapshots` saving and restoring, `--rounds` the cost of rounds, `--move` a move to another
- * host, `--rehearsal` the rehearsal of a migration, `--network` an image's own network, `--logs` the search of logs for
- * denied writes, and `--boot` a server with many services.
+ * host, `--rehearsal` the rehearsal of a migration, `--network` an image's own network, `--requests` the processor time
+ * of requests, `--logs` the search of logs for denied writes, and `--boot` a server with many services.
  * Like the host tests, it requires root and Debian.
  */
 import { untilInterrupted } from '../../scripts/lib/interrupts.ts';
@@ -16,6 +16,7 @@ import { move } from './move.ts';
 import { network } from './network/main.ts';
 import { quorum } from './quorum.ts';
 import { rehearsal } from './rehearsal.ts';
+import { requests } from './requests/main.ts';
 import { rounds } from './rounds/main.ts';
 import { setup } from './setup.ts';
 import { snapshots } from './snapshots.ts';
@@ -30,6 +31,7 @@ const comparisons: Record<string, Comparison> = {
   '--move': move,
   '--rehearsal': rehearsal,
   '--network': network,
+  '--requests': requests,
   '--logs': logs,
   '--boot': boot,
 };

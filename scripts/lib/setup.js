@@ -51,7 +51,6 @@ const programs = {
     { program: 'redis-server', package: 'redis-server' },
   ],
   forCertificates: [{ program: 'pebble', package: 'pebble' }],
-  forProxyBench: [{ program: 'caddy', package: 'caddy' }],
   forServices: [{ program: 'python3 with venv', package: 'python3-venv', isInstalled: hasPythonWithVenv }],
   forImages: [
     { program: 'skopeo', package: 'skopeo' },
@@ -111,7 +110,7 @@ export async function setup(purpose) {
   if (['cluster', 'hosts', 'apps', 'ci'].includes(purpose))
     installPrograms([...programs.forCertificates, ...programs.forImages], { optional: false });
   if (['versions', 'ci'].includes(purpose)) installPrograms(programs.forFixtures, { optional: false });
-  if (purpose === 'bench') installPrograms([...programs.forProxyBench, ...programs.forTests], { optional: true });
+  if (purpose === 'bench') installPrograms(programs.forTests, { optional: true });
   // CI goes on without a suite's programs. That suite then fails, unless the caller has excluded it.
   if (forHosts) installPrograms(programs.forHosts, { optional: purpose === 'ci' });
   if (purpose === 'hosts') installPrograms(programs.forNativeModules, { optional: false });
@@ -313,7 +312,6 @@ function stopPackagedService(prefix, program) {
   const unit = {
     etcd: 'etcd',
     haproxy: 'haproxy',
-    caddy: 'caddy',
     sshd: 'ssh',
     postgres: 'postgresql',
     'redis-server': 'redis-server',

@@ -1,5 +1,6 @@
 /**
  * `npm run bench:hosts -- --network` measures what an image's own network costs, beside the host's network.
+ * - choice.ts: the options
  * - services.ts: the image and its deployments
  * - loads.ts, wrk.lua: the traffic
  * - units.ts: processor time and memory
@@ -8,7 +9,6 @@
 import { readFileSync } from 'node:fs';
 import { loadavg } from 'node:os';
 import { join } from 'node:path';
-import { parseArgs } from 'node:util';
 import { installPrograms } from '../../../scripts/lib/setup.js';
 import { type Fleet, startFleet } from '../../../test/hosts/support/fleet.ts';
 import type { Host } from '../../../test/hosts/support/host.ts';
@@ -17,6 +17,7 @@ import { repoRoot } from '../../../test/support/cli.ts';
 import { type Comparison, measuredOn, packageInto } from '../comparison.ts';
 import { untilIdle } from '../deploy/usage.ts';
 import { writeInto } from '../table.ts';
+import { type Choice, parseChoice } from './choice.ts';
 import { findTarget, loads, measureLoad, startOtherServer } from './loads.ts';
 import { asTable, type LoadResult, type Results, type Round } from './rows.ts';
 import { buildNginxImage, deployRelease, installNode, type Service, services } from './services.ts';
@@ -36,23 +37,10 @@ The host runs Debian 13, unless HOSTS_DEBIAN=12.
 Exit codes: 0 measured · 1 measurement failed · 2 usage
 `;
 
-interface Choice {
-  parts: string[];
-  runs: number;
-  verbose: boolean;
-}
-
 export const network: Comparison = {
   help,
   parse(args) {
-    const [flag, text] = [{ type: 'boolean' }, { type: 'string' }] as const;
-    const { values } = parseArgs({ args, options: { only: text, runs: text, verbose: flag, write: flag } });
-    const parts = values.only?.split(',') ?? allParts;
-    const runs = Number(values.runs ?? 5);
-    const unknown = parts.find((part) => !allParts.includes(part));
-    if (unknown !== undefined) throw new Error(`--only knows no part "${unknown}"`);
-    if (!Number.isInteger(runs) || runs < 1) throw new Error('--runs takes a positive whole number');
-    if (values.write && values.only !== undefined) throw new Error('--write needs all parts: omit --only');
+    const choice = parseChoice(args, allParts);
     return async (packages, defer) => {
       installPrograms([{ program: 'wrk', package: 'wrk' }], { optional: false });
       const loadBefore = (loadavg()[0] ?? 0).toFixed(1);
@@ -61,12 +49,12 @@ export const network: Comparison = {
       const fleet = await startFleet(1, { packages, also: networkPackages, plainDisk: true, privateNetworks: true });
       defer(() => fleet.stop());
       defer(await startOtherServer(fleet));
-      const results = await measure(fleet, image, { parts, runs, verbose: values.verbose ?? false });
-      const rounds = runs > 1 ? `Medians of ${runs} rounds` : 'One round';
+      const results = await measure(fleet, image, choice);
+      const rounds = choice.runs > 1 ? `Medians of ${choice.runs} rounds` : 'One round';
       const where = `${await describeHost(fleet.hosts[0] as Host)}. ${measuredOn()}`;
       const table = `${asTable(results)}\n\n${rounds} on ${where} The load average was ${loadBefore} before the run.`;
       console.log(table);
-      if (values.write) writeInto(join(repoRoot, 'docs/internals/figures.md'), '--network --write', table);
+      if (choice.write) writeInto(join(repoRoot, 'docs/internals/figures.md'), '--network --write', table);
     };
   },
 };

@@ -22,17 +22,19 @@ export interface Results {
   loads: LoadResult[];
 }
 
-const asDuration = (microseconds: number): string => {
+export const asDuration = (microseconds: number): string => {
   if (microseconds >= 1e6) return `${(microseconds / 1e6).toFixed(2)} s`;
   return microseconds >= 1e3 ? `${(microseconds / 1e3).toFixed(1)} ms` : `${microseconds.toFixed(0)} µs`;
 };
 
 /** Each round has its own ratio, because the machine's speed changes between rounds. */
+export const asRatio = (ratios: number[]): string =>
+  `${median(ratios).toFixed(2)} x (${Math.min(...ratios).toFixed(2)} to ${Math.max(...ratios).toFixed(2)})`;
+
 function timeCells<T>(rounds: Round<T>[], microsecondsOf: (one: T) => number): string[] {
   const middle = (service: Service): string => asDuration(median(rounds.map((one) => microsecondsOf(one[service]))));
   const ratios = rounds.map(({ own, shared }) => microsecondsOf(own) / microsecondsOf(shared));
-  const range = `${Math.min(...ratios).toFixed(2)} to ${Math.max(...ratios).toFixed(2)}`;
-  return [middle('shared'), middle('own'), `${median(ratios).toFixed(2)} x (${range})`];
+  return [middle('shared'), middle('own'), asRatio(ratios)];
 }
 
 const memoryCell = ({ own, shared }: Round<Memory>): string =>
