@@ -5,8 +5,9 @@ import { extname } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
 import { createGzip } from 'node:zlib';
-import send from 'send';
+import send, { type SendOptions } from 'send';
 import { type Encoding, FileCache } from './cache.ts';
+import { copyFile } from './copy.ts';
 import { encodePath, type PublicFile } from './find.ts';
 import { isCertainlyHashed, isCompressible, mediaTypeOf } from './names.ts';
 import type { CustomHeaders } from './rules.ts';
@@ -76,6 +77,7 @@ function sendFromDisk(
   response: ServerResponse,
   { path, sizeBytes }: PublicFile,
   headers: CustomHeaders,
+  closed: Promise<void>,
 ): Promise<void> {
   for (const [name, value] of Object.entries(headers)) response.setHeader(name, value);
   // HTTP ignores this condition for a file without a date, but `send` would let it fail.
@@ -84,8 +86,14 @@ function sendFromDisk(
   if (Number(/^bytes=\s*-(\d+)$/.exec(response.req.headers.range ?? '')?.[1]) > sizeBytes)
     response.req.headers.range = sizeBytes === 0 ? undefined : 'bytes=0-';
   return new Promise((resolve, reject) => {
-    response.once('close', resolve);
-    send(response.req, encodePath(path), sendOptions)
+    void closed.then(resolve);
+    const sender = send(response.req, encodePath(path), sendOptions);
+    // `send` judges the conditions and the range, and sets the headers.
+    sender.stream = (_, { start = 0 }: SendOptions = {}) =>
+      void copyFile(path, { start, length: Number(response.getHeader('content-length')) }, response, closed).catch(
+        reject,
+      );
+    sender
       .on('error', (error: Answer) =>
         error.status >= 500 || response.headersSent ? reject(error) : sendStatus(response, error),
       )
@@ -121,7 +129,7 @@ export function createResponder(): (response: ServerResponse, answer: Answer, cl
       ...(encoding === 'gzip' ? { 'content-encoding': 'gzip' } : { 'accept-ranges': 'bytes' }),
     });
     response.statusCode = status;
-    if (asked.range ?? asked['if-match']) return sendFromDisk(response, file, headers('identity'));
+    if (asked.range ?? asked['if-match']) return sendFromDisk(response, file, headers('identity'), closed);
 
     const encoding = varies && acceptsGzip(asked['accept-encoding']?.toString()) ? 'gzip' : 'identity';
     const known = asked['if-none-match'];
@@ -133,7 +141,7 @@ export function createResponder(): (response: ServerResponse, answer: Answer, cl
     });
     if (isSent) return;
     if (encoding === 'identity' || compressors >= compressorsMax)
-      return sendFromDisk(response, file, headers('identity'));
+      return sendFromDisk(response, file, headers('identity'), closed);
     response.writeHead(status, headers('gzip'));
     if (method === 'HEAD' || response.destroyed) return void response.end();
     compressors += 1;

@@ -1,6 +1,17 @@
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdirSync, renameSync, rmSync, symlinkSync, utimesSync, writeFileSync } from 'node:fs';
+import {
+  mkdirSync,
+  readdirSync,
+  readlinkSync,
+  realpathSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  truncateSync,
+  utimesSync,
+  writeFileSync,
+} from 'node:fs';
 import { Agent, type IncomingMessage, type OutgoingHttpHeaders, request } from 'node:http';
 import { type AddressInfo, connect } from 'node:net';
 import { dirname, join } from 'node:path';
@@ -8,6 +19,7 @@ import { buffer } from 'node:stream/consumers';
 import { gunzipSync } from 'node:zlib';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { tempDir } from '../../../test/support/temp.ts';
+import { orElse } from '../../base/files.ts';
 import { linesOf, parseHeaders, parseRedirects } from '../../project/pack/rule-syntax.ts';
 import { assetsHeader } from '../../services/assets.ts';
 import { rulesFile } from '../../services/site-rules.ts';
@@ -182,6 +194,29 @@ describe('the file server', () => {
       'chunked',
       9_000_004,
     ]);
+  });
+
+  it('sends a large file and its ranges unchanged to a slow client', async () => {
+    const film = randomBytes(12e6);
+    const { open } = await site({ 'a.mp4': film });
+    const [whole, part] = [await open('/a.mp4'), await open('/a.mp4', { range: 'bytes=70001-9000000' })];
+    expect((await buffer(part)).equals(film.subarray(70_001, 9_000_001))).toBe(true);
+    expect((await buffer(whole)).equals(film)).toBe(true);
+  });
+
+  it.each(['the client leaves', 'the file shrinks'])('ends a download and closes the file if %s', async (event) => {
+    const dir = write({ 'a.mp4': Buffer.alloc(40e6) });
+    const path = realpathSync(join(dir, 'a.mp4'));
+    const isOpen = (): boolean =>
+      readdirSync('/proc/self/fd').some((fd) => orElse(() => readlinkSync(`/proc/self/fd/${fd}`), '') === path);
+    const response = await (await serve(createSiteResolver(dir, '.'))).open('/a.mp4');
+    expect(isOpen()).toBe(true);
+    if (event === 'the client leaves') response.destroy();
+    else {
+      truncateSync(path, 1e6);
+      await expect(buffer(response)).rejects.toThrow('aborted');
+    }
+    await expect.poll(isOpen, { timeout: 5_000 }).toBe(false);
   });
 
   it('counts the bodies of slow clients against its memory, and forgets a failed read', async () => {

@@ -1,6 +1,7 @@
 /**
  * The file server (docs/reference/static-rules.md). site.ts or assets.ts chooses an answer among the files that find.ts
- * allows, and applies rules.ts. respond.ts sends it, with the headers of names.ts and the bodies of cache.ts.
+ * allows, and applies rules.ts. respond.ts sends it, with the headers of names.ts and the bodies of cache.ts or
+ * copy.ts.
  */
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
