@@ -88,6 +88,7 @@ export const clusterFilesInCi = [
   'proxy-gate',
   'proxy-location',
   'proxy-outcomes',
+  'proxy-posts',
   'recover',
   'rehearse',
   'restic',

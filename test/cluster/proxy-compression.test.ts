@@ -84,6 +84,24 @@ describe('a release with compress', () => {
     await logged(entries).toEqual(['GET /silent 200 web.1', 'POST /silent 200 web.1']);
   });
 
+  it('gets GETs over a kept connection, and they are logged and redirected like others', async () => {
+    const { proxy, first } = await startCompressing();
+    const [agent, entries] = [keepAlive(), follow(proxy)];
+    const location = `http://localhost:${first.port}/next`;
+    const headers = { ...accepts, accept: 'text/html,application/xhtml+xml', 'answer-location': location };
+    // Each of the proxy's threads keeps its own connections.
+    for (let sent = 0; sent < 10; sent += 1)
+      expect((await proxy.ask(shop, { agent, path: '/a?mkdir', headers })).headers.location).toBe(
+        `https://${shop}/next`,
+      );
+    expect(new Set(first.requests.map(({ socket }) => socket)).size).toBeLessThan(10);
+    await eventually(() => entries).toHaveLength(10);
+    expect(entries[9]).toMatchObject({
+      ...{ service: 'shop', upstream: 'web.1', fromPeer: false, client: '127.0.0.1', host: shop },
+      ...{ path: '/a', query: 'mkdir', status: 302, kind: 'navigation', text: 'quoted' },
+    });
+  });
+
   it('keeps its other responses and its WebSockets as they are', async () => {
     const { proxy, first } = await startCompressing();
     const cases: [Asked, OutgoingHttpHeaders?, string?][] = [

@@ -115,6 +115,7 @@ export async function startProxy(
   { ca }: TestCa,
   given: Partial<ProxySettings> = {},
   address = '127.0.0.1',
+  program = haproxy,
 ) {
   const [httpAt = '', httpsAt = '', peer = ''] = (await freePorts(3)).map((port) => `${address}:${port}`);
   const settings: ProxySettings = { http: httpAt, https: httpsAt, peer, trusted: [], ...given };
@@ -131,7 +132,7 @@ export async function startProxy(
     async start(): Promise<void> {
       await prepareProxy(host, { settings, binds: ownBinds(settings) });
       const pipe = openLogPipe(host);
-      master = spawn(haproxy, haproxyArguments, {
+      master = spawn(program, haproxyArguments, {
         cwd: host.dir,
         detached: true,
         stdio: ['ignore', 'ignore', 'pipe', pipe],

@@ -3,7 +3,7 @@
  * is down, the request continues through `again` to `router`, and so to the application.
  */
 import { assetsHeader, assetsSocket } from '../../services/assets.ts';
-import { isRepeatable, isWebSocket, type ProxyInput, page, section, toRouter } from './sections.ts';
+import { isRepeatable, isWebSocket, type ProxyInput, page, pooled, section, toRouter } from './sections.ts';
 
 export const isAsset = '{ var(txn.asset) -m found }';
 /** In `router`: the request comes from the backend `assets`. */
@@ -39,6 +39,6 @@ export const assetsBackend = (input: ProxyInput): string =>
     `http-request set-header ${assetsHeader} %[var(txn.service)]/%[var(req.owner),concat(/assets),map(routes.map)]`,
     findScript,
     `http-response return ${page(404, 'No release of this application has this file.')} if ${isPageForScript}`,
-    `server files unix@${assetsSocket} pool-max-conn 256 pool-purge-delay 1s`,
+    `server files unix@${assetsSocket} ${pooled}`,
     `server again ${toRouter(input)}`,
   ]);

@@ -4,14 +4,15 @@ import type { HealthCheckSpec } from '../../ports/services.ts';
 import { specPatterns } from '../../release/service-spec.ts';
 import { isPort } from '../../services/proxy-settings.ts';
 import { isHost, isNodeId } from '../../services/site.ts';
+import { withNamedConnections } from './direct-post.ts';
 import { checkGridMs } from './health-script.ts';
 import { locationRules } from './location.ts';
 import { backendOf, checked, type ServedService, upstreamNames } from './maps.ts';
-import { onceHeader, type ProxyInput, peerTls, section, toRouter } from './sections.ts';
+import { onceHeader, type ProxyInput, peerTls, pooled, section, toRouter } from './sections.ts';
 import { standings } from './wait-script.ts';
 
 /** The first refused connection marks a server down, so that the request's next attempt goes elsewhere. */
-const observed = 'rise 1 observe layer4 error-limit 1 on-error mark-down pool-max-conn 256 pool-purge-delay 1s';
+const observed = `rise 1 observe layer4 error-limit 1 on-error mark-down ${pooled}`;
 const drainOn404 = 'http-check disable-on-404';
 /** A line has at most 64 words, and a check must fit into one buffer. */
 const checkHeadersMax = 18;
@@ -21,16 +22,21 @@ const checkBytesMax = 12_000;
 const word = (text: string): string =>
   text.replace(/[^\w/.:-]/g, (char) => `\\x${char.charCodeAt(0).toString(16).padStart(2, '0')}`);
 
+/** For a backend that leads to another frontend of this proxy, which ends the request and logs it. */
+export const leaveToNextFrontend = [
+  // A request may wait there, and then has the whole `serverTimeout`.
+  'timeout server 11m',
+  'http-request set-log-level silent',
+];
+
 /**
- * When the application closes its connection without a response, HAProxy silently closes a reused client connection,
- * and the client repeats its POST. Behind the hop, each request is the first of its connection. It therefore gets a 502
+ * When the application closes its connection without a response, HAProxy may silently close the client's too, and the
+ * client repeats its POST. Behind the hop, each request is the first of its connection. It therefore gets a 502
  * instead, and never a pooled connection that the application may be closing.
  */
 export const hopRules = (input: ProxyInput): string[] => [
   'option http-server-close',
-  // A request may wait behind the hop, and then has the whole `serverTimeout`. Only that one must end it.
-  'timeout server 11m',
-  'http-request set-log-level silent',
+  ...leaveToNextFrontend,
   `http-request set-header ${onceHeader} %[uuid]`,
   `http-request track-sc0 req.fhdr(${onceHeader}) table hop`,
   `server router ${toRouter(input)}`,
@@ -62,7 +68,7 @@ export function localBackends(input: ProxyInput, { name, route }: ServedService)
         'retries 1',
         ...locationRules,
         // `observe` needs a check, which the script enables only rarely.
-        `server app ${address} check inter ${checkGridMs}ms ${observed}`,
+        ...withNamedConnections(`server app ${address} check inter ${checkGridMs}ms ${observed}`),
         `server again ${toRouter(input)}`,
       ]),
       section(`backend ${backend}.up`, [`server app 127.0.0.1:1 track ${backend}/app`]),

@@ -6,6 +6,7 @@
  * - sync.ts: derives HAProxy's files from the records, and applies the difference through control.ts
  * - render.ts: the configuration, from frontends.ts, backends.ts, maps.ts, health-script.ts and wait-script.ts
  * - assets.ts, compression.ts, gate.ts: its rules for the fields `assets`, `compress`, `access`, `routes` and `uses`
+ * - direct-post.ts: its rules for a POST without the hop
  * - location.ts: its rules for redirects that name the port of a process
  * - services/site.ts, services/proxy-settings.ts: validation
  *

@@ -1,17 +1,18 @@
 /**
  * HAProxy's frontends, which decide where a request goes.
  *
- * A request goes from `public` or `peers` to the backend `SERVICE.UPSTREAM`, or from `public` to `SERVICE.peers`. Only GET
- * and HEAD go there directly. All others, and all that find no server, pass through `hop` to `router`, where they can
- * wait. A failed connection, or one that closes without a response, leads there too, through the server `again`. The
- * last frontend that a request passes on a host writes its line of the access log. assets.ts and compression.ts add two
- * further ways to `router`, and gate.ts decides which service answers, and whom.
+ * A request goes from `public` or `peers` to the backend `SERVICE.UPSTREAM`, or from `public` to `SERVICE.peers`. GET and
+ * HEAD go there directly, and so do the requests of direct-post.ts. All others, and all that find no server, pass through
+ * `hop` to `router`, where they can wait. A failed connection, or one that closes without a response, leads there too,
+ * through the server `again`. The last frontend that a request passes on a host writes its line of the access log.
+ * assets.ts and compression.ts add further ways, and gate.ts decides which service answers, and whom.
  */
 import { hostAndPort, isNetwork } from '../../base/address.ts';
 import { encodedLetters, quotedSigns } from '../../services/log-signs.ts';
 import { isPort } from '../../services/proxy-settings.ts';
 import { findAsset, isAsset, isMiss, receiveMiss } from './assets.ts';
-import { isGzipOfGet, receiveGzip, wantsGzip } from './compression.ts';
+import { isGzipOfGet, markerSocket, receiveGzip, receivePassed, wantsGzip } from './compression.ts';
+import { findDirectPost, isDirectPost } from './direct-post.ts';
 import {
   asVisitor,
   believeCaller,
@@ -84,13 +85,12 @@ const refuseInMaintenance =
   'http-request use-service lua.maintenance if { var(txn.service),concat(/maintenance),map(sites.map) -m found }';
 
 /** A write of at most 4 kB to a pipe is never mixed with another one. */
-const logRequests = ({ binds }: ProxyInput): string[] => [
+const writeLog = ({ binds }: ProxyInput): string[] => [
   `log ${bind(binds.accessLog)} len 2048 format raw local0`,
   `log-format "${logFields.join('\\t')}"`,
   'option dontlognull',
-  ...describeRequest,
-  ...describeText,
 ];
+const logRequests = (input: ProxyInput): string[] => [...writeLog(input), ...describeRequest, ...describeText];
 
 /** Sets txn.backend to the first that is healthy: the canary for its share of clients, or this host's instance. */
 const chooseInstance = [
@@ -101,9 +101,10 @@ const chooseInstance = [
   'http-request set-var(txn.backend) var(txn.route) if !{ var(txn.backend) -m found } { var(txn.route),concat(.up),nbsrv gt 0 }',
 ];
 /** An old worker has old maps, so it passes its requests to the new one. */
-const useDirectly = [
+const useBackend = (shortcuts: string[] = []): string[] => [
   ...findAsset('!{ stopping }'),
   `use_backend assets if ${isAsset}`,
+  ...shortcuts,
   `use_backend gzip if ${wantsGzip}`,
   `use_backend %[var(txn.backend)] if ${isRepeatable} { var(txn.backend) -m found } !${isOnce} !{ stopping }`,
   'default_backend hop',
@@ -171,8 +172,12 @@ export function publicFrontend(input: ProxyInput): string {
     'http-request add-header x-forwarded-proto %[var(txn.proto)]',
     'http-request add-header x-forwarded-host %[req.fhdr(host)]',
     ...chooseInstance,
+    ...findDirectPost(wantsGzip),
     'http-request set-var(txn.backend) var(txn.service),concat(.peers) if !{ var(txn.backend) -m found } { var(txn.service),concat(.peers.up),nbsrv gt 0 }',
-    ...useDirectly,
+    ...useBackend([
+      `use_backend %[var(txn.backend)] if ${isDirectPost}`,
+      `use_backend gzip-get if ${wantsGzip} ${isRepeatable} !{ stopping }`,
+    ]),
   ]);
 }
 
@@ -204,7 +209,7 @@ export function peersFrontend(input: ProxyInput): string {
       (status) => `http-request return status ${status} if { var(txn.standing) -m int ${status} }`,
     ),
     refuseInMaintenance,
-    ...useDirectly,
+    ...useBackend(),
   ]);
 }
 
@@ -239,6 +244,18 @@ export function routerFrontend(input: ProxyInput): string {
     'use_backend %[var(txn.backend)] if { var(txn.backend) -m found }',
   ]);
 }
+
+/** compression.ts explains it. A new worker may have a pooled connection to an old one. */
+export const markerFrontend = (input: ProxyInput): string =>
+  section('frontend marker', [
+    `bind ${markerSocket(input)}`,
+    ...writeLog(input),
+    findClient,
+    ...receiveGzip,
+    ...receivePassed,
+    'use_backend %[var(txn.backend)] unless { stopping }',
+    'default_backend hop',
+  ]);
 
 /** The daemon's socket. Even the lowest level of HAProxy's command socket could change the maps. */
 export const countersFrontend = ({ binds }: ProxyInput): string =>

@@ -4,9 +4,9 @@ import { isServiceName } from '../../base/service-names.ts';
 import { isPort } from '../../services/proxy-settings.ts';
 import { assetsBackend } from './assets.ts';
 import { healthCheck, hopBackend, localBackends, peerBackends } from './backends.ts';
-import { gzipBackend } from './compression.ts';
+import { gzipBackend, gzipGetBackend } from './compression.ts';
 import type { RouteRecord } from './files.ts';
-import { countersFrontend, peersFrontend, publicFrontend, routerFrontend } from './frontends.ts';
+import { countersFrontend, markerFrontend, peersFrontend, publicFrontend, routerFrontend } from './frontends.ts';
 import { locationScript } from './location.ts';
 import { checked, type ProxyMap, routeEntries, type ServedService, siteMaps } from './maps.ts';
 import { bind, type ProxyInput, page, section, serverTimeout } from './sections.ts';
@@ -47,6 +47,8 @@ export function render(input: ProxyInput): Rendered {
     hopBackend(input),
     assetsBackend(input),
     gzipBackend(input),
+    gzipGetBackend(input),
+    markerFrontend(input),
     routerFrontend(input),
     countersFrontend(input),
     ...services.flatMap((service) => localBackends(input, service)),

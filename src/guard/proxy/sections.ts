@@ -18,6 +18,9 @@ export const bind = (address: string): string => checked(address, /^[\w@/.:[\]-]
 /** streams.ts subtracts the remaining time from it, also for workers that an older release has configured. */
 export const serverTimeout = '5m';
 
+/** The options of a server whose idle connections serve later requests. */
+export const pooled = 'pool-max-conn 256 pool-purge-delay 1s';
+
 export const peerTls = 'ssl crt peer.pem ca-file peer-ca.pem verify required';
 
 /** The PROXY protocol tells `router` on which port the request arrived. */
