@@ -30,7 +30,7 @@ export interface App {
 }
 
 /** Returns the directory that `make` has filled for this recipe, now or in an earlier run. */
-async function cached(recipe: string, make: (dir: string) => Promise<unknown>): Promise<string> {
+export async function cached(recipe: string, make: (dir: string) => Promise<unknown>): Promise<string> {
   const dir = join(cache, `bench-${createHash('sha256').update(recipe).digest('hex').slice(0, 12)}`);
   if (existsSync(dir)) return dir;
   const fresh = `${dir}.${process.pid}`;
@@ -43,6 +43,18 @@ async function cached(recipe: string, make: (dir: string) => Promise<unknown>): 
     rmSync(fresh, { recursive: true, force: true });
   }
 }
+
+/** From this version on, `nodeRed` and `shop` crash at start. */
+export const crashingFrom = 100;
+
+const nodeRedSettings = `module.exports = {
+  uiPort: process.env.PORT,
+  httpAdminRoot: '/admin',
+  flowFile: __dirname + '/flows.json',
+  credentialSecret: false,
+  externalModules: { palette: { allowInstall: false } },
+};
+if (require('./flows.json')[0].label >= ${crashingFrom}) throw new Error('this version crashes at start');`;
 
 export const nodeRed: App = {
   name: 'node-red',
@@ -57,14 +69,7 @@ export const nodeRed: App = {
       return run('npm', [...install, '--prefix', cwd]);
     });
     await run('cp', ['-a', `${installed}/.`, dir]);
-    const settings = `module.exports = {
-      uiPort: process.env.PORT,
-      httpAdminRoot: '/admin',
-      flowFile: __dirname + '/flows.json',
-      credentialSecret: false,
-      externalModules: { palette: { allowInstall: false } },
-    };`;
-    writeFileSync(join(dir, 'settings.js'), settings);
+    writeFileSync(join(dir, 'settings.js'), nodeRedSettings);
   },
   async change(dir, version) {
     const nodes = [
@@ -75,15 +80,17 @@ export const nodeRed: App = {
         url,
         wires: [['text']],
       })),
-      { id: 'text', type: 'template', field: 'payload', template: `node-red ${version}`, wires: [['respond']] },
+      { id: 'text', type: 'template', field: 'payload', template: `node-red ${version}\n`, wires: [['respond']] },
       { id: 'respond', type: 'http response', wires: [] },
     ];
-    const flows = [{ id: 'main', type: 'tab' }, ...nodes.map((node) => ({ ...node, z: 'main', x: 0, y: 0 }))];
+    const tab = { id: 'main', type: 'tab', label: `${version}` };
+    const flows = [tab, ...nodes.map((node) => ({ ...node, z: 'main', x: 0, y: 0 }))];
     writeFileSync(join(dir, 'flows.json'), JSON.stringify(flows));
   },
 };
 
-export const nodeRedWithDomain: App = { ...nodeRed, name: 'flows', domain: 'flows.test' };
+/** The script notices a crash only by `ready`, so that is short. */
+export const nodeRedWithDomain: App = { ...nodeRed, name: 'flows', domain: 'flows.test', ready: 15 };
 
 const goPackages = ['golang-go', 'golang-github-aws-aws-sdk-go-dev', 'golang-github-prometheus-client-golang-dev'];
 
@@ -110,9 +117,6 @@ export const binary: App = {
     copyFileSync(join(built, 'server'), join(dir, 'server'));
   },
 };
-
-/** From this version on, `shop` crashes at start. */
-export const crashingFrom = 100;
 
 /** contrib/examples/node behind a load balancer. It records each start in its state directory. */
 export const shop: App = {
@@ -152,13 +156,13 @@ export const manyFiles = (count: number): App => ({
 /** The same files, which an `install` writes on the server. */
 export const manyInstalledFiles = (count: number): App => ({
   ...manyFiles(count),
-  domain: 'files.test',
+  domain: `files-${count}.test`,
   manifest: () => ({
     install: `node fill-modules.js ${count}`,
     installFiles: ['fill-modules.js'],
     run: shop.run,
     health: '/healthz',
-    domain: 'files.test',
+    domain: `files-${count}.test`,
   }),
   async create(dir) {
     copyFileSync(fillModules, join(dir, 'fill-modules.js'));

@@ -4,6 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { sumBy } from '../../../src/base/sum.ts';
 import { eventText } from '../../../src/client/live-view.ts';
 import type { UpdateEvent } from '../../../src/cluster/update/record.ts';
+import type { Host } from '../../../test/hosts/support/host.ts';
 import { nowMs, waitFor } from '../../../test/support/wait.ts';
 import { median } from '../../harness.ts';
 import { formatTrace, type TracedProcess } from '../../process-trace.ts';
@@ -22,9 +23,9 @@ export interface Run {
   trace?: boolean | undefined;
 }
 
-interface Cost {
+export interface Cost {
   seconds: number;
-  /** Of all machines, from the start of the command until they are idle again. */
+  /** Of the method's hosts and the workstation, from the start of the command until they are idle again. */
   cpuSeconds: number;
   /** The same without the workstation. */
   hostCpuSeconds: number;
@@ -39,16 +40,22 @@ function formatEvents(output: string, beganAt: number): string {
   return events.map((event) => `${secondsOf(event)}  ${eventText(event)}`).join('\n');
 }
 
+/** The name under which the method serves the application, if it has a proxy. */
+export const domainOf = ({ method, app }: Run): string | undefined => method.exportCa && app.domain;
+
+const machinesOf = ({ site }: Run): Host[] => [...site.hosts, site.desk];
+
 /** Throws unless the command succeeds, and all hosts serve `version` afterwards. */
 export async function measure(run: Run, what: string, argv: string[], version: number): Promise<Cost> {
   const { site, method, app } = run;
-  const machines = site.fleet.hosts;
+  const machines = machinesOf(run);
   // The machines share a disk, so a method that syncs would otherwise pay for the writes before it.
   execFileSync('sync', ['--file-system', site.desk.root]);
-  await untilIdle(machines);
+  // The deployment before this one has already waited for its background work.
+  await untilIdle(machines, version === 1 ? 1_000 : 100);
   const endTrace = run.trace ? traceMachines(machines) : null;
   const byUnit = run.verbose ? countByUnit(machines) : null;
-  const showsEvents = run.verbose && method === claudecluster;
+  const showsEvents = run.verbose && method.name === claudecluster.name;
   const [beganAt, beganMs, cpuBefore] = [Date.now(), nowMs(), cpuSeconds(machines)];
   const hostCpuBefore = cpuSeconds(site.hosts);
   const { code, stdout, stderr } = await runCommand(site, showsEvents ? [...argv, '--json'] : argv);
@@ -60,12 +67,12 @@ export async function measure(run: Run, what: string, argv: string[], version: n
     cpuSeconds: cpuSeconds(machines) - cpuBefore,
     hostCpuSeconds: cpuSeconds(site.hosts) - hostCpuBefore,
   };
-  console.error(`  ${app.name}, ${what}: ${seconds.toFixed(1)} s, CPU ${cost.cpuSeconds.toFixed(1)} s`);
+  console.error(`  ${method.name}, ${app.name}, ${what}: ${seconds.toFixed(2)} s, CPU ${cost.cpuSeconds.toFixed(1)} s`);
   if (endTrace !== null) console.error(formatTrace(endTrace().filter(({ cpuMs }) => cpuMs > 0)));
   if (byUnit !== null) console.error(byUnit());
   if (showsEvents) console.error(stderr + formatEvents(stdout, beganAt));
   for (const host of site.hosts) {
-    const served = await versionOn(site, host, method === claudecluster ? app.domain : undefined);
+    const served = await versionOn(site, host, domainOf(run));
     if (served !== version) throw new Error(`${host.name} serves version ${served} of ${app.name}, not ${version}`);
   }
   return cost;
@@ -90,6 +97,8 @@ export interface Costs {
   first: Cost;
   /** The medians. */
   change: Cost;
+  /** One for each round. */
+  changes: Cost[];
   /** The largest growth of a host's store by four releases; undefined if there were fewer. */
   diskBytes: number | undefined;
   /** Its largest growth by one of the first three changes. */
@@ -109,7 +118,7 @@ class Series {
 
   async deployNext(): Promise<void> {
     const { run, costs, growths } = this;
-    await untilIdle(run.site.hosts);
+    if (costs.length === 0) await untilIdle(run.site.hosts);
     const before = costs.length < 4 ? await diskBytes(run) : null;
     costs.push(await deploy(run, costs.length + 1));
     if (before !== null) growths.push((await diskBytes(run)).map((bytes, at) => bytes - (before[at] ?? 0)));
@@ -127,6 +136,7 @@ class Series {
         cpuSeconds: middle('cpuSeconds'),
         hostCpuSeconds: middle('hostCpuSeconds'),
       },
+      changes,
       diskBytes: growths.length < 4 ? undefined : Math.max(...totals),
       changeDiskBytes: Math.max(0, ...growths.slice(1).flat()),
     };
@@ -134,13 +144,14 @@ class Series {
 }
 
 /**
- * Deploys each application to hosts that do not have it, and then changes one file `runs` times. The applications take
- * turns, because the speed of a virtual machine drifts.
+ * Deploys each application to hosts that do not have it, and then changes one file `runs` times. The runs take turns,
+ * because the speed of a virtual machine drifts. No run follows itself, which would find its helpers still running.
  */
 export async function measureInTurns<Runs extends Run[]>(...runs: Runs): Promise<{ [At in keyof Runs]: Costs }> {
   const all = runs.map((run) => new Series(run));
   for (let round = 0; round <= (runs[0]?.runs ?? 0); round += 1) {
-    for (const series of round % 2 === 0 ? all : all.toReversed()) await series.deployNext();
+    const order = round % 2 === 0 ? all : [...all.slice(0, 1), ...all.slice(1).toReversed()];
+    for (const series of order) await series.deployNext();
   }
   return all.map((series) => series.result()) as { [At in keyof Runs]: Costs };
 }
@@ -194,7 +205,7 @@ export interface ScaleCosts {
 /** Deploys the application and changes one file. Tracing slows that down, so this returns no elapsed time. */
 export async function measureScale(run: Run): Promise<ScaleCosts> {
   const traced = async (version: number): Promise<Cost & { peaks: Peaks }> => {
-    const endTrace = traceMachines(run.site.fleet.hosts);
+    const endTrace = traceMachines(machinesOf(run));
     const cost = await deploy(run, version);
     return { ...cost, peaks: peaksOf(endTrace()) };
   };

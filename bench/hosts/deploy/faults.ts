@@ -23,7 +23,7 @@ export interface Aftermath {
 }
 
 /** The time that systemd and HAProxy get after a deployment, before the state is read. */
-const idleMs = 3_000;
+export const idleMs = 3_000;
 
 function hasStarted({ hosts }: Site, version: number): boolean {
   const states = ['var/lib/private/shop', 'var/lib/private/claudecluster-services/shop'];
@@ -66,7 +66,7 @@ async function readInstances(site: Site): Promise<Instance[]> {
   );
 }
 
-function describe(instances: Instance[], wanted: number): string {
+export function describeInstances(instances: Instance[], wanted: number): string {
   const states = instances.map(({ version, inRotation }) => {
     if (version === null) return '**down**';
     return `${version === wanted ? 'new' : 'old'}${inRotation ? '' : ' but **out of rotation**'}`;
@@ -84,7 +84,7 @@ async function measure(site: Site, method: DeployMethod, scenario: Scenario): Pr
     seconds = await deploy(site, method, scenario);
     await sleep(idleMs);
   })) as [Tally];
-  const state = describe(await readInstances(site), scenario.version);
+  const state = describeInstances(await readInstances(site), scenario.version);
   if (scenario.kills) await method.repair?.(site);
   const cell = scenario.kills ? state : `${seconds.toFixed(0)} s; ${state}`;
   console.error([`  ${scenario.name}: ${cell}`, ...tally.failures].join('\n    '));

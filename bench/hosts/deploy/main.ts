@@ -1,4 +1,4 @@
-/** `npm run bench:hosts -- --deploy` compares deployments of applications by claudecluster and three other methods. */
+/** `npm run bench:hosts -- --deploy` compares deployments of applications by claudecluster and other methods. */
 import { copyFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -7,18 +7,24 @@ import { repoRoot } from '../../../test/support/cli.ts';
 import { type Comparison, measuredOn, packageInto } from '../comparison.ts';
 import { writeInto } from '../table.ts';
 import { compareDeployments, deployMethods, parts } from './compare.ts';
+import { compareWithDomain, domainParts } from './domain.ts';
 import { compareWithImage, imageParts } from './image.ts';
 import { compareOnServer, serverParts } from './server.ts';
 import { startSite } from './site.ts';
+import { compareVariants, variantParts } from './variants.ts';
 
 const names = deployMethods.map(({ name }) => name.toLowerCase());
 
 /** Each table has its own hosts. */
 const tables = {
-  server: { hostCount: 1, also: [], parts: serverParts, compare: compareOnServer },
+  server: { hostCount: 3, bareCount: 2, also: [], parts: serverParts, compare: compareOnServer },
+  variants: { hostCount: 2, bareCount: 1, also: [], parts: variantParts, compare: compareVariants },
+  domain: { hostCount: 9, bareCount: 6, also: [], parts: domainParts, compare: compareWithDomain },
   image: { hostCount: 1, also: [], plainDisk: true, parts: imageParts, compare: compareWithImage },
   methods: { hostCount: 3, also: ['ansible-core', 'capistrano', 'socat'], parts, compare: compareDeployments },
 };
+/** Single ratios vary by a fifth, so these tables take more rounds. */
+const tablesInTurns = ['server', 'variants', 'domain'];
 /** The other parts take longer than their rows are worth in each release. */
 const publishedMethodParts: (typeof parts)[number][] = ['node-red', 'faults'];
 const tableNames = Object.keys(tables) as (keyof typeof tables)[];
@@ -26,30 +32,33 @@ const allParts = [...new Set(Object.values(tables).flatMap((table) => table.part
 
 const help = `Usage: npm run bench:hosts -- --deploy [--table TABLE]… [--only METHOD]… [--part PART]… [OPTION]…
 
-  --table TABLE   server     one server that builds, with a domain, against a script (12 minutes)
+  --table TABLE   server     one server that builds, with a domain, against a script and pm2 (12 minutes)
+                  variants   the same server through ssh, and with many installed files (7 minutes)
+                  domain     three hosts with a domain, against a script and Nomad (12 minutes)
                   image      one server: an image against the same application as a directory (6 minutes)
                   methods    three hosts without a domain, by all methods (half an hour)
-  --only METHOD   ${names.join(', ')}. Ratios need the script
+  --only METHOD   methods: ${names.join(', ')}. Ratios need the script
   --part PART     node-red   first deployment, one changed file and its processor time
                   next       server: the same for Next.js
                   small      image: the same for a small web server
                   memory     server, with node-red or next: claudecluster's peak memory
-                  ssh        server, with node-red or next: a deployment and "status" through ssh
-                  install    server: claudecluster's time with many files from a cached install
+                  traffic    server and domain, with node-red: failed requests, and a release that crashes
+                  ssh        variants: a deployment and "status" through ssh
+                  install    variants: the time with many files from a cached install
                   rollback   methods: node-red, and claudecluster's rollback against three starts and soaks
                   binary     methods: the rows of node-red for one binary of 30 MB
                   files      methods: claudecluster's processor time and memory with many files
                   faults     methods: a crashing version and a killed controller, behind HAProxy
-  --runs N        changes whose median counts (default 7). The disk is measured after the third
+  --runs N        changes whose median counts (default 15 for server, variants and domain, else 7)
   --files N       the larger application of "files" and "install" (default 100000). The smaller one has a tenth
   --package FILE  measure this Debian package, such as another commit's (default: package the working tree)
   --verbose       print each deployment's processor time by machine and unit, and its events
   --trace         print each deployment's processes with their memory, which slows it down
-  --write         put server, and node-red and faults of methods, into docs/internals/comparisons.md and README.md;
-                  takes only --table and --verbose
+  --write         put server, variants, domain, and node-red and faults of methods, into
+                  docs/internals/comparisons.md and README.md; takes only --table and --verbose
 
 Example: --deploy --table server --part node-red --verbose
-The hosts run Debian 13, unless HOSTS_DEBIAN=12. The first run also installs Node-RED, Next.js and Go.
+The hosts run Debian 13, unless HOSTS_DEBIAN=12. The first run also installs Node-RED, Next.js, Go and the peers.
 Exit codes: 0 measured · 1 measurement failed · 2 usage
 `;
 
@@ -57,7 +66,7 @@ const flags = z.object({
   only: z.array(z.string().toLowerCase().pipe(z.enum(names))).default(names),
   table: z.array(z.enum(tableNames)).default(tableNames),
   part: z.array(z.enum(allParts)).default(allParts),
-  runs: z.coerce.number().int().min(1).max(50).default(7),
+  runs: z.coerce.number().int().min(1).max(50).optional(),
   files: z.coerce.number().int().positive().multipleOf(10).default(100_000),
 });
 
@@ -93,7 +102,8 @@ export const deployments: Comparison = {
         const stop = (): Promise<void> => (stopping ??= site.fleet.stop());
         defer(stop);
         const published = write && name === 'methods' && { parts: publishedMethodParts };
-        const { figures, readme } = await tables[name].compare(site, { ...choice, ...published });
+        const runs = data.runs ?? (tablesInTurns.includes(name) ? 15 : 7);
+        const { figures, readme } = await tables[name].compare(site, { ...choice, runs, ...published });
         const text = `${figures}\n\n${measuredOn()}`;
         console.log(`\n${text}`);
         if (write && name !== 'image') {

@@ -1,4 +1,4 @@
-/** The four ways to deploy. Their files are in ways/. */
+/** The ways to deploy, besides those of pm2.ts and nomad.ts. Their files are in ways/. */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { readinessSetting } from '../../../test/hosts/support/balancers.ts';
@@ -26,6 +26,8 @@ export interface DeployMethod {
   publish?(site: Site, app: App): Promise<void>;
   /** The command that deploys the application's directory from the desk. */
   deploy(app: App): string[];
+  /** Returns the CA of the application's domain. A method without it has no proxy. */
+  exportCa?(site: Site): Promise<string>;
   /** Finds the host whose daemon drives deployments, if the command does not. */
   leader?(site: Site): Promise<Host>;
   /** Waits for a deployment that outlives its command. */
@@ -34,18 +36,24 @@ export interface DeployMethod {
   repair?(site: Site): Promise<void>;
 }
 
-/** Adds the application, runs `work`, and removes the application. */
-export async function withApp<R extends { site: Site; method: DeployMethod; app: App }, T>(
-  run: R,
-  work: (run: R) => Promise<T>,
-): Promise<T> {
-  await run.method.add(run.site, run.app);
-  const result = await work(run);
-  await run.method.remove(run.site, run.app);
+interface Placement {
+  site: Site;
+  method: DeployMethod;
+  app: App;
+}
+
+/** Adds the applications, runs `work`, and removes the applications. */
+export async function withApps<T>(runs: Placement[], work: () => Promise<T>): Promise<T> {
+  for (const { site, method, app } of runs) await method.add(site, app);
+  const result = await work();
+  for (const { site, method, app } of runs) await method.remove(site, app);
   return result;
 }
 
-const filesOf = (...names: string[]): string[] => names.map((name) => join(ways, name));
+export const withApp = <R extends Placement, T>(run: R, work: (run: R) => Promise<T>): Promise<T> =>
+  withApps([run], () => work(run));
+
+export const filesOf = (...names: string[]): string[] => names.map((name) => join(ways, name));
 const withTimes = ({ ready, drain }: App): string[] => [`READY=${ready}`, `DRAIN=${drain}`];
 
 /** The methods that restart a unit of the host, whichever application that runs. */
@@ -82,14 +90,18 @@ export const script: DeployMethod = {
   deploy: (app) => ['env', ...withTimes(app), 'bash', '/root/ways/deploy.sh', sourceOf(app)],
 };
 
+/** The command of ways/build.sh, with these further variables. */
+export function buildCommand(source: Source, ...variables: string[]): string[] {
+  const { ready, commands } = source;
+  const ofSource = [`READY=${ready}`, `INSTALL=${commands.install}`, `BUILD=${commands.build}`];
+  return ['env', ...ofSource, ...variables, 'bash', '/root/ways/build.sh', sourceOf(source)];
+}
+
 /** The script for one server that builds. */
-export const buildingScript = ({ ready, commands }: Source): DeployMethod => ({
+export const buildingScript = (source: Source): DeployMethod => ({
   ...script,
   files: filesOf('shop.service', 'build.sh'),
-  deploy(app) {
-    const variables = [`READY=${ready}`, `INSTALL=${commands.install}`, `BUILD=${commands.build}`];
-    return ['env', ...variables, 'bash', '/root/ways/build.sh', sourceOf(app)];
-  },
+  deploy: () => buildCommand(source),
 });
 
 export const ansible: DeployMethod = {
@@ -166,6 +178,7 @@ export const claudecluster: DeployMethod = {
     await waitFor(`the hosts to delete ${name}`, isGone, { timeoutMs: 120_000, everyMs: 250 });
   },
   deploy: (app) => [...client, 'deploy', sourceOf(app), '--yes'],
+  exportCa: ({ hosts }) => (hosts[0] as Host).ok(['claudecluster', 'domains', 'export-ca']),
   async leader({ hosts }) {
     await allHealthy(hosts);
     const { cluster } = await status(hosts[0] as Host);

@@ -1,6 +1,7 @@
 /** The rows of the comparison of deployments. */
+import { median } from '../../harness.ts';
 import { linesOf } from '../table.ts';
-import type { Costs, Peaks, ScaleCosts } from './costs.ts';
+import type { Cost, Costs, Peaks, ScaleCosts } from './costs.ts';
 import { type Aftermath, scenarios } from './faults.ts';
 import { type DeployMethod, script } from './methods.ts';
 
@@ -16,7 +17,7 @@ export interface Column {
   faults?: Aftermath[];
 }
 
-type Cell = string | undefined;
+export type Cell = string | undefined;
 
 interface Row {
   label: string;
@@ -35,20 +36,31 @@ export function withRatio(value: number | undefined, unit: string, base?: number
 export const markdownTable = (head: string[], rows: Cell[][]): string =>
   [head, head.map(() => '---'), ...rows].map((cells) => `| ${cells.join(' | ')} |`).join('\n');
 
-const timesOf = (headline: string): [string, (costs: Costs) => number][] => [
-  [headline, ({ change }) => change.seconds],
-  ['its processor time on all machines', ({ change }) => change.cpuSeconds],
-  ['the same without the workstation', ({ change }) => change.hostCpuSeconds],
-  ['first deployment', ({ first }) => first.seconds],
+const changeRows = (headline: string): [string, keyof Cost][] => [
+  [headline, 'seconds'],
+  ['its processor time on all machines', 'cpuSeconds'],
+  ['the same without the workstation', 'hostCpuSeconds'],
 ];
 
-/** The rows of one application in a table that compares claudecluster only with the script. */
-export const costRows = (headline: string, ours: Costs | undefined, base: Costs | undefined): Cell[][] =>
-  timesOf(headline).map(([label, pick]) => [
-    label,
-    withRatio(ours && pick(ours), 's', base && pick(base)),
-    withRatio(base && pick(base), 's'),
-  ]);
+/** The median time, and the median and range of its ratios to the base's time in the same round. */
+function pairedCell({ change, changes }: Costs, base: Costs, key: keyof Cost): string {
+  const ratios = changes.map((cost, round) => cost[key] / (base.changes[round]?.[key] ?? Number.NaN));
+  const range = `${Math.min(...ratios).toFixed(2)} to ${Math.max(...ratios).toFixed(2)}`;
+  return `${withRatio(change[key], 's')} (${median(ratios).toFixed(2)} x; ${range})`;
+}
+
+/** The rows of one application, for runs that took turns. The columns have the order of the arguments. */
+export function costRows(headline: string, ours: Costs, base: Costs, ...peers: Costs[]): Cell[][] {
+  const columns = [ours, base, ...peers];
+  const changeCell = (one: Costs, key: keyof Cost): Cell =>
+    one === base ? withRatio(one.change[key], 's') : pairedCell(one, base, key);
+  const firstCell = (one: Costs): Cell =>
+    withRatio(one.first.seconds, 's', one === base ? undefined : base.first.seconds);
+  return [
+    ...changeRows(headline).map(([label, key]) => [label, ...columns.map((one) => changeCell(one, key))]),
+    ['first deployment', ...columns.map(firstCell)],
+  ];
+}
 
 function peaksCell(peaks: Peaks | undefined): Cell {
   if (peaks === undefined) return undefined;
@@ -64,7 +76,8 @@ function rowsOf(base: Column | undefined, files: number): Row[] {
         withRatio(one[app] && pick(one[app]), unit, one === base ? undefined : base?.[app] && pick(base[app])),
     });
     return [
-      ...timesOf(first).map(([label, pick]) => row(label, 's', pick)),
+      ...changeRows(first).map(([label, key]) => row(label, 's', ({ change }) => change[key])),
+      row('first deployment', 's', (one) => one.first.seconds),
       row('disk of a host after four releases', 'MB', ({ diskBytes }) => megabytes(diskBytes)),
     ];
   };

@@ -1,5 +1,5 @@
 /** The site that every method deploys to: its hosts, and one more machine with HAProxy and the operator's tools. */
-import { cpSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { copyFileSync, cpSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parse, stringify } from 'yaml';
@@ -24,6 +24,8 @@ export const sourceOf = ({ name }: App): string => `/root/${name}`;
 
 export interface SiteOptions {
   hostCount: number;
+  /** This many of the first hosts are for other methods, and get only Node.js. Default 0. */
+  bareCount?: number;
   /** Debian packages besides ssh, git and HAProxy. */
   also: string[];
   /** As in `FleetOptions`. */
@@ -31,20 +33,23 @@ export interface SiteOptions {
 }
 
 /** @param packages directory with `this.deb` */
-export async function startSite(packages: string, { hostCount, also, plainDisk }: SiteOptions): Promise<Site> {
+export async function startSite(packages: string, options: SiteOptions): Promise<Site> {
+  const { hostCount, bareCount = 0, also, plainDisk } = options;
   const fleet = await startFleet(hostCount + 1, { packages, plainDisk, also: [...withSsh, ...also] });
   const [hosts, desk] = [fleet.hosts.slice(0, hostCount), fleet.hosts[hostCount] as Host];
   const names = fleet.hosts.map(({ address, name }) => `${address} ${name}\n`).join('');
   try {
     await Promise.all(
-      fleet.hosts.map(async (host) => {
+      fleet.hosts.map(async (host, at) => {
         writeFileSync(join(host.root, 'etc/hosts'), `127.0.0.1 localhost\n${names}`);
         await host.ok(['systemctl', 'stop', 'haproxy']);
-        await host.ok(['dpkg', '--install', '/packages/this.deb']);
-        // All methods run the applications with the same Node.js.
-        await host.ok(['ln', '-s', '/usr/lib/claudecluster/node', '/usr/local/bin/node']);
+        if (at < bareCount) return;
+        await host.ok(['dpkg', '--install', '--force-unsafe-io', '/packages/this.deb'], { timeoutMs: 600_000 });
       }),
     );
+    // All methods run the applications with the same Node.js.
+    const node = join(desk.root, 'usr/lib/claudecluster/node');
+    for (const { root } of fleet.hosts) copyFileSync(node, join(root, 'usr/local/bin/node'));
     await installSshKey(desk, hosts);
     cpSync(ways, join(desk.root, 'root/ways'), { recursive: true });
     return { fleet, hosts, desk };
@@ -53,6 +58,13 @@ export async function startSite(packages: string, { hostCount, also, plainDisk }
     throw thrown;
   }
 }
+
+/** Divides the hosts among methods that take turns, so that none pays for the processes of another. */
+export const splitSite = (site: Site, hostsEach: number): Site[] =>
+  Array.from({ length: site.hosts.length / hostsEach }, (_, at) => ({
+    ...site,
+    hosts: site.hosts.slice(at * hostsEach, (at + 1) * hostsEach),
+  }));
 
 /** Puts this version into the application's directory. The first call creates that. */
 export async function writeVersion({ desk }: Site, app: App, version: number): Promise<void> {

@@ -36,6 +36,7 @@ const nodeRed: Source = {
     ...proposedIn(dir, 'flows.test'),
     run: nodeRed.run,
     health: '/',
+    ready: `${nodeRed.ready}s`,
     overlap: true,
     access: 'public',
   }),

@@ -4,24 +4,21 @@ import { join } from 'node:path';
 import type { Host } from '../../../test/hosts/support/host.ts';
 import { nowMs } from '../../../test/support/wait.ts';
 import { median } from '../../harness.ts';
-import { measure, type Run } from './costs.ts';
-import { sourceOf, writeVersion } from './site.ts';
+import { claudecluster, type DeployMethod } from './methods.ts';
+import { type Site, sourceOf } from './site.ts';
 
-/** Medians, s. */
-export interface SshCosts {
+interface ThroughSsh {
   /** It shares one connection among its calls, as the script does. */
-  change: number;
-  /** Each of these two logs in. */
-  status: number;
-  bareLogin: number;
+  method: DeployMethod;
+  /** Returns medians, s. Both commands log in each time. */
+  measureStatus(): Promise<{ status: number; bareLogin: number }>;
 }
 
 const apiPort = 7420;
 const statusRuns = 11;
 
-/** @param deployed the version that the server has */
-export async function measureThroughSsh(run: Run, deployed: number): Promise<SshCosts> {
-  const { site, app } = run;
+/** Runs `work` while the server drops the desk's connections to its API. */
+export async function behindFirewall<T>(site: Site, work: (client: ThroughSsh) => Promise<T>): Promise<T> {
   const [{ desk }, host] = [site, site.hosts[0] as Host];
   const home = join(desk.root, 'root');
   const sharing = 'ControlMaster auto\nControlPath ~/.ssh/%C\nControlPersist 60';
@@ -39,15 +36,18 @@ export async function measureThroughSsh(run: Run, deployed: number): Promise<Ssh
   };
   const rule = `ip saddr ${desk.address} tcp dport ${apiPort} drop`;
   await host.ok(['nft', `add table inet closed { chain in { type filter hook input priority 0; ${rule}; }; }`]);
-  const [changes, statuses, logins]: [number[], number[], number[]] = [[], [], []];
-  for (let version = deployed + 1; version <= deployed + run.runs; version += 1) {
-    await writeVersion(site, app, version);
-    changes.push((await measure(run, 'through ssh', [...shared, 'deploy', sourceOf(app), '--yes'], version)).seconds);
-  }
-  while (statuses.length < statusRuns) {
-    statuses.push(await seconds([...plain, 'status']));
-    logins.push(await seconds(['ssh', host.name, 'true']));
-  }
+  const result = await work({
+    method: { ...claudecluster, deploy: (app) => [...shared, 'deploy', sourceOf(app), '--yes'] },
+    async measureStatus() {
+      const statuses: number[] = [];
+      const logins: number[] = [];
+      while (statuses.length < statusRuns) {
+        statuses.push(await seconds([...plain, 'status']));
+        logins.push(await seconds(['ssh', host.name, 'true']));
+      }
+      return { status: median(statuses), bareLogin: median(logins) };
+    },
+  });
   await host.ok(['nft', 'delete table inet closed']);
-  return { change: median(changes), status: median(statuses), bareLogin: median(logins) };
+  return result;
 }

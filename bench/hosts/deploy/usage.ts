@@ -1,9 +1,8 @@
 /** What the machines of the site use: processor time from their cgroups, and the peak memory of their processes. */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { Host } from '../../../test/hosts/support/host.ts';
-import { waitFor } from '../../../test/support/wait.ts';
+import { nowMs, waitFor } from '../../../test/support/wait.ts';
 import { type TracedProcess, traceProcesses } from '../../process-trace.ts';
 
 /** The processor time of all processes that have ever run in this cgroup, s. */
@@ -14,14 +13,16 @@ export const secondsOf = (cgroup: string): number =>
 export const cpuSeconds = (machines: Host[]): number =>
   machines.reduce((total, { cgroup }) => total + secondsOf(cgroup), 0);
 
-/** Waits until the machines have used less than a quarter of a core for a second, so that background work has ended. */
-export async function untilIdle(machines: Host[]): Promise<void> {
-  const isIdle = async (): Promise<boolean> => {
-    const before = cpuSeconds(machines);
-    await sleep(1_000);
-    return cpuSeconds(machines) - before < 0.25;
+/** Waits until the machines have used less than a quarter of a core for `forMs`, so that background work has ended. */
+export async function untilIdle(machines: Host[], forMs = 1_000): Promise<void> {
+  const samples: { atMs: number; seconds: number }[] = [];
+  const isIdle = (): boolean => {
+    const now = { atMs: nowMs(), seconds: cpuSeconds(machines) };
+    samples.push(now);
+    const earlier = samples.findLast(({ atMs }) => now.atMs - atMs >= forMs);
+    return earlier !== undefined && 1_000 * (now.seconds - earlier.seconds) < (now.atMs - earlier.atMs) / 4;
   };
-  await waitFor('the machines to be idle', isIdle, { timeoutMs: 180_000, everyMs: 0 });
+  await waitFor('the machines to be idle', isIdle, { timeoutMs: 180_000, everyMs: 50 });
 }
 
 /** The instances of a template unit count in its slice, which outlives them. */
