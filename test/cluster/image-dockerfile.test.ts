@@ -4,11 +4,12 @@
  */
 import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
-import { copyFileSync, existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
+import { copyFileSync, existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Client } from '@modelcontextprotocol/client';
 import { StdioClientTransport } from '@modelcontextprotocol/client/stdio';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
+import { findProgram } from '../../scripts/lib/setup.js';
 import type { DeployPlan } from '../../src/deploy/service-api.ts';
 import { clientOf, eventually, get } from '../support/applications.ts';
 import { cliOk, dist, spawnCli } from '../support/cli.ts';
@@ -85,6 +86,39 @@ it('deploy builds a Dockerfile, repeats the release of a dry run, and collects n
   expect(await get(url)).toBe('good day again');
   expect((await plan('--rebuild')).target.buildHash).not.toBe(target.buildHash);
   expect(countImages()).toBe(count);
+  expect(archives()).toEqual([]);
+});
+
+it('deploy exports only new image layers, and the others for a service that lacks their files', async () => {
+  const { options, make, archives } = project('first');
+  const bin = join(options.cwd, '../bin');
+  const calls = join(bin, 'calls');
+  mkdirSync(bin);
+  const script = `#!/bin/sh\necho "$*" >> ${calls}\nexec ${findProgram(builder)} "$@"\n`;
+  writeFileSync(join(bin, builder), script, { mode: 0o755 });
+  const env = { ...options.env, PATH: `${bin}:${process.env.PATH}` };
+  /** Returns the forms of its exports. */
+  async function deploy(name: string, text: string): Promise<string[]> {
+    writeFileSync(calls, '');
+    make(`echo ${text}`);
+    await cliOk(['deploy', '--yes', '--version', text], { ...options, env });
+    const [url = ''] = await clientOf(cluster).runsOn({ name, version: text }, ['n1']);
+    expect(await get(url)).toBe(text);
+    return readFileSync(calls, 'utf8').match(/oci:\.|image\.tar/g) ?? [];
+  }
+  const part = builder === 'docker' ? [] : ['oci:.'];
+  expect(await deploy('first', '1')).toEqual(['image.tar']);
+  expect(await deploy('first', '2')).toEqual(builder === 'docker' ? ['image.tar'] : part);
+
+  const plan = async (XDG_CACHE_HOME: string): Promise<DeployPlan> => {
+    const args = ['deploy', '--dry-run', '--json', '--version', '2'];
+    return JSON.parse((await cliOk(args, { ...options, env: { ...env, XDG_CACHE_HOME } })).stdout);
+  };
+  expect((await plan(env.XDG_CACHE_HOME)).target.buildHash).toBe((await plan(join(bin, 'cold'))).target.buildHash);
+
+  const manifest = join(options.cwd, 'claudecluster.yaml');
+  writeFileSync(manifest, readFileSync(manifest, 'utf8').replaceAll('first', 'second'));
+  expect(await deploy('second', '3')).toEqual([...part, 'image.tar']);
   expect(archives()).toEqual([]);
 });
 

@@ -6,6 +6,7 @@ import { onTestFinished } from 'vitest';
 import { importList } from '../../src/guard/service/releases/import.ts';
 import { imageCommand } from '../../src/ports/images.ts';
 import type { ServiceSpec } from '../../src/ports/services.ts';
+import type { BuiltImage } from '../../src/project/image/open-image.ts';
 import { type PackedImage, type PackImageOptions, packImage } from '../../src/project/image/pack-image.ts';
 import { parseManifest } from '../../src/project/manifest/manifest.ts';
 import { sendRelease } from '../../src/release/exchange.ts';
@@ -26,10 +27,16 @@ export const imageWith = (layers: TestLayer[] = [], config: TestImage['config'] 
   architecture: 'amd64',
 });
 
-/** Takes an image, the bytes of an archive, or a path. */
-export async function pack(image: TestImage | Buffer | string, options: PackTestOptions = {}): Promise<PackedImage> {
-  const path = typeof image === 'string' ? image : join(tempDir('image'), 'shop.tar');
-  if (typeof image !== 'string') writeFileSync(path, Buffer.isBuffer(image) ? image : archiveOf(imageFiles(image)));
+function sourceOf(image: TestImage | Buffer | string | BuiltImage): string | BuiltImage {
+  if (typeof image === 'string' || 'save' in image) return image;
+  const path = join(tempDir('image'), 'shop.tar');
+  writeFileSync(path, Buffer.isBuffer(image) ? image : archiveOf(imageFiles(image)));
+  return path;
+}
+
+/** Takes an image, the bytes of an archive, a path, or a builder's image. */
+export async function pack(image: Parameters<typeof sourceOf>[0], options: PackTestOptions = {}): Promise<PackedImage> {
+  const path = sourceOf(image);
   const spec = {
     v: 2 as const,
     ...parseManifest('name: shop\nrun: server'),

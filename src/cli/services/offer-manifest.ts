@@ -125,7 +125,7 @@ async function askAboutDockerfile(ctx: Context, dir: string, flags: ProposalFlag
   const [first, second] = choices;
   if (first === undefined) return flags;
   for (const note of notesOnMissingCode(withoutCode)) await printRemark(ctx, note);
-  const { findBuilder } = await import('../../client/services/build-dockerfile.ts');
+  const { findBuilder } = await import('../../client/services/builder.ts');
   const builder = await findBuilder(ctx.env).catch(() => null);
   const dockerfile = await (second === undefined
     ? confirmDockerfile(ctx, first.build.dockerfile, builder?.program)

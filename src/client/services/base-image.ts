@@ -3,7 +3,7 @@ import { z } from 'zod';
 import { parseOrNull } from '../../base/parse-as.ts';
 import type { BaseImage } from '../../project/image/dockerfile.ts';
 import { parseReference } from '../../services/image-reference.ts';
-import { ask, findBuilder } from './build-dockerfile.ts';
+import { ask, findBuilder } from './builder.ts';
 
 const keys = z
   .record(z.string(), z.unknown())

@@ -1,13 +1,11 @@
-/** Builds a Dockerfile on this machine with docker, podman or buildah, and exports the image as an archive. */
+/** Builds a Dockerfile on this machine with docker, podman or buildah. */
 
-import { execFile, spawn, spawnSync } from 'node:child_process';
+import { spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import { promisify } from 'node:util';
-import { errno, quietly } from '../../base/files.ts';
-import { describeTimeout, programLimitMs } from '../../base/program-limit.ts';
+import { errno } from '../../base/files.ts';
 import { temporaryRoot } from '../../base/temporary-root.ts';
 import { onTermination, removeOnTermination } from '../../base/termination.ts';
 import { userCache } from '../../base/user-cache.ts';
@@ -15,94 +13,25 @@ import { ClusterError } from '../../errors.ts';
 import { imagePlatformOf } from '../../ports/images.ts';
 import { ownIgnoreFileOf } from '../../project/image/dockerfile.ts';
 import type { DockerfileBuild } from '../../project/image/image-source.ts';
+import type { BuiltImage } from '../../project/image/open-image.ts';
 import { linesOfFailure } from '../../services/failure-lines.ts';
 import type { Context } from '../context.ts';
 import { clean } from '../render/text.ts';
 import type { BuildView } from './build.ts';
-import { createBuildLog } from './build-log.ts';
+import { ask, type Builder, findBuilder, flagsOf, type IfKnown, run } from './builder.ts';
+import { diskAdvice, openBuiltImage } from './export-image.ts';
 import { secondsText } from './words.ts';
-
-const programs = ['docker', 'podman', 'buildah'];
-const archiveName = 'image.tar';
-
-interface Builder {
-  program: string;
-  env: NodeJS.ProcessEnv;
-}
 
 export interface ImageRequest extends Omit<DockerfileBuild, 'kind' | 'pack'> {
   service: string;
   rebuild: boolean;
 }
 
-/** Returns the output of a command that normally answers at once. */
-export async function ask({ program, env }: Builder, ...args: string[]): Promise<string> {
-  return (await promisify(execFile)(program, args, { env, timeout: programLimitMs, windowsHide: true })).stdout;
-}
-
-/** Returns the first builder that answers. Throws ClusterError 'refused' or 'usage'. */
-export async function findBuilder(env: NodeJS.ProcessEnv): Promise<Builder> {
-  const chosen = env.CLAUDECLUSTER_BUILDER;
-  if (chosen && !programs.includes(chosen))
-    throw new ClusterError('usage', `CLAUDECLUSTER_BUILDER is ${clean(chosen)}`, {
-      wanted: 'docker, podman or buildah',
-    });
-  const problems: string[] = [];
-  for (const program of chosen ? [chosen] : programs) {
-    // An attestation would be a second image in the archive.
-    const builder = { program, env: { ...env, BUILDX_NO_DEFAULT_ATTESTATIONS: '1' } };
-    try {
-      // Unlike --version, this also asks a daemon or a virtual machine.
-      await ask(builder, 'version');
-      return builder;
-    } catch (thrown) {
-      const why = describeTimeout(thrown) ?? String(thrown).trim().split('\n').at(-1) ?? '';
-      problems.push(errno(thrown) === 'ENOENT' ? `${program} is not installed` : `${program}: ${clean(why)}`);
-    }
-  }
-  throw new ClusterError('refused', 'this machine cannot build a Dockerfile', {
-    seen: problems.join('\n'),
-    next: 'install or start docker, podman or buildah. Or build elsewhere, and deploy an archive (`image: {archive: shop.tar}`) or a reference (`image: registry.example.com/shop:1.4`, or --image REF)',
-  });
-}
-
-/** Returns how the command failed, or null. It ends with this process, and when the signal aborts. */
-async function run(
-  { program, env }: Builder,
-  args: string[],
-  cwd: string,
-  { output, signal }: Pick<BuildView, 'output' | 'signal'>,
-): Promise<{ seen: string; evidence: string[] } | null> {
-  signal?.throwIfAborted();
-  // The programs of a step can outlive buildah, so the builder gets a process group.
-  const detached = process.platform !== 'win32';
-  const child = spawn(program, args, { cwd, env, detached, stdio: ['ignore', 'pipe', 'pipe'], windowsHide: true });
-  const stop = (): void => quietly(() => (detached && child.pid ? process.kill(-child.pid) : child.kill()));
-  const cancel = onTermination(stop);
-  signal?.addEventListener('abort', stop);
-  const ended = new Promise<string | null>((done) => {
-    child.once('error', ({ message }) => done(message));
-    child.once('close', (code, name) => done(code === 0 ? null : (name ?? `exit code ${code}`)));
-  });
-  const follow = async (stream: AsyncIterable<Buffer>): Promise<string[]> => {
-    const log = createBuildLog();
-    for await (const chunk of stream) await output(log.add(chunk));
-    await output(log.end());
-    return log.last();
-  };
-  const [seen, stdout, stderr] = await Promise.all([ended, follow(child.stdout), follow(child.stderr)]).finally(() => {
-    cancel();
-    signal?.removeEventListener('abort', stop);
-  });
-  return seen === null ? null : { seen, evidence: [...stdout, ...stderr] };
-}
-
 const imageOf = (service: string): string => `localhost/claudecluster/${service}`;
 
-/** @param help that of `build`. Versions differ, and `docker` may be Buildx, the legacy builder or podman */
-function buildArguments(request: ImageRequest, tag: string, help: string): string[] {
+/** @param ifKnown for `build`. Versions differ, and `docker` may be Buildx, the legacy builder or podman */
+function buildArguments(request: ImageRequest, tag: string, ifKnown: IfKnown): string[] {
   const { service, path, context, target, args, arch, rebuild } = request;
-  const ifKnown = (flag: string, ...value: string[]): string[] => (help.includes(` ${flag} `) ? [flag, ...value] : []);
   return [
     ['build', '--file', path, '--tag', tag, '--tag', imageOf(service)],
     // Without this cache, `--plan` would get another release than its dry run.
@@ -148,13 +77,14 @@ async function replaceImages(builder: Builder, service: string, steps: string[],
   if (unused.length > 0) await ask(builder, 'rmi', ...unused);
 }
 
+/** Returns the IDs of the images of its steps. */
 async function build(
   { clock }: Pick<Context, 'clock'>,
   builder: Builder,
   request: ImageRequest,
   tag: string,
   view: BuildView,
-): Promise<void> {
+): Promise<string[]> {
   const { service, path, context, arch } = request;
   await view.say(
     clean(`Building ${basename(path)} with ${builder.program}${arch ? ` for ${imagePlatformOf(arch)}` : ''}.`),
@@ -166,42 +96,26 @@ async function build(
       steps.push(...idsIn(id));
     if (lines.length > 0) await view.output(lines);
   };
-  const help = await ask(builder, 'build', '--help').catch(() => '');
-  const failure = await run(builder, buildArguments(request, tag, help), context, { ...view, output });
+  const ifKnown = await flagsOf(builder, 'build');
+  const failure = await run(builder, buildArguments(request, tag, ifKnown), context, { ...view, output });
   const durationMs = Math.round(clock.nowMs() - startedMs);
   view.record({ state: failure ? 'failed' : 'built', nodeId: null, durationMs });
-  await replaceImages(builder, service, steps, failure ? null : tag).catch(() => undefined);
   if (failure) {
+    await replaceImages(builder, service, steps, null).catch(() => undefined);
     const next = adviseOnBuild(linesOfFailure(failure.evidence).join('\n'), builder.program, arch);
     const message = `${builder.program} could not build ${clean(basename(path))}`;
     throw new ClusterError('release-invalid', message, { ...failure, next });
   }
   await view.say(`Built the image in ${secondsText(durationMs)}.`);
+  return steps;
 }
 
-const diskAdvice = 'free disk space there, or set TMPDIR to another directory';
-
-async function exportImage(builder: Builder, tag: string, dir: string, view: BuildView): Promise<void> {
-  const args =
-    builder.program === 'buildah'
-      ? ['push', '--quiet', tag, `docker-archive:${archiveName}`]
-      : ['save', '--output', archiveName, tag];
-  const failure = await view.meter.during({ verb: 'preparing', subject: "the image's archive" }, () =>
-    run(builder, args, dir, { ...view, output: async () => undefined }),
-  );
-  if (failure === null) return;
-  throw new ClusterError('disk', `${builder.program} could not save the image in ${dir}`, {
-    ...failure,
-    next: diskAdvice,
-  });
-}
-
-/** Builds the image, and keeps its archive until `use` has ended. Throws ClusterError 'refused', 'release-invalid' or 'disk'. */
+/** Builds the image, and keeps it until `use` has ended. Throws ClusterError 'refused', 'release-invalid' or 'disk'. */
 export async function withBuiltImage<T>(
   ctx: Pick<Context, 'clock' | 'env'>,
   request: ImageRequest,
   view: BuildView,
-  use: (archive: string) => Promise<T>,
+  use: (image: BuiltImage) => Promise<T>,
 ): Promise<T> {
   const builder = await findBuilder(ctx.env);
   const root = temporaryRoot(ctx.env);
@@ -214,11 +128,13 @@ export async function withBuiltImage<T>(
     onTermination(() => spawnSync(builder.program, ['rmi', tag], { env: builder.env, timeout: 5_000 })),
     removeOnTermination(dir),
   ];
+  let replacing: Promise<void> | undefined;
   try {
-    await build(ctx, builder, request, tag, view);
-    await exportImage(builder, tag, dir, view);
-    return await use(join(dir, archiveName));
+    const steps = await build(ctx, builder, request, tag, view);
+    replacing = replaceImages(builder, request.service, steps, tag).catch(() => undefined);
+    return await use(await openBuiltImage(builder, tag, dir, view));
   } finally {
+    await replacing;
     await Promise.allSettled([ask(builder, 'rmi', tag), rm(dir, { recursive: true, force: true })]);
     for (const cancel of cancels) cancel();
   }

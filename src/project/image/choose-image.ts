@@ -47,7 +47,9 @@ const imageConfig = imagePlatform.extend({
 });
 export type RunConfig = z.infer<typeof runConfig>;
 
-export interface ImageLayer extends Extent {
+export interface ImageLayer {
+  /** Null if the builder has omitted it. */
+  stored: Extent | null;
   /** Of the stored bytes. Docker's older format has none. */
   digest: string | undefined;
   /** The digest after decompression. */
@@ -182,8 +184,18 @@ function chooseCandidate(candidates: Candidate[], archs: string[]): Candidate {
   return chosen;
 }
 
-/** It reads no layer. `archs` is empty if the hosts are unknown. Throws ClusterError 'release-invalid' or errno errors. */
-export function chooseImage(find: FindMember, archs: string[]): Image {
+/** Throws ClusterError 'release-invalid' for an omitted layer. */
+export function requireStored({ stored, diffId }: ImageLayer): Extent {
+  if (stored === null) throw damagedImage(`the layer ${diffId} is missing`);
+  return stored;
+}
+
+/**
+ * It reads no layer. Throws ClusterError 'release-invalid' or errno errors.
+ * @param archs empty if the hosts are unknown
+ * @param omitted the diff ids of the layers that the archive need not have
+ */
+export function chooseImage(find: FindMember, archs: string[], omitted: string[]): Image {
   const { id, architecture, config, rootfs, layers } = chooseCandidate(listCandidates(find), archs);
   const diffIds = rootfs.diff_ids ?? [];
   if (layers.length > imageLayersMax) throw tooLarge(`${layers.length} layers`, `at most ${imageLayersMax}`);
@@ -193,11 +205,11 @@ export function chooseImage(find: FindMember, archs: string[]): Image {
     id,
     arch: architecture === 'amd64' ? 'x64' : architecture,
     config: config ?? {},
-    layers: layers.map((member, index) => ({
-      ...requireMember(find, member),
-      name: `layer ${index + 1} of ${layers.length}`,
-      digest: member.digest,
-      diffId: diffIds[index] ?? '',
-    })),
+    layers: layers.map((member, index) => {
+      const diffId = diffIds[index] ?? '';
+      const name = `layer ${index + 1} of ${layers.length}`;
+      const stored = omitted.includes(diffId) ? null : { ...requireMember(find, member), name };
+      return { stored, digest: member.digest, diffId };
+    }),
   };
 }

@@ -23,6 +23,7 @@ import { refuseHome } from '../pack/secrets.ts';
 import { type Stamped, stampDraft } from '../pack/stamp.ts';
 import { describeHosts, type Host } from '../pack/target-nodes.ts';
 import { notesOnBuildArguments } from './build-argument-notes.ts';
+import type { BuiltImage } from './open-image.ts';
 
 type OnProgress = (progress: Progress) => void;
 type DockerfileSource = Extract<ImageSource, { kind: 'dockerfile' }>;
@@ -31,8 +32,8 @@ type DockerfileSource = Extract<ImageSource, { kind: 'dockerfile' }>;
 export interface DockerfileBuild extends DockerfileSource {
   /** As in `Platform`. Undefined if no host has reported one. */
   arch: string | undefined;
-  /** Makes the release from the builder's archive. */
-  pack(archive: string, onProgress: OnProgress): Promise<PackedSource>;
+  /** Makes the release from the builder's image. */
+  pack(image: BuiltImage, onProgress: OnProgress): Promise<PackedSource>;
 }
 
 export interface PackedSource extends Stamped {
@@ -87,7 +88,7 @@ async function packDockerfile(project: ImageProject, source: DockerfileSource): 
     path,
     context: locate(project, 'context', source.context),
     arch: hosts[0]?.arch,
-    pack: (archive, onProgress) => packArchive(project, archive, onProgress),
+    pack: (image, onProgress) => packArchive(project, image, onProgress),
   };
   refuseHome(dockerfile.context, project.env);
   const notes = await notesOnBuildArguments({
@@ -162,7 +163,11 @@ function packReference(project: ImageProject, ref: string): PackedSource {
   return { ...stampManifest(project, version), recipe, notes };
 }
 
-async function packArchive(project: ImageProject, path: string, onProgress?: OnProgress): Promise<PackedSource> {
+async function packArchive(
+  project: ImageProject,
+  path: string | BuiltImage,
+  onProgress?: OnProgress,
+): Promise<PackedSource> {
   const { manifest, version, gitCommit, hosts, bytesMax, env } = project;
   const { packImage } = await import('./pack-image.ts');
   const cache = userCache(env);

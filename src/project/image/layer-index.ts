@@ -5,7 +5,7 @@ import { privateKindOf } from '../pack/private-files.ts';
 import { hintsAtKey } from '../pack/published-keys.ts';
 import { isSearched } from '../pack/secrets.ts';
 import { type ByteReader, compressionOf, openStream } from './bytes.ts';
-import type { ImageLayer } from './choose-image.ts';
+import { type ImageLayer, requireStored } from './choose-image.ts';
 import { type FoundKeys, findKeys } from './cluster-keys.ts';
 import { damagedImage } from './limits.ts';
 import { type TarEntry, tarEntries } from './tar-entries.ts';
@@ -40,9 +40,10 @@ export async function indexLayer(
   onEntry: (entry: TarEntry) => void,
   onRead: (bytes: number) => void,
 ): Promise<IndexEntry[]> {
+  const extent = requireStored(layer);
   const plain = createHash('sha256');
-  const stored = compressionOf(layer) === null ? null : createHash('sha256');
-  const reader = openStream(layer, {
+  const stored = compressionOf(extent) === null ? null : createHash('sha256');
+  const reader = openStream(extent, {
     onPlain: (chunk) => plain.update(chunk),
     onStored(chunk) {
       stored?.update(chunk);
@@ -63,16 +64,16 @@ export async function indexLayer(
       await describeContent(reader, entry, keepsText);
     }
     if ((await reader.advance(trailingBytesMax + 1)) > trailingBytesMax)
-      throw damagedImage(`${layer.name} has data after its last file`);
+      throw damagedImage(`${extent.name} has data after its last file`);
   } finally {
     await reader.close();
   }
   const diffId = `sha256:${plain.digest('hex')}`;
   const digest = stored === null ? diffId : `sha256:${stored.digest('hex')}`;
   if (digest !== (layer.digest ?? digest))
-    throw damagedImage(`${layer.name} does not match its digest ${layer.digest}`);
+    throw damagedImage(`${extent.name} does not match its digest ${layer.digest}`);
   if (diffId !== layer.diffId)
-    throw damagedImage(`the content of ${layer.name} does not match its digest ${layer.diffId}`);
+    throw damagedImage(`the content of ${extent.name} does not match its digest ${layer.diffId}`);
   return entries;
 }
 

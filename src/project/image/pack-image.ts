@@ -1,18 +1,16 @@
 /**
  * Describes a container image as a service's release, without unpacking it (design/images.md).
  *
- * open-archive.ts and choose-image.ts find the image. layer-index.ts lists each of its layers, unless index-cache.ts knows
- * it, and apply-layer.ts folds the lists into one tree. image-user.ts and places.ts add what hosts need,
+ * open-image.ts finds the image with open-archive.ts and choose-image.ts. layer-index.ts lists each of its layers, unless
+ * index-cache.ts knows it, and apply-layer.ts folds the lists into one tree. image-user.ts and places.ts add what hosts need,
  * image-defaults.ts completes the spec, and list-tree.ts makes the release's list. contents.ts later reads the files that a
  * receiver asks for.
  */
 
-import { sumBy } from '../../base/sum.ts';
 import { temporaryRoot } from '../../base/temporary-root.ts';
 import { ClusterError } from '../../errors.ts';
 import { type ImageSettings, imageOverlayFile, imageRoot, imageSettingsFile } from '../../ports/images.ts';
 import type { ServiceSpec, StopSignal } from '../../ports/services.ts';
-import type { Progress } from '../../ports/transfer.ts';
 import { invalidImageField } from '../../release/image-settings.ts';
 import type { ReleaseSource } from '../../release/list.ts';
 import { specBytesMax, stopSignals } from '../../release/service-spec.ts';
@@ -22,45 +20,31 @@ import { commandsOf } from '../manifest/manifest.ts';
 import { addEntry, type Draft, fileInMemory } from '../pack/draft.ts';
 import { listPrivateFiles } from '../pack/private-files.ts';
 import { jsonFile, type Stamped, stampDraft } from '../pack/stamp.ts';
-import { applyLayer, checkEntry } from './apply-layer.ts';
+import { applyLayer } from './apply-layer.ts';
 import { checkCommands, lacksProgram } from './check-commands.ts';
-import { chooseImage, type Image, type RunConfig } from './choose-image.ts';
+import type { RunConfig } from './choose-image.ts';
 import { refuseClusterKeys } from './cluster-keys.ts';
-import { createContents, type IndexedLayer } from './contents.ts';
+import { createContents } from './contents.ts';
 import { withImageDefaults } from './image-defaults.ts';
 import { ImageTree } from './image-tree.ts';
 import { addUser } from './image-user.ts';
-import { openCachedIndex } from './index-cache.ts';
-import { indexLayer } from './layer-index.ts';
-import { createEntryCounter } from './limits.ts';
 import { listImageTree } from './list-tree.ts';
 import { MemorySaver } from './memory-saver.ts';
-import { openArchive } from './open-archive.ts';
+import { type OpenImageOptions, openImage } from './open-image.ts';
 import { addMountPoints, addPlaces, addWorkdir, checkAssets, notesOnVolumes } from './places.ts';
 import { findPrivateFiles, refuseInAssets } from './private-files.ts';
 import { Scratch } from './scratch.ts';
 import { findSelfRestart } from './self-restart.ts';
-import type { TarEntry } from './tar-entries.ts';
 import { notesOnTemporaryFiles } from './temporary-files.ts';
 import { notesOnHome } from './user-home.ts';
 
-export interface PackImageOptions {
-  /** The output of `docker save`, an OCI archive, or an OCI layout. It must stay until the release is sent. */
-  path: string;
+export interface PackImageOptions extends OpenImageOptions {
   /** The default version comes from the image's id. */
   spec: Omit<ServiceSpec, 'version'> & { version?: string | undefined };
   gitCommit: string;
-  /** Of the hosts, as Node.js names them. Empty if they are unknown. The caller has refused mixed ones. */
-  archs: string[];
-  /** The largest size of the release. */
-  bytesMax: number;
-  /** A directory for the indexes of layers and nothing else, or null. The result does not need it. */
-  cacheDir: string | null;
   /** For decompressed contents. Default: TMPDIR or /var/tmp. */
   tempDir?: string | undefined;
   origin?: ImageSettings['origin'] | undefined;
-  /** Counts the stored bytes of the layers. */
-  onProgress?: ((progress: Progress) => void) | undefined;
 }
 
 export interface PackedImage extends Stamped {
@@ -97,11 +81,10 @@ async function describeImage(
   scratch: Scratch,
   saver: MemorySaver,
 ): Promise<Omit<PackedImage, 'done'>> {
-  const { path, spec, archs, bytesMax, origin } = options;
-  const image = chooseImage(await openArchive(path, scratch, bytesMax), archs);
-  const { id, arch, config } = image;
-  const layers = await indexLayers(image, options, saver);
-  const contents = createContents(layers, scratch);
+  const { spec, bytesMax, origin } = options;
+  const image = await openImage(options, scratch, saver);
+  const { id, arch, config, layers } = image;
+  const contents = createContents(image, scratch);
   const tree = new ImageTree();
   for (const { entries } of layers) applyLayer(tree, entries);
 
@@ -117,6 +100,8 @@ async function describeImage(
     allowsRoot: spec.imageDefaults?.includes('user') === true,
     findSelfRestart: () => findSelfRestart({ tree, contents, settings: running }, commands.flat()),
   });
+  // The later checks read files that may be private keys.
+  contents.remember();
   const places = addPlaces(tree, spec, workdir);
   const settings: ImageSettings = {
     arch,
@@ -157,43 +142,6 @@ async function describeImage(
     locate: (entry) => contents.locate(entry.content) ?? stamped.source.locate(entry),
   };
   return { ...stamped, source, settings, notes };
-}
-
-async function indexLayers(
-  { layers }: Image,
-  { bytesMax, cacheDir, onProgress }: PackImageOptions,
-  saver: MemorySaver,
-): Promise<IndexedLayer[]> {
-  const count = createEntryCounter(bytesMax);
-  const bytesTotal = sumBy(layers, ({ size }) => size);
-  let files = 0;
-  let bytes = 0;
-  const onRead = (more: number): void => {
-    bytes += more;
-    onProgress?.({ files, filesTotal: files, bytes, bytesTotal });
-  };
-  const indexed: IndexedLayer[] = [];
-  for (const layer of layers) {
-    let end = 0;
-    const admit = (entry: TarEntry): void => {
-      checkEntry(entry);
-      count(entry.offset + entry.size - end, entry.path.length + entry.target.length);
-      end = entry.offset + entry.size;
-      files += 1;
-      saver.startIfLarge(bytesTotal, files);
-    };
-    const cached = openCachedIndex(cacheDir, layer);
-    let entries = cached.load();
-    if (entries === null) {
-      entries = await indexLayer(layer, admit, onRead);
-      cached.save(entries);
-    } else {
-      entries.forEach(admit);
-      onRead(layer.size);
-    }
-    indexed.push({ ...layer, entries, cached });
-  }
-  return indexed;
 }
 
 /** The numbers of Linux, which those of the client's system may differ from. */
