@@ -20,13 +20,13 @@ const tables = {
   server: { hostCount: 3, bareCount: 2, also: [], parts: serverParts, compare: compareOnServer },
   variants: { hostCount: 2, bareCount: 1, also: [], parts: variantParts, compare: compareVariants },
   domain: { hostCount: 9, bareCount: 6, also: [], parts: domainParts, compare: compareWithDomain },
-  image: { hostCount: 1, also: [], plainDisk: true, parts: imageParts, compare: compareWithImage },
+  image: { hostCount: 1, also: ['buildah'], plainDisk: true, parts: imageParts, compare: compareWithImage },
   methods: { hostCount: 3, also: ['ansible-core', 'capistrano', 'socat'], parts, compare: compareDeployments },
 };
 /** Single ratios vary by a fifth, so these tables take more rounds. */
 const tablesInTurns = ['server', 'variants', 'domain'];
 /** The other parts take longer than their rows are worth in each release. */
-const publishedMethodParts: (typeof parts)[number][] = ['node-red', 'faults'];
+const publishedParts: Record<string, string[]> = { methods: ['node-red', 'faults'], image: ['node-red', 'archive'] };
 const tableNames = Object.keys(tables) as (keyof typeof tables)[];
 const allParts = [...new Set(Object.values(tables).flatMap((table) => table.parts))];
 
@@ -35,12 +35,13 @@ const help = `Usage: npm run bench:hosts -- --deploy [--table TABLE]… [--only 
   --table TABLE   server     one server that builds, with a domain, against a script and pm2 (12 minutes)
                   variants   the same server through ssh, and with many installed files (7 minutes)
                   domain     three hosts with a domain, against a script and Nomad (12 minutes)
-                  image      one server: an image against the same application as a directory (6 minutes)
+                  image      one server: an image against the same application as a directory (10 minutes)
                   methods    three hosts without a domain, by all methods (half an hour)
   --only METHOD   methods: ${names.join(', ')}. Ratios need the script
   --part PART     node-red   first deployment, one changed file and its processor time
                   next       server: the same for Next.js
-                  small      image: the same for a small web server
+                  archive    image, with node-red: the same as an archive, and with image.readOnly
+                  large      image: the rows of node-red with --files more files
                   memory     server, with node-red or next: claudecluster's peak memory
                   traffic    server and domain, with node-red: failed requests, and a release that crashes
                   ssh        variants: a deployment and "status" through ssh
@@ -54,8 +55,8 @@ const help = `Usage: npm run bench:hosts -- --deploy [--table TABLE]… [--only 
   --package FILE  measure this Debian package, such as another commit's (default: package the working tree)
   --verbose       print each deployment's processor time by machine and unit, and its events
   --trace         print each deployment's processes with their memory, which slows it down
-  --write         put server, variants, domain, and node-red and faults of methods, into
-                  docs/internals/comparisons.md and README.md; takes only --table and --verbose
+  --write         put the tables, without their slowest parts, into docs/internals/ and README.md;
+                  takes only --table and --verbose
 
 Example: --deploy --table server --part node-red --verbose
 The hosts run Debian 13, unless HOSTS_DEBIAN=12. The first run also installs Node-RED, Next.js, Go and the peers.
@@ -101,13 +102,14 @@ export const deployments: Comparison = {
         let stopping: Promise<void> | undefined;
         const stop = (): Promise<void> => (stopping ??= site.fleet.stop());
         defer(stop);
-        const published = write && name === 'methods' && { parts: publishedMethodParts };
+        const published = write && publishedParts[name] && { parts: publishedParts[name] };
         const runs = data.runs ?? (tablesInTurns.includes(name) ? 15 : 7);
         const { figures, readme } = await tables[name].compare(site, { ...choice, runs, ...published });
         const text = `${figures}\n\n${measuredOn()}`;
         console.log(`\n${text}`);
-        if (write && name !== 'image') {
-          writeInto(join(repoRoot, 'docs/internals/comparisons.md'), `--deploy --table ${name} --write`, text);
+        if (write) {
+          const page = name === 'image' ? 'figures' : 'comparisons';
+          writeInto(join(repoRoot, `docs/internals/${page}.md`), `--deploy --table ${name} --write`, text);
           if (readme) writeInto(join(repoRoot, 'README.md'), `--deploy --table ${name} --write`, readme);
         }
         await stop();
