@@ -114,7 +114,7 @@ async function waitForHttps(laptop: Laptop, { name, address }: Host): Promise<vo
   const retries = ['--retry', '60', '--retry-delay', '1', '--retry-all-errors'];
   const target = ['--insecure', '--resolve', `flows.test:443:${address}`, 'https://flows.test/'];
   const { stdout } = await laptop.run(['curl', '-fsS', ...retries, ...target]);
-  if (stdout !== 'node-red 1') throw new Error(`${name} answers "${stdout}"`);
+  if (stdout.trim() !== 'node-red 1') throw new Error(`${name} answers "${stdout}"`);
 }
 
 function asTable(one: Measured, three: Measured): string {
