@@ -17,7 +17,7 @@ job "shop" {
   group "web" {
     count = 3
     # The proxies get this time to drop an instance before it stops.
-    shutdown_delay = "500ms"
+    shutdown_delay = "1s"
 
     spread {
       attribute = "${node.unique.id}"
