@@ -1,6 +1,6 @@
 /** `npm run bench:hosts -- --boot` measures a server with few and with many services, beside an earlier release. */
 import { execFile, execFileSync } from 'node:child_process';
-import { copyFileSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { copyFileSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs, promisify } from 'node:util';
@@ -13,6 +13,7 @@ import { packageOf } from '../../test/versions/support/build.ts';
 import { lastRelease, releaseNamed } from '../../test/versions/support/select-releases.ts';
 import { median } from '../harness.ts';
 import { type Comparison, measuredOn, packageInto } from './comparison.ts';
+import { addServices, deploy, installServer, type Server } from './small-services.ts';
 import { writeInto } from './table.ts';
 
 const defaultBaseline = lastRelease().name;
@@ -29,24 +30,12 @@ The hosts run Debian 13, unless HOSTS_DEBIAN=12. It takes about a quarter of an 
 Exit codes: 0 measured · 1 measurement failed · 2 usage
 `;
 
-/** It needs almost no processor time, and no package. It answers with the file `greeting`. */
-const application = `use IO::Socket::INET;
-$SIG{PIPE} = 'IGNORE';
-open(my $file, '<', 'greeting') or die $!;
-my $greeting = <$file>;
-my $server = IO::Socket::INET->new(LocalAddr => "127.0.0.1:$ENV{PORT}", Listen => 64, ReuseAddr => 1) or die $!;
-while (my $client = $server->accept) {
-  while (<$client>) { last if /^\\r?$/ }
-  printf $client "HTTP/1.0 200 OK\\r\\nContent-Length: %d\\r\\n\\r\\n%s", length $greeting, $greeting;
-}`;
-
 /** Work that a boot only postpones falls into this time. */
 const aftermathMs = 15_000;
 /** A daemon's first minute has checks that it does not repeat, such as the search of the logs. */
 const idleAfterMs = 100_000;
 const idleMs = 30_000;
 const timedDeployments = 4;
-const parallelDeployments = 3;
 
 const figures = {
   bootS: { name: 'boot until all answer', unit: 's' },
@@ -62,13 +51,6 @@ const idleFigures = {
   memoryMb: { name: 'idle memory of claudecluster, etcd and the proxy', unit: 'MB' },
 };
 type Idle = Record<keyof typeof idleFigures, number>;
-
-interface Server {
-  label: string;
-  host: Host;
-  /** The current greeting of each service. */
-  greetings: Map<string, string>;
-}
 
 export const boot: Comparison = {
   help,
@@ -99,7 +81,7 @@ export const boot: Comparison = {
       ]);
       const rows = [['services', 'figure', older.label, newer.label, 'ratio'], Array<string>(5).fill('---')];
       for (const count of counts) {
-        await Promise.all([older, newer].map((server) => addServices(fleet, server, count)));
+        await Promise.all([older, newer].map((server) => grow(fleet, server, count)));
         const pairs: [Run, Run][] = [];
         const measureOne = (server: Server): Promise<Run> => measure(fleet, server, values.verbose === true);
         while (pairs.length < runs) pairs.push([await measureOne(older), await measureOne(newer)]);
@@ -116,10 +98,9 @@ export const boot: Comparison = {
 
 /** Like the following steps, it leaves the server off, so that only one runs during a measurement. */
 async function install(host: Host, label: string, deb: string): Promise<Server> {
-  await host.ok(['apt-get', 'install', '-qq', '-y', `/packages/${deb}`]);
-  await host.ok(['claudecluster', 'init', '--advertise', host.address]);
+  const server = await installServer(host, label, deb);
   await shutDown(host);
-  return { label, host, greetings: new Map() };
+  return server;
 }
 
 async function shutDown(host: Host): Promise<void> {
@@ -128,29 +109,13 @@ async function shutDown(host: Host): Promise<void> {
   await down;
 }
 
-async function addServices(fleet: Fleet, server: Server, count: number): Promise<void> {
-  const { host, greetings } = server;
+async function grow(fleet: Fleet, server: Server, count: number): Promise<void> {
+  const { host } = server;
   await host.boot();
   await waitFor('the node', () => host.ok(['claudecluster', 'services']), { timeoutMs: 120_000, everyMs: 1_000 });
-  const deployRest = async (): Promise<void> => {
-    while (greetings.size < count) await deploy(server, `app${greetings.size + 1}`);
-  };
-  await Promise.all(Array.from({ length: parallelDeployments }, deployRest));
+  await addServices(server, count);
   await waitForAnswers(fleet, server);
   await shutDown(host);
-}
-
-/** Deploys a new release of the service. */
-async function deploy({ host, greetings }: Server, name: string): Promise<void> {
-  const greeting = `${name} ${Date.now()}`;
-  greetings.set(name, greeting);
-  const dir = join(host.root, 'root', name);
-  const manifest = [`name: ${name}`, 'run: perl server.pl', `domain: ${name}.test`, 'health: /', 'soak: 0s'];
-  mkdirSync(dir, { recursive: true });
-  writeFileSync(join(dir, 'claudecluster.yaml'), `${manifest.join('\n')}\n`);
-  writeFileSync(join(dir, 'server.pl'), application);
-  writeFileSync(join(dir, 'greeting'), greeting);
-  await host.ok(['claudecluster', 'deploy', `/root/${name}`, '--yes']);
 }
 
 /** The visitor is outside the host, so its work does not count. The certificates are from the cluster's local CA. */
