@@ -3,7 +3,9 @@
  * lines that do not fit.
  */
 import { execFileSync } from 'node:child_process';
-import { closeSync, constants, existsSync, openSync, readSync } from 'node:fs';
+import { once } from 'node:events';
+import { closeSync, constants, existsSync, fstatSync, openSync, readSync } from 'node:fs';
+import { Socket } from 'node:net';
 import { orElse } from '../../base/files.ts';
 import { isServiceName } from '../../base/service-names.ts';
 import type { HostProxy, RequestEntry } from '../../services/service-host.ts';
@@ -101,23 +103,20 @@ export function createLogFollower(
   let reading: AbortController | null = null;
 
   const read = async (signal: AbortSignal): Promise<void> => {
-    const buffer = Buffer.allocUnsafe(pipeBytes.installed);
-    let fd: number | null = null;
     let rest = '';
-    while (!signal.aborted) {
-      const pipe: number | null = fd ?? orElse(() => openSync(path, constants.O_RDONLY | constants.O_NONBLOCK), null);
-      // An empty pipe throws EAGAIN. One without a writer returns 0, and the next proxy may have another pipe.
-      const length: number = pipe === null ? 0 : orElse(() => readSync(pipe, buffer), -1);
-      if (length === 0 && pipe !== null) closeSync(pipe);
-      fd = length === 0 ? null : pipe;
-      if (length > 0) onBatch?.(length);
-      const lines = (rest + buffer.toString('latin1', 0, Math.max(length, 0))).split('\n');
+    const hear = (batch: Buffer): void => {
+      onBatch?.(batch.length);
+      const lines = (rest + batch.toString('latin1')).split('\n');
       rest = lines.pop() ?? '';
       const handlers = [...followers.values()].flat();
       for (const entry of lines.map(parseEntry)) if (entry !== null) for (const onEntry of handlers) onEntry(entry);
-      await clock.sleep(fd === null ? openEveryMs : readEveryMs, signal);
+    };
+    const buffer = Buffer.allocUnsafe(pipeBytes.installed);
+    while (!signal.aborted) {
+      await readPipe({ path, clock, buffer, hear }, signal);
+      // The next proxy may have another pipe.
+      await clock.sleep(openEveryMs, signal);
     }
-    if (fd !== null) closeSync(fd);
   };
 
   return (onEntry, signal) => {
@@ -132,4 +131,32 @@ export function createLogFollower(
     reading = new AbortController();
     void read(reading.signal);
   };
+}
+
+interface PipeReading {
+  path: string;
+  clock: ProxyHost['clock'];
+  /** One read must be able to empty the pipe. */
+  buffer: Buffer;
+  /** The next read overwrites the batch. */
+  hear(batch: Buffer): void;
+}
+
+/** Reads for as long as the pipe has a writer. An empty pipe wakes nothing. Never rejects. */
+async function readPipe({ path, clock, buffer, hear }: PipeReading, signal: AbortSignal): Promise<void> {
+  const fd = orElse(() => openSync(path, constants.O_RDONLY | constants.O_NONBLOCK), null);
+  if (fd === null) return;
+  if (!fstatSync(fd).isFIFO()) return closeSync(fd);
+  // An empty pipe throws EAGAIN. One without a writer returns 0, and would never report its end.
+  const firstLength = orElse(() => readSync(fd, buffer), -1);
+  if (firstLength > 0) hear(buffer.subarray(0, firstLength));
+  if (firstLength === 0) return closeSync(fd);
+
+  const hearAndPause = (length: number): boolean => {
+    hear(buffer.subarray(0, length));
+    void clock.sleep(readEveryMs, signal).then(() => pipe.resume());
+    return false;
+  };
+  const pipe = new Socket({ fd, writable: false, signal, onread: { buffer, callback: hearAndPause } });
+  await once(pipe, 'close').catch(() => undefined);
 }
