@@ -15,6 +15,11 @@ export const checks = { committedMs: 10_000, trialMs: 2_000, doubtMs: 500, start
 export const checkGridMs = 250;
 /** It is shorter than the grid, so the script disables a check before it runs again. */
 const tickMs = 100;
+/**
+ * HAProxy also wakes up for disabled checks, each at its own point of the grid. The kernel may fire the proxy's timers
+ * this much later, so that they share a wake-up. Connections and data still wake it at once.
+ */
+const timerSlackMs = 20;
 /** The proxy learns of a crash before the guard reports the next start. Requests wait this long for it. */
 const restartMs = 8_000;
 
@@ -137,6 +142,14 @@ local function tick(one, now)
   local weight = one.isHealthy and 1 or 0
   if one.twin:get_weight() ~= weight then one.twin:set_weight(tostring(weight)) end
 end
+
+-- The threads of the worker inherit it. Without it, an idle proxy only needs more processor time.
+core.register_init(function()
+  local slack = io.open("/proc/self/timerslack_ns", "w")
+  if not slack then return end
+  slack:write(${timerSlackMs * 1_000_000})
+  slack:close()
+end)
 
 core.register_init(function()
   for checkName, backend in pairs(core.backends) do
