@@ -122,6 +122,11 @@ ${head(`parse${what}Uncached`)}`,
   }),
   {
     file: 'src/base/files.ts',
+    old: 'if (statSync(path, { throwIfNoEntry: false }) === undefined) return null;',
+    new: '',
+  },
+  {
+    file: 'src/base/files.ts',
     old: `  try {
     return readFileSync(path, 'utf8');
   } catch (error) {`,

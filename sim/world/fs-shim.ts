@@ -163,7 +163,10 @@ export const existsSync = (path: string): boolean => {
   return at.disk.find(`${at.path.slice(0, at.path.lastIndexOf('/'))}/${node.target}`) !== null;
 };
 export const lstatSync = (path: string | Uint8Array): Stats => statsOf(must(resolved(path)));
-export const statSync = (path: string | Uint8Array): Stats => statsOf(follow(resolved(path)));
+export function statSync(path: string | Uint8Array, { throwIfNoEntry = true } = {}): Stats | undefined {
+  const isMissing = !throwIfNoEntry && !existsSync(String(path));
+  return isMissing ? undefined : statsOf(follow(resolved(path)));
+}
 
 export function readFileSync(path: string): string {
   if (path.startsWith('/proc/')) {

@@ -15,6 +15,7 @@ import {
   readFileSync,
   readlinkSync,
   renameSync,
+  statSync,
   symlinkSync,
   unlinkSync,
   writeSync,
@@ -203,6 +204,8 @@ export function readLinkHash(path: string): string | null {
 
 /** A file's text, or null when there is none. Other errors are thrown. */
 export function readTextOrNull(path: string): string | null {
+  // Most files that the daemon polls are missing, and an exception costs ten times as much as this call.
+  if (statSync(path, { throwIfNoEntry: false }) === undefined) return null;
   try {
     return readFileSync(path, 'utf8');
   } catch (error) {

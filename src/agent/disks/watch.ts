@@ -91,7 +91,7 @@ export function createDiskWatch(deps: DiskWatchDeps): DiskWatch {
     lowDisks: () => low,
     check,
     async run(signal) {
-      while (!signal.aborted) await check().then(() => clock.sleep(checkMs, signal));
+      while (!signal.aborted) await check().then(() => clock.sleep(checkMs, signal, 'poll'));
     },
   };
 }

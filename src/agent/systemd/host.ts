@@ -115,6 +115,8 @@ const onDemandMs = 18_000;
 const logsTimeoutMs = 30_000;
 /** Each query about a job starts a root program, so an answer about a running one is reused for this time. */
 const jobStatusMs = 2_000;
+/** A caller may name any number of services that do not exist. */
+const knownPathsMax = 1_000;
 
 /** The package of 0.9.0 lacks the requests 'local-copies' and 'left-data'. */
 const hasPreviousPackage = (host: HostPaths): boolean =>
@@ -131,11 +133,11 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
   const { paths: host, clock, reserveBytes } = deps;
   const bootId = readBootId();
   const findSocketUnits = createSocketUnits();
-  let latest: ServicePaths | undefined;
-  /** One report needs the paths of its service dozens of times. */
+  const knownPaths = new Map<string, ServicePaths>();
+  /** One report needs the paths of its service dozens of times, and the host hold those of all services. */
   const of = (name: string): ServicePaths => {
-    if (latest?.name !== name) latest = servicePaths(host, name);
-    return latest;
+    if (knownPaths.size > knownPathsMax) knownPaths.clear();
+    return knownPaths.getOrInsertComputed(name, () => servicePaths(host, name));
   };
   const send = createSender(deps);
   const findInNetwork = createNetworkFinder();

@@ -28,6 +28,9 @@ export interface View {
 
 /** The sites of one service. They are computed once, because an idle leader compares them in every round (P12). */
 interface Plan {
+  /** While these and the topology stay the same, not even the hash is computed again. */
+  definition: Definition;
+  lookup: CertificateLookup;
   topology: string;
   layoutKey: string;
   layout: Layout;
@@ -125,13 +128,17 @@ export class WantedSites {
   }
 
   private planOf(definition: Definition, { members, topology }: View): Plan {
+    const { lookup } = this;
     const known = this.plans.get(definition.name);
-    const shared = sharedOf(definition, this.lookup, members);
+    if (known?.definition === definition && known.lookup === lookup && known.topology === topology) return known;
+    const shared = sharedOf(definition, lookup, members);
     const layoutKey = layoutKeyOf(definition);
     const fits = (one: Plan): boolean => one.topology === topology && one.layoutKey === layoutKey;
-    if (known !== undefined && fits(known) && known.sharedHash === shared.hash) return known;
+    if (known !== undefined && fits(known) && known.sharedHash === shared.hash)
+      return Object.assign(known, { definition, lookup });
     const layout = [...this.plans.values()].find(fits)?.layout ?? layoutOf(definition, members);
-    const plan = { topology, layoutKey, layout, sharedHash: shared.hash, sites: sitesOf(layout, shared) };
+    const sites = sitesOf(layout, shared);
+    const plan = { definition, lookup, topology, layoutKey, layout, sharedHash: shared.hash, sites };
     this.plans.set(definition.name, plan);
     return plan;
   }

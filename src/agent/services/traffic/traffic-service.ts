@@ -33,8 +33,8 @@ export interface Sample {
   instance: Pick<InstanceSummary, 'release' | 'onTrial'>;
   web: Pick<ServiceProcess, 'release' | 'slot' | 'incarnation'> | null;
   beside: Pick<BesideProcess, 'release' | 'slot' | 'incarnation' | 'share'> | null;
-  /** A deployment may be stopping `web`. */
-  isHeld: boolean;
+  /** A deployment may be stopping `web`. The answer takes a read for each service of the host. */
+  isHeld(): boolean;
   /** The host is updating a database, so these requests count for the service, but for no release. */
   isDisturbed: boolean;
 }
@@ -54,7 +54,7 @@ const [switchedProtocols, clientGaveUp] = [101, 499];
 function keepsServing({ web, beside, instance, isHeld }: Sample, upstream: Upstream | null, was?: string): boolean {
   if (beside?.slot === upstream) return beside.share !== undefined;
   if (web === null || (web.slot ?? 'web') !== upstream || web.incarnation !== (was ?? web.incarnation)) return false;
-  return !isHeld || (instance.onTrial === true && web.release === instance.release);
+  return !isHeld() || (instance.onTrial === true && web.release === instance.release);
 }
 
 export class ServiceRecord {
@@ -108,7 +108,7 @@ export class ServiceRecord {
       const owner = earlier?.isSuspect ? earlier : upstream && this.owners.get(upstream);
       const release = owner && !sample.isDisturbed ? owner.release : noRelease;
       addTo(this.totalOf(release, toMs), counts).responseSumMs += responseSumMs;
-      if (!keepsServing(sample, upstream, earlier?.incarnation)) delete counts.cut;
+      if (counts.cut !== undefined && !keepsServing(sample, upstream, earlier?.incarnation)) delete counts.cut;
       addPeriod(this.hour, { waiting: 0, ...counts, release, fromMs, toMs });
     }
     this.pending.clear();

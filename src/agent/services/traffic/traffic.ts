@@ -114,7 +114,8 @@ export function createTrafficRecorder(deps: RecorderDeps): TrafficRecorder {
     isIdle = true;
     for (const [name, instance] of withSites()) {
       const [web, beside] = [orElse(() => host.process(name), null), orElse(() => host.beside?.(name) ?? null, null)];
-      const [counters, isHeld] = [all.get(name) ?? {}, deps.isHeld?.(name) ?? false];
+      const counters = all.get(name) ?? {};
+      const isHeld = (): boolean => deps.isHeld?.(name) ?? false;
       const isDisturbed = deps.isDisturbed?.(name, fromMs ?? toMs) ?? false;
       if (recordOf(name).record({ fromMs, toMs, counters, instance, web, beside, isHeld, isDisturbed })) isIdle = false;
       const watch = watches.get(name);
