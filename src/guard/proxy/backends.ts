@@ -60,6 +60,8 @@ export function localBackends(input: ProxyInput, { name, route }: ServedService)
     const { lines, kind } = healthCheck(name, health, port);
     const backend = backendOf(name, upstream);
     const address = `127.0.0.1:${checked(port, isPort)}`;
+    // `observe` needs a check. The script enables it only for this kind, and HAProxy also wakes up for a disabled one.
+    const interval = kind === 'other-port' ? `${checkGridMs}ms` : '1h';
     return [
       section(`backend ${backend}`, [
         retryOn,
@@ -67,8 +69,7 @@ export function localBackends(input: ProxyInput, { name, route }: ServedService)
         'balance first',
         'retries 1',
         ...locationRules,
-        // `observe` needs a check, which the script enables only rarely.
-        ...withNamedConnections(`server app ${address} check inter ${checkGridMs}ms ${observed}`),
+        ...withNamedConnections(`server app ${address} check inter ${interval} ${observed}`),
         `server again ${toRouter(input)}`,
       ]),
       section(`backend ${backend}.up`, [`server app 127.0.0.1:1 track ${backend}/app`]),
