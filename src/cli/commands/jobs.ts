@@ -21,7 +21,8 @@ const runExitCodes = `
 Exit codes: 0 succeeded, or started with --detach · 1 unexpected error · 2 usage · 3 refused · 4 failed
             5 the result is unknown · 6 interrupted or connection lost (the run continues)`;
 const searchedLines = 2_000;
-const pollMs = 500;
+/** Most runs are short, so the first polls are quick. */
+const pollMs = { first: 50, last: 500 };
 /** A change of the leader takes less, ms. */
 const outageMs = 60_000;
 
@@ -132,7 +133,7 @@ async function explainFailure(
 ): Promise<void> {
   const { service, schedule: job, nodeId } = run;
   if (!nodeId) return;
-  const sinceMs = Math.ceil(ctx.clock.nowMs() - askedMs) + pollMs;
+  const sinceMs = Math.ceil(ctx.clock.nowMs() - askedMs) + pollMs.last;
   const logs = await collectLogs(session, { service, job, nodes: [nodeId], sinceMs, limit: searchedLines }).catch(
     () => null,
   );
@@ -146,9 +147,11 @@ async function explainFailure(
 /** Returns the run as it was last seen if the user interrupts, or if the cluster no longer shows it. */
 async function waitForResult(ctx: Context, services: ServiceControl, service: string, started: RunView) {
   const interrupted = ctx.interrupts();
-  let seen = { run: started, atMs: ctx.clock.nowMs() };
+  const sinceMs = ctx.clock.nowMs();
+  let seen = { run: started, atMs: sinceMs };
   while (seen.run.state === 'running' && ctx.clock.nowMs() - seen.atMs < outageMs) {
-    await ctx.clock.sleep(pollMs, interrupted);
+    const waitedMs = ctx.clock.nowMs() - sinceMs;
+    await ctx.clock.sleep(Math.min(pollMs.first + waitedMs / 20, pollMs.last), interrupted);
     if (interrupted.aborted) break;
     const schedules = await services.schedules(service).catch((thrown: unknown) => {
       if (isTransient(asClusterError(thrown).code)) return [];

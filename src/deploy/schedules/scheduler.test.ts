@@ -344,6 +344,20 @@ describe('a schedule', () => {
     expect(world.starts()).toBe(1);
   });
 
+  it.each([
+    [200, 200],
+    [7_000, 1_000],
+  ])('has the result of a requested run of %i ms within %i ms', async (durationMs, withinMs) => {
+    const world = await scheduled({ at: '@daily' });
+    await world.ask('run', 'a'.repeat(16));
+    await world.clock.pass(durationMs);
+
+    world.endRuns(succeeded);
+    await world.clock.pass(withinMs);
+
+    expect((await world.view()).runs).toMatchObject([{ state: 'succeeded' }]);
+  });
+
   it('is not found under another name', async () => {
     const { control } = await scheduled();
     const asked = control.changeSchedule({ service: 'shop', schedule: 'constructor', action: 'pause', by: '' });

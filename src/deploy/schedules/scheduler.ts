@@ -49,6 +49,8 @@ const jumpMs = 60_000;
 /** Most runs are short, so their first seconds are observed closely. */
 const youngMs = 5_000;
 const youngPollMs = 1_000;
+/** A user waits for a requested run, so its result is late by only a part of its duration. */
+const requestedPollMs = (ageMs: number): number => 100 + Math.max(0, ageMs) / 10;
 
 interface Round {
   members: NodeInfo[];
@@ -248,9 +250,15 @@ export function createScheduler(deps: GatherDeps): Scheduler {
 
 function untilNextRoundMs(record: ScheduleRecord | null, nowMs: number): number {
   const nextMs = record?.nextMs ?? Infinity;
-  const times = [nextMs, ...(record?.running ?? []).map(({ startedAt }) => Date.parse(startedAt))];
+  const running = record?.running ?? [];
+  const times = [nextMs, ...running.map(({ startedAt }) => Date.parse(startedAt))];
   const isYoung = times.some((ms) => ms <= nowMs && nowMs - ms < youngMs);
-  return Math.min(isYoung ? youngPollMs : Infinity, nextMs > nowMs ? nextMs - nowMs : Infinity);
+  const requested = running.filter(({ by }) => by !== undefined);
+  return Math.min(
+    isYoung ? youngPollMs : Infinity,
+    nextMs > nowMs ? nextMs - nowMs : Infinity,
+    ...requested.map(({ startedAt }) => requestedPollMs(nowMs - Date.parse(startedAt))),
+  );
 }
 
 /**
