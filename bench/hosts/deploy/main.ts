@@ -20,7 +20,7 @@ const tables = {
   server: { hostCount: 3, bareCount: 2, also: [], parts: serverParts, compare: compareOnServer },
   variants: { hostCount: 2, bareCount: 1, also: [], parts: variantParts, compare: compareVariants },
   domain: { hostCount: 9, bareCount: 6, also: [], parts: domainParts, compare: compareWithDomain },
-  image: { hostCount: 1, also: ['buildah'], plainDisk: true, parts: imageParts, compare: compareWithImage },
+  image: { hostCount: 1, also: ['buildah', 'netavark'], plainDisk: true, parts: imageParts, compare: compareWithImage },
   methods: { hostCount: 3, also: ['ansible-core', 'capistrano', 'socat'], parts, compare: compareDeployments },
 };
 /** Single ratios vary by a fifth, so these tables take more rounds. */
