@@ -3,12 +3,14 @@
  * deployments of applications. `--setup` measures the way from bare hosts to HTTPS, `--quorum` the gap between writes
  * to clustered services, `--snapshots` saving and restoring, `--rounds` the cost of rounds, `--move` a move to another
  * host, `--rehearsal` the rehearsal of a migration, `--network` an image's own network, `--requests` the processor time
- * of requests, `--logs` the search of logs for denied writes, and `--boot` a server with many services.
+ * of requests, `--logs` the search of logs for denied writes, `--boot` a server with many services, and `--commands`
+ * the everyday commands.
  * Like the host tests, it requires root and Debian.
  */
 import { untilInterrupted } from '../../scripts/lib/interrupts.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
 import { boot } from './boot.ts';
+import { commands } from './commands/main.ts';
 import type { Comparison } from './comparison.ts';
 import { deployments } from './deploy/main.ts';
 import { logs } from './logs.ts';
@@ -34,6 +36,7 @@ const comparisons: Record<string, Comparison> = {
   '--requests': requests,
   '--logs': logs,
   '--boot': boot,
+  '--commands': commands,
 };
 
 async function main(args: string[]): Promise<number> {
