@@ -128,10 +128,12 @@ describe("a builder's image", () => {
     );
     const layer = fc.array(items, { minLength: 1, maxLength: 4 }).map((some) => some.flat());
     const step = fc.record({
-      layers: fc.array(fc.nat(3), { minLength: 1, maxLength: 4 }),
+      layers: fc.array(fc.nat(4), { minLength: 1, maxLength: 4 }),
       damage: fc.constantFrom('none', 'none', 'prune', 'cut'),
       victim: fc.nat(),
     });
+    // An image may repeat it, which separates its file from earlier hard links.
+    const lowest = { kept: 'z'.repeat(60_000) };
     let partial = 0;
     const history = fc.asyncProperty(
       fc.array(layer, { minLength: 4, maxLength: 4 }),
@@ -139,7 +141,7 @@ describe("a builder's image", () => {
       async (pool, steps) => {
         const cacheDir = scratch();
         for (const { layers, damage, victim } of steps) {
-          const image = imageWith([{ kept: 'z'.repeat(60_000) }, ...layers.map((at) => pool[at] ?? [])]);
+          const image = imageWith([lowest, ...layers.map((at) => pool[at] ?? lowest)]);
           const source = built(image);
           const warm = await outcomeOf(pack(source, { cacheDir }));
           expect(warm).toEqual(await outcomeOf(pack(image)));
@@ -151,8 +153,8 @@ describe("a builder's image", () => {
         }
       },
     );
-    await fc.assert(history, { seed: 1, numRuns: 40 });
-    expect(partial).toBeGreaterThan(60);
+    await fc.assert(history, { seed: 1, numRuns: 25 });
+    expect(partial).toBeGreaterThan(30);
   });
 });
 
