@@ -1,14 +1,14 @@
 /** What the real HAProxy compresses for a release with `compress`. */
 import { once } from 'node:events';
-import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
+import { Agent, type IncomingMessage, type OutgoingHttpHeaders, type ServerResponse } from 'node:http';
 import { request } from 'node:https';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { createGunzip, gzipSync } from 'node:zlib';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
 import { askWorker } from '../../src/guard/proxy/control.ts';
 import { reloadProxy } from '../../src/guard/proxy/store.ts';
-import { type Asked, slotRoute, type TestProxy } from '../support/proxy.ts';
+import { type Asked, send, slotRoute, type TestProxy } from '../support/proxy.ts';
 import {
   counted,
   eventually,
@@ -203,6 +203,19 @@ describe('a release with compress', () => {
     expect(await markOfRouter()).toBeUndefined();
     await service.route(slotRoute('web.1', ports));
     expect(await markOfRouter()).toBe('as-it-is');
+  });
+
+  it("gets no GET from an old worker's choice, to which a pooled connection may still lead", async () => {
+    const { proxy, second, service, ports } = await startCompressing();
+    const agent = new Agent({ keepAlive: true });
+    onTestFinished(() => agent.destroy());
+    const headers = { host: shop, 'x-forwarded-gzip': `shop/shop.web.1//plain/${shop}` };
+    const ask = () => send({ plain: true, socketPath: join(proxy.host.dir, 'hop.sock.marker'), agent, headers });
+    expect((await ask()).body).toBe('shop 1');
+    await reloadProxy(proxy.host);
+    await service.route(slotRoute('web.2', ports));
+    expect((await ask()).body).toBe('shop 2');
+    expect(second.requests).toHaveLength(1);
   });
 
   it('gets gzip for the requests that another host forwards', async () => {
