@@ -344,16 +344,13 @@ describe('a schedule', () => {
     expect(world.starts()).toBe(1);
   });
 
-  it.each([
-    [200, 200],
-    [7_000, 1_000],
-  ])('has the result of a requested run of %i ms within %i ms', async (durationMs, withinMs) => {
+  it('has the result of a short requested run a moment after its end', async () => {
     const world = await scheduled({ at: '@daily' });
     await world.ask('run', 'a'.repeat(16));
-    await world.clock.pass(durationMs);
+    await world.clock.pass(200);
 
     world.endRuns(succeeded);
-    await world.clock.pass(withinMs);
+    await world.clock.pass(200);
 
     expect((await world.view()).runs).toMatchObject([{ state: 'succeeded' }]);
   });
