@@ -123,6 +123,7 @@ export class SimClusterChecker implements ClusterChecker {
     const { name, service } = instance;
     const { id, release, updateId } = trial;
     world.overlap.rolledBack(instance, trial);
+    world.shared.rolledBack(instance);
     world.trace.line(`${name} rolls ${world.label(release)} back`);
     const isNew =
       release === this.running.get(service)?.target.buildHash && release !== world.definition(service)?.current;
@@ -175,7 +176,7 @@ export class SimClusterChecker implements ClusterChecker {
     this.write(record);
     this.running.delete(service);
     this.ended.push(record);
-    for (const listener of listenersOf(world)) listener.ends(record);
+    for (const listener of [...listenersOf(world), world.shared]) listener.ends(record);
     world.count(`${kind === 'straggler' ? kind : deployment?.action} ${outcome}`);
     if (tasks.some(({ failure }) => failure?.excused)) world.count('excused');
     for (const { nodeId, phase, to, direction } of new Map(tasks.map((task) => [task.nodeId, task])).values()) {
@@ -202,7 +203,8 @@ export class SimClusterChecker implements ClusterChecker {
   }
 
   /** Without faults, a good release is committed even during an outage of the old one, and a bad one is blocked. */
-  private checkCalmOutcome({ id, service, outcome, target, tasks, failure, deployment }: UpdateRecord): void {
+  private checkCalmOutcome(record: UpdateRecord): void {
+    const { id, service, outcome, target, tasks, failure, deployment } = record;
     const { world } = this;
     const isGood = [
       target.buildHash,
@@ -251,7 +253,7 @@ export class SimClusterChecker implements ClusterChecker {
       ({ nodeId, phase, stateBefore, webBefore = stateBefore }) =>
         phase === 'rolled-back' && webBefore === 'starting' && this.justListening.has(`${id} ${nodeId}`),
     );
-    if (!this.mustBlock.has(id) || world.smoke.brokeBoth(id)) return;
+    if (!this.mustBlock.has(id) || world.smoke.brokeBoth(id) || world.shared.spares(record)) return;
     if (outcome !== 'committed') {
       if (this.blocked.has(target.buildHash)) return;
       if (looksLikeOutage) return void world.exempt('P10', 'the previous release fails requests too');

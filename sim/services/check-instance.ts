@@ -95,7 +95,7 @@ export class SimInstanceChecker implements InstanceChecker {
     if (verb === 'activate' || verb === 'rollback' || verb === 'restart' || verb === 'stop')
       this.instance.world.rotation.plannedStop(this.instance);
     if (verb !== 'restart' && verb !== 'stop' && verb !== 'start') return;
-    this.requireFreeHost();
+    this.requireFreeHost({ isTrial: false });
     this.restart = { by: this.instance.host.daemon, untilMs: this.instance.app === null ? 0 : Infinity };
   }
 
@@ -204,9 +204,10 @@ export class SimInstanceChecker implements InstanceChecker {
     this.instance.world.violate(promise, `${this.instance.name} ${text}`);
   }
 
-  private requireFreeHost(): void {
-    const { host } = this.instance;
-    const other = host.instances.find((one) => one !== this.instance && one.checker.isDisrupted());
+  private requireFreeHost({ isTrial }: { isTrial: boolean }): void {
+    const { host, world } = this.instance;
+    const mayShare = (one: Instance): boolean => isTrial && world.shared.mayRunTogether(this.instance, one);
+    const other = host.instances.find((one) => one !== this.instance && one.checker.isDisrupted() && !mayShare(one));
     if (other !== undefined || host.ownUpdate === 'trial')
       this.violate('one disruption', `is disrupted together with ${other?.service ?? 'claudecluster'}`);
   }
@@ -293,7 +294,8 @@ export class SimInstanceChecker implements InstanceChecker {
     this.beforeTrial = instance.app;
     this.limits = { sinceMs: this.nowMs, starts: 0, wasHealthy: false };
     this.checks = { passingSinceMs: Infinity, provedUntilMs: -Infinity };
-    this.requireFreeHost();
+    world.shared.trialBegins(instance, this.trial);
+    this.requireFreeHost({ isTrial: true });
     this.requireVerified(this.trial.release, 'switches to');
     world.checker.trialBegins(instance, this.trial);
   }

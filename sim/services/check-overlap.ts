@@ -109,7 +109,7 @@ export class SimOverlapChecker implements OverlapChecker {
     if (request.verb !== 'start-beside') return;
     world.count('started beside');
     progress.asked.add(instance);
-    if (progress.switched.size === 0 && host.daemon?.node.heldBy()?.updateId === progress.id)
+    if (progress.switched.size === 0 && host.daemon?.node.heldBy(service)?.updateId === progress.id)
       world.violateIfCalm(service, 'no hold', `${name} is held while it starts beside`);
   }
 

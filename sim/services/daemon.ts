@@ -20,7 +20,7 @@ import type { Logger } from '../../src/ports/logger.ts';
 import type { NodeInfo } from '../../src/ports/membership.ts';
 import type { InstanceSummary } from '../../src/ports/services.ts';
 import { isEnded } from '../../src/rollout/record.ts';
-import type { ServiceAgent } from '../../src/services/messages.ts';
+import type { InstanceCommands, ServiceAgent } from '../../src/services/messages.ts';
 import { createRotationFiles } from '../../src/services/readiness-files.ts';
 import { fakeCertificatePorts } from '../../test/support/fake-certificates.ts';
 import { unavailable } from '../world/network.ts';
@@ -41,6 +41,8 @@ const causeOfIllness: Record<string, CheckOutcome['cause']> = {
 const leaseMs = 3_000;
 /** Stands for the hour after which a node's clean-up forgets an upload that no deployment has followed. */
 const uploadKeptMs = 120_000;
+
+type Hold = InstanceCommands['hold']['request'];
 
 export class SimDaemon implements Daemon {
   readonly host: Host;
@@ -195,11 +197,13 @@ export class SimDaemon implements Daemon {
               const result = world.snapshots.serves(to.instance(service), command, request)
                 ? world.snapshots.serve(to.instance(service), command, request)
                 : await daemon.node.call(service, command, request);
+              if (command === 'hold') world.shared.asked(to.instance(service), request as Hold, true);
               if (isLate) world.checker.acceptedLate(to.instance(service), command);
               if (world.features.assets) world.assets.served(to.instance(service), command, request);
               answer(() => result);
             } catch (thrown) {
               if (daemon.proc.dead) return;
+              if (command === 'hold') world.shared.asked(to.instance(service), request as Hold, false);
               world.checker.failed(`${command} ${service}@${to.id}`, thrown);
               answer(() => Promise.reject(thrown));
             }

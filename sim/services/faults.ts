@@ -301,6 +301,12 @@ function featureAims({ features }: World): [Moment[], string[]][] {
         ['late call', 'leader killed', 'power cut between writes', 'disk full', 'partition'],
       ],
     );
+  if (features.sharedTrials)
+    found.push(
+      [['shared trial'], ['daemon stopped', 'daemon stopped', 'leader killed', 'power cut', 'own update']],
+      [['shared trial'], ['daemon stopped', 'own update']],
+      [['hold'], ['late call', 'power cut between writes', 'disk full', 'own update']],
+    );
   if (features.errors)
     found.push(
       [['gets requests'], ['proxy reloaded', 'proxy restarted', 'watcher restarted']],

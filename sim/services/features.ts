@@ -44,6 +44,8 @@ export interface Features {
   surroundings: boolean;
   /** One server with default times, whose daemon leaves for long once a trial gets requests. */
   unattendedTrial: boolean;
+  /** Three services with domains get several requests each. A host's free memory has room for this many more processes. */
+  sharedTrials: { spareProcesses: number } | null;
   /** The story is one of sim/moves/. */
   moves: boolean;
 }
@@ -73,6 +75,7 @@ export const featureNames = [
   'innerPort',
   'surroundings',
   'unattendedTrial',
+  'sharedTrials',
   'moves',
 ] as const;
 
@@ -101,6 +104,7 @@ export const noFeatures: Features = {
   innerPort: false,
   surroundings: false,
   unattendedTrial: false,
+  sharedTrials: null,
   moves: false,
 };
 
@@ -109,6 +113,9 @@ export function featuresOf(seed: number): Features {
   // With this name, no seed of an older mutant has moves.
   const moves = random.fork('moves 23988');
   if (moves.chance(0.04)) return pickForMoves(moves);
+  // With this name, no seed of an older mutant has shared trials.
+  const shared = random.fork('shared trials 62');
+  if (shared.chance(0.02)) return pickForSharedTrials(shared);
   const main = pickMain(random);
   // With this name, few of the seeds in sim/mutants/caught-by.json change.
   const further = random.fork('further 396');
@@ -171,6 +178,12 @@ function pickForMoves(random: Random): Features {
   const [domains, processes, schedules] = [random.chance(0.7), random.chance(0.35), random.chance(0.1)];
   const others = { secrets: random.chance(0.25), jobs: random.chance(0.15) };
   return { ...noFeatures, ...others, moves: true, domains, processes, schedules };
+}
+
+function pickForSharedTrials(random: Random): Features {
+  const sharedTrials = { spareProcesses: random.pick([2, 4, 10, 10, 10, 10]) };
+  const others = { oneServer: random.chance(0.6), processes: random.chance(0.15), jobs: random.chance(0.1) };
+  return { ...noFeatures, ...others, domains: true, sharedTrials };
 }
 
 /** Most users have this setup. */

@@ -12,6 +12,7 @@ export type Moment =
   | 'starts beside'
   | 'healthy beside'
   | 'gets requests'
+  | 'shared trial'
   | 'watched'
   | 'watch rolls back'
   | 'page broken'

@@ -8,6 +8,7 @@ import { planDamage } from './damage.ts';
 import { planFaults } from './faults.ts';
 import { featureNames, featuresOf } from './features.ts';
 import { startStory } from './story.ts';
+import { deployInARow } from './story-shared.ts';
 import { SimWorld } from './world.ts';
 
 /** The leader's last attempt for a straggler comes after eleven minutes. */
@@ -22,7 +23,7 @@ function runSeed(seed: number, keepLines: boolean): RunResult {
   process.on('unhandledRejection', onRejection);
   const moves = world.features.moves ? startMoves(world) : null;
   if (moves === null) {
-    startStory(world);
+    startStory(world, world.features.sharedTrials ? deployInARow : undefined);
     planFaults(world);
     planDamage(world);
   }

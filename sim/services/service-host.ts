@@ -79,7 +79,9 @@ export function serviceHostOf(host: Host, proc: Proc): ServiceHost {
     replicas: (name) => readReplicas(filesOf(name)),
     isStartingOrEnding: (name, replica = '') => host.instance(name).replicas.launching.has(replica),
     ...(host.world.features.domains && { proxy: proxyOf(host, proc), beside: (name) => readBeside(filesOf(name)) }),
-    ...(host.world.features.surroundings && { memoryUse: (name) => host.instance(name).surroundings.memoryUse() }),
+    ...((host.world.features.surroundings || host.world.features.sharedTrials) && {
+      memoryUse: (name) => host.instance(name).surroundings.memoryUse(),
+    }),
     note(name, note) {
       host.instance(name).note = note;
     },

@@ -33,7 +33,8 @@ const flaws: Flaw[] = ['crashes', 'hangs', 'never listens', 'healthy, then dead'
 export const everywhere: Placement = { names: [], roles: [] };
 const inZone = (zone: string): Placement => ({ ...everywhere, labels: [{ zone }] });
 
-export function startStory(world: World): void {
+/** @param act what the user of each service does */
+export function startStory(world: World, act = actAsUser): void {
   const { random, hosts, services, features } = world;
   if (features.labels) planLabels(world);
   if (features.processes) planTiers(world);
@@ -53,12 +54,7 @@ export function startStory(world: World): void {
         : random.int(20, 200) +
             (features.quorum > 0 ? 700 : 0) +
             (features.domains ? random.pick([0, 600, 600, features.errors ? 3_000 : 600]) : 0),
-      () =>
-        void actAsUser(
-          world,
-          service,
-          random.chance((features.secrets || features.oneWay ? 0.6 : 0.3) / services.length),
-        ),
+      () => void act(world, service),
     );
   }
 }
@@ -145,11 +141,12 @@ export function newRelease(world: World, name: string, label: string, hosts: Pla
     ...(random.chance(0.9) && { releaseCommand: ['migrate'] }),
     ...(random.chance(0.4) && { afterCommand: ['clean'] }),
   };
+  const usualSoakMs = features.sharedTrials ? 1_200 : timing.soakMs;
   const soakMs = features.busy
     ? random.pick([timing.soakMs, 1_200, 8_000, 8_000])
     : random.chance(0.1)
       ? 1_200
-      : timing.soakMs;
+      : usualSoakMs;
   const parts = nextParts(world, name);
   const access = nextAccess(world, name);
   // Only the leader marks a placement, when it binds a service to its database.
@@ -233,8 +230,9 @@ export function provision(
   world.store.put(keys.definition(service), textOf(definition));
 }
 
-async function actAsUser(world: World, service: string, asksTwice: boolean): Promise<void> {
-  const { random } = world;
+async function actAsUser(world: World, service: string): Promise<void> {
+  const { random, features, services } = world;
+  const asksTwice = random.chance((features.secrets || features.oneWay ? 0.6 : 0.3) / services.length);
   world.unfinished += 1;
   if (world.features.quorum > 0 || world.features.oneWay) {
     world.reach('request', random.pick(world.instancesOf(service)));
@@ -373,7 +371,7 @@ export function send(world: World, picked: UserRequest): Promise<void> {
   });
 }
 
-async function steer(world: World, { service }: DeployRequest): Promise<void> {
+export async function steer(world: World, { service }: DeployRequest): Promise<void> {
   const { random, checker } = world;
   const record = checker.running.get(service);
   if (record === undefined) return;

@@ -4,7 +4,7 @@ import { tooManyConnections } from '../../src/services/databases.ts';
 import type { MemoryUse } from '../../src/services/service-host.ts';
 import type { App, Instance, Surroundings } from './types.ts';
 
-const usualBytes = 100 * 2 ** 20;
+export const usualBytes = 100 * 2 ** 20;
 const leakBytesPerMs = 2 ** 20;
 /** A release needs this long to open all connections, or to fill the memory. */
 export const greedMs = 300;
@@ -74,7 +74,8 @@ export class SimSurroundings implements Surroundings {
     const bytesOf = (app: App): number =>
       usualBytes + (app.flaw && app.release.greed === 'memory' ? this.ageMs(app) * leakBytesPerMs : 0);
     const bytes = new Map([...this.instance.web.apps].map(([unit, app]) => [unit as string, bytesOf(app)]));
-    return { bytes, availableBytes: 10 * usualBytes, kills: this.kills };
+    const availableBytes = (this.instance.world.features.sharedTrials?.spareProcesses ?? 10) * usualBytes;
+    return { bytes, availableBytes, kills: this.kills };
   }
 
   whyUnseen(): string | false {

@@ -23,7 +23,7 @@ import type { NodeRole } from '../../src/ports/membership.ts';
 import type { Site } from '../../src/ports/proxy.ts';
 import type { InstanceSummary, JobKind, Labels, SiteSummary } from '../../src/ports/services.ts';
 import type { WaitingStreams } from '../../src/ports/traffic.ts';
-import type { InstanceCommand, Rotation, SiteCommands } from '../../src/services/messages.ts';
+import type { InstanceCommand, InstanceCommands, Rotation, SiteCommands } from '../../src/services/messages.ts';
 import type {
   CheckNote,
   Counters,
@@ -72,6 +72,7 @@ export interface World {
   readonly errors: ErrorChecker;
   readonly smoke: SmokeChecker;
   readonly assets: AssetChecker;
+  readonly shared: SharedChecker;
   readonly members: QuorumChecker;
   readonly oneWay: OneWayChecker;
   /** By service. */
@@ -557,6 +558,18 @@ export interface OverlapChecker extends DeploymentListener {
   /** The guard has the process stopped. */
   stops(instance: Instance, app: App): void;
   afterCommandStarts(instance: Instance, release: string): void;
+}
+
+export interface SharedChecker {
+  /** A daemon has answered a `hold`. */
+  asked(instance: Instance, request: InstanceCommands['hold']['request'], isGranted: boolean): void;
+  trialBegins(instance: Instance, trial: Trial): void;
+  /** Whether both have a trial that may share the host. */
+  mayRunTogether(one: Instance, other: Instance): boolean;
+  rolledBack(instance: Instance): void;
+  ends(record: UpdateRecord): void;
+  /** Whether the deployment has failed in a trial that had the hold together with another one. */
+  spares(record: UpdateRecord): boolean;
 }
 
 export interface AssetChecker {

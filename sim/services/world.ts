@@ -26,6 +26,7 @@ import { SimQuorumChecker } from './check-quorum.ts';
 import { SimRotationChecker } from './check-rotation.ts';
 import { SimScheduleChecker } from './check-schedules.ts';
 import { SimSecretChecker } from './check-secrets.ts';
+import { SimSharedChecker } from './check-shared.ts';
 import { SimSmokeChecker } from './check-smoke.ts';
 import { SimTrafficChecker } from './check-traffic.ts';
 import { type Features, featuresOf } from './features.ts';
@@ -83,6 +84,7 @@ export class SimWorld implements World {
   readonly traffic: TrafficChecker;
   readonly overlap: OverlapChecker = new SimOverlapChecker(this);
   readonly assets = new SimAssetChecker(this);
+  readonly shared = new SimSharedChecker(this);
   readonly smoke: SmokeChecker = new SimSmokeChecker(this);
   readonly errors: ErrorChecker;
   readonly members: QuorumChecker = new SimQuorumChecker(this);
@@ -134,10 +136,8 @@ export class SimWorld implements World {
     this.checker = new SimClusterChecker(this);
     this.install();
     // Most stories are small, because the cost grows with hosts times services.
-    this.services = serviceNames.slice(
-      0,
-      !fixed && random.chance(0.15) ? random.pick([2, 2, 2, 3]) : (fixed?.services ?? 1),
-    );
+    const serviceCount = !fixed && random.chance(0.15) ? random.pick([2, 2, 2, 3]) : (fixed?.services ?? 1);
+    this.services = this.features.sharedTrials ? serviceNames : serviceNames.slice(0, serviceCount);
     const { balancer, labels, processes, schedules, domains, quorum, oneWay, moves } = this.features;
     const fewest = balancer !== null || labels || processes || moves ? 2 : 1;
     const length =

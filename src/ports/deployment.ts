@@ -90,6 +90,8 @@ export interface Deployment {
   assets?: { releases: string[]; hosts: string[] };
   /** `web` starts beside the old process on all hosts, before the first one switches (design/traffic.md). */
   overlap?: true;
+  /** Its side-by-side trials may share their hosts with those of other services. */
+  sharesHosts?: true;
   /** A rollback in which all hosts that respond switch together. */
   urgent?: true;
   /** Its release could overlap, but obeys the `overlap: false` of a later one. */
@@ -320,6 +322,8 @@ export interface FailureNotes {
   excused?: true;
   /** It is excused because the other members of the service had no quorum. */
   lackedQuorum?: true;
+  /** The services whose trials have shared the host. The next deployment of the release runs alone. */
+  sharedWith?: string[];
   /** The host went offline before it was changed, and follows when it returns. */
   postponed?: true;
   /** The release failed beside the old process. On this host it had no request, or only a canary share. */

@@ -215,10 +215,15 @@ export const instanceCommands = {
   /**
    * Takes or releases the host hold. It throws 'unavailable' while another disruption has it. An unused hold expires.
    * A used one lasts until the trial, rollback or restart has ended.
-   * With `drainMs` the instance leaves the rotation, and an unused hold lasts that much longer.
+   * With `drainMs` the instance leaves the rotation, and an unused hold lasts that much longer. With `sharesHost`, the
+   * side-by-side trial that follows may run together with others that have it.
    */
   hold: {
-    request: fenced.extend({ held: z.boolean(), drainMs: durationMs.exactOptional() }),
+    request: fenced.extend({
+      held: z.boolean(),
+      drainMs: durationMs.exactOptional(),
+      sharesHost: z.literal(true).exactOptional(),
+    }),
     result: z.null(),
     timeoutMs: 10_000,
   },
@@ -361,6 +366,8 @@ export const instanceCommands = {
       smoke,
       worked,
       checkPrivate,
+      /** As in `hold`. Without it, the trial begins only on a host that has no other holder. */
+      sharesHost: z.literal(true).exactOptional(),
       /** The release starts without the data of the earlier overlays. */
       leavesOverlays: z.literal(true).exactOptional(),
       /** Failed requests may fail the trial, by the limits of the release. */

@@ -319,6 +319,8 @@ export interface MemoryUse {
   bytes: Map<string, number>;
   /** Including free swap. */
   availableBytes: number;
+  /** Default 0. */
+  freeSwapBytes?: number;
   /** Grows when the kernel kills any process for memory. */
   kills: number;
 }

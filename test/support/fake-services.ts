@@ -146,8 +146,8 @@ class FakeHost {
     InstanceReport,
     'passingSince' | 'outageIn' | 'loopbackOnly' | 'exposed' | 'openPorts' | 'requestsAfter' | 'smoke'
   > = {};
-  /** The result of the hash after a rollback. */
-  verdict: Pick<ServiceRollback, 'verifying' | 'damage'> = {};
+  /** What the host adds to a rollback, such as the result of the hash. */
+  verdict: Pick<ServiceRollback, 'verifying' | 'damage' | 'facts'> = {};
   /** The rotation just before each stop, and when that was. */
   readonly stops: (Rotation & { atMs: number })[] = [];
   /** Each move of the traffic. */

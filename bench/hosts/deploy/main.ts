@@ -6,6 +6,7 @@ import { z } from 'zod';
 import { repoRoot } from '../../../test/support/cli.ts';
 import { type Comparison, measuredOn, packageInto } from '../comparison.ts';
 import { writeInto } from '../table.ts';
+import { atOnceParts, compareAtOnce } from './at-once.ts';
 import { compareDeployments, deployMethods, parts } from './compare.ts';
 import { compareWithDomain, domainParts } from './domain.ts';
 import { compareWithImage, imageParts } from './image.ts';
@@ -21,12 +22,17 @@ const tables = {
   variants: { hostCount: 2, bareCount: 1, also: [], parts: variantParts, compare: compareVariants },
   domain: { hostCount: 9, bareCount: 6, also: [], parts: domainParts, compare: compareWithDomain },
   image: { hostCount: 1, also: ['buildah', 'netavark'], plainDisk: true, parts: imageParts, compare: compareWithImage },
+  'at-once': { hostCount: 1, also: [], parts: atOnceParts, compare: compareAtOnce },
   methods: { hostCount: 3, also: ['ansible-core', 'capistrano', 'socat'], parts, compare: compareDeployments },
 };
 /** Single ratios vary by a fifth, so these tables take more rounds. */
 const tablesInTurns = ['server', 'variants', 'domain'];
 /** The other parts take longer than their rows are worth in each release. */
-const publishedParts: Record<string, string[]> = { methods: ['node-red', 'faults'], image: ['node-red', 'archive'] };
+const publishedParts: Record<string, string[]> = {
+  methods: ['node-red', 'faults'],
+  image: ['node-red', 'archive'],
+  'at-once': ['small'],
+};
 const tableNames = Object.keys(tables) as (keyof typeof tables)[];
 const allParts = [...new Set(Object.values(tables).flatMap((table) => table.parts))];
 
@@ -36,6 +42,7 @@ const help = `Usage: npm run bench:hosts -- --deploy [--table TABLE]… [--only 
                   variants   the same server through ssh, and with many installed files (7 minutes)
                   domain     three hosts with a domain, against a script and Nomad (12 minutes)
                   image      one server: an image against the same application as a directory (10 minutes)
+                  at-once    one server: several services at once against one, with the default soak (7 minutes)
                   methods    three hosts without a domain, by all methods (half an hour)
   --only METHOD   methods: ${names.join(', ')}. Ratios need the script
   --part PART     node-red   first deployment, one changed file and its processor time
@@ -46,6 +53,8 @@ const help = `Usage: npm run bench:hosts -- --deploy [--table TABLE]… [--only 
                   traffic    server and domain, with node-red: failed requests, and a release that crashes
                   ssh        variants: a deployment and "status" through ssh
                   install    variants: the time with many files from a cached install
+                  small      at-once: five small web servers. There, node-red is five copies of Node-RED
+                  fifteen    at-once: 15 small web servers
                   rollback   methods: node-red, and claudecluster's rollback against three starts and soaks
                   binary     methods: the rows of node-red for one binary of 30 MB
                   files      methods: claudecluster's processor time and memory with many files

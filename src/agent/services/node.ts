@@ -1,7 +1,7 @@
 /**
  * The services of one node, as its daemon sees them. A failing service never affects the node's own health.
- * - commands/: the leader's commands that change an instance (commands.ts), one at a time (hold.ts), and its other
- *   commands, such as those for jobs, secrets and the proxy (unheld-commands.ts)
+ * - commands/: the leader's commands that change an instance (commands.ts), one at a time (hold.ts) except
+ *   for trials that share the host (shared-trials.ts), and its other commands, such as those for jobs, secrets and the proxy (unheld-commands.ts)
  * - health/: the checks of each instance (monitor.ts), of the process beside, the replicas and a quorum's member, and
  *   what the guard (notes.ts), load balancers (rotation.ts) and the leader (announce.ts) hear about them
  * - pages/: the pages that a new process must answer first (smoke.ts), also around a migration (serving-pages.ts)
@@ -58,6 +58,7 @@ import { createImageProbe } from './commands/image-probe.ts';
 import { describeLeftData } from './commands/left-data-facts.ts';
 import { describeOverlays } from './commands/overlay-facts.ts';
 import { createHostReboot, type HostReboot, type RebootDeps } from './commands/reboot.ts';
+import { SharedTrials } from './commands/shared-trials.ts';
 import { createUnheldCommands, type SnapshotSupport } from './commands/unheld-commands.ts';
 import { readHostFacts } from './commands/variable-facts.ts';
 import { describeWritable } from './commands/writable-facts.ts';
@@ -100,8 +101,8 @@ export interface ServiceNode extends ServiceAgent, Pick<TrafficRecorder, 'totals
   run(signal: AbortSignal): Promise<void>;
   /** For the heartbeat. Never throws. */
   summaries(): Record<string, InstanceSummary>;
-  /** The deployment that holds the host. Never throws. */
-  heldBy(): Holder | null;
+  /** A deployment that holds the host. Of several, it is the one of `service`. Never throws. */
+  heldBy(service?: string): Holder | null;
   /** The line that has raised `service.write-denied`. Never throws. */
   deniedWrite(service: string): LogLine | undefined;
   reboot: HostReboot;
@@ -137,7 +138,7 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
       monitorOf(entry.service)?.findings.hear(entry, release?.buildHash);
       monitorOf(entry.service)?.log.hear(entry);
     },
-    isHeld: (service) => hold.deployment()?.service === service,
+    isHeld: (service) => hold.deployment(service)?.service === service,
     isDisturbed: (service, sinceMs) =>
       isDisturbedByRestart(filesOf(given, service), sinceMs) || given.host.usesReplacedServer?.(service) === true,
     lagOf: (service) => monitorOf(service)?.member.lag(),
@@ -166,17 +167,17 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
     },
   });
   const { rescan, monitorOf } = monitors;
+  const shared = new SharedTrials({ ...deps, factsOf: (service) => monitorOf(service)?.status() });
   const hold = createHostHold({
     nodeId,
     clock,
+    shared,
     ownUpdate: () => reboot.holder() ?? ownUpdateOf(deps),
-    serviceOnTrial() {
-      for (const service of monitors.names()) {
+    servicesOnTrial: () =>
+      [...monitors.names()].flatMap((service) => {
         const updateId = openTrialOf(host.baseOf(service));
-        if (updateId !== null) return { service, updateId };
-      }
-      return null;
-    },
+        return updateId === null ? [] : { service, updateId };
+      }),
   });
 
   const request = async (service: string, change: HostRequest): Promise<void> => {
@@ -218,11 +219,13 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
       const searching = monitor?.log.pending();
       if (monitor && searching && !soakLeftMs(monitor.status(), clock)) await within(clock, searchWaitMs, searching);
       const staging = releases.progress?.(service);
-      const heldBy = hold.deployment() ?? reboot.holder() ?? ownUpdateOf(deps);
+      const heldBy = hold.deployment(service) ?? reboot.holder() ?? ownUpdateOf(deps);
+      const isInvited = heldBy !== null && heldBy.service !== service && hold.invites(service);
       const report = {
-        ...readReport(deps, service, monitor),
+        ...readReport({ ...deps, shared }, service, monitor),
         ...heldRequests.report(service),
         heldBy,
+        ...(isInvited && { mayAskForHold: true as const }),
         ...(staging && { staging }),
       };
       // The end of a deployment follows such a report, and `claudecluster services` may follow that at once.
@@ -374,7 +377,7 @@ function createMonitors(deps: MonitorDeps) {
 }
 
 function readReport(
-  deps: ServiceNodeDeps,
+  deps: ServiceNodeDeps & { shared: SharedTrials },
   service: string,
   monitor: Monitor | undefined,
 ): Omit<InstanceReport, 'heldBy'> {
@@ -397,9 +400,10 @@ function readReport(
   const trial = onDisk.trial && openTrial(base);
   const hasOldProcess = outdated !== undefined || (trial !== null && waitsInSlot({ base, ...files }, trial));
   const release = describeRelease(base, (outdated ?? process)?.release ?? onDisk.installed);
+  const facts = { ...onDisk, ...monitor?.surroundings.complete(onDisk) };
   return {
     ...onDisk,
-    ...withExcuses(service, { ...onDisk, ...monitor?.surroundings.complete(onDisk) }),
+    ...withExcuses(service, { ...facts, lastRollback: deps.shared.complete(service, facts.lastRollback) }),
     ...(outdated && onDisk.secrets && { secrets: { ...onDisk.secrets, running: outdated.secrets ?? '' } }),
     ...(hasOldProcess && { hasOldReplica: true }),
     ...findings,

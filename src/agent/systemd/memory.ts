@@ -32,7 +32,7 @@ export function sampleMemory(service: string, replicas: string[]): MemoryUse {
   for (const name of [...slots, ...replicas]) bytes.set(name, bytesOf(replicaUnit(service, name)));
   for (const engine of engines) bytes.set(engine.kind, sharedUsageBytes(databaseProcesses(engine, service)));
   const info = readOrEmpty('/proc/meminfo') ?? '';
-  const free = [...info.matchAll(/^(?:MemAvailable|SwapFree):\s*(\d+)/gm)].map((match) => 1024 * Number(match[1]));
-  const availableBytes = free.length === 0 ? Number.POSITIVE_INFINITY : free.reduce((sum, one) => sum + one);
-  return { bytes, availableBytes, kills: countMemoryKills() };
+  const freeSwapBytes = 1024 * Number(/^SwapFree:\s*(\d+)/m.exec(info)?.[1] ?? 0);
+  const freeBytes = 1024 * Number(/^MemAvailable:\s*(\d+)/m.exec(info)?.[1] ?? Number.POSITIVE_INFINITY);
+  return { bytes, availableBytes: freeBytes + freeSwapBytes, freeSwapBytes, kills: countMemoryKills() };
 }

@@ -465,6 +465,8 @@ function setbackLines(record: UpdateRecord): Line[] {
   if (blocked) verdict = `${version} is blocked${everywhere}.`;
   else if (failure === null || failure.kind === 'operator')
     verdict = `The deployment of ${service} was ${record.state}.`;
+  else if (failure.cause === 'shared-trial')
+    verdict = `${version} is not blocked, because its trial shared ${failure.nodeId} with other trials.`;
   else if (switches) verdict = `This failure does not count against ${version}.`;
   const release = namesake || !/^\w/.test(target.version) ? short(target.buildHash) : shellWord(target.version);
   const hasLog = blocked || (failure !== null && failure.kind !== 'internal' && failure.evidence.length > 0);

@@ -38,7 +38,7 @@ import { isRenewal } from '../secrets/renewal.ts';
 import type { DeployPlan, PlannedHost } from '../service-api.ts';
 import { portNotesOf } from './image-twins.ts';
 import { hostsWithoutRollback, oneWayPartsOf } from './one-way.ts';
-import { besideNotesOf, inheritsInPlace } from './overlap.ts';
+import { besideNotesOf, inheritsInPlace, sharesHosts } from './overlap.ts';
 import { leavesOverlayData } from './overlay-data.ts';
 import { plannedPages } from './pages.ts';
 import { rotationOf, webAtOnceOf, webHostsOf } from './preflight.ts';
@@ -109,6 +109,7 @@ function optionalPartsOf(input: DeployInput, plan: DeployPlan): Partial<Deployme
   if (whole !== undefined) parts.partOf = whole;
   if (plan.moves) parts.moves = plan.moves;
   if (plan.overlap) parts.overlap = true;
+  if (sharesHosts(input, plan)) parts.sharesHosts = true;
   if (plan.urgent) parts.urgent = true;
   if (inheritsInPlace(input)) parts.inPlace = true;
   const quorum = quorumOfInput(input);

@@ -1,6 +1,8 @@
 /** The part of a deployment's plan that says where `web` starts beside the old process, with its notes and refusals. Pure. */
 
+import { previousRelease } from '../../base/previous-release.ts';
 import { type Refusal, refusal } from '../../base/refusal.ts';
+import { lowestProtocol } from '../../cluster/update/features.ts';
 import type { InstanceNotes } from '../../ports/deployment.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import { webProcess } from '../../ports/services.ts';
@@ -12,6 +14,7 @@ import { findRelease } from '../model/definition.ts';
 import { selects } from '../model/processes.ts';
 import { nameSome } from '../model/task-rules.ts';
 import type { DeployPlan, PlannedHost } from '../service-api.ts';
+import { hostsWithoutRollback } from './one-way.ts';
 import { cannotShareOverlay, mayMoveOverlayData } from './overlay-data.ts';
 import { plannedWeb, sparesWeb } from './plan-processes.ts';
 import { mayMoveFiles } from './writable.ts';
@@ -53,6 +56,22 @@ export function isUrgent(input: DeployInput): boolean {
   return !hasCanary && !hasAtOnce && [definition.previous, definition.current].includes(target.version.buildHash);
 }
 
+const hasFailedBefore = ({ definition, target }: DeployInput): boolean =>
+  definition?.runsAlone?.includes(target.version.buildHash) === true;
+
+/** Whether the trials of the deployment may share their hosts with those of other services (design/rollouts.md). */
+export function sharesHosts(input: DeployInput, { overlap, oneWay, order }: DeployPlan): boolean {
+  const { request, target, blocked, members } = input;
+  // Only a user repeats a deployment whose failure has proved nothing, so nothing loops.
+  if (!overlap || !isUsersDeploy(input) || request.restore !== undefined) return false;
+  // Workers restart in place.
+  if (target.settings.processes !== undefined) return false;
+  if (oneWay !== undefined || hostsWithoutRollback(input, order).length > 0) return false;
+  // A leader of 0.9.0 would not remember that a release has to run alone.
+  if (lowestProtocol(members) <= previousRelease.protocol) return false;
+  return blocked === null && !hasFailedBefore(input);
+}
+
 /** Whether the proxy holds or forwards the requests while `web` restarts in place. */
 export const isBehindProxy = ({ domains, target }: DeployInput): boolean =>
   domains !== undefined && target.settings.domain !== undefined;
@@ -78,9 +97,12 @@ export function overlapNotes(input: DeployInput, { service, action, order, overl
       return memory !== undefined && memory.availableBytes < memory.webBytes ? nodeId : [];
     });
     const remedy = 'add memory, or set `overlap: false` to restart in place';
-    return tight.length === 0
-      ? []
-      : [`There is too little free memory for a second instance on ${nameSome(tight)}: ${remedy}`];
+    const ofMemory = `There is too little free memory for a second instance on ${nameSome(tight)}: ${remedy}`;
+    const ofTrial = 'This release has failed before, so its trial runs alone, and a failure blocks it';
+    return [
+      ...(tight.length > 0 ? [ofMemory] : []),
+      ...(input.blocked === null && hasFailedBefore(input) ? [ofTrial] : []),
+    ];
   }
   if (!isBehindProxy(input)) return [];
   const alone = order.filter(({ state, web = state }) => web === 'healthy').length < 2;

@@ -88,7 +88,8 @@ export function failureOfRollback(host: Host, last: ServiceRollback): HostFailur
   const ofHost = hostEvidenceOf(last);
   const facts = { ...ofHost, ...pageFactsOf(host, last), ...leaderFactsOf(host, last), ...recorded };
   const verdict = withVerdict(record, failure, facts);
-  const judged = { ...verdict, signs: verdict.excused ? {} : signsOf(ofHost) };
+  const { sharedWith } = ofHost;
+  const judged = { ...verdict, signs: verdict.excused ? {} : signsOf(ofHost), ...(sharedWith && { sharedWith }) };
   // The output stays on the host, because it may quote the file.
   return judged.served === undefined ? judged : { ...judged, kind: 'health', evidence: [] };
 }

@@ -142,7 +142,8 @@ function planHold(host: Host, limitMs: number): DeploymentStep | null {
   const take = drainStep(observation, record, task);
   if (heldBy !== null && heldBy.updateId !== record.id) {
     const isLeftOver = heldBy.service === record.service;
-    return isLeftOver && isDue(timer('last:drain')) ? take : waitForHost(observation, task, heldBy);
+    const mayAsk = isLeftOver || report.mayAskForHold;
+    return mayAsk && isDue(timer('last:drain')) ? take : waitForHost(observation, task, heldBy);
   }
   if (timer(heldBy === null ? 'first:drain' : 'first:activate') >= limitMs)
     return giveUp(

@@ -11,6 +11,7 @@ import {
   type Definition,
   databasesOn,
   findRelease,
+  keptReleases,
   maxAttempts,
   newDefinition,
   releasesWith,
@@ -88,7 +89,11 @@ export function definitionAtEnd(before: Definition, ended: DeploymentRecord): De
 }
 
 function afterOutcome(before: Definition, record: DeploymentRecord): Definition {
-  const next: Definition = { ...afterJobs(before, record), running: null, last: summariseDeployment(record) };
+  const next: Definition = {
+    ...afterSharedTrials(afterJobs(before, record), record),
+    running: null,
+    last: summariseDeployment(record),
+  };
   next.installedOn = installedAfter(before, record);
   const pace = paceAfter(before.pace, record);
   if (pace !== undefined) next.pace = pace;
@@ -193,6 +198,16 @@ function afterJobs(before: Definition, record: DeploymentRecord): Definition {
   if (jobs[lastJob]?.state === 'succeeded') delete next.afterCommandDue;
   else if (record.outcome === 'committed') next.afterCommandDue = release;
   return next;
+}
+
+/** A failure in a shared trial proves nothing, so the next trial must (P10). The same holds once a block is lifted. */
+function afterSharedTrials(before: Definition, { target, outcome, tasks, deployment }: DeploymentRecord): Definition {
+  const { runsAlone = [], ...next } = before;
+  const others = runsAlone.filter((hash) => hash !== target.buildHash);
+  if (outcome === 'committed') return others.length === 0 ? next : { ...next, runsAlone: others };
+  const hasFailed = (deployment.blocked && deployment.overlap) || tasks.some(({ failure }) => failure?.sharedWith);
+  if (!hasFailed) return before;
+  return { ...next, runsAlone: [target.buildHash, ...others].slice(0, keptReleases) };
 }
 
 function afterRenewal(before: Definition, { outcome, deployment: { secrets } }: DeploymentRecord): Definition {

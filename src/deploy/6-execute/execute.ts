@@ -26,6 +26,7 @@ import {
   operationOf,
   retires,
   secretsOf,
+  sharesHost,
   shouldServe,
   startsBeside,
   timingOf,
@@ -306,10 +307,11 @@ async function failIfRefused(
 }
 
 /** An ended deployment of this service may still hold the host. Its trial is rolled back, so that a fix need not wait. */
-async function takeHold({ agent, record: { service }, task, fenced, limits }: Host, drainMs?: number): Promise<void> {
+async function takeHold({ agent, record, task, fenced, limits }: Host, drainMs?: number): Promise<void> {
+  const { service } = record;
   // A last resort would stay in rotation.
   if (drainMs !== undefined) await agent.call(service, 'lastResort', { epoch: fenced.epoch, on: false }, quick);
-  const hold = { ...fenced, held: true };
+  const hold = { ...fenced, held: true, ...(sharesHost(record, task) && { sharesHost: true as const }) };
   // After an activation, the host ignores a drain as delayed unless a new hold precedes it.
   const wasActivated = task.direction === 'back' || task.phase !== 'draining';
   try {
@@ -367,6 +369,7 @@ async function sendActivation(
       bootsMax: record.options.bootsMax,
       ...(secrets === undefined ? {} : { secrets }),
       ...beside,
+      ...(sharesHost(record, task) && { sharesHost: true as const }),
       ...(record.deployment.leavesOverlays && { leavesOverlays: true as const }),
       ...(beside.beside === undefined && smokeOrderOf(record, task)),
       ...(await judgeOf(deps, record, task)),

@@ -72,6 +72,8 @@ export interface Definition extends Gate {
   movedOut?: string[];
   /** A rollback has left a release with `overlap: false`. That line counts until the next `deploy`. */
   inPlace?: true;
+  /** The buildHashes of the releases that have failed side by side, newest first. They share no host until a commit. */
+  runsAlone?: string[];
   stopped: boolean;
   /** When it was removed, ISO 8601. The definition then stays as a tombstone for the hosts in `missed`. */
   removedAt: string | null;
@@ -149,7 +151,7 @@ export const noRelease: KnownRelease = {
 
 /** The leader leaves a node alone after this many attempts, until the next deployment. */
 export const maxAttempts = 3;
-const keptReleases = 20;
+export const keptReleases = 20;
 
 const placement = z.looseObject({
   names: z.array(z.string()),
@@ -180,6 +182,7 @@ const schema = z.looseObject({
   redirects: domains.optional(),
   formerTargets: domains.optional(),
   movedOut: domains.optional(),
+  runsAlone: z.array(z.string()).optional(),
   stopped: z.boolean(),
   removedAt: z.string().nullable(),
   missed: z.array(z.string()),

@@ -39,6 +39,10 @@ export function hostStepsOf(record: DeploymentRecord, task: HostTask): HostStep[
 export const startsBeside = (record: DeploymentRecord, task: HostTask): boolean =>
   task.beside === true && operationOf(record, task) !== 'start';
 
+/** Whether the task's trial may run together with those of other services. A revert must show by itself whether it works. */
+export const sharesHost = (record: DeploymentRecord, task: HostTask): boolean =>
+  record.deployment.sharesHosts === true && task.direction === 'forward' && startsBeside(record, task);
+
 /** A host that only moves its traffic stays in rotation. */
 export const rotationFor = (record: DeploymentRecord, task: HostTask): RotationTiming | undefined =>
   startsBeside(record, task) ? undefined : record.deployment.rotation;

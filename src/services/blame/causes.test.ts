@@ -53,6 +53,9 @@ describe('the verdict about a failed release', () => {
     ['external: port-taken', { refusedStart: { code: 'port-taken', why: 'no port: none is free' } }],
     ['external: dependency', { page }],
     ['external: migration', { page: { ...page, workedBefore: true } }],
+    ['both: shared-trial', { ...crashed, sharedWith: ['blog'] }],
+    ['both: shared-trial', { ...around({ exhaustedAtMs: 4_000 }), sharedWith: ['blog'] }],
+    ['external: database-down', { ...around({ outage }), sharedWith: ['blog'] }],
     ['both: old-process', { held: { ports: [], files: ['/srv/lock'] } }],
     ['release: out-of-memory', { ...crashed, outOfMemory: { cause: 'host' } }],
   ])('is "%s" for %j', (verdict, facts) => expect(verdictOf(facts)).toBe(verdict));

@@ -56,7 +56,7 @@ interface Explanation extends FailureNotes {
 }
 
 export interface Verdict extends Explanation {
-  /** Only 'release' can block it. With 'both', the release and the old process do not fit together. */
+  /** Only 'release' can block it. With 'both', the release may only not fit beside another process. */
   blames: 'release' | 'external' | 'both';
 }
 
@@ -93,6 +93,13 @@ const causes: Row[] = [
     ({ served }) => served,
     ({ secret, ...site }) => ({ seen: describeServed(secret), next: adviseOnServed(secret, site), served: secret }),
   ),
+
+  // The other trials may have taken its memory or its processor time, so only a trial alone can prove the release bad.
+  spares('shared-trial', findSharedFailure, ({ sharedWith, seen, notes }, { command }) => ({
+    ...notes,
+    seen: `${seen} (trial shared with ${shorten(sharedWith.join(', '), 100)})`,
+    next: `fix the release, or run ${command} again: that trial runs alone, and a failure then blocks the release`,
+  })),
 
   // The host's copy of the release.
   excuses(
@@ -359,10 +366,17 @@ export function judge(evidence: Evidence): Verdict {
   return { blames: 'release', seen: describeSymptom(evidence) + hint, ...notesOfRelease(evidence) };
 }
 
-/** For a caller without a deployment's record. Returns null unless these facts show an external cause. */
+/** For a caller without a deployment's record. Returns null unless these facts show an external cause, or a shared trial. */
 export function findExcuse(service: string, facts: Ending & FailureFacts & Pick<LeaderFacts, 'watch'>): Verdict | null {
   const verdict = judge({ ...facts, service, nodeId: 'this host', symptom: 'it failed', command: 'the command' });
-  return verdict.blames === 'external' ? verdict : null;
+  return verdict.blames === 'external' || verdict.cause === 'shared-trial' ? verdict : null;
+}
+
+/** Returns what the other rows say about a shared trial, unless they find a cause that the other trials cannot be. */
+function findSharedFailure({ sharedWith, ...evidence }: Evidence) {
+  if (sharedWith === undefined) return undefined;
+  const { blames, cause, seen, next: _, ...notes } = judge(evidence);
+  return blames === 'release' || cause === 'overlap-memory' ? { sharedWith, seen, notes } : undefined;
 }
 
 /** The views show the page or the counts with which a release has failed. */

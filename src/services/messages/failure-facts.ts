@@ -78,6 +78,9 @@ export const checkSign: z.ZodType<CheckSign> = z.object({
 export const overload = z.object({ kind: databaseKind, of: z.enum(['connections', 'memory']) });
 export type Overload = z.infer<typeof overload>;
 
+/** A shared trial names at most this many other services. */
+export const sharedWithMax = 20;
+
 export const failureFacts = z.object({
   /** When the guard looked at the host. */
   atMs: time.exactOptional(),
@@ -121,6 +124,8 @@ export const failureFacts = z.object({
   surroundings: z
     .object({ atMs: time, databases: z.array(database).max(2), memory: memory.exactOptional() })
     .exactOptional(),
+  /** The services whose trials have shared the host with this one. The daemon adds it. */
+  sharedWith: z.array(word).max(sharedWithMax).exactOptional(),
   /** What a guard or a daemon of 0.9.0 has concluded, instead of the facts behind it. */
   excusedAs: z.object({ cause: word, seen: sentence, next: sentence }).exactOptional(),
   overloadedAs: overload.exactOptional(),

@@ -245,8 +245,13 @@ export const report = z.object({
     .array(z.object({ release: hash, why: sentence }))
     .transform((all) => all.slice(-20))
     .exactOptional(),
-  /** The disruption that holds the host, or null. `service` is 'claudecluster' for the node's own update. */
+  /**
+   * The disruption that holds the host, or null. `service` is 'claudecluster' for the node's own update. If trials share
+   * the host, it is the one of this service, or else any of them.
+   */
   heldBy: z.object({ service: word, updateId: word }).nullable(),
+  /** Those trials may share the host, and a `hold` of this service would join them or get a place in the queue. */
+  mayAskForHold: z.literal(true).exactOptional(),
   /** A reboot holds the host, or has been requested. */
   rebooting: z.literal(true).exactOptional(),
   rotation: rotation.exactOptional(),

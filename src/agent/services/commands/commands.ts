@@ -106,8 +106,8 @@ export function createChangeCommands(
 > {
   const { nodeId, own, clock, host } = deps;
   const { admit, fence } = createFences(deps);
-  /** The number of unanswered requests that need the hold. */
-  let pending = 0;
+  /** The unanswered requests that need the hold. */
+  const pending = new Set<{ service: string }>();
   /** By service: the deployment that has used its hold. It must take the hold again before another drain. */
   const usedBy = new Map<string, string>();
 
@@ -119,11 +119,15 @@ export function createChangeCommands(
   };
 
   /** Keeps the hold until the instance has settled in an incarnation other than `replaces`. */
-  const disrupt = async (service: string, change: HostRequest & Fenced, replaces?: string): Promise<null> => {
+  const disrupt = async (
+    service: string,
+    change: HostRequest & Fenced,
+    { replaces, sharesHost }: { replaces?: string | undefined; sharesHost?: boolean | undefined } = {},
+  ): Promise<null> => {
     let untilMs: number | undefined;
     let failed = false;
-    hold.use({ service, updateId: change.updateId }, () => {
-      if (pending > 0) return false;
+    const isOver = (): boolean => {
+      if (pending.values().some((one) => one.service === service)) return false;
       const now = monitorOf(service)?.status();
       if (now === undefined) return true;
       if (now.onTrial) return false;
@@ -133,9 +137,11 @@ export function createChangeCommands(
       if (isStopped(host.baseOf(service))) return now.state === 'stopped';
       const isReplaced = failed || replaces === undefined || now.process?.incarnation !== replaces;
       return isReplaced && now.state !== 'starting' && now.findings.web !== 'starting';
-    });
+    };
+    hold.use({ service, updateId: change.updateId }, isOver, sharesHost);
     usedBy.set(service, change.updateId);
-    pending += 1;
+    const unanswered = { service };
+    pending.add(unanswered);
     try {
       await whileDrained(monitorOf(service), change, () => request(service, change));
       return null;
@@ -143,7 +149,7 @@ export function createChangeCommands(
       failed = true;
       throw thrown;
     } finally {
-      pending -= 1;
+      pending.delete(unanswered);
     }
   };
 
@@ -181,7 +187,7 @@ export function createChangeCommands(
   const operations = new Map<string, { updateId: string; replaces: string | undefined }>();
 
   return {
-    async hold(service, { updateId, epoch, held, drainMs }) {
+    async hold(service, { updateId, epoch, held, drainMs, sharesHost }) {
       if (held) {
         await fence({ updateId, epoch });
         // A delayed drain would take the new process out while the leader stops the next host.
@@ -190,7 +196,7 @@ export function createChangeCommands(
         const trial = openTrialOf(host.baseOf(service));
         if (drainMs !== undefined && trial && trial !== updateId)
           rotate(service, (rotation) => rotation.beginDrain(trial, drainMs, true));
-        hold.take({ service, updateId }, drainMs);
+        hold.take({ service, updateId }, { drainMs, sharesHost });
         usedBy.delete(service);
         monitorOf(service)?.rotation.endDrain((drain) => drain.updateId !== updateId && !drain.used);
         if (drainMs !== undefined)
@@ -231,12 +237,12 @@ export function createChangeCommands(
       await announced(service, host.request(service, { verb: 'share', ...asked, ...lastHour(service, asked) }));
       return null;
     },
-    async activate(service, { smoke: scope, worked, checkPrivate, ...trial }) {
+    async activate(service, { smoke: scope, worked, checkPrivate, sharesHost, ...trial }) {
       if (trial.beside !== undefined) await requireHealthyBeside(service, trial.updateId, trial.beside);
       const beginSmoke = await deps.smoke?.prepare(service, { ...trial, scope, worked, checkPrivate, inPlace: true });
       await fence(trial);
       beginSmoke?.();
-      return disrupt(service, { verb: 'activate', ...trial, ...lastHour(service, trial) });
+      return disrupt(service, { verb: 'activate', ...trial, ...lastHour(service, trial) }, { sharesHost });
     },
     async commit(service, { updateId, epoch, incarnation }) {
       const monitor = monitorOf(service);
@@ -260,7 +266,7 @@ export function createChangeCommands(
       const trial = openTrialOf(host.baseOf(service));
       if (trial && trial !== updateId) return null;
       const change = { verb: 'rollback', updateId, epoch } as const;
-      if (trial === updateId && hold.deployment()?.updateId === updateId) return disrupt(service, change);
+      if (trial === updateId && hold.deployment(service)?.updateId === updateId) return disrupt(service, change);
       monitorOf(service)?.rotation.endDrain((drain) => drain.updateId === updateId && !drain.used);
       await request(service, change);
       return null;
@@ -274,7 +280,8 @@ export function createChangeCommands(
         operations.set(service, { updateId, replaces: stays ? undefined : process?.incarnation });
       }
       const ofRestart = action === 'restart' && { ...(only && { process: only }), ...(beside && { beside }) };
-      await disrupt(service, { verb: action, updateId, epoch, ...ofRestart }, operations.get(service)?.replaces);
+      const replaces = operations.get(service)?.replaces;
+      await disrupt(service, { verb: action, updateId, epoch, ...ofRestart }, { replaces });
       if (beside !== undefined) switchedBy.set(service, updateId);
       return null;
     },
@@ -298,7 +305,7 @@ export function createChangeCommands(
     },
     async remove(service, { epoch, keepData }) {
       await admit(epoch);
-      const holder = hold.deployment();
+      const holder = hold.deployment(service);
       if (holder?.service === service) throw heldError(nodeId, holder);
       // The leader may have decided this before the build was admitted. It tries again later.
       if (deps.builds?.isActive(service)) throw new ClusterError('unavailable', `${nodeId} is building ${service}`);
