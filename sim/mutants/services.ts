@@ -569,6 +569,11 @@ const sharedTrialMutants: Mutant[] = [
     'writeJsonAtomic(this.file, Object.fromEntries(entries));',
     '',
   ]),
+  mutant('a shared trial excuses the later ones of its service', 'P10', [
+    sharedTrials,
+    'entry?.updateId === updateId ?',
+    'entry !== undefined ?',
+  ]),
   mutant('a release shares again after it has failed in a shared trial', 'one disruption', [
     overlap,
     ' && !hasFailedBefore(input);',
