@@ -84,6 +84,15 @@ describe('a release with compress', () => {
     await logged(entries).toEqual(['GET /silent 200 web.1', 'POST /silent 200 web.1']);
   });
 
+  it('answers 304 with the Vary and ETag that the cached response had', async () => {
+    const { proxy, first } = await startCompressing();
+    for (const cached of ['W/"a"', '"a"']) {
+      const { response, received } = await open(proxy, first, { headers: { 'if-none-match': cached } });
+      response.writeHead(304, { vary: 'Cookie', etag: '"a"' }).end();
+      expect((await received).headers).toMatchObject({ etag: cached, vary: 'Cookie, Accept-Encoding' });
+    }
+  });
+
   it('gets GETs over a kept connection, and they are logged and redirected like others', async () => {
     const { proxy, first } = await startCompressing();
     const [agent, entries] = [keepAlive(), follow(proxy)];

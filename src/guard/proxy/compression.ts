@@ -54,6 +54,10 @@ const compress = [
   `http-response del-header content-encoding if { res.fhdr(content-encoding) -m str ${mark} }`,
   // The application's ranges count the bytes before compression.
   'http-response del-header accept-ranges if { res.comp }',
+  // A cache copies the headers of a 304 into the response that it keeps, which may be a compressed one.
+  'http-response add-header vary Accept-Encoding if { status 304 } !{ res.hdr(vary) -i -m str accept-encoding }',
+  'http-request set-var(txn.weak_etag) bool(1) if { req.fhdr(if-none-match) -m beg W/ }',
+  `http-response replace-header etag '^(".*)' 'W/\\1' if { status 304 } { var(txn.weak_etag) -m found }`,
 ];
 
 export const gzipBackend = (input: ProxyInput): string =>
