@@ -1,5 +1,5 @@
 # Each of the three hosts is a server and a client. Its unit passes the addresses.
-data_dir = "/var/lib/nomad"
+data_dir = "/var/lib/nomad/data"
 
 # The agent contacts only the other two: no update check, no cloud's metadata service, and no Consul.
 disable_update_check = true
@@ -25,6 +25,13 @@ consul {
   auto_advertise   = false
   server_auto_join = false
   client_auto_join = false
+}
+
+plugin "docker" {
+  config {
+    # The plugin looks for leftover containers although its driver is not allowed.
+    endpoint = "unix:///run/no-docker.sock"
+  }
 }
 
 plugin "raw_exec" {
