@@ -11,12 +11,14 @@ import { membershipMutants } from './members.ts';
 import { moveMutants } from './moves.ts';
 import { rebootMutants } from './reboots.ts';
 import { serviceMutants } from './services.ts';
+import { sharedTrialMutants } from './shared-trials.ts';
 
 export const allMutants: Mutant[] = [
   ...updateMutants,
   ...membershipMutants,
   ...compatibility,
   ...serviceMutants,
+  ...sharedTrialMutants,
   ...moveMutants,
   ...rebootMutants,
 ];

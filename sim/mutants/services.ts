@@ -3,7 +3,7 @@ import type { Mutant } from './list.ts';
 
 type Edit = [file: string, old: string, fresh: string];
 
-const mutant = (name: string, promise: string, ...changes: Edit[]): Mutant => ({
+export const mutant = (name: string, promise: string, ...changes: Edit[]): Mutant => ({
   name: `services: ${name}`,
   promise,
   services: true,
@@ -554,75 +554,6 @@ const surroundingMutants = [
   mutant('a leak is excused', 'P10', ['services/blame/evidence.ts', '!isAbout(ownBytes, oldBytes) ||', '']),
 ];
 
-const hold = 'agent/services/commands/hold.ts';
-const sharedTrials = 'agent/services/commands/shared-trials.ts';
-const overlap = 'deploy/2-preflight/overlap.ts';
-
-const sharedTrialMutants: Mutant[] = [
-  mutant('a failure in a shared trial blocks its release', 'shared trial', [
-    'services/blame/causes.ts',
-    "'shared-trial', findSharedFailure,",
-    "'shared-trial', () => false,",
-  ]),
-  mutant('a daemon that restarts forgets the shared trials', 'shared trial', [
-    sharedTrials,
-    'writeJsonAtomic(this.file, Object.fromEntries(entries));',
-    '',
-  ]),
-  mutant('a shared trial excuses the later ones of its service', 'P10', [
-    sharedTrials,
-    'entry?.updateId === updateId ?',
-    'entry !== undefined ?',
-  ]),
-  mutant('a release shares again after it has failed in a shared trial', 'one disruption', [
-    overlap,
-    ' && !hasFailedBefore(input);',
-    ';',
-  ]),
-  mutant(
-    'a blocked release gets a shared trial',
-    'one disruption',
-    [overlap, 'return blocked === null && ', 'return '],
-    ['deploy/5-record/next-definition.ts', '(deployment.blocked && deployment.overlap) || ', ''],
-  ),
-  mutant('a shared trial joins one that must run alone', 'one disruption', [
-    hold,
-    '...present.map(needOf), ',
-    '...present.map(() => 0), ',
-  ]),
-  mutant(
-    'a shared trial restarts workers',
-    'one disruption',
-    [overlap, 'if (target.settings.processes !== undefined) return false;', ''],
-    [sharedTrials, ' || hasProcesses(beside.spec) || (spec && hasProcesses(spec))', ''],
-  ),
-  mutant('a shared trial may be a rollback or a catch-up', 'one disruption', [
-    overlap,
-    ' || !isUsersDeploy(input) || ',
-    ' || ',
-  ]),
-  mutant('a shared trial may be a revert', 'one disruption', [
-    'deploy/model/task-rules.ts',
-    "sharesHosts === true && task.direction === 'forward'",
-    'sharesHosts === true',
-  ]),
-  mutant('a shared trial needs no spare memory', 'spare memory', [
-    hold,
-    ' && shared.hasSpareMemory(service, sum(needs))',
-    '',
-  ]),
-  mutant('a shared trial passes a disruption that waits', 'no starvation', [
-    hold,
-    'waiting.slice(0, waiting.findIndex(([name]) => name === service) + 1)',
-    'waiting.filter(([name]) => name === service)',
-  ]),
-  mutant("a shared trial keeps claudecluster's update waiting", 'no starvation', [
-    hold,
-    ' || deps.ownUpdate() !== null',
-    '',
-  ]),
-];
-
 export const serviceMutants: Mutant[] = [
   ...deploymentMutants,
   ...processMutants.map((one) => ({ ...one, feature: 'processes' as const })),
@@ -637,5 +568,4 @@ export const serviceMutants: Mutant[] = [
   ...quorumMutants.map((one) => ({ ...one, feature: 'quorum' as const })),
   ...oneWayMutants.map((one) => ({ ...one, feature: 'oneWay' as const })),
   ...surroundingMutants.map((one) => ({ ...one, feature: 'surroundings' as const })),
-  ...sharedTrialMutants.map((one) => ({ ...one, feature: 'sharedTrials' as const })),
 ];
