@@ -1,7 +1,8 @@
 /**
  * The services of one node, as its daemon sees them. A failing service never affects the node's own health.
- * - commands/: the leader's commands that change an instance (commands.ts), one at a time (hold.ts) except
- *   for trials that share the host (shared-trials.ts), and its other commands, such as those for jobs, secrets and the proxy (unheld-commands.ts)
+ * - commands/: the leader's commands that change an instance (commands.ts), one at a time (hold.ts) except for trials
+ *   that share the host (shared-trials.ts), and its other commands, such as those for jobs, secrets and the proxy
+ *   (unheld-commands.ts)
  * - health/: the checks of each instance (monitor.ts), of the process beside, the replicas and a quorum's member, and
  *   what the guard (notes.ts), load balancers (rotation.ts) and the leader (announce.ts) hear about them
  * - pages/: the pages that a new process must answer first (smoke.ts), also around a migration (serving-pages.ts)

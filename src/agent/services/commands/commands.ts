@@ -128,9 +128,11 @@ export function createChangeCommands(
     let failed = false;
     const isOver = (): boolean => {
       if (pending.values().some((one) => one.service === service)) return false;
-      const now = monitorOf(service)?.status();
-      if (now === undefined) return true;
-      if (now.onTrial) return false;
+      const monitor = monitorOf(service);
+      if (monitor === undefined) return true;
+      // Each report asks this of all trials that share the host, and a status would read many more files.
+      if (openTrialOf(host.baseOf(service)) !== null) return false;
+      const now = monitor.status();
       untilMs ??= clock.nowMs() + (now.spec === null ? 0 : instanceStopMs(now.spec) + now.spec.readyMs) + marginMs;
       if (clock.nowMs() >= untilMs) return true;
       if (now.state === 'absent') return true;
