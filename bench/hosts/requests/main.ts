@@ -25,9 +25,9 @@ const help = `Usage: npm run bench:hosts -- --requests [--only PART,PART] [--run
   --only PART,PART   some of ${Object.keys(loads).join(', ')} (default: all)
   --runs N           report the median of this many rounds (default 5)
   --verbose          print each round
-  --write            put the table into docs/internals/figures.md; it needs all parts
+  --write            put the table into docs/internals/figures.md; it needs all parts, and Debian 13
 
-The host runs Debian 13, unless HOSTS_DEBIAN=12. Each has its own table.
+The host runs Debian 13, unless HOSTS_DEBIAN=12.
 Exit codes: 0 measured · 1 measurement failed · 2 usage
 `;
 
@@ -35,6 +35,7 @@ export const requests: Comparison = {
   help,
   parse(args) {
     const choice = parseChoice(args, Object.keys(loads));
+    if (choice.write && process.env.HOSTS_DEBIAN === '12') throw new Error('--write needs a host with Debian 13');
     return async (packages, defer) => {
       installPrograms([{ program: 'h2load', package: 'nghttp2-client' }], { optional: false });
       const loadBefore = (loadavg()[0] ?? 0).toFixed(1);
@@ -50,8 +51,7 @@ export const requests: Comparison = {
       const where = `${await describeServers(host)}. ${measuredOn()}`;
       const table = `${asTable(rounds)}\n\n${count} on ${where} The load average was ${loadBefore} before the run.`;
       console.log(table);
-      const flags = `--requests --write${process.env.HOSTS_DEBIAN === '12' ? ', with HOSTS_DEBIAN=12' : ''}`;
-      if (choice.write) writeInto(join(repoRoot, 'docs/internals/figures.md'), flags, table);
+      if (choice.write) writeInto(join(repoRoot, 'docs/internals/figures.md'), '--requests --write', table);
     };
   },
 };
