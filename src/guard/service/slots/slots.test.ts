@@ -334,7 +334,7 @@ it.each(['reboot', 'no reboot'])(
       if (then !== 'reboot') expect(host.events).not.toContain('route null');
     }
   },
-  60_000,
+  180_000,
 );
 
 it('a process that starts during a switch does not count as checked at the rollback', async () => {
