@@ -82,11 +82,10 @@ it('that release then runs alone, and is blocked', { timeout }, async () => {
   const result = deploy(at(0), failing);
   await waitForTrials('shop');
   const [other] = await beginTogether([appOf('blog', '1s')]);
-  const shown = (): Promise<string> => at(0).ok(['claudecluster', 'services', 'show', 'blog', '--json']);
-  await waitFor('blog to wait', async () => (await shown()).includes('held by'), {
-    timeoutMs: 120_000,
-    everyMs: 1_000,
-  });
+  const waitsForHost = async (): Promise<boolean> =>
+    JSON.parse(await at(0).ok(['claudecluster', 'deployments', 'show', 'blog', '--json'])).waiting?.code ===
+    'host-hold';
+  await waitFor('blog to wait', waitsForHost, { timeoutMs: 120_000, everyMs: 1_000 });
   const failed = await failTrial(() => result);
   expect(failed, failed.text).toMatchObject({ outcome: 'rolled-back', blocked: true });
   expectCommitted(await (other as Promise<Result>));

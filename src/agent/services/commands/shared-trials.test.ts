@@ -108,10 +108,10 @@ describe('side-by-side trials', () => {
   });
 
   it('wait if the host cannot record that they are shared', () => {
-    const { begin, own, shared } = setUp();
+    const { begin, hold, own, shared } = setUp();
     begin('a');
     rmSync(join(own, 'data'), { recursive: true });
-    expect(() => begin('b')).toThrow(busy);
+    expect(() => hold.take(who('b'), { sharesHost: true })).toThrow(busy);
     expect(shared.isShared(who('a'))).toBe(false);
   });
 
