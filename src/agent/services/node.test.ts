@@ -267,6 +267,21 @@ describe('the host hold', () => {
     await fails(node.call('c', 'operate', { ...fenced('c'), action: 'stop' }), 'unavailable');
   });
 
+  it('outlasts a healthy trial that the guard rolls back, until the restored release has started', async () => {
+    const { deploy, activate, hold, host, probe, clock } = setUp();
+    await deploy();
+    await activate(addServiceRelease(host.baseOf('shop'), { version: '2.0.0', port: 3000, health: { kind: 'tcp' } }));
+    await clock.pass(1_000);
+    await fails(hold('blog'), 'unavailable');
+    probe.mockResolvedValue(refused);
+    await host.request('shop', { verb: 'rollback', ...fenced('shop') });
+    await clock.pass(1_000);
+    await fails(hold('blog'), 'unavailable');
+    probe.mockResolvedValue(passed);
+    await clock.pass(2_000);
+    await hold('blog');
+  });
+
   it('waits for a drain and for a manual activation', async () => {
     const { hold, draining, base, clock } = setUp();
     draining.mockReturnValueOnce(true);
