@@ -13,7 +13,7 @@ import { packageOf } from '../../test/versions/support/build.ts';
 import { lastRelease, releaseNamed } from '../../test/versions/support/select-releases.ts';
 import { median } from '../harness.ts';
 import { type Comparison, measuredOn, packageInto } from './comparison.ts';
-import { addServices, deploy, installServer, type Server } from './small-services.ts';
+import { addServices, briefWatch, deploy, installServer, type Server } from './small-services.ts';
 import { writeInto } from './table.ts';
 
 const defaultBaseline = lastRelease().name;
@@ -142,6 +142,7 @@ async function measure(fleet: Fleet, server: Server, verbose: boolean): Promise<
   const before = read();
   for (let done = 0; done < timedDeployments; done += 1) await deploy(server, 'app1');
   const deployed = read();
+  await deploy(server, 'app1', briefWatch);
   await waitForAnswers(fleet, server);
   await shutDown(host);
   return {

@@ -15,6 +15,8 @@ while (my $client = $server->accept) {
 }`;
 
 const parallelDeployments = 3;
+/** By default the leader watches a release for ten minutes, in which its server is not idle. */
+export const briefWatch = ['watch: 1s'];
 
 export interface Server {
   label: string;
@@ -55,7 +57,7 @@ export async function deploy(server: Server, name: string, fields: string[] = []
 export async function addServices(server: Server, count: number): Promise<void> {
   const { greetings } = server;
   const deployRest = async (): Promise<void> => {
-    while (greetings.size < count) await deploy(server, `app${greetings.size + 1}`);
+    while (greetings.size < count) await deploy(server, `app${greetings.size + 1}`, briefWatch);
   };
   await Promise.all(Array.from({ length: parallelDeployments }, deployRest));
 }
